@@ -64,7 +64,7 @@ const partitionLeader = async (way: 'both' | 'out') => {
 const NO_ALERTS: ActiveAlerts = { firing: [], pending: [] };
 
 interface FaultScenario {
-  readonly drills: string;
+  readonly drillNames: string;
   /** Injects the fault. Resolves with a function that removes the fault. */
   readonly inject: () => Promise<() => unknown>;
   /** The alerts that must be firing after two minutes, and the alerts that must still be pending then. */
@@ -73,7 +73,7 @@ interface FaultScenario {
 
 const FAULT_SCENARIOS: readonly FaultScenario[] = [
   {
-    drills: 'rolling-restart',
+    drillNames: 'rolling-restart',
     inject: async () => {
       for (const id of INITIAL_MEMBERS) {
         await cluster.stop(id);
@@ -84,7 +84,7 @@ const FAULT_SCENARIOS: readonly FaultScenario[] = [
     expected: NO_ALERTS,
   },
   {
-    drills: 'leader-killed, follower-killed, cache-owner-killed',
+    drillNames: 'leader-killed, follower-killed, cache-owner-killed',
     inject: async () => {
       const leader = await cluster.leader('c');
       await cluster.kill(leader);
@@ -93,7 +93,7 @@ const FAULT_SCENARIOS: readonly FaultScenario[] = [
     expected: { firing: ['ConcordNodeDown'], pending: ['ConcordNothingToSpare'] },
   },
   {
-    drills: 'minority-paused',
+    drillNames: 'minority-paused',
     inject: async () => {
       const leader = await cluster.leader('c');
       cluster.pause(leader);
@@ -102,17 +102,17 @@ const FAULT_SCENARIOS: readonly FaultScenario[] = [
     expected: { firing: ['ConcordNodeDown'], pending: ['ConcordNothingToSpare'] },
   },
   {
-    drills: 'leader-cut-off',
+    drillNames: 'leader-cut-off',
     inject: () => partitionLeader('both'),
     expected: { firing: [], pending: ['ConcordNothingToSpare'] },
   },
   {
-    drills: 'leader-cut-one-way',
+    drillNames: 'leader-cut-one-way',
     inject: () => partitionLeader('out'),
     expected: { firing: [], pending: ['ConcordNothingToSpare'] },
   },
   {
-    drills: 'disk-full',
+    drillNames: 'disk-full',
     inject: async () => {
       const leader = await cluster.leader('c');
       await sendAdmin(leader, 'fill', {});
@@ -121,7 +121,7 @@ const FAULT_SCENARIOS: readonly FaultScenario[] = [
     expected: { firing: ['ConcordDiskFull'], pending: [] },
   },
   {
-    drills: 'power-cut',
+    drillNames: 'power-cut',
     inject: async () => {
       await cluster.kill();
       return () => startNodes(...INITIAL_MEMBERS);
@@ -129,7 +129,7 @@ const FAULT_SCENARIOS: readonly FaultScenario[] = [
     expected: { firing: ['ConcordDown'], pending: [] },
   },
   {
-    drills: 'member-replaced',
+    drillNames: 'member-replaced',
     inject: async () => {
       await cluster.kill('n3');
       await cluster.join('n4', ['--http', httpAddresses.get('n4') ?? '']);
@@ -147,7 +147,7 @@ try {
   const problems = await checkDashboardQueries(prometheus);
   print(`${problems.length === 0 ? '✓' : '✗'} the dashboard's queries return data ${problems.join('\n  ')}`);
   hasPassed &&= problems.length === 0;
-  for (const { drills, inject, expected } of FAULT_SCENARIOS.filter(isFaultSelected)) {
+  for (const { drillNames, inject, expected } of FAULT_SCENARIOS.filter(isFaultSelected)) {
     // An alert still pending from the previous fault would keep its start time and fire too early.
     const hasNoAlerts = async () => formatAlerts(await prometheus.alerts(IGNORED_ALERTS)) === formatAlerts(NO_ALERTS);
     await until('no alert is firing or pending', hasNoAlerts, undefined, ALERTS_CLEAR_TIMEOUT_MS);
@@ -156,7 +156,7 @@ try {
     const actual = await prometheus.alerts(IGNORED_ALERTS);
     const isExpected = JSON.stringify(actual) === JSON.stringify(expected);
     print(
-      `${isExpected ? '✓' : '✗'} ${drills}: ${formatAlerts(actual)}${isExpected ? '' : `; expected ${formatAlerts(expected)}`}`,
+      `${isExpected ? '✓' : '✗'} ${drillNames}: ${formatAlerts(actual)}${isExpected ? '' : `; expected ${formatAlerts(expected)}`}`,
     );
     hasPassed &&= isExpected;
     await removeFault();
@@ -168,9 +168,9 @@ try {
 process.exitCode = hasPassed ? 0 : 1;
 
 /** True if a command-line argument names the fault, or if there are no arguments. */
-function isFaultSelected({ drills }: FaultScenario): boolean {
+function isFaultSelected({ drillNames }: FaultScenario): boolean {
   const names = process.argv.slice(2);
-  return names.length === 0 || names.some((name) => drills.includes(name));
+  return names.length === 0 || names.some((name) => drillNames.includes(name));
 }
 
 function formatAlerts({ firing, pending }: ActiveAlerts): string {

@@ -54,7 +54,7 @@ function runJobs(jobs: TestShard, mode: 'plain' | 'results' | 'groups' = 'plain'
   }
 }
 
-const cpuTimes = new Map<string, number[]>(Object.keys(QUEUE_SCENARIOS).map((scenario) => [scenario, []]));
+const cpuTimesByScenario = new Map<string, number[]>(Object.keys(QUEUE_SCENARIOS).map((scenario) => [scenario, []]));
 for (let round = 0; round < ROUNDS; round++)
   for (const [scenario, run] of Object.entries(QUEUE_SCENARIOS)) {
     const jobs = createQueueShard();
@@ -62,9 +62,9 @@ for (let round = 0; round < ROUNDS; round++)
     const cpuBefore = process.cpuUsage();
     run(jobs);
     const { user, system } = process.cpuUsage(cpuBefore);
-    cpuTimes.get(scenario)?.push(user + system);
+    cpuTimesByScenario.get(scenario)?.push(user + system);
   }
-for (const [scenario, samples] of cpuTimes) {
+for (const [scenario, samples] of cpuTimesByScenario) {
   const median = samples.sort((a, b) => a - b)[Math.floor(ROUNDS / 2)] ?? 0;
   process.stdout.write(`${(median / JOB_COUNT).toFixed(2).padStart(6)} µs per job, ${scenario}\n`);
 }

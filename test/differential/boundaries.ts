@@ -15,9 +15,9 @@ type FieldPath = readonly number[];
  * Maximum number of searches, per boundary value, for a request that the state machine accepts. A random step precedes
  * each search.
  */
-const REQUEST_SEARCHES_MAX = 5;
+const SEARCHES_PER_BOUNDARY_MAX = 5;
 /** A clock advance longer than all ordinary durations, so that anything a command has scheduled takes effect. */
-const SETTLE_MS = 7_200_000;
+const SETTLING_CLOCK_STEP_MS = 7_200_000;
 
 export function sendBoundaryValues(
   declared: DeclaredOperation,
@@ -25,15 +25,15 @@ export function sendBoundaryValues(
   workload: DifferentialWorkload,
 ): void {
   for (const [path, value] of boundaryValuesOf(declared.operation.argument, []))
-    for (let i = 0; i < REQUEST_SEARCHES_MAX; i++) {
+    for (let i = 0; i < SEARCHES_PER_BOUNDARY_MAX; i++) {
       workload.step();
       if (workload.findAcceptedRequest(declared, 6, (argument) => replaceAt(argument, path, value)) === undefined)
         continue;
-      pair.restartRebuilt(true);
+      pair.restartRebuiltReplica(true);
       workload.proposeHousekeeping(i % 2 === 0 ? 'plan' : 'wallPlan');
-      pair.time += SETTLE_MS;
+      pair.time += SETTLING_CLOCK_STEP_MS;
       workload.proposeHousekeeping('tick');
-      pair.restartRebuilt(true);
+      pair.restartRebuiltReplica(true);
       break;
     }
   pair.compare();

@@ -14,7 +14,7 @@ import { shapeOf } from './value-generator.js';
 import type { DifferentialWorkload } from './workload.js';
 
 /** The limit that a bulk run tries to exceed: rows per response, bytes per frame, or items per encoded value. */
-export type TargetLimit = 'rows' | 'bytes' | 'items';
+export type LimitToExceed = 'rows' | 'bytes' | 'items';
 
 /** A change to one part of an argument. A string is made unique and padded with `filler`; a list or body is filled. */
 interface ArgumentVariation {
@@ -27,7 +27,7 @@ type VariationPlan = ReadonlyMap<string, ArgumentVariation>;
  * Repetitions of a command needed to exceed each limit. Most responses have at most 1,000 rows; rows of four values
  * exceed the item limit.
  */
-const REPEATS_BY_LIMIT: Readonly<Record<TargetLimit, number>> = {
+const REPEATS_TO_EXCEED_LIMIT: Readonly<Record<LimitToExceed, number>> = {
   rows: 1100,
   bytes: 1100,
   items: LIMITS.items_max / 5 + 100,
@@ -39,37 +39,37 @@ const FILLED_LIST_LENGTH = 64;
  * Attempts to find a request that grows the state: `grows` for commands that are declared to use storage, `other` for
  * the rest.
  */
-const SEARCH_ROUNDS = { grows: 120, other: 4 };
-const TRIAL_REPEATS = 8;
-const PROBES_PER_OPERATION = 20;
+const GROWTH_SEARCH_ROUNDS = { grows: 120, other: 4 };
+const GROWTH_TRIAL_REPEATS = 8;
+const EXTREME_REQUESTS_PER_OPERATION = 20;
 
 export class BulkLoader {
   readonly #random: RandomChoices;
   readonly #pair: ReplicaPair;
   readonly #workload: DifferentialWorkload;
-  readonly #targetLimit: TargetLimit;
+  readonly #limitToExceed: LimitToExceed;
   #nextUniqueSuffix = 0;
 
-  constructor(random: RandomChoices, pair: ReplicaPair, workload: DifferentialWorkload, targetLimit: TargetLimit) {
+  constructor(random: RandomChoices, pair: ReplicaPair, workload: DifferentialWorkload, targetLimit: LimitToExceed) {
     this.#random = random;
     this.#pair = pair;
     this.#workload = workload;
-    this.#targetLimit = targetLimit;
+    this.#limitToExceed = targetLimit;
   }
 
   /** Grows the state by repeating a command. Returns the repeated request, or undefined if none grew the state. */
   growState(declared: DeclaredOperation): ClientRequest | undefined {
-    const rounds = canGrowState(declared) ? SEARCH_ROUNDS.grows : SEARCH_ROUNDS.other;
+    const rounds = canGrowState(declared) ? GROWTH_SEARCH_ROUNDS.grows : GROWTH_SEARCH_ROUNDS.other;
     for (let round = 0; round < rounds; round++) {
       for (let i = 0; i < 3; i++) this.#workload.step();
       const request = this.#workload.findAcceptedRequest(declared);
       if (request === undefined) continue;
       const plan = this.#planVariations(request);
       const before = this.#pair.bytes;
-      if (this.#repeatRequest(request, plan, TRIAL_REPEATS) < TRIAL_REPEATS) continue;
-      const growth = (this.#pair.bytes - before) / TRIAL_REPEATS;
+      if (this.#repeatRequest(request, plan, GROWTH_TRIAL_REPEATS) < GROWTH_TRIAL_REPEATS) continue;
+      const growth = (this.#pair.bytes - before) / GROWTH_TRIAL_REPEATS;
       if (growth < 8) continue;
-      const repeats = REPEATS_BY_LIMIT[this.#targetLimit] / longestListLength(request.argument);
+      const repeats = REPEATS_TO_EXCEED_LIMIT[this.#limitToExceed] / longestListLength(request.argument);
       this.#repeatRequest(request, plan, Math.min(repeats, STATE_BYTES_MAX / growth));
       return request;
     }
@@ -86,7 +86,7 @@ export class BulkLoader {
     const listOperations = operations.filter(({ operation }) => hasList(operation.result));
     for (const form of ['read', 'command'])
       for (const declared of listOperations.filter(({ operation }) => operation.kind === form)) {
-        const extremes = Array.from({ length: PROBES_PER_OPERATION }, () =>
+        const extremes = Array.from({ length: EXTREME_REQUESTS_PER_OPERATION }, () =>
           valueGenerator.generateExtreme(declared.operation.argument, options),
         );
         for (const argument of new Map(extremes.map((candidate) => [JSON.stringify(candidate), candidate])).values())
@@ -97,7 +97,7 @@ export class BulkLoader {
   /** Tries the argument variations one at a time, and keeps each one with which the command is still accepted. */
   #planVariations(request: ClientRequest): VariationPlan {
     let plan: VariationPlan = new Map();
-    const isLarge = this.#targetLimit === 'bytes';
+    const isLarge = this.#limitToExceed === 'bytes';
     for (const [path, kind] of variableParts(requestFieldOf(request), '')) {
       if (kind === 'text' ? this.#random.chance(0.3) : !isLarge) continue;
       for (const filler of isLarge && kind === 'text' ? ['€', 'x', ''] : ['']) {

@@ -67,7 +67,7 @@ export function derivedStateOf(machine: GroupMachine): unknown {
 }
 
 /** Checks that an outcome can be sent to a client. Returns the decoded result, or undefined if there is no result. */
-export function checkDeliverable(name: string, outcome: Outcome): unknown {
+export function checkOutcomeIsSendable(name: string, outcome: Outcome): unknown {
   if (outcome.form === 'pending') return undefined;
   const bytes = outcome.form === 'result' ? outcome.bytes : encode([outcome.code, outcome.message, outcome.details]);
   if (bytes.length + REPLY_HEADER_BYTES > LIMITS.frame_bytes_max)

@@ -16,7 +16,7 @@ import {
 } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { encodeEnvelope } from '../../protocol/wire/envelope.js';
-import { checkDeclaredResult, checkDeliverable, formatValue } from './checks.js';
+import { checkDeclaredResult, checkOutcomeIsSendable, formatValue } from './checks.js';
 import type { ReplicaPair } from './replica-pair.js';
 
 export interface ClientRequest {
@@ -41,7 +41,7 @@ export interface ClientSession {
   /** The commands that can still be retried or completed, by sequence number. */
   readonly sent: Map<number, ClientRequest>;
   /** Sequence numbers of blocking commands whose outcome has arrived but is not yet confirmed. */
-  readonly settled: number[];
+  readonly unconfirmedSequences: number[];
 }
 
 export function declarationOf(name: OperationName): DeclaredOperation {
@@ -55,7 +55,7 @@ export class SimulatedClients {
    * The last session that got a queue message and has not confirmed receiving it. Ending that session is likely to
    * affect other sessions.
    */
-  lastRecipient = 0;
+  lastRecipientSession = 0;
   readonly #pair: ReplicaPair;
   readonly #onSuccess: (exchange: Exchange) => void;
   /** When testing a shard, the simulated log index of the coordination group, from which session IDs are taken. */
@@ -67,7 +67,7 @@ export class SimulatedClients {
   }
 
   /** A log index of the coordination group that is higher than all session IDs. */
-  get horizon(): number {
+  get sessionIdBound(): number {
     return this.#coordinationIndex + 1;
   }
 
@@ -115,7 +115,7 @@ export class SimulatedClients {
       body,
     });
     const isFirst = group !== COORDINATION_GROUP && session?.lastSequence === 0;
-    const entry = isFirst ? encodeFirstCommandEntry(this.horizon, envelope) : encodeCommandEntry(envelope);
+    const entry = isFirst ? encodeFirstCommandEntry(this.sessionIdBound, envelope) : encodeCommandEntry(envelope);
     const applied = this.#pair.apply(entry, () => `${id}.${sequence}/${confirmed} ${describe()}`);
     if (session !== undefined) this.#recordSent(session, sequence, request);
     const originalRequest = session?.sent.get(sequence) ?? request;
@@ -141,7 +141,7 @@ export class SimulatedClients {
   }
 
   #addSession(id: number): void {
-    this.sessions.push({ id, lastSequence: 0, confirmedSequence: 0, sent: new Map(), settled: [] });
+    this.sessions.push({ id, lastSequence: 0, confirmedSequence: 0, sent: new Map(), unconfirmedSequences: [] });
   }
 
   #recordSent(session: ClientSession, number: number, request: ClientRequest): void {
@@ -155,7 +155,7 @@ export class SimulatedClients {
     for (const { session: id, lane, outcome } of settled) {
       const session = this.findSession(id);
       const request = session?.sent.get(lane);
-      session?.settled.push(lane);
+      session?.unconfirmedSequences.push(lane);
       if (request !== undefined) this.#receiveOutcome(request, outcome, true);
     }
     this.forgetSessions(ended);
@@ -163,14 +163,14 @@ export class SimulatedClients {
 
   #receiveOutcome(request: ClientRequest, outcome: Outcome, isLogged: boolean): void {
     const { declared } = request;
-    const result = checkDeliverable(declared.name, outcome);
+    const result = checkOutcomeIsSendable(declared.name, outcome);
     if (result === undefined) return;
-    if (outcome.form === 'result' && outcome.isReserved) this.lastRecipient = request.session;
+    if (outcome.form === 'result' && outcome.isReserved) this.lastRecipientSession = request.session;
     try {
       checkDeclaredResult(declared, result);
     } catch (error) {
       // An entry from before the switch to version 4 rules keeps its 0.2.0 result, even if that is out of range.
-      if (isLogged && this.#pair.version < RULES_V4) return;
+      if (isLogged && this.#pair.rulesVersion < RULES_V4) return;
       throw error;
     }
     this.#onSuccess({ ...request, result });

@@ -12,7 +12,7 @@ import {
 } from './run.js';
 
 /** Each round has one seed for each command. Later rounds run only the seeds for operations that have not succeeded. */
-const ROUNDS_MAX = 30;
+const SEED_ROUNDS_MAX = 30;
 
 /** Calls `run`. If it throws a `DifferentialFailure`, rethrows the failure with its trace in the message. */
 function withTrace<T>(run: () => T): T {
@@ -38,7 +38,7 @@ describe('a replica that is rebuilt from its stored rows', function () {
 
   it('matches a replica that only replays the log, for random sequences in which every operation succeeds', () => {
     const notSucceeded = new Set<string>(ALL_OPERATIONS.map(({ name }) => name));
-    for (let seed = 0; seed < ROUNDS_MAX * FOCUS_COMMANDS.length; seed++) {
+    for (let seed = 0; seed < SEED_ROUNDS_MAX * FOCUS_COMMANDS.length; seed++) {
       const { name: focus, service } = focusCommandOf(seed);
       const isWanted = (name: string) => name === focus || service.operations[name]?.kind === 'read';
       if (seed >= FOCUS_COMMANDS.length && ![...notSucceeded].some(isWanted)) continue;

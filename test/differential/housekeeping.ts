@@ -40,7 +40,7 @@ export class HousekeepingGenerator {
   readonly generators: Readonly<Record<InternalEntry['kind'], () => Buffer>> = {
     tick: () => encodeTickEntry(),
     digest: encodeDigestEntry,
-    sweep: () => encodeSweepEntry(this.#clients.horizon, this.#pickSessions()),
+    sweep: () => encodeSweepEntry(this.#clients.sessionIdBound, this.#pickSessions()),
     expire: () => encodeExpireEntry(this.#pickSessions()),
     revoke: () => {
       const rights = this.#random
@@ -102,7 +102,7 @@ export class HousekeepingGenerator {
       return encodeBootstrapEntry('cluster', this.#random.pick([1, 4, 64]), 3, members);
     },
     place: () => {
-      const ids = this.#members().map(({ id }) => id);
+      const ids = this.#listMembers().map(({ id }) => id);
       const moves = this.#pickPlacements().map(({ group, epoch }) => {
         const replicas = this.#random.subset(ids, 0.6);
         return [group, epoch, replicas, this.#random.pick(['', ...replicas])] as const;
@@ -110,7 +110,7 @@ export class HousekeepingGenerator {
       return encodePlaceEntry(moves);
     },
     settled: () => encodeShardsSettledEntry(this.#pickPlacements().map(({ group, epoch }) => [group, epoch])),
-    gone: () => encodeRemovalEntry(this.#members().map(({ id, since }) => [id, since])),
+    gone: () => encodeRemovalEntry(this.#listMembers().map(({ id, since }) => [id, since])),
   };
 
   constructor(random: RandomChoices, pair: ReplicaPair, clients: SimulatedClients) {
@@ -126,13 +126,13 @@ export class HousekeepingGenerator {
   /** Usually picks one open session. Sometimes picks several, including ended sessions that a service still tracks. */
   #pickSessions(): number[] {
     const open = this.#clients.sessions.map(({ id }) => id);
-    const { lastRecipient } = this.#clients;
-    if (open.includes(lastRecipient) && this.#random.chance(0.6)) return [lastRecipient];
+    const { lastRecipientSession } = this.#clients;
+    if (open.includes(lastRecipientSession) && this.#random.chance(0.6)) return [lastRecipientSession];
     if (open.length > 0 && this.#random.chance(0.7)) return [this.#random.pick(open)];
     return this.#random.subset([...new Set([...open, ...this.#pair.machine.sessions()])].slice(0, 1000), 0.5);
   }
 
-  #members() {
+  #listMembers() {
     return [...(this.#pair.machine.service(ClusterMap)?.members() ?? [])];
   }
 

@@ -18,15 +18,22 @@ describe('a replica that is rebuilt while removed in-flight jobs block their mes
       operations: ALL_OPERATIONS.filter(
         ({ service, name }) => service === QUEUE_SERVICE && !/\.(set|rate|configure|settings|schedule)$/.test(name),
       ),
-      ...{ names: ['a'], sessions: 3, boundary: 0, variety: 0.05, fence: 0, contention: 0.1 },
-      ...{ sessionEnd: 0.05, clockStep: 0.5, restart: 0.2, clockSteps_ms: [1, 50, 200] },
+      ...{
+        names: ['a'],
+        sessionCount: 3,
+        boundaryChance: 0,
+        unusualChance: 0.05,
+        fenceChance: 0,
+        contentionChance: 0.1,
+      },
+      ...{ sessionEndChance: 0.05, clockStepChance: 0.5, restartChance: 0.2, clockSteps_ms: [1, 50, 200] },
     });
     const send = <N extends OperationName>(operation: N, argument: ArgumentOf<N>) => {
       const request = { declared: declarationOf(operation), session: workload.pickSession(), name: 'a', argument };
       const outcome = workload.clients.send(request, true);
       return outcome?.form === 'result' ? decode(outcome.bytes) : undefined;
     };
-    pair.version = RULES_V4;
+    pair.rulesVersion = RULES_V4;
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
     send('queue.keep', [1000]);
@@ -36,7 +43,7 @@ describe('a replica that is rebuilt while removed in-flight jobs block their mes
       const [[id = 0] = []] = (send('queue.consume', [3, 0, 500, false]) ?? []) as number[][];
       if (send('queue.discard', [id]) === 'taken') removed++;
       if (random.chance(0.3)) send('queue.clear', ['taken', 0]);
-      pair.restartRebuilt(true);
+      pair.restartRebuiltReplica(true);
       for (let step = 0; step < 5; step++) workload.step();
       pair.compare();
     }

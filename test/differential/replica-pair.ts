@@ -22,7 +22,7 @@ export class ReplicaPair {
   /** The log position of the last entry. The workload advances `time` and `version`. */
   index = 0;
   time = 0;
-  version = RULES_V3;
+  rulesVersion = RULES_V3;
   readonly #limits: MachineLimits;
   #replayedReplica: TestReplica;
   /** The replica that restarts from its stored rows. Undefined during `withoutComparing`. */
@@ -52,7 +52,7 @@ export class ReplicaPair {
   }
 
   apply(entry: Buffer, describe: () => string): ApplyResult {
-    const position = { index: ++this.index, term: 1, time: this.time, version: this.version };
+    const position = { index: ++this.index, term: 1, time: this.time, version: this.rulesVersion };
     let applied: ApplyResult | undefined;
     this.#recordEvent(
       () => `${position.index} t=${position.time} v${position.version} ${describe()} -> ${formatApplied(applied)}`,
@@ -87,7 +87,7 @@ export class ReplicaPair {
   }
 
   /** Restarts the rebuilt replica. If `isCheckpointed`, it writes a checkpoint first and has no entries to replay. */
-  restartRebuilt(isCheckpointed: boolean): void {
+  restartRebuiltReplica(isCheckpointed: boolean): void {
     this.#recordEvent(() => (isCheckpointed ? 'checkpoint and restart' : 'crash and restart'));
     if (isCheckpointed) this.#rebuiltReplica?.checkpoint();
     this.#rebuiltReplica?.restart();

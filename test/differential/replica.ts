@@ -24,8 +24,8 @@ type LoggedEntry = readonly [entry: Buffer, position: LogPosition];
 interface PendingCheckpoint {
   readonly view: CheckpointView;
   readonly slices: Buffer[];
-  readonly time: number;
-  readonly entries: number;
+  readonly clusterTime: number;
+  readonly entryCount: number;
 }
 
 interface ReplicaState {
@@ -80,10 +80,10 @@ export class TestReplica {
     this.#pendingCheckpoint ??= {
       view: machine.beginCheckpoint(),
       slices: [],
-      time: machine.time,
-      entries: this.#log.length,
+      clusterTime: machine.time,
+      entryCount: this.#log.length,
     };
-    const { view, slices, time, entries } = this.#pendingCheckpoint;
+    const { view, slices, clusterTime, entryCount } = this.#pendingCheckpoint;
     const slice = view.next(bytes, Buffer.allocUnsafeSlow(bytes));
     if (slice !== null) {
       slices.push(slice);
@@ -91,8 +91,8 @@ export class TestReplica {
     }
     this.#store.commit(slices);
     view.onFlushed();
-    this.#checkpointTime = time;
-    this.#log.splice(0, entries);
+    this.#checkpointTime = clusterTime;
+    this.#log.splice(0, entryCount);
     this.#pendingCheckpoint = undefined;
     return true;
   }

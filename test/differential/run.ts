@@ -5,7 +5,7 @@ import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { type DeclaredOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { sendBoundaryValues } from './boundaries.js';
-import { BulkLoader, canGrowState, type TargetLimit } from './bulk.js';
+import { BulkLoader, canGrowState, type LimitToExceed } from './bulk.js';
 import { declarationOf } from './clients.js';
 import { pickLowLimits } from './limits.js';
 import { RandomChoices } from './random-choices.js';
@@ -23,7 +23,7 @@ export const FOCUS_COMMANDS = ALL_OPERATIONS.filter(
   ({ operation, service }) => operation.kind === 'command' && service.home !== 'any',
 );
 
-const TARGET_LIMITS: readonly TargetLimit[] = ['rows', 'bytes', 'items'];
+const TARGET_LIMITS: readonly LimitToExceed[] = ['rows', 'bytes', 'items'];
 const SHARD = 's0';
 const RESOURCE_NAMES = ['a', 'b', 'n2', 'default'];
 const STEPS_PER_RUN = 300;
@@ -66,14 +66,14 @@ export function runSequence(seed: number): Iterable<string> {
   ]);
   const restoreStep = random.chance(0.1) ? random.below(STEPS_PER_RUN) : -1;
   withFailureReport(`--seed ${seed} --mode sequence`, pair, () => {
-    pair.version = upgradeStep === 0 ? NEWEST_ENTRY_VERSION : RULES_V3;
+    pair.rulesVersion = upgradeStep === 0 ? NEWEST_ENTRY_VERSION : RULES_V3;
     if (random.chance(0.9)) workload.proposeHousekeeping('found');
     if (random.chance(0.8)) workload.proposeHousekeeping('date');
     // Send some commands before the random steps, because a settings change is only exercised if it comes early.
     for (const declared of random.subset(sameServiceCommands(focus), 0.5)) workload.findAcceptedRequest(declared, 3);
-    pair.restartRebuilt(true);
+    pair.restartRebuiltReplica(true);
     for (let step = 0; step < STEPS_PER_RUN; step++) {
-      if (step === upgradeStep) pair.version = NEWEST_ENTRY_VERSION;
+      if (step === upgradeStep) pair.rulesVersion = NEWEST_ENTRY_VERSION;
       if (step === restoreStep) pair.restoreBackup();
       workload.step();
     }
@@ -92,7 +92,7 @@ export function runBoundaries(seed: number): void {
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
     for (const version of [RULES_V3, NEWEST_ENTRY_VERSION]) {
-      pair.version = version;
+      pair.rulesVersion = version;
       for (let step = 0; step < 10; step++) workload.step();
       sendBoundaryValues(declared, pair, workload);
     }
@@ -107,14 +107,14 @@ export function runBoundaries(seed: number): void {
 export function runBulk(seed: number): boolean {
   const random = new RandomChoices(seed);
   const declared = focusCommandOf(seed);
-  const targetLimit = TARGET_LIMITS[Math.floor(seed / FOCUS_COMMANDS.length) % TARGET_LIMITS.length] as TargetLimit;
+  const targetLimit = TARGET_LIMITS[Math.floor(seed / FOCUS_COMMANDS.length) % TARGET_LIMITS.length] as LimitToExceed;
   const pair = new ReplicaPair(groupOf(declared), {});
   const operations = ALL_OPERATIONS.filter(({ service }) => service === declared.service);
   const workload = new DifferentialWorkload(random, pair, typicalMix(declared));
   const bulk = new BulkLoader(random, pair, workload, targetLimit);
   return withFailureReport(`--seed ${seed} --mode bulk`, pair, () => {
     // Under the old rules, a result can have more rows than declared.
-    pair.version = targetLimit === 'rows' ? NEWEST_ENTRY_VERSION : random.pick([RULES_V3, NEWEST_ENTRY_VERSION]);
+    pair.rulesVersion = targetLimit === 'rows' ? NEWEST_ENTRY_VERSION : random.pick([RULES_V3, NEWEST_ENTRY_VERSION]);
     workload.proposeHousekeeping('found');
     workload.proposeHousekeeping('date');
     const filled = pair.withoutComparing(() => bulk.growState(declared));
@@ -153,14 +153,14 @@ function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix
       ...favorites.flatMap((favorite) => new Array<DeclaredOperation>(random.pick([2, 4, 8])).fill(favorite)),
     ],
     names: RESOURCE_NAMES.slice(0, random.pick([1, 1, 2, 4])),
-    sessions: random.pick([2, 3, 6]),
-    boundary: random.pick([0, 0.01, 0.05, 0.2]),
-    variety: random.pick([0.05, 0.2, 0.5]),
-    fence: random.pick([0, 0, 0.02, 0.3]),
-    contention: random.pick([0.05, 0.25, 0.5]),
-    sessionEnd: random.pick([0.005, 0.04, 0.12]),
-    clockStep: random.pick([0.05, 0.3, 0.8]),
-    restart: random.pick([0.01, 0.05, 0.2]),
+    sessionCount: random.pick([2, 3, 6]),
+    boundaryChance: random.pick([0, 0.01, 0.05, 0.2]),
+    unusualChance: random.pick([0.05, 0.2, 0.5]),
+    fenceChance: random.pick([0, 0, 0.02, 0.3]),
+    contentionChance: random.pick([0.05, 0.25, 0.5]),
+    sessionEndChance: random.pick([0.005, 0.04, 0.12]),
+    clockStepChance: random.pick([0.05, 0.3, 0.8]),
+    restartChance: random.pick([0.01, 0.05, 0.2]),
     clockSteps_ms: random.pick([
       [1, 2, 10],
       [1, 10, 50, 200],
@@ -177,20 +177,20 @@ function typicalMix(focus: DeclaredOperation): WorkloadMix {
   return {
     operations: [...sameServiceCommands(focus), ...sameServiceCommands(focus).filter(canGrowState)],
     names: ['a'],
-    sessions: 2,
-    boundary: 0,
-    variety: 0.1,
-    fence: 0,
-    contention: 0.05,
-    sessionEnd: 0.03,
-    clockStep: 0.3,
-    restart: 0,
+    sessionCount: 2,
+    boundaryChance: 0,
+    unusualChance: 0.1,
+    fenceChance: 0,
+    contentionChance: 0.05,
+    sessionEndChance: 0.03,
+    clockStepChance: 0.3,
+    restartChance: 0,
     clockSteps_ms: [10, 1000],
   };
 }
 
 function restartAndCompare(pair: ReplicaPair): void {
-  pair.restartRebuilt(true);
+  pair.restartRebuiltReplica(true);
   pair.compare();
 }
 

@@ -14,11 +14,11 @@ export interface GeneratorOptions {
   /** Earlier values to reuse in matching fields. This is how IDs, receipts, tokens and versions get into arguments. */
   readonly hints: readonly ValueHint[];
   /** The probability that a number, string, byte string or list is a boundary value. */
-  readonly boundary: number;
+  readonly boundaryChance: number;
   /**
    * The probability that a non-boundary value is unusual. A low value makes operations touch the same data more often.
    */
-  readonly variety: number;
+  readonly unusualChance: number;
   /** A small pool of names from which most strings are picked, so that operations touch the same resources. */
   readonly names: readonly string[];
 }
@@ -174,7 +174,7 @@ export class ValueGenerator {
   #generateValue(field: Field<unknown>, options: GeneratorOptions): unknown {
     const random = this.#random;
     const shape = shapeOf(field);
-    const isBoundary = random.chance(options.boundary);
+    const isBoundary = random.chance(options.boundaryChance);
     const hint = isBoundary ? undefined : this.#pickHint(field, shape, options.hints);
     if (hint !== undefined) return hint.value;
     this.#bytesLeft -= 20;
@@ -216,12 +216,12 @@ export class ValueGenerator {
     return hint !== undefined && isInBounds(field, hint.value) && isValid(field, hint.value) ? hint : undefined;
   }
 
-  #generateInteger(field: Field<unknown>, wireRange: IntegerRange, { variety }: GeneratorOptions): number {
+  #generateInteger(field: Field<unknown>, wireRange: IntegerRange, { unusualChance }: GeneratorOptions): number {
     const random = this.#random;
     const isDuration = labelOf(field).endsWith('_ms');
     const usual = isDuration
       ? [0, random.pick(DURATIONS_MS), random.pick(DURATIONS_MS)]
-      : random.chance(0.2 + variety)
+      : random.chance(0.2 + unusualChance)
         ? LARGER_INTEGERS
         : SMALL_INTEGERS;
     return clamp(random.pick(usual), field.bound?.kind === 'range' ? field.bound : wireRange);
@@ -240,12 +240,14 @@ export class ValueGenerator {
     );
   }
 
-  #generateString(max: number, isBoundary: boolean, { names, variety }: GeneratorOptions): string {
+  #generateString(max: number, isBoundary: boolean, { names, unusualChance }: GeneratorOptions): string {
     const random = this.#random;
     if (!isBoundary) {
       const usual = random.chance(0.15) ? '' : random.pick(names);
       return (
-        random.chance(variety) ? random.pick(['', random.pick(SPECIAL_SYNTAX_STRINGS), `k${random.below(30)}`]) : usual
+        random.chance(unusualChance)
+          ? random.pick(['', random.pick(SPECIAL_SYNTAX_STRINGS), `k${random.below(30)}`])
+          : usual
       ).slice(0, max);
     }
     if (random.chance(0.4) || this.#bytesLeft < 3 * max) return random.pick(UNUSUAL_STRINGS).slice(0, max);
@@ -271,7 +273,7 @@ export class ValueGenerator {
     const long = random.chance(0.15) ? Math.min(max, 2000) : random.pick([0, 16, 70]);
     const length = Math.min(max, isBoundary ? long : random.pick([0, 1, 1, 1, 1, 2, 3, 8]));
     // One invalid item makes a whole command fail, so a long list rarely has boundary values.
-    const inner = length > 8 ? { ...options, boundary: options.boundary / length, hints: [] } : options;
+    const inner = length > 8 ? { ...options, boundaryChance: options.boundaryChance / length, hints: [] } : options;
     const items: unknown[] = [];
     while (items.length < length && this.#bytesLeft > 0) items.push(this.#generateValue(item, inner));
     return items;

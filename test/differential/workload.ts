@@ -24,22 +24,22 @@ export interface WorkloadMix {
   /** The operations to pick from. An operation that is listed several times is picked more often. */
   readonly operations: readonly DeclaredOperation[];
   readonly names: readonly string[];
-  readonly sessions: number;
+  readonly sessionCount: number;
   /**
    * `boundary` and the following fields, up to `restart`, are probabilities per generated value or per workload step.
    */
-  readonly boundary: number;
-  readonly variety: number;
-  readonly fence: number;
-  readonly contention: number;
-  readonly sessionEnd: number;
-  readonly clockStep: number;
-  readonly restart: number;
+  readonly boundaryChance: number;
+  readonly unusualChance: number;
+  readonly fenceChance: number;
+  readonly contentionChance: number;
+  readonly sessionEndChance: number;
+  readonly clockStepChance: number;
+  readonly restartChance: number;
   readonly clockSteps_ms: readonly number[];
 }
 
 /** Maximum number of attempts in one search for an accepted request. */
-const ATTEMPTS_MAX = 12;
+const ATTEMPTS_PER_SEARCH_MAX = 12;
 /** The largest clock jump to a deadline. It is limited because cluster time is stored in 48 bits. */
 const CLOCK_JUMP_MS_MAX = 2 ** 33;
 
@@ -73,23 +73,23 @@ export class DifferentialWorkload {
 
   step(): void {
     const [random, mix] = [this.#random, this.#mix];
-    if (random.chance(mix.clockStep)) this.#advanceClock();
+    if (random.chance(mix.clockStepChance)) this.#advanceClock();
     this.#maybeCheckpointOrRestart();
     const { sessions } = this.clients;
-    if (sessions.length < mix.sessions) this.clients.openSession();
+    if (sessions.length < mix.sessionCount) this.clients.openSession();
     if (sessions.length === 0) return;
     const kinds = Object.keys(this.#housekeeping.generators) as InternalEntry['kind'][];
-    if (random.chance(mix.sessionEnd))
+    if (random.chance(mix.sessionEndChance))
       this.proposeHousekeeping(this.#pair.group === COORDINATION_GROUP ? 'expire' : 'sweep');
     else if (random.chance(0.08)) this.proposeHousekeeping(random.pick(kinds));
     else if (random.chance(0.12)) this.#retryCancelOrConfirm(random.pick(sessions));
-    else if (this.#contendedRequests.length > 0 && random.chance(mix.contention))
+    else if (this.#contendedRequests.length > 0 && random.chance(mix.contentionChance))
       this.clients.send({ ...random.pick(this.#contendedRequests), session: this.pickSession() }, random.chance(0.7));
     else {
       const declared = random.pick(mix.operations);
       const isSearch =
         declared.operation.kind === 'command' && random.chance(this.#lastSuccessByOperation.has(declared) ? 0.1 : 0.3);
-      this.findAcceptedRequest(declared, isSearch ? ATTEMPTS_MAX : 1);
+      this.findAcceptedRequest(declared, isSearch ? ATTEMPTS_PER_SEARCH_MAX : 1);
     }
   }
 
@@ -99,7 +99,7 @@ export class DifferentialWorkload {
    */
   findAcceptedRequest(
     declared: DeclaredOperation,
-    attempts = ATTEMPTS_MAX,
+    attempts = ATTEMPTS_PER_SEARCH_MAX,
     adjust = (argument: unknown) => argument,
   ): ClientRequest | undefined {
     const related = this.#pickRelatedExchange(declared);
@@ -108,7 +108,7 @@ export class DifferentialWorkload {
     let best = this.#generateRequest(declared, related, options);
     for (let attempt = 0; attempt < attempts; attempt++) {
       const variant = () =>
-        this.valueGenerator.mutate(declared.operation.argument, best.argument, { ...options, variety: 0.6 });
+        this.valueGenerator.mutate(declared.operation.argument, best.argument, { ...options, unusualChance: 0.6 });
       const request = { ...best, argument: adjust(attempt === 0 ? best.argument : variant()) };
       const before = this.#lastSuccessByOperation.get(declared);
       const outcome = this.clients.send(request, this.#random.chance(0.7));
@@ -148,7 +148,7 @@ export class DifferentialWorkload {
     const candidates = [...this.#lastSuccessByOperation.values()].filter(
       (exchange) => exchange.declared.service === declared.service,
     );
-    const suppliers = candidates.filter((exchange) => suppliersOf(declared).has(exchange.declared.operation));
+    const suppliers = candidates.filter((exchange) => idSuppliersOf(declared).has(exchange.declared.operation));
     if (suppliers.length > 0 && random.chance(0.6)) return random.pick(suppliers);
     return candidates.length > 0 && random.chance(0.8)
       ? random.pick(candidates.slice(-random.pick([2, 8])))
@@ -168,10 +168,10 @@ export class DifferentialWorkload {
       : this.valueGenerator.generate(field, options);
     const isSameSession = related !== undefined && this.clients.findSession(related.session) && random.chance(0.7);
     const session = isSameSession ? related.session : this.pickSession();
-    const isFreeName = random.chance(nameRule === undefined ? 0.2 : mix.boundary);
+    const isFreeName = random.chance(nameRule === undefined ? 0.2 : mix.boundaryChance);
     const usualName = related?.name || random.pick(mix.names);
     const name = isFreeName ? (this.valueGenerator.generate(ENVELOPE_FIELDS.name, options) as string) : usualName;
-    return { declared, session, name, argument, fence: random.chance(mix.fence) ? this.#generateFence() : '' };
+    return { declared, session, name, argument, fence: random.chance(mix.fenceChance) ? this.#generateFence() : '' };
   }
 
   /** Returns the ID of a random open session, or an unused ID if a session limit prevents opening one. */
@@ -182,7 +182,7 @@ export class DifferentialWorkload {
   }
 
   generatorOptions(related?: Exchange): GeneratorOptions {
-    const { boundary, variety, names } = this.#mix;
+    const { boundaryChance, unusualChance, names } = this.#mix;
     const hints: ValueHint[] = [
       { label: 'u53', value: this.#pair.time },
       { label: 'session', value: this.pickSession() },
@@ -195,7 +195,7 @@ export class DifferentialWorkload {
       collectHints(declared.operation.argument, argument, hints);
       collectHints(declared.operation.result, result, hints);
     }
-    return { hints, boundary, variety, names };
+    return { hints, boundaryChance, unusualChance, names };
   }
 
   #recordSuccess(exchange: Exchange): void {
@@ -208,7 +208,8 @@ export class DifferentialWorkload {
 
   #generateFence(): string {
     const random = this.#random;
-    if (random.chance(this.#mix.boundary / 4)) return random.pick(['a', 'a:0', `${'€'.repeat(255)}:${2 ** 53 - 1}`]);
+    if (random.chance(this.#mix.boundaryChance / 4))
+      return random.pick(['a', 'a:0', `${'€'.repeat(255)}:${2 ** 53 - 1}`]);
     return `${random.pick(['a', 'b'])}:${Math.max(1, this.#pair.index - random.pick([0, 0, 0, 5, 50]))}`;
   }
 
@@ -221,7 +222,7 @@ export class DifferentialWorkload {
     else if (random.chance(0.5))
       this.clients.send({ ...base, declared: declarationOf('lane.void'), argument: [] }, false, lane);
     else {
-      const numbers = [...session.settled.splice(0, 100), ...random.subset([lane], 0.3)];
+      const numbers = [...session.unconfirmedSequences.splice(0, 100), ...random.subset([lane], 0.3)];
       this.clients.send({ ...base, declared: declarationOf('lane.confirm'), argument: [numbers] }, random.chance(0.5));
     }
   }
@@ -237,22 +238,22 @@ export class DifferentialWorkload {
     const [random, pair] = [this.#random, this.#pair];
     if (random.chance(0.2)) pair.writeCheckpointSlice(random.pick([1, 200, 4096]));
     if (random.chance(0.03)) pair.evictBodies();
-    if (!random.chance(this.#mix.restart)) return;
+    if (!random.chance(this.#mix.restartChance)) return;
     // Sometimes compare before restarting, because a restart would hide a difference that exists only in memory.
     if (random.chance(0.2)) pair.compare();
-    pair.restartRebuilt(random.chance(0.8));
+    pair.restartRebuiltReplica(random.chance(0.8));
     if (random.chance(0.2)) pair.compare();
   }
 }
 
-const SUPPLIERS_BY_OPERATION = new Map<DeclaredOperation, ReadonlySet<unknown>>();
+const ID_SUPPLIERS_BY_OPERATION = new Map<DeclaredOperation, ReadonlySet<unknown>>();
 
 /**
  * Returns the operations whose results best supply the integer fields that `declared` takes, such as `id` and
  * `delivery`.
  */
-function suppliersOf(declared: DeclaredOperation): ReadonlySet<unknown> {
-  const cached = SUPPLIERS_BY_OPERATION.get(declared);
+function idSuppliersOf(declared: DeclaredOperation): ReadonlySet<unknown> {
+  const cached = ID_SUPPLIERS_BY_OPERATION.get(declared);
   if (cached !== undefined) return cached;
   const wanted = numberLabelsOf(declared.operation.argument);
   const operations = Object.values(declared.service.operations);
@@ -260,7 +261,7 @@ function suppliersOf(declared: DeclaredOperation): ReadonlySet<unknown> {
     ({ result }) => new Set(numberLabelsOf(result).filter((label) => wanted.includes(label))).size,
   );
   const suppliers = new Set(operations.filter((_, i) => scores[i] === Math.max(1, ...scores)));
-  SUPPLIERS_BY_OPERATION.set(declared, suppliers);
+  ID_SUPPLIERS_BY_OPERATION.set(declared, suppliers);
   return suppliers;
 }
 

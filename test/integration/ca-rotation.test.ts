@@ -23,7 +23,7 @@ import { until } from '../support/until.js';
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const TLS_NAME = 'concord';
 const NODE_IDS = ['n1', 'n2', 'n3'];
-const TIMEOUT_MS = 30_000;
+const CLIENT_TIMEOUT_MS = 30_000;
 
 /** Runs queue, lock, cache and file calls concurrently on a long-lived client, and repeatedly connects new clients. */
 class MixedLoad {
@@ -86,7 +86,7 @@ describe('certificate rotation under load @long', () => {
   it('fails no request during a renewal by cert-manager and a change of CA', async function () {
     this.timeout(300_000);
     const directory = mkdtempSync(join(tmpdir(), 'concord-authority-change-'));
-    const oldCa = new TestCertificateAuthority('Old CA', { from: -2 });
+    const oldCa = new TestCertificateAuthority('Old CA', { notBefore_days: -2 });
     const initialFiles = oldCa.issueNodeCertificate(TLS_NAME);
     const flagsOf = (id: string) => {
       mkdirSync(join(directory, id));
@@ -119,7 +119,7 @@ describe('certificate rotation under load @long', () => {
     storeSecrets('worker', extractSecret(await concord('user', 'worker', 'write', 'all')));
 
     const secret = () => readFileSync(secretPathOf('worker'));
-    const connectWorker = () => connect({ nodes: cluster.addresses, secret, timeout_ms: TIMEOUT_MS });
+    const connectWorker = () => connect({ nodes: cluster.addresses, secret, timeout_ms: CLIENT_TIMEOUT_MS });
     await using worker = await connectWorker();
     const load = new MixedLoad(worker, connectWorker);
     const installCertificates = async (files: PemFiles) => {
@@ -135,7 +135,10 @@ describe('certificate rotation under load @long', () => {
     };
     try {
       // cert-manager renews the CA certificate with the same key, and the nodes' certificate with a new key.
-      const renewed = { ...oldCa.issueNodeCertificate(TLS_NAME), ca: oldCa.reissue({ from: -2, days: 3650 }) };
+      const renewed = {
+        ...oldCa.issueNodeCertificate(TLS_NAME),
+        ca: oldCa.reissue({ notBefore_days: -2, notAfter_days: 3650 }),
+      };
       await installCertificates(renewed);
 
       // Step 1: all nodes trust both CAs.

@@ -88,7 +88,7 @@ describe('exactly-once enqueues', function () {
   it("never stores a definitely rejected message if the client's timeout is very short @long", async () => {
     const cluster = await startCluster();
     // This timeout is enough for most commands, but not for those that run into an election.
-    const traffic = new EnqueueTraffic(await cluster.client(), { timeout_ms: 100, window: 256 });
+    const traffic = new EnqueueTraffic(await cluster.client(), { timeout_ms: 100, inFlight_max: 256 });
     for (let kills = 0; kills < 4; kills++) {
       await traffic.waitForAcks(ACKS_PER_PHASE);
       const leader = await cluster.leader('s0');

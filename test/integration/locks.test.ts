@@ -18,14 +18,14 @@ describe('locks on real processes', function () {
       await nemesis.inject({ kind: 'kill clients', place: 1 }, SESSION_TTL_MS / 2);
     });
     expect(run.violations).to.deep.equal([]);
-    expect(run.fenced.lostUpdates).to.equal(0);
+    expect(run.fencedCounters.lostUpdates).to.equal(0);
     expect(run.acquires.get(''), 'too few locks were granted').to.be.above(10);
-    expect(run.fenced.writes, 'too few fenced writes succeeded').to.be.above(0);
+    expect(run.fencedCounters.writes, 'too few fenced writes succeeded').to.be.above(0);
   });
 
   it('revokes locks that exceed their hold limit, grants them to waiters, and notifies the holders', async () => {
-    const { late_ms, aborted, lossEvents } = await runStuckHolders(100, 300);
-    expect(late_ms).to.have.length(100);
-    expect({ aborted, lossEvents }).to.deep.equal({ aborted: 100, lossEvents: 100 });
+    const { grantDelayLowerBounds_ms, abortedHolders, lossEvents } = await runStuckHolders(100, 300);
+    expect(grantDelayLowerBounds_ms).to.have.length(100);
+    expect({ aborted: abortedHolders, lossEvents }).to.deep.equal({ aborted: 100, lossEvents: 100 });
   });
 });

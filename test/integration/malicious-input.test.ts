@@ -9,8 +9,8 @@ import type { Cluster } from '../../protocol/client/index.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { type TestCluster, useClusters } from '../support/processes/cluster.js';
 import {
-  BOMB_KINDS,
   createDecodeBomb,
+  DECODE_BOMB_KINDS,
   frameBytes,
   frameMessage,
   helloFrame,
@@ -53,7 +53,7 @@ describe('a node that receives malicious input', () => {
   it('rejects a 256 KiB decode bomb (a payload that is very expensive to decode) at every level of a request', async () => {
     const { cluster, client, address } = await startCluster();
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
-    for (const kind of BOMB_KINDS) {
+    for (const kind of DECODE_BOMB_KINDS) {
       const payload = createDecodeBomb(kind);
       const command = frameMessage({ kind: 'command', correlation: 7, envelope: payload });
       const inEnvelope = encode([1, 's0', 2, 1, 0, 5000, '', '', '', 16, payload]);
@@ -82,7 +82,7 @@ describe('a node that receives malicious input', () => {
     const { cluster, client } = await startCluster();
     const pids = [...cluster.nodes.values()].map(({ pid }) => pid);
     expect(await client.queue().dequeue()).to.deep.equal({ id: 1, body: 'first' });
-    for (const [nth, kind] of BOMB_KINDS.entries()) {
+    for (const [nth, kind] of DECODE_BOMB_KINDS.entries()) {
       const body = createDecodeBomb(kind);
       const { value: id } = await client.command('queue.enqueue', [body]);
       expect(id).to.equal(2 + nth);

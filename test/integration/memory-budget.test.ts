@@ -9,7 +9,7 @@ import { TestCluster } from '../support/processes/cluster.js';
 
 const BUDGET_BYTES = 16 * MIB;
 /** A node needs about 100 MB in addition to its memory budget, and 100 MB more while it writes or replays its log. */
-const OVERHEAD_BYTES = 220 * MIB;
+const MEMORY_OVERHEAD_BYTES = 220 * MIB;
 const QUEUE_NAMES = Array.from({ length: 32 }, (_, i) => `q${i}`);
 const JOB_RESULT = encode(Buffer.alloc(60_000, 1));
 const SCHEDULE_BODY = encode(Buffer.alloc(900_000, 2));
@@ -40,7 +40,7 @@ describe('memory_budget', function () {
     await cluster.start();
     const client = await cluster.client({ timeout_ms: 60_000 });
     for (const queue of QUEUE_NAMES) await fillQueue(client, queue);
-    expect(memory.max, `${memory}`).to.be.below(BUDGET_BYTES + OVERHEAD_BYTES);
+    expect(memory.max, `${memory}`).to.be.below(BUDGET_BYTES + MEMORY_OVERHEAD_BYTES);
 
     await cluster.stop('n1');
     memory.clear();
@@ -49,6 +49,6 @@ describe('memory_budget', function () {
       const { value } = await client.command('queue.listen', [0, 1000, 0], { queue });
       expect((value as ResultOf<'queue.listen'>)[2][0]?.[3]).to.deep.equal(JOB_RESULT);
     }
-    expect(memory.max, `${memory}`).to.be.below(BUDGET_BYTES + OVERHEAD_BYTES);
+    expect(memory.max, `${memory}`).to.be.below(BUDGET_BYTES + MEMORY_OVERHEAD_BYTES);
   });
 });

@@ -11,7 +11,7 @@ const WITH_LOCK_STUB = fileURLToPath(new URL('../support/processes/stub-with-loc
  * Script that prints its process IDs and starts two hard-to-kill descendants: one ignores SIGTERM and has an empty
  * environment, the other is orphaned in another session.
  */
-const STUBBORN_SCRIPT = [
+const HARD_TO_KILL_SCRIPT = [
   `env -i /bin/sh -c 'trap "" TERM; exec /bin/sleep 100' & a=$!`,
   'b=$(setsid sleep 100 >/dev/null 2>&1 & echo $!)',
   'echo "pids $$ $a $b."',
@@ -49,7 +49,7 @@ const STUBBORN_SCRIPT = [
   });
 
   it('kills the program and its descendants if with-lock gets SIGKILL, and leaves no stream open', async () => {
-    await startScript(STUBBORN_SCRIPT, 300);
+    await startScript(HARD_TO_KILL_SCRIPT, 300);
     const closed = once(child, 'close');
     child.kill('SIGKILL');
     await waitUntilAllExited();
@@ -70,13 +70,13 @@ const STUBBORN_SCRIPT = [
   });
 
   it("kills the program's descendants in another process session if with-lock's process group is killed @long", async () => {
-    await startScript(STUBBORN_SCRIPT, 300);
+    await startScript(HARD_TO_KILL_SCRIPT, 300);
     process.kill(-Number(child.pid), 'SIGKILL');
     await waitUntilAllExited();
   });
 
   it('restarts the watchdog if it is killed, and keeps the program running @long', async () => {
-    await startScript(STUBBORN_SCRIPT, 60_000);
+    await startScript(HARD_TO_KILL_SCRIPT, 60_000);
     await until('the watchdog runs', () => findWatchdogs().length === 1);
     const [first = Number.NaN] = findWatchdogs();
     process.kill(first, 'SIGKILL');
@@ -87,7 +87,7 @@ const STUBBORN_SCRIPT = [
   });
 
   it('kills the program if with-lock is stopped until its lock may expire @long', async () => {
-    await startScript(STUBBORN_SCRIPT, 1500);
+    await startScript(HARD_TO_KILL_SCRIPT, 1500);
     child.kill('SIGSTOP');
     await waitUntilAllExited();
     child.kill('SIGCONT');

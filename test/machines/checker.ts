@@ -68,7 +68,7 @@ function allProbes(): WriteProbe[] {
 }
 
 /** Waits until every probe has completed its current call, and resolves with the elapsed time in ms. */
-async function awaitService(): Promise<number> {
+async function awaitProbeSuccess(): Promise<number> {
   const start = performance.now();
   const before = new Map(allProbes().map((probe) => [probe, probe.acknowledged]));
   while (allProbes().some((probe) => probe.acknowledged === before.get(probe))) await sleep(10);
@@ -111,7 +111,7 @@ async function handleRequest(request: CheckerRequest): Promise<unknown> {
     void previous?.close();
     probes ??= startProbes();
   }
-  return awaitService();
+  return awaitProbeSuccess();
 }
 
 process.on('message', async (request: CheckerRequest) => process.send?.(await handleRequest(request)));

@@ -43,7 +43,7 @@ export class CheckingClient {
   }
 
   /** Resolves with the time in ms until every queue, the key, the file and the lock have each accepted a call. */
-  awaitService(): Promise<number> {
+  awaitProbeSuccess(): Promise<number> {
     return this.#sendRequest({ kind: 'await-service' });
   }
 

@@ -97,7 +97,7 @@ async function partitionAllNodes(site: SimulatedSite): Promise<string> {
   for (const machine of machines) machine.setIsolated(true);
   await sleep(PARTITION_MS);
   for (const machine of machines) machine.setIsolated(false);
-  const resumed_ms = await client.awaitService();
+  const resumed_ms = await client.awaitProbeSuccess();
   await awaitOutput(machines[0], ['health'], /^healthy/);
   return `${await runLosslessAudit(client)}; service resumed ${formatSeconds(resumed_ms)} after the partition healed`;
 }
@@ -117,7 +117,7 @@ async function changeAllAddresses(site: SimulatedSite): Promise<string> {
     replaceAddresses(machine, changes);
     startNode(machine);
   }
-  await client.awaitService();
+  await client.awaitProbeSuccess();
   for (const machine of machines) await awaitOutput(machines[0], ['nodes'], new RegExp(addressOf(machine)));
   await awaitOutput(machines[0], ['health'], /^healthy/);
   return runLosslessAudit(client);
@@ -151,7 +151,7 @@ async function loseTwoOfFiveNodes(site: SimulatedSite): Promise<string> {
   await awaitOutput(machines[0], ['status'], /survives.* 2 node.*/);
   const client = await startClient(site, machines);
   await Promise.all(machines.slice(0, 2).map((machine) => machine.destroy()));
-  await client.awaitService();
+  await client.awaitProbeSuccess();
   return runLosslessAudit(client);
 }
 
@@ -164,7 +164,7 @@ async function loseZone(site: SimulatedSite): Promise<string> {
   await awaitOutput(machines[0], ['status'], /survives.* 1 zone.*/);
   const client = await startClient(site, machines);
   await Promise.all(machines.filter((_, index) => zones[index] === 'a').map((machine) => machine.destroy()));
-  await client.awaitService();
+  await client.awaitProbeSuccess();
   return runLosslessAudit(client);
 }
 

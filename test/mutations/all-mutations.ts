@@ -52,7 +52,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...CLIENT_MUTATIONS,
   ...WALL_CLOCK_MUTATIONS,
   ...DETERMINISM_MUTATIONS,
-  ...CACHE_MUTATIONS.map((mutation) => ({ ...mutation, work: 'caches' as const })),
-  ...JOB_QUEUE_MUTATIONS.map((mutation) => ({ ...mutation, work: 'workers' as const })),
-  ...FILE_MUTATIONS.map((mutation) => ({ ...mutation, work: 'files' as const })),
+  ...CACHE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'caches' as const })),
+  ...JOB_QUEUE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'workers' as const })),
+  ...FILE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'files' as const })),
 ];

@@ -84,27 +84,28 @@ async function withMutant<T>(
 /** Tries to detect a bug in a build: runs the mutation's directed test if it has one, and otherwise simulator seeds. */
 function runDetector(
   build: MutantBuild,
-  { work, test }: Pick<Mutation, 'work' | 'test'>,
+  { workload, test }: Pick<Mutation, 'workload' | 'test'>,
   seeds_max: number,
   seed_ms: number | null,
 ): Promise<DetectionResult> {
   return test === undefined
-    ? runSeeds(build.main, seeds_max, seed_ms, work)
+    ? runSeeds(build.main, seeds_max, seed_ms, workload)
     : runDirectedTest(root, build.compiledPathOf(test.file), test);
 }
 
 /** Runs the unmutated source, and returns the time per seed in ms. @throws Error if a seed or a directed test fails */
 function checkHarness(mutations: readonly Mutation[], { keep }: MutationOptions): Promise<number> {
   const detectors = [
-    ...new Map(mutations.map((mutation) => [mutation.test?.title ?? mutation.work, mutation])).values(),
+    ...new Map(mutations.map((mutation) => [mutation.test?.title ?? mutation.workload, mutation])).values(),
   ];
   const tests = detectors.flatMap(({ test }) => test ?? []);
   return withMutant('unmutated', [], tests, keep, async (build) => {
     let seed_ms = 0;
     for (const detector of detectors) {
-      const { caught, ms } = await runDetector(build, detector, BASELINE_SEEDS, null);
-      if (caught !== '') throw new Error(`the unmutated source fails too, so mutations cannot be tested: ${caught}`);
-      if (detector.test === undefined) seed_ms = Math.max(seed_ms, ms / BASELINE_SEEDS);
+      const { caughtBy, duration_ms } = await runDetector(build, detector, BASELINE_SEEDS, null);
+      if (caughtBy !== '')
+        throw new Error(`the unmutated source fails too, so mutations cannot be tested: ${caughtBy}`);
+      if (detector.test === undefined) seed_ms = Math.max(seed_ms, duration_ms / BASELINE_SEEDS);
     }
     return seed_ms;
   });
@@ -119,10 +120,10 @@ async function runMutation(
   const startedAt = performance.now();
   const seconds = () => (performance.now() - startedAt) / 1000;
   try {
-    const { caught, seeds } = await withMutant(name, edits, test === undefined ? [] : [test], keep, (build) =>
+    const { caughtBy, seeds } = await withMutant(name, edits, test === undefined ? [] : [test], keep, (build) =>
       runDetector(build, mutation, seedsMax, seed_ms),
     );
-    return { name, seeds, caught, trouble: '', seconds: seconds() };
+    return { name, seeds, caught: caughtBy, trouble: '', seconds: seconds() };
   } catch (error) {
     return { name, seeds: 0, caught: '', trouble: (error as Error).message, seconds: seconds() };
   }

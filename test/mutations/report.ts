@@ -12,11 +12,12 @@ export interface MutationResult {
 }
 
 /** Maximum length of the text in the table's last column. */
-const OUTCOME_LENGTH_MAX = 96;
+const OUTCOME_TEXT_LENGTH_MAX = 96;
 
 export function formatResultRow({ name, seeds, caught, trouble, seconds }: MutationResult, width: number): string {
   const outcome = trouble !== '' ? `NOT RUN: ${trouble}` : caught !== '' ? caught : 'NOT CAUGHT';
-  const truncated = outcome.length > OUTCOME_LENGTH_MAX ? `${outcome.slice(0, OUTCOME_LENGTH_MAX - 1)}…` : outcome;
+  const truncated =
+    outcome.length > OUTCOME_TEXT_LENGTH_MAX ? `${outcome.slice(0, OUTCOME_TEXT_LENGTH_MAX - 1)}…` : outcome;
   return `${name.padEnd(width)}  ${String(seeds).padStart(5)}  ${seconds.toFixed(1).padStart(7)}  ${truncated}`;
 }
 

@@ -11,7 +11,7 @@ import type { DirectedTest, Mutation } from './mutation.js';
  */
 const SEEDS_PER_CHILD = { first: 10, max: 50 };
 /** A child process counts as hung after this multiple of the unmutated run time, plus `HANG_MARGIN_MS`. */
-const HANG_FACTOR = 10;
+const HANG_TIMEOUT_FACTOR = 10;
 /** Added to every child process's timeout, to tolerate a busy machine. */
 const HANG_MARGIN_MS = 60_000;
 /**
@@ -28,12 +28,12 @@ const OUTPUT_LENGTH_MAX = 1 << 20;
 /** The result of running seeds or a directed test on one build. */
 export interface DetectionResult {
   /** How the bug was caught: the violated guarantee, or how the process ended. Empty if all checks passed. */
-  readonly caught: string;
+  readonly caughtBy: string;
   /** The number of seeds run, including the failing seed. An upper bound if the process crashed or hung. */
   readonly seeds: number;
   /** The number of seeds that had too little activity to be conclusive. */
-  readonly inconclusive: number;
-  readonly ms: number;
+  readonly inconclusiveSeeds: number;
+  readonly duration_ms: number;
 }
 
 /** The fields that this tool uses from the simulator's last output line. */
@@ -48,15 +48,15 @@ export async function runSeeds(
   main: string,
   seeds_max: number,
   seed_ms: number | null,
-  work?: Mutation['work'],
+  work?: Mutation['workload'],
 ): Promise<DetectionResult> {
   const startedAt = performance.now();
   let seeds = 0;
-  let inconclusive = 0;
-  let caught = '';
-  while (caught === '' && seeds < seeds_max) {
+  let inconclusiveSeeds = 0;
+  let caughtBy = '';
+  while (caughtBy === '' && seeds < seeds_max) {
     const count = Math.min(SEEDS_PER_CHILD.first + seeds, SEEDS_PER_CHILD.max, seeds_max - seeds);
-    const timeout_ms = seed_ms === null ? BASELINE_TIMEOUT_MS : HANG_MARGIN_MS + HANG_FACTOR * seed_ms * count;
+    const timeout_ms = seed_ms === null ? BASELINE_TIMEOUT_MS : HANG_MARGIN_MS + HANG_TIMEOUT_FACTOR * seed_ms * count;
     const exit = await runChild(
       main,
       [
@@ -74,12 +74,12 @@ export async function runSeeds(
     );
     const summary = parseSummary(exit.output);
     const [failed] = summary?.failed ?? [];
-    if (failed !== undefined) caught = toSingleLine(failed.promise);
-    else if (exit.code !== 0 || summary === null) caught = exit.description;
+    if (failed !== undefined) caughtBy = toSingleLine(failed.promise);
+    else if (exit.code !== 0 || summary === null) caughtBy = exit.description;
     seeds += failed === undefined ? count : failed.seed - seeds;
-    inconclusive += summary?.void ?? 0;
+    inconclusiveSeeds += summary?.void ?? 0;
   }
-  return { caught, seeds, inconclusive, ms: performance.now() - startedAt };
+  return { caughtBy, seeds, inconclusiveSeeds, duration_ms: performance.now() - startedAt };
 }
 
 interface ChildExit {
@@ -100,8 +100,8 @@ export async function runDirectedTest(
   const mocha = join(root, 'node_modules', 'mocha', 'bin', 'mocha.js');
   const { code, description, output } = await runChild(mocha, options, TEST_TIMEOUT_MS);
   const [failed] = parseMochaReport(output)?.failures ?? [];
-  const caught = failed === undefined ? (code === 0 ? '' : description) : toSingleLine(failed.err.message);
-  return { caught, seeds: 0, inconclusive: 0, ms: performance.now() - startedAt };
+  const caughtBy = failed === undefined ? (code === 0 ? '' : description) : toSingleLine(failed.err.message);
+  return { caughtBy, seeds: 0, inconclusiveSeeds: 0, duration_ms: performance.now() - startedAt };
 }
 
 function runChild(main: string, options: readonly string[], timeout_ms: number): Promise<ChildExit> {

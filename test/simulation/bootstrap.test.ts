@@ -129,7 +129,7 @@ describe('cluster bootstrap', () => {
   });
 
   it('elects no leader until the identity file is durable', async () => {
-    const cluster = new SimulatedCluster(1, { ids: ['n1'] });
+    const cluster = new SimulatedCluster(1, { nodeIds: ['n1'] });
     cluster.disk('n1').faults.slow({ operation: 'sync', path: 'identity', ms: 300 });
     cluster.start('n1');
     await cluster.until(() => cluster.replica('n1', 's0') !== undefined, STEP_TIMEOUT_MS);
@@ -155,7 +155,7 @@ describe('cluster bootstrap', () => {
   });
 
   it('forms a cluster from a single member', async () => {
-    const cluster = new SimulatedCluster(1, { ids: ['n1'] });
+    const cluster = new SimulatedCluster(1, { nodeIds: ['n1'] });
     cluster.start('n1');
     await waitForLeader(cluster);
     const client = await cluster.result(cluster.client('a'));

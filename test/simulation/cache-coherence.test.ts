@@ -15,8 +15,8 @@ describe('coherent cache', () => {
   let client: Cluster;
   let cache: Cache<string>;
 
-  const setUp = async (...ids: readonly string[]) => {
-    cluster = await startCluster({ ids, shards: 4 });
+  const setUp = async (...nodeIds: readonly string[]) => {
+    cluster = await startCluster({ nodeIds, shards: 4 });
     client = await cluster.result(cluster.client('a'));
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
     await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), STEP_TIMEOUT_MS);
@@ -499,7 +499,7 @@ describe('coherent cache', () => {
   });
 
   it('recovers 1,000 unflushed writes with very long keys after their owner is killed', async () => {
-    cluster = await startCluster({ ids: ['n1', 'n2', 'n3'], shards: 1 });
+    cluster = await startCluster({ nodeIds: ['n1', 'n2', 'n3'], shards: 1 });
     client = await cluster.result(cluster.client('a'));
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
     await cluster.until(() => cluster.node('n1').cache.backupNode !== '', STEP_TIMEOUT_MS);
@@ -559,23 +559,23 @@ describe('coherent cache', () => {
       return [...new Set(KEYS.map((key) => values.get(key)))];
     };
 
-    for (const ids of [['n1'], ['n1', 'n2', 'n3'], ['n1', 'n2', 'n3', 'n4', 'n5']])
-      it(`keeps all writes if all ${ids.length} nodes stop gracefully at about the same time`, async () => {
-        if (ids.length === 1) {
-          cluster = await startCluster({ ids, shards: 4 });
+    for (const nodeIds of [['n1'], ['n1', 'n2', 'n3'], ['n1', 'n2', 'n3', 'n4', 'n5']])
+      it(`keeps all writes if all ${nodeIds.length} nodes stop gracefully at about the same time`, async () => {
+        if (nodeIds.length === 1) {
+          cluster = await startCluster({ nodeIds, shards: 4 });
           client = await cluster.result(cluster.client('a'));
           cache = client.cache<string>();
-        } else await setUp(...ids);
+        } else await setUp(...nodeIds);
         for (const gap_ms of [0, 0.3, 3, 30]) {
           await writeAll(`${gap_ms}`);
           const startedAt = cluster.time.now();
-          for (const id of ids) {
+          for (const id of nodeIds) {
             cluster.stop(id);
             await cluster.advance(gap_ms);
           }
           await waitUntilAllDown();
-          expect(cluster.time.now() - startedAt, 'it is quick').to.be.below(500 + ids.length * gap_ms);
-          cluster.start(...ids);
+          expect(cluster.time.now() - startedAt, 'it is quick').to.be.below(500 + nodeIds.length * gap_ms);
+          cluster.start(...nodeIds);
           expect(await readAllValues()).to.deep.equal([`${gap_ms}`]);
         }
       });

@@ -6,7 +6,7 @@ import type { SimulatedCluster } from './cluster.js';
 import { makeLeader } from './scenario-helpers.js';
 
 /** Tolerance for expiry times, which message delays make uncertain by a few milliseconds. */
-const MARGIN_MS = 30;
+const EXPIRY_TOLERANCE_MS = 30;
 
 describe('cache expiry', () => {
   let cluster: SimulatedCluster;
@@ -53,9 +53,9 @@ describe('cache expiry', () => {
         const results = await cluster.result(Promise.all(calls));
         return names.filter((_, i) => results[i]);
       };
-      await advanceTo(cluster, started_ms + expire_ms - 3 * MARGIN_MS);
+      await advanceTo(cluster, started_ms + expire_ms - 3 * EXPIRY_TOLERANCE_MS);
       expect(await findLiveKeys('early')).to.deep.equal(names);
-      await advanceTo(cluster, written_ms + expire_ms + MARGIN_MS);
+      await advanceTo(cluster, written_ms + expire_ms + EXPIRY_TOLERANCE_MS);
       expect(client.nearCache().peek('early near.')).to.equal(undefined);
       expect(await findLiveKeys('late')).to.deep.equal([]);
     });
@@ -67,9 +67,9 @@ describe('cache expiry', () => {
       const written_ms = cluster.time.now();
       for (let i = 0; i < 40; i++)
         await cluster.result(cache.update<number>('n', (n = 0) => n + 1, { node: `n${(i % 3) + 1}`, durability }));
-      await advanceTo(cluster, started_ms + 5000 - MARGIN_MS);
+      await advanceTo(cluster, started_ms + 5000 - EXPIRY_TOLERANCE_MS);
       expect(await cluster.result(cache.get('n', { node: 'n1' }))).to.equal(40);
-      await advanceTo(cluster, written_ms + 5000 + MARGIN_MS);
+      await advanceTo(cluster, written_ms + 5000 + EXPIRY_TOLERANCE_MS);
       expect(await cluster.result(cache.get('n', { node: 'n1' }))).to.equal(undefined);
     });
 
@@ -98,7 +98,7 @@ describe('cache expiry', () => {
     cluster.network.drawDelay = () => 100;
     expect((await cluster.result(cache.entry('n', { node: 'n2' })))?.state).to.equal('E');
     cluster.network.drawDelay = () => 1;
-    await advanceTo(cluster, written_ms + 1500 + MARGIN_MS);
+    await advanceTo(cluster, written_ms + 1500 + EXPIRY_TOLERANCE_MS);
     expect(await cluster.result(probes['cas']?.('n', 0) ?? Promise.resolve(true))).to.equal(false);
   });
 
@@ -110,7 +110,7 @@ describe('cache expiry', () => {
     cluster.pause('n3');
     await advanceTo(cluster, written_ms + 5000);
     expect(await cluster.result(cache.get('n', { node: 'n2' }))).to.equal(1);
-    await advanceTo(cluster, written_ms + 6000 + MARGIN_MS);
+    await advanceTo(cluster, written_ms + 6000 + EXPIRY_TOLERANCE_MS);
     expect(await cluster.result(cache.get('n', { node: 'n2' }))).to.equal(undefined);
   });
 
@@ -121,9 +121,9 @@ describe('cache expiry', () => {
     cluster.kill('n2');
     await cluster.advance(200);
     expect(await cluster.result(cache.get('short', { node: 'n1' }))).to.equal(undefined);
-    await advanceTo(cluster, written_ms + 6000 - 2 * MARGIN_MS);
+    await advanceTo(cluster, written_ms + 6000 - 2 * EXPIRY_TOLERANCE_MS);
     expect(await cluster.result(cache.get('long', { node: 'n1' }))).to.equal(1);
-    await advanceTo(cluster, written_ms + 6000 + MARGIN_MS);
+    await advanceTo(cluster, written_ms + 6000 + EXPIRY_TOLERANCE_MS);
     expect(await cluster.result(cache.get('long', { node: 'n1' }))).to.equal(undefined);
   });
 });

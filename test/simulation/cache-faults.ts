@@ -5,7 +5,7 @@ import { blockLinks, type FaultInjector, linksBetween, noCleanup, pickCacheOwner
  * Approximate time after which a cache suspects an unresponsive backup replica, in ms. The injected fault restores
  * their link at about that time.
  */
-const BACKUP_SUSPICION_MS = { min: 200, max: 400 };
+const BACKUP_REPLICA_TIMEOUT_MS = { min: 200, max: 400 };
 
 export const CACHE_FAULTS = {
   // The session of a cache line's owner expires while its writes are still in flight to its backup replica, which by
@@ -39,7 +39,7 @@ export const CACHE_FAULTS = {
       return noCleanup;
     }
     const unblockBackup = blockLinks(cluster, [[owner, [backup]]]);
-    after(dice.between(BACKUP_SUSPICION_MS.min, BACKUP_SUSPICION_MS.max), () => {
+    after(dice.between(BACKUP_REPLICA_TIMEOUT_MS.min, BACKUP_REPLICA_TIMEOUT_MS.max), () => {
       unblockBackup();
       after(50 * dice.fraction(), killOwner);
     });

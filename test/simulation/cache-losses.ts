@@ -17,7 +17,7 @@ import type { CommittedEntry } from './log-replay.js';
 /** Log entries with a lower kind byte belong to the Raft core, not to the state machine. */
 const FIRST_APPLICATION_KIND = 16;
 /** Number of versions that a key skips after a data loss, because clients may have seen some of them. */
-export const LOST_VERSIONS = 2 ** 32;
+export const VERSION_JUMP_AFTER_LOSS = 2 ** 32;
 
 export interface CacheLoss {
   readonly key: string;
@@ -56,7 +56,7 @@ export function findCacheLosses(group: string, entries: readonly CommittedEntry[
     // A key without a value has no row, so its version comes from the version counter.
     const versionOf = (key: string) => rows.get(key)?.version ?? counters.get(counterIndexOf(key)) ?? 0;
     if (counts.cacheLines.lostLines > before)
-      losses.push(...owned.filter(({ key, version }) => versionOf(key) >= version + LOST_VERSIONS));
+      losses.push(...owned.filter(({ key, version }) => versionOf(key) >= version + VERSION_JUMP_AFTER_LOSS));
   }
   return losses;
 }

@@ -8,7 +8,7 @@ import { withDecodedValue } from '../../protocol/coherence/wire.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LINE_OWNERSHIP, TAKE_MODE } from '../../protocol/schema/services/cache.js';
-import { type CacheLoss, findCacheLosses, LOST_VERSIONS } from './cache-losses.js';
+import { type CacheLoss, findCacheLosses, VERSION_JUMP_AFTER_LOSS } from './cache-losses.js';
 import { CallChecker } from './call-checker.js';
 import type { SimulatedCluster } from './cluster.js';
 import { checkLinearizable } from './history/check.js';
@@ -19,8 +19,8 @@ import type { Dice, SeedConfig } from './seed-config.js';
 import type { ClientWorkload } from './workload-runner.js';
 
 /** Range of the random timeout of a call, in ms. */
-const TIMEOUT_MS_MIN = 300;
-const TIMEOUT_MS_MAX = 6000;
+const CALL_TIMEOUT_MS_MIN = 300;
+const CALL_TIMEOUT_MS_MAX = 6000;
 /** Timeout of a call that must succeed, in ms. It is longer than any fault lasts. */
 const LONG_TIMEOUT_MS = 400_000;
 /** Share of actions that force a cache to evict a key, flush its writes or lose its session. */
@@ -62,13 +62,13 @@ export class CacheWorkload implements ClientWorkload {
   /** IDs of the open cache sessions. `#endTimeBySession` records when each closed session was seen to end. */
   #openSessions: ReadonlySet<number> = new Set();
   readonly #endTimeBySession = new Map<number, HistoryPoint>();
-  #checkedIndex = 0;
+  #checkedCoordinationIndex = 0;
   /**
    * Number of cache data losses that each node had counted at the last check. For each new loss, `#losses` records the
    * node's applied index in every Raft group.
    */
   readonly #lossCountByNode = new WeakMap<Node, number>();
-  readonly #losses: { readonly moment: HistoryPoint; readonly applied: ReadonlyMap<string, number> }[] = [];
+  readonly #dataLossEvents: { readonly moment: HistoryPoint; readonly applied: ReadonlyMap<string, number> }[] = [];
 
   constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice) {
     this.#cluster = cluster;
@@ -80,7 +80,9 @@ export class CacheWorkload implements ClientWorkload {
   runRandomAction(client: Cluster): Promise<unknown> {
     const dice = this.#dice;
     const mustSucceed = dice.happens(0.05);
-    const timeout_ms = mustSucceed ? LONG_TIMEOUT_MS : Math.round(dice.between(TIMEOUT_MS_MIN, TIMEOUT_MS_MAX));
+    const timeout_ms = mustSucceed
+      ? LONG_TIMEOUT_MS
+      : Math.round(dice.between(CALL_TIMEOUT_MS_MIN, CALL_TIMEOUT_MS_MAX));
     const key = dice.pick(this.#config.caches.keys);
     if (++this.#actionCount % ACTIONS_PER_IGNORED_RECALL === 0) this.#takeLineAndIgnoreRecalls(client, key);
     if (dice.happens(ADMIN_ACTION_SHARE)) return this.#runAdminAction(client, key);
@@ -116,15 +118,15 @@ export class CacheWorkload implements ClientWorkload {
   onNodeActivity(node: Node): void {
     const { coordination, serviceCounts, sessions } = node.groups;
     const now = () => this.#recorder.moment(this.#cluster.time.now());
-    if (coordination.applied > this.#checkedIndex) {
-      this.#checkedIndex = coordination.applied;
+    if (coordination.applied > this.#checkedCoordinationIndex) {
+      this.#checkedCoordinationIndex = coordination.applied;
       const open = new Set([...sessions.all()].filter(({ client }) => client.startsWith('cache:')).map(({ id }) => id));
       for (const id of this.#openSessions) if (!open.has(id)) this.#endTimeBySession.set(id, now());
       this.#openSessions = open;
     }
     if (serviceCounts.cacheLines.lostLines === (this.#lossCountByNode.get(node) ?? 0)) return;
     this.#lossCountByNode.set(node, serviceCounts.cacheLines.lostLines);
-    this.#losses.push({
+    this.#dataLossEvents.push({
       moment: now(),
       applied: new Map([...node.groups.replicas()].map(({ raft, applied }) => [raft.id, applied])),
     });
@@ -152,7 +154,7 @@ export class CacheWorkload implements ClientWorkload {
   ): HistoryOperation<VersionedKeyInput, VersionedValue> {
     const end = this.#endTimeBySession.get(backup)?.position ?? Number.POSITIVE_INFINITY;
     const lostWrites = this.#memoryWrites.filter(
-      (write) => write.key === key && write.version > version && write.version < version + LOST_VERSIONS,
+      (write) => write.key === key && write.version > version && write.version < version + VERSION_JUMP_AFTER_LOSS,
     );
     const [first] = lostWrites;
     if (first !== undefined && this.#cluster.losslessCachePairs.has(`${owner}/${backup}`))
@@ -164,8 +166,8 @@ export class CacheWorkload implements ClientWorkload {
       throw new InvariantViolation(
         `version ${unreplicated.version} of ${key} was acknowledged without a backup replica, and was lost`,
       );
-    const lossMoment = this.#losses.find(({ applied }) => (applied.get(group) ?? 0) >= index)?.moment;
-    const restored = { value: value && String(decode(value)), version: version + LOST_VERSIONS };
+    const lossMoment = this.#dataLossEvents.find(({ applied }) => (applied.get(group) ?? 0) >= index)?.moment;
+    const restored = { value: value && String(decode(value)), version: version + VERSION_JUMP_AFTER_LOSS };
     const input: VersionedKeyInput = { op: 'reset', former: version, ...restored };
     const lost = { client: 'loss', object: key, input };
     if (lossMoment === undefined) return { ...lost, call: 0, called: 0, ...UNKNOWN_ENDING };
@@ -202,7 +204,7 @@ export class CacheWorkload implements ClientWorkload {
   }
 
   #readFromNearCache(client: Cluster, key: string, settings: CacheCallSettings): Promise<string> {
-    const near = client.nearCache<string>({ lines: this.#config.caches.near_lines });
+    const near = client.nearCache<string>({ lines: this.#config.caches.nearCacheLines_max });
     return this.#runCheckedCall(client, key, { op: 'read' }, settings, 'itself', async (options) => {
       const value = near.peek(key);
       if (value !== undefined) return { value, version: 0 };
@@ -283,7 +285,7 @@ export class CacheWorkload implements ClientWorkload {
     const run = async () => ({ output: await send(options) });
     return this.calls.call(
       client,
-      { description, time_ms: timeout_ms, mustSucceed, allowedErrors: ALLOWED_CACHE_ERRORS },
+      { description, durationMax_ms: timeout_ms, mustSucceed, allowedErrors: ALLOWED_CACHE_ERRORS },
       run,
       {
         ok: (output) => recorder.ok(handle, output, time.now()),
@@ -305,7 +307,7 @@ export class CacheWorkload implements ClientWorkload {
     const dice = this.#dice;
     const cluster = this.#cluster;
     const node = dice.pick(cluster.ids as [string, ...string[]]);
-    const options = { node, timeout_ms: TIMEOUT_MS_MIN };
+    const options = { node, timeout_ms: CALL_TIMEOUT_MS_MIN };
     const actions: [() => Promise<unknown>, ...(() => Promise<unknown>)[]] = [
       () => client.admin('evict', { key }, options),
       () => client.admin('cache', { flush: true }, options),
@@ -328,7 +330,7 @@ export class CacheWorkload implements ClientWorkload {
     if (session === undefined) return;
     this.#cluster.count('session of a cache ended by somebody');
     this.#cluster.note(`${client.clientId} closes session ${session.id} of ${session.client}`);
-    await client.command('session.close', [session.id], { timeout_ms: TIMEOUT_MS_MAX });
+    await client.command('session.close', [session.id], { timeout_ms: CALL_TIMEOUT_MS_MAX });
   }
 
   /** Waits until no key has waiting requests or an orphaned cache line. @throws InvariantViolation */

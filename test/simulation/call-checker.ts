@@ -7,7 +7,7 @@ import type { SimulatedCluster } from './cluster.js';
 import { InvariantViolation } from './invariant-violation.js';
 
 /** Maximum time by which a call may overrun its timeout, as measured by the slowest clock, in ms. */
-const OVERRUN_MS_MAX = 60;
+const TIMEOUT_OVERRUN_MS_MAX = 60;
 const SLOWEST_CLOCK_RATE = 0.95;
 /** Outcomes that are allowed even for a call whose timeout outlasts all faults. */
 const ALWAYS_ALLOWED_OUTCOMES: ReadonlySet<string> = new Set(['ok', 'SESSION_EXPIRED', 'NO_SPACE']);
@@ -16,7 +16,7 @@ export interface CallSpec {
   /** Short description of the call, for the trace and error messages. */
   readonly description: string;
   /** Maximum duration of the call by the client's clock, including wait time, in ms. */
-  readonly time_ms: number;
+  readonly durationMax_ms: number;
   /** True if the timeout is longer than any fault lasts, so that the call must succeed. */
   readonly mustSucceed: boolean;
   /** Additional error codes that are allowed for this call, even if `mustSucceed` is set. */
@@ -26,7 +26,7 @@ export interface CallSpec {
 /** The output of a successful call and, if known, the Raft group and log index that produced it. */
 export interface CallResult<T> {
   readonly output: T;
-  readonly from?: { readonly group: string; readonly index: number };
+  readonly logPosition?: { readonly group: string; readonly index: number };
 }
 
 /** Callbacks that receive the outcome of a call as soon as it ends. */
@@ -57,7 +57,7 @@ export class CallChecker {
     listener: OutcomeListener<T>,
   ): Promise<string> {
     const { time } = this.#cluster;
-    const { description, time_ms, mustSucceed, allowedErrors } = spec;
+    const { description, durationMax_ms, mustSucceed, allowedErrors } = spec;
     const name = client.clientId;
     const process = this.#cluster.processOf(name);
     const pausesBefore = process.pauseCount;
@@ -68,8 +68,8 @@ export class CallChecker {
     this.#cluster.note(`${name} ${callNumber} ${description}`);
     let code = 'ok';
     try {
-      const { output, from } = await run();
-      if (from !== undefined) this.#checkNotStale(from, indexesBefore, `${name} ${description}`);
+      const { output, logPosition } = await run();
+      if (logPosition !== undefined) this.#checkNotStale(logPosition, indexesBefore, `${name} ${description}`);
       listener.ok(output);
       this.succeeded++;
       this.#cluster.note(`${name} ${callNumber} ${description} -> ${JSON.stringify(output).replace(/\.+/, '')}`);
@@ -90,8 +90,8 @@ export class CallChecker {
       throw new InvariantViolation(
         `${name} received SESSION_EXPIRED, but no committed entry expired session ${session}`,
       );
-    const overrun_ms = time.now() - started - time_ms / SLOWEST_CLOCK_RATE;
-    if (overrun_ms > OVERRUN_MS_MAX && process.pauseCount === pausesBefore)
+    const overrun_ms = time.now() - started - durationMax_ms / SLOWEST_CLOCK_RATE;
+    if (overrun_ms > TIMEOUT_OVERRUN_MS_MAX && process.pauseCount === pausesBefore)
       throw new InvariantViolation(
         `Timeouts: ${name} ${description} ended ${overrun_ms.toFixed(0)} ms after its timeout`,
       );

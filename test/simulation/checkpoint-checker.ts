@@ -25,7 +25,7 @@ const ROWS_PER_ENTRY = 4;
 /** A reference state machine that applies all committed entries of a Raft group. */
 interface ReferenceMachine {
   readonly machine: GroupMachine;
-  applied: number;
+  appliedIndex: number;
   /** Remaining number of checkpoint rows that the checker may load for this Raft group. */
   rowBudget: number;
 }
@@ -48,7 +48,7 @@ export class CheckpointChecker {
     this.#committedEntries = entries;
     this.#limits = limits;
     for (const group of groups)
-      this.#referenceByGroup.set(group, { machine: createMachine(group, limits), applied: 0, rowBudget: 0 });
+      this.#referenceByGroup.set(group, { machine: createMachine(group, limits), appliedIndex: 0, rowBudget: 0 });
   }
 
   /** Checks a checkpoint once its metadata and rows are on the disk of node `id`. @throws InvariantViolation */
@@ -57,9 +57,9 @@ export class CheckpointChecker {
     const metadata = decodeCheckpointMetadata(bytes);
     // Replicas write checkpoints independently. The reference state machine cannot rewind, so skip a checkpoint that is
     // older than its state.
-    if (reference === undefined || metadata.index < reference.applied) return;
+    if (reference === undefined || metadata.index < reference.appliedIndex) return;
     const rows = spaces.get(metadata.space) ?? [];
-    const entries = this.#committedEntries(group, reference.applied, metadata.index);
+    const entries = this.#committedEntries(group, reference.appliedIndex, metadata.index);
     if (reference.rowBudget + ROWS_PER_ENTRY * entries.length < rows.length) return;
     this.#advanceReference(reference, entries, metadata.index);
     reference.rowBudget -= rows.length;
@@ -82,7 +82,7 @@ export class CheckpointChecker {
     for (const { entry, at } of entries)
       if ((entry[0] ?? 0) >= FIRST_APPLICATION_KIND) reference.machine.applyEntry(entry, at);
     reference.rowBudget += ROWS_PER_ENTRY * entries.length;
-    reference.applied = index;
+    reference.appliedIndex = index;
   }
 }
 

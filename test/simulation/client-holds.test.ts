@@ -10,7 +10,7 @@ const LONG_WAIT_SETTINGS: LockRequestSettings = { timeout_ms: STEP_TIMEOUT_MS, w
 /**
  * Used as both the maximum hold time and the revocation delay. Long enough for the lock owner to send a command first.
  */
-const LOSS_DELAY_MS = 300;
+const LOCK_LOSS_DELAY_MS = 300;
 
 describe('tracking of the locks that a simulated client assumes it holds', () => {
   let cluster: SimulatedCluster;
@@ -57,7 +57,7 @@ describe('tracking of the locks that a simulated client assumes it holds', () =>
 
   it('allows another client to acquire a revoked lock, even if the owner re-entered it after the revocation', async () => {
     await cluster.result(acquire());
-    await revoke(LOSS_DELAY_MS);
+    await revoke(LOCK_LOSS_DELAY_MS);
     await cluster.advance(1);
     expect(await cluster.result(acquire())).to.equal('ok');
     const tokens = owner.holds.map(({ handle }) => 'token' in handle && handle.token);
@@ -72,7 +72,7 @@ describe('tracking of the locks that a simulated client assumes it holds', () =>
   });
 
   it("reports no violation if another client acquires an expired lock while its former owner's re-entrant grant is delayed", async () => {
-    await cluster.result(acquire({ hold_ms: LOSS_DELAY_MS }));
+    await cluster.result(acquire({ hold_ms: LOCK_LOSS_DELAY_MS }));
     blockInbound();
     const reacquired = acquire();
     expect(await acquireByOther()).to.equal('ok');

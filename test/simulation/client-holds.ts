@@ -116,7 +116,9 @@ export class ClientHolds {
     const { client, session, isReleasing, isLossNotified } = hold;
     if (isReleasing || isLossNotified || this.mayBeRevoked(hold)) return false;
     const process = this.#cluster.processOf(client.clientId);
-    return process.alive && !process.stopped && client.session.id === session && client.session.state === 'open';
+    return (
+      process.alive && !process.allThreadsPaused && client.session.id === session && client.session.state === 'open'
+    );
   }
 
   /** Checks that no other client believes it has a conflicting hold. @throws InvariantViolation */

@@ -25,10 +25,10 @@ import { ZONE_FAULTS } from './zone-faults.js';
 /** Interval between checks of whether an isolated leader has a successor, in ms. */
 const SUCCESSOR_POLL_MS = 20;
 /** Number of bytes at the end of a file's data that count as recently written. */
-const RECENT_BYTES = 1024;
+const RECENT_TAIL_BYTES = 1024;
 
 /** Disk operations that can fail or be interrupted by a crash. A repeated entry is chosen twice as often. */
-const FAULTY_OPERATIONS: readonly [DiskOperation, ...DiskOperation[]] = [
+const FAULTABLE_DISK_OPERATIONS: readonly [DiskOperation, ...DiskOperation[]] = [
   'sync',
   'sync',
   'write',
@@ -38,7 +38,7 @@ const FAULTY_OPERATIONS: readonly [DiskOperation, ...DiskOperation[]] = [
   'rename',
 ];
 
-const BASE_FAULTS = {
+const ORIGINAL_FAULTS = {
   'kill -9': (context) => {
     const id = pickNode(context);
     context.cluster.kill(id);
@@ -57,7 +57,7 @@ const BASE_FAULTS = {
     const id = pickNode(context);
     let remaining = 1 + dice.below(4);
     const scheduleCrash = () => {
-      const operation = dice.pick(FAULTY_OPERATIONS);
+      const operation = dice.pick(FAULTABLE_DISK_OPERATIONS);
       const skip = dice.below(operation === 'sync' || operation === 'write' ? 20 : 2);
       const isPowerFailure = dice.happens(0.7);
       cluster.disk(id).faults.onCall({ operation, skip }, () => {
@@ -229,7 +229,7 @@ const BASE_FAULTS = {
 
   'failing disk': (context) => {
     const id = pickNode(context);
-    const operation = context.dice.pick(FAULTY_OPERATIONS);
+    const operation = context.dice.pick(FAULTABLE_DISK_OPERATIONS);
     context.cluster.note(`a disk ${operation} of ${id} will fail`);
     context.cluster.machine(id).allowExit('EIO');
     context.cluster.disk(id).faults.fail({ operation, code: 'EIO', skip: context.dice.below(20) });
@@ -253,7 +253,7 @@ const BASE_FAULTS = {
     const bytes = disk.contents(path);
     // Large parts of a file are zeros, so favour the most recently written bytes, which matter most.
     const end = bytes.findLastIndex((byte) => byte !== 0);
-    const from = dice.happens(0.5) ? 0 : Math.max(0, end - RECENT_BYTES);
+    const from = dice.happens(0.5) ? 0 : Math.max(0, end - RECENT_TAIL_BYTES);
     const to = dice.happens(0.5) ? bytes.length : end + 1;
     const bit = 8 * from + dice.below(Math.max(1, 8 * (to - from)));
     cluster.note(`${corruptibleNode} ${path}: bit ${bit} is flipped`);
@@ -279,7 +279,7 @@ const BASE_FAULTS = {
 
 /** All faults by name. Faults that corrupt a disk affect only one node per seed, `config.corruptibleNode`. */
 export const CLUSTER_FAULTS = {
-  ...BASE_FAULTS,
+  ...ORIGINAL_FAULTS,
   ...STORAGE_FAULTS,
   ...MEMBERSHIP_FAULTS,
   ...CACHE_FAULTS,
@@ -306,13 +306,13 @@ export const CORRUPTING_FAULTS: ReadonlySet<string> = new Set<FaultName>([
 ]);
 
 /** Names of the simulator's original faults, from which every seed chooses randomly. */
-export const BASE_FAULT_NAMES = Object.keys(BASE_FAULTS) as FaultName[];
+export const ORIGINAL_FAULT_NAMES = Object.keys(ORIGINAL_FAULTS) as FaultName[];
 
 /**
  * Names of the faults that were added to the simulator later. A seed chooses among them last, so its earlier random
  * choices do not change.
  */
-export const ADDED_FAULT_NAMES: ReadonlySet<FaultName> = new Set([
+export const LATER_FAULT_NAMES: ReadonlySet<FaultName> = new Set([
   ...Object.keys(STORAGE_FAULTS),
   ...Object.keys(CLIENT_FAULTS),
 ] as FaultName[]);

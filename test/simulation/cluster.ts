@@ -122,9 +122,9 @@ export class SimulatedCluster extends SimulatedNodes {
    */
   protected override check(): void {
     if (this.failure !== null) throw this.failure;
-    const { activeProcesses } = this.time;
-    if (activeProcesses.length === 0) return;
-    for (const process of activeProcesses) {
+    const { recentlyRunProcesses } = this.time;
+    if (recentlyRunProcesses.length === 0) return;
+    for (const process of recentlyRunProcesses) {
       const { name } = process;
       const node = this.machines.get(name)?.node;
       if (node == null) {
@@ -134,7 +134,7 @@ export class SimulatedCluster extends SimulatedNodes {
       this.raftChecker.checkNode(name, node);
       this.onNodeActivity(node, name);
     }
-    activeProcesses.length = 0;
+    recentlyRunProcesses.length = 0;
   }
 
   #networkOf(process: SimulatedProcess, identity: ClientIdentity | undefined): Network {

@@ -64,8 +64,8 @@ export class Connection {
   }
 
   /** Resets the connection at the endpoint of process `name`. The peer notices only when the reset reaches it. */
-  drop(name: string): void {
-    for (const end of [this.initiator, this.acceptor]) if (end.process?.name === name) end.drop();
+  resetAtProcess(name: string): void {
+    for (const end of [this.initiator, this.acceptor]) if (end.process?.name === name) end.resetLocally();
   }
 
   /** Breaks the connection in mid-transfer: part of each side's next bytes arrives, and then both sides see a reset. */
@@ -108,9 +108,9 @@ class SimulatedSocket implements Socket {
   #paused = false;
   #needsDrain = false;
   #ended = false;
-  #shouldTruncate = false;
+  #shouldTruncateWrite = false;
   /** True if the machine has rebooted and forgotten the connection, so it responds to any packet with a reset. */
-  #isForgotten = false;
+  #isLostInReboot = false;
   /** True once the socket has sent its first frame. Only later frames can be lost, reordered or duplicated. */
   #hasSentFirstFrame = false;
 
@@ -135,7 +135,7 @@ class SimulatedSocket implements Socket {
     if (isFirst && this.#isBetweenMembers()) this.#connection.isClientConnection = isClientHello(data);
     const frames = this.#isBetweenMembers() ? this.#splitFrames(data) : null;
     const { frameFaults } = this.#network;
-    if (this.#shouldTruncate) this.#sendTruncated(data);
+    if (this.#shouldTruncateWrite) this.#sendTruncated(data);
     else if (frames === null || frameFaults === null || !this.#hasSentFirstFrame) {
       const late_ms = this.#sendBytes(data);
       for (const frame of frames ?? []) this.#reportFrame(frame, late_ms);
@@ -193,14 +193,14 @@ class SimulatedSocket implements Socket {
   }
 
   /** Delivers a reset to the owning process, and sends a reset to the peer. */
-  drop(): void {
+  resetLocally(): void {
     if (this.isClosed) return;
     this.emitClose(createResetError());
     this.#send('reset');
   }
 
   onReboot(): void {
-    this.#isForgotten = true;
+    this.#isLostInReboot = true;
     this.peer?.deliver();
   }
 
@@ -209,7 +209,7 @@ class SimulatedSocket implements Socket {
     if (this.isClosed) return;
     const first = this.#outbox[0];
     if (first === undefined || typeof first.payload === 'string') {
-      this.#shouldTruncate = true;
+      this.#shouldTruncateWrite = true;
       return;
     }
     this.#outbox = [];
@@ -227,10 +227,10 @@ class SimulatedSocket implements Socket {
       if (first === undefined || first.arrivesAt > this.#network.time.now()) break;
       if (!peer.isClosed && !peer.canReceive(first.payload)) break;
       // A machine without power neither accepts nor rejects packets. TCP retransmits them until the machine is back.
-      if (peer.isClosed && !peer.#isForgotten && this.#network.isPoweredOff(peer.process?.name ?? '')) break;
+      if (peer.isClosed && !peer.#isLostInReboot && this.#network.isPoweredOff(peer.process?.name ?? '')) break;
       this.#outbox.shift();
       if (peer.isClosed) {
-        if (peer.#isForgotten && first.payload !== 'reset') peer.#send('reset');
+        if (peer.#isLostInReboot && first.payload !== 'reset') peer.#send('reset');
         continue;
       }
       this.#deliverPacket(peer, first.payload);

@@ -16,8 +16,8 @@ describe('a full copy-on-write disk', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
 
-  async function setUp(seed = 1, ids = ['n1', 'n2', 'n3']): Promise<void> {
-    cluster = await startCluster({ ids }, seed);
+  async function setUp(seed = 1, nodeIds = ['n1', 'n2', 'n3']): Promise<void> {
+    cluster = await startCluster({ nodeIds }, seed);
     client = await cluster.result(cluster.client('a'));
   }
 

@@ -17,7 +17,7 @@ describe('synchronously issued calls to a nearly full queue', () => {
 
   beforeEach(async () => {
     Object.assign(QUEUE_LIMITS, { messages_max: QUEUE_CAPACITY });
-    cluster = await startCluster({ ids: ['n1'] });
+    cluster = await startCluster({ nodeIds: ['n1'] });
     client = await cluster.result(cluster.client('a'));
   });
 

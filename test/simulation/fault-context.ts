@@ -11,7 +11,7 @@ export interface FaultContext {
   /** Returns the names of the clients that are alive. */
   readonly clients: () => readonly string[];
   /** Returns the number of times that a fault has started or ended so far. */
-  readonly faultEvents: () => number;
+  readonly faultEventCount: () => number;
   /** Runs a task after `ms`, unless the fault phase has ended by then. */
   readonly after: (ms: number, task: () => void) => void;
   /** Sends an administrative command from the simulated operator's client. The cluster can reject the command. */

@@ -14,16 +14,16 @@ import type { Dice } from './seed-config.js';
 /** The errors that a request with a stale fencing token may return. */
 export const FENCED_ERRORS: ReadonlySet<string> = new Set(['FENCED']);
 /** Maximum time that a lock holder waits for its update of the counter, in ms. */
-const UPDATE_WAIT_MS = 300;
+const COUNTER_UPDATE_WAIT_MS = 300;
 /** Maximum number of recent fences that are kept for reuse after they have become stale. */
 const RECENT_FENCES_MAX = 8;
 /**
  * Number of locks whose fencing tokens `floodWithTokens` sends: more than a shard stores before it replaces old tokens
  * with a low-water mark.
  */
-const FLOOD_LOCKS = 1100;
-const FLOOD_CONCURRENCY = 50;
-const FLOOD_TIMEOUT_MS = 6000;
+const TOKEN_FLOOD_LOCKS = 1100;
+const TOKEN_FLOOD_CONCURRENCY = 50;
+const TOKEN_FLOOD_TIMEOUT_MS = 6000;
 
 const IGNORE_OUTCOME = { ok: () => {}, rejected: () => {}, unknown: () => {} };
 
@@ -71,15 +71,15 @@ export class FencedResources {
     const useShard = this.#dice.happens(0.5);
     const send = async (): Promise<CallResult<unknown>> => {
       const options = { timeout_ms, fence };
-      const { value, ...from } = await (useShard
+      const { value, ...logPosition } = await (useShard
         ? client.read('queue.size', [], options)
         : client.read('lock.waits', [100], options));
-      return { output: value, from };
+      return { output: value, logPosition };
     };
     const description = `reads with old fence ${fence}`;
     await this.#locks.calls.call(
       client,
-      { description, time_ms: timeout_ms, mustSucceed: false, allowedErrors: FENCED_ERRORS },
+      { description, durationMax_ms: timeout_ms, mustSucceed: false, allowedErrors: FENCED_ERRORS },
       send,
       IGNORE_OUTCOME,
     );
@@ -87,11 +87,11 @@ export class FencedResources {
 
   /** Uses the fencing tokens of many locks, so that the shard must set a low-water mark and discard them. */
   async floodWithTokens(client: Cluster): Promise<void> {
-    const timeout_ms = FLOOD_TIMEOUT_MS;
+    const timeout_ms = TOKEN_FLOOD_TIMEOUT_MS;
     const { index } = await client.read('lock.list', ['', 0, 1], { timeout_ms }).catch(() => ({ index: 0 }));
     if (index === 0) return;
-    for (let done = 0; done < FLOOD_LOCKS; done += FLOOD_CONCURRENCY) {
-      const reads = Array.from({ length: FLOOD_CONCURRENCY }, (_, i) =>
+    for (let done = 0; done < TOKEN_FLOOD_LOCKS; done += TOKEN_FLOOD_CONCURRENCY) {
+      const reads = Array.from({ length: TOKEN_FLOOD_CONCURRENCY }, (_, i) =>
         client.read('queue.size', [], { timeout_ms, fence: `pile${done + i}:${index}` }).then(
           () => true,
           () => false,
@@ -114,7 +114,7 @@ export class FencedResources {
       this.#cluster.note(`${hold.owner} increments the counter with token ${token}: ${written}`);
       if (!written && this.#locks.clientHolds.isHeld(hold)) this.#wronglyRejectedHold ??= hold;
     });
-    await Promise.race([update, this.#locks.sleep(client, UPDATE_WAIT_MS)]);
+    await Promise.race([update, this.#locks.sleep(client, COUNTER_UPDATE_WAIT_MS)]);
     this.check();
   }
 
@@ -126,32 +126,32 @@ export class FencedResources {
     const timeout_ms = this.#drawTimeout();
     const createSpec = (description: string) => ({
       description: `${description} with ${fence}`,
-      time_ms: timeout_ms,
+      durationMax_ms: timeout_ms,
       mustSucceed: false,
       allowedErrors: FENCED_ERRORS,
     });
     const listener = {
       ...IGNORE_OUTCOME,
       rejected: (code: string) => {
-        if (code === 'FENCED') this.checkFenced(hold);
+        if (code === 'FENCED') this.checkNoLongerHeld(hold);
       },
     };
     let size = 0;
     const read = async (): Promise<CallResult<number>> => {
-      const { value, ...from } = await client.read('queue.size', [], { timeout_ms, fence });
+      const { value, ...logPosition } = await client.read('queue.size', [], { timeout_ms, fence });
       size = Number(value);
-      return { output: size, from };
+      return { output: size, logPosition };
     };
     if ((await this.#locks.calls.call(client, createSpec('size'), read, listener)) !== 'ok') return;
     const write = async (): Promise<CallResult<number>> => {
-      const { value, ...from } = await client.command('queue.enqueue', [encode(size)], { timeout_ms, fence });
-      return { output: Number(value), from };
+      const { value, ...logPosition } = await client.command('queue.enqueue', [encode(size)], { timeout_ms, fence });
+      return { output: Number(value), logPosition };
     };
     await this.#locks.calls.call(client, createSpec(`enqueue ${size}`), write, listener);
   }
 
   /** Checks that a client that received FENCED no longer holds the lock. @throws InvariantViolation */
-  checkFenced(hold: ClientHold): void {
+  checkNoLongerHeld(hold: ClientHold): void {
     if (this.#locks.clientHolds.isHeld(hold))
       throw new InvariantViolation(`Fencing: ${hold.owner} received FENCED although it holds ${hold.handle.name}`);
   }

@@ -40,7 +40,7 @@ export interface FoundFile {
   readonly version: number;
   readonly size: number;
   readonly root: Buffer;
-  readonly on: readonly string[];
+  readonly holderNodes: readonly string[];
   readonly missing: readonly string[];
 }
 
@@ -114,8 +114,8 @@ export class FileClient {
     if (reply.kind !== 'reply' || !reply.ok) throw new Error(`file.find failed: ${JSON.stringify(reply)}`);
     const found = decode(reply.result) as [number, Buffer, number, Buffer, null, number, string[], string[]] | null;
     if (found === null) return null;
-    const [newest, root, size, , , , on, missing] = found;
-    return { version: newest, root, size, on, missing };
+    const [newest, root, size, , , , holderNodes, missing] = found;
+    return { version: newest, root, size, holderNodes, missing };
   }
 
   /** Reads a file from `node` and verifies its hashes. Returns null if the file does not exist. */

@@ -19,9 +19,9 @@ const APPEND_PATH = 'log';
 /**
  * Range of the random timeout of one request, in ms. A whole transfer retries, and can take up to `TRANSFER_MS_MAX`.
  */
-const TIMEOUT_MS_MIN = 300;
-const TIMEOUT_MS_MAX = 6000;
-const TRANSFER_MS_MAX = 300_000;
+const CALL_TIMEOUT_MS_MIN = 300;
+const CALL_TIMEOUT_MS_MAX = 6000;
+const FILE_TRANSFER_MS_MAX = 300_000;
 const POLL_INTERVAL_MS = 200;
 /** Share of writes that span several chunks. */
 const MULTI_CHUNK_SHARE = 0.01;
@@ -64,7 +64,7 @@ export class FileWorkload implements ClientWorkload {
   readonly #corruptibleNode: string;
   readonly #recorder = new HistoryRecorder<RegisterInput, RegisterOutput>();
   /** For each path, a version that its file has had. Later conditional puts pass it as `ifVersion`. */
-  readonly #knownVersions = new Map<string, WrittenFile>();
+  readonly #knownVersionByPath = new Map<string, WrittenFile>();
   /** The file size of each value that was put, in bytes. */
   readonly #sizeByValue = new Map<string, number>();
   readonly #appendChecker = new AppendChecker();
@@ -82,7 +82,7 @@ export class FileWorkload implements ClientWorkload {
   runRandomAction(client: Cluster): Promise<unknown> {
     const dice = this.#dice;
     const path = dice.pick(PATHS);
-    const timeout_ms = Math.round(dice.between(TIMEOUT_MS_MIN, TIMEOUT_MS_MAX));
+    const timeout_ms = Math.round(dice.between(CALL_TIMEOUT_MS_MIN, CALL_TIMEOUT_MS_MAX));
     const node = dice.pick(['', ...this.#cluster.ids]);
     if (dice.happens(APPEND_FILE_SHARE))
       return dice.happens(0.5)
@@ -94,7 +94,7 @@ export class FileWorkload implements ClientWorkload {
   }
 
   runWithLongTimeout(client: Cluster): Promise<unknown> {
-    return this.#put(client, PATHS[0], '', TIMEOUT_MS_MAX);
+    return this.#put(client, PATHS[0], '', CALL_TIMEOUT_MS_MAX);
   }
 
   // A put needs its chunks on a majority of all members. If the remaining members are too few for that but still form a
@@ -165,7 +165,11 @@ export class FileWorkload implements ClientWorkload {
     const { data, done, rejected } = this.#appendChecker.beginAppend(bytes, time.now());
     const options = { timeout_ms, ...(node !== '' && { node }) };
     const spec = {
-      ...{ description: `append ${bytes} bytes ${APPEND_PATH}`, time_ms: TRANSFER_MS_MAX, mustSucceed: false },
+      ...{
+        description: `append ${bytes} bytes ${APPEND_PATH}`,
+        durationMax_ms: FILE_TRANSFER_MS_MAX,
+        mustSucceed: false,
+      },
       allowedErrors: extraBytes > 0 ? ALLOWED_MULTI_CHUNK_ERRORS : ALLOWED_FILE_ERRORS,
     };
     const run = async () => ({ output: await client.files.append(APPEND_PATH, data, options) });
@@ -191,7 +195,7 @@ export class FileWorkload implements ClientWorkload {
     };
     const spec = {
       description: `read ${APPEND_PATH}`,
-      time_ms: TRANSFER_MS_MAX,
+      durationMax_ms: FILE_TRANSFER_MS_MAX,
       mustSucceed: false,
       allowedErrors: ALLOWED_FILE_ERRORS,
     };
@@ -220,7 +224,7 @@ export class FileWorkload implements ClientWorkload {
     const value = `v${++this.#writeCount}`;
     const bytes = dice.happens(MULTI_CHUNK_SHARE) ? MULTI_CHUNK_BYTES + this.#writeCount : 10 + dice.below(2000);
     this.#sizeByValue.set(value, bytes);
-    const known = this.#knownVersions.get(path) ?? ABSENT_FILE;
+    const known = this.#knownVersionByPath.get(path) ?? ABSENT_FILE;
     const isConditional = dice.happens(0.3);
     const input: RegisterInput = isConditional ? { op: 'cas', expected: known.value, value } : { op: 'write', value };
     return this.#call(client, path, input, node, timeout_ms, async (options) => {
@@ -251,7 +255,7 @@ export class FileWorkload implements ClientWorkload {
     if (version <= before)
       throw new InvariantViolation(`${path} got version ${version} after version ${before} had been returned`);
     this.#highestVersion = Math.max(this.#highestVersion, version);
-    this.#knownVersions.set(path, { value, version: value === null ? 0 : version });
+    this.#knownVersionByPath.set(path, { value, version: value === null ? 0 : version });
   }
 
   #parseContent(path: string, data: Buffer): string {
@@ -277,7 +281,7 @@ export class FileWorkload implements ClientWorkload {
     const run = async () => ({ output: await send(options) });
     return this.calls.call(
       client,
-      { description, time_ms: TRANSFER_MS_MAX, mustSucceed: false, allowedErrors: ALLOWED_FILE_ERRORS },
+      { description, durationMax_ms: FILE_TRANSFER_MS_MAX, mustSucceed: false, allowedErrors: ALLOWED_FILE_ERRORS },
       run,
       {
         ok: (output) => recorder.ok(handle, output, time.now()),

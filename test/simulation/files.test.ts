@@ -67,7 +67,7 @@ describe('file storage', () => {
     const after = Buffer.concat([before, pseudoRandomBytes(100_000, 2)]);
     const version = await client.put('after', after, 'n1');
     await client.put('small', Buffer.from('small'), 'n2');
-    expect((await client.find('after', 'n1'))?.on).to.deep.equal(['n1', 'n2']);
+    expect((await client.find('after', 'n1'))?.holderNodes).to.deep.equal(['n1', 'n2']);
     cluster.start('n3');
     await pollUntil(async () => (await client.find('after', 'n1'))?.missing.length === 0);
     for (const chunk of [...splitIntoChunks(after).chunks, Buffer.from('small')])

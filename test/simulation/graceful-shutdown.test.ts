@@ -159,7 +159,7 @@ describe('graceful shutdown of a node', () => {
 
   it("completes if the node is the cluster's only member", async () => {
     await setUp();
-    const singleNode = await startCluster({ ids: ['n1'] });
+    const singleNode = await startCluster({ nodeIds: ['n1'] });
     singleNode.stop('n1');
     await singleNode.until(() => !singleNode.isUp('n1'), STEP_TIMEOUT_MS);
   });

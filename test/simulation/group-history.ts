@@ -14,7 +14,7 @@ import { FASTEST_CLOCK_RATE } from './time.js';
 /** Upper bound on terms, so that an index and a term can be packed into one number. */
 const TERMS_MAX = 2 ** 20;
 /** Rounding error of cluster time, which is truncated to milliseconds. */
-const TIME_TRUNCATION_MS = 1;
+const CLUSTER_TIME_ROUNDING_MS = 1;
 
 interface ObservedEntry {
   readonly digest: number;
@@ -31,7 +31,7 @@ interface ObservedEntry {
   /** True wall-clock time at `createdAt`, in ms since 1970. */
   readonly wallTime: number;
   /** True if the entry was first seen on a disk or in a later term, and so may have been created much earlier. */
-  readonly readBack: boolean;
+  readonly mayBeOld: boolean;
 }
 
 interface CommitRecord {
@@ -44,7 +44,7 @@ interface CommitRecord {
 }
 
 const EMPTY_CONFIGURATION: Configuration = { voters: [], outgoing: [], learners: [] };
-const UNKNOWN_ENTRY = { entry: Buffer.alloc(0), time: 0, version: 1, wallTime: 0, readBack: true };
+const UNKNOWN_ENTRY = { entry: Buffer.alloc(0), time: 0, version: 1, wallTime: 0, mayBeOld: true };
 
 /** The clock, trace and counters that `GroupHistory` needs from the simulation. */
 export interface GroupHistoryContext {
@@ -66,20 +66,20 @@ export class GroupHistory {
   /** The highest term in which any node has started an election. */
   #highestElectionTerm = 0;
   /** The candidate that each voter chose, keyed by `term/voter`. */
-  readonly #votes = new Map<string, string>();
+  readonly #votesByTermAndVoter = new Map<string, string>();
   /**
    * For the Log Matching check: each entry by index and term, with a digest of the entry and the preceding term. If the
    * digest is equal on all nodes that have the entry, then by induction all earlier entries are equal too.
    */
   readonly #entries = new Map<number, ObservedEntry>();
   /** Entry batches that were already compared, with their entry count at that time. */
-  readonly #comparedBatches = new WeakMap<EntryBatch, number>();
+  readonly #entryCountByComparedBatch = new WeakMap<EntryBatch, number>();
   /** The committed entries, indexed by log index. */
-  readonly #commitIndex: CommitRecord[] = [{ term: 0, commitTerm: -1 }];
+  readonly #commitsByIndex: CommitRecord[] = [{ term: 0, commitTerm: -1 }];
   /** Committed configurations, oldest first, each with the first committed index at which it was active. */
   readonly #configurations: { readonly index: number; readonly configuration: Configuration }[] = [];
   /** The furthest that cluster time has lagged behind the fastest possible node clock at any committed entry, in ms. */
-  #lag_max = Number.NEGATIVE_INFINITY;
+  #clusterTimeLag_max = Number.NEGATIVE_INFINITY;
 
   constructor(id: string, context: GroupHistoryContext) {
     this.#groupId = id;
@@ -88,7 +88,7 @@ export class GroupHistory {
 
   /** Highest index that is known to be committed. */
   get commitIndex(): number {
-    return this.#commitIndex.length - 1;
+    return this.#commitsByIndex.length - 1;
   }
 
   /** The last committed configuration, which individual nodes may not know yet. Empty before the first commit. */
@@ -97,7 +97,7 @@ export class GroupHistory {
   }
 
   /** Index and term of the first committed entry at which the current configuration was active. */
-  get configuredAt(): { readonly index: number; readonly term: number } {
+  get configurationPosition(): { readonly index: number; readonly term: number } {
     const { index } = this.#configurations.at(-1) ?? { index: 0 };
     return { index, term: this.termAt(index) ?? 0 };
   }
@@ -113,37 +113,37 @@ export class GroupHistory {
 
   /** Returns the term of a committed entry, or undefined if the entry is not known to be committed. */
   termAt(index: number): number | undefined {
-    return this.#commitIndex[index]?.term;
+    return this.#commitsByIndex[index]?.term;
   }
 
   /** Returns the term in which an entry was committed, or 0 if that is unknown. */
   commitTermOf(index: number): number {
-    return Math.max(0, this.#commitIndex[index]?.commitTerm ?? 0);
+    return Math.max(0, this.#commitsByIndex[index]?.commitTerm ?? 0);
   }
 
   /** Returns the committed entries after `from`, up to and including `to`. */
   entriesBetween(from: number, to: number): CommittedEntry[] {
-    return this.#commitIndex.slice(from + 1, to + 1).map(({ term }, i) => {
+    return this.#commitsByIndex.slice(from + 1, to + 1).map(({ term }, i) => {
       const index = from + 1 + i;
-      const { entry, time, version, wallTime, readBack } = this.#entries.get(entryKey(index, term)) ?? UNKNOWN_ENTRY;
-      return { entry, at: { index, term, time, version }, createdAt: readBack ? undefined : wallTime };
+      const { entry, time, version, wallTime, mayBeOld } = this.#entries.get(entryKey(index, term)) ?? UNKNOWN_ENTRY;
+      return { entry, at: { index, term, time, version }, createdAt: mayBeOld ? undefined : wallTime };
     });
   }
 
   /** Records a vote. @throws InvariantViolation if the voter has voted for another candidate in this term */
   recordVote(voter: string, candidate: string, term: number): void {
-    const known = this.#votes.get(`${term}/${voter}`) ?? candidate;
+    const known = this.#votesByTermAndVoter.get(`${term}/${voter}`) ?? candidate;
     if (known !== candidate)
       throw new InvariantViolation(
         `${voter} voted for both ${known} and ${candidate} in term ${term} of ${this.#groupId}`,
       );
-    this.#votes.set(`${term}/${voter}`, candidate);
+    this.#votesByTermAndVoter.set(`${term}/${voter}`, candidate);
   }
 
   /** Forgets a node's votes in terms after `term`. No surviving node can have received those votes. */
   forgetVotes(voter: string, term: number): void {
-    for (const key of [...this.#votes.keys()])
-      if (key.endsWith(`/${voter}`) && Number(key.split('/', 1)[0]) > term) this.#votes.delete(key);
+    for (const key of [...this.#votesByTermAndVoter.keys()])
+      if (key.endsWith(`/${voter}`) && Number(key.split('/', 1)[0]) > term) this.#votesByTermAndVoter.delete(key);
   }
 
   /**
@@ -169,13 +169,13 @@ export class GroupHistory {
       throw new InvariantViolation(`Election Safety: both ${leader} and ${id} lead ${raft.id} in term ${raft.term}`);
     this.#leaderByTerm.set(raft.term, id);
     const { configuration } = raft.view();
-    const hasVoted = (voter: string) => voter === id || this.#votes.get(`${raft.term}/${voter}`) === id;
+    const hasVoted = (voter: string) => voter === id || this.#votesByTermAndVoter.get(`${raft.term}/${voter}`) === id;
     if (!isQuorum(configuration, hasVoted))
       throw new InvariantViolation(
         `${id} leads ${raft.id} in term ${raft.term} with only the votes of ${allMembers(configuration).filter(hasVoted)}`,
       );
     // A node that learns of its election win late need not have the entries that were committed in later terms.
-    const index = this.#commitIndex.findLastIndex(({ commitTerm }) => commitTerm < raft.term);
+    const index = this.#commitsByIndex.findLastIndex(({ commitTerm }) => commitTerm < raft.term);
     if (index > raft.log.start.index && raft.log.termAt(index) !== this.termAt(index))
       throw new InvariantViolation(
         `Leader Completeness: ${id} leads ${raft.id} in term ${raft.term} without entry ${index}`,
@@ -188,10 +188,10 @@ export class GroupHistory {
    * @throws InvariantViolation if an entry differs
    */
   compareBatch(id: string, { log, term: currentTerm }: RaftGroup, batch: EntryBatch): boolean {
-    if (batch.bytes === null || this.#comparedBatches.get(batch) === batch.count) return false;
-    this.#comparedBatches.set(batch, batch.count);
+    if (batch.bytes === null || this.#entryCountByComparedBatch.get(batch) === batch.count) return false;
+    this.#entryCountByComparedBatch.set(batch, batch.count);
     const { term } = batch;
-    const readBack = batch.location !== null || term !== currentTerm;
+    const mayBeOld = batch.location !== null || term !== currentTerm;
     const first = Math.max(batch.first, log.first);
     let before = log.termAt(first - 1) ?? 0;
     forEachEntry(batch.bytes, first, lastIndexOf(batch), (index, entry, time, version) => {
@@ -206,7 +206,7 @@ export class GroupHistory {
           version,
           createdAt: this.#context.now(),
           wallTime: this.#context.wallTime(),
-          readBack,
+          mayBeOld,
         });
       else if (known.digest !== digest)
         throw new InvariantViolation(
@@ -231,14 +231,14 @@ export class GroupHistory {
           `${id} ${raft.id}: entry ${index} is in a checkpoint, but no node has committed it`,
         );
     } else if (known === undefined) {
-      this.#commitIndex.push({ term, commitTerm: raft.term });
+      this.#commitsByIndex.push({ term, commitTerm: raft.term });
       this.#checkClusterTime(index, term);
       this.#recordConfiguration(raft.configurationAt(index), index);
     } else if (known !== term)
       throw new InvariantViolation(
         `State Machine Safety: ${id} committed entry ${index} of ${raft.id} with term ${term}, other nodes with term ${known}`,
       );
-    const committed = this.#commitIndex[index];
+    const committed = this.#commitsByIndex[index];
     if (committed !== undefined && raft.isLeader) committed.commitTerm = Math.min(committed.commitTerm, raft.term);
   }
 
@@ -261,13 +261,13 @@ export class GroupHistory {
     const known = this.#entries.get(entryKey(index, term));
     if (known === undefined) return;
     const lag = known.createdAt * FASTEST_CLOCK_RATE - known.time;
-    const early = this.#lag_max - lag;
-    if (early > TIME_TRUNCATION_MS)
+    const early = this.#clusterTimeLag_max - lag;
+    if (early > CLUSTER_TIME_ROUNDING_MS)
       throw new InvariantViolation(
         `cluster time of ${this.#groupId} jumped ahead by ${early.toFixed(1)} ms at entry ${index}`,
       );
     // An entry that was written just before a power failure may first be seen on disk, long after it was created.
-    if (!known.readBack) this.#lag_max = Math.max(this.#lag_max, lag);
+    if (!known.mayBeOld) this.#clusterTimeLag_max = Math.max(this.#clusterTimeLag_max, lag);
   }
 }
 

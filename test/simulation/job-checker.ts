@@ -83,7 +83,7 @@ export interface JobHistory {
    * death also counts as a failure only of a message that can have caused it, because one release introduced both
    * rules.
    */
-  readonly hasWallTimeSince: (queue: string) => number;
+  readonly wallTimeSince: (queue: string) => number;
   /** The time at the end of the run at which all queues were empty. */
   readonly drainedAt: number;
   /** Converts a time to wall-clock time, which also advances while all nodes are stopped. Default: no conversion. */
@@ -98,7 +98,7 @@ export interface JobCheckResult {
   /** Descriptions of the violated invariants. Empty if the history is valid. */
   readonly violations: readonly string[];
   readonly lost: number;
-  readonly unexpected: number;
+  readonly unexpectedDeliveries: number;
   /** Number of redeliveries, by cause. */
   readonly redeliveries: Readonly<Record<RedeliveryCause, number>>;
 }
@@ -106,15 +106,15 @@ export interface JobCheckResult {
 /**
  * From this many deliveries of a message on, even a delivery that the worker never confirmed can count as a failure.
  */
-const UNCONFIRMED_DELIVERIES_MAX = 20;
+const UNCONFIRMED_FAILURE_THRESHOLD = 20;
 
 /**
  * Shortest true duration of a timeout, as a share of its nominal value. Clocks drift by up to 5 %, and cluster time
  * never runs ahead of them.
  */
-const SHORTEST_DURATION_RATIO = 0.94;
+const TIMEOUT_DRIFT_FACTOR_MIN = 0.94;
 /** Maximum time by which a timed event can fire early, in ms, because wall-clock time is accurate only to a second. */
-const EARLY_MS_MAX = 1000;
+const TIMER_EARLY_MS_MAX = 1000;
 
 export function checkJobHistory(history: JobHistory): JobCheckResult {
   return new JobChecker(history).check();
@@ -135,7 +135,7 @@ class JobChecker {
     session: 0,
   };
   #lostCount = 0;
-  #unexpectedCount = 0;
+  #unexpectedDeliveries = 0;
 
   constructor(history: JobHistory) {
     this.#history = history;
@@ -148,7 +148,7 @@ class JobChecker {
 
   check(): JobCheckResult {
     for (const [name, deliveries] of this.#deliveriesByMessage) this.#checkLifecycle(name, deliveries);
-    this.#checkProduced();
+    this.#checkDeliveriesMatchProduces();
     this.#checkNothingLost();
     this.#checkDeduplication();
     this.#checkDeliveryOrder();
@@ -157,18 +157,18 @@ class JobChecker {
     return {
       violations: this.#violations,
       lost: this.#lostCount,
-      unexpected: this.#unexpectedCount,
+      unexpectedDeliveries: this.#unexpectedDeliveries,
       redeliveries: this.#redeliveries,
     };
   }
 
   /** Checks that workers received only messages that were produced, unchanged and not before they were due. */
-  #checkProduced(): void {
+  #checkDeliveriesMatchProduces(): void {
     const ids = new Map<string, string>();
     for (const item of this.#history.deliveries) {
       const produced = this.#producesByBody.get(item.body);
       if (produced === undefined || produced.ending === 'refused' || produced.queue !== item.queue) {
-        this.#unexpectedCount++;
+        this.#unexpectedDeliveries++;
         this.#reportViolation(
           `${messageKeyOf(item)} (${item.body}) was delivered to ${item.worker}, but was never produced to that queue`,
         );
@@ -183,7 +183,7 @@ class JobChecker {
         this.#reportViolation(`${name} was delivered although it was reported to its producer as a duplicate`);
       else if (produced.id !== undefined && produced.id !== item.id)
         this.#reportViolation(`${name} has body ${item.body}, whose producer received the ID ${produced.id}`);
-      if (!this.#isDue(produced.requestedAt, produced.delay_ms, item.respondedAt))
+      if (!this.#mayBeDue(produced.requestedAt, produced.delay_ms, item.respondedAt))
         this.#reportViolation(
           `${name} was produced with a delay, but was delivered after only ${Math.round(item.respondedAt - produced.requestedAt)} ms`,
         );
@@ -261,11 +261,11 @@ class JobChecker {
       let before: DeliveryRecord | undefined;
       for (const item of deliveries) {
         const produced = this.#producesByBody.get(item.body)?.requestedAt ?? 0;
-        const isOld = produced < this.#history.hasWallTimeSince(item.queue);
+        const isOld = produced < this.#history.wallTimeSince(item.queue);
         const failures = item.failures - (before?.failures ?? 0);
         // A redrive resets the failure count. After `UNCONFIRMED_DELIVERIES_MAX` deliveries, even an unconfirmed one
         // counts.
-        if (!isOld && failures > 0 && item.delivery < UNCONFIRMED_DELIVERIES_MAX) {
+        if (!isOld && failures > 0 && item.delivery < UNCONFIRMED_FAILURE_THRESHOLD) {
           if (before === undefined || failures > this.#maxFailuresOf(before))
             this.#reportViolation(`${name} has a failure although no worker received it`);
           else if (!this.#mayHaveFailed(before, item.respondedAt, deliveriesBySession))
@@ -315,7 +315,7 @@ class JobChecker {
     const actions = (this.#actionsByMessage.get(messageKeyOf(item)) ?? []).filter(({ target }) => target === item);
     const requeue = actions.find(
       ({ kind, ms, requestedAt, ending }) =>
-        (kind === 'nack' || kind === 'release') && ending !== 'refused' && this.#isDue(requestedAt, ms ?? 0, time),
+        (kind === 'nack' || kind === 'release') && ending !== 'refused' && this.#mayBeDue(requestedAt, ms ?? 0, time),
     );
     if (requeue !== undefined) return requeue.kind === 'nack' ? 'nack' : 'release';
     if (this.#mayHaveTimedOut(item, actions, time)) return 'timeout';
@@ -344,7 +344,7 @@ class JobChecker {
       ...extensions.map((action) => ({ requestedAt: action.requestedAt, ms: action.ms ?? 0 })),
     ];
     return spans.some((span) => {
-      const end = span.requestedAt + span.ms * SHORTEST_DURATION_RATIO;
+      const end = span.requestedAt + span.ms * TIMEOUT_DRIFT_FACTOR_MIN;
       const isExtended = extensions.some(
         (action) =>
           action.ending === 'ok' &&
@@ -363,7 +363,7 @@ class JobChecker {
       if (kind === 'ack' && ending !== 'refused') done.add(messageKeyOf(target)).add(target.body);
     for (const { queue, body, id, ending, duplicate, requestedAt, expire_ms } of this.#history.produces) {
       if (ending !== 'ok' || done.has(duplicate === true ? `${queue} ${id}` : body)) continue;
-      if (expire_ms > 0 && this.#isDue(requestedAt, expire_ms, this.#history.drainedAt)) continue;
+      if (expire_ms > 0 && this.#mayBeDue(requestedAt, expire_ms, this.#history.drainedAt)) continue;
       this.#lostCount++;
       this.#reportViolation(
         `${body} was acknowledged to its producer as message ${id ?? '?'} of ${queue}, and is lost`,
@@ -437,9 +437,9 @@ class JobChecker {
         const actions = (this.#actionsByMessage.get(messageKeyOf(item)) ?? []).filter(({ target }) => target === item);
         // An extension can also shorten the visibility timeout.
         const ends = actions.map(
-          ({ kind, requestedAt, ms }) => requestedAt + (kind === 'extend' ? (ms ?? 0) * SHORTEST_DURATION_RATIO : 0),
+          ({ kind, requestedAt, ms }) => requestedAt + (kind === 'extend' ? (ms ?? 0) * TIMEOUT_DRIFT_FACTOR_MIN : 0),
         );
-        const end = Math.min(item.requestedAt + item.visibility_ms * SHORTEST_DURATION_RATIO, ...ends);
+        const end = Math.min(item.requestedAt + item.visibility_ms * TIMEOUT_DRIFT_FACTOR_MIN, ...ends);
         if (end > item.respondedAt) changes.push([item.respondedAt, 1], [end, -1]);
       }
       let inFlight = 0;
@@ -456,9 +456,9 @@ class JobChecker {
   }
 
   /** True if an event that was due `ms` after `since` can have fired by `by`, according to wall-clock time. */
-  #isDue(since: number, ms: number, by: number): boolean {
+  #mayBeDue(since: number, ms: number, by: number): boolean {
     const { wallTimeAt = (time: number) => time } = this.#history;
-    return since < by && wallTimeAt(since) + ms * SHORTEST_DURATION_RATIO - EARLY_MS_MAX < wallTimeAt(by);
+    return since < by && wallTimeAt(since) + ms * TIMEOUT_DRIFT_FACTOR_MIN - TIMER_EARLY_MS_MAX < wallTimeAt(by);
   }
 
   #reportViolation(description: string): void {

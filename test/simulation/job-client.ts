@@ -32,7 +32,7 @@ const DEDUP_ID_COUNT = 50;
 
 /** Marks the body of a poison message, which kills any worker that handles it. */
 const POISON_MARKER = '!';
-const POISON_DELAY_MS_MAX = 500;
+const POISON_CRASH_DELAY_MS_MAX = 500;
 
 /** What a `JobClient` needs from the simulator or the soak test that runs it. */
 export interface JobClientEnvironment {
@@ -58,7 +58,7 @@ export interface JobClientEnvironment {
 export interface JobCallSpec {
   readonly client: Cluster;
   readonly description: string;
-  readonly time_ms: number;
+  readonly durationMax_ms: number;
   /** True if the timeout is longer than any fault lasts, so that the call must succeed. */
   readonly mustSucceed: boolean;
 }
@@ -72,7 +72,7 @@ type MessageActions = Pick<Message<string>, 'ack' | 'nack' | 'extend' | 'reject'
 export class JobClient {
   readonly #client: Cluster;
   readonly #env: JobClientEnvironment;
-  #keyCount = 0;
+  #journalKeyCount = 0;
 
   /** The client's ID must be unique, because it prefixes the journal keys. */
   constructor(client: Cluster, env: JobClientEnvironment) {
@@ -110,7 +110,7 @@ export class JobClient {
     }
     const bodies = [...ids.keys()];
     const options = { timeout_ms, delay_ms, expire_ms, priority, dedup: (body: string) => ids.get(body) ?? '' };
-    const spec = { description: `produce ${ids.size} ${queue}`, time_ms: timeout_ms, mustSucceed };
+    const spec = { description: `produce ${ids.size} ${queue}`, durationMax_ms: timeout_ms, mustSucceed };
     return await this.#call(spec, bodies.map(journalRowOfMessage), async () => {
       const results = await this.#client.queue<string>(queue).produceMany(bodies, options);
       for (const [i, body] of bodies.entries())
@@ -127,9 +127,9 @@ export class JobClient {
   }
 
   async redrive(queue: string, timeout_ms: number): Promise<void> {
-    const row = { table: 'redrive', key: this.#nextKey() } as const;
+    const row = { table: 'redrive', key: this.#nextJournalKey() } as const;
     this.#env.write({ ...row, fields: { queue, requestedAt: this.#env.now() } });
-    await this.#call({ description: `redrive ${queue}`, time_ms: timeout_ms }, [], async () => {
+    await this.#call({ description: `redrive ${queue}`, durationMax_ms: timeout_ms }, [], async () => {
       return (await this.#client.command('queue.redrive', [0], { queue, timeout_ms })).value;
     });
   }
@@ -138,7 +138,7 @@ export class JobClient {
   async setConcurrency(queue: string, concurrency: number): Promise<void> {
     const options = { queue, timeout_ms: TIMEOUT_MS_MAX };
     await this.#call(
-      { description: `set ${queue} concurrency=${concurrency}`, time_ms: TIMEOUT_MS_MAX },
+      { description: `set ${queue} concurrency=${concurrency}`, durationMax_ms: TIMEOUT_MS_MAX },
       [],
       async () => {
         const { value } = await this.#client.command('queue.set', [concurrency, null, null, null, null], options);
@@ -199,8 +199,8 @@ export class JobClient {
   ): Promise<(readonly [MessageActions, body: string])[]> {
     const requestedAt = this.#env.now();
     const deliveries: (readonly [MessageActions, string])[] = [];
-    const time_ms = options.timeout_ms + (settings.wait_ms ?? 0);
-    await this.#call({ description: `consume ${settings.n} ${queue}`, time_ms }, [], async () => {
+    const durationMax_ms = options.timeout_ms + (settings.wait_ms ?? 0);
+    await this.#call({ description: `consume ${settings.n} ${queue}`, durationMax_ms }, [], async () => {
       const messages = await this.#client.queue<string>(queue).consume({ ...settings, ...options });
       for (const message of messages)
         deliveries.push([this.#recordDelivery(queue, message, requestedAt, settings.visibility_ms), message.body]);
@@ -241,7 +241,7 @@ export class JobClient {
   /** Kills the client's process after a short delay. The returned promise never settles. */
   async #crashClient(): Promise<void> {
     const { dice, killClient, sleep } = this.#env;
-    await sleep(dice.between(0, POISON_DELAY_MS_MAX));
+    await sleep(dice.between(0, POISON_CRASH_DELAY_MS_MAX));
     killClient(this.#client);
     await new Promise(() => {});
   }
@@ -253,7 +253,7 @@ export class JobClient {
     const { now, write } = this.#env;
     const { clientId: worker, session } = this.#client;
     const { id, body, deliveries: delivery, failures } = message;
-    const key = this.#nextKey();
+    const key = this.#nextJournalKey();
     const record: DeliveryRecord = {
       ...{ queue, id, body, delivery, failures, worker, session: session.id, visibility_ms },
       requestedAt,
@@ -267,10 +267,10 @@ export class JobClient {
       run: () => Promise<T>,
       effects: string[] = [],
     ) => {
-      const row = { table: 'word', key: this.#nextKey() } as const;
+      const row = { table: 'word', key: this.#nextJournalKey() } as const;
       write({ ...row, fields: { kind, delivery: key, ms, effects, requestedAt: now() } });
       let result: Promise<T> | undefined;
-      const spec = { description: `${kind} ${queue} ${id}.${delivery}`, time_ms: SETTLE_MS_MAX };
+      const spec = { description: `${kind} ${queue} ${id}.${delivery}`, durationMax_ms: SETTLE_MS_MAX };
       await this.#call(spec, [row, ...effects.map(journalRowOfMessage)], async () => {
         result = run();
         const value = await result;
@@ -303,7 +303,7 @@ export class JobClient {
   #recordProduce(message: Pick<ProduceRecord, 'queue' | 'priority' | 'delay_ms' | 'expire_ms' | 'dedup'>): string {
     const { dice, body_bytes, now, write } = this.#env;
     const marker = message.expire_ms === 0 && message.dedup === '' && this.#env.shouldPoison() ? POISON_MARKER : '';
-    const body = `${this.#nextKey()}${marker}`.padEnd(dice.below(body_bytes + 1), '.');
+    const body = `${this.#nextJournalKey()}${marker}`.padEnd(dice.below(body_bytes + 1), '.');
     write({ ...journalRowOfMessage(body), fields: { ...message, body, requestedAt: now() } });
     return body;
   }
@@ -327,8 +327,8 @@ export class JobClient {
     return controller.signal;
   }
 
-  #nextKey(): string {
-    return `${this.#client.clientId}.${this.#keyCount++}`;
+  #nextJournalKey(): string {
+    return `${this.#client.clientId}.${this.#journalKeyCount++}`;
   }
 }
 

@@ -13,10 +13,10 @@ const { s: S, x: X } = LOCK_MODES;
 
 /** The resource name (queue, lock, semaphore or key) and the two clients of one test case. */
 export interface PermissionCaseContext {
-  readonly name: string;
+  readonly resourceName: string;
   /** The client of the user whose permissions change. */
-  readonly user: Cluster;
-  readonly other: Cluster;
+  readonly userClient: Cluster;
+  readonly otherClient: Cluster;
 }
 
 export interface WaitCase {
@@ -33,14 +33,14 @@ export interface WaitCase {
   /** True if the operation needs no permission, so that only the removal of the user ends it. */
   readonly isAlwaysPermitted?: true;
   /** The error code with which the wait fails if its user is removed. Default: FORBIDDEN. */
-  readonly onRemoval?: string;
+  readonly userRemovalError?: string;
 }
 
 export interface HoldCase {
   hold(context: PermissionCaseContext): Promise<unknown>;
   isFree(context: PermissionCaseContext): Promise<boolean>;
   /** How long the hold can outlast the removal of its user, ms. Default: one second. */
-  readonly removal_ms?: number;
+  readonly releaseAfterRemoval_ms?: number;
 }
 
 const LONG_TIMEOUT_OPTIONS = { timeout_ms: LONG_WAIT_MS };
@@ -54,114 +54,148 @@ const succeeds = (call: Promise<unknown>) =>
 
 const acquire = (client: Cluster, name: string, mode: number, wait_ms = 0, owner = 1) =>
   client.command('lock.acquire', [owner, [[name, mode]], wait_ms, 0, 0, 0, ''], LONG_TIMEOUT_OPTIONS);
-const unlock = ({ other, name }: PermissionCaseContext) => other.command('lock.release', [1, name, 0, 0]);
-const isLockFree = ({ other, name }: PermissionCaseContext) => succeeds(acquire(other, name, X, 0, 2));
+const unlock = ({ otherClient, resourceName }: PermissionCaseContext) =>
+  otherClient.command('lock.release', [1, resourceName, 0, 0]);
+const isLockFree = ({ otherClient, resourceName }: PermissionCaseContext) =>
+  succeeds(acquire(otherClient, resourceName, X, 0, 2));
 
 const acquirePermit = (client: Cluster, name: string, wait_ms = 0) =>
   client.command('sem.acquire', [1, name, 1, wait_ms], LONG_TIMEOUT_OPTIONS);
-const isPermitFree = ({ other, name }: PermissionCaseContext) => succeeds(acquirePermit(other, name));
+const isPermitFree = ({ otherClient, resourceName }: PermissionCaseContext) =>
+  succeeds(acquirePermit(otherClient, resourceName));
 
-const enqueue = ({ other, name }: PermissionCaseContext) => other.queue(name).enqueue('job');
-const isQueued = async ({ other, name }: PermissionCaseContext) => (await other.queue(name).size()) === 1;
+const enqueue = ({ otherClient, resourceName }: PermissionCaseContext) =>
+  otherClient.queue(resourceName).enqueue('job');
+const hasOneMessage = async ({ otherClient, resourceName }: PermissionCaseContext) =>
+  (await otherClient.queue(resourceName).size()) === 1;
 const createMessageCase = (wait: WaitCase['wait']): WaitCase => ({
   wait,
   unblock: enqueue,
-  isStillAvailable: isQueued,
+  isStillAvailable: hasOneMessage,
 });
 
 const createEventCase = (operation: 'queue.listen' | 'queue.events'): WaitCase => ({
-  block: ({ other, name }) => other.command('queue.keep', [LONG_WAIT_MS], queueOptions(name)),
-  wait: ({ user, name }) => user.command(operation, [0, 10, LONG_WAIT_MS], queueOptions(name)),
+  block: ({ otherClient, resourceName }) =>
+    otherClient.command('queue.keep', [LONG_WAIT_MS], queueOptions(resourceName)),
+  wait: ({ userClient, resourceName }) =>
+    userClient.command(operation, [0, 10, LONG_WAIT_MS], queueOptions(resourceName)),
   async unblock(context) {
     await enqueue(context);
-    await (await context.other.queue(context.name).consume())[0]?.ack();
+    await (await context.otherClient.queue(context.resourceName).consume())[0]?.ack();
   },
 });
 
 /** Builds a case in which the other user owns the cache line and ignores the recall until `unblock`. */
 const createCacheLineCase = (wait: WaitCase['wait']): WaitCase => ({
-  block: async ({ other, name }) =>
-    ((await other.command('line.take', [TAKE_MODE.X, 0], keyOptions(name))).value as readonly number[])[0],
+  block: async ({ otherClient, resourceName }) =>
+    (
+      (await otherClient.command('line.take', [TAKE_MODE.X, 0], keyOptions(resourceName))).value as readonly number[]
+    )[0],
   wait,
-  unblock: ({ other, name }, grant) =>
-    other.command('line.give', [[name, grant as number, HELD_LINE_STATE.I, 0, null]], keyOptions(name)),
-  isStillAvailable: async ({ other, name }) => (await other.read('line.find', [], keyOptions(name))).value === null,
+  unblock: ({ otherClient, resourceName }, grant) =>
+    otherClient.command(
+      'line.give',
+      [[resourceName, grant as number, HELD_LINE_STATE.I, 0, null]],
+      keyOptions(resourceName),
+    ),
+  isStillAvailable: async ({ otherClient, resourceName }) =>
+    (await otherClient.read('line.find', [], keyOptions(resourceName))).value === null,
 });
 
 export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
-  'queue.dequeue': createMessageCase(({ user, name }) =>
-    user.command('queue.dequeue', [LONG_WAIT_MS], queueOptions(name)),
+  'queue.dequeue': createMessageCase(({ userClient, resourceName }) =>
+    userClient.command('queue.dequeue', [LONG_WAIT_MS], queueOptions(resourceName)),
   ),
-  'queue.take': createMessageCase(({ user, name }) => user.command('queue.take', [LONG_WAIT_MS], queueOptions(name))),
-  'queue.consume': createMessageCase(({ user, name }) =>
-    user.command('queue.consume', [1, LONG_WAIT_MS, 0, false], queueOptions(name)),
+  'queue.take': createMessageCase(({ userClient, resourceName }) =>
+    userClient.command('queue.take', [LONG_WAIT_MS], queueOptions(resourceName)),
+  ),
+  'queue.consume': createMessageCase(({ userClient, resourceName }) =>
+    userClient.command('queue.consume', [1, LONG_WAIT_MS, 0, false], queueOptions(resourceName)),
   ),
   'queue.listen': createEventCase('queue.listen'),
   'queue.events': createEventCase('queue.events'),
   'lock.acquire': {
-    block: ({ other, name }) => acquire(other, name, X),
-    wait: ({ user, name }) => acquire(user, name, X, LONG_WAIT_MS),
+    block: ({ otherClient, resourceName }) => acquire(otherClient, resourceName, X),
+    wait: ({ userClient, resourceName }) => acquire(userClient, resourceName, X, LONG_WAIT_MS),
     unblock: unlock,
     isStillAvailable: isLockFree,
   },
   'lock.convert': {
-    block: ({ user, other, name }) => Promise.all([acquire(other, name, S), acquire(user, name, S)]),
-    wait: ({ user, name }) => user.command('lock.convert', [1, name, X, LONG_WAIT_MS, 0], LONG_TIMEOUT_OPTIONS),
+    block: ({ userClient, otherClient, resourceName }) =>
+      Promise.all([acquire(otherClient, resourceName, S), acquire(userClient, resourceName, S)]),
+    wait: ({ userClient, resourceName }) =>
+      userClient.command('lock.convert', [1, resourceName, X, LONG_WAIT_MS, 0], LONG_TIMEOUT_OPTIONS),
     unblock: unlock,
     isStillAvailable: isLockFree,
   },
   'lock.news': {
-    wait: ({ user }) => user.command('lock.news', [0, LONG_WAIT_MS], LONG_TIMEOUT_OPTIONS),
-    unblock: ({ user }) => succeeds(user.command('lock.news', [0, 0])),
+    wait: ({ userClient }) => userClient.command('lock.news', [0, LONG_WAIT_MS], LONG_TIMEOUT_OPTIONS),
+    unblock: ({ userClient }) => succeeds(userClient.command('lock.news', [0, 0])),
     isAlwaysPermitted: true,
   },
   'sem.acquire': {
-    block: ({ other, name }) => other.command('sem.set', [name, 1]).then(() => acquirePermit(other, name)),
-    wait: ({ user, name }) => acquirePermit(user, name, LONG_WAIT_MS),
-    unblock: ({ other, name }) => other.command('sem.release', [1, name, 1]),
+    block: ({ otherClient, resourceName }) =>
+      otherClient.command('sem.set', [resourceName, 1]).then(() => acquirePermit(otherClient, resourceName)),
+    wait: ({ userClient, resourceName }) => acquirePermit(userClient, resourceName, LONG_WAIT_MS),
+    unblock: ({ otherClient, resourceName }) => otherClient.command('sem.release', [1, resourceName, 1]),
     isStillAvailable: isPermitFree,
   },
-  'line.take': createCacheLineCase(({ user, name }) => user.command('line.take', [TAKE_MODE.S, 0], keyOptions(name))),
-  'line.read': createCacheLineCase(({ user, name }) => user.command('line.read', [], keyOptions(name))),
-  'line.write': createCacheLineCase(({ user, name }) =>
-    user.command('line.write', [encode(1), 0, null], keyOptions(name)),
+  'line.take': createCacheLineCase(({ userClient, resourceName }) =>
+    userClient.command('line.take', [TAKE_MODE.S, 0], keyOptions(resourceName)),
   ),
-  'line.update': createCacheLineCase(({ user, name }) => user.command('line.update', [encode(1), 0], keyOptions(name))),
+  'line.read': createCacheLineCase(({ userClient, resourceName }) =>
+    userClient.command('line.read', [], keyOptions(resourceName)),
+  ),
+  'line.write': createCacheLineCase(({ userClient, resourceName }) =>
+    userClient.command('line.write', [encode(1), 0, null], keyOptions(resourceName)),
+  ),
+  'line.update': createCacheLineCase(({ userClient, resourceName }) =>
+    userClient.command('line.update', [encode(1), 0], keyOptions(resourceName)),
+  ),
 };
 
 export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
   'queue.consume': {
-    hold: (context) => enqueue(context).then(() => context.user.queue(context.name).consume()),
-    isFree: async ({ other, name }) => (await other.queue(name).consume())[0]?.failures === 0,
+    hold: (context) => enqueue(context).then(() => context.userClient.queue(context.resourceName).consume()),
+    isFree: async ({ otherClient, resourceName }) =>
+      (await otherClient.queue(resourceName).consume())[0]?.failures === 0,
   },
-  'lock.acquire': { hold: ({ user, name }) => acquire(user, name, X), isFree: isLockFree },
+  'lock.acquire': { hold: ({ userClient, resourceName }) => acquire(userClient, resourceName, X), isFree: isLockFree },
   'lock.convert': {
-    hold: ({ user, name }) => acquire(user, name, S).then(() => user.command('lock.convert', [1, name, X, 0, 0])),
+    hold: ({ userClient, resourceName }) =>
+      acquire(userClient, resourceName, S).then(() => userClient.command('lock.convert', [1, resourceName, X, 0, 0])),
     isFree: isLockFree,
   },
   'sem.acquire': {
-    hold: ({ user, name }) => user.command('sem.set', [name, 1]).then(() => acquirePermit(user, name)),
+    hold: ({ userClient, resourceName }) =>
+      userClient.command('sem.set', [resourceName, 1]).then(() => acquirePermit(userClient, resourceName)),
     isFree: isPermitFree,
   },
   'line.take': {
-    hold: ({ user, name }) => user.nearCache().get(name),
-    isFree: async ({ other, name }) => (await other.read('line.find', [], keyOptions(name))).value === null,
+    hold: ({ userClient, resourceName }) => userClient.nearCache().get(resourceName),
+    isFree: async ({ otherClient, resourceName }) =>
+      (await otherClient.read('line.find', [], keyOptions(resourceName))).value === null,
     // A near cache serves hits until its lease of 3 seconds ends.
-    removal_ms: 4000,
+    releaseAfterRemoval_ms: 4000,
   },
 };
 
 /** Blocking calls that are more than a single command: a fenced dequeue, and a read through a node's cache. */
 export const COMPOUND_WAIT_CASES: Readonly<Record<string, WaitCase>> = {
   'a fenced command': {
-    wait: ({ user, name }) =>
-      user.command('queue.dequeue', [LONG_WAIT_MS], { ...queueOptions(`kept:for-${name}`), fence: `${name}:1000000` }),
-    unblock: (context) => enqueue({ ...context, name: `kept:for-${context.name}` }),
-    isStillAvailable: (context) => isQueued({ ...context, name: `kept:for-${context.name}` }),
+    wait: ({ userClient, resourceName }) =>
+      userClient.command('queue.dequeue', [LONG_WAIT_MS], {
+        ...queueOptions(`kept:for-${resourceName}`),
+        fence: `${resourceName}:1000000`,
+      }),
+    unblock: (context) => enqueue({ ...context, resourceName: `kept:for-${context.resourceName}` }),
+    isStillAvailable: (context) => hasOneMessage({ ...context, resourceName: `kept:for-${context.resourceName}` }),
   },
   "a read of a node's cache": {
-    ...createCacheLineCase(({ user, name }) => user.cache().get(name, { timeout_ms: LONG_WAIT_MS })),
+    ...createCacheLineCase(({ userClient, resourceName }) =>
+      userClient.cache().get(resourceName, { timeout_ms: LONG_WAIT_MS }),
+    ),
     isStillAvailable: async () => true,
-    onRemoval: 'LOGIN_FAILED',
+    userRemovalError: 'LOGIN_FAILED',
   },
 };

@@ -5,7 +5,7 @@ import { findPlacementProblem } from './placement-checks.js';
 import { makeLeader, membersOf, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
 /** Service must resume within this time after the network recovers, in ms. */
-const RESUME_MS_MAX = 3000;
+const RECOVERY_MS_MAX = 3000;
 /** Bandwidth of a slow link: 500 kbit/s. */
 const SLOW_BYTES_PER_MS = 62.5;
 
@@ -41,7 +41,7 @@ describe('network links', () => {
   it('replaces blackholed connections between nodes within 3 s', async () => {
     const { cluster, timeToEnqueue } = await startWithClient();
     forEachPair(cluster.ids, (a, b) => cluster.network.blackhole(a, b));
-    expect(await timeToEnqueue()).to.be.below(RESUME_MS_MAX);
+    expect(await timeToEnqueue()).to.be.below(RECOVERY_MS_MAX);
   });
 
   it('accepts an enqueue within 3 s after a partition of any length heals @long', async () => {
@@ -52,7 +52,7 @@ describe('network links', () => {
       await cluster.advance(duration_ms);
       forEachPair(endpoints, (a, b) => cluster.network.blackhole(a, b));
       cluster.heal();
-      expect(await timeToEnqueue(), `after ${duration_ms} ms`).to.be.below(RESUME_MS_MAX);
+      expect(await timeToEnqueue(), `after ${duration_ms} ms`).to.be.below(RECOVERY_MS_MAX);
     }
   });
 
@@ -72,7 +72,7 @@ describe('network links', () => {
     await cluster.advance(5200);
     for (const id of cluster.ids) cluster.network.blackhole('a', id);
     for (const id of cluster.ids) cluster.resume(id);
-    expect(await timeToEnqueue()).to.be.below(RESUME_MS_MAX);
+    expect(await timeToEnqueue()).to.be.below(RECOVERY_MS_MAX);
   });
 
   it('reports a timeout on both nodes while one direction of their link is blocked', async () => {
@@ -84,7 +84,7 @@ describe('network links', () => {
     cluster.network.block('n2', 'n3');
     await cluster.until(() => causes().join() === 'timeout,timeout', 15_000);
     cluster.heal();
-    await cluster.until(() => causes().join() === ',', RESUME_MS_MAX);
+    await cluster.until(() => causes().join() === ',', RECOVERY_MS_MAX);
   });
 
   it('reports that a stopped member refuses connections', async () => {

@@ -231,12 +231,12 @@ export class LockCalls {
   async revoke(client: Cluster, lock: string, after_ms: number, timeout_ms: number): Promise<void> {
     const endRevoke = this.clientHolds.beginRevoke(lock);
     const send = async (): Promise<CallResult<unknown>> => {
-      const { value, ...from } = await client.command('lock.revoke', [lock, after_ms], { timeout_ms });
-      return { output: value, from };
+      const { value, ...logPosition } = await client.command('lock.revoke', [lock, after_ms], { timeout_ms });
+      return { output: value, logPosition };
     };
     const description = `revokes ${lock} after ${after_ms} ms`;
     const listener = { ok: endRevoke, rejected: endRevoke, unknown: () => {} };
-    await this.calls.call(client, { description, time_ms: timeout_ms, mustSucceed: false }, send, listener);
+    await this.calls.call(client, { description, durationMax_ms: timeout_ms, mustSucceed: false }, send, listener);
   }
 
   /** Waits for `ms` on the client's clock. If the client is paused, the wait does not end before it resumes. */
@@ -277,7 +277,7 @@ export class LockCalls {
     };
     await this.calls.call(
       client,
-      { description, time_ms: RELEASE_TIMEOUT_MS, mustSucceed: false, allowedErrors: LOCK_LOST_CODES },
+      { description, durationMax_ms: RELEASE_TIMEOUT_MS, mustSucceed: false, allowedErrors: LOCK_LOST_CODES },
       send,
       {
         ok: () => {
@@ -368,7 +368,7 @@ export class LockCalls {
     { timeout_ms, wait_ms, mustSucceed = false }: LockRequestSettings,
     allowedErrors: ReadonlySet<string>,
   ) {
-    return { description, time_ms: timeout_ms + wait_ms, mustSucceed, allowedErrors };
+    return { description, durationMax_ms: timeout_ms + wait_ms, mustSucceed, allowedErrors };
   }
 
   /** Returns the error codes that contention with other owners can cause for a request. */

@@ -25,7 +25,7 @@ const EXCLUSIVE_MODE = 3;
 interface HoldSnapshot {
   readonly hold: HoldRecord;
   readonly mode: number;
-  readonly end: number;
+  readonly expiresAt: number;
 }
 
 /**
@@ -43,10 +43,10 @@ interface DeadlockParticipant {
 /** The holders and waiters of all locks after one entry. */
 interface LockSnapshot {
   /** The holds, by lock name and then by owner. */
-  readonly held: ReadonlyMap<string, ReadonlyMap<LockOwner, HoldSnapshot>>;
+  readonly holdsByLock: ReadonlyMap<string, ReadonlyMap<LockOwner, HoldSnapshot>>;
   readonly requests: readonly LockRequest[];
   /** The `birthIndex` of each lock owner, by owner name. A higher index means a younger owner. */
-  readonly births: ReadonlyMap<string, number>;
+  readonly birthIndexByOwner: ReadonlyMap<string, number>;
 }
 
 /** Checks the lock tables while the coordination group's log is replayed. */
@@ -55,23 +55,23 @@ export class LockChecker {
   readonly #sessions: SessionService;
   readonly #state: LockTables;
   /** The table of events that notify sessions of changes to their holds. */
-  readonly #events: Table<readonly [number, number], { readonly owner: number; readonly lock: string }>;
+  readonly #lockEventTable: Table<readonly [number, number], { readonly owner: number; readonly lock: string }>;
   /** Requests to convert a held lock to a stronger mode. They take priority over all other waiters. */
   readonly #conversions = new WeakSet<RequestItem>();
-  #previousSnapshot: LockSnapshot = { held: new Map(), requests: [], births: new Map() };
+  #previousSnapshot: LockSnapshot = { holdsByLock: new Map(), requests: [], birthIndexByOwner: new Map() };
   /** The last fencing token of each lock. */
   readonly #lastTokens = new Map<string, number>();
   /**
    * By lock name, the cluster time until which the lock must not be granted, because its holder died and had set a lock
    * delay.
    */
-  readonly #delayedUntil = new Map<string, number>();
+  readonly #lockDelayEnds = new Map<string, number>();
 
   constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
     this.#machine = machine;
     this.#sessions = sessions;
     this.#state = new LockTables(tables);
-    this.#events = openLockEvents(tables);
+    this.#lockEventTable = openLockEvents(tables);
   }
 
   /** Checks all lock invariants after an entry has been applied. @throws InvariantViolation */
@@ -80,16 +80,16 @@ export class LockChecker {
     const requests = [...this.#state.requests.scan()].map(([, request]) => request);
     const owners = [...requests, ...locks.flatMap(({ holds }) => holds)].map(({ owner }) => owner);
     const current: LockSnapshot = {
-      held: new Map(
+      holdsByLock: new Map(
         locks.map(({ name, holds }) => [name, new Map(holds.map((hold) => [hold.owner, snapshotHold(hold)]))]),
       ),
       requests,
-      births: new Map(owners.map((owner) => [ownerNameOf(owner), owner.birthIndex])),
+      birthIndexByOwner: new Map(owners.map((owner) => [ownerNameOf(owner), owner.birthIndex])),
     };
     for (const request of requests)
       if (!this.#previousSnapshot.requests.includes(request))
         for (const item of request.items)
-          if (current.held.get(item.lock.name)?.has(request.owner)) this.#conversions.add(item);
+          if (current.holdsByLock.get(item.lock.name)?.has(request.owner)) this.#conversions.add(item);
     for (const lock of locks) {
       this.#checkHolders(lock, at);
       this.#checkToken(lock, at);
@@ -106,7 +106,7 @@ export class LockChecker {
 
   // Every holder must have an open session, be within its time limit, and be compatible with the other holders.
   #checkHolders({ name, holds }: LockRecord, { time }: LogPosition): void {
-    const before = this.#previousSnapshot.held.get(name);
+    const before = this.#previousSnapshot.holdsByLock.get(name);
     for (const hold of holds) {
       const { owner, mode, expiresAt } = hold;
       const description = `${name} is held by ${ownerNameOf(owner)}`;
@@ -117,7 +117,7 @@ export class LockChecker {
       const other = holds.find((candidate) => candidate !== hold && !areCompatible(candidate.mode, mode));
       if (other !== undefined)
         throw new InvariantViolation(`Exclusion: ${description} and by ${ownerNameOf(other.owner)}`);
-      const remaining_ms = (this.#delayedUntil.get(name) ?? 0) - time;
+      const remaining_ms = (this.#lockDelayEnds.get(name) ?? 0) - time;
       if (remaining_ms > 0 && before?.get(owner)?.hold !== hold)
         throw new InvariantViolation(
           `${description} ${remaining_ms} ms before the end of the lock delay that its dead holder had set`,
@@ -131,7 +131,7 @@ export class LockChecker {
     const last = this.#lastTokens.get(name) ?? 0;
     if (holds.length === 0) return;
     this.#lastTokens.set(name, token);
-    const before = [...(this.#previousSnapshot.held.get(name)?.values() ?? [])];
+    const before = [...(this.#previousSnapshot.holdsByLock.get(name)?.values() ?? [])];
     const remaining = before.filter(({ hold }) => holds.includes(hold));
     const wasExclusive = before.some(({ mode }) => mode === EXCLUSIVE_MODE);
     const isExclusive = holds.some(({ mode }) => mode === EXCLUSIVE_MODE);
@@ -149,7 +149,7 @@ export class LockChecker {
 
   // A request must not be granted before an earlier one that still waits and conflicts with it.
   #checkGrantOrder({ name, holds }: LockRecord, requests: readonly LockRequest[], { index }: LogPosition): void {
-    const before = this.#previousSnapshot.held.get(name);
+    const before = this.#previousSnapshot.holdsByLock.get(name);
     for (const { owner, mode } of holds) {
       const previousMode = before?.get(owner)?.mode ?? 0;
       if (previousMode >= mode) continue;
@@ -203,7 +203,7 @@ export class LockChecker {
     const cycle = details['cycle'] as readonly DeadlockParticipant[];
     const names = cycle.map((one) => `${one.session}/${one.owner}`);
     const birth = Number(details['birth']);
-    const younger = names.find((one) => (this.#previousSnapshot.births.get(one) ?? 0) > birth);
+    const younger = names.find((one) => (this.#previousSnapshot.birthIndexByOwner.get(one) ?? 0) > birth);
     if (younger !== undefined)
       throw new InvariantViolation(
         `the deadlock victim has birth ${birth}, but ${younger} is younger, in the cycle ${names}`,
@@ -215,12 +215,12 @@ export class LockChecker {
   }
 
   // If a hold expires, the owner's session must get an event about it.
-  #checkExpiryEvents({ held }: LockSnapshot, { time }: LogPosition): void {
-    for (const [name, holds] of this.#previousSnapshot.held) {
-      for (const [owner, { hold, end }] of holds) {
-        if (end === 0 || end > time || held.get(name)?.get(owner)?.hold === hold) continue;
+  #checkExpiryEvents({ holdsByLock }: LockSnapshot, { time }: LogPosition): void {
+    for (const [name, holds] of this.#previousSnapshot.holdsByLock) {
+      for (const [owner, { hold, expiresAt }] of holds) {
+        if (expiresAt === 0 || expiresAt > time || holdsByLock.get(name)?.get(owner)?.hold === hold) continue;
         const { session, number } = owner;
-        const rows = [...this.#events.scan([session, 0], [session + 1, 0])].map(([, row]) => row);
+        const rows = [...this.#lockEventTable.scan([session, 0], [session + 1, 0])].map(([, row]) => row);
         if (this.#sessions.isOpen(session) && !rows.some((row) => row.owner === number && row.lock === name))
           throw new InvariantViolation(`the hold of ${ownerNameOf(owner)} on ${name} expired without an event`);
       }
@@ -275,11 +275,11 @@ export class LockChecker {
   }
 
   #recordDelays(ended: readonly number[], { time }: LogPosition): void {
-    for (const [name, holds] of this.#previousSnapshot.held) {
-      for (const { hold, end } of holds.values()) {
+    for (const [name, holds] of this.#previousSnapshot.holdsByLock) {
+      for (const { hold, expiresAt } of holds.values()) {
         const { owner, delay_ms } = hold;
-        if (!ended.includes(owner.session) || delay_ms === 0 || (end > 0 && end <= time)) continue;
-        this.#delayedUntil.set(name, Math.max(this.#delayedUntil.get(name) ?? 0, time + delay_ms));
+        if (!ended.includes(owner.session) || delay_ms === 0 || (expiresAt > 0 && expiresAt <= time)) continue;
+        this.#lockDelayEnds.set(name, Math.max(this.#lockDelayEnds.get(name) ?? 0, time + delay_ms));
       }
     }
   }
@@ -291,7 +291,7 @@ function areCompatible(a: number, b: number): boolean {
 }
 
 function snapshotHold(hold: HoldRecord): HoldSnapshot {
-  return { hold, mode: hold.mode, end: hold.expiresAt };
+  return { hold, mode: hold.mode, expiresAt: hold.expiresAt };
 }
 
 function ownerNameOf({ session, number }: LockOwner): string {

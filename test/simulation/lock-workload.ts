@@ -28,7 +28,7 @@ const POLL_INTERVAL_MS = 200;
 /** Name of a lock that is reserved for the liveness probe, so that it is never contended. */
 const PROBE_LOCK = 'other';
 /** Probability that a read action floods a shard with fencing tokens, in seeds that enable floods. */
-const TOKEN_FLOOD_SHARE = 0.005;
+const TOKEN_FLOOD_PROBABILITY = 0.005;
 /**
  * Modes in which locks of kind 'mixed' are acquired. Together with `CONVERSION_MODES`, the weights make many owners
  * share a lock and then want it exclusively.
@@ -46,7 +46,7 @@ export class LockWorkload implements ClientWorkload {
   readonly #dice: Dice;
   readonly #fencedResources: FencedResources;
   /** Number of lock or semaphore actions in progress, by client. */
-  readonly #activeActions = new Map<string, number>();
+  readonly #activeActionsByClient = new Map<string, number>();
   #hasSemaphore = false;
 
   constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice) {
@@ -65,11 +65,11 @@ export class LockWorkload implements ClientWorkload {
 
   runRandomAction(client: Cluster): Promise<void> {
     const { clientId } = client;
-    const busy = this.#activeActions.get(clientId) ?? 0;
+    const busy = this.#activeActionsByClient.get(clientId) ?? 0;
     if (busy >= ACTIONS_PER_CLIENT_MAX || this.#dice.happens(0.28)) return this.#runReadAction(client);
-    this.#activeActions.set(clientId, busy + 1);
+    this.#activeActionsByClient.set(clientId, busy + 1);
     return this.#runLockAction(client).finally(() =>
-      this.#activeActions.set(clientId, (this.#activeActions.get(clientId) ?? 1) - 1),
+      this.#activeActionsByClient.set(clientId, (this.#activeActionsByClient.get(clientId) ?? 1) - 1),
     );
   }
 
@@ -127,7 +127,7 @@ export class LockWorkload implements ClientWorkload {
 
   #runReadAction(client: Cluster): Promise<void> {
     const dice = this.#dice;
-    if (this.#config.locks.hasTokenFloods && dice.happens(TOKEN_FLOOD_SHARE))
+    if (this.#config.locks.hasTokenFloods && dice.happens(TOKEN_FLOOD_PROBABILITY))
       return this.#fencedResources.floodWithTokens(client);
     return dice.happens(0.2) ? this.#fencedResources.readWithOldFence(client) : this.#inspectLock(client);
   }
@@ -205,13 +205,15 @@ export class LockWorkload implements ClientWorkload {
     if (!this.#hasSemaphore) {
       const timeout_ms = TIMEOUT_MS_MAX;
       const send = async (): Promise<CallResult<unknown>> => {
-        const { value, ...from } = await client.command('sem.set', [SEMAPHORE_NAME, PERMIT_LIMIT], { timeout_ms });
-        return { output: value, from };
+        const { value, ...logPosition } = await client.command('sem.set', [SEMAPHORE_NAME, PERMIT_LIMIT], {
+          timeout_ms,
+        });
+        return { output: value, logPosition };
       };
       const description = `creates ${SEMAPHORE_NAME}`;
       const code = await this.calls.call(
         client,
-        { description, time_ms: timeout_ms, mustSucceed: false },
+        { description, durationMax_ms: timeout_ms, mustSucceed: false },
         send,
         IGNORE_OUTCOME,
       );
@@ -246,12 +248,12 @@ export class LockWorkload implements ClientWorkload {
     const isFenced = ownHold !== undefined && 'fence' in ownHold.handle && kind !== 'mixed' && dice.happens(0.5);
     const fence = isFenced ? { fence: ownHold.handle.fence } : {};
     const send = async (): Promise<CallResult<unknown>> => {
-      const { value, ...from } = await client.read('lock.find', [name], { timeout_ms, ...fence });
-      return { output: value, from };
+      const { value, ...logPosition } = await client.read('lock.find', [name], { timeout_ms, ...fence });
+      return { output: value, logPosition };
     };
     const description = `reads ${name}${isFenced ? ' fenced' : ''}`;
     const isHeld = () => ownHold !== undefined && this.#locks.clientHolds.isHeld(ownHold);
-    const spec = { description, time_ms: timeout_ms, mustSucceed: false, allowedErrors: FENCED_ERRORS };
+    const spec = { description, durationMax_ms: timeout_ms, mustSucceed: false, allowedErrors: FENCED_ERRORS };
     const before = isHeld();
     await this.calls.call(client, spec, send, {
       ...IGNORE_OUTCOME,
@@ -261,7 +263,7 @@ export class LockWorkload implements ClientWorkload {
           throw new InvariantViolation(`${ownHold?.owner} holds ${name}, but a read does not list it as a holder`);
       },
       rejected: (code) => {
-        if (code === 'FENCED' && ownHold !== undefined) this.#fencedResources.checkFenced(ownHold);
+        if (code === 'FENCED' && ownHold !== undefined) this.#fencedResources.checkNoLongerHeld(ownHold);
       },
     });
   }
@@ -298,7 +300,7 @@ export class LockWorkload implements ClientWorkload {
   }
 
   #holdForAWhile(client: Cluster): Promise<void> {
-    return this.#locks.sleep(client, this.#dice.between(0, 2 * this.#config.locks.held_ms));
+    return this.#locks.sleep(client, this.#dice.between(0, 2 * this.#config.locks.holdDuration_ms));
   }
 
   #drawSettings(): LockRequestSettings {
@@ -308,7 +310,7 @@ export class LockWorkload implements ClientWorkload {
     return {
       timeout_ms: this.#drawTimeout(),
       wait_ms,
-      ...(locks.hasRevocations && dice.happens(0.2) && { hold_ms: 1 + dice.below(4 * locks.held_ms) }),
+      ...(locks.hasRevocations && dice.happens(0.2) && { hold_ms: 1 + dice.below(4 * locks.holdDuration_ms) }),
       ...(dice.happens(0.15) && { delay_ms: dice.below(3000) }),
       ...(dice.happens(0.08) && { cancelAfter_ms: dice.below(300) }),
     };

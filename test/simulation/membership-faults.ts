@@ -16,7 +16,7 @@ const REMOVAL_DELAY_MS_MAX = 20_000;
 
 export const MEMBERSHIP_FAULTS = {
   'a node joins': ({ cluster, config }) => {
-    const joined = cluster.ids.length - config.ids.length;
+    const joined = cluster.ids.length - config.nodeIds.length;
     if (joined < config.newcomers) cluster.join(`n${cluster.ids.length + 1}`);
     return noCleanup;
   },

@@ -150,7 +150,7 @@ describe('membership changes', () => {
   });
 
   it('replaces a paused node even though its connections stay open', async () => {
-    const { cluster } = await startUnderLoad({ ids: ['n1', 'n2', 'n3', 'n4'], replace_ms: 3000 });
+    const { cluster } = await startUnderLoad({ nodeIds: ['n1', 'n2', 'n3', 'n4'], replace_ms: 3000 });
     await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4');
     const shards = () => cluster.groups.filter((group) => group !== 'c' && cluster.groupMembers(group).includes('n4'));
     expect(shards()).not.to.deep.equal([]);
@@ -159,7 +159,7 @@ describe('membership changes', () => {
   });
 
   it('makes hasQuorumAfterLeave return false if lost and corruptible nodes would be a majority after the removal', async () => {
-    const { cluster, load } = await startUnderLoad({ ids: ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'] });
+    const { cluster, load } = await startUnderLoad({ nodeIds: ['n1', 'n2', 'n3', 'n4', 'n5', 'n6'] });
     await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4', 'n5', 'n6');
     const isHealthy = (id: string) => id !== 'n5' && !cluster.isRetired(id);
     expect(hasQuorumAfterLeave(cluster, 'n4', isHealthy)).to.equal(true);

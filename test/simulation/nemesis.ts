@@ -9,21 +9,21 @@ const FAULT_DURATION_MS_MAX = 8000;
 /** Maximum delay before a node that exited with an error is restarted, in ms. */
 const RESTART_DELAY_MS_MAX = 2000;
 /** Number of successful syncs after a misdirected write until a gap in the log makes it detectable. */
-const SYNCS_UNTIL_DETECTABLE = 2;
+const MISDIRECT_DETECTION_SYNCS = 2;
 
 export class Nemesis {
   readonly #context: FaultContext;
   #stopped = false;
   readonly #healedNodes = new Set<string>();
-  #faultEvents = 0;
+  #faultEventCount = 0;
 
-  constructor(context: Omit<FaultContext, 'after' | 'sendOperatorRequest' | 'isOperatorBusy' | 'faultEvents'>) {
+  constructor(context: Omit<FaultContext, 'after' | 'sendOperatorRequest' | 'isOperatorBusy' | 'faultEventCount'>) {
     const { cluster } = context;
     const operator = new Operator(cluster);
     this.#context = {
       ...context,
       after: (ms, task) => this.#after(ms, task),
-      faultEvents: () => this.#faultEvents,
+      faultEventCount: () => this.#faultEventCount,
       isOperatorBusy: () => operator.isBusy,
       sendOperatorRequest: (name, argument) =>
         void operator.request(name, argument).catch((error) => cluster.fail(error)),
@@ -65,10 +65,10 @@ export class Nemesis {
     if (name === undefined) return;
     cluster.note(`fault: ${name}`);
     cluster.count(name);
-    this.#faultEvents++;
+    this.#faultEventCount++;
     const undo = CLUSTER_FAULTS[name](this.#context);
     this.#after(dice.between(FAULT_DURATION_MS_MIN, FAULT_DURATION_MS_MAX), () => {
-      if (undo !== noCleanup) this.#faultEvents++;
+      if (undo !== noCleanup) this.#faultEventCount++;
       undo();
     });
   }
@@ -82,7 +82,7 @@ export class Nemesis {
     // Do not restart a node that was removed from the cluster, or that uses another member's name.
     if (code === 'REMOVED' || code === 'NAME_TAKEN') return;
     const isIdentityLost = path.includes('/identity');
-    if (isIdentityLost || cluster.disk(id).faults.syncsSinceMisdirect < SYNCS_UNTIL_DETECTABLE) cluster.retire(id);
+    if (isIdentityLost || cluster.disk(id).faults.syncsSinceMisdirect < MISDIRECT_DETECTION_SYNCS) cluster.retire(id);
     else if (this.#healedNodes.has(id)) cluster.time.schedule(0, () => cluster.start(id), null);
     else if (error !== null) this.#after(dice.fraction() * RESTART_DELAY_MS_MAX, () => cluster.start(id));
   }

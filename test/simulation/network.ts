@@ -126,7 +126,7 @@ export class SimulatedNetwork {
 
   /** Resets every connection between two processes at `a`. `b` does not notice while traffic from `a` is blocked. */
   resetOneSide(a: string, b: string): void {
-    for (const connection of [...this.#connections]) if (connection.connects(a, b)) connection.drop(a);
+    for (const connection of [...this.#connections]) if (connection.connects(a, b)) connection.resetAtProcess(a);
   }
 
   /** Resets every connection between two processes in the middle of its current or next transfer. */

@@ -33,7 +33,7 @@ import type { ProcessClock, SimulatedProcess } from './time.js';
 
 /** The settings of a simulated cluster. */
 export interface SimulationOptions {
-  readonly ids?: readonly string[];
+  readonly nodeIds?: readonly string[];
   readonly raft?: Partial<RaftSettings>;
   /** Overrides of the Raft settings, by node ID. */
   readonly raftByNode?: Readonly<Record<string, Partial<RaftSettings>>>;
@@ -122,7 +122,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
       isRolledBack: (id) => this.machine(id).isRolledBack,
     });
     this.network.tap = (from, to, body) => this.#onFrameSent(from, to, body);
-    this.#initialMembers = options.ids ?? ['n1', 'n2', 'n3'];
+    this.#initialMembers = options.nodeIds ?? ['n1', 'n2', 'n3'];
     for (const id of this.#initialMembers) this.#createMachine(id, false);
   }
 

@@ -11,7 +11,7 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import type { SimulatedCluster } from './cluster.js';
 
 /** Maximum ratio of a node's replica count to the mean. The resulting limit is rounded up. */
-const LOAD_RATIO_MAX = 1.25;
+const REPLICA_IMBALANCE_MAX = 1.25;
 
 /**
  * True if the nodes that `has` selects are a quorum of every Raft group, in both its current and its target
@@ -89,7 +89,7 @@ export function findPlacementProblem(cluster: SimulatedCluster, copies: number):
   }
   if (loads.size > members.length) return `shards are on ${[...loads.keys()]}, but the members are ${members}`;
   const mean = (placements.length * Math.min(copies, members.length)) / members.length;
-  const [overloaded] = [...loads].filter(([, load]) => load > Math.ceil(LOAD_RATIO_MAX * mean));
+  const [overloaded] = [...loads].filter(([, load]) => load > Math.ceil(REPLICA_IMBALANCE_MAX * mean));
   // Skip the load check if zones constrain the placement, because the nodes of a small zone must take more than their
   // share.
   if (overloaded !== undefined && !hasZoneChoice(members, zoneOf))

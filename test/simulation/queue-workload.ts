@@ -29,7 +29,7 @@ const POLL_INTERVAL_MS = 100;
  * Probability that an enqueue can choose among all queues. Other enqueues skip the last queue, so that it is mostly
  * empty.
  */
-const ANY_QUEUE_SHARE = 0.05;
+const ANY_QUEUE_PROBABILITY = 0.05;
 
 /** Error code that is allowed if a call names a node that joined after the client started, or that was removed. */
 const ALLOWED_NODE_ERRORS: ReadonlySet<string> = new Set(['UNKNOWN_NODE']);
@@ -47,7 +47,7 @@ interface QueueCall {
 }
 
 /** Settings for a plain call: not cancelled, and not sent to a specific node. */
-const PLAIN_CALL = { mustSucceed: false, cancelAfter_ms: Number.POSITIVE_INFINITY, node: '' };
+const CALL_DEFAULTS = { mustSucceed: false, cancelAfter_ms: Number.POSITIVE_INFINITY, node: '' };
 
 export class QueueWorkload implements ClientWorkload {
   readonly calls: CallChecker;
@@ -63,7 +63,7 @@ export class QueueWorkload implements ClientWorkload {
   readonly #sessionByOutput = new Map<QueueOutput, number>();
   /** Sessions that had expired up to index `#checkedIndex` of the coordination group. */
   readonly #expiredSessions = new Set<number>();
-  #checkedIndex = 0;
+  #expiryCheckedIndex = 0;
   #bodyCount = 0;
 
   constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice) {
@@ -80,7 +80,7 @@ export class QueueWorkload implements ClientWorkload {
 
   runWithLongTimeout(client: Cluster): Promise<unknown> {
     const request: QueueCall = {
-      ...PLAIN_CALL,
+      ...CALL_DEFAULTS,
       queue: this.#pickQueue(),
       input: this.#drawEnqueue(),
       timeout_ms: LONG_TIMEOUT_MS,
@@ -89,7 +89,7 @@ export class QueueWorkload implements ClientWorkload {
   }
 
   probe(client: Cluster, timeout_ms: number): Promise<string> {
-    return this.#call(client, { ...PLAIN_CALL, queue: this.#pickQueue(), input: this.#drawEnqueue(), timeout_ms });
+    return this.#call(client, { ...CALL_DEFAULTS, queue: this.#pickQueue(), input: this.#drawEnqueue(), timeout_ms });
   }
 
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
@@ -103,7 +103,7 @@ export class QueueWorkload implements ClientWorkload {
       await new Promise<void>((resolve) => time.schedule(POLL_INTERVAL_MS, resolve, this.#cluster.testProcess));
     }
     for (const queue of this.#config.queues) {
-      const request: QueueCall = { ...PLAIN_CALL, queue, input: { op: 'dequeue' }, timeout_ms };
+      const request: QueueCall = { ...CALL_DEFAULTS, queue, input: { op: 'dequeue' }, timeout_ms };
       for (let empty = false; !empty; ) {
         const code = await this.#call(client, request, (output) => {
           empty = output === null;
@@ -151,10 +151,10 @@ export class QueueWorkload implements ClientWorkload {
     const where = this.#config.queues.length > 1 ? ` ${queue}` : '';
     const description = `${input.op === 'enqueue' ? `enqueue ${input.body.replace(/\.+$/, '')}` : input.op}${where}`;
     // A dequeue can take its wait time in addition to its timeout.
-    const time_ms = input.op === 'dequeue' ? timeout_ms + (input.wait_ms ?? 0) : timeout_ms;
+    const durationMax_ms = input.op === 'dequeue' ? timeout_ms + (input.wait_ms ?? 0) : timeout_ms;
     return this.calls.call(
       client,
-      { description, time_ms, mustSucceed, allowedErrors: ALLOWED_NODE_ERRORS },
+      { description, durationMax_ms, mustSucceed, allowedErrors: ALLOWED_NODE_ERRORS },
       () => this.#send(client, request),
       {
         ok: (output) => {
@@ -179,14 +179,14 @@ export class QueueWorkload implements ClientWorkload {
     };
     switch (input.op) {
       case 'enqueue': {
-        const { value, ...from } = await client.command('queue.enqueue', [encode(input.body)], options);
-        return { output: Number(value), from };
+        const { value, ...logPosition } = await client.command('queue.enqueue', [encode(input.body)], options);
+        return { output: Number(value), logPosition };
       }
       case 'dequeue': {
         const wait_ms = input.wait_ms ?? 0;
         const waiting = { ...options, timeout_ms: timeout_ms + wait_ms };
-        const { value, ...from } = await client.command('queue.dequeue', [wait_ms], waiting);
-        if (value === null) return { output: null, from };
+        const { value, ...logPosition } = await client.command('queue.dequeue', [wait_ms], waiting);
+        if (value === null) return { output: null, logPosition };
         const [id, body] = value as [number, Buffer];
         const output = { id, body: String(decode(body)) };
         const session = client.session.id;
@@ -196,11 +196,11 @@ export class QueueWorkload implements ClientWorkload {
           throw new InvariantViolation(
             `${client.clientId} received message ${id} in session ${session}, which has expired`,
           );
-        return { output, from };
+        return { output, logPosition };
       }
       case 'size': {
-        const { value, ...from } = await client.read('queue.size', [], options);
-        return { output: Number(value), from };
+        const { value, ...logPosition } = await client.read('queue.size', [], options);
+        return { output: Number(value), logPosition };
       }
     }
   }
@@ -208,9 +208,9 @@ export class QueueWorkload implements ClientWorkload {
   #hasExpired(session: number): boolean {
     const { raftChecker } = this.#cluster;
     const committed = raftChecker.committed('c');
-    for (const expired of findExpiredSessions(raftChecker.entries('c', this.#checkedIndex, committed)))
+    for (const expired of findExpiredSessions(raftChecker.entries('c', this.#expiryCheckedIndex, committed)))
       this.#expiredSessions.add(expired);
-    this.#checkedIndex = committed;
+    this.#expiryCheckedIndex = committed;
     return this.#expiredSessions.has(session);
   }
 
@@ -226,7 +226,7 @@ export class QueueWorkload implements ClientWorkload {
     const { queues } = this.#config;
     const [first, ...more] = queues;
     if (more.length === 0) return first;
-    const skipsLastQueue = input?.op === 'enqueue' && !this.#dice.happens(ANY_QUEUE_SHARE);
+    const skipsLastQueue = input?.op === 'enqueue' && !this.#dice.happens(ANY_QUEUE_PROBABILITY);
     return this.#dice.pick(skipsLastQueue ? [first, ...more.slice(0, -1)] : queues);
   }
 

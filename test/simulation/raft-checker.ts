@@ -35,12 +35,12 @@ interface ReplicaObservation {
   readonly replica: Replica;
   readonly raft: RaftGroup;
   term: number;
-  leads: boolean;
-  commit: number;
-  applied: number;
-  last: number;
+  isLeader: boolean;
+  commitIndex: number;
+  appliedIndex: number;
+  lastIndex: number;
   lastTerm: number;
-  start: number;
+  startIndex: number;
   repairing: boolean;
   /**
    * Index up to which the replica must have the log before its repair ends. It covers the entries that were committed
@@ -51,7 +51,7 @@ interface ReplicaObservation {
    * Members that received a vote or an acknowledgement from this node before its restart. During a repair, the node
    * must learn their terms before it responds.
    */
-  readonly promisedTo: ReadonlySet<string>;
+  readonly ackRecipients: ReadonlySet<string>;
   /** The first term that each other member reported to this replica. Used during a repair. */
   readonly reportedTerms: Map<string, number>;
   /** Index up to which the replica's log has been compared with the logs of other nodes. */
@@ -74,7 +74,7 @@ export class RaftChecker {
   >();
   readonly #announcedStates = new Map<string, AnnouncedState>();
   /** The members that ever received a vote or an acknowledgement from a replica, keyed by `node/group`. */
-  readonly #recipientsByReplica = new Map<string, Set<string>>();
+  readonly #ackRecipientsByReplica = new Map<string, Set<string>>();
   readonly #isolationChecker: IsolationChecker;
   readonly #context: RaftCheckerContext;
 
@@ -103,8 +103,8 @@ export class RaftChecker {
    * node: the last committed one, and any later one in a log.
    */
   hasQuorum(group: string, has: (id: string) => boolean): boolean {
-    const { configuration, configuredAt } = this.#historyOf(group);
-    const { index, term } = configuredAt;
+    const { configuration, configurationPosition } = this.#historyOf(group);
+    const { index, term } = configurationPosition;
     const rafts = [...this.#nodeInstances.keys()].flatMap((id) => this.#raftOf(id, group) ?? []);
     const isNewer = ({ log }: RaftGroup) =>
       log.last >= index && (log.start.index > index || log.termAt(index) === term);
@@ -121,13 +121,13 @@ export class RaftChecker {
       const { raft, replica } = observed;
       const { log } = raft;
       if (
-        raft.commit !== observed.commit ||
-        log.last !== observed.last ||
-        replica.applied !== observed.applied ||
+        raft.commit !== observed.commitIndex ||
+        log.last !== observed.lastIndex ||
+        replica.applied !== observed.appliedIndex ||
         raft.term !== observed.term ||
-        raft.isLeader !== observed.leads ||
+        raft.isLeader !== observed.isLeader ||
         log.lastTerm !== observed.lastTerm ||
-        log.start.index !== observed.start ||
+        log.start.index !== observed.startIndex ||
         raft.isRepairing !== observed.repairing
       )
         this.#checkReplica(id, observed);
@@ -156,7 +156,7 @@ export class RaftChecker {
   /** Forgets a node's terms, votes and acknowledgements, because its disk was replaced. */
   forgetNode(id: string): void {
     this.#nodeInstances.delete(id);
-    for (const map of [this.#announcedStates, this.#recipientsByReplica])
+    for (const map of [this.#announcedStates, this.#ackRecipientsByReplica])
       for (const key of map.keys()) if (key.startsWith(`${id}/`)) map.delete(key);
   }
 
@@ -175,7 +175,7 @@ export class RaftChecker {
         else this.#checkCanRespond(from, message.group, message.term);
         if (!message.pre && message.granted) {
           this.#recordVote(from, to, message.group, message.term);
-          this.#recipientsOf(from, message.group).add(to);
+          this.#ackRecipientsOf(from, message.group).add(to);
         }
         break;
       case 'append':
@@ -185,7 +185,7 @@ export class RaftChecker {
         this.#checkCanRespond(from, message.group, message.term);
         if (message.rejected) break;
         this.#recordTerm(from, message.group, message.term);
-        this.#recipientsOf(from, message.group).add(to);
+        this.#ackRecipientsOf(from, message.group).add(to);
         const raft = this.#raftOf(from, message.group);
         // For a node with a rolled-back data directory, the checker knows only the log from before the rollback.
         if (raft !== undefined && !this.#context.isRolledBack(from) && message.match > raft.log.durable)
@@ -238,15 +238,15 @@ export class RaftChecker {
       replica,
       raft: replica.raft,
       term: 0,
-      leads: false,
-      commit: 0,
-      applied: 0,
-      last: 0,
+      isLeader: false,
+      commitIndex: 0,
+      appliedIndex: 0,
+      lastIndex: 0,
       lastTerm: 0,
-      start: 0,
+      startIndex: 0,
       repairing: false,
       repairTarget: replica.raft.isRepairing ? this.committed(replica.raft.id) : 0,
-      promisedTo: new Set(this.#recipientsOf(id, replica.raft.id)),
+      ackRecipients: new Set(this.#ackRecipientsOf(id, replica.raft.id)),
       reportedTerms: new Map<string, number>(),
       comparedIndex: 0,
     }));
@@ -273,13 +273,13 @@ export class RaftChecker {
       throw new InvariantViolation(`${id} ${raft.id} is under repair although its disk was not corrupted`);
     if (raft.term < observed.term)
       throw new InvariantViolation(`${id} ${raft.id}: term decreased from ${observed.term} to ${raft.term}`);
-    if (raft.commit < observed.commit)
+    if (raft.commit < observed.commitIndex)
       throw new InvariantViolation(
-        `${id} ${raft.id}: commit index decreased from ${observed.commit} to ${raft.commit}`,
+        `${id} ${raft.id}: commit index decreased from ${observed.commitIndex} to ${raft.commit}`,
       );
-    if (replica.applied < observed.applied)
+    if (replica.applied < observed.appliedIndex)
       throw new InvariantViolation(
-        `${id} ${raft.id}: applied index decreased from ${observed.applied} to ${replica.applied}`,
+        `${id} ${raft.id}: applied index decreased from ${observed.appliedIndex} to ${replica.applied}`,
       );
     if (observed.repairing && !raft.isRepairing && log.durable < observed.repairTarget)
       throw new InvariantViolation(
@@ -288,24 +288,32 @@ export class RaftChecker {
     if (raft.term !== observed.term) this.#historyOf(raft.id).checkNewTerm(id, raft);
     const isRepairTermChange = observed.repairing && raft.isRepairing && observed.term !== raft.term;
     if (isRepairTermChange) this.#historyOf(raft.id).forgetVotes(id, raft.term);
-    const isSameLeadership = observed.leads && raft.isLeader && observed.term === raft.term;
-    if (isSameLeadership && log.start.index <= observed.last && log.termAt(observed.last) !== observed.lastTerm)
-      throw new InvariantViolation(`Leader Append-Only: leader ${id} lost entry ${observed.last} of ${raft.id}`);
+    const isSameLeadership = observed.isLeader && raft.isLeader && observed.term === raft.term;
+    if (
+      isSameLeadership &&
+      log.start.index <= observed.lastIndex &&
+      log.termAt(observed.lastIndex) !== observed.lastTerm
+    )
+      throw new InvariantViolation(`Leader Append-Only: leader ${id} lost entry ${observed.lastIndex} of ${raft.id}`);
     this.#checkLogMatching(id, observed);
-    if (raft.isLeader && !(observed.leads && observed.term === raft.term))
+    if (raft.isLeader && !(observed.isLeader && observed.term === raft.term))
       this.#historyOf(raft.id).checkNewLeader(id, raft);
-    if (raft.commit > observed.commit) this.#checkCommits(id, observed);
-    if (log.start.index !== observed.start) this.#checkCompaction(id, raft);
+    if (raft.commit > observed.commitIndex) this.#checkCommits(id, observed);
+    if (log.start.index !== observed.startIndex) this.#checkCompaction(id, raft);
     if (raft.isLeader) this.#checkMatchIndexes(id, raft);
-    if (raft.commit !== observed.commit || log.last !== observed.last || replica.applied !== observed.applied)
+    if (
+      raft.commit !== observed.commitIndex ||
+      log.last !== observed.lastIndex ||
+      replica.applied !== observed.appliedIndex
+    )
       this.#context.note(`${id} ${raft.id} last ${log.last} commit ${raft.commit} applied ${replica.applied}`);
     observed.term = raft.term;
-    observed.leads = raft.isLeader;
-    observed.commit = raft.commit;
-    observed.applied = replica.applied;
-    observed.last = log.last;
+    observed.isLeader = raft.isLeader;
+    observed.commitIndex = raft.commit;
+    observed.appliedIndex = replica.applied;
+    observed.lastIndex = log.last;
     observed.lastTerm = log.lastTerm;
-    observed.start = log.start.index;
+    observed.startIndex = log.start.index;
     observed.repairing = raft.isRepairing;
   }
 
@@ -341,7 +349,7 @@ export class RaftChecker {
     if (!observed?.raft.isRepairing) return;
     const { voters, outgoing } = this.configuration(group);
     const missing = [...voters, ...outgoing].filter(
-      (voter) => observed.promisedTo.has(voter) && !observed.reportedTerms.has(voter),
+      (voter) => observed.ackRecipients.has(voter) && !observed.reportedTerms.has(voter),
     );
     if (missing.length > 0)
       throw new InvariantViolation(
@@ -377,9 +385,9 @@ export class RaftChecker {
     const { commit, log } = raft;
     const history = this.#historyOf(raft.id);
     const isFirstToCommit = commit > history.commitIndex;
-    for (let index = observed.commit + 1; index <= commit; index++) history.recordCommit(id, raft, index);
+    for (let index = observed.commitIndex + 1; index <= commit; index++) history.recordCommit(id, raft, index);
     const term = log.termAt(commit) ?? -1;
-    if (raft.isLeader && observed.leads && observed.term === raft.term && term !== raft.term)
+    if (raft.isLeader && observed.isLeader && observed.term === raft.term && term !== raft.term)
       throw new InvariantViolation(
         `${id} ${raft.id}: committed entry ${commit} of term ${term} by counting replicas in term ${raft.term}`,
       );
@@ -388,12 +396,12 @@ export class RaftChecker {
     if (isFirstToCommit) this.#checkDurable(id, observed, commit, term);
   }
 
-  #checkDurable(id: string, { raft, last }: ReplicaObservation, index: number, term: number): void {
+  #checkDurable(id: string, { raft, lastIndex }: ReplicaObservation, index: number, term: number): void {
     const { configuration } = raft.view();
     const holds = (voter: string) => this.#hasDurableEntry(voter, raft.id, index, term);
     // The next membership change can immediately follow a committed entry, so also accept a quorum of the previous
     // configuration.
-    const before = raft.configurationAt(Math.max(last, raft.log.start.index));
+    const before = raft.configurationAt(Math.max(lastIndex, raft.log.start.index));
     if (isQuorum(configuration, holds) || isQuorum(before, holds)) return;
     // A voter under repair may have lost an entry that it acknowledged. It regains its vote only once it has that entry
     // again.
@@ -442,10 +450,10 @@ export class RaftChecker {
     announced.term = Math.max(announced.term, term);
   }
 
-  #recipientsOf(id: string, group: string): Set<string> {
+  #ackRecipientsOf(id: string, group: string): Set<string> {
     const key = `${id}/${group}`;
-    const recipients = this.#recipientsByReplica.get(key) ?? new Set();
-    this.#recipientsByReplica.set(key, recipients);
+    const recipients = this.#ackRecipientsByReplica.get(key) ?? new Set();
+    this.#ackRecipientsByReplica.set(key, recipients);
     return recipients;
   }
 

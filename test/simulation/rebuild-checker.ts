@@ -11,7 +11,7 @@ import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { InvariantViolation } from './invariant-violation.js';
 
 /** Number of entries before the first comparison. The entry count doubles between comparisons. */
-const FIRST_COMPARISON_ENTRIES = 16;
+const ENTRIES_BEFORE_FIRST_COMPARISON = 16;
 /** Bytes of a checkpoint view that are written after each entry: one or two rows. */
 const SLICE_BYTES = 128;
 /** The value length that marks a deleted row. */
@@ -28,7 +28,7 @@ export class RebuildChecker {
   #entriesSinceView: { readonly entry: Buffer; readonly at: LogPosition }[] = [];
   #rebuiltMachine: GroupMachine | undefined;
   #appliedCount = 0;
-  #nextComparisonAt = FIRST_COMPARISON_ENTRIES;
+  #nextComparisonAt = ENTRIES_BEFORE_FIRST_COMPARISON;
 
   /** `createMachine` returns a state machine of the same kind as `machine`, with empty tables. */
   constructor(machine: GroupMachine, createMachine: () => GroupMachine) {

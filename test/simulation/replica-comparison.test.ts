@@ -27,7 +27,7 @@ describe('replica comparison', () => {
     members = ALL_NODES,
     alter = (value: Buffer, _: string) => alterLastByte(value),
   ) {
-    faults = await SoftwareFaults.start({ ids: members, copies: members.length });
+    faults = await SoftwareFaults.start({ nodeIds: members, copies: members.length });
     await faults.cluster.result(queue().enqueue(20));
     await faults.compareReplicas('s0');
     await faults.restartWithAlteredRow(ids, 's0', 'messages', alter);

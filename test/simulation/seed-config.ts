@@ -7,7 +7,7 @@ import type { MachineLimits } from '../../node/state-machine/create-machines.js'
 import type { Random } from '../../protocol/platform/env.js';
 import { CACHE_FAULTS } from './cache-faults.js';
 import { WALL_CLOCK_FAULTS } from './clock-faults.js';
-import { ADDED_FAULT_NAMES, BASE_FAULT_NAMES, CORRUPTING_FAULTS, type FaultName } from './cluster-faults.js';
+import { CORRUPTING_FAULTS, type FaultName, LATER_FAULT_NAMES, ORIGINAL_FAULT_NAMES } from './cluster-faults.js';
 import type { MembershipConfig } from './membership-config.js';
 import type { FrameFaults } from './network.js';
 import { SHUTDOWN_FAULTS } from './shutdown-faults.js';
@@ -34,15 +34,15 @@ export type WorkloadName = (typeof WORKLOAD_NAMES)[number];
 
 /** The complete configuration of a seed, generated before the run starts. */
 export interface SeedConfig extends MembershipConfig, WallClockConfig {
-  readonly ids: readonly string[];
+  readonly nodeIds: readonly string[];
   readonly raft: Partial<RaftSettings>;
   readonly segment_bytes: number;
   /** Approximate latency of a disk call, in ms. */
   readonly disk_ms: number;
   readonly clock: () => ProcessClock;
-  readonly delay_ms: { readonly min: number; readonly spread: number };
+  readonly networkDelay_ms: { readonly min: number; readonly spread: number };
   /** Probability that a network write arrives in two pieces. */
-  readonly splitProbability: number;
+  readonly writeSplitProbability: number;
   readonly frameFaults: FrameFaults | null;
   /**
    * The faults that this seed can inject. A name that is repeated is chosen more often. Empty for a seed without
@@ -60,7 +60,7 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   /** TTL of the clients' sessions, in ms. */
   readonly ttl_ms: number;
   /** Number of actions that a client starts together. */
-  readonly burst: number;
+  readonly actionsPerBurst: number;
   /** Maximum size of a message body, in bytes. */
   readonly body_bytes: number;
   readonly workload: WorkloadName;
@@ -80,7 +80,7 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   /**
    * Initial error of the wall clock on the node that `astray` names, in ms. Default: as small as on the other nodes.
    */
-  readonly skew_ms?: number;
+  readonly wrongClockError_ms?: number;
 }
 
 /** The wall-clock settings of a seed. */
@@ -95,7 +95,7 @@ export interface WallClockConfig {
 export interface CacheWorkloadConfig {
   readonly keys: readonly [string, ...string[]];
   /** Maximum number of cache lines in a client's near cache. */
-  readonly near_lines: number;
+  readonly nearCacheLines_max: number;
   /** Share of the client actions that are writes. */
   readonly writeShare: number;
   /** If true, clients sometimes close the sessions of running caches. */
@@ -111,7 +111,7 @@ export interface LockWorkloadConfig {
   /** If true, clients sometimes use the fencing tokens of more locks than a shard can store. */
   readonly hasTokenFloods: boolean;
   /** Approximate duration of a hold, in ms. */
-  readonly held_ms: number;
+  readonly holdDuration_ms: number;
 }
 
 /** The name of a lock, and how the workload uses it. */
@@ -167,8 +167,8 @@ export function drawBaseConfig(
   dice: Dice,
 ): Omit<SeedConfig, 'queues' | 'cache' | 'caches' | keyof MembershipConfig | keyof WallClockConfig> {
   const size = dice.pick([3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 4, 1]);
-  const ids = Array.from({ length: size }, (_, i) => `n${i + 1}`);
-  const delay_ms = dice.pick([
+  const nodeIds = Array.from({ length: size }, (_, i) => `n${i + 1}`);
+  const networkDelay_ms = dice.pick([
     { min: 0.1, spread: 0.4 },
     { min: 0.1, spread: 0.4 },
     { min: 0.1, spread: 3 },
@@ -179,8 +179,8 @@ export function drawBaseConfig(
   ]);
   const corruptibleNode = size >= 3 && dice.happens(0.3) ? `n${1 + dice.below(size)}` : '';
   const config = {
-    ids,
-    raft: { ...drawRaftTimeouts(dice), ...(delay_ms.spread < SLOW_NETWORK_SPREAD_MS && drawRaftLimits(dice)) },
+    nodeIds,
+    raft: { ...drawRaftTimeouts(dice), ...(networkDelay_ms.spread < SLOW_NETWORK_SPREAD_MS && drawRaftLimits(dice)) },
     segment_bytes: dice.pick([16, 32, 64, 256]) << 10,
     disk_ms: dice.pick([0.2, 0.2, 2, 10]),
     clock: () => ({
@@ -188,16 +188,16 @@ export function drawBaseConfig(
       rate: 1 + dice.pick([-1, 1, 2 * dice.fraction() - 1, 2 * dice.fraction() - 1]) * CLOCK_DRIFT_MAX,
       offset: dice.below(1_000_000),
     }),
-    delay_ms,
-    splitProbability: dice.happens(0.5) ? 0 : dice.fraction() * 0.1,
+    networkDelay_ms,
+    writeSplitProbability: dice.happens(0.5) ? 0 : dice.fraction() * 0.1,
     frameFaults: dice.happens(0.5) ? null : drawFrameFaults(dice),
     faults: drawBaseFaults(dice, corruptibleNode),
     faultInterval_ms: dice.pick([300, 700, 1500, 3000]),
     corruptibleNode,
     clients: 2 + dice.below(3),
     ttl_ms: dice.pick([2000, 5000, 10_000]),
-    burst: dice.pick([1, 2, 8]),
-    body_bytes: delay_ms.spread < SLOW_NETWORK_SPREAD_MS ? dice.pick([0, 0, 300, 3000]) : 0,
+    actionsPerBurst: dice.pick([1, 2, 8]),
+    body_bytes: networkDelay_ms.spread < SLOW_NETWORK_SPREAD_MS ? dice.pick([0, 0, 300, 3000]) : 0,
     // Generate newer settings last, so that adding a setting does not change the values that a seed gets for older
     // settings.
     workload: dice.happens(0.6) ? ('queue' as const) : ('locks' as const),
@@ -254,7 +254,7 @@ export function drawCacheConfig(dice: Dice): Pick<SeedConfig, 'cache' | 'caches'
     cache: { lines_max, bytes_max: 64 << 20, policy: dice.pick(['lru', 'sieve']), flush_ms },
     caches: {
       keys: ['a', ...['b', 'c', 'd'].slice(0, dice.below(4))],
-      near_lines: dice.pick([1, 100]),
+      nearCacheLines_max: dice.pick([1, 100]),
       writeShare: dice.pick([0.1, 0.3, 0.6]),
       closesSessions: dice.happens(0.3),
     },
@@ -276,16 +276,17 @@ export function addCacheFaults({ faults, faultInterval_ms }: Pick<SeedConfig, 'f
 /**
  * Width of the range of errors of healthy wall clocks, in ms. The error is at most half of this in either direction.
  */
-const HEALTHY_CLOCK_RANGE_MS = 100;
+const HEALTHY_CLOCK_SPREAD_MS = 100;
 /** Share of seeds with wall-clock faults and outages of several hours. */
 const CLOCK_FAULT_SEED_SHARE = 0.25;
 const CLOCK_FAULT_RATIO = 0.3;
 
 /** Adds random wall-clock errors and wall-clock faults to a seed's configuration. */
 export function drawWallClocks(dice: Dice, config: Omit<SeedConfig, keyof WallClockConfig>): SeedConfig {
-  const { ids, copies, faults } = config;
+  const { nodeIds, copies, faults } = config;
   // With two replicas, a Raft group could not determine which clock is wrong.
-  const wrongClockNode = ids.length >= 3 && copies >= 3 && dice.happens(0.5) ? `n${1 + dice.below(ids.length)}` : '';
+  const wrongClockNode =
+    nodeIds.length >= 3 && copies >= 3 && dice.happens(0.5) ? `n${1 + dice.below(nodeIds.length)}` : '';
   const names = Object.keys(WALL_CLOCK_FAULTS) as [keyof typeof WALL_CLOCK_FAULTS];
   const extraFaults = Array.from({ length: Math.ceil(faults.length * CLOCK_FAULT_RATIO) }, () => dice.pick(names));
   return {
@@ -294,7 +295,7 @@ export function drawWallClocks(dice: Dice, config: Omit<SeedConfig, keyof WallCl
     // Disable drift if one clock can be wrong. A node extrapolates an absent member's clock with its own, so a drift of
     // 5 % would soon make two clocks wrong.
     clock: wrongClockNode === '' ? config.clock : () => ({ ...config.clock(), rate: 1 }),
-    wrong_ms: () => (dice.fraction() - 0.5) * HEALTHY_CLOCK_RANGE_MS,
+    wrong_ms: () => (dice.fraction() - 0.5) * HEALTHY_CLOCK_SPREAD_MS,
     faults: new Set(faults).size < 2 || !dice.happens(CLOCK_FAULT_SEED_SHARE) ? faults : [...faults, ...extraFaults],
   };
 }
@@ -318,7 +319,7 @@ function drawLockConfig(dice: Dice): LockWorkloadConfig {
     names: [guard, ...others.map((name): NamedLock => ({ name, kind: dice.pick(kinds) }))],
     hasRevocations: dice.happens(0.4),
     hasTokenFloods: dice.happens(0.1),
-    held_ms: dice.pick([5, 50, 300]),
+    holdDuration_ms: dice.pick([5, 50, 300]),
   };
 }
 
@@ -349,11 +350,11 @@ function drawRaftLimits(dice: Dice): RaftOverrides {
 // Estimates the replication rate in entry batches per second, if each append takes a round trip and a sync.
 function estimateBatchesPerSecond({
   raft,
-  delay_ms,
+  networkDelay_ms,
   disk_ms,
-}: Pick<SeedConfig, 'raft' | 'delay_ms' | 'disk_ms'>): number {
+}: Pick<SeedConfig, 'raft' | 'networkDelay_ms' | 'disk_ms'>): number {
   const { appends_in_flight_max, append_runs_max } = { ...DEFAULT_RAFT_SETTINGS, ...raft };
-  const response_ms = 2 * delay_ms.min + delay_ms.spread + disk_ms;
+  const response_ms = 2 * networkDelay_ms.min + networkDelay_ms.spread + disk_ms;
   return (1000 * appends_in_flight_max * append_runs_max) / response_ms;
 }
 
@@ -367,7 +368,7 @@ function drawBaseFaults(dice: Dice, corruptibleNode: string): FaultName[] {
   // cannot mask lost data.
   if (dice.happens(0.12))
     return [dice.pick(['kill -9', 'stop', 'pause', 'client stands still', 'client alone', 'client alone'])];
-  return drawWeightedFaults(dice, BASE_FAULT_NAMES, corruptibleNode);
+  return drawWeightedFaults(dice, ORIGINAL_FAULT_NAMES, corruptibleNode);
 }
 
 // Chooses faults from `ADDED_FAULT_NAMES`. Returns none if the seed has fewer than two kinds of fault so far.
@@ -375,7 +376,7 @@ function drawAddedFaults(
   dice: Dice,
   { faults, corruptibleNode }: Pick<SeedConfig, 'faults' | 'corruptibleNode'>,
 ): FaultName[] {
-  return new Set(faults).size < 2 ? [] : drawWeightedFaults(dice, [...ADDED_FAULT_NAMES], corruptibleNode);
+  return new Set(faults).size < 2 ? [] : drawWeightedFaults(dice, [...LATER_FAULT_NAMES], corruptibleNode);
 }
 
 function drawWeightedFaults(dice: Dice, names: readonly FaultName[], corruptibleNode: string): FaultName[] {

@@ -58,7 +58,7 @@ const FAULT_PHASE_MS_MAX = 150_000;
 /**
  * A seed is inconclusive if clients make fewer than `COMMANDS_MIN` calls, or fewer than `SUCCESSFUL_CALLS_MIN` succeed.
  */
-const COMMANDS_MIN = 1000;
+const ATTEMPTED_CALLS_MIN = 1000;
 const SUCCESSFUL_CALLS_MIN = 300;
 /**
  * Timeout for each step of recovery (election, serving, convergence), in ms. It is long because a node that has missed
@@ -169,7 +169,7 @@ export async function runSeed(
 ): Promise<SeedResult> {
   const config = generateSeedConfig(seed, work);
   const cluster = new SimulatedCluster(seed, config);
-  if (config.skew_ms !== undefined) cluster.machine(config.astray).clockError_ms = config.skew_ms;
+  if (config.wrongClockError_ms !== undefined) cluster.machine(config.astray).clockError_ms = config.wrongClockError_ms;
   onCreated(cluster);
   const { stackTraceLimit } = Error;
   // Workers send the stack traces of failed jobs. Those depend on the caller and on file paths, which would make the
@@ -247,12 +247,12 @@ class SeedRun {
     const cluster = this.#cluster;
     const runner = this.#runner;
     const { network, time } = cluster;
-    network.delay_ms = this.#config.delay_ms;
-    network.splitProbability = this.#config.splitProbability;
+    network.delay_ms = this.#config.networkDelay_ms;
+    network.splitProbability = this.#config.writeSplitProbability;
     network.frameFaults = this.#config.frameFaults;
     const startedAt = time.now();
     const { calls } = this.#workload;
-    const isConclusive = () => calls.attempted >= COMMANDS_MIN && calls.succeeded >= SUCCESSFUL_CALLS_MIN;
+    const isConclusive = () => calls.attempted >= ATTEMPTED_CALLS_MIN && calls.succeeded >= SUCCESSFUL_CALLS_MIN;
     runner.start();
     this.#nemesis.start();
     while (

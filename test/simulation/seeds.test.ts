@@ -12,10 +12,10 @@ const TEST_TIMEOUT_MS = 900_000;
 /**
  * A test fails if this many of its seeds, or a tenth of them if that is more, are inconclusive (too few client calls).
  */
-const SMALL_SET_INCONCLUSIVE_LIMIT = 4;
+const INCONCLUSIVE_SEEDS_LIMIT = 4;
 
 /** The fastest seed of each workload, on 3 or 4 nodes. */
-const QUICK_SEEDS: Readonly<Record<Exclude<WorkloadName, FeatureName>, number>> = {
+const FASTEST_SEED_BY_WORKLOAD: Readonly<Record<Exclude<WorkloadName, FeatureName>, number>> = {
   queue: 12,
   locks: 10,
   caches: 16,
@@ -41,7 +41,7 @@ describe('simulator seeds', function () {
       Error.stackTraceLimit = stackTraceLimit;
     });
 
-    for (const [work, seed] of Object.entries(QUICK_SEEDS) as [WorkloadName, number][]) {
+    for (const [work, seed] of Object.entries(FASTEST_SEED_BY_WORKLOAD) as [WorkloadName, number][]) {
       const checksDeterminism = DETERMINISM_WORKLOADS.includes(work);
       it(`holds all invariants${checksDeterminism ? ' and is deterministic' : ''} with the ${work} workload`, async () => {
         expect(generateSeedConfig(seed).workload).to.equal(work);
@@ -71,7 +71,7 @@ describe('simulator seeds', function () {
       expect(outcomes).to.have.length(seeds.length);
       const inconclusiveCount = outcomes.filter((outcome) => outcome.void).length;
       expect(inconclusiveCount, 'inconclusive seeds').to.be.below(
-        Math.max(SMALL_SET_INCONCLUSIVE_LIMIT, seeds.length / 10),
+        Math.max(INCONCLUSIVE_SEEDS_LIMIT, seeds.length / 10),
       );
     });
 });

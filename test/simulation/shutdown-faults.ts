@@ -11,15 +11,15 @@ const HEALTHY_WAIT_MS_MAX = 20_000;
 /** Delay before the stopped nodes are restarted, in ms. */
 const RESTART_DELAY_MS = 5000;
 /** Range of the time that a backup replica gets to flush its writes once all Raft groups have leaders, in ms. */
-const FLUSH_WAIT_MS_MIN = 200;
-const FLUSH_WAIT_MS_MAX = 1500;
+const BACKUP_FLUSH_MS_MIN = 200;
+const BACKUP_FLUSH_MS_MAX = 1500;
 /** One-way network delay during a shutdown, in ms. With a longer delay, a graceful shutdown could time out. */
 const SHORT_NETWORK_DELAY = { min: 0.1, spread: 3 };
 
 export const SHUTDOWN_FAULTS = {
   'all nodes are told to end': (context) => {
     const { cluster, dice, after } = context;
-    whenHealthy(context, (ids) => {
+    healThenRun(context, (ids) => {
       const caches = ids.map((id) => cluster.node(id).cache.host.session.id);
       const isUndisturbed = watchForFaults(context);
       let remaining = ids.length;
@@ -38,7 +38,7 @@ export const SHUTDOWN_FAULTS = {
   // cache lines are still blocked then, and its last writes were only in the backup replica's memory.
   'owner and backup end, one after the other': (context) => {
     const { cluster, dice, after } = context;
-    whenHealthy(context, (ids) => {
+    healThenRun(context, (ids) => {
       const [owner, backup] = pickCacheOwner(context);
       if (owner === '') return;
       const caches = [owner, backup].map((id) => cluster.node(id).cache.host.session.id);
@@ -56,7 +56,7 @@ export const SHUTDOWN_FAULTS = {
       const hasLeader = (group: string) => others.some((id) => cluster.replica(id, group)?.raft.isEstablishedLeader);
       const poll = () =>
         cluster.groups.every(hasLeader)
-          ? after(dice.between(FLUSH_WAIT_MS_MIN, FLUSH_WAIT_MS_MAX), killBackup)
+          ? after(dice.between(BACKUP_FLUSH_MS_MIN, BACKUP_FLUSH_MS_MAX), killBackup)
           : after(POLL_INTERVAL_MS, poll);
       poll();
     });
@@ -67,13 +67,15 @@ export const SHUTDOWN_FAULTS = {
 /**
  * Heals all faults, and calls `action` once all nodes and their caches are ready. Does nothing if that takes too long.
  */
-function whenHealthy(context: FaultContext, action: (ids: readonly string[]) => void): void {
+function healThenRun(context: FaultContext, action: (ids: readonly string[]) => void): void {
   const { cluster, config, after } = context;
   const ids = cluster.ids.filter((id) => !cluster.isRetired(id) && !cluster.isRemoved(id));
   const { network } = cluster;
-  const { delay_ms, frameFaults } = config;
+  const { networkDelay_ms, frameFaults } = config;
   Object.assign(network, { delay_ms: SHORT_NETWORK_DELAY, frameFaults: null });
-  after(HEALTHY_WAIT_MS_MAX + RESTART_DELAY_MS, () => Object.assign(network, { delay_ms, frameFaults }));
+  after(HEALTHY_WAIT_MS_MAX + RESTART_DELAY_MS, () =>
+    Object.assign(network, { delay_ms: networkDelay_ms, frameFaults }),
+  );
   cluster.heal();
   for (const id of ids) {
     cluster.disk(id).faults.heal();
@@ -93,7 +95,7 @@ function whenHealthy(context: FaultContext, action: (ids: readonly string[]) => 
 }
 
 /** Returns a function that checks that no fault has started or ended since this call. */
-function watchForFaults({ cluster, faultEvents }: FaultContext): () => boolean {
-  const before = faultEvents();
-  return () => faultEvents() === before && cluster.network.isUnimpaired;
+function watchForFaults({ cluster, faultEventCount }: FaultContext): () => boolean {
+  const before = faultEventCount();
+  return () => faultEventCount() === before && cluster.network.isUnimpaired;
 }

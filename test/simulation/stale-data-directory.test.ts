@@ -77,7 +77,7 @@ describe('a node restored from an older copy of its data directory', () => {
   });
 
   it('resyncs only once, even if a peer still reports a boot ID from before the rollback', async () => {
-    const fiveNodes = await startCluster({ ids: ['n1', 'n2', 'n3', 'n4', 'n5'] });
+    const fiveNodes = await startCluster({ nodeIds: ['n1', 'n2', 'n3', 'n4', 'n5'] });
     let exits = 0;
     fiveNodes.onNodeExit = (id, error) => {
       if (error === null) return;

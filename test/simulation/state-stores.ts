@@ -39,7 +39,7 @@ export class SimulatedStateStores {
   readonly #options: SimulatedStateStoresOptions;
   readonly #filesByDirectory = new Map<string, StoreFile>();
   /** Incremented whenever the node's process dies, which invalidates the state stores that the process had open. */
-  #generation = 0;
+  #processGeneration = 0;
 
   constructor(options: SimulatedStateStoresOptions) {
     this.#options = options;
@@ -47,8 +47,8 @@ export class SimulatedStateStores {
 
   /** Returns the state stores for a new process, valid until `kill` or `crash`. `deliver` runs its callbacks. */
   mount(deliver: DeliverCallback = (task) => task()): StateStoreProvider {
-    const generation = this.#generation;
-    const isAlive = () => this.#generation === generation;
+    const generation = this.#processGeneration;
+    const isAlive = () => this.#processGeneration === generation;
     const host: StoreHost = { ...this.#options, isAlive, deliver };
     return {
       open: (directory, done) => {
@@ -73,7 +73,7 @@ export class SimulatedStateStores {
    * Simulates a process kill: unwritten transactions are lost, and written ones survive even if they are not flushed.
    */
   kill(): void {
-    this.#generation++;
+    this.#processGeneration++;
   }
 
   /**

@@ -27,7 +27,7 @@ const UNCOMMITTED_ENTRIES_PER_POLL = 20;
  * Maximum share of the log budget for uncommitted entries, which the log may have to rewrite. A node with default
  * settings cannot exceed this share.
  */
-const UNCOMMITTED_SHARE_MAX = 1 / 8;
+const UNCOMMITTED_LOG_SHARE_MAX = 1 / 8;
 /** Size of a log entry that is alone in its entry batch, in bytes. */
 const LOG_ENTRY_BYTES = 8;
 
@@ -275,7 +275,7 @@ function appendUncommitted({ cluster, config }: FaultContext, id: string, group:
   const replica = cluster.replica(id, group);
   if (!replica?.raft.isLeader) return;
   const { log, commit } = replica.raft;
-  const capacity = (config.budgets.log_budget * UNCOMMITTED_SHARE_MAX) / LOG_ENTRY_BYTES - (log.last - commit);
+  const capacity = (config.budgets.log_budget * UNCOMMITTED_LOG_SHARE_MAX) / LOG_ENTRY_BYTES - (log.last - commit);
   for (let i = 0; i < Math.min(UNCOMMITTED_ENTRIES_PER_POLL, capacity); i++)
     replica.propose(toProposal(encodeTickEntry()), null);
 }

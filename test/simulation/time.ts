@@ -43,7 +43,7 @@ export class SimulatedProcess implements Scheduler {
   /** True while the event loop does not run, because it is blocked or the whole process is stopped. */
   paused = false;
   /** True while the whole process, including its threads, is stopped. */
-  stopped = false;
+  allThreadsPaused = false;
   /** Number of times that the event loop was blocked or stopped. */
   pauseCount = 0;
   /** Global simulated time, in ms, at which the process last resumed after a pause. */
@@ -91,7 +91,7 @@ export class SimulatedProcess implements Scheduler {
   /** Stops the whole process, like SIGSTOP. */
   pause(): void {
     this.blockEventLoop();
-    this.stopped = true;
+    this.allThreadsPaused = true;
     for (const thread of this.#threads) thread.pause();
   }
 
@@ -108,7 +108,7 @@ export class SimulatedProcess implements Scheduler {
   resume(): void {
     if (!this.paused) return;
     this.paused = false;
-    this.stopped = false;
+    this.allThreadsPaused = false;
     for (const thread of this.#threads) thread.resume();
     this.resumedAt = this.#time.now();
     const waiting = this.#queuedTasks.splice(0);
@@ -132,7 +132,7 @@ export class SimulatedProcess implements Scheduler {
       return;
     }
     this.#time.hasPendingPromises ||= this.usesPromises;
-    if (!this.#time.activeProcesses.includes(this)) this.#time.activeProcesses.push(this);
+    if (!this.#time.recentlyRunProcesses.includes(this)) this.#time.recentlyRunProcesses.push(this);
     task();
   }
 }
@@ -147,7 +147,7 @@ export class SimulatedTime {
   /** True if a process that uses promises has run, so that promise callbacks may be pending. */
   hasPendingPromises = false;
   /** Processes that have run since this list was last cleared. */
-  readonly activeProcesses: SimulatedProcess[] = [];
+  readonly recentlyRunProcesses: SimulatedProcess[] = [];
 
   now(): number {
     return this.#now;

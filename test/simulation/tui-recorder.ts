@@ -113,7 +113,7 @@ export class TuiRecorder {
   #processStateOf(id: string): ProcessState {
     const { process, node } = this.#cluster.machine(id);
     if (process === null) return 'killed';
-    if (process.stopped) return 'paused';
+    if (process.allThreadsPaused) return 'paused';
     return node === null ? 'starting' : 'running';
   }
 

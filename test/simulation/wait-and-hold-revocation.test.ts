@@ -68,9 +68,9 @@ function trackCall(call: Promise<unknown>): { state: string } {
  * Starts every wait and hold case as user ann, on a resource that `change` forbids and on one that stays permitted.
  * Returns the outcome of each case.
  */
-async function observeCases(change: (fixture: RevocationFixture) => Promise<unknown>, isRemoval: boolean) {
+async function runRevocationCases(change: (fixture: RevocationFixture) => Promise<unknown>, isRemoval: boolean) {
   const fixture = await new RevocationFixture().open();
-  const { cluster, other } = fixture;
+  const { cluster, other: otherClient } = fixture;
   const runAll = <T, R>(items: readonly T[], act: (item: T) => Promise<R>) =>
     cluster.result(Promise.all(items.map(act)));
   // Use separate clients, because a revoked lock would complete every pending `lock.news` request of its session.
@@ -86,7 +86,11 @@ async function observeCases(change: (fixture: RevocationFixture) => Promise<unkn
   ) =>
     Object.entries(cases).flatMap(([title, item], i) =>
       (isRemoval || title === 'lock.news' ? ['lost'] : ['lost', 'kept']).map((side) => {
-        const context: PermissionCaseContext = { name: `${side}:${kind}${i}`, user: userOf(title), other };
+        const context: PermissionCaseContext = {
+          resourceName: `${side}:${kind}${i}`,
+          userClient: userOf(title),
+          otherClient,
+        };
         return { key: `${side} ${kind} ${title}`, item, context };
       }),
     );
@@ -109,7 +113,7 @@ async function observeCases(change: (fixture: RevocationFixture) => Promise<unkn
     [waiter, listener, holder].filter(isOpen).map(({ clientId }) => clientId),
   );
   const states = calls.map(({ state }) => state);
-  const delayOf = ({ item }: (typeof holds)[number]) => (isRemoval ? (item.removal_ms ?? 0) : 0);
+  const delayOf = ({ item }: (typeof holds)[number]) => (isRemoval ? (item.releaseAfterRemoval_ms ?? 0) : 0);
   const probe = (selected: typeof holds) =>
     runAll(selected, async ({ key, item, context }) => observed.set(key, await item.isFree(context)));
   await probe(holds.filter((hold) => delayOf(hold) === 0));
@@ -140,7 +144,7 @@ describe('blocking operations and operations that hold a resource', () => {
   describe('after the permission is revoked', () => {
     let observed: Map<string, unknown>;
     before(async () => {
-      observed = await observeCases((fixture) => fixture.grant('ann', REDUCED_PERMISSIONS), false);
+      observed = await runRevocationCases((fixture) => fixture.grant('ann', REDUCED_PERMISSIONS), false);
     });
     const undisturbed = { afterOneSecond: 'waiting', finally: 'done', isLeft: true };
 
@@ -164,14 +168,14 @@ describe('blocking operations and operations that hold a resource', () => {
   describe('after the user is removed and recreated', () => {
     let observed: Map<string, unknown>;
     before(async () => {
-      observed = await observeCases(({ cluster, operator }) => {
+      observed = await runRevocationCases(({ cluster, operator }) => {
         const removed = operator.command('user.remove', ['ann']);
         const created = operator.command('user.set', ['ann', ALL_PERMISSIONS, 0, hashSecret(secretOf('ann', 'y')), 0]);
         return cluster.result(Promise.all([removed, created]));
       }, true);
     });
 
-    for (const [title, { isAlwaysPermitted, onRemoval = 'FORBIDDEN' }] of Object.entries({
+    for (const [title, { isAlwaysPermitted, userRemovalError = 'FORBIDDEN' }] of Object.entries({
       ...WAIT_CASES,
       ...COMPOUND_WAIT_CASES,
     }))
@@ -180,11 +184,11 @@ describe('blocking operations and operations that hold a resource', () => {
           expect(observed.get('open sessions')).to.deep.equal([]);
         });
       else
-        it(`fails a waiting ${title} with ${onRemoval}`, () => {
+        it(`fails a waiting ${title} with ${userRemovalError}`, () => {
           expect(observed.get(`lost wait ${title}`)).to.deep.equal({
             ...FORBIDDEN_OUTCOME,
-            afterOneSecond: onRemoval,
-            finally: onRemoval,
+            afterOneSecond: userRemovalError,
+            finally: userRemovalError,
           });
         });
 

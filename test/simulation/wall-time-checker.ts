@@ -7,9 +7,9 @@ import type { DecodedEntry } from '../../node/engine/log-entries.js';
 import { InvariantViolation } from './invariant-violation.js';
 
 /** Maximum time by which a timed event may fire early, in ms. */
-export const EARLY_MS_MAX = 1000;
+export const TIMER_EARLY_MS_MAX = 1000;
 /** Maximum time by which a timed event may fire late while the wall-clock time is known, in ms. */
-const LATE_MS_MAX = 2000;
+const TIMER_LATE_MS_MAX = 2000;
 
 export class WallTimeChecker {
   #wallTime = 0;
@@ -40,9 +40,9 @@ export class WallTimeChecker {
     if (createdAt === undefined) return;
     const lag = createdAt - wallTime;
     const early = this.#lag_max - lag;
-    if (early > EARLY_MS_MAX) throw new InvariantViolation(`timed events fire ${early.toFixed(0)} ms early`);
+    if (early > TIMER_EARLY_MS_MAX) throw new InvariantViolation(`timed events fire ${early.toFixed(0)} ms early`);
     const late = lag - this.#lag_min;
-    if (this.#isWallTimeKnown && late > LATE_MS_MAX)
+    if (this.#isWallTimeKnown && late > TIMER_LATE_MS_MAX)
       throw new InvariantViolation(
         `timed events fire ${late.toFixed(0)} ms late although the wall-clock time was known`,
       );

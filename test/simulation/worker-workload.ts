@@ -44,10 +44,10 @@ export class WorkerWorkload implements ClientWorkload {
    * For each queue, when its shard first recorded a wall-clock time. The current rules for counting job failures apply
    * from then on.
    */
-  readonly #wallTimeSince = new Map<string, number>();
+  readonly #wallTimeSinceByQueue = new Map<string, number>();
   #lastTimestamp = 0;
   #drainedAt = 0;
-  kill: (client: Cluster) => void = () => {};
+  killClient: (client: Cluster) => void = () => {};
 
   constructor(cluster: SimulatedCluster, { body_bytes }: SeedConfig, dice: Dice) {
     this.#cluster = cluster;
@@ -59,7 +59,7 @@ export class WorkerWorkload implements ClientWorkload {
       shouldPoison: () => this.#poisonRemaining > 0 && dice.happens(POISON_PROBABILITY) && this.#poisonRemaining-- > 0,
       killClient: (client) => {
         cluster.count('message kills its worker');
-        this.kill(client);
+        this.killClient(client);
       },
       body_bytes,
       now: () => this.#nextTimestamp(),
@@ -98,15 +98,15 @@ export class WorkerWorkload implements ClientWorkload {
   #killHost(client: Cluster): void {
     this.#cluster.count('host of clients killed');
     const others = [...this.#jobClients.keys()].filter((other) => other !== client && this.#env.dice.happens(0.5));
-    for (const other of [client, ...others]) this.kill(other);
+    for (const other of [client, ...others]) this.killClient(other);
   }
 
   onNodeActivity({ groups }: Node): void {
     for (const queue of ALL_QUEUES) {
-      if (this.#wallTimeSince.has(queue)) continue;
+      if (this.#wallTimeSinceByQueue.has(queue)) continue;
       const { group } = routeQueue(queue, this.#cluster.groups.length - 1);
       if (groups.replica(group)?.machine.timeline.hasTimestamp === true)
-        this.#wallTimeSince.set(queue, this.#nextTimestamp());
+        this.#wallTimeSinceByQueue.set(queue, this.#nextTimestamp());
     }
   }
 
@@ -136,7 +136,7 @@ export class WorkerWorkload implements ClientWorkload {
       ...this.#journal.history,
       drainedAt: this.#drainedAt,
       hasEnded,
-      hasWallTimeSince: (queue) => this.#wallTimeSince.get(queue) ?? Number.POSITIVE_INFINITY,
+      wallTimeSince: (queue) => this.#wallTimeSinceByQueue.get(queue) ?? Number.POSITIVE_INFINITY,
       wallTimeAt: (time) => this.#cluster.wallTimeAt(time),
     });
     const [first] = violations;

@@ -30,7 +30,7 @@ export interface ClientWorkload {
   onClientActivity?(client: Cluster): void;
   onClientKilled?(client: Cluster): void;
   /** Kills a client's process, if it is alive. `WorkloadRunner` sets this callback. */
-  kill?: (client: Cluster) => void;
+  killClient?: (client: Cluster) => void;
   /** Called after each event in which a node's process ran. */
   onNodeActivity?(node: Node, id: string): void;
   /** Runs one ordinary command, to check that the cluster is available. Returns 'ok' or the error code. */
@@ -48,7 +48,7 @@ const CONNECT_TIMEOUT_MS = 3000;
 /** Timeout of a leadership transfer request, in ms. */
 const TRANSFER_TIMEOUT_MS = 6000;
 /** Time that a resumed client gets to notice that its lease has expired, in ms. */
-const RESUME_GRACE_MS = 5;
+const LEASE_CHECK_GRACE_MS = 5;
 /** Probability that a client is killed after a burst of actions. */
 const CLIENT_KILL_PROBABILITY = 0.002;
 /** Share of new clients that are paused during their first command. */
@@ -70,7 +70,7 @@ export class WorkloadRunner {
   readonly #inFlightByClient = new Map<string, number>();
   readonly #connectedClients = new Map<string, Cluster>();
   /** The coordination group's applied index when `#checkSessions` last ran. */
-  #checkedIndex = 0;
+  #sessionsCheckedIndex = 0;
   #clientCount = 0;
   #stopped = false;
   #failure: Error | null = null;
@@ -80,7 +80,7 @@ export class WorkloadRunner {
     this.#config = config;
     this.#dice = dice;
     this.#workload = workload;
-    workload.kill = (client) => {
+    workload.killClient = (client) => {
       if (this.#inFlightByClient.has(client.clientId)) this.#killClient(client);
     };
     cluster.onNodeActivity = (node, id) => this.#checkSessions(node, id);
@@ -174,7 +174,7 @@ export class WorkloadRunner {
   }
 
   async #runClient(name: string): Promise<void> {
-    const { burst, clients, ttl_ms } = this.#config;
+    const { actionsPerBurst, clients, ttl_ms } = this.#config;
     const client = await this.#connect(name, ttl_ms);
     if (client === null) return;
     this.#connectedClients.set(name, client);
@@ -182,9 +182,9 @@ export class WorkloadRunner {
     const { concurrency_max } = this.#workload;
     if (this.#dice.happens(CLIENT_PAUSE_PROBABILITY)) await this.#pauseDuringFirstCommand(client, ttl_ms);
     while (!this.#stopped && this.#inFlightByClient.has(name)) {
-      await this.#sleep(2 * this.#dice.fraction() * ACTION_INTERVAL_MS * clients * burst);
+      await this.#sleep(2 * this.#dice.fraction() * ACTION_INTERVAL_MS * clients * actionsPerBurst);
       if (process.paused) continue;
-      for (let i = 0; i < burst && (this.#inFlightByClient.get(name) ?? 0) < concurrency_max; i++)
+      for (let i = 0; i < actionsPerBurst && (this.#inFlightByClient.get(name) ?? 0) < concurrency_max; i++)
         this.#trackAction(name, this.#workload.runRandomAction(client));
       if (this.#dice.happens(LEADER_TRANSFER_PROBABILITY)) this.#requestLeaderTransfer(client);
       if (this.#dice.happens(CLIENT_KILL_PROBABILITY)) this.#killClient(client);
@@ -254,13 +254,14 @@ export class WorkloadRunner {
   #checkSessions(node: Node, nodeId: string): void {
     this.#workload.onNodeActivity?.(node, nodeId);
     const { coordination, sessions } = node.groups;
-    if (coordination.applied <= this.#checkedIndex) return;
-    this.#checkedIndex = coordination.applied;
+    if (coordination.applied <= this.#sessionsCheckedIndex) return;
+    this.#sessionsCheckedIndex = coordination.applied;
     for (const [name, client] of this.#connectedClients) {
       const { id, state } = client.session;
       const process = this.#cluster.processOf(name);
       // A client with a blocked event loop still holds its lease, because its keepalive thread renews it.
-      const isRunning = !process.stopped && this.#cluster.time.now() > process.resumedAt + RESUME_GRACE_MS;
+      const isRunning =
+        !process.allThreadsPaused && this.#cluster.time.now() > process.resumedAt + LEASE_CHECK_GRACE_MS;
       if (
         isRunning &&
         state === 'open' &&

@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import { makeLeader, startCluster, waitForLeader } from './scenario-helpers.js';
-import { EARLY_MS_MAX } from './wall-time-checker.js';
+import { TIMER_EARLY_MS_MAX } from './wall-time-checker.js';
 
 const HOUR_MS = 3_600_000;
 /**
@@ -22,9 +22,9 @@ describe('a cluster with one wrong wall clock', () => {
 
   /** Starts a cluster in which the clock of n1 is wrong. */
   const setUp = async (size: number, wrong_ms: number) => {
-    const ids = Array.from({ length: size }, (_, i) => `n${i + 1}`);
+    const nodeIds = Array.from({ length: size }, (_, i) => `n${i + 1}`);
     const errors = [wrong_ms];
-    cluster = await startCluster({ ids, copies: size, wrong_ms: () => errors.pop() ?? 0 });
+    cluster = await startCluster({ nodeIds, copies: size, wrong_ms: () => errors.pop() ?? 0 });
     client = await cluster.result(cluster.client('a', { timeout_ms: 30_000 }));
     lags = [];
     await probe();
@@ -37,7 +37,7 @@ describe('a cluster with one wrong wall clock', () => {
     await cluster.result(client.queue().enqueue('x'));
     const machine = cluster.replica(await waitForLeader(cluster), 's0')?.machine;
     const lag = cluster.wallTime - (machine?.timeline.dateAt(machine.time) ?? 0);
-    expect(Math.max(...lags) - lag, `early at probe ${lags.length}`).to.be.at.most(EARLY_MS_MAX);
+    expect(Math.max(...lags) - lag, `early at probe ${lags.length}`).to.be.at.most(TIMER_EARLY_MS_MAX);
     lags.push(lag);
   };
   const lagGrowth = () => (lags.at(-1) ?? 0) - (lags[0] ?? 0);

@@ -19,7 +19,7 @@ async function waitForPlacement(cluster: SimulatedCluster, replicas: number): Pr
 }
 
 async function startPlacedCluster(options: SimulationOptions) {
-  const cluster = await startCluster({ ids: FIVE_NODES, shards: 2, ...options });
+  const cluster = await startCluster({ nodeIds: FIVE_NODES, shards: 2, ...options });
   await waitForPlacement(cluster, options.copies ?? 3);
   return { cluster, client: await cluster.result(cluster.client('a', LONG_TIMEOUT)) };
 }
@@ -60,7 +60,7 @@ describe('replication factor', () => {
   });
 
   it('grows each shard to the configured five replicas as nodes join a one-node cluster @long', async () => {
-    const { cluster } = await startPlacedCluster({ ids: ['n1'], copies: 5 });
+    const { cluster } = await startPlacedCluster({ nodeIds: ['n1'], copies: 5 });
     for (const id of FIVE_NODES.slice(1)) cluster.join(id);
     await cluster.until(() => cluster.groupMembers('s1').length === 5, SHARD_MOVE_TIMEOUT_MS);
     await waitForPlacement(cluster, 5);

@@ -34,10 +34,10 @@ const QUEUE_NAME = 'jobs';
  * measurement needs free capacity.
  */
 const OVERFLOW_QUEUE_NAME = `{${QUEUE_NAME}} others`;
-const RESERVED_MESSAGE_CAPACITY = 50_000;
+const QUEUE_HEADROOM_MESSAGES = 50_000;
 /** Messages per produce command. */
 const BATCH_SIZE = 500;
-const CONCURRENCY = 64;
+const WORKER_CONCURRENCY = 64;
 /** One delayed batch is produced for every `READY_BATCHES_PER_DELAYED` batches of ready messages. */
 const READY_BATCHES_PER_DELAYED = 10;
 const HOUR_MS = 3_600_000;
@@ -59,8 +59,8 @@ export async function runBacklog(config: BacklogConfig, report: (line: string) =
   const readyShareOf = (count: number) =>
     (Math.max(0, count) * READY_BATCHES_PER_DELAYED) / (READY_BATCHES_PER_DELAYED + 1);
   const fill_ms =
-    (await clients.full.produce(readyShareOf(messages - RESERVED_MESSAGE_CAPACITY))) +
-    (await clients.full.produce(readyShareOf(Math.min(messages, RESERVED_MESSAGE_CAPACITY)), OVERFLOW_QUEUE_NAME));
+    (await clients.full.produce(readyShareOf(messages - QUEUE_HEADROOM_MESSAGES))) +
+    (await clients.full.produce(readyShareOf(Math.min(messages, QUEUE_HEADROOM_MESSAGES)), OVERFLOW_QUEUE_NAME));
   await clients.full.addRecurringJobs();
   report(`${formatCount(messages)} messages in ${formatSeconds(fill_ms)}; peak RssAnon ${memory}`);
   const produceRates = { bare: [] as number[], full: [] as number[] };
@@ -128,7 +128,9 @@ class BacklogClient {
       endedAt = performance.now();
       stop.abort();
     };
-    await this.#client.queue(QUEUE_NAME).work(() => {}, { concurrency: CONCURRENCY, signal: stop.signal, onProgress });
+    await this.#client
+      .queue(QUEUE_NAME)
+      .work(() => {}, { concurrency: WORKER_CONCURRENCY, signal: stop.signal, onProgress });
     return endedAt - startedAt;
   }
 }

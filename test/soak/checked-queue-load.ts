@@ -12,7 +12,7 @@ const CONCURRENT_DEQUEUES = 32;
 /** The delay before an idle client polls again. */
 const POLL_INTERVAL_MS = 5;
 /** Maximum number of violations to report. */
-const VIOLATIONS_MAX = 20;
+const VIOLATIONS_SHOWN_MAX = 20;
 
 /** The outcome of a dequeue: a message, an empty queue, a definite error, an indefinite error, or still pending. */
 type DequeueOutcome = { readonly number: number; readonly id: number } | 'empty' | 'refused' | 'unknown' | 'open';
@@ -33,7 +33,7 @@ export class CheckedQueueLoad {
   /** The outcomes of all dequeues, in request order. */
   readonly #dequeueOutcomes: DequeueOutcome[] = [];
   readonly #bodyErrors: string[] = [];
-  #lastNumber = 0;
+  #lastMessageNumber = 0;
   #dequeuedCount = 0;
   #isStopped = false;
   readonly #loopsDone: Promise<unknown>;
@@ -94,7 +94,7 @@ export class CheckedQueueLoad {
       const acknowledgedId = this.acknowledged.get(number);
       if (seen.has(number)) problems.push(`message ${number} was dequeued twice`);
       else if (number < last) problems.push(`message ${number} was dequeued after message ${last}`);
-      if (number > this.#lastNumber) problems.push(`message ${number} was dequeued but never enqueued`);
+      if (number > this.#lastMessageNumber) problems.push(`message ${number} was dequeued but never enqueued`);
       if (this.#enqueueErrors.get(number)?.definite === true)
         problems.push(`message ${number} was dequeued although its enqueue was rejected`);
       if (acknowledgedId !== undefined && acknowledgedId !== id)
@@ -105,7 +105,7 @@ export class CheckedQueueLoad {
     const missing = [...this.acknowledged.keys()].filter((number) => !seen.has(number));
     // Each dequeue with an unknown outcome may have removed one of the missing messages.
     const unknownDequeues = this.#dequeueOutcomes.filter((outcome) => outcome === 'unknown').length;
-    const examples = missing.slice(0, VIOLATIONS_MAX).join(' ');
+    const examples = missing.slice(0, VIOLATIONS_SHOWN_MAX).join(' ');
     if (missing.length > unknownDequeues)
       problems.push(`${missing.length} acknowledged messages were lost: ${examples}`);
     const rejectedCount = this.#dequeueOutcomes.filter((outcome) => outcome === 'refused').length;
@@ -115,12 +115,12 @@ export class CheckedQueueLoad {
         `${this.#enqueueErrors.size} enqueues failed, first message ${number}: ${error.code} ${error.message}`,
       );
     if (rejectedCount > 0) problems.push(`${rejectedCount} dequeues were rejected`);
-    return problems.slice(0, VIOLATIONS_MAX);
+    return problems.slice(0, VIOLATIONS_SHOWN_MAX);
   }
 
   async #enqueueUntilStopped(queue: Queue): Promise<void> {
     while (!this.#isStopped) {
-      const number = ++this.#lastNumber;
+      const number = ++this.#lastMessageNumber;
       try {
         this.acknowledged.set(
           number,

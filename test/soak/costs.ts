@@ -47,7 +47,7 @@ const IDLE_BEFORE_MEASUREMENT_MS = 10_000;
 /** The measurements for one kind of resource at one resource count. */
 interface CostMeasurement {
   readonly kind: ResourceKind;
-  readonly count: number;
+  readonly resourceCount: number;
   /** The median latency of adding one resource. */
   readonly latency_ms: number;
   /** The CPU time to add one resource, summed over all nodes. */
@@ -57,7 +57,7 @@ interface CostMeasurement {
   /** The disk use of one node, in bytes. */
   readonly disk_bytes: number;
   /** The time from a node's restart until it is listening, in ms. */
-  readonly start_ms: number;
+  readonly restart_ms: number;
   readonly caughtUp_ms: number;
 }
 
@@ -85,14 +85,14 @@ async function* measureCosts(kind: ResourceKind, { levels, samples }: CostsConfi
   const add = RESOURCE_CREATORS[kind];
   let created = 0;
   for (const level of levels) {
-    const count = Math.min(level, RESOURCE_COUNT_MAX[kind] ?? level);
+    const resourceCount = Math.min(level, RESOURCE_COUNT_MAX[kind] ?? level);
     const from = created;
     await runConcurrently(
-      Math.max(0, count - from),
+      Math.max(0, resourceCount - from),
       CALLS_IN_FLIGHT,
       async (i) => void (await add(client, from + i, cluster)),
     );
-    created = Math.max(created, count);
+    created = Math.max(created, resourceCount);
     await sleep(IDLE_BEFORE_MEASUREMENT_MS);
     const memory_bytes = Math.max(...[...cluster.nodes.values()].map(({ pid }) => readRssAnon(pid) ?? 0));
     const disk_bytes = diskUsageOf(cluster.node('n2').plan.data);
@@ -107,17 +107,17 @@ async function* measureCosts(kind: ResourceKind, { levels, samples }: CostsConfi
     await cluster.stop('n2');
     const startedAt = performance.now();
     await cluster.start('n2');
-    const start_ms = performance.now() - startedAt;
+    const restart_ms = performance.now() - startedAt;
     await until('n2 has caught up', () => hasNodeCaughtUp(client, 'n2'));
     const caughtUp_ms = performance.now() - startedAt;
     yield {
       kind,
-      count,
+      resourceCount,
       latency_ms: percentile(latencies, 50),
       cpu_ms,
       memory_bytes,
       disk_bytes,
-      start_ms,
+      restart_ms,
       caughtUp_ms,
     };
   }
@@ -134,22 +134,22 @@ function totalCpuTime({ nodes }: TestCluster): number {
 
 function formatRow({
   kind,
-  count,
+  resourceCount,
   latency_ms,
   cpu_ms,
   memory_bytes,
   disk_bytes,
-  start_ms,
+  restart_ms,
   caughtUp_ms,
 }: CostMeasurement): string {
   const cells = [
     kind,
-    formatCount(count),
+    formatCount(resourceCount),
     `${latency_ms.toFixed(1)} ms`,
     `${cpu_ms.toFixed(1)} ms`,
     `${Math.round(memory_bytes / MIB)} MB`,
     `${Math.round(disk_bytes / MIB)} MB`,
-    `${(start_ms / 1000).toFixed(1)} s`,
+    `${(restart_ms / 1000).toFixed(1)} s`,
     `${(caughtUp_ms / 1000).toFixed(1)} s`,
   ];
   return `| ${cells.join(' | ')} |`;

@@ -17,7 +17,7 @@ export interface DiskSoakConfig {
 }
 
 /** The number of enqueue-dequeue pairs in flight. */
-const PAIRS_IN_FLIGHT = 512;
+const ENQUEUE_DEQUEUE_PAIRS_IN_FLIGHT = 512;
 const DISK_TO_LOG_BUDGET_RATIO_MAX = 3;
 
 /** Runs the soak test and reports its progress. */
@@ -30,17 +30,17 @@ export async function runDiskSoak(config: DiskSoakConfig, report: (line: string)
   await cluster.start();
   await cluster.leader('s0');
   const stream = new MessageStream(await cluster.client({ clientId: 'stream' }), new MessageBodies(bytes, bytes));
-  if (messages > 0) await stream.putMany(messages, PAIRS_IN_FLIGHT);
+  if (messages > 0) await stream.putMany(messages, ENQUEUE_DEQUEUE_PAIRS_IN_FLIGHT);
   const pairs = Math.ceil(commands / 2);
   const startedAt = performance.now();
   const progress = (done: number) => {
     const rate = (2 * done) / ((performance.now() - startedAt) / 1000);
     report(`${formatCount(2 * done)} commands, ${formatCount(rate)}/s; peak disk use ${disk}; peak RssAnon ${memory}`);
   };
-  const ms = await stream.putAndTakeMany(pairs, PAIRS_IN_FLIGHT, progress);
+  const ms = await stream.putAndTakeMany(pairs, ENQUEUE_DEQUEUE_PAIRS_IN_FLIGHT, progress);
   const replicas = await Promise.all([...cluster.nodes.keys()].map((id) => cluster.replica('s0', id)));
   report(`first retained entries: ${replicas.map(({ first }) => first).join(', ')}; last entry: ${replicas[0]?.last}`);
-  await stream.takeMany(stream.length, PAIRS_IN_FLIGHT);
+  await stream.takeMany(stream.length, ENQUEUE_DEQUEUE_PAIRS_IN_FLIGHT);
   const allowedBytes = DISK_TO_LOG_BUDGET_RATIO_MAX * log_budget + messages * bytes;
   return [
     {

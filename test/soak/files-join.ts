@@ -48,7 +48,7 @@ const CALL_TIMEOUT_MS = 60_000;
 const JOIN_TIMEOUT_MS = 900_000;
 const POLL_INTERVAL_MS = 200;
 /** Pass criterion: the maximum ratio of the bytes sent to the new node to the bytes that it stores. */
-const TRANSFER_RATIO_MAX = 1.05;
+const RECEIVED_TO_STORED_RATIO_MAX = 1.05;
 const MEMORY_BYTES_MAX = 200e6;
 
 interface FilesJoinResult {
@@ -154,9 +154,9 @@ export function evaluateFilesJoin({ bytes }: FilesJoinConfig, run: FilesJoinResu
       passed: failure === '',
     },
     {
-      criterion: `the new node receives at most ${TRANSFER_RATIO_MAX} times the bytes that it lacks`,
+      criterion: `the new node receives at most ${RECEIVED_TO_STORED_RATIO_MAX} times the bytes that it lacks`,
       observed: `${formatMib(receivedBytes)} received, ${formatMib(storedBytes)} stored: ${(receivedBytes / storedBytes).toFixed(3)}`,
-      passed: receivedBytes <= storedBytes * TRANSFER_RATIO_MAX,
+      passed: receivedBytes <= storedBytes * RECEIVED_TO_STORED_RATIO_MAX,
     },
     {
       criterion: 'every file is intact on the new node',
@@ -242,7 +242,7 @@ async function verifyChunks(client: Cluster, node: string): Promise<{ checked: n
 class SmallFileLoad {
   readonly #bodies = new MessageBodies(SMALL_FILE_BYTES.min, SMALL_FILE_BYTES.max);
   readonly #client: Cluster;
-  #lastNumber = 0;
+  #lastFileNumber = 0;
   /** The indexes of the files that were written and not yet read. */
   readonly #unreadFileIndexes: number[] = [];
 
@@ -251,7 +251,7 @@ class SmallFileLoad {
   }
 
   async put(): Promise<void> {
-    const number = ++this.#lastNumber;
+    const number = ++this.#lastFileNumber;
     const fileIndex = number % SMALL_FILE_COUNT;
     await this.#client.files.put(`load/${fileIndex}`, this.#bodies.generate(number), { timeout_ms: CALL_TIMEOUT_MS });
     this.#unreadFileIndexes.push(fileIndex);

@@ -37,12 +37,12 @@ const POLL_INTERVAL_MS = 20;
 const WARM_UP_MS = 1000;
 const CATCH_UP_TIMEOUT_MS = 600_000;
 /** Pass criterion: the maximum memory use of the follower, in bytes. */
-const MEMORY_BYTES_MAX = 150e6;
+const FOLLOWER_MEMORY_BYTES_MAX = 150e6;
 const P99_GROWTH_FACTOR_MAX = 2;
 
 export interface CatchUpResult {
   /** The snapshot that the follower installed, or null if it installed none. */
-  readonly installed: Installed | null;
+  readonly installedSnapshot: Installed | null;
   /** Time from the follower's restart until it had caught up. */
   readonly caughtUp_ms: number;
   /** The follower's peak anonymous resident memory (RssAnon) while it caught up, in bytes. */
@@ -62,8 +62,8 @@ export async function runCatchUp(config: CatchUpConfig, report: (line: string) =
   const pairs = Math.ceil((config.log / config.live) * count);
   const budgets = ['--memory-budget', `${memory_budget}`, '--log-budget', `${log_budget}`];
   const flags = [...budgets, '--segment-bytes', `${segment_bytes}`];
-  const runtime = () => heapFlags(memory_budget);
-  await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', flags, runtime });
+  const runtimeFlags = () => heapFlags(memory_budget);
+  await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', flags, runtimeFlags });
   using memory = PeakUsage.ofMemory(cluster);
   await cluster.start();
   const leader = await cluster.leader('s0');
@@ -118,7 +118,7 @@ export async function runCatchUp(config: CatchUpConfig, report: (line: string) =
   const peakMemory = memory.peakOf(follower);
   const after = await measurePhase('after', load, waitForMeasurement());
   await load.stop();
-  const { installed } = await cluster.replica('s0', follower);
+  const { installed: installedSnapshot } = await cluster.replica('s0', follower);
 
   await makeLeader(cluster, follower);
   const intactMessages = stream.length;
@@ -126,29 +126,29 @@ export async function runCatchUp(config: CatchUpConfig, report: (line: string) =
   const remaining = await (await cluster.client()).queue().size();
   if (remaining > 0) throw new Error(`${remaining} unexpected messages remain in the queue`);
   report(`peak RssAnon since ${follower} restarted: ${memory}`);
-  return { installed, caughtUp_ms: ms, peakMemory, before, during, after, intactMessages };
+  return { installedSnapshot, caughtUp_ms: ms, peakMemory, before, during, after, intactMessages };
 }
 
 /** Evaluates a run against the pass criteria, with one result for each criterion. */
 export function evaluateCatchUp(config: CatchUpConfig, run: CatchUpResult): CriterionResult[] {
-  const { installed, caughtUp_ms, peakMemory, before, during, after, intactMessages } = run;
+  const { installedSnapshot, caughtUp_ms, peakMemory, before, during, after, intactMessages } = run;
   const p99 = ({ histogram }: PhaseLatencies) => histogram.quantile(0.99);
   const isWithinLimit = (phase: PhaseLatencies) =>
-    phase.skipped === 0 && p99(phase) <= p99(before) * P99_GROWTH_FACTOR_MAX;
+    phase.skippedCommands === 0 && p99(phase) <= p99(before) * P99_GROWTH_FACTOR_MAX;
   const [baselineP99, ...laterP99s] = [before, during, after].map((phase) => p99(phase).toFixed(1));
   return [
     {
       criterion: `a follower that missed ${formatMib(config.log)} of log catches up from a snapshot of ${formatMib(config.live)} of live state`,
       observed:
-        installed === null
+        installedSnapshot === null
           ? 'no snapshot'
-          : `${formatMib(installed.bytes)} installed in ${formatSeconds(installed.ms)}; caught up ${formatSeconds(caughtUp_ms)} after its restart`,
-      passed: installed !== null,
+          : `${formatMib(installedSnapshot.bytes)} installed in ${formatSeconds(installedSnapshot.ms)}; caught up ${formatSeconds(caughtUp_ms)} after its restart`,
+      passed: installedSnapshot !== null,
     },
     {
       criterion: `the follower's RssAnon stays under 150 MB (memory_budget ${formatMib(config.memory_budget)})`,
       observed: `${(peakMemory / 1e6).toFixed(0)} MB`,
-      passed: peakMemory > 0 && peakMemory < MEMORY_BYTES_MAX,
+      passed: peakMemory > 0 && peakMemory < FOLLOWER_MEMORY_BYTES_MAX,
     },
     {
       criterion: `p99 latency at ${formatCount(config.commands_per_s)} commands/s stays within ${P99_GROWTH_FACTOR_MAX}x of the baseline`,

@@ -36,7 +36,7 @@ const MODE_STRENGTH = { s: 1, u: 2, x: 3 } satisfies Record<HoldMode, number>;
  * Returns the time until which an owner can rely on a lock, given the time limits of its acquires. Infinity if there is
  * no limit.
  */
-export function reliableUntil(operations: readonly LockOperation[]): number {
+export function holdValidUntil(operations: readonly LockOperation[]): number {
   const ends = operations.map(({ verb, hold_ms, requestedAt }) =>
     verb === 'acquire' && hold_ms > 0 ? requestedAt + hold_ms * (1 - CLOCK_DRIFT_MAX) : Number.POSITIVE_INFINITY,
   );

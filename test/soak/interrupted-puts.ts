@@ -30,7 +30,7 @@ export interface InterruptedPutsResult {
 const FILE_PATH = 'x';
 /** The number of initial puts that measure how long a put takes. */
 const CALIBRATION_PUTS = 5;
-const KILL_WINDOW_FACTOR = 1.2;
+const KILL_WINDOW_TO_PUT_RATIO = 1.2;
 const CALL_TIMEOUT_MS = 20_000;
 
 /** Runs the soak test and reports each kill. */
@@ -57,7 +57,7 @@ export async function runInterruptedPuts(
   let [acknowledged, failedButApplied] = [0, 0];
   for (let kill = 0; kill < kills; kill++) {
     const data = randomBytes(bytes);
-    const after_ms = (put_ms * KILL_WINDOW_FACTOR * kill) / kills;
+    const after_ms = (put_ms * KILL_WINDOW_TO_PUT_RATIO * kill) / kills;
     const node = nodes[kill % nodes.length] ?? '';
     const putOutcome = client.files.put(FILE_PATH, data, { node, timeout_ms: CALL_TIMEOUT_MS }).then(
       () => 'ok',

@@ -38,7 +38,7 @@ export interface JobSoakResult extends JobCheckResult {
   readonly deliveries: number;
   readonly acknowledged: number;
   /** The longest interval in which no job was acknowledged, in ms. */
-  readonly gap_ms: number;
+  readonly longestAckGap_ms: number;
 }
 
 const SHARD_COUNT = 8;
@@ -145,7 +145,7 @@ export async function runJobSoak(
     ...history,
     drainedAt,
     hasEnded: sessions.mayHaveEnded,
-    hasWallTimeSince: () => 0,
+    wallTimeSince: () => 0,
   });
   const violations = [...failures, ...verdict.violations];
   if (violations.length > 0)
@@ -163,7 +163,7 @@ export async function runJobSoak(
     produced: history.produces.filter(({ ending, duplicate }) => ending === 'ok' && duplicate !== true).length,
     deliveries: history.deliveries.length,
     acknowledged: acks.length,
-    gap_ms: acks.reduce((gap, at, i) => Math.max(gap, at - (acks[i - 1] ?? at)), 0),
+    longestAckGap_ms: acks.reduce((gap, at, i) => Math.max(gap, at - (acks[i - 1] ?? at)), 0),
   };
 }
 
@@ -171,7 +171,7 @@ export async function runJobSoak(
 export function evaluateJobSoak({
   violations,
   lost,
-  unexpected,
+  unexpectedDeliveries,
   redeliveries: again,
   ...run
 }: JobSoakResult): CriterionResult {
@@ -179,7 +179,7 @@ export function evaluateJobSoak({
   const redeliveries = causes
     .filter(([, count]) => count > 0)
     .map(([cause, count]) => `${cause} ${formatCount(count)}`);
-  const summary = `${formatCount(run.produced)} produced, ${formatCount(run.deliveries)} delivered, ${formatCount(run.acknowledged)} acknowledged; ${lost} lost, ${unexpected} unexpected; redelivered: ${redeliveries.join(', ')}; longest gap ${formatSeconds(run.gap_ms)}`;
+  const summary = `${formatCount(run.produced)} produced, ${formatCount(run.deliveries)} delivered, ${formatCount(run.acknowledged)} acknowledged; ${lost} lost, ${unexpectedDeliveries} unexpected; redelivered: ${redeliveries.join(', ')}; longest gap ${formatSeconds(run.longestAckGap_ms)}`;
   return {
     criterion: `${run.fault} (${run.faultCount} times), ${run.killedProcesses} worker processes killed: no lost job, no unexpected job, every redelivery explained`,
     observed: [summary, ...violations.slice(0, 5)].join('; '),

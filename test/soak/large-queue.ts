@@ -41,7 +41,7 @@ const THROUGHPUT_RATIO_MIN = 0.7;
 const LOOP_DELAY_MS_MAX = 50;
 const LOOP_DELAY_FACTOR_MAX = 2;
 /** The minimum number of delay samples for a valid result. With fewer than 1,000 samples, p99.9 is the maximum. */
-const DELAY_SAMPLES_MIN = 100;
+const LOOP_DELAY_SAMPLES_MIN = 100;
 
 /** Commands per second in each round. */
 interface ThroughputByRound {
@@ -62,7 +62,7 @@ export async function runLargeQueueSoak(
   await using full = await TestCluster.make({
     ...options,
     name: 'full',
-    runtime: (id, directory) => loopProbeFlags(delayFileOf(id, directory)),
+    runtimeFlags: (id, directory) => loopProbeFlags(delayFileOf(id, directory)),
   });
   using memory = PeakUsage.ofMemory(full);
   await Promise.all([bare.start(), full.start()]);
@@ -83,11 +83,21 @@ export async function runLargeQueueSoak(
     const isCounted = round > 0;
     const measurements = [
       async () =>
-        recordRate(produce.bare, isCounted, rate(await baselineStream.putMany(config.commands, COMMANDS_IN_FLIGHT))),
-      async () => recordRate(dequeue.full, isCounted, rate(await stream.takeMany(config.commands, COMMANDS_IN_FLIGHT))),
-      async () => recordRate(produce.full, isCounted, rate(await stream.putMany(config.commands, COMMANDS_IN_FLIGHT))),
+        recordRateIfCounted(
+          produce.bare,
+          isCounted,
+          rate(await baselineStream.putMany(config.commands, COMMANDS_IN_FLIGHT)),
+        ),
       async () =>
-        recordRate(dequeue.bare, isCounted, rate(await baselineStream.takeMany(config.commands, COMMANDS_IN_FLIGHT))),
+        recordRateIfCounted(dequeue.full, isCounted, rate(await stream.takeMany(config.commands, COMMANDS_IN_FLIGHT))),
+      async () =>
+        recordRateIfCounted(produce.full, isCounted, rate(await stream.putMany(config.commands, COMMANDS_IN_FLIGHT))),
+      async () =>
+        recordRateIfCounted(
+          dequeue.bare,
+          isCounted,
+          rate(await baselineStream.takeMany(config.commands, COMMANDS_IN_FLIGHT)),
+        ),
     ] as const;
     const order = round % 2 === 0 ? [0, 1, 2, 3] : [1, 0, 3, 2];
     for (const index of order) await measurements[index as 0 | 1 | 2 | 3]();
@@ -146,7 +156,7 @@ function connectNewClient(cluster: TestCluster): Promise<Cluster> {
   return connect({ nodes: cluster.addresses, timeout_ms: 30_000, clientId: 'again' });
 }
 
-function recordRate(rates: number[], isCounted: boolean, rate: number): void {
+function recordRateIfCounted(rates: number[], isCounted: boolean, rate: number): void {
   if (isCounted) rates.push(rate);
 }
 
@@ -190,7 +200,7 @@ function evaluateLoopDelay(
   during: DelayPercentiles,
   otherwise: DelayPercentiles,
 ): CriterionResult[] {
-  const hasEnoughSamples = Math.min(during.count, otherwise.count) >= DELAY_SAMPLES_MIN;
+  const hasEnoughSamples = Math.min(during.count, otherwise.count) >= LOOP_DELAY_SAMPLES_MIN;
   const observed = `${during.p999.toFixed(1)} ms, otherwise ${otherwise.p999.toFixed(1)} ms (${checkpoints} checkpoints${hasEnoughSamples ? '' : ': TOO FEW SAMPLES'})`;
   return [
     {

@@ -2,7 +2,7 @@
 import { checkLinearizable } from '../simulation/history/check.js';
 import { groupByKey } from '../simulation/history/history.js';
 import { multiModeLockModel } from '../simulation/history/lock-modes.js';
-import { findConflicts, type HoldInterval, reliableUntil, toHoldIntervals } from './hold-intervals.js';
+import { findConflicts, type HoldInterval, holdValidUntil, toHoldIntervals } from './hold-intervals.js';
 import { type LockHistory, type LockOperation, splitByOwnerAndLock, toHoldOperations } from './lock-history.js';
 
 /** The length of history that a failure report shows before and after a violation, in ms. */
@@ -26,7 +26,7 @@ export function checkLockHistory(history: LockHistory): LockViolation[] {
 /** Checks that no two clients relied on incompatible holds of a lock at the same time. */
 function checkExclusion(history: LockHistory): LockViolation[] {
   const intervals = splitByOwnerAndLock(history).flatMap(({ operations, observations }) =>
-    toHoldIntervals(observations, reliableUntil(operations)),
+    toHoldIntervals(observations, holdValidUntil(operations)),
   );
   const [pair] = findConflicts(intervals);
   if (pair === undefined) return [];

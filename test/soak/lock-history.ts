@@ -4,7 +4,7 @@
  */
 import { groupByKey } from '../simulation/history/history.js';
 import type { HoldInput, HoldMode, HoldOperation } from '../simulation/history/holds.js';
-import { type HoldObservation, reliableUntil } from './hold-intervals.js';
+import { type HoldObservation, holdValidUntil } from './hold-intervals.js';
 import type { JournalRecord, RequestRecord, ResponseRecord } from './journal.js';
 
 /** A lock request and its outcome. Times are in ms. */
@@ -143,7 +143,7 @@ function impliedReleases(part: OwnerLockHistory): HoldOperation[] {
   const first = operations.find(({ verb, ending }) => verb === 'acquire' && ending === 'ok');
   const unreleased = countSucceeded('acquire') - countSucceeded('release');
   if (first === undefined || unreleased <= 0) return [];
-  const since = Math.min(observations.at(-1)?.at ?? first.requestedAt, reliableUntil(operations));
+  const since = Math.min(observations.at(-1)?.at ?? first.requestedAt, holdValidUntil(operations));
   return Array.from({ length: unreleased }, () => unknownOperation(part, first.client, { op: 'end', owner }, since));
 }
 

@@ -3,16 +3,25 @@ import type { LockSoakResult } from './locks.js';
 
 /** Returns one summary line for the run, and one line for each violated guarantee. */
 export function formatLockSoakResult(seed: number, result: LockSoakResult): string {
-  const { operationCount, acquires, faultCounts, gap_ms, fenced, unfenced, allFree_ms, violations, evidencePath } =
-    result;
+  const {
+    operationCount,
+    acquires,
+    faultCounts,
+    longestGrantGap_ms,
+    fencedCounters,
+    unfencedCounters,
+    allFree_ms,
+    violations,
+    evidencePath,
+  } = result;
   const outcomes = [...acquires].sort(([, a], [, b]) => b - a).map(([code, count]) => `${code || 'granted'} ${count}`);
   const line = [
     `run ${seed}: ${operationCount} operations`,
     `acquires ${outcomes.join(' ')}`,
     `${faultCounts.kills} kills ${faultCounts.pauses} pauses ${faultCounts.networkFaults} network faults`,
-    `longest gap ${(gap_ms / 1000).toFixed(1)} s`,
-    `fenced updates ${fenced.writes} (rejected ${fenced.rejections}, lost ${fenced.lostUpdates})`,
-    `unfenced ${unfenced.writes} (lost ${unfenced.lostUpdates})`,
+    `longest gap ${(longestGrantGap_ms / 1000).toFixed(1)} s`,
+    `fenced updates ${fencedCounters.writes} (rejected ${fencedCounters.rejections}, lost ${fencedCounters.lostUpdates})`,
+    `unfenced ${unfencedCounters.writes} (lost ${unfencedCounters.lostUpdates})`,
     `all locks free after ${allFree_ms.toFixed(0)} ms`,
     violations.length === 0 ? 'ok' : `FAILED, see ${evidencePath}`,
   ].join(' | ');

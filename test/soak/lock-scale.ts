@@ -98,7 +98,7 @@ export async function runLockScale(locks: number, waiters: number, report: (line
     `restart of ${leader} with ${(bytes.bytes.log / MIB).toFixed(0)} MiB of log: listening after ${formatSeconds(listening_ms)}, caught up after ${formatSeconds(now() - restartedAt)}; ${formatMemory()}`,
   );
 
-  grants.begin();
+  grants.startTiming();
   await firstHold.release();
   await allReleased;
   report(
@@ -131,7 +131,7 @@ class GrantRecorder {
     this.#expectedCount = expectedCount;
   }
 
-  begin(): void {
+  startTiming(): void {
     this.#startedAt = now();
   }
 
@@ -142,7 +142,7 @@ class GrantRecorder {
   }
 
   formatTiming(): string {
-    return formatQuarters(this.#startedAt, this.#grantTimes, this.#expectedCount);
+    return formatQuarterDurations(this.#startedAt, this.#grantTimes, this.#expectedCount);
   }
 }
 
@@ -153,10 +153,10 @@ async function timeByQuarters(count: number, run: (onDone: () => void) => Promis
   const times: number[] = [];
   const startedAt = now();
   await run(() => times.push(now()));
-  return formatQuarters(startedAt, times, count);
+  return formatQuarterDurations(startedAt, times, count);
 }
 
-function formatQuarters(startedAt: number, times: readonly number[], count: number): string {
+function formatQuarterDurations(startedAt: number, times: readonly number[], count: number): string {
   const boundaries = [0, 1, 2, 3, 4].map((quarter) =>
     quarter === 0 ? startedAt : (times[Math.ceil((count * quarter) / 4) - 1] ?? Number.NaN),
   );

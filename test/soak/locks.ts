@@ -32,11 +32,11 @@ export interface LockSoakResult {
   readonly acquires: ReadonlyMap<string, number>;
   readonly faultCounts: FaultCounts;
   /** The longest interval between two grants. */
-  readonly gap_ms: number;
+  readonly longestGrantGap_ms: number;
   /** The writes, rejections and lost updates of the counters that check fencing tokens. */
-  readonly fenced: { readonly writes: number; readonly rejections: number; readonly lostUpdates: number };
+  readonly fencedCounters: { readonly writes: number; readonly rejections: number; readonly lostUpdates: number };
   /** The writes and lost updates of the counters that ignore fencing tokens. */
-  readonly unfenced: { readonly writes: number; readonly lostUpdates: number };
+  readonly unfencedCounters: { readonly writes: number; readonly lostUpdates: number };
   /** The time from the clients' last release until the cluster listed no locks. */
   readonly allFree_ms: number;
   readonly violations: readonly LockViolation[];
@@ -105,32 +105,34 @@ async function waitUntilAllFree(control: Cluster, violations: LockViolation[]): 
 function sumCounters(
   { counters }: WorkerProcesses,
   violations: LockViolation[],
-): Pick<LockSoakResult, 'fenced' | 'unfenced'> {
-  const fenced = { writes: 0, rejections: 0, lostUpdates: 0 };
-  const unfenced = { writes: 0, lostUpdates: 0 };
+): Pick<LockSoakResult, 'fencedCounters' | 'unfencedCounters'> {
+  const fencedCounters = { writes: 0, rejections: 0, lostUpdates: 0 };
+  const unfencedCounters = { writes: 0, lostUpdates: 0 };
   for (const lock of LOCK_NAMES) {
     const [fencedCounter, unfencedCounter] = [counters.get(`${lock} fenced`), counters.get(`${lock} plain`)];
     if (fencedCounter === undefined || unfencedCounter === undefined) continue;
-    fenced.writes += fencedCounter.writes;
-    fenced.rejections += fencedCounter.rejections;
-    fenced.lostUpdates += fencedCounter.lostUpdates;
-    unfenced.writes += unfencedCounter.writes;
-    unfenced.lostUpdates += unfencedCounter.lostUpdates;
+    fencedCounters.writes += fencedCounter.writes;
+    fencedCounters.rejections += fencedCounter.rejections;
+    fencedCounters.lostUpdates += fencedCounter.lostUpdates;
+    unfencedCounters.writes += unfencedCounter.writes;
+    unfencedCounters.lostUpdates += unfencedCounter.lostUpdates;
     const description = `${fencedCounter.lostUpdates} of ${fencedCounter.writes} updates under ${lock} were lost despite fencing`;
     if (fencedCounter.lostUpdates !== 0) violations.push({ guarantee: 'lost update', description, lock, at: null });
   }
-  return { fenced, unfenced };
+  return { fencedCounters, unfencedCounters };
 }
 
-function summarizeHistory({ operations }: LockHistory): Pick<LockSoakResult, 'operationCount' | 'acquires' | 'gap_ms'> {
+function summarizeHistory({
+  operations,
+}: LockHistory): Pick<LockSoakResult, 'operationCount' | 'acquires' | 'longestGrantGap_ms'> {
   const acquires = new Map<string, number>();
   for (const { verb, code } of operations) if (verb === 'acquire') acquires.set(code, (acquires.get(code) ?? 0) + 1);
   const grants = operations
     .filter(({ verb, ending }) => verb === 'acquire' && ending === 'ok')
     .map(({ respondedAt }) => respondedAt);
   grants.sort((a, b) => a - b);
-  const gap_ms = grants.reduce((gap, at, i) => Math.max(gap, at - (grants[i - 1] ?? at)), 0);
-  return { operationCount: operations.length, acquires, gap_ms };
+  const longestGrantGap_ms = grants.reduce((gap, at, i) => Math.max(gap, at - (grants[i - 1] ?? at)), 0);
+  return { operationCount: operations.length, acquires, longestGrantGap_ms };
 }
 
 /** Writes the history around each violation to a file, and returns its path. */

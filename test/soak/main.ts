@@ -36,7 +36,8 @@ program
   .action(async ({ holders, hold }: { holders: number; hold: number }) => {
     const result = await runStuckHolders(holders, hold);
     console.log(formatStuckHoldersResult(result));
-    if (result.late_ms.some((ms) => ms > GRANT_DELAY_MS_MAX) || result.aborted < holders) process.exitCode = 1;
+    if (result.grantDelayLowerBounds_ms.some((ms) => ms > GRANT_DELAY_MS_MAX) || result.abortedHolders < holders)
+      process.exitCode = 1;
   });
 
 program

@@ -25,7 +25,7 @@ export interface MembershipSoakConfig {
 /** A membership change, and the time until every shard had reached its planned placement. */
 interface MembershipStep {
   readonly label: string;
-  readonly ms: number;
+  readonly settle_ms: number;
 }
 
 export interface MembershipSoakResult {
@@ -34,7 +34,7 @@ export interface MembershipSoakResult {
   /** The first failed command, or the first lost or duplicated message. Empty if there was none. */
   readonly failure: string;
   /** The maximum and mean number of shard replicas per node at the end. */
-  readonly replicas: { readonly max: number; readonly mean: number };
+  readonly replicasPerNode: { readonly max: number; readonly mean: number };
 }
 
 const MESSAGE_BYTES = { min: 64, max: 1024 } as const;
@@ -75,9 +75,9 @@ export async function runMembershipSoak(
       () => cluster.tail(),
       SETTLE_TIMEOUT_MS,
     );
-    const ms = performance.now() - startedAt;
-    steps.push({ label, ms });
-    report(`${label}: settled after ${formatSeconds(ms)}`);
+    const settle_ms = performance.now() - startedAt;
+    steps.push({ label, settle_ms });
+    report(`${label}: settled after ${formatSeconds(settle_ms)}`);
   };
   await runStep('3 nodes', ['n1', 'n2', 'n3'], async () => {});
   await runStep('n4 joins', ['n1', 'n2', 'n3', 'n4'], () => cluster.join('n4'));
@@ -108,7 +108,7 @@ export async function runMembershipSoak(
     steps,
     commands: streams.reduce((sum, { enqueueCount, dequeueCount }) => sum + enqueueCount + dequeueCount, 0),
     failure: failures.find((message) => message !== '') ?? duplicateError,
-    replicas: {
+    replicasPerNode: {
       max: Math.max(...replicaCounts),
       mean: replicaCounts.reduce((sum, count) => sum + count, 0) / replicaCounts.length,
     },
@@ -120,7 +120,7 @@ export function evaluateMembershipSoak({
   steps,
   commands,
   failure,
-  replicas,
+  replicasPerNode,
 }: MembershipSoakResult): CriterionResult[] {
   return [
     {
@@ -128,13 +128,13 @@ export function evaluateMembershipSoak({
         'from 3 to 5 nodes and back to 3 under constant load: no command fails, no message is lost or duplicated',
       observed:
         failure ||
-        `${formatCount(commands)} commands; ${steps.map(({ label, ms }) => `${label}: ${formatSeconds(ms)}`).join(', ')}`,
+        `${formatCount(commands)} commands; ${steps.map(({ label, settle_ms }) => `${label}: ${formatSeconds(settle_ms)}`).join(', ')}`,
       passed: failure === '',
     },
     {
       criterion: 'no node has more than 1.25 times the mean number of replicas, rounded up',
-      observed: `maximum ${replicas.max}, mean ${replicas.mean.toFixed(1)}`,
-      passed: replicas.max <= Math.ceil(replicas.mean * 1.25),
+      observed: `maximum ${replicasPerNode.max}, mean ${replicasPerNode.mean.toFixed(1)}`,
+      passed: replicasPerNode.max <= Math.ceil(replicasPerNode.mean * 1.25),
     },
   ];
 }

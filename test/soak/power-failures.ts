@@ -20,9 +20,9 @@ export interface PowerFailureConfig {
   readonly cuts: number;
   readonly seed: number;
   /** The maximum interval between two power failures. */
-  readonly pause_ms: number;
+  readonly interval_ms_max: number;
   /** The maximum duration of a power failure. */
-  readonly down_ms: number;
+  readonly outage_ms_max: number;
 }
 
 export interface PowerFailureResult {
@@ -31,9 +31,9 @@ export interface PowerFailureResult {
   readonly dequeued: number;
   /** The number of commands that failed with an indefinite error. */
   readonly unknownOutcomes: number;
-  readonly snapshots: number;
+  readonly snapshotsInstalled: number;
   /** The log index of the shard's newest checkpoint. This and `firstLogIndex` are minimums over all nodes. */
-  readonly checkpoint: number;
+  readonly checkpointIndex: number;
   readonly firstLogIndex: number;
   readonly violations: readonly string[];
 }
@@ -42,7 +42,7 @@ export interface PowerFailureResult {
  * The smallest budgets that a node accepts: one checkpoint per 128 KiB of log, and at most 512 KiB retained for lagging
  * nodes.
  */
-const NODE_FLAGS = [
+const SMALL_BUDGET_FLAGS = [
   '--faults-hold-writes',
   ...['--memory-budget', `${MIB}`],
   ...['--log-budget', `${MIB}`],
@@ -62,11 +62,11 @@ const SESSION_TTL_MS = 120_000;
 
 /** Runs the soak test and reports each power failure. */
 export async function runPowerFailures(
-  { cuts, seed, pause_ms, down_ms }: PowerFailureConfig,
+  { cuts, seed, interval_ms_max, outage_ms_max }: PowerFailureConfig,
   report: (line: string) => void,
 ): Promise<PowerFailureResult> {
   const random = new SoakRandom(seed);
-  await using cluster = await TestCluster.make({ election_ms: 300, name: 'soak', flags: NODE_FLAGS });
+  await using cluster = await TestCluster.make({ election_ms: 300, name: 'soak', flags: SMALL_BUDGET_FLAGS });
   await cluster.start();
   await cluster.leader('s0');
   const connectClient = (clientId: string) => cluster.client({ clientId, ttl_ms: SESSION_TTL_MS });
@@ -79,10 +79,10 @@ export async function runPowerFailures(
   const errors: string[] = [];
   for (let done = 0; done < cuts && errors.length === 0; ) {
     load.targetLength = random.below(QUEUE_LENGTH_MAX);
-    await sleep(random.between(50, pause_ms));
+    await sleep(random.between(50, interval_ms_max));
     const victims = pickVictims(random, [...cluster.nodes.keys()], control.leaderOf('s0'));
     done++;
-    const extraCuts = await cutPower(cluster, victims, random, down_ms).catch((error: unknown) => {
+    const extraCuts = await cutPower(cluster, victims, random, outage_ms_max).catch((error: unknown) => {
       errors.push(`after power failure ${done}: ${(error as Error).message}`);
       return 0;
     });
@@ -112,8 +112,8 @@ export async function runPowerFailures(
     acknowledged: load.acknowledged.size,
     dequeued: load.dequeuedCount,
     unknownOutcomes: load.unknownOutcomes,
-    snapshots: logsWithMessage('snapshot installed').length,
-    checkpoint: minOf(replicas.map((replica) => replica?.checkpoint ?? 0)),
+    snapshotsInstalled: logsWithMessage('snapshot installed').length,
+    checkpointIndex: minOf(replicas.map((replica) => replica?.checkpoint ?? 0)),
     firstLogIndex: minOf(replicas.map((replica) => replica?.first ?? 0)),
     violations,
   };
@@ -121,7 +121,16 @@ export async function runPowerFailures(
 
 /** Evaluates a run against the pass criteria, with one result for each criterion. */
 export function evaluatePowerFailures(run: PowerFailureResult): CriterionResult[] {
-  const { cuts, acknowledged, dequeued, unknownOutcomes, snapshots, checkpoint, firstLogIndex, violations } = run;
+  const {
+    cuts,
+    acknowledged,
+    dequeued,
+    unknownOutcomes,
+    snapshotsInstalled,
+    checkpointIndex,
+    firstLogIndex,
+    violations,
+  } = run;
   return [
     {
       criterion: `${cuts} power failures at random times: no acknowledged message is lost or duplicated`,
@@ -133,8 +142,8 @@ export function evaluatePowerFailures(run: PowerFailureResult): CriterionResult[
     },
     {
       criterion: 'the run included checkpoints, log compaction and snapshots',
-      observed: `${snapshots} snapshots installed, last checkpoint at ${formatCount(checkpoint)}, log starts at ${formatCount(firstLogIndex)}`,
-      passed: snapshots > 0 && checkpoint > 0 && firstLogIndex > 1,
+      observed: `${snapshotsInstalled} snapshots installed, last checkpoint at ${formatCount(checkpointIndex)}, log starts at ${formatCount(firstLogIndex)}`,
+      passed: snapshotsInstalled > 0 && checkpointIndex > 0 && firstLogIndex > 1,
     },
   ];
 }
@@ -198,4 +207,9 @@ async function drainUnderEachLeader(cluster: TestCluster, control: Cluster, load
 }
 
 /** The default settings, for a full-size run. */
-export const POWER_FAILURE_DEFAULTS: PowerFailureConfig = { cuts: 50, seed: 1, pause_ms: 1500, down_ms: 3000 };
+export const POWER_FAILURE_DEFAULTS: PowerFailureConfig = {
+  cuts: 50,
+  seed: 1,
+  interval_ms_max: 1500,
+  outage_ms_max: 3000,
+};

@@ -22,7 +22,7 @@ const FAILOVER_MS = 5000;
 /** The leader is killed this many ms before the schedules are due, so that they fire while the shard has no leader. */
 const KILL_BEFORE_DUE_MS = 50;
 const POLL_INTERVAL_MS = 25;
-const CONCURRENCY = 500;
+const SCHEDULE_CALLS_IN_FLIGHT = 500;
 
 /** The size of the queue at time `at`, which is a Unix time in ms. */
 type QueueSizeSample = readonly [at: number, size: number];
@@ -39,8 +39,10 @@ export async function runScheduleSoak(
   const jobs = client.queue<number>('jobs');
   const cron = `*/${config.period} * * * * *`;
   const forEachSchedule = async (call: (i: number) => Promise<unknown>) => {
-    for (let at = 0; at < config.schedules; at += CONCURRENCY)
-      await Promise.all(Array.from({ length: Math.min(CONCURRENCY, config.schedules - at) }, (_, i) => call(at + i)));
+    for (let at = 0; at < config.schedules; at += SCHEDULE_CALLS_IN_FLIGHT)
+      await Promise.all(
+        Array.from({ length: Math.min(SCHEDULE_CALLS_IN_FLIGHT, config.schedules - at) }, (_, i) => call(at + i)),
+      );
   };
   await forEachSchedule((i) => jobs.schedule(`s${i}`, i, { cron }));
   report(`${config.schedules} schedules \`${cron}\` are set`);

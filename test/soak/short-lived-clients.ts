@@ -23,7 +23,7 @@ const MEMORY_OVERHEAD_BYTES = 100 * MIB;
  * Pass criterion: the maximum growth factor of memory, disk use and latency from the second third of the run to the
  * last. The first third is warm-up.
  */
-const GROWTH_FACTOR_MAX = 1.1;
+const USAGE_GROWTH_FACTOR_MAX = 1.1;
 /** The number of messages, and of locks, that each client uses. */
 const ITEMS_PER_CLIENT = 10;
 /** Two commands for each message and each lock, plus opening and closing the session. */
@@ -33,8 +33,8 @@ const CALL_TIMEOUT_MS = 60_000;
 
 /** The measurements of one minute of the run. */
 interface MinuteSample {
-  readonly memory: number;
-  readonly disk: number;
+  readonly peakMemory_bytes: number;
+  readonly peakDisk_bytes: number;
   /** Enqueue latencies, in ms. */
   readonly latencies: readonly number[];
   readonly clientCount: number;
@@ -76,7 +76,12 @@ export async function runClientChurn(
       activeClients.add(clientRun);
       void clientRun.then(() => activeClients.delete(clientRun));
     }
-    minutes.push({ memory: memory.max, disk: disk.max, latencies, clientCount: startedClients - startedBefore });
+    minutes.push({
+      peakMemory_bytes: memory.max,
+      peakDisk_bytes: disk.max,
+      latencies,
+      clientCount: startedClients - startedBefore,
+    });
     const rate = ((startedClients - startedBefore) * COMMANDS_PER_CLIENT) / 60;
     report(
       `minute ${minute + 1}: ${formatCount(rate)} commands/s; RssAnon ${memory}; disk ${disk}; enqueue ${formatPercentiles(latencies)}`,
@@ -125,10 +130,10 @@ export function evaluateClientChurn(
     return {
       criterion: `${label} does not grow from the second third of the run to the last`,
       observed: `${format(before)}, then ${format(after)}`,
-      passed: after <= before * GROWTH_FACTOR_MAX,
+      passed: after <= before * USAGE_GROWTH_FACTOR_MAX,
     };
   };
-  const memory = maxOf(minutes, (minute) => minute.memory);
+  const memory = maxOf(minutes, (minute) => minute.peakMemory_bytes);
   const rate =
     (minutes.reduce((sum, { clientCount }) => sum + clientCount, 0) * COMMANDS_PER_CLIENT) / (minutes.length * 60);
   return [
@@ -137,8 +142,8 @@ export function evaluateClientChurn(
       observed: `peak ${formatMib(memory)} at ${formatCount(rate)} commands/s for ${minutes.length} min`,
       passed: memory > 0 && memory < memory_budget + MEMORY_OVERHEAD_BYTES,
     },
-    checkNoGrowth('memory', (minute) => minute.memory, formatMib),
-    checkNoGrowth('disk use', (minute) => minute.disk, formatMib),
+    checkNoGrowth('memory', (minute) => minute.peakMemory_bytes, formatMib),
+    checkNoGrowth('disk use', (minute) => minute.peakDisk_bytes, formatMib),
     checkNoGrowth(
       'median enqueue latency',
       (minute) => percentile(minute.latencies, 50),

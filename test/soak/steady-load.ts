@@ -11,12 +11,12 @@ const TICK_INTERVAL_MS = 2;
 export class PhaseLatencies {
   readonly histogram = new LatencyHistogram();
   /** The number of commands that were not sent when due, because too many were in flight. */
-  skipped = 0;
+  skippedCommands = 0;
 
   toString(): string {
     const { histogram } = this;
     const parts = [0.5, 0.99, 0.999].map((q) => `p${q * 100} ${histogram.quantile(q).toFixed(1)}`);
-    const skipped = this.skipped === 0 ? '' : `, ${this.skipped} skipped`;
+    const skipped = this.skippedCommands === 0 ? '' : `, ${this.skippedCommands} skipped`;
     return `${parts.join(' ')} max ${histogram.max_ms.toFixed(1)} ms (${histogram.count} commands${skipped})`;
   }
 }
@@ -58,13 +58,13 @@ export class SteadyLoad {
       // Each pair is two commands.
       const duePairs = ((performance.now() - startedAt) * this.#commands_per_ms) / 2;
       for (; scheduledPairs < duePairs; scheduledPairs++)
-        if (this.#pairsInFlight < PAIRS_IN_FLIGHT_MAX) void this.#runPair();
-        else this.#phaseLatencies.skipped += 2;
+        if (this.#pairsInFlight < PAIRS_IN_FLIGHT_MAX) void this.#enqueueAndDequeue();
+        else this.#phaseLatencies.skippedCommands += 2;
     }
     while (this.#pairsInFlight > 0) await sleep(TICK_INTERVAL_MS);
   }
 
-  async #runPair(): Promise<void> {
+  async #enqueueAndDequeue(): Promise<void> {
     const phase = this.#phaseLatencies;
     this.#pairsInFlight++;
     try {

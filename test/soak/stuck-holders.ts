@@ -26,17 +26,17 @@ export interface StuckHoldersResult {
    * For each lock, a lower bound on how late the waiter got it: the time from the holder's grant to the next grant,
    * minus `hold_ms`.
    */
-  readonly late_ms: readonly number[];
+  readonly grantDelayLowerBounds_ms: readonly number[];
   /**
    * For each lock, an upper bound on how late the waiter got it: the time from the holder's request to the next grant,
    * minus `hold_ms`.
    */
-  readonly lateSinceRequest_ms: readonly number[];
+  readonly grantDelayUpperBounds_ms: readonly number[];
   /** The number of holders whose abort signal reported the loss of the lock. */
-  readonly aborted: number;
+  readonly abortedHolders: number;
   readonly lossEvents: number;
   /** The number of acquire-release cycles that the background load completed. */
-  readonly cycles: number;
+  readonly backgroundCycles: number;
 }
 
 /** Acquires `holders` locks for `hold_ms` each, and waits until all their waiters have been granted them. */
@@ -49,27 +49,35 @@ export async function runStuckHolders(holders: number, hold_ms: number): Promise
   const load = new BackgroundLockLoad(await cluster.client({ clientId: 'load' }));
   const lossEvents: LockNews[] = [];
   for (const client of holderClients) client.onLockNews((event) => lossEvents.push(event));
-  let aborted = 0;
-  const late_ms: number[] = [];
-  const lateSinceRequest_ms: number[] = [];
+  let abortedHolders = 0;
+  const grantDelayLowerBounds_ms: number[] = [];
+  const grantDelayUpperBounds_ms: number[] = [];
   await Promise.all(
     Array.from({ length: holders }, async (_, i) => {
       const name = `stuck-${i}`;
       const requestedAt = now();
       const lock = await clientAt(holderClients, i).lock(name).acquire({ hold_ms, wait_ms: LOCK_WAIT_MS });
       const grantedAt = now();
-      lock.signal.addEventListener('abort', () => aborted++);
+      lock.signal.addEventListener('abort', () => abortedHolders++);
       const nextGrantTimes = await Promise.all(
         Array.from({ length: WAITERS_PER_LOCK }, (_, w) => awaitGrant(clientAt(waiterClients, i + w), name)),
       );
-      late_ms.push(Math.min(...nextGrantTimes) - grantedAt - hold_ms);
-      lateSinceRequest_ms.push(Math.min(...nextGrantTimes) - requestedAt - hold_ms);
+      grantDelayLowerBounds_ms.push(Math.min(...nextGrantTimes) - grantedAt - hold_ms);
+      grantDelayUpperBounds_ms.push(Math.min(...nextGrantTimes) - requestedAt - hold_ms);
     }),
   );
-  const cycles = await load.stop();
+  const backgroundCycles = await load.stop();
   const deadline = now() + GRANT_DELAY_MS_MAX;
-  while (Math.min(aborted, lossEvents.length) < holders && now() < deadline) await sleep(POLL_INTERVAL_MS);
-  return { holders, hold_ms, late_ms, lateSinceRequest_ms, aborted, lossEvents: lossEvents.length, cycles };
+  while (Math.min(abortedHolders, lossEvents.length) < holders && now() < deadline) await sleep(POLL_INTERVAL_MS);
+  return {
+    holders,
+    hold_ms,
+    grantDelayLowerBounds_ms,
+    grantDelayUpperBounds_ms,
+    abortedHolders,
+    lossEvents: lossEvents.length,
+    backgroundCycles,
+  };
 }
 
 /** Waits for the lock and then releases it. Resolves with the time of the grant. */
@@ -118,18 +126,18 @@ function clientAt(clients: readonly Cluster[], i: number): Cluster {
 export function formatStuckHoldersResult({
   holders,
   hold_ms,
-  late_ms,
-  lateSinceRequest_ms,
-  aborted,
+  grantDelayLowerBounds_ms,
+  grantDelayUpperBounds_ms,
+  abortedHolders,
   lossEvents,
-  cycles,
+  backgroundCycles,
 }: StuckHoldersResult): string {
-  const lateCount = late_ms.filter((ms) => ms > GRANT_DELAY_MS_MAX).length;
+  const lateCount = grantDelayLowerBounds_ms.filter((ms) => ms > GRANT_DELAY_MS_MAX).length;
   return [
-    `${holders} holders for ${hold_ms} ms each, ${WAITERS_PER_LOCK} waiters per lock, ${cycles} background cycles`,
-    `delay after grant + hold: ${formatPercentiles(late_ms)}; more than ${GRANT_DELAY_MS_MAX} ms: ${lateCount}`,
-    `delay after request + hold: ${formatPercentiles(lateSinceRequest_ms)}`,
-    `notified of their loss: ${aborted} by signal, ${lossEvents} by event`,
-    lateCount === 0 && aborted === holders ? 'ok' : 'FAILED',
+    `${holders} holders for ${hold_ms} ms each, ${WAITERS_PER_LOCK} waiters per lock, ${backgroundCycles} background cycles`,
+    `delay after grant + hold: ${formatPercentiles(grantDelayLowerBounds_ms)}; more than ${GRANT_DELAY_MS_MAX} ms: ${lateCount}`,
+    `delay after request + hold: ${formatPercentiles(grantDelayUpperBounds_ms)}`,
+    `notified of their loss: ${abortedHolders} by signal, ${lossEvents} by event`,
+    lateCount === 0 && abortedHolders === holders ? 'ok' : 'FAILED',
   ].join('\n');
 }

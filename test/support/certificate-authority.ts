@@ -13,8 +13,8 @@ const SIGNATURE_ALGORITHM_OIDS = { sha256: '2a8648ce3d040302', sha1: '2a8648ce3d
 
 export interface CertificateOptions {
   /** The start of the certificate's validity, in days from now (default: -1). `days` is its end (default: 30). */
-  readonly from?: number;
-  readonly days?: number;
+  readonly notBefore_days?: number;
+  readonly notAfter_days?: number;
   /** The extended key usages, separated by commas, such as `serverAuth,clientAuth`. */
   readonly purposes?: string;
   readonly usage?: keyof typeof KEY_USAGE_BITS;
@@ -67,7 +67,14 @@ export class TestCertificateAuthority {
   }
 
   #issueCertificate(name: string, keys: KeyPairKeyObjectResult, isCa: boolean, options: CertificateOptions): string {
-    const { from = -1, days = 30, purposes, usage = 'digitalSignature', permittedDomain, digest = 'sha256' } = options;
+    const {
+      notBefore_days = -1,
+      notAfter_days = 30,
+      purposes,
+      usage = 'digitalSignature',
+      permittedDomain,
+      digest = 'sha256',
+    } = options;
     const algorithm = der(DER_SEQUENCE, derObjectId(SIGNATURE_ALGORITHM_OIDS[digest]));
     const ids = purposes
       ?.split(',')
@@ -94,7 +101,7 @@ export class TestCertificateAuthority {
       der(0x02, Buffer.from([0x40]), randomBytes(8)),
       algorithm,
       encodeDistinguishedName(this.name),
-      der(DER_SEQUENCE, encodeTimeFromNow(from), encodeTimeFromNow(days)),
+      der(DER_SEQUENCE, encodeTimeFromNow(notBefore_days), encodeTimeFromNow(notAfter_days)),
       encodeDistinguishedName(name),
       keys.publicKey.export({ type: 'spki', format: 'der' }),
       der(0xa3, der(DER_SEQUENCE, ...extensions)),

@@ -2,7 +2,7 @@
 import type { Random, Scheduler } from '../../protocol/platform/env.js';
 
 interface ScheduledTask {
-  readonly due: number;
+  readonly dueAt: number;
   readonly run: () => void;
   cancelled: boolean;
 }
@@ -17,9 +17,9 @@ export class VirtualTime implements Scheduler {
   }
 
   after(delay_ms: number, run: () => void): { cancel(): void } {
-    const task = { due: this.#time + delay_ms, run, cancelled: false };
+    const task = { dueAt: this.#time + delay_ms, run, cancelled: false };
     this.#timers.push(task);
-    this.#timers.sort((a, b) => a.due - b.due);
+    this.#timers.sort((a, b) => a.dueAt - b.dueAt);
     return {
       cancel: () => {
         task.cancelled = true;
@@ -32,7 +32,7 @@ export class VirtualTime implements Scheduler {
   }
 
   /** Runs all deferred tasks, including those that they defer, but no timers. */
-  settle(): void {
+  runAllDeferred(): void {
     for (let tasks = this.#deferred; tasks.length > 0; tasks = this.#deferred) {
       this.#deferred = [];
       for (const task of tasks) task();
@@ -40,19 +40,19 @@ export class VirtualTime implements Scheduler {
   }
 
   /** Advances time by `ms`, and runs all tasks that become due in order. */
-  pass(ms: number): void {
+  advance(ms: number): void {
     const end = this.#time + ms;
-    this.settle();
+    this.runAllDeferred();
     for (let next = this.#takeDueTask(end); next !== undefined; next = this.#takeDueTask(end)) {
-      this.#time = Math.max(this.#time, next.due);
+      this.#time = Math.max(this.#time, next.dueAt);
       next.run();
-      this.settle();
+      this.runAllDeferred();
     }
     this.#time = end;
   }
 
   /** Runs one deferred task, so that a test can stop in the middle of an operation. Returns false if there was none. */
-  step(): boolean {
+  runOneDeferred(): boolean {
     const task = this.#deferred.shift();
     task?.();
     return task !== undefined;
@@ -61,7 +61,7 @@ export class VirtualTime implements Scheduler {
   #takeDueTask(end: number): ScheduledTask | undefined {
     this.#timers = this.#timers.filter((task) => !task.cancelled);
     const [first] = this.#timers;
-    return first !== undefined && first.due <= end ? this.#timers.shift() : undefined;
+    return first !== undefined && first.dueAt <= end ? this.#timers.shift() : undefined;
   }
 }
 

@@ -26,7 +26,7 @@ const THEME = createTheme({ ascii: false, colour: false });
  * `PROTOTYPE_NAMES`.
  */
 async function recordCluster(): Promise<Recording> {
-  const cluster = new SimulatedCluster(1, { ids: PROTOTYPE_NODE_IDS });
+  const cluster = new SimulatedCluster(1, { nodeIds: PROTOTYPE_NODE_IDS });
   const recorder = new TuiRecorder(cluster);
   cluster.start(...PROTOTYPE_NODE_IDS);
   const leader = await waitForLeader(cluster);

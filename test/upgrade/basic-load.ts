@@ -27,11 +27,11 @@ export class BasicLoad {
   #callCount = 0;
   #longestCall_ms = 0;
   #isStopped = false;
-  readonly #finished: Promise<unknown>;
+  readonly #loopsFinished: Promise<unknown>;
 
   constructor(clients: readonly Cluster[]) {
     this.#clients = clients;
-    this.#finished = Promise.all(
+    this.#loopsFinished = Promise.all(
       clients.flatMap((client, clientIndex) => [
         this.#repeat(async (n) => {
           const body = `${clientIndex} ${n}`;
@@ -47,7 +47,7 @@ export class BasicLoad {
   /** Stops the load, drains the queues, and returns the results. */
   async stop(): Promise<BasicLoadResult> {
     this.#isStopped = true;
-    await this.#finished;
+    await this.#loopsFinished;
     const [first] = this.#clients;
     if (first !== undefined) for (const i of QUEUE_NAMES.keys()) while (await this.#dequeue(first, i));
     const seen = new Set(this.#dequeued);

@@ -3,14 +3,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { ScheduleLoad } from './schedule-load.js';
 
-const GROUPS_PER_CLIENT = 3;
+const MESSAGE_GROUPS_PER_CLIENT = 3;
 const PRODUCE_INTERVAL_MS = 40;
 /** Deliveries per second of the rate-limited queue. The producers are faster, so the limit is always in effect. */
-const RATE_LIMIT = 10;
+const RATE_LIMIT_PER_S = 10;
 /**
  * Seconds of extra deliveries to tolerate: the rate limiter allows a 1 s burst, and its clock can be up to 1 s ahead.
  */
-const BURST_SECONDS = 2;
+const BURST_TOLERANCE_SECONDS = 2;
 const DRAIN_TIMEOUT_MS = 60_000;
 
 /** A pass criterion of the load: whether it holds, and its description. */
@@ -50,7 +50,7 @@ export class JobLoad {
 
   async start(): Promise<void> {
     await this.#admin.queue('results').settings({ keep_ms: 3_600_000 });
-    await this.#admin.queue('limited').settings({ rate: RATE_LIMIT });
+    await this.#admin.queue('limited').settings({ rate: RATE_LIMIT_PER_S });
     await this.#schedules.start();
     this.#startedAt = performance.now();
     for (const [i, client] of this.#clients.entries()) {
@@ -65,7 +65,7 @@ export class JobLoad {
     const schedules = await this.#schedules.stop();
     this.#isProducing = false;
     await Promise.all(this.#producers);
-    const rate = this.#checkRate();
+    const rate = this.#checkRateLimit();
     await this.#admin.queue('limited').settings({ rate: 0 });
     for (const queue of ['ordered', 'results', 'limited']) await this.#drain(queue);
     this.#stopWorkers.abort();
@@ -86,7 +86,7 @@ export class JobLoad {
 
   #startGroupLoad(client: Cluster, name: string): void {
     const queue = client.queue<OrderedJob>('ordered');
-    for (let i = 0; i < GROUPS_PER_CLIENT; i++) {
+    for (let i = 0; i < MESSAGE_GROUPS_PER_CLIENT; i++) {
       const group = `${name}-${i}`;
       const record = { produced: 0, delivered: [] };
       this.#progressByGroup.set(group, record);
@@ -108,11 +108,11 @@ export class JobLoad {
     this.#startProducer(async (n) => {
       const body = `${name} ${n}`;
       const { id } = await queue.produce(body);
-      this.#expectedResultById.set(id, resultOf(body));
+      this.#expectedResultById.set(id, expectedResultOf(body));
       const report = await queue.result(id, { wait_ms: 20_000 });
       if (report?.kind !== 'completed') throw new Error(`job ${id} has no result: ${JSON.stringify(report)}`);
     });
-    this.#startWorker(client, 'results', resultOf);
+    this.#startWorker(client, 'results', expectedResultOf);
   }
 
   #startRateLimitedLoad(client: Cluster, name: string): void {
@@ -144,12 +144,12 @@ export class JobLoad {
     ];
   }
 
-  #checkRate(): LoadCheck {
+  #checkRateLimit(): LoadCheck {
     const { length } = this.#rateLimitedJobs.delivered;
     const seconds = (performance.now() - this.#startedAt) / 1000;
     return [
-      length > 0 && length <= RATE_LIMIT * (seconds + BURST_SECONDS),
-      `the limit of ${RATE_LIMIT} jobs per second held: ${length} were delivered in ${seconds.toFixed(1)} s`,
+      length > 0 && length <= RATE_LIMIT_PER_S * (seconds + BURST_TOLERANCE_SECONDS),
+      `the limit of ${RATE_LIMIT_PER_S} jobs per second held: ${length} were delivered in ${seconds.toFixed(1)} s`,
     ];
   }
 
@@ -181,6 +181,6 @@ export class JobLoad {
   }
 }
 
-function resultOf(body: string): string {
+function expectedResultOf(body: string): string {
   return `result of ${body}`;
 }

@@ -6,17 +6,17 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 
 /** Longer than a failover, because a schedule that misses several runs makes up for only one of them. */
-const PERIOD_MS = 4000;
-const CRON = `*/${PERIOD_MS / 1000} * * * * *`;
+const SCHEDULE_PERIOD_MS = 4000;
+const CRON_EVERY_PERIOD = `*/${SCHEDULE_PERIOD_MS / 1000} * * * * *`;
 /** The first schedule uses `CRON`. The others use intervals, staggered so that some are due during a failover. */
 const SCHEDULE_COUNT = 9;
 /** How early or late a scheduled run can be. */
-const TOLERANCE_MS = 1000;
+const RUN_JITTER_MS = 1000;
 
 /** The wall-clock time before and after a call, in ms. */
 interface CallSpan {
-  readonly before: number;
-  readonly after: number;
+  readonly startedAt: number;
+  readonly endedAt: number;
 }
 
 export class ScheduleLoad {
@@ -42,41 +42,41 @@ export class ScheduleLoad {
   }
 
   async #startSchedule(i: number): Promise<CallSpan> {
-    const queue = this.#queue(i);
+    const queue = this.#scheduleQueue(i);
     // The session's first call to a shard is slow, so make it before the timed call.
     await queue.unschedule('tick');
     if (i > 0) {
-      await sleep((i * PERIOD_MS) / SCHEDULE_COUNT);
-      return timeCall(() => queue.schedule('tick', i, { every_ms: PERIOD_MS }));
+      await sleep((i * SCHEDULE_PERIOD_MS) / SCHEDULE_COUNT);
+      return timeCall(() => queue.schedule('tick', i, { every_ms: SCHEDULE_PERIOD_MS }));
     }
     await sleepUntilMidPeriod(0);
-    const { before, after } = await timeCall(() => queue.schedule('tick', i, { cron: CRON }));
-    const periodStart = (time: number) => time - (time % PERIOD_MS);
-    return { before: periodStart(before), after: periodStart(after + TOLERANCE_MS) };
+    const { startedAt, endedAt } = await timeCall(() => queue.schedule('tick', i, { cron: CRON_EVERY_PERIOD }));
+    const periodStart = (time: number) => time - (time % SCHEDULE_PERIOD_MS);
+    return { startedAt: periodStart(startedAt), endedAt: periodStart(endedAt + RUN_JITTER_MS) };
   }
 
   async #stopSchedule(i: number, start: CallSpan): Promise<{ runs: number; min: number; max: number }> {
     // Stop halfway between two runs, so that the expected minimum and maximum are equal unless a call was slow.
-    await sleepUntilMidPeriod(start.before);
-    const end = await timeCall(() => this.#queue(i).unschedule('tick'));
+    await sleepUntilMidPeriod(start.startedAt);
+    const end = await timeCall(() => this.#scheduleQueue(i).unschedule('tick'));
     return {
-      runs: await this.#queue(i).size(),
-      min: Math.floor((end.before - start.after - TOLERANCE_MS) / PERIOD_MS),
-      max: Math.floor((end.after - start.before + TOLERANCE_MS) / PERIOD_MS),
+      runs: await this.#scheduleQueue(i).size(),
+      min: Math.floor((end.startedAt - start.endedAt - RUN_JITTER_MS) / SCHEDULE_PERIOD_MS),
+      max: Math.floor((end.endedAt - start.startedAt + RUN_JITTER_MS) / SCHEDULE_PERIOD_MS),
     };
   }
 
-  #queue(i: number) {
+  #scheduleQueue(i: number) {
     return this.#client.queue(`scheduled-${i}`);
   }
 }
 
 async function timeCall(call: () => Promise<unknown>): Promise<CallSpan> {
-  const before = Date.now();
+  const startedAt = Date.now();
   await call();
-  return { before, after: Date.now() };
+  return { startedAt, endedAt: Date.now() };
 }
 
 function sleepUntilMidPeriod(periodStart: number): Promise<void> {
-  return sleep(PERIOD_MS - ((Date.now() - periodStart + PERIOD_MS / 2) % PERIOD_MS));
+  return sleep(SCHEDULE_PERIOD_MS - ((Date.now() - periodStart + SCHEDULE_PERIOD_MS / 2) % SCHEDULE_PERIOD_MS));
 }

@@ -14,7 +14,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'shutdown-breaks-quorum-before-flush',
     description:
       'A stopping node exits as soon as its own cache is flushed, so a slower node has no majority to flush its acknowledged writes.',
-    work: 'caches',
+    workload: 'caches',
     source: 'a past Concord bug',
     edits: [{ file: 'node/cache/node-cache.ts', before: '() => !replication.canStop()', after: '() => false' }],
   },
@@ -22,7 +22,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'orphan-flush-waits-for-session-end',
     description:
       "The acknowledged writes of a dead node stay only in its backup replica's memory until its session ends, and the backup replica can die first.",
-    work: 'caches',
+    workload: 'caches',
     source: 'a past Concord bug',
     edits: [
       {

@@ -20,14 +20,14 @@ const regressionTest = (title: string): DirectedTest => ({
   title,
 });
 
-const source = 'a bug in Concord 0.2.0';
+const BUG_SOURCE = 'a bug in Concord 0.2.0';
 
 export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
   {
     name: 'rate-limit-by-unstored-clock',
     description:
       'The rate limiter reads a clock that is not stored in any row, so a restarted replica delivers different jobs.',
-    source,
+    source: BUG_SOURCE,
     test: SEQUENCE_TEST,
     edits: [
       {
@@ -41,7 +41,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     name: 'rate-timer-only-after-restart',
     description:
       'A restarted replica has rate timers that the others have already fired, so only it serves those queues.',
-    source,
+    source: BUG_SOURCE,
     test: regressionTest('has no deadline after a restart for a queue that is below its rate limit'),
     edits: [
       {
@@ -55,7 +55,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     name: 'listen-without-limit',
     description:
       'A queue.listen returns as many events as requested, with no limit, and encoding them throws on every replica.',
-    source,
+    source: BUG_SOURCE,
     test: BULK_TEST,
     edits: [
       {
@@ -68,7 +68,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
   {
     name: 'priority-above-nine-unreadable',
     description: 'A message that a schedule produced with priority 10 is stored in a row that no node can load.',
-    source,
+    source: BUG_SOURCE,
     test: BOUNDARY_TEST,
     edits: [
       {
@@ -81,7 +81,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
   {
     name: 'huge-ttl-unreadable',
     description: 'The expiry time of a user with a huge TTL is stored in a row that no node can load.',
-    source,
+    source: BUG_SOURCE,
     test: BOUNDARY_TEST,
     edits: [
       {
@@ -95,7 +95,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
   {
     name: 'huge-key-version-unreadable',
     description: 'A write to a key with the highest version is stored in a row that no node can load.',
-    source,
+    source: BUG_SOURCE,
     test: regressionTest('loads if the key has a value, and increments its version again under the v4 rules'),
     edits: [
       { file: 'node/services/cache/rows.ts', before: 'Number.isInteger(value)', after: 'Number.isSafeInteger(value)' },

@@ -20,14 +20,14 @@ export interface AccessAttempt {
   /** 'ok', or the error code. */
   readonly code: string;
   /** A coordination group log index that every node able to serve the request had applied before the request began. */
-  readonly fromIndex: number;
+  readonly appliedIndexAtStart: number;
   /**
    * An index of the coordination group that the nodes had applied before the client connected. It is the lower bound
    * for LOGIN_FAILED, because a failed login makes all further calls fail.
    */
-  readonly connectedIndex: number;
+  readonly appliedIndexAtConnect: number;
   /** The commit index of the coordination group when the request completed. */
-  readonly toIndex: number;
+  readonly commitIndexAtEnd: number;
   /** True for a blocking command. If its user is removed, it can fail with FORBIDDEN before the connection closes. */
   readonly canWait?: boolean;
   /**
@@ -35,7 +35,7 @@ export interface AccessAttempt {
    * before the message was sent. If the permission was revoked by then, the message must not be delivered, even if the
    * consume began earlier.
    */
-  readonly sentIndex?: number;
+  readonly appliedIndexAtSend?: number;
 }
 
 /**
@@ -43,18 +43,21 @@ export interface AccessAttempt {
  * @throws InvariantViolation
  */
 export function checkAccessAttempt(grants: readonly PermissionGrant[], attempt: AccessAttempt): boolean {
-  const { description, required, code, toIndex } = attempt;
-  const from = code === 'LOGIN_FAILED' ? attempt.connectedIndex : Math.max(attempt.fromIndex, attempt.sentIndex ?? 0);
+  const { description, required, code, commitIndexAtEnd } = attempt;
+  const from =
+    code === 'LOGIN_FAILED'
+      ? attempt.appliedIndexAtConnect
+      : Math.max(attempt.appliedIndexAtStart, attempt.appliedIndexAtSend ?? 0);
   const possible = [
     grants.findLast(({ index }) => index <= from)?.rights ?? null,
-    ...grants.filter(({ index }) => index > from && index <= toIndex).map(({ rights }) => rights),
+    ...grants.filter(({ index }) => index > from && index <= commitIndexAtEnd).map(({ rights }) => rights),
   ];
   const allowedCodes = new Set(possible.map((rights) => expectedOutcome(required, rights)));
   if (attempt.canWait && allowedCodes.has('LOGIN_FAILED')) allowedCodes.add('FORBIDDEN');
   if (!['ok', 'FORBIDDEN', 'LOGIN_FAILED'].includes(code)) return false;
   if (!allowedCodes.has(code))
     throw new InvariantViolation(
-      `Permissions: ${description} returned ${code}, expected ${[...allowedCodes].join(' or ')} (entries ${from} to ${toIndex} of c)`,
+      `Permissions: ${description} returned ${code}, expected ${[...allowedCodes].join(' or ')} (entries ${from} to ${commitIndexAtEnd} of c)`,
     );
   return allowedCodes.size === 1;
 }

@@ -31,7 +31,7 @@ const ALLOWED_BACKUP_ERRORS: ReadonlySet<string> = new Set([...ALLOWED_ERRORS, '
 interface CompletedBackup {
   readonly bytes: Buffer;
   /** The writes that were acknowledged before the backup began. */
-  readonly acknowledged: ReadonlySet<number>;
+  readonly acknowledgedWrites: ReadonlySet<number>;
 }
 
 export class BackupWorkload implements ClientWorkload {
@@ -130,7 +130,7 @@ export class BackupWorkload implements ClientWorkload {
    */
   async #backUp(client: Cluster): Promise<void> {
     const { cluster } = this.#context;
-    const acknowledged = new Set(this.#acknowledgedWrites);
+    const acknowledgedWrites = new Set(this.#acknowledgedWrites);
     const writer = new BackupWriter();
     const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
     const pieces = [writer.begin('concord', shards.length)];
@@ -154,8 +154,8 @@ export class BackupWorkload implements ClientWorkload {
         throw new InvariantViolation(`Backup: ${client.clientId} failed with ${error.code}: ${error.message}`);
       return cluster.note(`the backup of ${client.clientId} fails with ${error.code}`);
     }
-    cluster.note(`${client.clientId} has a backup with at least ${acknowledged.size} writes`);
-    this.#backups.push({ bytes: Buffer.concat([...pieces, writer.end()]), acknowledged });
+    cluster.note(`${client.clientId} has a backup with at least ${acknowledgedWrites.size} writes`);
+    this.#backups.push({ bytes: Buffer.concat([...pieces, writer.end()]), acknowledgedWrites });
     const { code } = await this.#context.call(
       client,
       'record a backup',
@@ -165,7 +165,7 @@ export class BackupWorkload implements ClientWorkload {
     this.#isBackupRecorded ||= code === 'ok';
   }
 
-  async #checkWrites(client: Cluster, { acknowledged }: CompletedBackup): Promise<void> {
+  async #checkWrites(client: Cluster, { acknowledgedWrites }: CompletedBackup): Promise<void> {
     const context = this.#context;
     const restored: (readonly [name: string, write: number])[] = [];
     for (const queue of QUEUE_NAMES)
@@ -181,7 +181,7 @@ export class BackupWorkload implements ClientWorkload {
         return isWrite && argument[0] !== null ? [Number(decode(argument[0]))] : [];
       });
       const restoredInShard = restored.filter(([name]) => context.groupOf(name) === group).map(([, write]) => write);
-      checkRestoredPrefix(group, logged, acknowledged, restoredInShard);
+      checkRestoredPrefix(group, logged, acknowledgedWrites, restoredInShard);
     }
   }
 

@@ -93,9 +93,9 @@ describe('job event and result checker', () => {
     ]);
   const completed = (id: number, value = `result ${id}`) => ({ kind: 'completed', id, ago_ms: 0, value }) as const;
   const receive =
-    (from: number, ...events: JobNews[]) =>
+    (commitIndexAtStart: number, ...events: JobNews[]) =>
     () =>
-      createExpectedEvents().checkSubscription({ client: 'a', from, events });
+      createExpectedEvents().checkSubscription({ client: 'a', commitIndexAtStart, events });
 
   it('accepts a listener that subscribes late or is notified of missed events', () => {
     expect(receive(10, completed(2), completed(3))).not.to.throw();
@@ -110,7 +110,7 @@ describe('job event and result checker', () => {
   });
 
   it('accepts a missing job result only after its retention period', () => {
-    const lookup = { id: 1, from: 10, report: undefined };
+    const lookup = { id: 1, commitIndexAtStart: 10, report: undefined };
     createExpectedEvents().checkLookup({ ...lookup, wallTime: 4010 }, 5000);
     expect(() => createExpectedEvents().checkLookup({ ...lookup, wallTime: 4009 }, 5000)).to.throw(
       'expected "1 completed result 1"',
@@ -118,9 +118,9 @@ describe('job event and result checker', () => {
   });
 
   it("rejects a result that belongs to another job or differs from the handler's return value", () => {
-    expect(() => createExpectedEvents().checkLookup({ id: 1, from: 0, wallTime: 0, report: completed(2) }, 0)).to.throw(
-      'not in the log',
-    );
+    expect(() =>
+      createExpectedEvents().checkLookup({ id: 1, commitIndexAtStart: 0, wallTime: 0, report: completed(2) }, 0),
+    ).to.throw('not in the log');
     expect(() => createExpectedEvents().checkHandler(1, 1, 'other')).to.throw('returned "other"');
   });
 });
@@ -178,14 +178,14 @@ describe('permission checker', () => {
     { index: 10, rights: [{ ...required, level: 'read' as const }] },
     { index: 20, rights: null },
   ];
-  const check = (code: string, fromIndex: number, toIndex: number) => () =>
+  const check = (code: string, appliedIndexAtStart: number, commitIndexAtEnd: number) => () =>
     checkAccessAttempt(grants, {
       description: 'a write',
       required,
       code,
-      fromIndex,
-      connectedIndex: fromIndex,
-      toIndex,
+      appliedIndexAtStart,
+      appliedIndexAtConnect: appliedIndexAtStart,
+      commitIndexAtEnd,
     });
 
   it('accepts either outcome while a revocation is in flight', () => {

@@ -52,7 +52,7 @@ export class FeatureContext {
     const allowedErrors = new Set(['UNKNOWN_COMMAND', ...allowed]);
     const spec = {
       description,
-      time_ms: timeout_ms + wait_ms,
+      durationMax_ms: timeout_ms + wait_ms,
       mustSucceed: timeout_ms === LONG_TIMEOUT_MS,
       allowedErrors,
     };

@@ -20,7 +20,7 @@ interface TrackedSchedule {
   /**
    * The wall-clock time up to which every run of the schedule was produced or replaced by a later run. 0 if unknown.
    */
-  coveredUntil: number;
+  runsAccountedUntil: number;
 }
 
 export class CronRunChecker {
@@ -29,7 +29,7 @@ export class CronRunChecker {
   readonly #queue: string;
   #schedules = new Map<string, TrackedSchedule>();
   /** False while any schedule is not timed by the wall clock, because the number of jobs is then unpredictable. */
-  #isPredictable = true;
+  #isJobCountPredictable = true;
 
   constructor(queue: string) {
     this.#queue = queue;
@@ -45,19 +45,20 @@ export class CronRunChecker {
       new InvariantViolation(`Schedules: ${this.#queue} ${problem} (entry ${index})`);
     let expected = 0;
     for (const [name, tracked] of this.#schedules) {
-      if (tracked.coveredUntil - wall > SMALL_CLOCK_CORRECTION_MS) tracked.coveredUntil = 0;
+      if (tracked.runsAccountedUntil - wall > SMALL_CLOCK_CORRECTION_MS) tracked.runsAccountedUntil = 0;
       if (tracked.nextRunAt === 0 || tracked.nextRunAt > wall) continue;
-      const successor = (Math.floor(tracked.coveredUntil / tracked.period_ms) + 1) * tracked.period_ms;
-      if (tracked.coveredUntil !== 0 && tracked.nextRunAt !== successor)
+      const successor = (Math.floor(tracked.runsAccountedUntil / tracked.period_ms) + 1) * tracked.period_ms;
+      if (tracked.runsAccountedUntil !== 0 && tracked.nextRunAt !== successor)
         throw violation(
           `${tracked.nextRunAt < successor ? 'repeats' : 'loses'} a run of ${name}: ${tracked.nextRunAt} for ${successor}`,
         );
       const late_ms = wall - tracked.nextRunAt;
       const isSkipped = tracked.skipsMissed && late_ms > MISSED_RUN_THRESHOLD_MS;
       if (!isSkipped) expected++;
-      tracked.coveredUntil = isSkipped ? 0 : late_ms > CATCH_UP_WINDOW_MS ? wall : tracked.nextRunAt;
+      tracked.runsAccountedUntil = isSkipped ? 0 : late_ms > CATCH_UP_WINDOW_MS ? wall : tracked.nextRunAt;
     }
-    if (this.#isPredictable && jobs !== expected) throw violation(`produced ${jobs} jobs, expected ${expected}`);
+    if (this.#isJobCountPredictable && jobs !== expected)
+      throw violation(`produced ${jobs} jobs, expected ${expected}`);
     this.runCount += expected;
     this.#refreshSchedules(machine);
   }
@@ -65,24 +66,24 @@ export class CronRunChecker {
   #refreshSchedules(machine: GroupMachine): void {
     const previous = this.#schedules;
     this.#schedules = new Map();
-    this.#isPredictable = true;
+    this.#isJobCountPredictable = true;
     const now = { time: 0, date: 0, hasTimestamp: true, rulesVersion: machine.rules.version };
     for (const [name, schedule] of machine.service(ShardQueueService)?.schedules.listForQueue(this.#queue, '', now) ??
       []) {
       const { cron, changedAtIndex, skipsMissed, due, nextRunWallTime, wallPlan } = schedule;
       if (wallPlan === undefined && due !== 0) {
-        this.#isPredictable = false;
+        this.#isJobCountPredictable = false;
         continue;
       }
       const known = previous.get(name);
       const period_ms = 1000 * Number.parseInt(cron.slice('*/'.length), 10);
-      const coveredUntil = known?.createdAt === changedAtIndex ? known.coveredUntil : 0;
+      const runsAccountedUntil = known?.createdAt === changedAtIndex ? known.runsAccountedUntil : 0;
       this.#schedules.set(name, {
         createdAt: changedAtIndex,
         period_ms,
         skipsMissed,
         nextRunAt: wallPlan === undefined ? 0 : nextRunWallTime,
-        coveredUntil,
+        runsAccountedUntil,
       });
     }
   }

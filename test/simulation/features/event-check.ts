@@ -6,7 +6,7 @@
 import type { JobNews, JobReport } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import { InvariantViolation } from '../invariant-violation.js';
-import { EARLY_MS_MAX } from '../wall-time-checker.js';
+import { TIMER_EARLY_MS_MAX } from '../wall-time-checker.js';
 import type { CompletedCommand, LogPoint } from './command-replay.js';
 import { extractCompletions } from './group-check.js';
 import type { AffectedJobs } from './removal-check.js';
@@ -15,7 +15,7 @@ import type { AffectedJobs } from './removal-check.js';
 export interface EventSubscription {
   readonly client: string;
   /** The commit index when `listen` resolved. Every later event must be received or reported as missed. */
-  readonly from: number;
+  readonly commitIndexAtStart: number;
   readonly events: readonly JobNews[];
 }
 
@@ -23,7 +23,7 @@ export interface EventSubscription {
 export interface ResultLookup {
   readonly id: number;
   /** The commit index when the call began. */
-  readonly from: number;
+  readonly commitIndexAtStart: number;
   /** The true wall-clock time when the call completed, in ms since 1970. */
   readonly wallTime: number;
   readonly report: JobReport | undefined;
@@ -48,12 +48,12 @@ export class ExpectedJobEvents {
    * Positions in `#events`, by event key. Only the keys of failures and redrives can repeat, because they contain no
    * unique value.
    */
-  readonly #positionsByKey = new Map<string, number[]>();
+  readonly #positionsByEventKey = new Map<string, number[]>();
   /** The last event of each job that has left the queue. `delivery` is 0 unless the job was completed. */
   readonly #finalEventByJob = new Map<number, LoggedEvent & { readonly delivery: number }>();
   readonly #lastDeliveryByJob = new Map<number, number>();
   /** Maps the key of a `dead` event to the log index of the redrive that followed it. */
-  readonly #redriveIndexByKey = new Map<string, number>();
+  readonly #redriveIndexByDeadEvent = new Map<string, number>();
 
   constructor(queue: string, commands: readonly CompletedCommand[], affected: AffectedJobs = new Map()) {
     this.#queue = queue;
@@ -70,7 +70,7 @@ export class ExpectedJobEvents {
       for (const [i, id] of (affected.get(command) ?? []).entries()) {
         const kind = operation === 'queue.redrive' ? 'redriven' : operation === 'queue.clear' ? 'purged' : 'removed';
         const event = this.#addEvent(eventKey(id, kind, ''), at, i > 0);
-        if (kind === 'redriven') this.#redriveIndexByKey.set(deadEventKeys.get(id) ?? '', at.index);
+        if (kind === 'redriven') this.#redriveIndexByDeadEvent.set(deadEventKeys.get(id) ?? '', at.index);
         else this.#finalEventByJob.set(id, { ...event, delivery: 0 });
         deadEventKeys.delete(id);
       }
@@ -87,7 +87,7 @@ export class ExpectedJobEvents {
    * Checks that a listener received each event once and in order, or a count of those missed.
    * @throws InvariantViolation
    */
-  checkSubscription({ client, from, events }: EventSubscription): void {
+  checkSubscription({ client, commitIndexAtStart, events }: EventSubscription): void {
     const violation = (problem: string) =>
       new InvariantViolation(`Job events: a listener of ${client} on ${this.#queue} ${problem}`);
     const timeouts = new Map<number, number>();
@@ -100,7 +100,7 @@ export class ExpectedJobEvents {
         continue;
       }
       const key = eventKeyOfReport(received);
-      const positions = this.#positionsByKey.get(key);
+      const positions = this.#positionsByEventKey.get(key);
       if (positions === undefined) {
         // The cluster itself fails or releases a delivery whose visibility timeout passes or whose session ends.
         const count = (timeouts.get(received.id) ?? 0) + 1;
@@ -110,7 +110,9 @@ export class ExpectedJobEvents {
       }
       const position = positions.find((candidate) => candidate >= next);
       if (position === undefined) throw violation(`received "${key}" twice or out of order`);
-      const skipped = this.#events.slice(next, position).filter(({ at, isOptional }) => at.index > from && !isOptional);
+      const skipped = this.#events
+        .slice(next, position)
+        .filter(({ at, isOptional }) => at.index > commitIndexAtStart && !isOptional);
       if (skipped.length > missed)
         throw violation(`skipped ${skipped.length} events before "${key}", and ${missed} were reported as missed`);
       // If the event key occurs more than once in the log, the match may be too early, so carry the rest of the
@@ -123,18 +125,22 @@ export class ExpectedJobEvents {
    * Checks that a result lookup returned a logged event, and returned the completion during its retention period.
    * @throws InvariantViolation
    */
-  checkLookup({ id, from, wallTime, report }: ResultLookup, keep_ms: number): void {
+  checkLookup({ id, commitIndexAtStart, wallTime, report }: ResultLookup, keep_ms: number): void {
     const key = report && eventKeyOfReport(report);
     const violation = (problem: string) =>
       new InvariantViolation(`Job results: job ${id} of ${this.#queue} ${problem}`);
-    if (key !== undefined && !canOccurWithoutCommand(report) && (report?.id !== id || !this.#positionsByKey.has(key)))
+    if (
+      key !== undefined &&
+      !canOccurWithoutCommand(report) &&
+      (report?.id !== id || !this.#positionsByEventKey.has(key))
+    )
       throw violation(`has the result "${key}", which is not in the log`);
-    if (key !== undefined && (this.#redriveIndexByKey.get(key) ?? Number.POSITIVE_INFINITY) <= from)
+    if (key !== undefined && (this.#redriveIndexByDeadEvent.get(key) ?? Number.POSITIVE_INFINITY) <= commitIndexAtStart)
       throw violation(`has the result "${key}", although it was redriven before the call`);
     const completed = this.#finalEventByJob.get(id);
-    if (completed === undefined || completed.at.index > from || key === completed.key) return;
+    if (completed === undefined || completed.at.index > commitIndexAtStart || key === completed.key) return;
     const { createdAt = Number.NEGATIVE_INFINITY } = completed.at;
-    if (key !== undefined || wallTime < createdAt + keep_ms - EARLY_MS_MAX)
+    if (key !== undefined || wallTime < createdAt + keep_ms - TIMER_EARLY_MS_MAX)
       throw violation(`has the result "${key}", expected "${completed.key}"`);
   }
 
@@ -152,7 +158,7 @@ export class ExpectedJobEvents {
 
   #addEvent(key: string, at: LogPoint, isOptional = false): LoggedEvent {
     const event = { key, at, isOptional };
-    this.#positionsByKey.set(key, [...(this.#positionsByKey.get(key) ?? []), this.#events.length]);
+    this.#positionsByEventKey.set(key, [...(this.#positionsByEventKey.get(key) ?? []), this.#events.length]);
     this.#events.push(event);
     return event;
   }

@@ -32,6 +32,7 @@ export function drawFeatureConfig(dice: Dice, config: SeedConfig): SeedConfig {
     ...config,
     ...(newcomers === 0 && { shards: dice.pick([1, 1, 2, 3]) }),
     ...(workload === 'batches' && { limits: { queue: { ...QUEUE_LIMITS, messages_max: dice.pick([10, 30]) } } }),
-    ...(astray !== '' && dice.happens(SKEWED_SEED_SHARE) && { skew_ms: drawSkew(dice), faults: [...faults, ...skews] }),
+    ...(astray !== '' &&
+      dice.happens(SKEWED_SEED_SHARE) && { wrongClockError_ms: drawSkew(dice), faults: [...faults, ...skews] }),
   };
 }

@@ -10,18 +10,18 @@ import { routeQueue } from '../../../protocol/schema/routing.js';
 import type { SimulatedCluster } from '../cluster.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { leaderOf } from '../scenario-helpers.js';
-import { EARLY_MS_MAX } from '../wall-time-checker.js';
+import { TIMER_EARLY_MS_MAX } from '../wall-time-checker.js';
 
 const CLIENT_NAME = 'idler';
 /** Session TTL of the paused client, in ms. Long enough to outlast all checks without a keepalive. */
 const SESSION_TTL_MS = 300_000;
 /** The delay, TTL or period of the timers under test, in ms. */
-const TIMER_MS = 3000;
+const TIMER_DURATION_MS = 3000;
 /**
  * Maximum lateness of a timer, in ms. Allows for slow disks, and for the Raft group's wall-clock time running 20 % slow
  * until the nodes' clocks catch up with it.
  */
-const LATE_MS_MAX = 2500;
+const TIMER_LATENESS_MS_MAX = 2500;
 const POLL_INTERVAL_MS = 100;
 
 /** Describes how to start and observe one kind of timer. */
@@ -31,7 +31,7 @@ interface TimerProbe {
   /** For each firing of the timer, the time at which it is due, in ms after `arm` was called. */
   readonly due_ms: readonly number[];
   /** How much earlier than `due_ms` a firing can be due, ms. Default: 0. */
-  readonly slack_ms?: number;
+  readonly earlyTolerance_ms?: number;
   /** True if the timer cannot fire while the nodes' wall clocks disagree. */
   readonly needsWallTime?: true;
   arm(client: Cluster, name: string): Promise<unknown>;
@@ -48,28 +48,28 @@ const unschedule = (client: Cluster, name: string) => client.queue(name).unsched
 const TIMER_PROBES: readonly TimerProbe[] = [
   {
     label: 'delayed job',
-    due_ms: [TIMER_MS],
-    arm: (client, name) => client.queue(name).produce(0, { delay_ms: TIMER_MS }),
+    due_ms: [TIMER_DURATION_MS],
+    arm: (client, name) => client.queue(name).produce(0, { delay_ms: TIMER_DURATION_MS }),
     countFirings: countReadyJobs,
   },
   {
     label: 'expiring job',
-    due_ms: [TIMER_MS],
-    arm: (client, name) => client.queue(name).produce(0, { expire_ms: TIMER_MS }),
+    due_ms: [TIMER_DURATION_MS],
+    arm: (client, name) => client.queue(name).produce(0, { expire_ms: TIMER_DURATION_MS }),
     countFirings: (read) => 1 - countReadyJobs(read),
   },
   {
     label: 'expiring key',
-    due_ms: [TIMER_MS],
-    arm: (client, name) => client.cache().set(name, 0, { expire_ms: TIMER_MS, durability: 'quorum' }),
+    due_ms: [TIMER_DURATION_MS],
+    arm: (client, name) => client.cache().set(name, 0, { expire_ms: TIMER_DURATION_MS, durability: 'quorum' }),
     countFirings: (read) => Number(read('line.find', []) === null),
   },
   {
     label: 'expiring job event',
-    due_ms: [TIMER_MS],
+    due_ms: [TIMER_DURATION_MS],
     async arm(client, name) {
       const queue = client.queue(name);
-      await queue.settings({ keep_ms: TIMER_MS });
+      await queue.settings({ keep_ms: TIMER_DURATION_MS });
       await queue.produce(0);
       const [message] = await queue.consume();
       await message?.ack({ result: 0 });
@@ -79,8 +79,8 @@ const TIMER_PROBES: readonly TimerProbe[] = [
   },
   {
     label: 'interval schedule',
-    due_ms: [TIMER_MS, 2 * TIMER_MS],
-    arm: (client, name) => client.queue(name).schedule('s', 0, { every_ms: TIMER_MS }),
+    due_ms: [TIMER_DURATION_MS, 2 * TIMER_DURATION_MS],
+    arm: (client, name) => client.queue(name).schedule('s', 0, { every_ms: TIMER_DURATION_MS }),
     countFirings: countReadyJobs,
     disarm: unschedule,
   },
@@ -88,7 +88,7 @@ const TIMER_PROBES: readonly TimerProbe[] = [
     // The probe waits for seven cron runs, so that losing every second run would exceed `LATE_MS_MAX`.
     label: 'cron schedule',
     due_ms: [1000, 2000, 3000, 4000, 5000, 6000, 7000],
-    slack_ms: 1000,
+    earlyTolerance_ms: 1000,
     needsWallTime: true,
     arm: (client, name) => client.queue(name).schedule('s', 0, { cron: '* * * * * *' }),
     countFirings: countReadyJobs,
@@ -126,7 +126,7 @@ export async function checkIdleTimers(cluster: SimulatedCluster): Promise<void> 
 }
 
 async function runProbe(cluster: SimulatedCluster, client: Cluster, probe: TimerProbe, group: string): Promise<void> {
-  const { label, due_ms, slack_ms = 0 } = probe;
+  const { label, due_ms, earlyTolerance_ms = 0 } = probe;
   const { time } = cluster;
   const startedAt = time.now();
   const armed = await cluster.result(probe.arm(client, label));
@@ -145,11 +145,13 @@ async function runProbe(cluster: SimulatedCluster, client: Cluster, probe: Timer
       };
       fired = probe.countFirings(read, armed);
     }
-    const early_ms = startedAt + (due_ms[fired - 1] ?? 0) - slack_ms - time.now();
-    if (early_ms > EARLY_MS_MAX)
+    const early_ms = startedAt + (due_ms[fired - 1] ?? 0) - earlyTolerance_ms - time.now();
+    if (early_ms > TIMER_EARLY_MS_MAX)
       throw new InvariantViolation(`Idle cluster: firing ${fired} of the ${label} is ${early_ms.toFixed(0)} ms early`);
-    if (time.now() > armedAt + (due_ms[fired] ?? Number.POSITIVE_INFINITY) + LATE_MS_MAX)
-      throw new InvariantViolation(`Idle cluster: firing ${fired + 1} of the ${label} is over ${LATE_MS_MAX} ms late`);
+    if (time.now() > armedAt + (due_ms[fired] ?? Number.POSITIVE_INFINITY) + TIMER_LATENESS_MS_MAX)
+      throw new InvariantViolation(
+        `Idle cluster: firing ${fired + 1} of the ${label} is over ${TIMER_LATENESS_MS_MAX} ms late`,
+      );
   }
   cluster.processOf(CLIENT_NAME).resume();
 }

@@ -34,7 +34,7 @@ class QueueObservations {
   readonly lookups: ResultLookup[] = [];
   readonly handlerResults: (readonly [id: number, delivery: number, value: string])[] = [];
   /** The commit index at which work on each delivery ended, keyed by "id.delivery". */
-  readonly workEndIndexes = new Map<string, number>();
+  readonly workEndIndexByDelivery = new Map<string, number>();
   /** The ID of the most recently delivered job. */
   lastId = 1;
 
@@ -119,8 +119,8 @@ export class JobFeatureWorkload implements ClientWorkload {
 
   check(): void {
     const context = this.#context;
-    for (const { name, keep_ms, subscriptions, lookups, handlerResults, workEndIndexes } of this.#queues) {
-      const removals = new RemovalChecker(name, workEndIndexes);
+    for (const { name, keep_ms, subscriptions, lookups, handlerResults, workEndIndexByDelivery } of this.#queues) {
+      const removals = new RemovalChecker(name, workEndIndexByDelivery);
       const commands = context
         .completedCommands(context.groupOf(name), removals.visit)
         .filter((command) => command.name === name);
@@ -182,11 +182,11 @@ export class JobFeatureWorkload implements ClientWorkload {
   /** Simulates work on a job, and records the commit index at which the work ended. */
   async #simulateWork(
     client: Cluster,
-    { name, workEndIndexes }: QueueObservations,
+    { name, workEndIndexByDelivery }: QueueObservations,
     { id, deliveries }: Message,
   ): Promise<void> {
     await this.#context.sleep(this.#context.dice.between(0, 400), client);
-    workEndIndexes.set(`${id}.${deliveries}`, this.#commitIndexOf(name));
+    workEndIndexByDelivery.set(`${id}.${deliveries}`, this.#commitIndexOf(name));
   }
 
   async #produce(client: Cluster, { name }: QueueObservations, timeout_ms?: number): Promise<string> {
@@ -243,7 +243,8 @@ export class JobFeatureWorkload implements ClientWorkload {
       await this.#simulateWork(client, queue, task);
       // A worker abandons a handler at `limit_ms`, which can pass during an election while cluster time does not
       // advance.
-      if (process.now() - startedAt >= HANDLER_LIMIT_MS) queue.workEndIndexes.delete(`${task.id}.${task.deliveries}`);
+      if (process.now() - startedAt >= HANDLER_LIMIT_MS)
+        queue.workEndIndexByDelivery.delete(`${task.id}.${task.deliveries}`);
       const value = this.#nextUniqueValue();
       if (dice.happens(0.1)) throw new Error(value);
       queue.handlerResults.push([task.id, task.deliveries, value]);
@@ -262,7 +263,7 @@ export class JobFeatureWorkload implements ClientWorkload {
     listeners.set(client, events);
     try {
       const stop = await client.queue(name).listen((event) => events.push(event));
-      subscriptions.push({ client: client.clientId, from: this.#commitIndexOf(name), events });
+      subscriptions.push({ client: client.clientId, commitIndexAtStart: this.#commitIndexOf(name), events });
       cluster.processOf(client.clientId).after(dice.fraction() * LISTENER_LIFETIME_MS_MAX, () => {
         if (this.#isDraining) return;
         listeners.delete(client);
@@ -278,7 +279,7 @@ export class JobFeatureWorkload implements ClientWorkload {
     const { cluster, dice } = this.#context;
     const id = Math.max(1, lastId - dice.below(4));
     const wait_ms = dice.pick([0, 0, 500]);
-    const from = this.#commitIndexOf(name);
+    const commitIndexAtStart = this.#commitIndexOf(name);
     // A lookup that waits makes up to three requests in a row, each with its own timeout.
     const callLimits = { timeout_ms: 3000, wait_ms: wait_ms === 0 ? 0 : wait_ms + 6000 };
     const { code, value: report } = await this.#context.call(
@@ -287,7 +288,7 @@ export class JobFeatureWorkload implements ClientWorkload {
       (options) => client.queue(name).result(id, { ...options, wait_ms }),
       callLimits,
     );
-    if (code === 'ok') lookups.push({ id, from, wallTime: cluster.wallTime, report });
+    if (code === 'ok') lookups.push({ id, commitIndexAtStart, wallTime: cluster.wallTime, report });
   }
 
   #commitIndexOf(queue: string): number {

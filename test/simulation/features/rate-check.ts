@@ -8,7 +8,7 @@ import { InvariantViolation } from '../invariant-violation.js';
 import type { CompletedCommand } from './command-replay.js';
 
 const SECOND_MS = 1000;
-const BURST_MS = 100;
+const BURST_WINDOW_MS = 100;
 /** Allows for floating-point error, ms. */
 const ROUNDING_MS = 1e-6;
 
@@ -37,12 +37,12 @@ export function checkRateLimit(commands: readonly CompletedCommand[]): number {
         lastSecond = [...lastSecond.filter((time) => time >= at.time - SECOND_MS), at.time];
       // The entry that changes the rate can deliver under either rate.
       if (at.index === changedAt) continue;
-      if (lastSecond.length > rate || evenPaceEnd > at.time + BURST_MS + ROUNDING_MS)
+      if (lastSecond.length > rate || evenPaceEnd > at.time + BURST_WINDOW_MS + ROUNDING_MS)
         throw new InvariantViolation(`Rate limit: job ${id} of ${name} exceeds ${rate} per second (entry ${at.index})`);
       // The limiter rounds the interval down to whole microseconds.
       const interval_ms = Math.floor(1_000_000 / rate) / 1000;
       evenPaceEnd = Math.max(evenPaceEnd, at.time) + interval_ms;
-      if (evenPaceEnd > at.time + BURST_MS && evenPaceEnd > at.time + interval_ms) atLimitCount++;
+      if (evenPaceEnd > at.time + BURST_WINDOW_MS && evenPaceEnd > at.time + interval_ms) atLimitCount++;
       else if (lastSecond.length === rate) atLimitCount++;
     }
   }

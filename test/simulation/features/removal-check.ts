@@ -12,20 +12,20 @@ import { extractCompletions } from './group-check.js';
 export type AffectedJobs = ReadonlyMap<CompletedCommand, readonly number[]>;
 
 /** The commit index at which a client finished working on each delivery, keyed by "id.delivery". */
-export type WorkEndIndexes = ReadonlyMap<string, number>;
+export type WorkEndIndexByDelivery = ReadonlyMap<string, number>;
 
 /**
  * For this long after a job's delivery, its handler must not overlap the next job of its message group. Less than the
  * workers' `limit_ms`, which also ends a delivery.
  */
-const OVERLAP_WINDOW_MS = 1500;
+const NO_OVERLAP_WINDOW_MS = 1500;
 
 interface TrackedDelivery {
   readonly id: number;
   readonly delivery: number;
   readonly session: number;
   /** Neither the visibility timeout nor the handler's limit passes before this cluster time, ms. */
-  readonly until: number;
+  readonly reservedUntil: number;
 }
 
 /** Checks removals during the replay of one queue, whose jobs never expire and are dead-lettered only by `reject`. */
@@ -34,7 +34,7 @@ export class RemovalChecker {
   /** The number of jobs that were removed while their handlers were running. */
   removedWhileRunning = 0;
   readonly #queue: string;
-  readonly #workEndIndexes: WorkEndIndexes;
+  readonly #workEndIndexByDelivery: WorkEndIndexByDelivery;
   /** The message group of each job in the queue, or '' if the job has none. */
   readonly #messageGroupByJob = new Map<number, string>();
   readonly #deadLetterIds = new Set<number>();
@@ -42,9 +42,9 @@ export class RemovalChecker {
   /** For each message group, the last delivery of a job that was removed while in flight. */
   readonly #removedDeliveryByGroup = new Map<string, TrackedDelivery>();
 
-  constructor(queue: string, workEnds: WorkEndIndexes) {
+  constructor(queue: string, workEnds: WorkEndIndexByDelivery) {
     this.#queue = queue;
-    this.#workEndIndexes = workEnds;
+    this.#workEndIndexByDelivery = workEnds;
   }
 
   /**
@@ -83,7 +83,12 @@ export class RemovalChecker {
         throw new InvariantViolation(
           `Message groups: job ${id} of ${this.#queue} is delivered while removed job ${earlier.id} runs (entry ${at.index})`,
         );
-      this.#deliveryByJob.set(id, { id, delivery, session, until: at.time + Math.min(argument[2], OVERLAP_WINDOW_MS) });
+      this.#deliveryByJob.set(id, {
+        id,
+        delivery,
+        session,
+        reservedUntil: at.time + Math.min(argument[2], NO_OVERLAP_WINDOW_MS),
+      });
     }
   }
 
@@ -104,9 +109,11 @@ export class RemovalChecker {
     }
   }
 
-  #isRunning({ id, delivery, session, until }: TrackedDelivery, at: LogPoint, machine: GroupMachine): boolean {
+  #isRunning({ id, delivery, session, reservedUntil }: TrackedDelivery, at: LogPoint, machine: GroupMachine): boolean {
     return (
-      at.index <= (this.#workEndIndexes.get(`${id}.${delivery}`) ?? 0) && at.time < until && machine.hasLane(session)
+      at.index <= (this.#workEndIndexByDelivery.get(`${id}.${delivery}`) ?? 0) &&
+      at.time < reservedUntil &&
+      machine.hasLane(session)
     );
   }
 

@@ -11,7 +11,10 @@ const NODE_ID = 'r1';
 export class RestoredCluster extends SimulatedCluster {
   /** Restores a backup of `source` and starts the node. */
   static async from(source: SimulatedCluster, backup: Buffer): Promise<RestoredCluster> {
-    const cluster = new RestoredCluster(source.random.uint32(), { ids: [NODE_ID], shards: source.groups.length - 1 });
+    const cluster = new RestoredCluster(source.random.uint32(), {
+      nodeIds: [NODE_ID],
+      shards: source.groups.length - 1,
+    });
     cluster.skipWallTime(source.wallTime - cluster.wallTime);
     const directory = mkdtempSync(join(tmpdir(), 'concord-'));
     try {
@@ -29,7 +32,7 @@ export class RestoredCluster extends SimulatedCluster {
    */
   protected override check(): void {
     if (this.failure !== null) throw this.failure;
-    this.time.activeProcesses.length = 0;
+    this.time.recentlyRunProcesses.length = 0;
   }
 
   async #restore(from: string): Promise<void> {

@@ -1,7 +1,7 @@
 /** Checks the runs of one schedule, entry by entry: each due run is produced once, and at most a second early. */
 
 import { InvariantViolation } from '../invariant-violation.js';
-import { EARLY_MS_MAX } from '../wall-time-checker.js';
+import { TIMER_EARLY_MS_MAX } from '../wall-time-checker.js';
 import type { LogPoint } from './command-replay.js';
 
 /** A scheduled run that is later than this counts as missed, in ms. */
@@ -26,7 +26,7 @@ export interface ScheduleTiming {
 export class ScheduleChecker {
   readonly runCounts = { interval: 0, cron: 0 };
   readonly #name: string;
-  readonly #lag_ms: number;
+  readonly #clockLag_ms: number;
   #timing: ScheduleTiming | undefined;
   /** For an interval schedule, when the next run is due, in ms of the Raft group's wall-clock time. */
   #nextRunAt = 0;
@@ -36,7 +36,7 @@ export class ScheduleChecker {
   /** `lag_ms` is how far the leader's wall-clock time can lag behind the true time. */
   constructor(name: string, lag_ms: number) {
     this.#name = name;
-    this.#lag_ms = lag_ms;
+    this.#clockLag_ms = lag_ms;
   }
 
   /** Records that the log entry creates or changes the schedule, or removes it if `timing` is undefined. */
@@ -46,7 +46,7 @@ export class ScheduleChecker {
     if (timing === undefined || (timing.isCron === previous?.isCron && timing.period_ms === previous.period_ms)) return;
     this.#nextRunAt = wallTime + timing.period_ms;
     this.#earliestRunAt = timing.isCron
-      ? nextMultiple(createdAt - this.#lag_ms, timing.period_ms)
+      ? nextMultiple(createdAt - this.#clockLag_ms, timing.period_ms)
       : createdAt + timing.period_ms;
   }
 
@@ -70,12 +70,12 @@ export class ScheduleChecker {
     if (runs !== expected) throw violation(`produced ${runs} jobs, expected ${expected}`);
     if (timing === undefined || (runs === 0 && !isDue)) return;
     const { isCron, period_ms } = timing;
-    if (createdAt !== undefined && this.#earliestRunAt - createdAt > EARLY_MS_MAX)
+    if (createdAt !== undefined && this.#earliestRunAt - createdAt > TIMER_EARLY_MS_MAX)
       throw violation(`ran ${(this.#earliestRunAt - createdAt).toFixed(0)} ms early, or twice`);
     this.runCounts[isCron ? 'cron' : 'interval'] += runs;
     if (isCron) {
       // Since `RULES_V4`, `CronRunChecker` checks the exact sequence of cron runs, so a loose bound is enough here.
-      const lag_ms = this.#lag_ms + (hasRulesV4 ? CATCH_UP_WINDOW_MS : 0);
+      const lag_ms = this.#clockLag_ms + (hasRulesV4 ? CATCH_UP_WINDOW_MS : 0);
       const planned = Math.max(this.#earliestRunAt, (createdAt ?? Number.NEGATIVE_INFINITY) - lag_ms);
       this.#earliestRunAt = nextMultiple(planned, period_ms);
       return;

@@ -9,7 +9,7 @@ import type { CallChecker } from '../call-checker.js';
 import { SKEW_MS_MAX } from '../clock-faults.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { SeedConfig } from '../seed-config.js';
-import { EARLY_MS_MAX } from '../wall-time-checker.js';
+import { TIMER_EARLY_MS_MAX } from '../wall-time-checker.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 import { CronRunChecker } from './cron-run-check.js';
@@ -41,7 +41,7 @@ export class ScheduleWorkload implements ClientWorkload {
     this.calls = context.calls;
     // Allow for a skewed clock: if one node's clock reading is unknown and another node's clock is slow, the leader
     // uses the slow clock.
-    this.#clockLag_ms = EARLY_MS_MAX + (astray === '' ? 0 : SKEW_MS_MAX);
+    this.#clockLag_ms = TIMER_EARLY_MS_MAX + (astray === '' ? 0 : SKEW_MS_MAX);
   }
 
   async prepare(client: Cluster): Promise<void> {
@@ -72,8 +72,8 @@ export class ScheduleWorkload implements ClientWorkload {
       );
     if (roll < 0.35) return this.#produce(client);
     if (roll < 0.6) return this.#consume(client);
-    if (roll < 0.7) return this.#setKey(client);
-    return this.#getKey(client);
+    if (roll < 0.7) return this.#setExpiringKey(client);
+    return this.#checkKeyExpiry(client);
   }
 
   runWithLongTimeout(client: Cluster): Promise<string> {
@@ -171,7 +171,7 @@ export class ScheduleWorkload implements ClientWorkload {
     );
   }
 
-  async #setKey(client: Cluster): Promise<void> {
+  async #setExpiringKey(client: Cluster): Promise<void> {
     const context = this.#context;
     const key = `key${this.#keyCount++}`;
     const expire_ms = context.dice.pick(DURATIONS_MS);
@@ -182,10 +182,10 @@ export class ScheduleWorkload implements ClientWorkload {
     if (code === 'ok') this.#expiringKeys.push([key, expires]);
   }
 
-  async #getKey(client: Cluster): Promise<void> {
+  async #checkKeyExpiry(client: Cluster): Promise<void> {
     const context = this.#context;
     const known = this.#expiringKeys[this.#expiringKeys.length - 1 - context.dice.below(40)];
-    if (known === undefined) return await this.#setKey(client);
+    if (known === undefined) return await this.#setExpiringKey(client);
     const [key, expires] = known;
     const { code, value } = await context.call(client, `get ${key}`, (options) => client.cache().get(key, options));
     if (code !== 'ok' || value !== undefined) return;
@@ -195,7 +195,7 @@ export class ScheduleWorkload implements ClientWorkload {
 
   #checkNotEarly(description: string, due: number): void {
     const early_ms = due - this.#context.cluster.wallTime;
-    if (early_ms > EARLY_MS_MAX)
+    if (early_ms > TIMER_EARLY_MS_MAX)
       throw new InvariantViolation(`Wall-clock time: ${description} ${early_ms.toFixed(0)} ms early`);
   }
 }

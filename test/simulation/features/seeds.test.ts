@@ -6,7 +6,7 @@ import { generateSeedConfig, runSeed } from '../seed-run.js';
 /** Timeout for the seeds of one workload on a busy machine, in ms. */
 const TEST_TIMEOUT_MS = 300_000;
 
-const IDLE_CHECKS = [
+const IDLE_TIMER_CHECK_NAMES = [
   'delayed job',
   'expiring job',
   'expiring key',
@@ -68,7 +68,7 @@ describe('feature workloads under faults', function () {
         expect(run.isInconclusive, `seed ${seed} is inconclusive`).to.equal(false);
         for (const name of run.faults.keys()) counted.add(name);
       }
-      const unexercised = [...checks, ...IDLE_CHECKS].filter((check) => !counted.has(`checked: ${check}`));
+      const unexercised = [...checks, ...IDLE_TIMER_CHECK_NAMES].filter((check) => !counted.has(`checked: ${check}`));
       expect(unexercised, 'never exercised').to.deep.equal([]);
     });
 
@@ -76,7 +76,7 @@ describe('feature workloads under faults', function () {
     const configs = Object.values(SEEDS_BY_WORKLOAD).flatMap(({ seeds }) =>
       seeds.map((seed) => generateSeedConfig(seed)),
     );
-    expect(configs.map(({ skew_ms = 0 }) => Math.sign(skew_ms))).to.include.members([-1, 1]);
+    expect(configs.map(({ wrongClockError_ms = 0 }) => Math.sign(wrongClockError_ms))).to.include.members([-1, 1]);
     expect(configs.map(({ compare_ms = 0 }) => compare_ms > 0)).to.include.members([false, true]);
   });
 });

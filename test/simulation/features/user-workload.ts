@@ -29,10 +29,10 @@ const RESOURCES: readonly [Resource, ...Resource[]] = [
  */
 const INBOX_PERMISSION: Permission = { level: 'write', kind: 'queue', names: 'inbox' };
 /** Probability that an action is a blocking dequeue on the inbox queue. */
-const WAIT_PROBABILITY = 0.05;
+const BLOCKING_DEQUEUE_CHANCE = 0.05;
 const DEQUEUE_WAIT_MS = 3000;
 /** Probability that an action is a permission change by the operator. */
-const CHANGE_PROBABILITY = 0.03;
+const PERMISSION_CHANGE_CHANCE = 0.03;
 
 /** For each node, the highest log index of the coordination group that the node has ever applied. */
 type AppliedIndexes = ReadonlyMap<string, number>;
@@ -40,7 +40,7 @@ type AppliedIndexes = ReadonlyMap<string, number>;
 export class UserWorkload implements ClientWorkload {
   readonly calls: CallChecker;
   readonly concurrency_max = 16;
-  kill: (client: Cluster) => void = () => {};
+  killClient: (client: Cluster) => void = () => {};
   readonly #context: FeatureContext;
   readonly #loginByClient = new Map<string, { readonly user: string; readonly progress: AppliedIndexes }>();
   readonly #attempts: (AccessAttempt & { readonly user: string })[] = [];
@@ -48,9 +48,9 @@ export class UserWorkload implements ClientWorkload {
   readonly #rejectedWrites = new Set<number>();
   readonly #appliedIndexes = new Map<string, number>();
   /** For each node, the simulated time at which it last ran. */
-  readonly #lastRunAt = new Map<string, number>();
+  readonly #lastRunAtByNode = new Map<string, number>();
   /** For each message sent to the inbox queue, the time and the nodes' applied indexes just before it was sent. */
-  readonly #sentMessages = new Map<unknown, readonly [startedAt: number, progress: AppliedIndexes]>();
+  readonly #sendStateByMessage = new Map<unknown, readonly [startedAt: number, progress: AppliedIndexes]>();
   /** Users whose removal was ever requested. */
   readonly #removedUsers = new Set<string>();
   #operator: Cluster | undefined;
@@ -79,14 +79,14 @@ export class UserWorkload implements ClientWorkload {
 
   onNodeActivity({ groups }: Node, id: string): void {
     this.#appliedIndexes.set(id, Math.max(this.#appliedIndexes.get(id) ?? 0, groups.coordination.applied));
-    this.#lastRunAt.set(id, this.#context.cluster.time.now());
+    this.#lastRunAtByNode.set(id, this.#context.cluster.time.now());
   }
 
   runRandomAction(client: Cluster): Promise<unknown> {
     const { dice } = this.#context;
-    if (this.#operator !== undefined && dice.happens(CHANGE_PROBABILITY))
+    if (this.#operator !== undefined && dice.happens(PERMISSION_CHANGE_CHANCE))
       return this.#changePermissions(this.#operator);
-    if (dice.happens(WAIT_PROBABILITY)) return this.#attemptAccess(client, INBOX_PERMISSION);
+    if (dice.happens(BLOCKING_DEQUEUE_CHANCE)) return this.#attemptAccess(client, INBOX_PERMISSION);
     return this.#attemptAccess(client, { ...dice.pick(RESOURCES), level: dice.pick(['read', 'write']) });
   }
 
@@ -121,7 +121,7 @@ export class UserWorkload implements ClientWorkload {
     for (const attempt of this.#attempts) {
       if (checkAccessAttempt(grants.get(attempt.user) ?? [], attempt))
         context.recordCoverage(attempt.code === 'ok' ? 'permitted request' : 'request after a revocation');
-      if (attempt.sentIndex) context.recordCoverage('message for a waiting user');
+      if (attempt.appliedIndexAtSend) context.recordCoverage('message for a waiting user');
     }
   }
 
@@ -136,7 +136,7 @@ export class UserWorkload implements ClientWorkload {
     await this.#grant(operator, user);
     await context.sleep(context.dice.between(0, 300));
     const value = this.#valueCount++;
-    this.#sentMessages.set(value, [context.cluster.time.now(), new Map(this.#appliedIndexes)]);
+    this.#sendStateByMessage.set(value, [context.cluster.time.now(), new Map(this.#appliedIndexes)]);
     await context.call(operator, `send #${value}`, (options) =>
       operator.queue(INBOX_PERMISSION.names).enqueue(value, options),
     );
@@ -186,27 +186,29 @@ export class UserWorkload implements ClientWorkload {
       callLimits,
     );
     if (isRejected) this.#rejectedWrites.add(value);
-    const fromIndex = this.#minAppliedIndex(startedAt, progress);
-    const sent = this.#sentMessages.get(received);
-    const sentIndex = sent === undefined ? 0 : this.#minAppliedIndex(...sent);
-    const connectedIndex = Math.min(...[...this.#lastRunAt.keys()].map((id) => login.progress.get(id) ?? 0));
+    const appliedIndexAtStart = this.#minAppliedIndex(startedAt, progress);
+    const sent = this.#sendStateByMessage.get(received);
+    const appliedIndexAtSend = sent === undefined ? 0 : this.#minAppliedIndex(...sent);
+    const appliedIndexAtConnect = Math.min(
+      ...[...this.#lastRunAtByNode.keys()].map((id) => login.progress.get(id) ?? 0),
+    );
     this.#attempts.push({
       user,
       description,
       required,
       code,
-      fromIndex,
-      connectedIndex,
-      toIndex: raftChecker.committed(COORDINATION_GROUP),
+      appliedIndexAtStart,
+      appliedIndexAtConnect,
+      commitIndexAtEnd: raftChecker.committed(COORDINATION_GROUP),
       canWait,
-      sentIndex,
+      appliedIndexAtSend,
     });
-    if (code === 'LOGIN_FAILED') this.kill(client);
+    if (code === 'LOGIN_FAILED') this.killClient(client);
   }
 
   /** Returns the lowest index in `progress` among the nodes that have run since `startedAt`. */
   #minAppliedIndex(startedAt: number, progress: AppliedIndexes): number {
-    const active = [...this.#lastRunAt].filter(([, at]) => at >= startedAt);
+    const active = [...this.#lastRunAtByNode].filter(([, at]) => at >= startedAt);
     return Math.min(...active.map(([id]) => progress.get(id) ?? 0));
   }
 }

@@ -131,14 +131,14 @@ const FULL_WORD = 0xffff;
  * than a counter.
  */
 export class UnknownOutcomePool<I, O> implements CandidatePool<HistoryOperation<I, O>> {
-  readonly #groups: { readonly entries: PoolEntry<HistoryOperation<I, O>>[]; taken: number }[] = [];
+  readonly #effectGroups: { readonly entries: PoolEntry<HistoryOperation<I, O>>[]; taken: number }[] = [];
 
   constructor(operations: readonly HistoryOperation<I, O>[], effectKey: (input: I) => string) {
     const byEffect = groupByKey(operations, ({ input }) => effectKey(input));
     for (const group of byEffect.values()) {
       const sorted = group.sort((a, b) => a.called - b.called);
-      const index = this.#groups.length;
-      this.#groups.push({ entries: sorted.map((operation) => ({ operation, index })), taken: 0 });
+      const index = this.#effectGroups.length;
+      this.#effectGroups.push({ entries: sorted.map((operation) => ({ operation, index })), taken: 0 });
     }
   }
 
@@ -146,8 +146,8 @@ export class UnknownOutcomePool<I, O> implements CandidatePool<HistoryOperation<
     after: PoolEntry<HistoryOperation<I, O>> | undefined,
     before: number,
   ): PoolEntry<HistoryOperation<I, O>> | undefined {
-    for (let i = after === undefined ? 0 : after.index + 1; i < this.#groups.length; i++) {
-      const group = this.#groups[i];
+    for (let i = after === undefined ? 0 : after.index + 1; i < this.#effectGroups.length; i++) {
+      const group = this.#effectGroups[i];
       const entry = group?.entries[group.taken];
       if (entry !== undefined && entry.operation.called < before) return entry;
     }
@@ -155,18 +155,18 @@ export class UnknownOutcomePool<I, O> implements CandidatePool<HistoryOperation<
   }
 
   take(entry: PoolEntry<HistoryOperation<I, O>>): void {
-    const group = this.#groups[entry.index];
+    const group = this.#effectGroups[entry.index];
     if (group !== undefined) group.taken++;
   }
 
   putBack(entry: PoolEntry<HistoryOperation<I, O>>): void {
-    const group = this.#groups[entry.index];
+    const group = this.#effectGroups[entry.index];
     if (group !== undefined) group.taken--;
   }
 
   takenKey(): string {
     let text = '';
-    for (const group of this.#groups) text += String.fromCharCode(group.taken);
+    for (const group of this.#effectGroups) text += String.fromCharCode(group.taken);
     return text;
   }
 }

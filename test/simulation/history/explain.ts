@@ -3,8 +3,8 @@ import { type HistoryOperation, isOk } from './history.js';
 import type { SequentialModel } from './model.js';
 
 /** Maximum number of linearized operations that an explanation lists. */
-const ORDERED_LINES_MAX = 6;
-const STUCK_LINES_MAX = 12;
+const LINEARIZED_OPS_SHOWN_MAX = 6;
+const STUCK_OPS_SHOWN_MAX = 12;
 
 /**
  * Lists the end of the longest partial linearization, the resulting state, and the candidate operations that do not fit
@@ -24,15 +24,15 @@ export function explainStuckSearch<State, Input, Output>(
   );
   stuck.sort((a, b) => a.returned - b.returned || a.called - b.called);
   const formatLine = (operation: HistoryOperation<Input, Output>) => `  ${formatOperation(model, operation)}`;
-  const last = order.slice(-ORDERED_LINES_MAX);
+  const last = order.slice(-LINEARIZED_OPS_SHOWN_MAX);
   const completedCount = operations.filter(isOk).length;
   const orderedCount = order.filter(isOk).length;
   return [
     `${orderedCount} of ${completedCount} completed operations were linearized${last.length < order.length ? `, the last ${last.length} of them` : ''}:`,
     ...last.map(formatLine),
     `then ${model.formatState(state)}; none of these operations can be linearized next:`,
-    ...stuck.slice(0, STUCK_LINES_MAX).map(formatLine),
-    ...(stuck.length > STUCK_LINES_MAX ? [`  and ${stuck.length - STUCK_LINES_MAX} more`] : []),
+    ...stuck.slice(0, STUCK_OPS_SHOWN_MAX).map(formatLine),
+    ...(stuck.length > STUCK_OPS_SHOWN_MAX ? [`  and ${stuck.length - STUCK_OPS_SHOWN_MAX} more`] : []),
   ];
 }
 

@@ -160,7 +160,7 @@ export class HistoryRecorder<Input, Output> {
  * Infers the completion of an operation with an unknown outcome: `observer` saw its effect, so it took effect before
  * `observer` returned.
  */
-export function deduced<Input, Output>(
+export function deduceCompletion<Input, Output>(
   operation: HistoryOperation<Input, Output>,
   output: Output,
   observer: OkOperation<Input, Output>,

@@ -23,7 +23,7 @@ interface ModeHolder {
 
 interface MultiModeLockState {
   /** How many of the fencing tokens that clients received in the history the model has issued so far. */
-  readonly knownIssued: number;
+  readonly knownTokensIssued: number;
   /** The current holders, sorted by owner. */
   readonly holders: readonly ModeHolder[];
   /** The last issued token, or its lowest possible value if unknown. */
@@ -50,12 +50,12 @@ export const multiModeLockModel: MultiModeLockModel = createMultiModeModel(null)
 function createMultiModeModel(tokens: readonly number[] | null): MultiModeLockModel {
   return {
     name: 'multi-mode lock',
-    init: { knownIssued: 0, holders: [], token: 0, isTokenKnown: true, wasExclusive: true },
+    init: { knownTokensIssued: 0, holders: [], token: 0, isTokenKnown: true, wasExclusive: true },
     step: (state, input, output) => {
       const returnsToken = output !== undefined && (input.op === 'acquire' || input.op === 'convert');
-      if (returnsToken && tokens !== null && tokens[state.knownIssued] !== output) return undefined;
+      if (returnsToken && tokens !== null && tokens[state.knownTokensIssued] !== output) return undefined;
       const after = step(state, input, output);
-      return returnsToken && after !== undefined ? { ...after, knownIssued: state.knownIssued + 1 } : after;
+      return returnsToken && after !== undefined ? { ...after, knownTokensIssued: state.knownTokensIssued + 1 } : after;
     },
     key: ({ holders, token, isTokenKnown, wasExclusive }) =>
       `${holders.map(({ owner, mode, count }) => `${owner} ${mode}${count}`).join()} ${token} ${isTokenKnown} ${wasExclusive}`,
@@ -112,10 +112,10 @@ function grantHold(
   const needsNewToken = isExclusive
     ? before?.mode !== 'x'
     : before?.mode === 'x' || (others.length === 0 && state.wasExclusive);
-  const { knownIssued } = state;
+  const { knownTokensIssued } = state;
   if (output === undefined)
     return {
-      knownIssued,
+      knownTokensIssued,
       holders,
       token: needsNewToken ? token + 1 : token,
       isTokenKnown: isTokenKnown && !needsNewToken,
@@ -128,7 +128,7 @@ function grantHold(
       ? output === token
       : Number(output) >= token;
   return isValidToken
-    ? { knownIssued, holders, token: Number(output), isTokenKnown: true, wasExclusive: isExclusive }
+    ? { knownTokensIssued, holders, token: Number(output), isTokenKnown: true, wasExclusive: isExclusive }
     : undefined;
 }
 

@@ -23,13 +23,13 @@ export interface LockModelOptions {
 
 export interface LockModelState {
   /** How many of the fencing tokens that clients received in the history the model has issued so far. */
-  readonly knownIssued: number;
+  readonly knownTokensIssued: number;
   /** The last issued token, or its lowest possible value if unknown. The next token is higher. */
   readonly lastToken: number;
   /** The holder's token, or `FREE`, or `UNKNOWN_HOLDER`. */
   readonly holder: number;
   /** The highest token that a fenced command has presented. */
-  readonly highestSeen: number;
+  readonly highestFenceToken: number;
 }
 
 /** Holder value of a free lock. Real tokens are positive. */
@@ -44,16 +44,16 @@ type LockModel = SequentialModel<LockModelState, LockInput, LockOutput>;
  * release a token that appears in no response, because the model could not identify the hold.
  */
 export function createLockModel(options: LockModelOptions): LockModel {
-  return modelWithTokens(options, []);
+  return createModelWithTokens(options, []);
 }
 
 /** `tokens` lists the tokens that appear in responses, in the order in which they were issued. */
-function modelWithTokens(options: LockModelOptions, tokens: readonly number[]): LockModel {
+function createModelWithTokens(options: LockModelOptions, tokens: readonly number[]): LockModel {
   return {
     name: 'lock',
-    init: { knownIssued: 0, lastToken: 0, holder: FREE, highestSeen: 0 },
+    init: { knownTokensIssued: 0, lastToken: 0, holder: FREE, highestFenceToken: 0 },
     step: (state, input, output) => step(options, tokens, state, input, output),
-    key: ({ lastToken, holder, highestSeen }) => `${lastToken},${holder},${highestSeen}`,
+    key: ({ lastToken, holder, highestFenceToken }) => `${lastToken},${holder},${highestFenceToken}`,
     // A failed release is not read-only if holds can expire, because it may be the first evidence of the expiry.
     isReadOnly: ({ op }, output) => {
       if (op === 'acquire') return output === null;
@@ -73,29 +73,34 @@ function step(
   input: LockInput,
   output: LockOutput | undefined,
 ): LockModelState | undefined {
-  const { knownIssued, lastToken, holder, highestSeen } = state;
+  const { knownTokensIssued, lastToken, holder, highestFenceToken } = state;
   // Tokens increase, so every grant before the next known token must have a lower token.
-  const nextKnownToken = tokens[knownIssued] ?? Number.POSITIVE_INFINITY;
+  const nextKnownToken = tokens[knownTokensIssued] ?? Number.POSITIVE_INFINITY;
   switch (input.op) {
     case 'acquire':
       if (output === null) return holder === FREE ? undefined : state;
       if (holder !== FREE && !may_expire) return output === undefined ? state : undefined;
       if (output !== undefined)
         return output === nextKnownToken && nextKnownToken > lastToken
-          ? { knownIssued: knownIssued + 1, lastToken: nextKnownToken, holder: nextKnownToken, highestSeen }
+          ? {
+              knownTokensIssued: knownTokensIssued + 1,
+              lastToken: nextKnownToken,
+              holder: nextKnownToken,
+              highestFenceToken,
+            }
           : undefined;
       // Give a grant with an unknown outcome the lowest possible token, which constrains later grants the least.
       return lastToken + 1 < nextKnownToken
-        ? { knownIssued, lastToken: lastToken + 1, holder: UNKNOWN_HOLDER, highestSeen }
+        ? { knownTokensIssued, lastToken: lastToken + 1, holder: UNKNOWN_HOLDER, highestFenceToken }
         : state;
     case 'release':
       if (holder !== input.token) return output === true ? undefined : state;
       if (output === false && !may_expire) return undefined;
       return { ...state, holder: FREE };
     case 'check':
-      if (input.token < highestSeen) return output === true ? undefined : state;
+      if (input.token < highestFenceToken) return output === true ? undefined : state;
       if (output === false) return undefined;
-      return input.token === highestSeen ? state : { ...state, highestSeen: input.token };
+      return input.token === highestFenceToken ? state : { ...state, highestFenceToken: input.token };
   }
 }
 
@@ -113,7 +118,7 @@ function reduceHistory(
   for (const { input } of operations)
     if (input.op === 'release' && !tokens.has(input.token))
       throw new RangeError(`token ${input.token} is released, but appears in no response`);
-  const model = modelWithTokens(
+  const model = createModelWithTokens(
     options,
     [...tokens].sort((a, b) => a - b),
   );
@@ -125,8 +130,8 @@ function formatOperation(input: LockInput, output: LockOutput | undefined): stri
   return `${request} -> ${output === undefined ? '?' : output}`;
 }
 
-function formatState({ lastToken, holder, highestSeen }: LockModelState): string {
+function formatState({ lastToken, holder, highestFenceToken }: LockModelState): string {
   const held =
     holder === FREE ? 'free' : holder === UNKNOWN_HOLDER ? 'held by an unknown grant' : `held with token ${holder}`;
-  return `the lock is ${held}, the last issued token is ${lastToken}, and the highest presented token is ${highestSeen}`;
+  return `the lock is ${held}, the last issued token is ${lastToken}, and the highest presented token is ${highestFenceToken}`;
 }

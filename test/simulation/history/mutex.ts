@@ -14,7 +14,7 @@ import type { SequentialModel } from './model.js';
 
 interface MutexState {
   /** How many of the fencing tokens that clients received in the history the model has issued so far. */
-  readonly knownIssued: number;
+  readonly knownTokensIssued: number;
   /** The current owner, or '' if the mutex is free. */
   readonly owner: string;
   /** The number of the owner's acquisitions that have not been released. */
@@ -58,12 +58,12 @@ export function reentrantFencedMutexModel(limit: number): MutexModel {
 function createMutexModel(rules: MutexRules, tokens: readonly number[] | null = null): MutexModel {
   return {
     name: rules.name,
-    init: { knownIssued: 0, owner: '', count: 0, token: 0, isTokenKnown: true },
+    init: { knownTokensIssued: 0, owner: '', count: 0, token: 0, isTokenKnown: true },
     step: (state, input, output) => {
       const returnsToken = output !== undefined && input.op === 'acquire';
-      if (returnsToken && tokens !== null && tokens[state.knownIssued] !== output) return undefined;
+      if (returnsToken && tokens !== null && tokens[state.knownTokensIssued] !== output) return undefined;
       const after = step(rules, state, input, output);
-      return returnsToken && after !== undefined ? { ...after, knownIssued: state.knownIssued + 1 } : after;
+      return returnsToken && after !== undefined ? { ...after, knownTokensIssued: state.knownTokensIssued + 1 } : after;
     },
     key: ({ owner, count, token, isTokenKnown }) => `${owner} ${count} ${token} ${isTokenKnown}`,
     isReadOnly: isNoOpRelease,
@@ -88,7 +88,7 @@ function step(
       const hasResponse = output !== undefined;
       if (state.owner !== '' && (state.owner !== owner || state.count >= rules.limit))
         return hasResponse ? undefined : state;
-      return state.owner === '' ? acquireFirst(rules, state, owner, output) : reenter(rules, state, output);
+      return state.owner === '' ? acquireFreeMutex(rules, state, owner, output) : reenter(rules, state, output);
     }
     case 'release':
       if (state.owner !== owner) return output === true ? undefined : state;
@@ -101,7 +101,7 @@ function step(
   }
 }
 
-function acquireFirst(
+function acquireFreeMutex(
   { fenced }: MutexRules,
   state: MutexState,
   owner: string,

@@ -1,5 +1,5 @@
 /** Defines the queue operations of a history, and derives what their responses imply before the search starts. */
-import { deduced, type HistoryOperation, isOk, type OkOperation, UNKNOWN_ENDING } from './history.js';
+import { deduceCompletion, type HistoryOperation, isOk, type OkOperation, UNKNOWN_ENDING } from './history.js';
 
 export type QueueInput =
   /** Every body in a history is unique, so a body identifies its enqueue call. */
@@ -34,9 +34,9 @@ export type QueueOperation = HistoryOperation<QueueInput, QueueOutput>;
 /** Facts about messages that follow from the responses, regardless of their order. */
 export interface QueueFacts {
   /** Maps the ID of every message that appears in a response to its body. */
-  readonly bodies: ReadonlyMap<number, string>;
+  readonly bodyById: ReadonlyMap<number, string>;
   /** The message IDs that a dequeue has returned. */
-  readonly received: ReadonlySet<number>;
+  readonly dequeuedIds: ReadonlySet<number>;
   /** The highest message ID in any response, or 0 if there is none. */
   readonly highestId: number;
   /** True if any response reports the queue's size. */
@@ -75,9 +75,9 @@ export function analyzeQueueHistory(operations: readonly QueueOperation[], redel
     const { input, output } = operation;
     if (input.op === 'size') hasSizeResponse = true;
     if (input.op === 'enqueue' && typeof output === 'number') {
-      if (pairs.enqueued.has(output))
+      if (pairs.enqueuedIds.has(output))
         contradictions.push(`id ${output} was assigned twice, the second time to ${input.body}`);
-      pairs.enqueued.add(output);
+      pairs.enqueuedIds.add(output);
       contradictions.push(...pairs.add(output, input.body));
     }
     if (input.op === 'dequeue' && typeof output === 'object' && output !== null) {
@@ -98,9 +98,9 @@ export function analyzeQueueHistory(operations: readonly QueueOperation[], redel
       contradictions.push(...pairs.add(id, body));
     }
   }
-  const highestId = [...pairs.bodies.keys()].reduce((a, b) => Math.max(a, b), 0);
+  const highestId = [...pairs.bodyById.keys()].reduce((a, b) => Math.max(a, b), 0);
   return {
-    facts: { bodies: pairs.bodies, received: new Set(receipts.keys()), highestId, hasSizeResponse },
+    facts: { bodyById: pairs.bodyById, dequeuedIds: new Set(receipts.keys()), highestId, hasSizeResponse },
     operations: operations.map((operation) =>
       redelivers && operation.input.op === 'dequeue'
         ? markRedelivery(operation, finalReceivers)
@@ -123,17 +123,17 @@ function indexCallsByBody(operations: readonly QueueOperation[]): Map<string, Qu
 
 /** A one-to-one mapping between message IDs and bodies. */
 class IdBodyPairs {
-  readonly bodies = new Map<number, string>();
-  readonly ids = new Map<string, number>();
+  readonly bodyById = new Map<number, string>();
+  readonly idByBody = new Map<string, number>();
   /** The message IDs that an enqueue has returned. */
-  readonly enqueued = new Set<number>();
+  readonly enqueuedIds = new Set<number>();
 
   /** Adds a pair of ID and body. Returns a description of the conflict if either is already paired differently. */
   add(id: number, body: string): string[] {
-    const otherBody = this.bodies.get(id) ?? body;
-    const otherId = this.ids.get(body) ?? id;
-    this.bodies.set(id, otherBody);
-    this.ids.set(body, otherId);
+    const otherBody = this.bodyById.get(id) ?? body;
+    const otherId = this.idByBody.get(body) ?? id;
+    this.bodyById.set(id, otherBody);
+    this.idByBody.set(body, otherId);
     if (otherBody !== body) return [`message ${id} has two bodies, ${otherBody} and ${body}`];
     if (otherId !== id) return [`${body} has two ids, ${otherId} and ${id}`];
     return [];
@@ -167,11 +167,11 @@ function markRedelivery(
 
 function inferEnqueueOutcome(
   operation: QueueOperation,
-  { ids }: IdBodyPairs,
+  { idByBody }: IdBodyPairs,
   receipts: ReadonlyMap<number, OkQueueOperation>,
 ): QueueOperation {
   if (operation.ending !== 'unknown' || operation.input.op !== 'enqueue') return operation;
-  const id = ids.get(operation.input.body);
+  const id = idByBody.get(operation.input.body);
   const receipt = id === undefined ? undefined : receipts.get(id);
-  return id === undefined || receipt === undefined ? operation : deduced(operation, id, receipt);
+  return id === undefined || receipt === undefined ? operation : deduceCompletion(operation, id, receipt);
 }

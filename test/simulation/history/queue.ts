@@ -27,7 +27,7 @@ export interface QueueModelState {
 type QueueModel = SequentialModel<QueueModelState, QueueInput, QueueOutput>;
 
 /** Facts that rule out nothing, used until a history has been analyzed. */
-const NO_FACTS: QueueFacts = { bodies: new Map(), received: new Set(), highestId: 0, hasSizeResponse: true };
+const NO_FACTS: QueueFacts = { bodyById: new Map(), dequeuedIds: new Set(), highestId: 0, hasSizeResponse: true };
 
 /**
  * The model of an initially empty queue that redelivers unconfirmed messages. The drain at the end of a run needs no
@@ -46,7 +46,7 @@ function createQueueModel(facts: QueueFacts, redelivers: boolean): QueueModel {
     step: (state, input, output) => step(facts, redelivers, state, input, output),
     key: ({ first, next, unconfirmed }) => `${first},${next},${unconfirmed}`,
     isReadOnly: ({ op }, output) => op === 'size' || (op === 'dequeue' && output === null),
-    canEnable,
+    canEnable: canEnableGoal,
     // Enqueues whose outcome stays unknown are interchangeable, because no client ever received their bodies.
     effectKey: ({ op }) => op,
     formatOperation,
@@ -69,14 +69,14 @@ function step(
   const { first, next, unconfirmed } = state;
   switch (input.op) {
     case 'enqueue': {
-      const isPossible = output === undefined ? canBeUnobserved(facts, next) : output === next;
+      const isPossible = output === undefined ? canAssignUnobservedId(facts, next) : output === next;
       return isPossible ? { first, next: next + 1, unconfirmed } : undefined;
     }
     case 'dequeue': {
       if (output === null) return first === next ? state : undefined;
       if (output === undefined) {
         if (first === next) return state;
-        if (!redelivers) return facts.received.has(first) ? undefined : { first: first + 1, next, unconfirmed };
+        if (!redelivers) return facts.dequeuedIds.has(first) ? undefined : { first: first + 1, next, unconfirmed };
         // A client that never receives the message does not confirm it, so the message can be requeued.
         return { first: first + 1, next, unconfirmed: [...unconfirmed, first] };
       }
@@ -93,7 +93,7 @@ function step(
 // The search can postpone an enqueue or a dequeue until a response requires it. A dequeue that keeps a redelivered
 // message only shrinks the queue, so it can always be postponed. A dequeue whose message is later requeued cannot,
 // because the dequeue that finally keeps the message may come next.
-function canEnable(
+function canEnableGoal(
   state: QueueModelState,
   { op }: QueueInput,
   output: QueueOutput | undefined,
@@ -132,8 +132,8 @@ function stateAfterDelivery(
 // ID. The ID must appear in no response. Above the highest known ID, only a size response could reveal the message.
 // Without a size response, the search can omit all such messages and their unknown dequeues: no other ID changes, and
 // the queue is still empty whenever it was.
-function canBeUnobserved({ bodies, highestId, hasSizeResponse }: QueueFacts, id: number): boolean {
-  return !bodies.has(id) && (id < highestId || hasSizeResponse);
+function canAssignUnobservedId({ bodyById, highestId, hasSizeResponse }: QueueFacts, id: number): boolean {
+  return !bodyById.has(id) && (id < highestId || hasSizeResponse);
 }
 
 function formatOperation(input: QueueInput, output: QueueOutput | undefined): string {
@@ -143,9 +143,9 @@ function formatOperation(input: QueueInput, output: QueueOutput | undefined): st
   return typeof output === 'number' ? `${request} -> ${output}` : `${request} -> ${output.id} ${output.body}`;
 }
 
-function formatState({ bodies }: QueueFacts, { first, next, unconfirmed }: QueueModelState): string {
+function formatState({ bodyById }: QueueFacts, { first, next, unconfirmed }: QueueModelState): string {
   const requeuedNote = unconfirmed.length === 0 ? '' : `; ${unconfirmed} may have been requeued`;
   if (first === next) return `the queue is empty and the next id is ${next}${requeuedNote}`;
-  const body = bodies.get(first) ?? 'an unobserved body';
+  const body = bodyById.get(first) ?? 'an unobserved body';
   return `the queue has size ${next - first}, its first message is ${first} (${body}), and the next id is ${next}${requeuedNote}`;
 }

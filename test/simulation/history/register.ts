@@ -1,5 +1,5 @@
 /** Sequential model of a register with read, write and compare-and-set. */
-import { deduced, type HistoryOperation, isOk, type OkOperation } from './history.js';
+import { deduceCompletion, type HistoryOperation, isOk, type OkOperation } from './history.js';
 import type { ReducedHistory, SequentialModel } from './model.js';
 
 /** The value of a register; null before the first write and after a deletion. */
@@ -79,7 +79,7 @@ function reduceHistory(
     const { input, ending } = operation;
     if (ending !== 'unknown' || input.op === 'read' || writerCounts.get(input.value) !== 1) return operation;
     const observer = observers.get(input.value);
-    return observer === undefined ? operation : deduced(operation, input.op === 'cas' ? true : null, observer);
+    return observer === undefined ? operation : deduceCompletion(operation, input.op === 'cas' ? true : null, observer);
   });
   return { model: createRegisterModel((value) => observedValues.has(value)), operations, contradictions: [] };
 }

@@ -48,17 +48,17 @@ function step(
     case 'acquire': {
       const totalHeld = others.reduce((sum, [, permits]) => sum + permits, held);
       if (totalHeld + input.permits > limit) return output === undefined ? state : undefined;
-      return withOwner(others, owner, held + input.permits);
+      return withOwnerPermits(others, owner, held + input.permits);
     }
     case 'release':
       if (held < input.permits) return output === true ? undefined : state;
-      return output === false ? undefined : withOwner(others, owner, held - input.permits);
+      return output === false ? undefined : withOwnerPermits(others, owner, held - input.permits);
     case 'end':
       return held === 0 ? state : others;
   }
 }
 
-function withOwner(others: PermitsState, owner: string, permits: number): PermitsState {
+function withOwnerPermits(others: PermitsState, owner: string, permits: number): PermitsState {
   if (permits === 0) return others;
   const all: PermitsState = [...others, [owner, permits]];
   return [...all].sort(([a], [b]) => (a < b ? -1 : 1));

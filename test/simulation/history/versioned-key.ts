@@ -1,5 +1,5 @@
 /** Sequential model of a versioned key: a register whose responses also contain the version of its value. */
-import { deduced, type HistoryOperation, isOk, type OkOperation } from './history.js';
+import { deduceCompletion, type HistoryOperation, isOk, type OkOperation } from './history.js';
 import type { ReducedHistory, SequentialModel } from './model.js';
 import type { RegisterInput, RegisterValue } from './register.js';
 
@@ -23,7 +23,7 @@ export type VersionedKeyInput =
   | { readonly op: 'reset'; readonly value: RegisterValue; readonly former: number; readonly version: number };
 
 /** Maximum number of contradictions that an explanation lists. */
-const CONTRADICTIONS_MAX = 5;
+const CONTRADICTIONS_SHOWN_MAX = 5;
 
 type VersionedKeyModel = SequentialModel<VersionedValue, VersionedKeyInput, VersionedValue>;
 type VersionedKeyOperation = HistoryOperation<VersionedKeyInput, VersionedValue>;
@@ -153,7 +153,7 @@ function reduceHistory(
   const operations = history.map((operation) => {
     const evidence = evidenceByWrite.get(operation);
     if (evidence === undefined || operation.input.op === 'read') return operation;
-    return deduced(operation, { value: operation.input.value, version: evidence.version }, evidence.observer);
+    return deduceCompletion(operation, { value: operation.input.value, version: evidence.version }, evidence.observer);
   });
   const known = new Map<number, RegisterValue>();
   for (const { output } of operations.filter(isOk)) if (output.version > 0) known.set(output.version, output.value);
@@ -185,7 +185,7 @@ function findContradictions(responses: readonly OkKeyOperation[]): string[] {
     if (newest !== undefined && newest.output.version > version)
       contradictions.push(`${formatResponse(response)}, called after ${formatResponse(newest)}`);
   }
-  return contradictions.slice(0, CONTRADICTIONS_MAX);
+  return contradictions.slice(0, CONTRADICTIONS_SHOWN_MAX);
 }
 
 function formatResponse({ call, return: end, client, input, output }: OkKeyOperation): string {

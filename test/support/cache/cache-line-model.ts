@@ -9,7 +9,7 @@
  */
 interface CacheGrant {
   readonly session: number;
-  readonly grant: number;
+  readonly grantIndex: number;
   recalled: 0 | 1 | null;
 }
 
@@ -42,13 +42,13 @@ export class CacheLineModel {
   savedVersion = 0;
   waiting: WaitingRequest[] = [];
   /** Effects of the current log entry: the outcomes of waiting requests, and the notifications to caches. */
-  settled: [session: number, lane: number, outcome: unknown][] = [];
+  settledWaiters: [session: number, lane: number, outcome: unknown][] = [];
   notifications: unknown[] = [];
   /** The highest version that the key had when its row was removed. New versions continue from here. */
   #highestVersion = 0;
   #index = 0;
   #time = 0;
-  #moved = 0;
+  #staleTtlBeforeIndex = 0;
 
   /**
    * Starts applying the log entry at `index`, and first expires the value if it is due. A copy that was granted before
@@ -57,8 +57,8 @@ export class CacheLineModel {
   beginEntry(index: number, time: number, moved = 0): void {
     this.#index = index;
     this.#time = time;
-    this.#moved = moved;
-    this.settled = [];
+    this.#staleTtlBeforeIndex = moved;
+    this.settledWaiters = [];
     this.notifications = [];
     this.#expireIfDue();
     this.#retireIfUnused();
@@ -68,12 +68,12 @@ export class CacheLineModel {
     this.#expireIfDue();
     this.waiting.push({ ...request, session, lane });
     this.#serveWaiters();
-    const position = this.settled.findIndex(([owner, number]) => owner === session && number === lane);
-    return position < 0 ? 'PENDING' : this.settled.splice(position, 1)[0]?.[2];
+    const position = this.settledWaiters.findIndex(([owner, number]) => owner === session && number === lane);
+    return position < 0 ? 'PENDING' : this.settledWaiters.splice(position, 1)[0]?.[2];
   }
 
   relinquish(session: number, grant: number, keep: 0 | 1 | 2, backup: number, record: ValueAndVersion | null): boolean {
-    const hold = this.holds.find((item) => item.session === session && item.grant === grant);
+    const hold = this.holds.find((item) => item.session === session && item.grantIndex === grant);
     const owns = hold !== undefined && this.isExclusive;
     if (hold === undefined || this.isOrphan || (keep === 2 && !owns)) return false;
     if (owns && record !== null && record[1] > this.savedVersion) this.#setValue(record);
@@ -160,7 +160,7 @@ export class CacheLineModel {
   #expireIfDue(): void {
     if (this.expires === 0 || this.expires > this.#time || this.isExclusive) return;
     if (this.waiting.some(({ kind }) => kind === 'expiry')) return;
-    if (this.holds.some(({ grant }) => grant < this.#moved)) {
+    if (this.holds.some(({ grantIndex }) => grantIndex < this.#staleTtlBeforeIndex)) {
       this.waiting.push({ kind: 'expiry', session: 0, lane: 0 });
       if (this.waiting.length === 1) for (const hold of this.holds) this.#recallGrant(hold, 0);
       return;
@@ -193,14 +193,14 @@ export class CacheLineModel {
         this.#expireIfDue();
         continue;
       }
-      this.settled.push([next.session, next.lane, this.#executeRequest(next, others)]);
+      this.settledWaiters.push([next.session, next.lane, this.#executeRequest(next, others)]);
     }
   }
 
   #recallGrant(hold: CacheGrant, keep: 0 | 1): void {
     if (hold.recalled !== null && hold.recalled <= keep) return;
     hold.recalled = keep;
-    this.notifications.push(['recall', hold.session, hold.grant, keep]);
+    this.notifications.push(['recall', hold.session, hold.grantIndex, keep]);
   }
 
   #executeRequest(request: Exclude<WaitingRequest, ExpiryRequest>, others: readonly CacheGrant[]): unknown {
@@ -216,7 +216,7 @@ export class CacheLineModel {
     }
     this.isExclusive = request.kind === 'X' || (request.kind === 'E' && others.length === 0);
     this.backup = this.isExclusive ? request.backup : 0;
-    this.holds = [...others, { session: request.session, grant: this.#index, recalled: null }];
+    this.holds = [...others, { session: request.session, grantIndex: this.#index, recalled: null }];
     const ttl_ms = this.expires === 0 ? 0 : Math.max(1, this.expires - this.#time);
     return [this.#index, this.isExclusive ? 2 : 1, [this.value, this.version, ttl_ms, []], this.backup];
   }

@@ -31,8 +31,8 @@ class SimulatedCache {
   /** While true, the process neither sends nor receives messages. */
   isPartitioned = false;
   /** Commands in flight to the shard, in order. `left_ms` is the remaining lifetime of the value when it was sent. */
-  toShard: { readonly command: ShardCommand; readonly left_ms: number }[] = [];
-  fromShard: ShardMessage[] = [];
+  commandsToShard: { readonly command: ShardCommand; readonly left_ms: number }[] = [];
+  messagesFromShard: ShardMessage[] = [];
   waiting = new Set<CacheRequest>();
   backups = new BackupRecords(1 << 20);
 
@@ -96,7 +96,7 @@ export class CacheSimulation {
     this.#options = options;
     this.#keys = Array.from({ length: options.keys }, (_, i) => `k${i}`);
     this.shard = new FakeCacheShard((session, event) => {
-      this.caches.find((cache) => cache.session === session)?.fromShard.push(event);
+      this.caches.find((cache) => cache.session === session)?.messagesFromShard.push(event);
     }, options.sharers_max);
     for (let i = 0; i < options.caches; i++) {
       const clockRate = 0.975 + 0.05 * this.#random();
@@ -141,12 +141,14 @@ export class CacheSimulation {
       for (const cache of this.caches) this.#tick(cache);
       if (this.#options.backups) this.#deliverBackupMessage();
       const cache = this.#pickRandom(
-        this.caches.filter(({ toShard, fromShard }) => toShard.length + fromShard.length > 0),
+        this.caches.filter(
+          ({ commandsToShard, messagesFromShard }) => commandsToShard.length + messagesFromShard.length > 0,
+        ),
       );
       if (cache !== undefined) this.#deliverShardMessage(cache);
       else if (this.#endedSessions.size > 0) this.#sweepEndedSession();
       else if (
-        this.shard.orphans().length === 0 &&
+        this.shard.orphanedLines().length === 0 &&
         this.caches.every(({ waiting, controller }) => waiting.size === 0 && controller.history.linesByState.M === 0)
       )
         break;
@@ -180,7 +182,7 @@ export class CacheSimulation {
     else if (roll < 0.215) this.#runOperatorCommand(cache, key);
     else if (roll < 0.23) this.#sendEarlyRecalls(cache);
     else if (roll < 0.25) this.#tick(cache);
-    else if (roll < 0.26 && this.#canFail()) this.#injectFailure(cache);
+    else if (roll < 0.26 && this.#canInjectFailure()) this.#injectFailure(cache);
     else if (roll < 0.28 && this.#endedSessions.size > 0) this.#sweepEndedSession();
     else if (roll < 0.3 && !cache.hasLease) this.#rejectWaiters(cache);
     else if (roll < 0.32 && !cache.hasLease && !cache.isPartitioned) this.#renewSession(cache);
@@ -200,8 +202,8 @@ export class CacheSimulation {
   }
 
   /** Makes the shard send the recalls for an in-flight request before the request arrives, which it may never do. */
-  #sendEarlyRecalls({ session, toShard }: SimulatedCache): void {
-    const command = this.#pickRandom(toShard)?.command;
+  #sendEarlyRecalls({ session, commandsToShard }: SimulatedCache): void {
+    const command = this.#pickRandom(commandsToShard)?.command;
     if (command?.kind === 'take') this.shard.recallEarly(session, command.key, command.mode);
   }
 
@@ -215,24 +217,24 @@ export class CacheSimulation {
 
   /** Delivers one message in flight between the cache and the shard. */
   #deliverShardMessage(cache: SimulatedCache): void {
-    const { toShard, fromShard, controller } = cache;
+    const { commandsToShard, messagesFromShard, controller } = cache;
     if (cache.isPartitioned) {
       cache.isPartitioned = this.#random() < 0.97;
       return;
     }
-    if (toShard.length > 0 && (fromShard.length === 0 || this.#random() < 0.5)) {
-      const sent = toShard.shift() as SimulatedCache['toShard'][number];
+    if (commandsToShard.length > 0 && (messagesFromShard.length === 0 || this.#random() < 0.5)) {
+      const sent = commandsToShard.shift() as SimulatedCache['commandsToShard'][number];
       const { key } = sent.command;
       if (sent.command.kind === 'take' && this.#random() < 0.02)
-        fromShard.push({ kind: this.#random() < 0.5 ? 'refused' : 'unanswered', key });
+        messagesFromShard.push({ kind: this.#random() < 0.5 ? 'refused' : 'unanswered', key });
       else this.#applyOnShard(cache.session, sent);
       return;
     }
-    if (fromShard.length === 0) return;
-    const index = Math.floor(this.#random() * fromShard.length);
-    const event = fromShard[index] as ShardMessage;
+    if (messagesFromShard.length === 0) return;
+    const index = Math.floor(this.#random() * messagesFromShard.length);
+    const event = messagesFromShard[index] as ShardMessage;
     // The shard resends a recall until the cache line is relinquished, so a duplicate can arrive later.
-    if (event.kind !== 'recall' || this.#random() < 0.8) fromShard.splice(index, 1);
+    if (event.kind !== 'recall' || this.#random() < 0.8) messagesFromShard.splice(index, 1);
     const now = this.#localTime(cache);
     this.trace.push(`${cache.id} receives ${event.kind} ${event.key} ${JSON.stringify(event)}`);
     this.#runAndExecute(cache, () => {
@@ -244,7 +246,7 @@ export class CacheSimulation {
     });
   }
 
-  #applyOnShard(session: number, { command, left_ms }: SimulatedCache['toShard'][number]): void {
+  #applyOnShard(session: number, { command, left_ms }: SimulatedCache['commandsToShard'][number]): void {
     this.trace.push(`the shard applies ${command.kind} ${command.key} of session ${session}`);
     if (command.kind === 'take') this.shard.take(session, command.key, command.mode, command.backup);
     else {
@@ -254,7 +256,7 @@ export class CacheSimulation {
     }
   }
 
-  #canFail(): boolean {
+  #canInjectFailure(): boolean {
     if (!this.#options.failures) return false;
     return !this.#options.backups || this.#isRecovered || this.#hasRecovered();
   }
@@ -284,7 +286,7 @@ export class CacheSimulation {
 
   /** Delivers one message between an owner and a backup replica, or recovers a cache line of a lost owner. */
   #deliverBackupMessage(): void {
-    const orphan = this.#pickRandom(this.shard.orphans());
+    const orphan = this.#pickRandom(this.shard.orphanedLines());
     const successor = this.caches.find(({ session }) => session === orphan?.backup);
     if (orphan !== undefined && successor !== undefined) {
       const record = successor.backups.seal(orphan.owner).get(orphan.key) ?? null;
@@ -322,7 +324,7 @@ export class CacheSimulation {
       cache.controller = this.#createController();
       cache.waiting.clear();
       // Commands sent before the crash can still arrive before the shard learns of the crash.
-      for (const command of cache.toShard) if (this.#random() < 0.5) this.#applyOnShard(cache.session, command);
+      for (const command of cache.commandsToShard) if (this.#random() < 0.5) this.#applyOnShard(cache.session, command);
       this.#restart(cache);
       return;
     }
@@ -354,8 +356,8 @@ export class CacheSimulation {
     cache.session = ++this.#lastSessionId;
     cache.isPartitioned = false;
     cache.backups.clear();
-    cache.toShard = [];
-    cache.fromShard = [];
+    cache.commandsToShard = [];
+    cache.messagesFromShard = [];
     cache.hasLease = true;
     this.#runAndExecute(cache, () => cache.controller.onLeaseValid(this.#localTime(cache)));
   }
@@ -389,12 +391,12 @@ export class CacheSimulation {
     for (const action of cache.controller.drainActions()) {
       switch (action.kind) {
         case 'take':
-          cache.toShard.push({ command: action, left_ms: 0 });
+          cache.commandsToShard.push({ command: action, left_ms: 0 });
           break;
         case 'give': {
           const until_ms = action.record?.expiresAt_ms ?? Number.POSITIVE_INFINITY;
           const left_ms = until_ms === Number.POSITIVE_INFINITY ? 0 : Math.max(1, until_ms - this.#localTime(cache));
-          cache.toShard.push({ command: action, left_ms });
+          cache.commandsToShard.push({ command: action, left_ms });
           break;
         }
         case 'record':

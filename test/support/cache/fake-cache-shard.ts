@@ -147,7 +147,7 @@ export class FakeCacheShard {
   }
 
   /** Returns the cache lines whose owners have ended, each with the backup replica that must recover it. */
-  orphans(): { key: string; owner: number; backup: number }[] {
+  orphanedLines(): { key: string; owner: number; backup: number }[] {
     return [...this.rows].flatMap(([key, { isOrphan, backup, holders }]) =>
       isOrphan ? [...holders.keys()].map((owner) => ({ key, owner, backup })) : [],
     );

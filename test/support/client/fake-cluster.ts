@@ -73,7 +73,7 @@ export class FakeCluster {
     for (const group of Object.values(this.groups)) {
       group.workQueues.now = () => env.externalScheduler.now();
       group.workQueues.after = (ms, task) => env.externalScheduler.after(ms, task);
-      group.settle = (session, lane, outcome) =>
+      group.onWaiterSettled = (session, lane, outcome) =>
         this.nodes.find(({ id }) => id === group.leader)?.pushOutcome(group, session, lane, outcome);
       this.elect(group.name, this.nodes.find((node) => node.replicaGroups.has(group.name))?.id ?? '');
     }
@@ -145,7 +145,7 @@ export class FakeCluster {
       return { ok: false, result: encode(['SESSION_EXPIRED', 'swept in the fake', {}]) };
     const outcome = group.apply(envelope);
     if (outcome === 'pending' && envelope.operation !== OPERATIONS['lane.void'].number)
-      this.env.externalScheduler.after(group.wait_ms, () => group.timeOut(envelope.session, envelope.lane));
+      this.env.externalScheduler.after(group.lastCommandWait_ms, () => group.timeOut(envelope.session, envelope.lane));
     return outcome;
   }
 

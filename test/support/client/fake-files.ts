@@ -38,12 +38,12 @@ export class FakeFiles {
   readsInFlight_max = 0;
   #readsInFlight = 0;
   /** The error code with which a node rejects chunk writes, by node ID. */
-  readonly rejectWith = new Map<string, ErrorCode>();
+  readonly chunkWriteErrorByNode = new Map<string, ErrorCode>();
   rejectedCount = 0;
   /** Nodes that store chunks but cannot reach any peer to replicate them. */
   readonly isolatedNodes = new Set<string>();
   /** The data of every `file_append` request that clients have sent. */
-  readonly appended: string[] = [];
+  readonly appendedData: string[] = [];
   /** The number of upcoming puts to reject with RESTAGE, the error that makes the client upload its chunks again. */
   restagesLeft = 0;
   readonly #cluster: FakeCluster;
@@ -93,7 +93,7 @@ export class FakeFiles {
   }
 
   #writeChunk(node: FakeNode, { correlation, hash, data }: MessageOf<'chunk_write'>, connection: Connection): void {
-    const code = this.rejectWith.get(node.id);
+    const code = this.chunkWriteErrorByNode.get(node.id);
     if (code !== undefined) {
       this.rejectedCount++;
       node.fail(connection, correlation, code);
@@ -150,7 +150,7 @@ export class FakeFiles {
   }
 
   #appendToFile({ correlation, path, data }: MessageOf<'file_append'>, connection: Connection): void {
-    this.appended.push(data.toString());
+    this.appendedData.push(data.toString());
     const { version = 0, root, size = 0 } = this.#latestVersion(path) ?? {};
     const before =
       root === undefined ? Buffer.alloc(0) : (this.disk('n1').get(root.toString('hex')) ?? Buffer.alloc(0));

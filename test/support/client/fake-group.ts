@@ -13,11 +13,11 @@ import { FakeWorkQueues } from './fake-work-queues.js';
 export type FakeOutcome = { ok: boolean; result: Buffer } | 'pending';
 
 interface FakeLane {
-  last: number;
+  lastSequence: number;
   confirmed: number;
-  replies: Map<number, FakeOutcome>;
+  cachedResponses: Map<number, FakeOutcome>;
   /** Outcomes of commands that had to wait, by sequence number. Each is kept until the client confirms it. */
-  outcomes: Map<number, FakeOutcome>;
+  waiterOutcomes: Map<number, FakeOutcome>;
   /** Unconfirmed deliveries, by the sequence number of the command that received the message. */
   unconfirmedDeliveries: Map<
     number,
@@ -40,25 +40,25 @@ interface DequeueWaiter {
 }
 
 const rejection = (code: string): FakeOutcome => ({ ok: false, result: encode([code, `${code} in the fake`, {}]) });
-const result = (value: unknown): FakeOutcome => ({ ok: true, result: encode(value) });
+const success = (value: unknown): FakeOutcome => ({ ok: true, result: encode(value) });
 
 export class FakeGroup {
   readonly name: string;
   term = 0;
   leader = '';
   index = 0;
-  readonly lanes = new Map<number, FakeLane>();
+  readonly laneBySession = new Map<number, FakeLane>();
   readonly sessions = new Map<number, string>();
   readonly #queues = new Map<string, FakeQueue>();
   /** The values of all queues, in the order in which they were enqueued. */
   readonly enqueued: unknown[] = [];
   /** [operation name, session, sequence number] of every executed command, including `lane.void` and `lane.confirm`. */
-  readonly executed: [string, number, number][] = [];
+  readonly executedCommands: [string, number, number][] = [];
   /** The lock name and fencing token (such as `build:8`) that each executed command carried, or '' if it had none. */
   readonly fences: string[] = [];
   /** The highest fencing token seen, by lock name. */
   readonly highestTokens = new Map<string, number>();
-  readonly confirmedOutcomes: number[] = [];
+  readonly confirmedWaiterSequences: number[] = [];
   readonly locks = new FakeLockService(
     () => this.index,
     (session, lane, outcome) => this.#completeWaiter({ session, lane }, outcome),
@@ -71,9 +71,9 @@ export class FakeGroup {
    */
   onUnknownOperation: (name: string, body: Buffer) => FakeOutcome | undefined = () => undefined;
   /** If the most recently applied command is waiting, its maximum wait in ms. */
-  wait_ms = 0;
+  lastCommandWait_ms = 0;
   /** Called when a pending command gets its outcome. */
-  settle: (session: number, lane: number, outcome: FakeOutcome) => void = () => {};
+  onWaiterSettled: (session: number, lane: number, outcome: FakeOutcome) => void = () => {};
 
   constructor(name: string) {
     this.name = name;
@@ -93,20 +93,20 @@ export class FakeGroup {
     if (session === 0) {
       const [client] = decode(command.body) as [string, number];
       this.sessions.set(this.index, client);
-      return result(this.index);
+      return success(this.index);
     }
     const lane = this.#getOrCreateLane(session);
-    for (let n = lane.confirmed + 1; n <= command.confirmed; n++) lane.replies.delete(n);
+    for (let n = lane.confirmed + 1; n <= command.confirmed; n++) lane.cachedResponses.delete(n);
     lane.confirmed = Math.max(lane.confirmed, command.confirmed);
     for (const [n, { waited }] of lane.unconfirmedDeliveries)
       if (!waited && n <= lane.confirmed) lane.unconfirmedDeliveries.delete(n);
-    if (number <= lane.last) return this.#handleDuplicate(lane, command);
-    if (number > lane.last + 1) return rejection('LANE_GAP');
+    if (number <= lane.lastSequence) return this.#handleDuplicate(lane, command);
+    if (number > lane.lastSequence + 1) return rejection('LANE_GAP');
     if (number > lane.confirmed + 1024) return rejection('WINDOW_FULL');
-    lane.last = number;
+    lane.lastSequence = number;
     const outcome = this.#execute(lane, command);
-    if (number > lane.confirmed) lane.replies.set(number, outcome);
-    if (outcome === 'pending') lane.outcomes.set(number, 'pending');
+    if (number > lane.confirmed) lane.cachedResponses.set(number, outcome);
+    if (outcome === 'pending') lane.waiterOutcomes.set(number, 'pending');
     return outcome;
   }
 
@@ -114,13 +114,13 @@ export class FakeGroup {
   timeOut(session: number, lane: number): void {
     this.locks.timeOut(session, lane);
     const waiting = this.#removeWaiters((candidate) => candidate.session === session && candidate.lane === lane);
-    for (const waiter of waiting) this.#completeWaiter(waiter, result(null));
-    if (this.workQueues.removeWaiter(session, lane)) this.#completeWaiter({ session, lane }, result([]));
+    for (const waiter of waiting) this.#completeWaiter(waiter, success(null));
+    if (this.workQueues.removeWaiter(session, lane)) this.#completeWaiter({ session, lane }, success([]));
   }
 
   /** Removes a session's state from this Raft group. */
   endSession(session: number): void {
-    this.lanes.delete(session);
+    this.laneBySession.delete(session);
     this.sessions.delete(session);
     this.locks.endSession(session);
     this.workQueues.endSession(session);
@@ -135,48 +135,54 @@ export class FakeGroup {
   }
 
   #getOrCreateLane(session: number): FakeLane {
-    let lane = this.lanes.get(session);
+    let lane = this.laneBySession.get(session);
     if (lane === undefined) {
-      lane = { last: 0, confirmed: 0, replies: new Map(), outcomes: new Map(), unconfirmedDeliveries: new Map() };
-      this.lanes.set(session, lane);
+      lane = {
+        lastSequence: 0,
+        confirmed: 0,
+        cachedResponses: new Map(),
+        waiterOutcomes: new Map(),
+        unconfirmedDeliveries: new Map(),
+      };
+      this.laneBySession.set(session, lane);
     }
     return lane;
   }
 
   #handleDuplicate(lane: FakeLane, command: Envelope): FakeOutcome {
     const { session, lane: number } = command;
-    const outcome = lane.outcomes.get(number);
+    const outcome = lane.waiterOutcomes.get(number);
     const lent = lane.unconfirmedDeliveries.get(number);
     if (
       command.operation === OPERATIONS['lane.void'].number &&
       this.workQueues.hasUnconfirmedDelivery(session, number)
     ) {
       this.workQueues.cancel(session, number);
-      (lane.outcomes.has(number) ? lane.outcomes : lane.replies).set(number, rejection('VOID'));
+      (lane.waiterOutcomes.has(number) ? lane.waiterOutcomes : lane.cachedResponses).set(number, rejection('VOID'));
     }
     if (lent !== undefined && command.operation === OPERATIONS['lane.void'].number) {
       lane.unconfirmedDeliveries.delete(number);
       this.queue(lent.queue).messages.unshift(lent);
-      (lent.waited ? lane.outcomes : lane.replies).set(number, rejection('VOID'));
+      (lent.waited ? lane.waiterOutcomes : lane.cachedResponses).set(number, rejection('VOID'));
     }
     if (outcome === 'pending' && command.operation === OPERATIONS['lane.void'].number) {
       this.#removeWaiters((candidate) => candidate.session === session && candidate.lane === number);
       this.locks.removeWaiter(session, number);
       this.workQueues.cancel(session, number);
-      lane.outcomes.set(number, rejection('VOID'));
+      lane.waiterOutcomes.set(number, rejection('VOID'));
     }
-    return lane.outcomes.get(number) ?? lane.replies.get(number) ?? rejection('LANE_FORGOTTEN');
+    return lane.waiterOutcomes.get(number) ?? lane.cachedResponses.get(number) ?? rejection('LANE_FORGOTTEN');
   }
 
   #execute(lane: FakeLane, command: Envelope): FakeOutcome {
     const name = findOperation(command.operation)?.name ?? '';
-    this.executed.push([name, command.session, command.lane]);
+    this.executedCommands.push([name, command.session, command.lane]);
     this.fences.push(command.fence);
     const fence = parseFence(command.fence);
     if (fence !== undefined) {
       if (fence.token < (this.highestTokens.get(fence.lock) ?? 0)) return rejection('FENCED');
       this.highestTokens.set(fence.lock, fence.token);
-      if (name === 'queue.size') return result(this.queue(command.name).messages.length);
+      if (name === 'queue.size') return success(this.queue(command.name).messages.length);
     }
     switch (name) {
       case 'lane.void':
@@ -185,25 +191,25 @@ export class FakeGroup {
         for (const number of (decode(command.body) as [number[]])[0]) {
           lane.unconfirmedDeliveries.delete(number);
           this.workQueues.confirmDelivery(command.session, number);
-          if (lane.outcomes.get(number) !== 'pending' && lane.outcomes.delete(number))
-            this.confirmedOutcomes.push(number);
+          if (lane.waiterOutcomes.get(number) !== 'pending' && lane.waiterOutcomes.delete(number))
+            this.confirmedWaiterSequences.push(number);
         }
-        return result(null);
+        return success(null);
       case 'session.close': {
         const [session] = decode(command.body) as [number];
         this.sessions.delete(session);
         this.locks.endSession(session);
-        return result(true);
+        return success(true);
       }
       case 'queue.enqueue':
-        return result(this.#enqueue(command.name, (decode(command.body) as [Buffer])[0]));
+        return success(this.#enqueue(command.name, (decode(command.body) as [Buffer])[0]));
       case 'queue.produce': {
         // Produced messages are stored twice: in `work` for consume, and in this group's queue for dequeue.
         const workOutcome = this.workQueues.apply(name, command.name, command.session, command.lane, command.body);
         if (workOutcome === undefined || workOutcome === 'pending' || !workOutcome.ok)
           return workOutcome ?? rejection('UNKNOWN_COMMAND');
         const [newMessages] = decode(command.body) as [[Buffer][]];
-        return result(newMessages.map(([body]) => [this.#enqueue(command.name, body), false]));
+        return success(newMessages.map(([body]) => [this.#enqueue(command.name, body), false]));
       }
       case 'queue.take':
       case 'queue.dequeue':
@@ -211,13 +217,13 @@ export class FakeGroup {
       default: {
         const workOutcome = this.workQueues.apply(name, command.name, command.session, command.lane, command.body);
         if (workOutcome !== undefined) {
-          if (workOutcome === 'pending') this.wait_ms = (decode(command.body) as number[])[1] ?? 0;
+          if (workOutcome === 'pending') this.lastCommandWait_ms = (decode(command.body) as number[])[1] ?? 0;
           return workOutcome;
         }
         const hookOutcome = this.onUnknownOperation(name, command.body);
         if (hookOutcome !== undefined) return hookOutcome;
         const ran = this.locks.apply(name, command.session, command.lane, command.body);
-        this.wait_ms = ran?.wait_ms ?? 0;
+        this.lastCommandWait_ms = ran?.wait_ms ?? 0;
         return ran?.outcome ?? rejection('UNKNOWN_COMMAND');
       }
     }
@@ -239,7 +245,7 @@ export class FakeGroup {
           body,
           waited: true,
         });
-      this.#completeWaiter(waiter, result([id, body]));
+      this.#completeWaiter(waiter, success([id, body]));
     }
     return id;
   }
@@ -250,17 +256,17 @@ export class FakeGroup {
     if (message !== undefined) {
       if (needsConfirmation)
         lane.unconfirmedDeliveries.set(command.lane, { queue: command.name, ...message, waited: false });
-      return result([message.id, message.body]);
+      return success([message.id, message.body]);
     }
-    this.wait_ms = (decode(command.body) as [number])[0];
-    if (this.wait_ms === 0) return result(null);
+    this.lastCommandWait_ms = (decode(command.body) as [number])[0];
+    if (this.lastCommandWait_ms === 0) return success(null);
     queue.waiters.push({ session: command.session, lane: command.lane, needsConfirmation });
     return 'pending';
   }
 
   #completeWaiter(waiter: { session: number; lane: number } | undefined, outcome: FakeOutcome): void {
     if (waiter === undefined) return;
-    this.lanes.get(waiter.session)?.outcomes.set(waiter.lane, outcome);
-    this.settle(waiter.session, waiter.lane, outcome);
+    this.laneBySession.get(waiter.session)?.waiterOutcomes.set(waiter.lane, outcome);
+    this.onWaiterSettled(waiter.session, waiter.lane, outcome);
   }
 }

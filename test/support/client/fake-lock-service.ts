@@ -29,7 +29,7 @@ interface LockWaiter {
 
 type LockEventRow = [seq: number, kind: number, owner: number, lock: string, token: number, ms: number];
 
-const result = (value: unknown): FakeOutcome => ({ ok: true, result: encode(value) });
+const success = (value: unknown): FakeOutcome => ({ ok: true, result: encode(value) });
 const rejection = (code: string, details: object = {}): FakeOutcome => ({
   ok: false,
   result: encode([code, `${code} in the fake`, details]),
@@ -40,12 +40,12 @@ export class FakeLockService {
   readonly rows = new Map<string, FakeLockRow>();
   readonly permits = new Map<string, { limit: number; held: Map<string, number> }>();
   /** [operation, owner, locks or semaphore] of every executed command, in order. */
-  readonly executed: [name: string, owner: number, target: unknown][] = [];
+  readonly executedCommands: [name: string, owner: number, target: unknown][] = [];
   /**
    * The `birth` argument of each `lock.acquire` command: 0, or the seniority that an owner keeps when it retries after
    * a deadlock.
    */
-  readonly births: number[] = [];
+  readonly birthArguments: number[] = [];
   /** If set, the next acquire or convert is rejected with this error. */
   rejectNextWith: { code: string; details: object } | undefined;
   readonly #completeWaiter: (session: number, lane: number, outcome: FakeOutcome) => void;
@@ -97,19 +97,19 @@ export class FakeLockService {
           number,
           number,
         ];
-        this.executed.push([name, owner, requested.map(([lock]) => lock)]);
-        this.births.push(birth);
+        this.executedCommands.push([name, owner, requested.map(([lock]) => lock)]);
+        this.birthArguments.push(birth);
         const attempt = () => this.#acquire(session, owner, requested);
         return this.#attemptOrWait(session, lane, wait_ms, attempt);
       }
       case 'lock.convert': {
         const [owner, lock, mode, wait_ms] = argument as [number, string, number, number, number];
-        this.executed.push([name, owner, [lock, mode]]);
+        this.executedCommands.push([name, owner, [lock, mode]]);
         return this.#attemptOrWait(session, lane, wait_ms, () => this.#convert(session, owner, lock, mode));
       }
       case 'lock.release': {
         const [owner, lock, , count] = argument as [number, string, number, number];
-        this.executed.push([name, owner, lock]);
+        this.executedCommands.push([name, owner, lock]);
         return immediate(this.#release(session, owner, lock, count));
       }
       case 'lock.news': {
@@ -120,22 +120,22 @@ export class FakeLockService {
         );
         const attempt = () => {
           const rows = this.#eventsBySession.get(session) ?? [];
-          return rows.length > 0 ? result(rows) : undefined;
+          return rows.length > 0 ? success(rows) : undefined;
         };
         return {
           outcome:
-            attempt() ?? this.#addWaiter({ session, lane, attempt, timeoutOutcome: result([]), isQueued: false }),
+            attempt() ?? this.#addWaiter({ session, lane, attempt, timeoutOutcome: success([]), isQueued: false }),
           wait_ms,
         };
       }
       case 'sem.acquire': {
         const [owner, sem, wanted, wait_ms] = argument as [number, string, number, number];
-        this.executed.push([name, owner, sem]);
+        this.executedCommands.push([name, owner, sem]);
         return this.#attemptOrWait(session, lane, wait_ms, () => this.#acquirePermits(session, owner, sem, wanted));
       }
       case 'sem.release': {
         const [owner, sem, releasedCount] = argument as [number, string, number];
-        this.executed.push([name, owner, sem]);
+        this.executedCommands.push([name, owner, sem]);
         return immediate(this.#releasePermits(session, owner, sem, releasedCount));
       }
       default:
@@ -221,7 +221,7 @@ export class FakeLockService {
 
   #acquire(session: number, owner: number, requested: [string, number][]): FakeOutcome | undefined {
     if (!requested.every(([lock, mode]) => this.#isCompatible(lock, mode, session, owner))) return undefined;
-    return result(
+    return success(
       requested.map(([lock, mode]) => {
         const row = this.#getOrCreateRow(lock);
         let own = row.holds.find((hold) => hold.session === session && hold.owner === owner);
@@ -245,7 +245,7 @@ export class FakeLockService {
     if ((mode === LOCK_MODES.x) !== (own.mode === LOCK_MODES.x)) row.token = this.#currentLogIndex();
     own.mode = mode;
     this.#serveWaiters();
-    return result([lock, mode, row.token]);
+    return success([lock, mode, row.token]);
   }
 
   #release(session: number, owner: number, lock: string, count: number): FakeOutcome {
@@ -255,7 +255,7 @@ export class FakeLockService {
     own.count -= count;
     if (own.count <= 0) row.holds = row.holds.filter((hold) => hold !== own);
     this.#serveWaiters();
-    return result([own.mode, Math.max(0, own.count), row.token]);
+    return success([own.mode, Math.max(0, own.count), row.token]);
   }
 
   #isCompatible(lock: string, mode: number, session: number, owner: number): boolean {
@@ -274,7 +274,7 @@ export class FakeLockService {
     const free = sem.limit - [...sem.held.values()].reduce((sum, item) => sum + item, 0);
     if (free < wanted) return undefined;
     sem.held.set(`${session} ${owner}`, wanted);
-    return result([sem.limit, free - wanted, wanted]);
+    return success([sem.limit, free - wanted, wanted]);
   }
 
   #releasePermits(session: number, owner: number, name: string, releasedCount: number): FakeOutcome {
@@ -282,6 +282,6 @@ export class FakeLockService {
     if (sem?.held.get(`${session} ${owner}`) !== releasedCount) return rejection('NOT_HOLDER');
     sem.held.delete(`${session} ${owner}`);
     this.#serveWaiters();
-    return result([sem.limit, sem.limit, 0]);
+    return success([sem.limit, sem.limit, 0]);
   }
 }

@@ -19,7 +19,7 @@ export class FakeNode {
   readonly replicaGroups = new Set(['c']);
   /** The member IDs that this node reports to clients (default: all). `map` is that list's version, or 0 if unknown. */
   reportedMembers: readonly string[] | undefined;
-  map = 0;
+  mapVersion = 0;
   /** True while the node is paused, as if by SIGSTOP. */
   stopped = false;
   /** If true, responses to commands are dropped. */
@@ -160,7 +160,7 @@ export class FakeNode {
         this.replicaGroups.has(group) ? [[group, term, leader] as const] : [],
       ),
       shards: this.cluster.knowsShardCount ? this.cluster.shards.length : 0,
-      map: this.map,
+      map: this.mapVersion,
     });
   }
 

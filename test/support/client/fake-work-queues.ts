@@ -32,7 +32,7 @@ export class FakeWorkQueues {
   readonly #queues = new Map<string, FakeMessage[]>();
   #waitingConsumers: WaitingConsumer[] = [];
   /** [operation, argument] of every executed command. */
-  readonly executed: [string, unknown[]][] = [];
+  readonly executedCommands: [string, unknown[]][] = [];
   /** If true, acts like the previous release, which does not support `queue.fail`. */
   isPreviousRelease = false;
   /** The error code with which `queue.produce` is rejected, or '' to accept it. */
@@ -57,7 +57,7 @@ export class FakeWorkQueues {
     if (this.isPreviousRelease && name === 'queue.fail') return rejection('UNKNOWN_COMMAND');
     if (this.produceErrorCode !== '' && name === 'queue.produce') return rejection(this.produceErrorCode);
     const argument = decode(body) as unknown[];
-    this.executed.push([name, argument]);
+    this.executedCommands.push([name, argument]);
     switch (name) {
       case 'queue.produce':
         return this.#produce(queue, argument[0] as [Buffer, number][]);

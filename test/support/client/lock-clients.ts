@@ -10,7 +10,7 @@ export interface LockClients {
   readonly fake: FakeCluster;
   readonly service: FakeLockService;
   readonly cluster: Cluster;
-  readonly other: Cluster;
+  readonly otherClient: Cluster;
   /** Resolves to the error of a call that is expected to fail. */
   failure(promise: Promise<unknown>): Promise<ConcordError>;
   /** Returns the number of `lock.release` commands that have run. */
@@ -34,14 +34,15 @@ export function useLockClients(): () => LockClients {
       fake,
       service,
       cluster: await connectClient(),
-      other: await connectClient(),
+      otherClient: await connectClient(),
       failure: (promise) => env.failure<ConcordError>(promise),
-      releaseCount: () => service.executed.filter(([name]) => name === 'lock.release').length,
+      releaseCount: () => service.executedCommands.filter(([name]) => name === 'lock.release').length,
     };
   });
 
   afterEach(async () => {
-    if (clients !== undefined) await clients.env.result(Promise.all([clients.cluster.close(), clients.other.close()]));
+    if (clients !== undefined)
+      await clients.env.result(Promise.all([clients.cluster.close(), clients.otherClient.close()]));
     clients = undefined;
   });
 

@@ -49,7 +49,7 @@ export class MachineGroup extends FakeGroup {
       time: Math.floor(this.#scheduler.now()),
     });
     for (const session of ended) this.sessions.delete(session);
-    for (const command of settled) this.settle(command.session, command.lane, toFakeOutcome(command.outcome));
+    for (const command of settled) this.onWaiterSettled(command.session, command.lane, toFakeOutcome(command.outcome));
     this.#scheduleTick();
     return outcome === undefined ? { ok: true, result: encode(null) } : toFakeOutcome(outcome);
   }

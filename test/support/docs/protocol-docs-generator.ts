@@ -26,7 +26,13 @@ const INTEGER_TYPES_BY_MAX = new Map([
   [Number.MAX_SAFE_INTEGER, 'u53'],
 ]);
 
-const SECTION_GENERATORS = { shards, envelope, operations, messages, limits };
+const SECTION_GENERATORS = {
+  shards: renderShards,
+  envelope: renderEnvelope,
+  operations: renderOperations,
+  messages: renderMessages,
+  limits: renderLimits,
+};
 
 export type WireSectionName = keyof typeof SECTION_GENERATORS;
 
@@ -35,7 +41,7 @@ export type WireSectionName = keyof typeof SECTION_GENERATORS;
  * hex.
  */
 export interface WireExample {
-  readonly array: string;
+  readonly arrayNotation: string;
   readonly hex: string;
 }
 
@@ -64,9 +70,9 @@ export function readMessageExamples(page: string): Map<string, WireExample> {
 /** Extracts the single example from a text. */
 export function extractExample(body: string): WireExample {
   const lines = body.split('\n');
-  const array = lines.find((line) => /^\[\d/.test(line)) ?? '';
+  const arrayNotation = lines.find((line) => /^\[\d/.test(line)) ?? '';
   const hex = lines.filter((line) => /^[0-9a-f]{2}( [0-9a-f]{2})*$/.test(line)).join(' ');
-  return { array, hex: hex.replaceAll(' ', '') };
+  return { arrayNotation, hex: hex.replaceAll(' ', '') };
 }
 
 /** Parses the documentation's notation, which is JSON with bytes written as h'00ff'. */
@@ -83,7 +89,7 @@ function splitAtMarkers(page: string, name: string): [string, string, string] {
   return [match[1] ?? '', match[2] ?? '', match[3] ?? ''];
 }
 
-function shards(content: string): string {
+function renderShards(content: string): string {
   const names = [...content.matchAll(/^\| `([^`]+)`/gm)].map(([, name = '']) => name);
   const rows = names.map((name) => {
     const hash = hashName(name).toString(16).padStart(8, '0');
@@ -98,21 +104,21 @@ function shards(content: string): string {
   return [renderTableHeader('Name', 'Hashed part', 'CRC-32', 'Shard of 32', 'Shard of 7'), ...rows].join('\n');
 }
 
-function envelope(content: string): string {
+function renderEnvelope(content: string): string {
   const meanings = parseTableCells(content);
   const rows = Object.entries({ version: { typeName: '1' }, ...ENVELOPE_FIELDS }).map(([name, field]) =>
     renderRow(renderCode(name), field.typeName, meaningOf(meanings, name)),
   );
-  const { array } = extractExample(content);
+  const { arrayNotation } = extractExample(content);
   return [
     renderTableHeader('Field', 'Type', 'Meaning'),
     ...rows,
     '',
-    ...renderExampleBlock(array, encode(parseNotation(array))),
+    ...renderExampleBlock(arrayNotation, encode(parseNotation(arrayNotation))),
   ].join('\n');
 }
 
-function operations(): string {
+function renderOperations(): string {
   const rows = SERVICES.flatMap(({ home, operations }: ServiceDeclaration) =>
     Object.entries(operations).map(([name, { number, kind, argument, result, description }]) =>
       renderRow(
@@ -157,7 +163,7 @@ function formatType({ typeName, shape, bound }: Field<unknown>): string {
   }
 }
 
-function messages(content: string): string {
+function renderMessages(content: string): string {
   const existing = new Map(parseSubsections(content));
   return Object.entries(MESSAGES)
     .map(([name, { number, sender, fields }]) => {
@@ -167,15 +173,22 @@ function messages(content: string): string {
       const rows = Object.entries<Field<unknown>>(fields).map(([field, { typeName }]) =>
         renderRow(renderCode(field), typeName, meaningOf(meanings, field)),
       );
-      const { array } = extractExample(body);
+      const { arrayNotation } = extractExample(body);
       const heading = `### ${renderCode(name)} · ${number} · ${SENDER_LABELS[sender]}`;
       const fieldTable = rows.length === 0 ? [] : [renderTableHeader('Field', 'Type', 'Meaning'), ...rows, ''];
-      return [heading, '', description, '', ...fieldTable, ...renderExampleBlock(array, encodeFrame(array))].join('\n');
+      return [
+        heading,
+        '',
+        description,
+        '',
+        ...fieldTable,
+        ...renderExampleBlock(arrayNotation, encodeFrame(arrayNotation)),
+      ].join('\n');
     })
     .join('\n\n');
 }
 
-function limits(content: string): string {
+function renderLimits(content: string): string {
   const meanings = parseTableCells(content);
   const rows = Object.entries(LIMITS).map(([name, value]) =>
     renderRow(renderCode(name), value.toLocaleString('en-US'), meaningOf(meanings, name)),

@@ -31,8 +31,8 @@ export interface HistoryStep<I> {
 
 export interface HistoryOptions {
   readonly clients: number;
-  readonly moves_min: number;
-  readonly moves_max: number;
+  readonly steps_min: number;
+  readonly steps_max: number;
   /** Percentage of calls that are lost, late, never run or rejected. */
   readonly faultPercent: number;
 }
@@ -42,19 +42,19 @@ export function anyHistorySteps<I>(
   input: fc.Arbitrary<I>,
   options: HistoryOptions,
 ): fc.Arbitrary<readonly HistoryStep<I>[]> {
-  const { clients, moves_min, moves_max, faultPercent } = options;
+  const { clients, steps_min, steps_max, faultPercent } = options;
   const fate = fc.oneof(
     { arbitrary: fc.constant<CallOutcome>('answered'), weight: 100 - faultPercent },
     { arbitrary: fc.constantFrom<CallOutcome>('lost', 'late', 'never', 'refused'), weight: faultPercent },
   );
   const step = fc.record({ who: fc.nat(clients), input, fate, ms: fc.nat(1), pick: fc.nat(3) });
-  return fc.array(step, { minLength: moves_min, maxLength: moves_max, size: 'max' });
+  return fc.array(step, { minLength: steps_min, maxLength: steps_max, size: 'max' });
 }
 
 interface PendingCall<I, O> {
   readonly handle: OperationHandle;
   readonly input: I;
-  readonly fate: CallOutcome;
+  readonly outcome: CallOutcome;
   output: O | undefined;
   hasTakenEffect: boolean;
 }
@@ -83,14 +83,14 @@ export function generateHistory<S, I, J, O>(
   };
   const end = (client: number, call: PendingCall<J, O>) => {
     busy.delete(client);
-    if (call.fate === 'refused') recorder.rejected(call.handle, now);
-    else if (call.fate === 'answered' && call.output !== undefined) {
+    if (call.outcome === 'refused') recorder.rejected(call.handle, now);
+    else if (call.outcome === 'answered' && call.output !== undefined) {
       recorder.ok(call.handle, call.output, now);
       responses.push(call.output);
     } else recorder.unknown(call.handle);
-    if (call.fate === 'late') abandoned.push(call);
+    if (call.outcome === 'late') abandoned.push(call);
   };
-  for (const { who: client, input, fate, ms, pick } of steps) {
+  for (const { who: client, input, fate: outcome, ms, pick } of steps) {
     now += ms;
     const call = busy.get(client);
     if (client >= clients) {
@@ -99,8 +99,8 @@ export function generateHistory<S, I, J, O>(
     } else if (call === undefined) {
       const callInput = inputOf(input, recorder.size, responses);
       const handle = recorder.call(`c${client}`, 'it', callInput, now);
-      busy.set(client, { handle, input: callInput, fate, output: undefined, hasTakenEffect: false });
-    } else if (!call.hasTakenEffect && (call.fate === 'answered' || call.fate === 'lost')) takeEffect(call, pick);
+      busy.set(client, { handle, input: callInput, outcome, output: undefined, hasTakenEffect: false });
+    } else if (!call.hasTakenEffect && (call.outcome === 'answered' || call.outcome === 'lost')) takeEffect(call, pick);
     else end(client, call);
   }
   return recorder.history();

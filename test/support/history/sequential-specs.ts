@@ -19,20 +19,20 @@ export interface SequentialSpec<S, I, O> {
 
 interface QueueSpecState {
   readonly messages: readonly QueueMessage[];
-  readonly next: number;
+  readonly nextId: number;
 }
 
 export const queueSpec: SequentialSpec<QueueSpecState, QueueInput, QueueOutput> = {
-  init: { messages: [], next: 1 },
-  run({ messages, next }, input) {
+  init: { messages: [], nextId: 1 },
+  run({ messages, nextId }, input) {
     const [first, ...others] = messages;
     switch (input.op) {
       case 'enqueue':
-        return [[{ messages: [...messages, { id: next, body: input.body }], next: next + 1 }, next]];
+        return [[{ messages: [...messages, { id: nextId, body: input.body }], nextId: nextId + 1 }, nextId]];
       case 'dequeue':
-        return [[{ messages: others, next }, first ?? null]];
+        return [[{ messages: others, nextId }, first ?? null]];
       case 'size':
-        return [[{ messages, next }, messages.length]];
+        return [[{ messages, nextId }, messages.length]];
     }
   },
 };
@@ -44,19 +44,21 @@ interface RedeliveryQueueSpecState extends QueueSpecState {
 
 /** A queue in which a caller either keeps a dequeued message, or holds it only until the caller's session ends. */
 export const redeliveryQueueSpec: SequentialSpec<RedeliveryQueueSpecState, QueueInput, QueueOutput> = {
-  init: { messages: [], unconfirmed: [], next: 1 },
+  init: { messages: [], unconfirmed: [], nextId: 1 },
   run(state, input, observed) {
-    const { messages, unconfirmed, next } = state;
+    const { messages, unconfirmed, nextId } = state;
     const [first, ...others] = messages;
     switch (input.op) {
       case 'enqueue':
-        return [[{ messages: [...messages, { id: next, body: input.body }], unconfirmed, next: next + 1 }, next]];
+        return [
+          [{ messages: [...messages, { id: nextId, body: input.body }], unconfirmed, nextId: nextId + 1 }, nextId],
+        ];
       case 'dequeue': {
-        const deliver = (message: QueueMessage, rest: Omit<RedeliveryQueueSpecState, 'next'>) => {
+        const deliver = (message: QueueMessage, rest: Omit<RedeliveryQueueSpecState, 'nextId'>) => {
           const returns = typeof observed === 'object' && observed?.returns === true;
-          const unconfirmedState = { next, messages: rest.messages, unconfirmed: [...rest.unconfirmed, message] };
+          const unconfirmedState = { nextId, messages: rest.messages, unconfirmed: [...rest.unconfirmed, message] };
           const ended: QueueMessage = { ...message, ended: true, ...(returns && { returns }) };
-          return [[{ next, ...rest }, message] as const, [unconfirmedState, ended] as const];
+          return [[{ nextId, ...rest }, message] as const, [unconfirmedState, ended] as const];
         };
         const redelivered = unconfirmed.flatMap((item) =>
           deliver(item, { messages, unconfirmed: unconfirmed.filter((other) => other !== item) }),

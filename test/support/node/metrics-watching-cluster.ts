@@ -6,7 +6,7 @@ export class MetricsWatchingCluster extends SimulatedCluster {
   /** The initial value of each series, keyed by node, metric name and labels. */
   readonly #baselineValues = new Map<string, number>();
   /** Metrics that have risen above their baseline on any node. The baseline is 0 for a node that was not yet up. */
-  readonly increased = new Set<string>();
+  readonly increasedMetrics = new Set<string>();
   /**
    * The names of the metrics to read after each event. Reading all metrics thousands of times would dominate the test's
    * run time.
@@ -17,17 +17,19 @@ export class MetricsWatchingCluster extends SimulatedCluster {
   watchMetrics(watched: readonly MetricName[]): void {
     this.#watchedMetrics = new Set(watched);
     this.#baselineValues.clear();
-    this.increased.clear();
+    this.increasedMetrics.clear();
     for (const id of this.ids)
       if (this.isUp(id)) this.#forEachValue(id, (key, _, value) => this.#baselineValues.set(key, value));
   }
 
   protected override check(): void {
-    const activeNodes = this.time.activeProcesses.map(({ name }) => name).filter((name) => this.ids.includes(name));
+    const activeNodes = this.time.recentlyRunProcesses
+      .map(({ name }) => name)
+      .filter((name) => this.ids.includes(name));
     super.check();
     for (const id of activeNodes)
       this.#forEachValue(id, (key, name, value) => {
-        if (value > (this.#baselineValues.get(key) ?? 0)) this.increased.add(name);
+        if (value > (this.#baselineValues.get(key) ?? 0)) this.increasedMetrics.add(name);
       });
   }
 

@@ -8,7 +8,7 @@ export const REPLICA_COUNT = 3;
 export const NINE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7', 'n8', 'n9'];
 
 /** Plans placements with the default replica count. */
-export function plan(state: ShardLayout, nodes: readonly string[]): ShardPlacement[] {
+export function planLayout(state: ShardLayout, nodes: readonly string[]): ShardPlacement[] {
   return planPlacements(state, nodes, REPLICA_COUNT);
 }
 
@@ -54,10 +54,10 @@ export function anyLayout(shards: number): fc.Arbitrary<ShardLayout> {
  * `next` the members after it.
  */
 export interface MembershipChange {
-  readonly state: ShardLayout;
-  readonly nodes: readonly string[];
-  readonly next: readonly string[];
-  readonly node: string;
+  readonly layoutBefore: ShardLayout;
+  readonly nodesBefore: readonly string[];
+  readonly nodesAfter: readonly string[];
+  readonly changedNode: string;
 }
 
 /**
@@ -69,15 +69,17 @@ export function membershipChanges(
   initialMembers: readonly string[],
   toggledNodes: readonly string[],
 ): MembershipChange[] {
-  let nodes = initialMembers;
-  let state: ShardLayout = plan(bootstrapLayout(shards, nodes), nodes);
+  let nodesBefore = initialMembers;
+  let layoutBefore: ShardLayout = planLayout(bootstrapLayout(shards, nodesBefore), nodesBefore);
   const history: MembershipChange[] = [];
-  for (const node of toggledNodes) {
-    const next = nodes.includes(node) ? nodes.filter((other) => other !== node) : [...nodes, node];
-    if (next.length === 0) continue;
-    history.push({ state, nodes, next, node });
-    state = plan(state, next);
-    nodes = next;
+  for (const changedNode of toggledNodes) {
+    const nodesAfter = nodesBefore.includes(changedNode)
+      ? nodesBefore.filter((other) => other !== changedNode)
+      : [...nodesBefore, changedNode];
+    if (nodesAfter.length === 0) continue;
+    history.push({ layoutBefore, nodesBefore, nodesAfter, changedNode });
+    layoutBefore = planLayout(layoutBefore, nodesAfter);
+    nodesBefore = nodesAfter;
   }
   return history;
 }

@@ -38,7 +38,7 @@ export interface RealClusterOptions {
   /** Returns additional flags for one node. */
   readonly flagsOf?: (id: string) => readonly string[];
   /** Returns Node.js runtime flags for one node. `directory` is the cluster's directory. */
-  readonly runtime?: (id: string, directory: string) => readonly string[];
+  readonly runtimeFlags?: (id: string, directory: string) => readonly string[];
 }
 
 /** The reported state of each replica of one Raft group, by node ID. */
@@ -85,7 +85,7 @@ export class TestCluster implements AsyncDisposable {
     shards = 1,
     flags = [],
     flagsOf = () => [],
-    runtime = () => [],
+    runtimeFlags = () => [],
   }: RealClusterOptions = {}) {
     const directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord-test-')));
     liveDirectories.add(directory);
@@ -123,7 +123,7 @@ export class TestCluster implements AsyncDisposable {
           ...flags,
           ...flagsOf(id),
         ],
-        runtime: runtime(id, directory),
+        runtime: runtimeFlags(id, directory),
       };
       return [id, new RealNode(plan)] as const;
     });

@@ -11,10 +11,10 @@ const DECODE_BOMB_BYTES = 256 << 10;
  * decoder would preallocate. `maps`: nested maps with the same kind of claim. `deep`: single-item arrays, nested once
  * per byte. `lies`: arrays that claim more items than can exist.
  */
-export const BOMB_KINDS = ['arrays', 'maps', 'deep', 'lies'] as const;
+export const DECODE_BOMB_KINDS = ['arrays', 'maps', 'deep', 'lies'] as const;
 
 /** Creates a 256 KiB payload that crashes a process which decodes it without validation. */
-export function createDecodeBomb(kind: (typeof BOMB_KINDS)[number] = 'arrays'): Buffer {
+export function createDecodeBomb(kind: (typeof DECODE_BOMB_KINDS)[number] = 'arrays'): Buffer {
   if (kind === 'deep') return Buffer.alloc(DECODE_BOMB_BYTES, 0x91);
   const bytes = Buffer.alloc(DECODE_BOMB_BYTES, kind === 'maps' ? 0xdf : 0xdd);
   for (let at = 1; at + 4 <= bytes.length; at += 5) {

@@ -19,12 +19,12 @@ const { values } = parseArgs({
   },
 });
 
-const data = values.data;
-const fd = Number(values['keeper-fd']);
-const behaviour = existsSync(join(data, 'stub')) ? readFileSync(join(data, 'stub'), 'utf8') : '';
+const dataDirectory = values.data;
+const supervisorFd = Number(values['keeper-fd']);
+const behaviour = existsSync(join(dataDirectory, 'stub')) ? readFileSync(join(dataDirectory, 'stub'), 'utf8') : '';
 
-const supervisor = new Socket({ fd });
-const notifySupervisor = (message: object) => writeSync(fd, `${JSON.stringify(message)}\n`);
+const supervisor = new Socket({ fd: supervisorFd });
+const notifySupervisor = (message: object) => writeSync(supervisorFd, `${JSON.stringify(message)}\n`);
 supervisor.on('error', () => process.exit(0));
 supervisor.on('close', () => process.exit(0));
 supervisor.resume();
@@ -45,7 +45,7 @@ if (behaviour === 'stranger' || behaviour === 'removed') {
 if (behaviour === 'throws') throw new RangeError('a broken stub');
 
 const { UV_THREADPOOL_SIZE: threads } = process.env;
-writeFileSync(join(data, 'arguments.json'), JSON.stringify({ ...values, threads }));
+writeFileSync(join(dataDirectory, 'arguments.json'), JSON.stringify({ ...values, threads }));
 const server = createServer((socket) => socket.on('error', () => {}).resume());
 const [host, port] = values.listen.split(':');
 server.listen({ host, port: Number(port) }, () => {

@@ -15,7 +15,7 @@ const DRAIN_CONCURRENCY = 256;
 
 export interface TrafficOptions {
   /** Maximum number of enqueues in flight. Default: 64. */
-  readonly window?: number;
+  readonly inFlight_max?: number;
   /** Timeout of each enqueue, in ms. Default: 30,000, which is longer than any fault lasts. */
   readonly timeout_ms?: number;
 }
@@ -32,9 +32,9 @@ export class EnqueueTraffic {
   #sentCount = 0;
   #isStopped = false;
 
-  constructor(client: Cluster, { window = 64, timeout_ms = 30_000 }: TrafficOptions = {}) {
+  constructor(client: Cluster, { inFlight_max = 64, timeout_ms = 30_000 }: TrafficOptions = {}) {
     this.#client = client;
-    this.#inFlight_max = window;
+    this.#inFlight_max = inFlight_max;
     this.#timeout_ms = timeout_ms;
     void this.#sendUntilStopped();
   }

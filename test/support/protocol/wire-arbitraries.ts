@@ -28,7 +28,9 @@ export const arbitraryText = (max: number): fc.Arbitrary<string> =>
     return /\p{Surrogate}$/u.test(truncated) ? truncated.slice(0, -1) : truncated;
   });
 
-const key = arbitraryText(12).filter((value) => !['__proto__', '_isUint64BE', '_isInt64BE'].includes(value));
+const arbitraryMapKey = arbitraryText(12).filter(
+  (value) => !['__proto__', '_isUint64BE', '_isInt64BE'].includes(value),
+);
 
 /** Generates any value that the codec supports, except -0, which decodes as 0. */
 export const arbitraryValue: fc.Arbitrary<unknown> = fc.letrec<{ value: unknown }>((tie) => ({
@@ -41,7 +43,7 @@ export const arbitraryValue: fc.Arbitrary<unknown> = fc.letrec<{ value: unknown 
     arbitraryText(40),
     arbitraryBytes(40),
     fc.array(tie('value'), { maxLength: 5 }),
-    fc.dictionary(key, tie('value'), { maxKeys: 5, noNullPrototype: true }),
+    fc.dictionary(arbitraryMapKey, tie('value'), { maxKeys: 5, noNullPrototype: true }),
   ),
 })).value;
 

@@ -73,7 +73,7 @@ export class RaftCluster extends RaftSimulation {
     this.severedLinks.delete(linkKey(a, b));
     if (a === b || this.machine(a).multi === null || this.machine(b).multi === null || this.links.has(linkKey(a, b)))
       return;
-    this.links.set(linkKey(a, b), ++this.linkNumber);
+    this.links.set(linkKey(a, b), ++this.lastLinkId);
     for (const [id, peer] of [
       [a, b],
       [b, a],
@@ -98,7 +98,7 @@ export class RaftCluster extends RaftSimulation {
   heal(): void {
     this.blockedDirections.clear();
     this.severedLinks.clear();
-    Object.assign(this.network, { lose: 0, double: 0, latency_ms: 1 });
+    Object.assign(this.network, { lossPercent: 0, duplicationPercent: 0, latency_ms: 1 });
     for (const id of this.ids) {
       this.setDiskLatency(id, 1);
       this.resume(id);
@@ -119,7 +119,7 @@ export class RaftCluster extends RaftSimulation {
 
   read(id: NodeId, group = GROUP): SimulatedRead {
     const machine = this.machine(id);
-    const pendingRead: SimulatedRead = { node: id, minIndex: this.checker.committed(group), result: null };
+    const pendingRead: SimulatedRead = { node: id, minIndex: this.checker.commitIndex(group), result: null };
     machine.reads.push(pendingRead);
     this.group(id, group).requestReadIndex(machine.reads.length, machine.multi?.nextRound ?? 0, this.now);
     this.runIteration(machine);

@@ -20,7 +20,7 @@ export const configurationBatch = (term: number, first: number, configuration: C
  * `index`.
  */
 export function compactedLeader(index = 4): RaftHarness {
-  const core = newLeader({ log: [1, 1, 1, 1, 1], hardState: { term: 1, vote: '' } });
+  const core = newLeader({ logTerms: [1, 1, 1, 1, 1], hardState: { term: 1, vote: '' } });
   core.receive('n2', ack(2, 6)).apply().compact(index);
   core.sent = [];
   return core;

@@ -32,13 +32,13 @@ export interface RaftHarnessOptions {
   readonly settings?: Partial<RaftSettings>;
   readonly hardState?: HardState;
   /** Terms of the entries on the replica's disk. Each entry forms its own entry batch. */
-  readonly log?: readonly number[];
+  readonly logTerms?: readonly number[];
   /** The entry batches on the replica's disk. Overrides `log`. */
-  readonly runs?: readonly EntryBatch[];
+  readonly batches?: readonly EntryBatch[];
   /** The configuration entries in the replica's initial log. */
   readonly configurations?: readonly IndexedConfiguration[];
   /** The checkpoint from which the replica starts. */
-  readonly start?: RaftCheckpoint;
+  readonly checkpoint?: RaftCheckpoint;
   readonly repairing?: boolean;
   readonly seed?: number;
 }
@@ -51,13 +51,13 @@ export class RaftHarness {
   sent: OutgoingMessage[] = [];
   reads: ReadIndexResult[] = [];
   /** Entry batches that the replica has requested from its disk. */
-  loads: EntryBatch[] = [];
+  requestedLoads: EntryBatch[] = [];
   /** Followers for which the replica has requested a snapshot transfer. */
-  snapshots: NodeId[] = [];
+  snapshotRecipients: NodeId[] = [];
   /** Number of times that the replica reported a completed repair. */
-  repaired = 0;
+  repairCount = 0;
   /** Number of times that the replica reported a change of role, term, leader or configuration. */
-  changed = 0;
+  stateChangeCount = 0;
   /** Writes that have started but are not yet durable. */
   readonly pendingWrites: LogWrite[] = [];
   #round = 0;
@@ -65,7 +65,7 @@ export class RaftHarness {
   constructor(options: RaftHarnessOptions = {}) {
     const members = options.members ?? ['n1', 'n2', 'n3'];
     this.id = options.id ?? 'n1';
-    const runs = options.runs ?? logOf(options.log ?? []);
+    const runs = options.batches ?? logOf(options.logTerms ?? []);
     const lastTerm = runs.at(-1)?.term ?? 0;
     this.raft = new RaftGroup({
       group: GROUP,
@@ -76,7 +76,7 @@ export class RaftHarness {
       hardState: options.hardState ?? { term: lastTerm, vote: '' },
       batches: runs.map((entryBatch) => ({ ...entryBatch, bytes: null, location: entryBatch.bytes })),
       configurations: options.configurations ?? [],
-      checkpoint: options.start ?? null,
+      checkpoint: options.checkpoint ?? null,
       repairing: options.repairing ?? false,
       now: this.now,
     });
@@ -173,7 +173,7 @@ export class RaftHarness {
    * Delivers a heartbeat reply from `from`. By default, the reply is for the latest round and that round counts as sent
    * now.
    */
-  replyToRound(from: NodeId, options: { round?: number; sentAt?: number; stray?: number } = {}): this {
+  replyToHeartbeat(from: NodeId, options: { round?: number; sentAt?: number; stray?: number } = {}): this {
     const { round = this.#round, sentAt = this.now, stray = null } = options;
     this.raft.onHeartbeatReply(from, round, sentAt, stray, this.now);
     return this.#collectOutput();
@@ -198,14 +198,14 @@ export class RaftHarness {
   }
 
   /** Completes writes until the replica has nothing left to persist. */
-  sync(): this {
+  completeAllWrites(): this {
     for (this.startWrite(); this.pendingWrites.length > 0; this.startWrite()) this.finishWrite();
     return this;
   }
 
   /** Completes the first `count` disk reads that the replica requested (default: all). */
-  load(count = this.loads.length): this {
-    for (const entryBatch of this.loads.splice(0, count)) {
+  completeLoads(count = this.requestedLoads.length): this {
+    for (const entryBatch of this.requestedLoads.splice(0, count)) {
       this.raft.onBatchLoaded(entryBatch, entryBatch.location as Buffer, this.now);
       this.#collectOutput();
     }
@@ -213,7 +213,7 @@ export class RaftHarness {
   }
 
   /** Installs a snapshot whose last entry has `index` and `term`. Returns whether the replica accepted it. */
-  install(index: number, term: number, overrides: Partial<RaftSnapshot> = {}): boolean {
+  installSnapshot(index: number, term: number, overrides: Partial<RaftSnapshot> = {}): boolean {
     const { configuration } = this.raft.view();
     const installed = this.raft.installSnapshot(
       { index, term, time: 0, configuration, leaderTerm: term, ...overrides },
@@ -274,7 +274,7 @@ export class RaftHarness {
   }
 
   /** The terms of the log's entries, starting at the first entry that is not compacted. */
-  get terms(): number[] {
+  get logTerms(): number[] {
     const { first, last } = this.raft.log;
     return Array.from({ length: last - first + 1 }, (_, i) => this.raft.log.termAt(first + i) ?? 0);
   }
@@ -286,12 +286,12 @@ export class RaftHarness {
   #collectOutput(): this {
     const { messages, readResults, batchesToLoad, snapshotTargets, isRepairComplete, hasStateChanged } =
       this.raft.takeOutbox();
-    this.snapshots.push(...snapshotTargets);
-    if (isRepairComplete) this.repaired++;
-    if (hasStateChanged) this.changed++;
+    this.snapshotRecipients.push(...snapshotTargets);
+    if (isRepairComplete) this.repairCount++;
+    if (hasStateChanged) this.stateChangeCount++;
     this.sent.push(...messages);
     this.reads.push(...readResults);
-    this.loads.push(...batchesToLoad);
+    this.requestedLoads.push(...batchesToLoad);
     this.raft.checkInvariants();
     return this;
   }
@@ -303,10 +303,10 @@ export function newLeader(options: RaftHarnessOptions = {}): RaftHarness {
   const peers = peersOf(core);
   core.link(...peers).timeOut();
   for (const peer of peers) core.receive(peer, grantVote(core.raft.term + 1, true));
-  core.sync();
+  core.completeAllWrites();
   for (const peer of peers) core.receive(peer, grantVote(core.raft.term));
   expect(core.role).to.equal('leader');
-  core.sync();
+  core.completeAllWrites();
   core.sent = [];
   return core;
 }
@@ -321,11 +321,11 @@ export function settledLeader(options: RaftHarnessOptions = {}): RaftHarness {
 }
 
 /** Creates a follower that has just received a heartbeat from the leader `from`. */
-export function follower(from: NodeId, options: RaftHarnessOptions = {}): RaftHarness {
+export function createFollower(from: NodeId, options: RaftHarnessOptions = {}): RaftHarness {
   const core = new RaftHarness(options);
   core.link(...peersOf(core));
   core.heartbeat(from, core.raft.term === 0 ? 1 : core.raft.term);
-  core.sync();
+  core.completeAllWrites();
   core.sent = [];
   return core;
 }
@@ -379,7 +379,7 @@ export function reject(term: number, match: number, hintIndex: number, hintTerm:
 }
 
 /** Returns a copy of `reply` marked as coming from a replica under repair. */
-export function repairing(reply: AppendReply): AppendReply {
+export function markRepairing(reply: AppendReply): AppendReply {
   return { ...reply, repairing: true };
 }
 

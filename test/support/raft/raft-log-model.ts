@@ -65,7 +65,7 @@ export class LogWithModel {
     this.log = new RaftLog([], cacheMax, 200);
   }
 
-  do(command: LogCommand): void {
+  execute(command: LogCommand): void {
     const { log, model } = this;
     switch (command.do) {
       case 'append': {

@@ -39,7 +39,7 @@ export class RaftSafetyChecker {
   readonly #commitIndexByReplica = new WeakMap<RaftGroup, number>();
   readonly #termByReplica = new WeakMap<RaftGroup, number>();
   /** The applied entries of each Raft group, as first applied by any node. */
-  readonly #applied = new Map<string, string[]>();
+  readonly #appliedByGroup = new Map<string, string[]>();
   readonly #checkedAppliedByReplica = new WeakMap<RaftGroup, number>();
 
   constructor(nodes: () => readonly CheckedNode[]) {
@@ -47,7 +47,7 @@ export class RaftSafetyChecker {
   }
 
   /** Returns the highest index of `group` that any node has committed. */
-  committed(group: string): number {
+  commitIndex(group: string): number {
     return this.#committedEntries(group).length - 1;
   }
 
@@ -148,8 +148,8 @@ export class RaftSafetyChecker {
   // Every replica must have the same state at the same index, whether it applied entries or installed a snapshot.
   #checkAppliedState(node: CheckedNode, raft: RaftGroup): void {
     const state = node.appliedEntries(raft.id);
-    const known = this.#applied.get(raft.id) ?? [];
-    this.#applied.set(raft.id, known);
+    const known = this.#appliedByGroup.get(raft.id) ?? [];
+    this.#appliedByGroup.set(raft.id, known);
     for (let i = this.#checkedAppliedByReplica.get(raft) ?? 0; i < state.length; i++) {
       const entry = state[i] ?? '';
       if (known[i] === undefined) known.push(entry);

@@ -28,7 +28,7 @@ export interface RaftNodeOptions {
 
 interface PendingWrite {
   readonly group: RaftGroup;
-  readonly save: LogWrite;
+  readonly logWrite: LogWrite;
   /** The bytes of the entry batches when the write began, because a batch can be truncated during the write. */
   readonly bytes: (Buffer | null)[];
 }
@@ -92,7 +92,7 @@ export class SimulatedRaftNode implements CheckedNode {
 
   /** The writes in progress. */
   get pendingWrites(): readonly LogWrite[] {
-    return this.#pendingWrites.map(({ save }) => save);
+    return this.#pendingWrites.map(({ logWrite }) => logWrite);
   }
 
   diskOf(group: string): ReplicaDisk {
@@ -114,8 +114,9 @@ export class SimulatedRaftNode implements CheckedNode {
   startWrite(now: number): void {
     if (this.#pendingWrites.length > 0) return;
     for (const group of this.multi?.groups.values() ?? []) {
-      const save = group.takeWrite(now);
-      if (save !== null) this.#pendingWrites.push({ group, save, bytes: save.batches.map(({ bytes }) => bytes) });
+      const logWrite = group.takeWrite(now);
+      if (logWrite !== null)
+        this.#pendingWrites.push({ group, logWrite, bytes: logWrite.batches.map(({ bytes }) => bytes) });
     }
     if (this.#pendingWrites.length > 0) this.writeDoneAt = now + this.disk_ms;
   }
@@ -124,7 +125,7 @@ export class SimulatedRaftNode implements CheckedNode {
   finishWrite(now: number): void {
     this.#persistWrites();
     this.writeDoneAt = Number.POSITIVE_INFINITY;
-    for (const { group, save } of this.#pendingWrites.splice(0)) group.onWriteDurable(save.sequence, now);
+    for (const { group, logWrite } of this.#pendingWrites.splice(0)) group.onWriteDurable(logWrite.sequence, now);
   }
 
   /** Applies the committed entries of `raft`, unless it is receiving a snapshot. */
@@ -209,7 +210,7 @@ export class SimulatedRaftNode implements CheckedNode {
   }
 
   #persistWrites(): void {
-    for (const { group, save, bytes } of this.#pendingWrites) this.diskOf(group.id).write(save, bytes);
+    for (const { group, logWrite, bytes } of this.#pendingWrites) this.diskOf(group.id).write(logWrite, bytes);
   }
 
   #recover(group: string, now: number): RaftGroup {

@@ -28,8 +28,8 @@ export interface RaftClusterOptions {
 
 /** Network conditions. `lose` and `double` are the percentages of lost and duplicated messages. */
 export interface NetworkConditions {
-  lose: number;
-  double: number;
+  lossPercent: number;
+  duplicationPercent: number;
   /** Maximum message latency. Each message takes from 1 ms to this value, so a value above 1 reorders messages. */
   latency_ms: number;
 }
@@ -49,22 +49,22 @@ export class RaftSimulation {
   readonly random: RandomSource;
   readonly ids: readonly NodeId[];
   readonly checker: RaftSafetyChecker;
-  readonly network: NetworkConditions = { lose: 0, double: 0, latency_ms: 1 };
+  readonly network: NetworkConditions = { lossPercent: 0, duplicationPercent: 0, latency_ms: 1 };
   /** Log of role changes, crashes, snapshots and repairs, for failure messages. */
   readonly trace: string[] = [];
   now = 0;
   /** Counts of served reads, sent snapshots, installed snapshots and completed repairs. */
-  reads = 0;
-  snapshots = 0;
-  installed = 0;
-  repairs = 0;
+  readsServed = 0;
+  snapshotsSent = 0;
+  snapshotsInstalled = 0;
+  repairsCompleted = 0;
   readonly #machines = new Map<NodeId, SimulatedRaftNode>();
   #events: ScheduledEvent[] = [];
   /** Open links, each with a unique number, so that messages in flight are lost when their link closes. */
   protected readonly links = new Map<string, number>();
   protected readonly severedLinks = new Set<string>();
   protected readonly blockedDirections = new Set<string>();
-  protected linkNumber = 0;
+  protected lastLinkId = 0;
   /** The smallest number of voters in the initial or any target configuration. */
   protected voters_min: number;
 
@@ -172,7 +172,7 @@ export class RaftSimulation {
   #sendSnapshot(machine: SimulatedRaftNode, raft: RaftGroup, to: NodeId): void {
     const { checkpoint } = machine.diskOf(raft.id);
     if (checkpoint === null) throw new RaftViolation(`${machine.id} has no checkpoint for ${to}`);
-    this.snapshots++;
+    this.snapshotsSent++;
     this.addTrace(`${machine.id} sends ${to} a snapshot as of ${checkpoint.index}`);
     const leaderTerm = raft.term;
     const offer_ms = 1 + this.randomBelow(this.network.latency_ms);
@@ -203,7 +203,7 @@ export class RaftSimulation {
     const raft = this.group(machine.id, group);
     const taken = machine.installSnapshot(raft, checkpoint, leaderTerm, this.now);
     this.addTrace(`${machine.id} ${taken ? 'takes' : 'leaves'} the snapshot from ${from} at index ${checkpoint.index}`);
-    if (taken) this.installed++;
+    if (taken) this.snapshotsInstalled++;
     if (taken && this.randomBelow(8) === 0) {
       this.after(0, () => this.crash(machine.id));
       return;
@@ -240,7 +240,7 @@ export class RaftSimulation {
       if (machine.multi?.groups.get(raft.id) !== raft) return;
       machine.diskOf(raft.id).finishRepair();
       this.checker.checkRepaired(machine, raft);
-      this.repairs++;
+      this.repairsCompleted++;
       this.addTrace(`${machine.id} is repaired`);
       if (this.randomBelow(8) === 0) this.crash(machine.id);
       else this.dispatch(machine.id, () => raft.endRepair());
@@ -249,9 +249,10 @@ export class RaftSimulation {
 
   #send(machine: SimulatedRaftNode, to: NodeId, message: PeerMessage): void {
     this.checker.checkOutgoing(machine, to, message);
-    const copies = this.randomBelow(100) < this.network.double ? 2 : 1;
+    const copies = this.randomBelow(100) < this.network.duplicationPercent ? 2 : 1;
     for (let i = 0; i < copies; i++) {
-      if (this.blockedDirections.has(`${machine.id}>${to}`) || this.randomBelow(100) < this.network.lose) continue;
+      if (this.blockedDirections.has(`${machine.id}>${to}`) || this.randomBelow(100) < this.network.lossPercent)
+        continue;
       const ms = 1 + this.randomBelow(this.network.latency_ms);
       this.deliver(to, machine.id, ms, (multi) => multi.receive(machine.id, message, this.now));
     }
@@ -294,7 +295,7 @@ export class RaftSimulation {
     if (pendingRead === undefined || pendingRead.result !== null)
       throw new RaftViolation(`unexpected response to read ${result.context}`);
     pendingRead.result = result;
-    if (!result.refused) this.reads++;
+    if (!result.refused) this.readsServed++;
     if (!result.refused && result.index < pendingRead.minIndex)
       throw new RaftViolation(
         `stale read at ${pendingRead.node}: index ${result.index}, but ${pendingRead.minIndex} was already committed`,

@@ -37,7 +37,7 @@ export class ClusterMapFixture {
 
   /** Index of the last log entry. */
   get index(): number {
-    return this.group.c.index;
+    return this.group.replica.index;
   }
 
   bootstrap(shards = 4, copies = 3, initialMembers = INITIAL_MEMBERS): this {
@@ -66,13 +66,13 @@ export class ClusterMapFixture {
   }
 
   applyEntry(entry: Buffer): this {
-    this.group.c.apply(entry);
+    this.group.replica.apply(entry);
     return this;
   }
 
   /** Returns the state of every known node, as in 'n1 member'. */
   memberStates(): string[] {
-    const rows = this.group.c.query('member.list', []) as [string, string, string, string, number][];
+    const rows = this.group.replica.query('member.list', []) as [string, string, string, string, number][];
     return rows.map(([id, , , state]) => `${id} ${state}`);
   }
 

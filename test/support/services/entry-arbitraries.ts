@@ -53,7 +53,7 @@ const anyOperation: fc.Arbitrary<[keyof typeof OPERATIONS, unknown]> = fc.oneof(
     anyValue.map((value) => [value]),
   ),
 );
-const fence = fc.oneof(
+const anyFence = fc.oneof(
   { weight: 3, arbitrary: fc.constant('') },
   {
     weight: 2,
@@ -62,7 +62,7 @@ const fence = fc.oneof(
 );
 const anyCommand = (group: 'c' | 's0') =>
   fc
-    .tuple(anySessionId, anySequenceNumber, fc.nat(6), anyOperation, fence, fc.constantFrom('', 'city'))
+    .tuple(anySessionId, anySequenceNumber, fc.nat(6), anyOperation, anyFence, fc.constantFrom('', 'city'))
     .map(([sessionId, number, confirmed, [operation, value], fenceText, name]) =>
       commandEnvelope(group, sessionId, number, operation as 'lane.void', value as [], {
         confirmed,

@@ -43,7 +43,7 @@ export class FileGroup {
   }
 
   get time(): number {
-    return this.map.group.c.time;
+    return this.map.group.replica.time;
   }
 
   /** Stores a file with `text` as its contents. Returns the new version, or the error code. */
@@ -69,7 +69,7 @@ export class FileGroup {
 
   /** Returns a file's content type and attributes, such as 'text/plain by ada', or '' if it has none. */
   descriptionOf(path: string, version = 0): string | undefined {
-    const [, description] = (this.map.group.c.query('file.look', [path, version]) ?? []) as [
+    const [, description] = (this.map.group.replica.query('file.look', [path, version]) ?? []) as [
       unknown,
       [string, string[][]]?,
     ];
@@ -97,7 +97,7 @@ export class FileGroup {
    * bytes' if its hash is not that of `text`.
    */
   describeFile(path: string, text: string, version = 0): string | undefined {
-    const found = this.map.group.c.query('file.find', [path, version]) as FileFindResult | null;
+    const found = this.map.group.replica.query('file.find', [path, version]) as FileFindResult | null;
     if (found === null) return undefined;
     const [number, root, size, sha256, , , on] = found;
     const hashMatches = root.equals(hashOfText(text)) && sha256.equals(root);
@@ -106,14 +106,14 @@ export class FileGroup {
 
   /** Returns the age of a file version in ms. By default, uses the newest version. */
   ageOf(path: string, version = 0): number | undefined {
-    return (this.map.group.c.query('file.find', [path, version]) as FileFindResult | null)?.[5];
+    return (this.map.group.replica.query('file.find', [path, version]) as FileFindResult | null)?.[5];
   }
 
   /** Lists all paths that start with `prefix`, fetching `page` paths at a time. */
   list(prefix = '', page = 100): string[] {
     const paths: string[] = [];
     for (;;) {
-      const rows = this.map.group.c.query('file.list', [prefix, paths.at(-1) ?? '', page]) as [string][];
+      const rows = this.map.group.replica.query('file.list', [prefix, paths.at(-1) ?? '', page]) as [string][];
       if (rows.length === 0) return paths;
       paths.push(...rows.map(([path]) => path));
     }
@@ -121,7 +121,7 @@ export class FileGroup {
 
   /** Describes a file's versions, newest first, such as '4 removed' and '3 of 5 bytes'. */
   versions(path: string): string[] {
-    const rows = this.map.group.c.query('file.versions', [path]) as [number, number, Buffer | null, number][];
+    const rows = this.map.group.replica.query('file.versions', [path]) as [number, number, Buffer | null, number][];
     return rows.map(([version, size, sha256]) => `${version} ${sha256 === null ? 'removed' : `of ${size} bytes`}`);
   }
 }

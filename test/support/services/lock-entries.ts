@@ -17,8 +17,8 @@ const anyMode = fc.constantFrom(1, 2, 3, 3, 4);
 const anyWait_ms = fc.constantFrom(0, 5, 40, 1000);
 
 /** Generates a session's command. The sequence number is assigned later. */
-const command = <N extends OperationName>(name: N, argument: fc.Arbitrary<ArgumentOf<N>>) =>
-  fc.tuple(anySession, argument, fence).map(([sessionId, value, fenceText]) => ({
+const anySessionCommand = <N extends OperationName>(name: N, argument: fc.Arbitrary<ArgumentOf<N>>) =>
+  fc.tuple(anySession, argument, anyFence).map(([sessionId, value, fenceText]) => ({
     sessionId,
     name: name as OperationName,
     value: value as unknown,
@@ -28,7 +28,7 @@ const command = <N extends OperationName>(name: N, argument: fc.Arbitrary<Argume
  * Generates an optional fence. Fencing tokens are log indexes, so a random token can be current, stale or not yet
  * issued.
  */
-const fence = fc.oneof(
+const anyFence = fc.oneof(
   { weight: 9, arbitrary: fc.constant('') },
   {
     weight: 1,
@@ -40,7 +40,7 @@ const fence = fc.oneof(
 const anyLockCommand = fc.oneof(
   {
     weight: 8,
-    arbitrary: command(
+    arbitrary: anySessionCommand(
       'lock.acquire',
       fc.tuple(
         anyOwner,
@@ -53,19 +53,25 @@ const anyLockCommand = fc.oneof(
       ),
     ),
   },
-  { weight: 4, arbitrary: command('lock.release', fc.tuple(anyOwner, anyLock, fc.constantFrom(0, 0, 9), fc.nat(2))) },
-  { weight: 3, arbitrary: command('lock.convert', fc.tuple(anyOwner, anyLock, anyMode, anyWait_ms, fc.constant(0))) },
-  { weight: 2, arbitrary: command('lock.revoke', fc.tuple(anyLock, fc.constantFrom(0, 5))) },
-  { weight: 2, arbitrary: command('lock.news', fc.tuple(fc.constantFrom(0, 0, 1, 2, 5), anyWait_ms)) },
-  { weight: 1, arbitrary: command('lane.void', fc.constant([] as [])) },
+  {
+    weight: 4,
+    arbitrary: anySessionCommand('lock.release', fc.tuple(anyOwner, anyLock, fc.constantFrom(0, 0, 9), fc.nat(2))),
+  },
+  {
+    weight: 3,
+    arbitrary: anySessionCommand('lock.convert', fc.tuple(anyOwner, anyLock, anyMode, anyWait_ms, fc.constant(0))),
+  },
+  { weight: 2, arbitrary: anySessionCommand('lock.revoke', fc.tuple(anyLock, fc.constantFrom(0, 5))) },
+  { weight: 2, arbitrary: anySessionCommand('lock.news', fc.tuple(fc.constantFrom(0, 0, 1, 2, 5), anyWait_ms)) },
+  { weight: 1, arbitrary: anySessionCommand('lane.void', fc.constant([] as [])) },
   {
     weight: 1,
-    arbitrary: command('lane.confirm', fc.tuple(fc.array(fc.integer({ min: 1, max: 12 }), { maxLength: 9 }))),
+    arbitrary: anySessionCommand('lane.confirm', fc.tuple(fc.array(fc.integer({ min: 1, max: 12 }), { maxLength: 9 }))),
   },
-  { weight: 1, arbitrary: command('session.close', fc.tuple(anySession)) },
-  { weight: 2, arbitrary: command('sem.set', fc.tuple(anyLock, fc.nat(4))) },
-  { weight: 3, arbitrary: command('sem.acquire', fc.tuple(anyOwner, anyLock, fc.nat(3), anyWait_ms)) },
-  { weight: 2, arbitrary: command('sem.release', fc.tuple(anyOwner, anyLock, fc.nat(3))) },
+  { weight: 1, arbitrary: anySessionCommand('session.close', fc.tuple(anySession)) },
+  { weight: 2, arbitrary: anySessionCommand('sem.set', fc.tuple(anyLock, fc.nat(4))) },
+  { weight: 3, arbitrary: anySessionCommand('sem.acquire', fc.tuple(anyOwner, anyLock, fc.nat(3), anyWait_ms)) },
+  { weight: 2, arbitrary: anySessionCommand('sem.release', fc.tuple(anyOwner, anyLock, fc.nat(3))) },
 );
 /** A command, an expiry of sessions, or a tick (null). */
 export type LockStep =
@@ -81,7 +87,7 @@ const anyLockStep: fc.Arbitrary<LockStep> = fc.oneof(
  * Generates [step, preceding delay in ms, lag]. The lag sets how far back a step cancels commands or confirms
  * responses.
  */
-export const lockSteps = fc.array(fc.tuple(anyLockStep, fc.constantFrom(0, 0, 0, 3, 9), fc.nat(4)), {
+export const anyLockSteps = fc.array(fc.tuple(anyLockStep, fc.constantFrom(0, 0, 0, 3, 9), fc.nat(4)), {
   maxLength: 120,
   size: 'max',
 });

@@ -18,7 +18,7 @@ import { LOCK_MODES, type LockMode, lockModeName } from '../../../protocol/schem
 import { commandEnvelope, responseOf, TestReplica } from './test-replica.js';
 
 /** A lock to request: 'k' for exclusive mode, or 'k:s' with an explicit mode. */
-export type LockSpec = string;
+export type LockNameAndMode = string;
 
 export interface AcquireTestOptions {
   readonly owner?: number;
@@ -33,9 +33,9 @@ export interface AcquireTestOptions {
 export class LockGroup {
   readonly tables: Tables;
   readonly coordination: CoordinationMachine;
-  readonly c: TestReplica;
+  readonly replica: TestReplica;
   /** Outcomes of commands that had to wait, by 'session/sequence number'. */
-  readonly settled = new Map<string, Outcome>();
+  readonly waiterOutcomes = new Map<string, Outcome>();
   /** The keys of `settled`, in the order in which the commands settled. */
   readonly settleOrder: string[] = [];
 
@@ -45,7 +45,7 @@ export class LockGroup {
       locks: { ...LOCK_LIMITS, ...limits },
       ...machineLimits,
     });
-    this.c = new TestReplica(this.coordination.machine);
+    this.replica = new TestReplica(this.coordination.machine);
   }
 
   get locks() {
@@ -53,23 +53,23 @@ export class LockGroup {
   }
 
   openSession(client = 'cli'): LockSession {
-    const applied = this.recordOutcomes(this.c.run(0, 0, 'session.open', [client, 10_000]));
+    const applied = this.recordOutcomes(this.replica.run(0, 0, 'session.open', [client, 10_000]));
     return new LockSession(this, responseOf(applied.outcome) as number);
   }
 
   /** Advances cluster time. */
   wait(ms: number): void {
-    this.recordOutcomes(this.c.advance(ms));
+    this.recordOutcomes(this.replica.advance(ms));
   }
 
   /** Expires the sessions, as the leader does when their TTL has passed. */
   expire(...sessions: LockSession[]): void {
-    this.recordOutcomes(this.c.apply(encodeExpireEntry(sessions.map(({ session }) => session))));
+    this.recordOutcomes(this.replica.apply(encodeExpireEntry(sessions.map(({ session }) => session))));
   }
 
   recordOutcomes(applied: ApplyResult): ApplyResult {
     for (const { session, lane, outcome } of applied.settled) {
-      this.settled.set(`${session}/${lane}`, outcome);
+      this.waiterOutcomes.set(`${session}/${lane}`, outcome);
       this.settleOrder.push(`${session}/${lane}`);
     }
     return applied;
@@ -77,7 +77,7 @@ export class LockGroup {
 
   /** Returns the result of `lock.find`, with holders and waiters formatted as 'session/owner mode'. */
   findLock(name: string): { token: number; holders: string[]; queue: string[] } | null {
-    const found = this.c.query('lock.find', [name]) as unknown[] | null;
+    const found = this.replica.query('lock.find', [name]) as unknown[] | null;
     if (found === null) return null;
     const [, token, holders, queue] = found as [string, number, unknown[][], unknown[][]];
     return {
@@ -132,7 +132,7 @@ export class CommandHandle {
   }
 
   get #currentOutcome(): Outcome | undefined {
-    return this.#group.settled.get(this.key) ?? this.outcome;
+    return this.#group.waiterOutcomes.get(this.key) ?? this.outcome;
   }
 }
 
@@ -152,15 +152,17 @@ export class LockSession {
     const envelope = commandEnvelope('c', this.session, this.lane, name, argument, { confirmed: this.lane - 1 });
     return new CommandHandle(
       this.#group,
-      this.#group.recordOutcomes(this.#group.c.apply(encodeCommandEntry(envelope))),
+      this.#group.recordOutcomes(this.#group.replica.apply(encodeCommandEntry(envelope))),
     );
   }
 
   /** Usage: `acquire('a', 'b:s', {wait: 100})`. Defaults: owner 1, exclusive mode, no waiting. */
-  acquire(...spec: (LockSpec | AcquireTestOptions)[]): CommandHandle {
+  acquire(...spec: (LockNameAndMode | AcquireTestOptions)[]): CommandHandle {
     const options = spec.find((argument): argument is AcquireTestOptions => typeof argument !== 'string') ?? {};
     const { owner = 1, wait = 0, hold = 0, delay = 0, birth = 0, note = '' } = options;
-    const locks = spec.filter((argument): argument is LockSpec => typeof argument === 'string').map(parseLockSpec);
+    const locks = spec
+      .filter((argument): argument is LockNameAndMode => typeof argument === 'string')
+      .map(parseLockSpec);
     return this.run('lock.acquire', [owner, locks, wait, hold, delay, birth, note]);
   }
 
@@ -168,7 +170,7 @@ export class LockSession {
     return this.run('lock.release', [owner, lock, token, count]);
   }
 
-  convert(spec: LockSpec, { owner = 1, wait = 0, birth = 0 } = {}): CommandHandle {
+  convert(spec: LockNameAndMode, { owner = 1, wait = 0, birth = 0 } = {}): CommandHandle {
     const [lock, mode] = parseLockSpec(spec);
     return this.run('lock.convert', [owner, lock, mode, wait, birth]);
   }
@@ -189,7 +191,7 @@ export class LockSession {
   cancel({ key }: CommandHandle): unknown {
     const lane = Number(key.split('/')[1]);
     const envelope = commandEnvelope('c', this.session, lane, 'lane.void', []);
-    return responseOf(this.#group.recordOutcomes(this.#group.c.apply(encodeCommandEntry(envelope))).outcome);
+    return responseOf(this.#group.recordOutcomes(this.#group.replica.apply(encodeCommandEntry(envelope))).outcome);
   }
 }
 
@@ -198,7 +200,7 @@ export function modeLetter(mode: unknown): string {
   return lockModeName(mode) ?? '-';
 }
 
-function parseLockSpec(spec: LockSpec): [string, number] {
+function parseLockSpec(spec: LockNameAndMode): [string, number] {
   const [lock = '', mode = 'x'] = spec.split(':');
   return [lock, LOCK_MODES[mode as LockMode]];
 }

@@ -5,7 +5,7 @@ export interface ModelHold {
   readonly ownerKey: string;
   mode: number;
   count: number;
-  readonly since: number;
+  readonly grantedAt: number;
   end: number;
   revoked: boolean;
   delay: number;
@@ -15,15 +15,15 @@ export interface ModelRequestedLock {
   readonly lock: string;
   readonly mode: number;
   readonly isConversion: boolean;
-  readonly isCovered: boolean;
+  readonly isAlreadyHeld: boolean;
 }
 
 export interface ModelRequest {
   readonly key: string;
   readonly session: number;
   readonly ownerKey: string;
-  readonly position: number;
-  readonly since: number;
+  readonly logIndex: number;
+  readonly requestedAt: number;
   readonly deadline: number;
   readonly convert: boolean;
   readonly items: readonly ModelRequestedLock[];

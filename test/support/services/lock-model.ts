@@ -22,14 +22,14 @@ export class LockModel {
   readonly delayEndByLock = new Map<string, number>();
   readonly birthByOwner = new Map<string, number>();
   /** Lock events by session ID, each as [kind, owner, lock, token, ms]. */
-  readonly events = new Map<number, unknown[][]>();
-  settled: [string, unknown][] = [];
+  readonly eventsBySession = new Map<number, unknown[][]>();
+  settledWaiters: [string, unknown][] = [];
   index = 0;
   time = 0;
 
   /** Starts the log entry at `index`, and first processes all deadlines up to `time`. */
   beginEntry(index: number, time: number): void {
-    this.settled = [];
+    this.settledWaiters = [];
     this.index = index;
     this.time = time;
     for (;;) {
@@ -50,7 +50,7 @@ export class LockModel {
       else if (delay !== undefined) this.delayEndByLock.delete(delay[0]);
       else
         this.#failRequest(
-          timedOut.filter(({ deadline }) => deadline === due).sort((a, b) => a.position - b.position)[0],
+          timedOut.filter(({ deadline }) => deadline === due).sort((a, b) => a.logIndex - b.logIndex)[0],
           'LOCK_TIMEOUT',
         );
       this.#grantWaiters();
@@ -70,7 +70,7 @@ export class LockModel {
         hold.mode = first[1];
         if (wasExclusive) this.tokenByLock.set(hold.lock, this.index);
         for (const candidate of this.waiting.filter((r) => r.ownerKey === ownerKey))
-          if (candidate.items.some((i) => i.lock === hold.lock && i.isCovered && i.mode > hold.mode))
+          if (candidate.items.some((i) => i.lock === hold.lock && i.isAlreadyHeld && i.mode > hold.mode))
             this.#failRequest(candidate, 'NOT_HOLDER');
         this.#grantWaiters();
       }
@@ -78,11 +78,11 @@ export class LockModel {
     }
     const items = args.locks.map(([lock, mode]): ModelRequestedLock => {
       const held = this.#findHold(lock, ownerKey)?.mode ?? 0;
-      return { lock, mode, isConversion: held > 0, isCovered: held >= mode };
+      return { lock, mode, isConversion: held > 0, isAlreadyHeld: held >= mode };
     });
     const { session, hold, delay, convert } = args;
     const request: ModelRequest = {
-      ...{ key, session, ownerKey, position: this.index, since: this.time, deadline: this.time + args.wait },
+      ...{ key, session, ownerKey, logIndex: this.index, requestedAt: this.time, deadline: this.time + args.wait },
       ...{ convert, items, hold, delay },
     };
     const requestedBirth = args.birth > 0 ? Math.min(args.birth, this.index) : this.index;
@@ -105,8 +105,8 @@ export class LockModel {
     for (const { lock } of items) if (this.describeLock(lock) === null) this.tokenByLock.set(lock, this.index);
     this.waiting.push(request);
     this.#breakDeadlocks(ownerKey);
-    const own = this.settled.find(([candidate]) => candidate === key);
-    this.settled = this.settled.filter((candidate) => candidate !== own);
+    const own = this.settledWaiters.find(([candidate]) => candidate === key);
+    this.settledWaiters = this.settledWaiters.filter((candidate) => candidate !== own);
     return own?.[1] ?? 'PENDING';
   }
 
@@ -145,7 +145,7 @@ export class LockModel {
   endSessions(sessions: readonly number[]): void {
     this.waiting = this.waiting.filter(({ session }) => !sessions.includes(session));
     for (const session of sessions) {
-      this.events.delete(session);
+      this.eventsBySession.delete(session);
       for (const hold of this.holds.filter(({ ownerKey }) => sessionOf(ownerKey) === session)) {
         this.#endHold(hold);
         if (hold.delay > 0) this.#setLockDelay(hold.lock, this.time + hold.delay);
@@ -160,12 +160,12 @@ export class LockModel {
       .filter((hold) => hold.lock === lock)
       .sort((a, b) => compareOwners(a.ownerKey, b.ownerKey));
     const queue = this.waiting.flatMap((request) => {
-      const item = request.items.find((candidate) => candidate.lock === lock && !candidate.isCovered);
+      const item = request.items.find((candidate) => candidate.lock === lock && !candidate.isAlreadyHeld);
       return item === undefined ? [] : [{ request, item }];
     });
     if (holders.length === 0 && queue.length === 0 && !this.delayEndByLock.has(lock)) return null;
     queue.sort(
-      (a, b) => Number(b.item.isConversion) - Number(a.item.isConversion) || a.request.position - b.request.position,
+      (a, b) => Number(b.item.isConversion) - Number(a.item.isConversion) || a.request.logIndex - b.request.logIndex,
     );
     const letter = (mode: number) => '-sux'[mode];
     return {
@@ -190,7 +190,7 @@ export class LockModel {
   }
 
   #isBlocked(item: ModelRequestedLock, request: ModelRequest): boolean {
-    if (item.isCovered) return false;
+    if (item.isAlreadyHeld) return false;
     return this.delayEndByLock.has(item.lock) || this.#blockersOf(item, request).length > 0;
   }
 
@@ -203,11 +203,11 @@ export class LockModel {
       (h) => h.lock === item.lock && h.ownerKey !== request.ownerKey && modesConflict(h.mode, item.mode),
     );
     const inFront = this.waiting.flatMap((other) => {
-      const otherItem = other.items.find((candidate) => candidate.lock === item.lock && !candidate.isCovered);
+      const otherItem = other.items.find((candidate) => candidate.lock === item.lock && !candidate.isAlreadyHeld);
       if (other === request || otherItem === undefined || !modesConflict(otherItem.mode, item.mode)) return [];
       const before =
-        otherItem.isConversion === item.isConversion ? other.position < request.position : otherItem.isConversion;
-      return before ? [{ ownerKey: other.ownerKey, otherItem, place: other.position }] : [];
+        otherItem.isConversion === item.isConversion ? other.logIndex < request.logIndex : otherItem.isConversion;
+      return before ? [{ ownerKey: other.ownerKey, otherItem, place: other.logIndex }] : [];
     });
     inFront.sort(
       (a, b) =>
@@ -223,7 +223,7 @@ export class LockModel {
       const next = this.waiting.find((request) => !request.items.some((item) => this.#isBlocked(item, request)));
       if (next === undefined) break;
       this.waiting = this.waiting.filter((candidate) => candidate !== next);
-      this.settled.push([next.key, this.#grant(next)]);
+      this.settledWaiters.push([next.key, this.#grant(next)]);
     }
     const known = new Set([...this.holds, ...this.waiting].map(({ ownerKey }) => ownerKey));
     for (const ownerKey of this.birthByOwner.keys()) if (!known.has(ownerKey)) this.birthByOwner.delete(ownerKey);
@@ -236,7 +236,7 @@ export class LockModel {
       if (hold === undefined) {
         const end = hold_ms > 0 ? this.time + hold_ms : 0;
         if (!this.holds.some((candidate) => candidate.lock === lock)) this.tokenByLock.set(lock, this.index);
-        this.holds.push({ lock, ownerKey, mode, count: 1, since: this.time, end, revoked: false, delay });
+        this.holds.push({ lock, ownerKey, mode, count: 1, grantedAt: this.time, end, revoked: false, delay });
       } else {
         if (!request.convert) hold.count++;
         hold.delay = Math.max(hold.delay, delay);
@@ -258,13 +258,16 @@ export class LockModel {
   }
 
   #evictHolder(hold: ModelHold, kind: number): void {
-    this.#emitEvent(hold, kind, this.time - hold.since);
+    this.#emitEvent(hold, kind, this.time - hold.grantedAt);
     this.#endHold(hold);
   }
 
   #emitEvent({ ownerKey, lock }: ModelHold, kind: number, ms: number): void {
-    const rows = this.events.get(sessionOf(ownerKey)) ?? [];
-    this.events.set(sessionOf(ownerKey), [...rows, [kind, ownerOf(ownerKey), lock, this.tokenByLock.get(lock), ms]]);
+    const rows = this.eventsBySession.get(sessionOf(ownerKey)) ?? [];
+    this.eventsBySession.set(sessionOf(ownerKey), [
+      ...rows,
+      [kind, ownerOf(ownerKey), lock, this.tokenByLock.get(lock), ms],
+    ]);
   }
 
   #setLockDelay(lock: string, until: number): void {
@@ -273,7 +276,7 @@ export class LockModel {
 
   #failRequest(request: ModelRequest | undefined, outcome: unknown): void {
     this.waiting = this.waiting.filter((candidate) => candidate !== request);
-    if (request !== undefined) this.settled.push([request.key, outcome]);
+    if (request !== undefined) this.settledWaiters.push([request.key, outcome]);
   }
 
   #breakDeadlocks(ownerKey: string): void {
@@ -296,7 +299,7 @@ export class LockModel {
     const seen = new Set([start]);
     for (const { ownerKey, path } of paths) {
       for (const from of this.waiting.filter((request) => request.ownerKey === ownerKey)) {
-        for (const item of from.items.filter(({ isCovered }) => !isCovered)) {
+        for (const item of from.items.filter(({ isAlreadyHeld }) => !isAlreadyHeld)) {
           for (const to of this.#blockersOf(item, from).filter((candidate) => candidate !== ownerKey)) {
             if (to === start) return [...path, { from, to }];
             if (!seen.has(to)) paths.push({ ownerKey: to, path: [...path, { from, to }] });

@@ -19,7 +19,7 @@ const anyNodeId = fc.constantFrom('n1', 'n2', 'n3', 'n4', 'n5');
 const anyShard = fc.constantFrom('s0', 's1', 's2');
 const anyNodeIds = fc.array(anyNodeId, { maxLength: 4 });
 /** How far a proposal's epoch or index lags behind the current cluster map. */
-const late = fc.constantFrom(0, 0, 0, 0, 1, 2);
+const anyMapLag = fc.constantFrom(0, 0, 0, 0, 1, 2);
 
 const anyMapStep = fc.oneof(
   { weight: 1, arbitrary: fc.record({ found: anyNodeIds, shards: fc.nat(3) }) },
@@ -28,13 +28,13 @@ const anyMapStep = fc.oneof(
     arbitrary: fc.record({ join: anyNodeId, moved: fc.boolean(), other: fc.constantFrom(false, false, true) }),
   },
   { weight: 4, arbitrary: fc.record({ leave: anyNodeId }) },
-  { weight: 8, arbitrary: fc.record({ place: anyShard, late, replicas: anyNodeIds, led: fc.boolean() }) },
-  { weight: 3, arbitrary: fc.record({ settle: anyShard, late }) },
-  { weight: 4, arbitrary: fc.record({ gone: anyNodeId, late }) },
+  { weight: 8, arbitrary: fc.record({ place: anyShard, late: anyMapLag, replicas: anyNodeIds, led: fc.boolean() }) },
+  { weight: 3, arbitrary: fc.record({ settle: anyShard, late: anyMapLag }) },
+  { weight: 4, arbitrary: fc.record({ gone: anyNodeId, late: anyMapLag }) },
 );
 
 /** Generates sequences of membership and placement changes. */
-export const mapSteps = fc.array(anyMapStep, { maxLength: 120, size: 'max' });
+export const anyMapSteps = fc.array(anyMapStep, { maxLength: 120, size: 'max' });
 
 /** Converts steps to log entries, after an entry that opens the session for the commands. Time does not advance. */
 export function mapEntries(steps: readonly (typeof anyMapStep extends fc.Arbitrary<infer S> ? S : never)[]): Buffer[] {

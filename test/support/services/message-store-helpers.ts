@@ -10,12 +10,12 @@ export function createMessageStore() {
 }
 
 /** Appends the messages with IDs `first` to `last`, each with a body of `bytes` bytes. */
-export function fill(store: MessageStore, first: number, last: number, bytes: number, queue = 'jobs'): void {
+export function appendMessages(store: MessageStore, first: number, last: number, bytes: number, queue = 'jobs'): void {
   for (let id = first; id <= last; id++) store.getOrCreate(queue).append(id, bodyOf(id, bytes));
 }
 
 /** Removes `count` messages from the front of the queue, and verifies each body. */
-export function drain(store: MessageStore, count: number, bytes: number, queue = 'jobs'): void {
+export function removeAndVerify(store: MessageStore, count: number, bytes: number, queue = 'jobs'): void {
   for (let i = 0; i < count; i++) {
     const first = store.getOrCreate(queue).firstReady();
     if (first === undefined) throw new Error(`${queue} is empty after ${i} messages`);

@@ -165,15 +165,15 @@ class StrictTable<K, V> extends StoredTable<K, V> {
   }
 
   check(): void {
-    for (const [key] of this.scan()) this.#compare(key);
+    for (const [key] of this.scan()) this.#checkUnchangedUnlessTouched(key);
   }
 
   #markTouched(key: K): void {
-    this.#compare(key);
+    this.#checkUnchangedUnlessTouched(key);
     this.#touchedKeys.add(this.#key.encode(key).toString('hex'));
   }
 
-  #compare(key: K): void {
+  #checkUnchangedUnlessTouched(key: K): void {
     const hex = this.#key.encode(key).toString('hex');
     const value = this.get(key);
     if (value === undefined || this.#touchedKeys.has(hex)) return;

@@ -48,8 +48,8 @@ export interface ConsumeRequest {
   readonly queue: string;
   readonly session: number;
   readonly lane: number;
-  readonly most: number;
-  readonly visibility: number;
+  readonly maxCount: number;
+  readonly visibility_ms: number;
   readonly form: 'take' | 'takeAll' | 'work';
   deadline: number;
   waited: boolean;
@@ -60,17 +60,17 @@ export class WorkQueueModel {
   jobs: ModelMessage[] = [];
   waiters: ConsumeRequest[] = [];
   unconfirmed: ConsumeRequest[] = [];
-  settled: unknown[] = [];
+  settledWaiters: unknown[] = [];
   /** Cluster time, and wall-clock time, which can be ahead. */
   time = 0;
   wallTime = 0;
   /** True once the shard has a timestamp entry, which enables newer rules such as poison message quarantine. */
   hasTimestamps = false;
   /** Sessions whose quarantine has ended, and sessions with fewer messages in flight than before. */
-  #unisolatedSessions = new Set<number>();
+  #quarantineEndedSessions = new Set<number>();
   #lessLoadedSessions = new Set<number>();
   /** Per queue: the concurrency limit, and the maximum number of failures of a message. */
-  readonly limits = new Map(QUEUE_NAMES.map((queue) => [queue, { most: NEVER, failures: 5 }]));
+  readonly limitsByQueue = new Map(QUEUE_NAMES.map((queue) => [queue, { most: NEVER, failures: 5 }]));
   readonly #lastIdByQueue = new Map(QUEUE_NAMES.map((queue) => [queue, 0]));
   readonly #dedupIds = new Map<string, { id: number; until: number; old: boolean }>();
   /** Recurring messages by queue and deduplication ID. */
@@ -122,7 +122,7 @@ export class WorkQueueModel {
 
   /** Returns how many more messages the concurrency limit allows in flight. */
   freeSlots(queue: string): number {
-    return (this.limits.get(queue)?.most ?? 0) - this.messagesInStates(queue, 'taken').length;
+    return (this.limitsByQueue.get(queue)?.most ?? 0) - this.messagesInStates(queue, 'taken').length;
   }
 
   /** Returns the messages that a worker has in flight. */
@@ -149,7 +149,8 @@ export class WorkQueueModel {
       job.isUnconfirmed = this.hasTimestamps && request.form === 'work';
       job.due =
         request.form === 'work'
-          ? this.time + (job.isUnconfirmed ? Math.min(request.visibility, UNCONFIRMED_LIMITS.ms) : request.visibility)
+          ? this.time +
+            (job.isUnconfirmed ? Math.min(request.visibility_ms, UNCONFIRMED_LIMITS.ms) : request.visibility_ms)
           : NEVER;
       job.holder = request.session;
     }
@@ -161,8 +162,8 @@ export class WorkQueueModel {
       : jobs.map(({ id, deliveries, failures }) => [id, deliveries, failures]);
   }
 
-  #selectMessages({ queue, session, form, most }: ConsumeRequest, ahead: number): ModelMessage[] {
-    const ready = this.messagesInStates(queue, 'ready').slice(0, most);
+  #selectMessages({ queue, session, form, maxCount }: ConsumeRequest, ahead: number): ModelMessage[] {
+    const ready = this.messagesInStates(queue, 'ready').slice(0, maxCount);
     if (form !== 'work') return ready;
     const inFlight = this.inFlightOf(session);
     if (inFlight.some(({ isolatedUntil }) => isolatedUntil > 0)) return [];
@@ -181,7 +182,7 @@ export class WorkQueueModel {
       const given = this.deliver(request, ahead);
       if (given === undefined) continue;
       this.waiters.splice(this.waiters.indexOf(request), 1);
-      this.settled.push([request.session, request.lane, given]);
+      this.settledWaiters.push([request.session, request.lane, given]);
       ahead = -1;
     }
   }
@@ -191,8 +192,8 @@ export class WorkQueueModel {
     const hasSuspects = this.jobs.some(
       ({ quarantine_ms, unconfirmedReturns }) => quarantine_ms + unconfirmedReturns > 0,
     );
-    const sessions = new Set([...this.#unisolatedSessions, ...(hasSuspects ? this.#lessLoadedSessions : [])]);
-    this.#unisolatedSessions.clear();
+    const sessions = new Set([...this.#quarantineEndedSessions, ...(hasSuspects ? this.#lessLoadedSessions : [])]);
+    this.#quarantineEndedSessions.clear();
     this.#lessLoadedSessions.clear();
     for (const session of sessions)
       for (const { queue } of this.waiters
@@ -204,7 +205,7 @@ export class WorkQueueModel {
   /** Removes a message from its worker. */
   #detachFromWorker(job: ModelMessage): void {
     if (job.state === 'taken') this.#lessLoadedSessions.add(job.holder);
-    if (job.isolatedUntil > 0) this.#unisolatedSessions.add(job.holder);
+    if (job.isolatedUntil > 0) this.#quarantineEndedSessions.add(job.holder);
     Object.assign(job, { isUnconfirmed: false, isolatedUntil: 0 });
   }
 
@@ -223,7 +224,7 @@ export class WorkQueueModel {
 
   fail(job: ModelMessage, delay: number | null): void {
     job.failures++;
-    if (job.failures >= (this.limits.get(job.queue)?.failures ?? 0)) this.deadLetter(job);
+    if (job.failures >= (this.limitsByQueue.get(job.queue)?.failures ?? 0)) this.deadLetter(job);
     else this.requeueWithoutExpiry(job, delay ?? backoffDelay(job.queue, job.id, job.failures));
   }
 
@@ -248,7 +249,7 @@ export class WorkQueueModel {
   }
 
   /** Stops treating a message as a possible poison message, because a live worker has reported its outcome. */
-  clearSuspicion(job: ModelMessage): void {
+  clearPoisonSuspicion(job: ModelMessage): void {
     Object.assign(job, { unconfirmedReturns: 0, quarantine_ms: 0 });
   }
 
@@ -260,7 +261,7 @@ export class WorkQueueModel {
 
   deadLetter(job: ModelMessage): void {
     this.#detachFromWorker(job);
-    this.clearSuspicion(job);
+    this.clearPoisonSuspicion(job);
     Object.assign(job, { state: 'dead', due: NEVER, expiry: NEVER, awaitsIdleWorker: false });
   }
 
@@ -290,10 +291,10 @@ export class WorkQueueModel {
    * Confirms one delivery. If the message was already requeued, the worker gets it back unless the concurrency limit is
    * reached.
    */
-  #confirmDelivery(job: ModelMessage, { session, visibility }: ConsumeRequest): void {
+  #confirmDelivery(job: ModelMessage, { session, visibility_ms }: ConsumeRequest): void {
     if (job.state !== 'taken' && this.freeSlots(job.queue) <= 0) return;
     if (job.state !== 'taken') job.holder = session;
-    Object.assign(job, { state: 'taken', isUnconfirmed: false, due: this.time + visibility });
+    Object.assign(job, { state: 'taken', isUnconfirmed: false, due: this.time + visibility_ms });
   }
 
   /**
@@ -317,7 +318,7 @@ export class WorkQueueModel {
     const quarantineEnded = this.jobs.filter(({ isolatedUntil }) => isolatedUntil > 0 && isolatedUntil <= this.time);
     for (const job of quarantineEnded.sort((a, b) => a.isolatedUntil - b.isolatedUntil || a.holder - b.holder)) {
       job.isolatedUntil = 0;
-      this.#unisolatedSessions.add(job.holder);
+      this.#quarantineEndedSessions.add(job.holder);
     }
     for (;;) {
       const late = (job: ModelMessage) => (job.state === 'taken' ? this.time : this.wallTime) - job.due;
@@ -332,7 +333,7 @@ export class WorkQueueModel {
         this.serveWaiters(job.queue);
       } else if (request !== undefined) {
         this.waiters.splice(this.waiters.indexOf(request), 1);
-        this.settled.push([request.session, request.lane, request.form === 'take' ? null : []]);
+        this.settledWaiters.push([request.session, request.lane, request.form === 'take' ? null : []]);
       }
     }
     this.serveFreedWorkers();

@@ -7,16 +7,16 @@ import { createVolatileFiles } from '../../../node/faults/volatile-files.js';
 import { toPromise } from './files-compliance.js';
 
 const rootDirectory = process.argv[2] ?? '';
-const files = createVolatileFiles(join(rootDirectory, 'aside'));
+const volatileFiles = createVolatileFiles(join(rootDirectory, 'aside'));
 const directory = join(rootDirectory, 'data');
 const open = (name: string, create: boolean) =>
-  toPromise<File>((done) => files.open(join(directory, name), { create }, done));
+  toPromise<File>((done) => volatileFiles.open(join(directory, name), { create }, done));
 const write = (file: File, text: string) => toPromise<void>((done) => file.write(0, Buffer.from(text), done));
 
 const linkedFile = await open('named', true);
 await write(linkedFile, 'synced');
 await toPromise<void>((done) => linkedFile.sync(done));
-await toPromise<void>((done) => files.syncDirectory(directory, done));
+await toPromise<void>((done) => volatileFiles.syncDirectory(directory, done));
 await write(linkedFile, 'unsynced');
 await write(await open('old', false), 'overwritten');
 const unlinkedFile = await open('nameless', true);

@@ -105,7 +105,7 @@ export class LogFixture {
   /** Opens the log and waits for its background work to finish. */
   open(): this {
     const outcome = this.tryOpen();
-    this.time.settle();
+    this.time.runAllDeferred();
     if (outcome.error) throw outcome.error;
     expect(this.#openedLog, 'the log is open').to.not.equal(null);
     return this;
@@ -114,7 +114,7 @@ export class LogFixture {
   /** Asserts that opening the log fails with a storage error, and returns that error. */
   expectOpenError(): StorageError {
     const outcome = this.tryOpen();
-    this.time.settle();
+    this.time.runAllDeferred();
     if (!(outcome.error instanceof StorageError))
       throw new Error(`expected a storage error, got: ${outcome.error?.message}`);
     expect(this.disk.openFiles, 'open files after a failed open').to.equal(0);
@@ -131,7 +131,7 @@ export class LogFixture {
     this.log.append({ hardStates, starts, entryBatches }, (locations) => {
       result = locations;
     });
-    this.time.settle();
+    this.time.runAllDeferred();
     if (result === null) throw new Error('the append did not complete');
     return result;
   }
@@ -142,7 +142,7 @@ export class LogFixture {
     this.log.read(location, (error, bytes) => {
       result = error ? error.code : bytes;
     });
-    this.time.settle();
+    this.time.runAllDeferred();
     return result;
   }
 
@@ -150,7 +150,7 @@ export class LogFixture {
   kill(): this {
     this.disk.kill();
     this.files = this.disk.mount();
-    this.time.settle();
+    this.time.runAllDeferred();
     return this;
   }
 
@@ -159,7 +159,7 @@ export class LogFixture {
     const { fate, seed = 1 } = options;
     this.disk.crash(fate === undefined ? { random: xorshiftRandom(seed) } : { random: xorshiftRandom(seed), fate });
     this.files = this.disk.mount();
-    this.time.settle();
+    this.time.runAllDeferred();
     return this;
   }
 
@@ -182,18 +182,18 @@ export class LogFixture {
     this.files.list(LOG_DIRECTORY, (error, listed) => {
       if (error === null) names = listed;
     });
-    this.time.settle();
+    this.time.runAllDeferred();
     return names;
   }
 
   removeSegment(segment: number): this {
     this.files.remove(this.segmentPath(segment), () => {});
-    this.time.settle();
+    this.time.runAllDeferred();
     return this;
   }
 
   #withFile(segment: number, work: (file: File) => void): void {
     this.files.open(this.segmentPath(segment), { create: true }, (_, file) => work(file));
-    this.time.settle();
+    this.time.runAllDeferred();
   }
 }

@@ -5,7 +5,7 @@ import type { TestEntryBatch } from './log-fixture.js';
 export interface ModelEntry {
   readonly term: number;
   /** The entry's location on disk, or null while its write is in flight. */
-  readonly place: LogLocation | null;
+  readonly location: LogLocation | null;
 }
 
 export class GroupLogModel {
@@ -37,9 +37,9 @@ export class GroupLogModel {
     for (const at of [...this.entries.keys()]) if (!matches || at <= index) this.entries.delete(at);
   }
 
-  appendBatch({ first, count, term }: TestEntryBatch, place: LogLocation | null): void {
+  appendBatch({ first, count, term }: TestEntryBatch, location: LogLocation | null): void {
     for (const at of [...this.entries.keys()]) if (at >= first) this.entries.delete(at);
-    for (let at = first; at < first + count; at++) this.entries.set(at, { term, place });
+    for (let at = first; at < first + count; at++) this.entries.set(at, { term, location });
   }
 
   /** Models recovery: the entries are discarded if they do not continue the checkpoint. */
@@ -62,8 +62,8 @@ export class GroupLogModel {
   /** Returns the ID of the oldest segment that the Raft group still needs. */
   oldestSegment(): number {
     let oldest = Number.POSITIVE_INFINITY;
-    for (const [at, { place }] of [...this.entries, ...this.discarded])
-      if (at > this.releasedIndex) oldest = Math.min(oldest, place?.segment ?? Number.POSITIVE_INFINITY);
+    for (const [at, { location }] of [...this.entries, ...this.discarded])
+      if (at > this.releasedIndex) oldest = Math.min(oldest, location?.segment ?? Number.POSITIVE_INFINITY);
     return oldest;
   }
 }

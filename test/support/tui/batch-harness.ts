@@ -31,11 +31,11 @@ export interface BatchHarnessOptions {
   readonly stopOnError?: boolean;
   readonly file?: string;
   /** Called before the first step, with functions that send the first and the second interrupt. */
-  readonly interrupts?: (interruptOnce: () => void, interruptAgain: () => void) => void;
+  readonly exposeInterrupts?: (interruptOnce: () => void, interruptAgain: () => void) => void;
   /** Receives a function with which the test can advance the clock. */
-  readonly clock?: (pass: (ms: number) => void) => void;
+  readonly exposeAdvanceClock?: (pass: (ms: number) => void) => void;
   /** Called whenever the run requests a client's session. */
-  readonly onContext?: (client: string) => void;
+  readonly onSessionRequest?: (client: string) => void;
   /** Called whenever a `vanish` step disconnects a client. */
   readonly onVanish?: (client: string) => void;
 }
@@ -44,18 +44,18 @@ export interface BatchHarnessOptions {
 export async function runBatchText(text: string, options: BatchHarnessOptions = {}): Promise<BatchRunResult> {
   const batch = parseBatch(text, options.file ?? 'b.yaml', { set: new Map() });
   const [interrupt, forceStop] = [new AbortController(), new AbortController()];
-  options.interrupts?.(
+  options.exposeInterrupts?.(
     () => interrupt.abort(),
     () => forceStop.abort(),
   );
   const fakeClock = new InstantSleepClock();
-  options.clock?.((ms) => fakeClock.advance(ms));
+  options.exposeAdvanceClock?.((ms) => fakeClock.advance(ms));
   const shared = createCommandContext(options.cluster ?? createQueueCluster(), new FakeSupervisor());
   const contexts = new Map<string, CommandContext>();
   const stepResults: StepResult[] = [];
   const totals = await runBatch(batch, {
     context: (client) => {
-      options.onContext?.(client);
+      options.onSessionRequest?.(client);
       const clientContext = contexts.get(client) ?? { ...shared };
       contexts.set(client, clientContext);
       return clientContext;

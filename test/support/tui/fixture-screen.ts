@@ -27,7 +27,13 @@ const observationListeners = new Set<(event: Observation) => void>();
 const processListeners = new Set<(nodes: readonly LocalNode[]) => void>();
 const queuedValues: unknown[] = [];
 const localNodeById = new Map(['n1', 'n2', 'n3'].map((id) => [id, localNode(id)]));
-const fakeCluster = { commit: 1042, term: 7, leader: 'n1', since: Date.now() - 252_000, began: Date.now() - 723_000 };
+const fakeClusterState = {
+  commit: 1042,
+  term: 7,
+  leader: 'n1',
+  since: Date.now() - 252_000,
+  began: Date.now() - 723_000,
+};
 let session: SessionInfo = { id: 0, state: 'none' };
 
 function emit(event: Observation): void {
@@ -44,10 +50,10 @@ function runningNodes(): string[] {
 }
 
 function pushStatus(): void {
-  const { commit, term, leader } = fakeCluster;
-  const s0 = { commit, applied: commit, last: commit, term, since_ms: Date.now() - fakeCluster.since };
-  const c = { commit: 17, applied: 17, term: term - 4, since_ms: Date.now() - fakeCluster.since };
-  const started_ms = Date.now() - fakeCluster.began;
+  const { commit, term, leader } = fakeClusterState;
+  const s0 = { commit, applied: commit, last: commit, term, since_ms: Date.now() - fakeClusterState.since };
+  const c = { commit: 17, applied: 17, term: term - 4, since_ms: Date.now() - fakeClusterState.since };
+  const started_ms = Date.now() - fakeClusterState.began;
   for (const id of runningNodes()) {
     const members = [...localNodeById.values()].map((node) => ({
       ...node,
@@ -74,7 +80,7 @@ function controlNode(verb: string, id: string): Reply {
   for (const watcher of processListeners) watcher([...localNodeById.values()]);
   if (state === 'killed') setTimeout(() => emit(downEvent(id, 'connection closed')), 20);
   if (state === 'running') emit(upEvent(id));
-  if (id === fakeCluster.leader && state !== 'running') setTimeout(electLeader, 700);
+  if (id === fakeClusterState.leader && state !== 'running') setTimeout(electLeader, 700);
   pushStatus();
   return okReply(
     `${verb} ${id}`,
@@ -86,20 +92,25 @@ function controlNode(verb: string, id: string): Reply {
 function electLeader(): void {
   const [next] = runningNodes();
   if (runningNodes().length < 2 || !next) return;
-  fakeCluster.term += 1;
-  fakeCluster.leader = next;
-  fakeCluster.since = Date.now();
+  fakeClusterState.term += 1;
+  fakeClusterState.leader = next;
+  fakeClusterState.since = Date.now();
   pushStatus();
 }
 
 async function execute(line: string, signal: AbortSignal): Promise<Reply> {
   logAction(`run ${line}`);
   const [command = '', ...rest] = line.split(/[\s(),]+/).filter((part) => part !== '');
-  const metadata = { node: fakeCluster.leader, term: fakeCluster.term, index: fakeCluster.commit + 1, ms: 2.1 };
+  const metadata = {
+    node: fakeClusterState.leader,
+    term: fakeClusterState.term,
+    index: fakeClusterState.commit + 1,
+    ms: 2.1,
+  };
   switch (command) {
     case 'enqueue':
       queuedValues.push(rest.join(' '));
-      fakeCluster.commit += 1;
+      fakeClusterState.commit += 1;
       session = { id: 12, state: 'open' };
       pushStatus();
       return okReply(line, { queue: 'default', id: queuedValues.length }, metadata);
@@ -143,17 +154,17 @@ function nodeRows(): unknown[] {
     id: node.id,
     address: node.address,
     state: node.state,
-    role: node.id === fakeCluster.leader ? 'leader' : 'follower',
-    term: fakeCluster.term,
-    commit: fakeCluster.commit,
+    role: node.id === fakeClusterState.leader ? 'leader' : 'follower',
+    term: fakeClusterState.term,
+    commit: fakeClusterState.commit,
     lag: 0,
   }));
 }
 
 function logRows(): unknown[] {
   return Array.from({ length: 8 }, (_, nth) => ({
-    index: fakeCluster.commit - 7 + nth,
-    term: fakeCluster.term,
+    index: fakeClusterState.commit - 7 + nth,
+    term: fakeClusterState.term,
     kind: nth === 0 ? 'noop' : 'command',
     session: nth === 0 ? null : 12,
     command: nth === 0 ? '' : `enqueue(${nth * 7})`,
@@ -198,13 +209,13 @@ const context: ScreenContext = {
 
 if (process.env['FIXTURE_BUSY'] === '1') {
   setInterval(() => {
-    if (runningNodes().length >= 2 && runningNodes().includes(fakeCluster.leader))
-      fakeCluster.commit += Math.floor(Math.random() * 9);
+    if (runningNodes().length >= 2 && runningNodes().includes(fakeClusterState.leader))
+      fakeClusterState.commit += Math.floor(Math.random() * 9);
     pushStatus();
   }, 100).unref();
 }
 
 const { runScreen } = await import('../../../tui/screen/app.js');
-const code = await runScreen(context);
-logAction(`code ${code}`);
-process.exit(code);
+const exitCode = await runScreen(context);
+logAction(`code ${exitCode}`);
+process.exit(exitCode);

@@ -22,8 +22,8 @@ import {
   type WireSectionName,
 } from '../../support/docs/protocol-docs-generator.js';
 
-const GUIDE_SECTIONS = ['shards'] as const;
-const REFERENCE_SECTIONS = ['envelope', 'operations', 'messages', 'limits'] as const;
+const GENERATED_GUIDE_SECTIONS = ['shards'] as const;
+const GENERATED_REFERENCE_SECTIONS = ['envelope', 'operations', 'messages', 'limits'] as const;
 
 /** Reads a documentation page. With UPDATE=1, regenerates its sections first. */
 function readPage(path: string, sections: readonly WireSectionName[]): string {
@@ -45,18 +45,18 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
   let reference: string;
 
   before(() => {
-    guide = readPage('protocol/README.md', GUIDE_SECTIONS);
-    reference = readPage('protocol/docs/reference.md', REFERENCE_SECTIONS);
+    guide = readPage('protocol/README.md', GENERATED_GUIDE_SECTIONS);
+    reference = readPage('protocol/docs/reference.md', GENERATED_REFERENCE_SECTIONS);
   });
 
   it('contains generated tables and examples that match the code', () => {
-    expect(guide).to.equal(regenerateSections(guide, GUIDE_SECTIONS));
-    expect(reference).to.equal(regenerateSections(reference, REFERENCE_SECTIONS));
+    expect(guide).to.equal(regenerateSections(guide, GENERATED_GUIDE_SECTIONS));
+    expect(reference).to.equal(regenerateSections(reference, GENERATED_REFERENCE_SECTIONS));
   });
 
   it('has no TODO or empty table cell in the reference', () => {
     expect(reference).to.not.include('TODO');
-    for (const name of REFERENCE_SECTIONS)
+    for (const name of GENERATED_REFERENCE_SECTIONS)
       for (const line of readGeneratedSection(reference, name).split('\n'))
         if (line.startsWith('|')) expect(line, name).to.not.match(/\|\s*\|/);
   });
@@ -74,8 +74,8 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
   for (const kind of Object.keys(MESSAGES))
     it(`has an example of the ${kind} message whose array and bytes convert to each other`, () => {
       const example = readMessageExamples(reference).get(kind);
-      expect(example?.array, 'an example').to.not.equal(undefined);
-      const array = parseNotation(example?.array ?? '');
+      expect(example?.arrayNotation, 'an example').to.not.equal(undefined);
+      const array = parseNotation(example?.arrayNotation ?? '');
       const bodies = decodeFrameBodies(Buffer.from(example?.hex ?? '', 'hex'));
       expect(bodies).to.have.length(1);
       const message = decodeMessage(bodies[0] ?? Buffer.alloc(0));
@@ -87,12 +87,12 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
   it('has a valid envelope example, whose bytes also appear in the example of the command message', () => {
     const example = extractExample(readGeneratedSection(reference, 'envelope'));
     const bytes = Buffer.from(example.hex, 'hex');
-    expect(decode(bytes)).to.deep.equal(parseNotation(example.array));
+    expect(decode(bytes)).to.deep.equal(parseNotation(example.arrayNotation));
     const { operation, body } = decodeEnvelope(bytes);
     expect(findOperation(operation)?.name).to.equal('queue.enqueue');
     expect(OPERATIONS['queue.enqueue'].argument.check(decode(body))).to.deep.equal([encode('hi')]);
     const command = messageFromArray(
-      parseNotation(readMessageExamples(reference).get('command')?.array ?? ''),
+      parseNotation(readMessageExamples(reference).get('command')?.arrayNotation ?? ''),
     ) as MessageOf<'command'>;
     expect(command.envelope.toString('hex')).to.equal(example.hex);
   });

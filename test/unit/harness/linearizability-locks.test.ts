@@ -14,7 +14,7 @@ import { createSemaphoreModel } from '../../simulation/history/semaphore.js';
 import { holdHistory, permitsHistory } from '../../support/history/history-diagram.js';
 
 /** Returns assertions that a history diagram is linearizable under `model` (`passes`), or is not (`fails`). */
-function assertionsFor<S, I, O>(
+function historyAssertions<S, I, O>(
   model: SequentialModel<S, I, O>,
   history: (diagram: string) => readonly HistoryOperation<I, O>[],
 ) {
@@ -28,12 +28,12 @@ function assertionsFor<S, I, O>(
 const TWO_OWNERS_HISTORY = `
   a  [acquire a = 1]                   [release a = true]
   b                   [acquire b = 2]`;
-const LOST_WITH_SESSION_HISTORY = `
+const HOLDER_SESSION_END_HISTORY = `
   a  [acquire a = 1] [end a ?]
   b                            [acquire b = 2]`;
 
 describe('linearizability model of an owner-aware mutex', () => {
-  const { passes, fails } = assertionsFor(ownerAwareMutexModel, holdHistory);
+  const { passes, fails } = historyAssertions(ownerAwareMutexModel, holdHistory);
 
   it('allows one owner at a time', () => {
     passes(`
@@ -55,7 +55,7 @@ describe('linearizability model of an owner-aware mutex', () => {
   });
 
   it("allows the lock to be lost once per session end, and not before the client's lease is in doubt", () => {
-    passes(LOST_WITH_SESSION_HISTORY);
+    passes(HOLDER_SESSION_END_HISTORY);
     fails(`
       a  [acquire a = 1]                    [end a ?]
       b                   [acquire b = 2]`);
@@ -82,7 +82,7 @@ describe('linearizability model of an owner-aware mutex', () => {
 });
 
 describe('linearizability model of a reentrant mutex', () => {
-  const { passes, fails } = assertionsFor(reentrantMutexModel(2), holdHistory);
+  const { passes, fails } = historyAssertions(reentrantMutexModel(2), holdHistory);
 
   it('allows the owner to reacquire the lock up to the limit', () => {
     passes('a [acquire a = 1] [acquire a = 1] [release a = true] [acquire a = 1]');
@@ -114,14 +114,14 @@ describe('linearizability model of a reentrant mutex', () => {
 });
 
 describe('linearizability model of a fenced mutex', () => {
-  const { passes, fails } = assertionsFor(fencedMutexModel, holdHistory);
+  const { passes, fails } = historyAssertions(fencedMutexModel, holdHistory);
 
   it("requires each new owner's token to exceed all earlier tokens", () => {
     passes('a [acquire a = 3] [release a = true] [acquire b = 7]');
     fails('a [acquire a = 3] [release a = true] [acquire b = 3]');
     fails('a [acquire a = 3] [release a = true] [acquire b = 2]');
-    passes(LOST_WITH_SESSION_HISTORY);
-    fails(LOST_WITH_SESSION_HISTORY.replace('b = 2', 'b = 1'));
+    passes(HOLDER_SESSION_END_HISTORY);
+    fails(HOLDER_SESSION_END_HISTORY.replace('b = 2', 'b = 1'));
   });
 
   it('accounts for tokens issued to acquires with an unknown outcome', () => {
@@ -139,7 +139,7 @@ describe('linearizability model of a fenced mutex', () => {
 });
 
 describe('linearizability model of a reentrant fenced mutex', () => {
-  const { passes, fails } = assertionsFor(reentrantFencedMutexModel(2), holdHistory);
+  const { passes, fails } = historyAssertions(reentrantFencedMutexModel(2), holdHistory);
 
   it('requires the same token for a reentrant acquire, and a higher token for a new hold', () => {
     passes('a [acquire a = 3] [acquire a = 3] [release a = true] [release a = true] [acquire b = 4]');
@@ -156,7 +156,7 @@ describe('linearizability model of a reentrant fenced mutex', () => {
 });
 
 describe('linearizability model of a lock with modes', () => {
-  const { passes, fails } = assertionsFor(multiModeLockModel, holdHistory);
+  const { passes, fails } = historyAssertions(multiModeLockModel, holdHistory);
   const overlappingHolds = (firstMode: string, secondMode: string, token: number) => `
       a  [acquire a ${firstMode} = 1]                              [release a = true]
       b                         [acquire b ${secondMode} = ${token}]`;
@@ -208,13 +208,13 @@ describe('linearizability model of a lock with modes', () => {
 
   it('allows an unchanged token between shared holds, because an unseen client may have held the lock throughout', () => {
     passes('a [acquire a s = 1] [release a = true] [acquire b s = 1]');
-    passes(LOST_WITH_SESSION_HISTORY);
+    passes(HOLDER_SESSION_END_HISTORY);
     fails(TWO_OWNERS_HISTORY);
   });
 });
 
 describe('linearizability model of a semaphore', () => {
-  const { passes, fails } = assertionsFor(createSemaphoreModel(2), permitsHistory);
+  const { passes, fails } = historyAssertions(createSemaphoreModel(2), permitsHistory);
 
   it('allows no more permits than the limit', () => {
     passes(`

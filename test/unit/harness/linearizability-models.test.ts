@@ -16,13 +16,13 @@ import {
 } from '../../simulation/history/versioned-key.js';
 import { lockHistory, registerHistory, setHistory } from '../../support/history/history-diagram.js';
 
-function verdict<S, I, O>(model: SequentialModel<S, I, O>, history: readonly HistoryOperation<I, O>[]): string {
+function verdictOf<S, I, O>(model: SequentialModel<S, I, O>, history: readonly HistoryOperation<I, O>[]): string {
   return checkLinearizable(model, history).verdict;
 }
 
 describe('linearizability model of a register', () => {
-  const passes = (diagram: string) => expect(verdict(registerModel, registerHistory(diagram))).to.equal('ok');
-  const fails = (diagram: string) => expect(verdict(registerModel, registerHistory(diagram))).to.equal('violation');
+  const passes = (diagram: string) => expect(verdictOf(registerModel, registerHistory(diagram))).to.equal('ok');
+  const fails = (diagram: string) => expect(verdictOf(registerModel, registerHistory(diagram))).to.equal('violation');
 
   it('accepts a read of the last written value', () => {
     passes(`
@@ -101,9 +101,9 @@ describe('linearizability model of a register', () => {
 
 describe('linearizability model of a lock', () => {
   const passes = (diagram: string, may_expire = false) =>
-    expect(verdict(createLockModel({ may_expire }), lockHistory(diagram))).to.equal('ok');
+    expect(verdictOf(createLockModel({ may_expire }), lockHistory(diagram))).to.equal('ok');
   const fails = (diagram: string, may_expire = false) =>
-    expect(verdict(createLockModel({ may_expire }), lockHistory(diagram))).to.equal('violation');
+    expect(verdictOf(createLockModel({ may_expire }), lockHistory(diagram))).to.equal('violation');
 
   it('accepts a grant to the next client after a release', () => {
     passes(`
@@ -193,8 +193,8 @@ describe('linearizability model of a lock', () => {
 });
 
 describe('linearizability model of a set', () => {
-  const passes = (diagram: string) => expect(verdict(createSetModel(), setHistory(diagram))).to.equal('ok');
-  const fails = (diagram: string) => expect(verdict(createSetModel(), setHistory(diagram))).to.equal('violation');
+  const passes = (diagram: string) => expect(verdictOf(createSetModel(), setHistory(diagram))).to.equal('ok');
+  const fails = (diagram: string) => expect(verdictOf(createSetModel(), setHistory(diagram))).to.equal('violation');
 
   it('requires the set to contain exactly the elements that were added and not removed', () => {
     passes('a [add x = true] [add x = false] [contains x = true] [remove x = true] [remove x = false] [members =]');

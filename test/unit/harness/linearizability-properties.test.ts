@@ -37,58 +37,63 @@ import {
 } from '../../support/history/sequential-specs.js';
 
 /** A model under test, with its atomic reference object and generators for inputs and outputs. */
-interface ModelCase<S, A, I, O> {
+interface ModelTestCase<S, A, I, O> {
   readonly name: string;
   model(): SequentialModel<S, I, O>;
-  readonly atomic: SequentialSpec<A, I, O>;
-  readonly input: fc.Arbitrary<I>;
+  readonly atomicReference: SequentialSpec<A, I, O>;
+  readonly anyInput: fc.Arbitrary<I>;
   /** Builds the input of the `n`-th call, given the outputs of earlier calls. */
   buildInput(input: I, n: number, results: readonly O[]): I;
   /** Generates an output for the input, which may be correct or incorrect. */
-  output(input: I): fc.Arbitrary<O>;
+  anyOutput(input: I): fc.Arbitrary<O>;
   /** Maximum number of steps in a generated history, because long histories are slow to replay. Default: 300. */
-  readonly moves_max?: number;
+  readonly historySteps_max?: number;
   /** Converts a history to the form in which the simulator would record it. */
-  toRecorded?(operations: readonly HistoryOperation<I, O>[]): readonly HistoryOperation<I, O>[];
+  toRecordedHistory?(operations: readonly HistoryOperation<I, O>[]): readonly HistoryOperation<I, O>[];
   /** Returns false for a history that the model does not support. */
-  isSupported?(operations: readonly HistoryOperation<I, O>[]): boolean;
+  supportsHistory?(operations: readonly HistoryOperation<I, O>[]): boolean;
 }
 
-function testModel<S, A, I, O>(modelCase: ModelCase<S, A, I, O>): void {
-  const { name, model, atomic, input, toRecorded = (operations) => operations } = modelCase;
+function defineModelTests<S, A, I, O>(modelCase: ModelTestCase<S, A, I, O>): void {
+  const { name, model, atomicReference, anyInput, toRecordedHistory = (operations) => operations } = modelCase;
   it(`finds a linearization for every history of an atomic ${name}`, () => {
-    const schedule = anyHistorySteps(input, {
+    const schedule = anyHistorySteps(anyInput, {
       clients: 6,
-      moves_min: 0,
-      moves_max: modelCase.moves_max ?? 300,
+      steps_min: 0,
+      steps_max: modelCase.historySteps_max ?? 300,
       faultPercent: 20,
     });
     fc.assert(
       fc.property(schedule, (moves) => {
-        const result = checkLinearizable(model(), toRecorded(generateHistory(atomic, moves, 6, modelCase.buildInput)));
+        const result = checkLinearizable(
+          model(),
+          toRecordedHistory(generateHistory(atomicReference, moves, 6, modelCase.buildInput)),
+        );
         expect(result.verdict, result.explanation).to.equal('ok');
-        expect(canReplay(atomic, result.longest), 'the linearization replays on the atomic object').to.equal(true);
+        expect(canReplay(atomicReference, result.longest), 'the linearization replays on the atomic object').to.equal(
+          true,
+        );
       }),
       { numRuns: 200 },
     );
   });
 
   it(`agrees with a brute-force search on small valid and invalid histories of a ${name}`, () => {
-    const schedule = anyHistorySteps(input, { clients: 3, moves_min: 4, moves_max: 16, faultPercent: 30 });
-    const history = schedule.map((moves) => generateHistory(atomic, moves, 3, modelCase.buildInput));
+    const schedule = anyHistorySteps(anyInput, { clients: 3, steps_min: 4, steps_max: 16, faultPercent: 30 });
+    const history = schedule.map((moves) => generateHistory(atomicReference, moves, 3, modelCase.buildInput));
     const tampered = history.chain((operations) => {
       const results = operations.map((operation) =>
-        isOk(operation) ? fc.option(modelCase.output(operation.input), { freq: 2 }) : fc.constant(null),
+        isOk(operation) ? fc.option(modelCase.anyOutput(operation.input), { freq: 2 }) : fc.constant(null),
       );
       const changed = fc.tuple(...results).map((outputs) => operations.map((item, i) => withOutput(item, outputs[i])));
-      return fc.oneof(fc.constant(operations), changed).map(toRecorded);
+      return fc.oneof(fc.constant(operations), changed).map(toRecordedHistory);
     });
     const verdictCounts = { ok: 0, violation: 0, undecided: 0 };
     fc.assert(
       fc.property(tampered, (operations) => {
-        fc.pre(modelCase.isSupported?.(operations) ?? true);
+        fc.pre(modelCase.supportsHistory?.(operations) ?? true);
         const result = checkLinearizable(model(), operations);
-        expect(result.verdict).to.equal(isLinearizableByBruteForce(atomic, operations) ? 'ok' : 'violation');
+        expect(result.verdict).to.equal(isLinearizableByBruteForce(atomicReference, operations) ? 'ok' : 'violation');
         verdictCounts[result.verdict]++;
       }),
       { numRuns: 1500 },
@@ -101,11 +106,14 @@ function withOutput<I, O>(operation: HistoryOperation<I, O>, output: O | null | 
   return isOk(operation) && output !== null && output !== undefined ? { ...operation, output } : operation;
 }
 
-const value = fc.constantFrom('x', 'y', 'z');
-const token = fc.integer({ min: 1, max: 4 });
+const anyRegisterValue = fc.constantFrom('x', 'y', 'z');
+const anyToken = fc.integer({ min: 1, max: 4 });
 
-const queueInputs: Pick<ModelCase<unknown, unknown, QueueInput, QueueOutput>, 'input' | 'buildInput'> = {
-  input: fc.constantFrom<QueueInput>(
+const queueInputGenerators: Pick<
+  ModelTestCase<unknown, unknown, QueueInput, QueueOutput>,
+  'anyInput' | 'buildInput'
+> = {
+  anyInput: fc.constantFrom<QueueInput>(
     { op: 'enqueue', body: '' },
     { op: 'enqueue', body: '' },
     { op: 'dequeue' },
@@ -116,12 +124,12 @@ const queueInputs: Pick<ModelCase<unknown, unknown, QueueInput, QueueOutput>, 'i
 };
 
 describe('linearizability checker on generated histories', () => {
-  testModel({
-    ...queueInputs,
+  defineModelTests({
+    ...queueInputGenerators,
     name: 'queue',
     model: () => atMostOnceQueueModel,
-    atomic: queueSpec,
-    output: ({ op }): fc.Arbitrary<QueueOutput> => {
+    atomicReference: queueSpec,
+    anyOutput: ({ op }): fc.Arbitrary<QueueOutput> => {
       const id = fc.integer({ min: 1, max: 4 });
       if (op === 'enqueue') return id;
       return op === 'size'
@@ -130,14 +138,14 @@ describe('linearizability checker on generated histories', () => {
     },
   });
 
-  testModel({
-    ...queueInputs,
+  defineModelTests({
+    ...queueInputGenerators,
     name: 'queue with unconfirmed deliveries',
     model: () => redeliveringQueueModel,
-    atomic: redeliveryQueueSpec,
-    moves_max: 80,
-    toRecorded: markUnconfirmedAsUnknown,
-    output: ({ op }): fc.Arbitrary<QueueOutput> => {
+    atomicReference: redeliveryQueueSpec,
+    historySteps_max: 80,
+    toRecordedHistory: markUnconfirmedAsUnknown,
+    anyOutput: ({ op }): fc.Arbitrary<QueueOutput> => {
       const id = fc.integer({ min: 1, max: 4 });
       if (op === 'enqueue') return id;
       if (op === 'size') return fc.nat(3);
@@ -147,17 +155,21 @@ describe('linearizability checker on generated histories', () => {
     },
   });
 
-  testModel({
+  defineModelTests({
     name: 'register',
     model: () => registerModel,
-    atomic: registerSpec,
-    input: fc.oneof(
+    atomicReference: registerSpec,
+    anyInput: fc.oneof(
       fc.constant<RegisterInput>({ op: 'read' }),
-      fc.record({ op: fc.constant<'write'>('write'), value }),
-      fc.record({ op: fc.constant<'cas'>('cas'), expected: fc.option(value, { freq: 2 }), value }),
+      fc.record({ op: fc.constant<'write'>('write'), value: anyRegisterValue }),
+      fc.record({
+        op: fc.constant<'cas'>('cas'),
+        expected: fc.option(anyRegisterValue, { freq: 2 }),
+        value: anyRegisterValue,
+      }),
     ),
     buildInput: (input) => input,
-    output: ({ op }): fc.Arbitrary<RegisterOutput> => (op === 'cas' ? fc.boolean() : value),
+    anyOutput: ({ op }): fc.Arbitrary<RegisterOutput> => (op === 'cas' ? fc.boolean() : anyRegisterValue),
   });
 
   const versionsInput = fc.constantFrom<VersionedKeyInput>(
@@ -167,60 +179,60 @@ describe('linearizability checker on generated histories', () => {
     { op: 'cas', expected: null, value: null },
     { op: 'cas', expected: null, value: '' },
   );
-  testModel({
+  defineModelTests({
     name: 'key with versions',
     model: () => versionedKeyModel,
-    atomic: versionedKeySpec,
-    input: versionsInput,
+    atomicReference: versionedKeySpec,
+    anyInput: versionsInput,
     buildInput: (input, n, results) => {
       const value = 'value' in input && input.value !== null ? `v${n}` : null;
       if (input.op === 'cas') return { ...input, expected: results.at(-1)?.value ?? null, value };
       return input.op === 'write' ? { ...input, value } : input;
     },
-    output: (): fc.Arbitrary<VersionedValue> =>
+    anyOutput: (): fc.Arbitrary<VersionedValue> =>
       fc.record({ value: fc.option(fc.nat(5).map((n) => `v${n}`)), version: fc.nat(4) }, { noNullPrototype: true }),
   });
 
   for (const may_expire of [false, true]) {
-    testModel({
+    defineModelTests({
       name: may_expire ? 'lock that may expire' : 'lock',
       model: () => createLockModel({ may_expire }),
-      atomic: createLockSpec(may_expire),
-      input: fc.oneof(
+      atomicReference: createLockSpec(may_expire),
+      anyInput: fc.oneof(
         fc.constant<LockInput>({ op: 'acquire' }),
-        fc.record({ op: fc.constantFrom('release', 'check'), token }),
+        fc.record({ op: fc.constantFrom('release', 'check'), token: anyToken }),
       ),
-      buildInput: (input, _, results) => (input.op === 'release' ? releaseInput(input.token, results) : input),
-      output: ({ op }): fc.Arbitrary<LockOutput> => (op === 'acquire' ? token : fc.boolean()),
-      isSupported: (operations) => {
+      buildInput: (input, _, results) => (input.op === 'release' ? releaseOrAcquireInput(input.token, results) : input),
+      anyOutput: ({ op }): fc.Arbitrary<LockOutput> => (op === 'acquire' ? anyToken : fc.boolean()),
+      supportsHistory: (operations) => {
         const issued = operations.filter(isOk).map(({ output }) => output);
         return operations.every(({ input }) => input.op !== 'release' || issued.includes(input.token));
       },
     });
   }
 
-  testModel({
+  defineModelTests({
     name: 'set',
     model: createSetModel,
-    atomic: setSpec,
-    input: fc.oneof(
+    atomicReference: setSpec,
+    anyInput: fc.oneof(
       fc.constant<SetInput>({ op: 'members' }),
-      fc.record({ op: fc.constantFrom('add', 'remove', 'contains'), member: value }),
+      fc.record({ op: fc.constantFrom('add', 'remove', 'contains'), member: anyRegisterValue }),
     ),
     buildInput: (input) => input,
-    output: ({ op }): fc.Arbitrary<SetOutput> => (op === 'members' ? fc.subarray(['x', 'y', 'z']) : fc.boolean()),
+    anyOutput: ({ op }): fc.Arbitrary<SetOutput> => (op === 'members' ? fc.subarray(['x', 'y', 'z']) : fc.boolean()),
   });
 
   it('detects two swapped dequeue results anywhere in a history', () => {
-    const schedule = anyHistorySteps(queueInputs.input, {
+    const schedule = anyHistorySteps(queueInputGenerators.anyInput, {
       clients: 6,
-      moves_min: 100,
-      moves_max: 600,
+      steps_min: 100,
+      steps_max: 600,
       faultPercent: 20,
     });
     fc.assert(
       fc.property(schedule, fc.nat(), fc.nat(), (moves, i, j) => {
-        const history = generateHistory(queueSpec, moves, 6, queueInputs.buildInput);
+        const history = generateHistory(queueSpec, moves, 6, queueInputGenerators.buildInput);
         const messages = history.filter(isOk).filter(({ output }) => typeof output === 'object' && output !== null);
         const first = messages[i % Math.max(1, messages.length)];
         const later = messages.filter(({ called }) => first !== undefined && called > first.returned);
@@ -235,9 +247,9 @@ describe('linearizability checker on generated histories', () => {
   });
 
   it('checks thousands of operations with almost no backtracking', () => {
-    const options = { clients: 16, moves_min: 15_000, moves_max: 15_000, faultPercent: 10 };
-    const [schedule = []] = fc.sample(anyHistorySteps(queueInputs.input, options), { seed: 1, numRuns: 1 });
-    const history = generateHistory(queueSpec, schedule, options.clients, queueInputs.buildInput);
+    const options = { clients: 16, steps_min: 15_000, steps_max: 15_000, faultPercent: 10 };
+    const [schedule = []] = fc.sample(anyHistorySteps(queueInputGenerators.anyInput, options), { seed: 1, numRuns: 1 });
+    const history = generateHistory(queueSpec, schedule, options.clients, queueInputGenerators.buildInput);
     expect(history).to.have.length.above(4500);
     const { verdict, steps } = checkLinearizable(atMostOnceQueueModel, history);
     expect(verdict).to.equal('ok');
@@ -267,7 +279,7 @@ describe('linearizability checker on generated histories', () => {
 });
 
 // Builds a release with a token that was actually issued, or an acquire if no token was issued yet.
-function releaseInput(pick: number, results: readonly LockOutput[]): LockInput {
+function releaseOrAcquireInput(pick: number, results: readonly LockOutput[]): LockInput {
   const issued = results.filter((result) => typeof result === 'number');
   const token = issued[pick % Math.max(1, issued.length)];
   return token === undefined ? { op: 'acquire' } : { op: 'release', token };

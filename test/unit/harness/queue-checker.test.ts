@@ -71,7 +71,7 @@ function checkHistory(overrides: Partial<JobHistory>) {
     limits: [],
     drainedAt: 100_000,
     hasEnded: () => false,
-    hasWallTimeSince: () => 0,
+    wallTimeSince: () => 0,
     ...overrides,
   });
 }
@@ -80,7 +80,7 @@ const violationsOf = (facts: Partial<JobHistory>) => checkHistory(facts).violati
 describe('work queue checker of the simulator', () => {
   it('reports no violation if a message is delivered and acknowledged', () => {
     expect(checkHistory({}))
-      .to.include({ lost: 0, unexpected: 0 })
+      .to.include({ lost: 0, unexpectedDeliveries: 0 })
       .and.have.property('violations')
       .that.deep.equals([]);
   });
@@ -95,7 +95,7 @@ describe('work queue checker of the simulator', () => {
   });
 
   it('reports a delivery that no produce request explains', () => {
-    expect(checkHistory({ produces: [] })).to.include({ unexpected: 1 });
+    expect(checkHistory({ produces: [] })).to.include({ unexpectedDeliveries: 1 });
     expect(violationsOf({ produces: [{ ...produceRecord, ending: 'refused' }] })).to.contain('was never produced');
     expect(violationsOf({ produces: [{ ...produceRecord, delay_ms: 5000 }] })).to.contain('with a delay');
     expect(violationsOf({ deliveries: [firstDelivery, { ...firstDelivery, id: 2 }] })).to.contain('produced twice');
@@ -164,7 +164,7 @@ describe('work queue checker of the simulator', () => {
       'the other message had timed out',
     ).to.equal('');
     expect(
-      afterSessionEnd(1, [firstDelivery, other], { hasWallTimeSince: () => 1000 }),
+      afterSessionEnd(1, [firstDelivery, other], { wallTimeSince: () => 1000 }),
       'under the rules of an earlier release',
     ).to.equal('');
   });

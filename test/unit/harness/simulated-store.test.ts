@@ -17,7 +17,7 @@ describeStoreContract('simulated', () => {
     directory: '/base',
     call: (start) => {
       const result = toPromise(start);
-      time.pass(10_000);
+      time.advance(10_000);
       return result;
     },
     corruptRow: async () => {
@@ -38,7 +38,7 @@ describe('simulated state store', () => {
     start((error, value) => {
       outcome = error ? error.code : value;
     });
-    time.pass(1_000);
+    time.advance(1_000);
     return outcome;
   }
   function open(): StateStore {
@@ -58,7 +58,7 @@ describe('simulated state store', () => {
   const write = (value: string) => {
     faults.slow({ operation: 'sync', path: '/base', ms: 500 });
     begin(value)(() => {});
-    time.pass(100);
+    time.advance(100);
     faults.clearDelays();
   };
 
@@ -125,7 +125,7 @@ describe('simulated state store', () => {
       wasCalled = true;
     });
     stores.kill();
-    time.pass(1_000);
+    time.advance(1_000);
     expect(wasCalled).to.equal(false);
     expect(put('ghost')).to.equal('no response');
     store = open();
@@ -144,10 +144,10 @@ describe('simulated state store', () => {
     faults.setFreeSpace(100);
     const outcome: unknown[] = [];
     begin('2', 1_000)((error) => outcome.push(error));
-    time.pass(5_000);
+    time.advance(5_000);
     expect([store.isDiskFull, outcome, visibleValues()]).to.deep.equal([true, [], ['1', '1']]);
     faults.setFreeSpace(10_000);
-    time.pass(1_000);
+    time.advance(1_000);
     expect([store.isDiskFull, outcome, visibleValues()]).to.deep.equal([false, [null], ['2', '2']]);
     expect(faults.free_bytes).to.be.lessThan(10_000);
   });
@@ -161,13 +161,13 @@ describe('simulated state store', () => {
     )((error) => {
       outcome = error?.code;
     });
-    time.pass(1_000);
+    time.advance(1_000);
     let closed = false;
     store.close(() => {
       closed = true;
     });
     expect([outcome, closed]).to.deep.equal(['none', false]);
-    time.pass(1_000);
+    time.advance(1_000);
     expect([outcome, closed]).to.deep.equal(['ENOSPC', true]);
   });
 
@@ -182,7 +182,7 @@ describe('simulated state store', () => {
     write.add(1, packRows(Array.from({ length: 100 }, (_, i) => [`${i}`, 'x'] as const)));
     runToCompletion<void>((done) => write.commit(null, done));
     store.drop(1, () => {});
-    time.pass(150);
+    time.advance(150);
     stores.crash({ random: xorshiftRandom(1) });
     store = open();
     expect(store.spaces()).to.deep.equal([1]);
@@ -199,7 +199,7 @@ describe('simulated state store', () => {
       store = open();
       const start = time.now();
       for (let i = 0; i < 20; i++) begin(`${i}`)(() => times.push(time.now() - start));
-      time.pass(5_000);
+      time.advance(5_000);
       return times;
     };
     expect(run()).to.deep.equal(run());

@@ -30,7 +30,7 @@ const violatedGuarantees = (...lines: readonly JournalRecord[]) =>
   checkLockHistory(mergeJournals([lines])).map(({ guarantee }) => guarantee);
 
 /** Client `a` holds the lock exclusively from 2 to 10 ms. */
-const FIRST_HOLD = [
+const CLIENT_A_HOLD_RECORDS = [
   requestRecord(1, 1, 'a', 'acquire'),
   responseRecord(1, 2, [5]),
   observationRecord(3, 'a'),
@@ -46,17 +46,17 @@ describe('lock checker of the soak test', () => {
       responseRecord(3, 12, [7]),
     ];
     expect(
-      violatedGuarantees(...FIRST_HOLD, ...handover, observationRecord(14, 'b'), observationRecord(20, 'b')),
+      violatedGuarantees(...CLIENT_A_HOLD_RECORDS, ...handover, observationRecord(14, 'b'), observationRecord(20, 'b')),
     ).to.deep.equal([]);
   });
 
   it("reports a mutual exclusion violation only if the intervals between two holders' observations of the lock overlap", () => {
     const next = [requestRecord(2, 4, 'b', 'acquire'), responseRecord(2, 9, [7])];
     expect(
-      violatedGuarantees(...FIRST_HOLD, ...next, observationRecord(10.5, 'b'), observationRecord(20, 'b')),
+      violatedGuarantees(...CLIENT_A_HOLD_RECORDS, ...next, observationRecord(10.5, 'b'), observationRecord(20, 'b')),
     ).to.deep.equal(['linearizability']);
     expect(
-      violatedGuarantees(...FIRST_HOLD, ...next, observationRecord(9.5, 'b'), observationRecord(20, 'b')),
+      violatedGuarantees(...CLIENT_A_HOLD_RECORDS, ...next, observationRecord(9.5, 'b'), observationRecord(20, 'b')),
     ).to.deep.equal(['exclusion', 'linearizability']);
   });
 
@@ -90,9 +90,9 @@ describe('lock checker of the soak test', () => {
   it('detects a fencing token that decreases or is granted twice', () => {
     const released = [requestRecord(2, 11, 'a', 'release'), responseRecord(2, 12)];
     const next = (token: number) => [requestRecord(3, 13, 'b', 'acquire'), responseRecord(3, 14, [token])];
-    expect(violatedGuarantees(...FIRST_HOLD, ...released, ...next(6))).to.deep.equal([]);
-    expect(violatedGuarantees(...FIRST_HOLD, ...released, ...next(4))).to.include('fencing');
-    expect(violatedGuarantees(...FIRST_HOLD, ...released, ...next(5))).to.include('fencing');
+    expect(violatedGuarantees(...CLIENT_A_HOLD_RECORDS, ...released, ...next(6))).to.deep.equal([]);
+    expect(violatedGuarantees(...CLIENT_A_HOLD_RECORDS, ...released, ...next(4))).to.include('fencing');
+    expect(violatedGuarantees(...CLIENT_A_HOLD_RECORDS, ...released, ...next(5))).to.include('fencing');
   });
 
   it('accepts a new holder after the previous holder was killed or its acquire was cancelled', () => {
@@ -102,7 +102,7 @@ describe('lock checker of the soak test', () => {
       observationRecord(5001, 'b'),
       observationRecord(5002, 'b'),
     ];
-    expect(violatedGuarantees(...FIRST_HOLD, ...next)).to.deep.equal([]);
+    expect(violatedGuarantees(...CLIENT_A_HOLD_RECORDS, ...next)).to.deep.equal([]);
     const cancelled = [requestRecord(1, 1, 'a', 'acquire'), responseRecord(1, 2, [], 'CANCELLED')];
     expect(violatedGuarantees(...cancelled, ...next)).to.deep.equal([]);
     expect(violatedGuarantees(requestRecord(1, 1, 'a', 'acquire'), ...next)).to.deep.equal([]);
@@ -111,7 +111,7 @@ describe('lock checker of the soak test', () => {
   it('prints only the part of the history around a violation', () => {
     const released = [requestRecord(2, 11, 'a', 'release'), responseRecord(2, 12)];
     const late = [requestRecord(3, 9000, 'b', 'acquire'), responseRecord(3, 9001, [4])];
-    const history = mergeJournals([[...FIRST_HOLD, ...released, ...late]]);
+    const history = mergeJournals([[...CLIENT_A_HOLD_RECORDS, ...released, ...late]]);
     const [first] = checkLockHistory(history);
     const text = first === undefined ? '' : formatExcerpt(history, first);
     expect(text).to.match(/^fencing: b was granted k with token 4 after a had token 5\n/);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { projectRoot } from '../../mutations/project-files.js';
 
-const VERSION = /^\d+\.\d+\.\d+\n$/;
+const VERSION_PATTERN = /^\d+\.\d+\.\d+\n$/;
 
 describe('executables in a source checkout', () => {
   const root = projectRoot();
@@ -15,7 +15,9 @@ describe('executables in a source checkout', () => {
     const cache = mkdtempSync(join(tmpdir(), 'concord-npx-'));
     try {
       const env = { ...process.env, npm_config_cache: cache, npm_config_offline: 'true' };
-      expect(execFileSync('npx', ['concord', '--version'], { cwd: root, env, encoding: 'utf8' })).to.match(VERSION);
+      expect(execFileSync('npx', ['concord', '--version'], { cwd: root, env, encoding: 'utf8' })).to.match(
+        VERSION_PATTERN,
+      );
     } finally {
       rmSync(cache, { recursive: true });
     }
@@ -24,6 +26,6 @@ describe('executables in a source checkout', () => {
   it('starts the node through /bin/sh, because `env` takes no options on Alpine', () => {
     const main = join(root, 'dist/node/main.js');
     expect(readFileSync(main, 'utf8')).to.match(/^#!\/bin\/sh\n/);
-    expect(execFileSync(main, ['--version'], { encoding: 'utf8' })).to.match(VERSION);
+    expect(execFileSync(main, ['--version'], { encoding: 'utf8' })).to.match(VERSION_PATTERN);
   });
 });

@@ -76,7 +76,7 @@ const SCRIPT_COMMANDS: Readonly<Record<string, (cluster: ScriptedCluster, args: 
   terms: (cluster, args) => forEachNode(cluster, args, (id) => cluster.reportPeerTerms(id)),
   repaired: (cluster, args) => forEachNode(cluster, args, (id) => cluster.completeRepair(id)),
   state: (cluster) => cluster.state(),
-  logs: (cluster) => cluster.logs(),
+  logs: (cluster) => cluster.formatLogs(),
 };
 
 /**

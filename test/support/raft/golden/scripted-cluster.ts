@@ -292,7 +292,7 @@ export class ScriptedCluster {
   }
 
   /** Returns one line per node with its log. For a node that is down, shows the log on its disk. */
-  logs(): string[] {
+  formatLogs(): string[] {
     return this.#nodes.map((machine) => {
       if (machine.multi === null) return `${machine.id} down: ${formatDiskLog(machine) || 'empty'}`;
       const { commit, durable } = this.#raftGroupOf(machine.id).view();

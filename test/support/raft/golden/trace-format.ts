@@ -20,13 +20,13 @@ export interface TracedState {
   readonly leader: NodeId;
   readonly commit: number;
   /** Index of the first entry in `log`. */
-  readonly first: number;
+  readonly firstIndex: number;
   readonly log: readonly string[];
 }
 
 export function captureState(group: RaftGroup): TracedState {
-  const { role, term, leader, commit, first } = group.view();
-  return { role, term, vote: group.vote, leader, commit, first, log: formatLogEntries(group) };
+  const { role, term, leader, commit, first: firstIndex } = group.view();
+  return { role, term, vote: group.vote, leader, commit, firstIndex, log: formatLogEntries(group) };
 }
 
 /** Describes the differences between two states of a replica, one per line. */
@@ -38,17 +38,17 @@ export function describeChanges(before: TracedState, after: TracedState): string
   if (after.vote !== before.vote && after.vote !== '') facts.push(`votes for ${after.vote}`);
   if (after.leader !== before.leader) facts.push(after.leader === '' ? 'leader unknown' : `leader ${after.leader}`);
   if (facts.length > 0) lines.push(facts.join(', '));
-  if (after.first !== before.first) lines.push(`compacts the log up to ${after.first - 1}`);
-  const retained = before.log.slice(after.first - before.first);
+  if (after.firstIndex !== before.firstIndex) lines.push(`compacts the log up to ${after.firstIndex - 1}`);
+  const retained = before.log.slice(after.firstIndex - before.firstIndex);
   let commonLength = 0;
   while (commonLength < retained.length && retained[commonLength] === after.log[commonLength]) commonLength++;
   if (commonLength < retained.length) lines.push(`truncates ${retained.slice(commonLength).join(', ')}`);
   if (commonLength < after.log.length) lines.push(`appends ${after.log.slice(commonLength).join(', ')}`);
-  const firstNewCommit = Math.max(before.commit + 1, after.first);
+  const firstNewCommit = Math.max(before.commit + 1, after.firstIndex);
   if (firstNewCommit > before.commit + 1) lines.push(`restores the state at ${firstNewCommit - 1}`);
   if (firstNewCommit <= after.commit)
     lines.push(
-      `commits and applies ${after.log.slice(firstNewCommit - after.first, after.commit - after.first + 1).join(', ')}`,
+      `commits and applies ${after.log.slice(firstNewCommit - after.firstIndex, after.commit - after.firstIndex + 1).join(', ')}`,
     );
   return lines;
 }

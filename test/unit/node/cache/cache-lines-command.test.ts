@@ -4,13 +4,13 @@ import { describe, it } from 'mocha';
 import { parseCacheAdminRequest } from '../../../../node/cache/admin-requests.js';
 import { createCommandContext, FakeCluster, runForResult } from '../../../support/tui/command-fakes.js';
 
-type LineRow = readonly [key: string, letter: string, version: number, backup: number];
+type CacheLineRow = readonly [key: string, letter: string, version: number, backup: number];
 
 /** Creates a `lines` handler for a fake node that caches these keys, in insertion order. */
 function createLinesHandler(keys: readonly string[]) {
-  const rows = keys.map((key): LineRow => [key, 'S', 1, 0]);
+  const rows = keys.map((key): CacheLineRow => [key, 'S', 1, 0]);
   return ({ argument }: { argument: Readonly<Record<string, unknown>> }) =>
-    parseCacheAdminRequest('lines', argument).response({ list: () => rows.values() } as never, '') as LineRow[];
+    parseCacheAdminRequest('lines', argument).response({ list: () => rows.values() } as never, '') as CacheLineRow[];
 }
 
 describe('the `lines` command with truncated responses', () => {

@@ -5,11 +5,11 @@ import { toProposal } from '../../../../node/replicas/replica.js';
 import { GroupsFixture } from '../../../support/node/groups-fixture.js';
 import { commandEnvelope } from '../../../support/services/test-replica.js';
 
-const MEMORY_BUDGET = 16 << 10;
+const MEMORY_BUDGET_BYTES = 16 << 10;
 
 describe('a Raft group whose checkpoints are stalled', () => {
   it('stops applying entries when its changed rows take half of the memory budget', () => {
-    const fixture = new GroupsFixture(['n1'], {}, 1, MEMORY_BUDGET);
+    const fixture = new GroupsFixture(['n1'], {}, 1, MEMORY_BUDGET_BYTES);
     fixture.makeLeader('n1', 'c');
     for (let i = 0; i < 500; i++) {
       fixture.openSession('n1', 600_000);
@@ -17,7 +17,7 @@ describe('a Raft group whose checkpoints are stalled', () => {
     }
     const { machine, applied, raft } = fixture.replica('n1', 'c');
     expect(applied).to.be.below(raft.commit);
-    expect(machine.dirtyBytes).to.be.within(MEMORY_BUDGET / 2, MEMORY_BUDGET / 2 + 256);
+    expect(machine.dirtyBytes).to.be.within(MEMORY_BUDGET_BYTES / 2, MEMORY_BUDGET_BYTES / 2 + 256);
   });
 });
 

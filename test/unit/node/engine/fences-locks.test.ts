@@ -24,7 +24,7 @@ interface FencedAcquireOptions {
 /** The coordination group `c` with a few open sessions. Tracks each session's sequence number. */
 class LockFixture {
   readonly group: CoordinationMachine = createCoordinationMachine();
-  readonly c = new TestReplica(this.group.machine);
+  readonly replica = new TestReplica(this.group.machine);
   /** IDs of the open sessions. */
   readonly sessions: number[];
   readonly #sequenceBySession = new Map<number, number>();
@@ -38,37 +38,37 @@ class LockFixture {
     const { wait_ms = 0, hold_ms = 0, delay_ms = 0, fence = '' } = options;
     const requested = locks.map((name): [string, number] => [name, mode]);
     const argument: ArgumentOf<'lock.acquire'> = [1, requested, wait_ms, hold_ms, delay_ms, 0, ''];
-    return this.c.run(session, this.#nextSequence(session), 'lock.acquire', argument, { fence });
+    return this.replica.run(session, this.#nextSequence(session), 'lock.acquire', argument, { fence });
   }
 
   release(session: number, lock: string) {
-    return this.c.run(session, this.#nextSequence(session), 'lock.release', [1, lock, 0, 0]);
+    return this.replica.run(session, this.#nextSequence(session), 'lock.release', [1, lock, 0, 0]);
   }
 
   convert(session: number, lock: string, mode: number, wait_ms = 0) {
-    return this.c.run(session, this.#nextSequence(session), 'lock.convert', [1, lock, mode, wait_ms, 0]);
+    return this.replica.run(session, this.#nextSequence(session), 'lock.convert', [1, lock, mode, wait_ms, 0]);
   }
 
   findLock(session: number, lock: string, fence: string) {
-    return this.c.run(session, this.#nextSequence(session), 'lock.find', [lock], { fence });
+    return this.replica.run(session, this.#nextSequence(session), 'lock.find', [lock], { fence });
   }
 
   /** Expires a session and opens a new session in its slot. */
   replaceSession(session: number): void {
-    this.c.apply(encodeExpireEntry([session]));
+    this.replica.apply(encodeExpireEntry([session]));
     this.sessions[this.sessions.indexOf(session)] = this.#openSession();
   }
 
   /** Returns [session, lock, token] for every current hold. */
   currentHolds(): [number, string, number][] {
-    const rows = this.c.query('lock.list', ['*', 0, 500]) as [string, number, number, number, number, number[]][];
+    const rows = this.replica.query('lock.list', ['*', 0, 500]) as [string, number, number, number, number, number[]][];
     return rows.flatMap(([name, token, , , , sessions]) =>
       sessions.map((session): [number, string, number] => [session, name, token]),
     );
   }
 
   #openSession(): number {
-    return responseOf(this.c.apply(openSessionEntry('cli', 10_000)).outcome) as number;
+    return responseOf(this.replica.apply(openSessionEntry('cli', 10_000)).outcome) as number;
   }
 
   #nextSequence(session: number): number {
@@ -78,7 +78,7 @@ class LockFixture {
   }
 }
 
-const tokenOf = (outcome: unknown) => (outcome as [[string, number, number]])[0][2];
+const grantedTokenOf = (outcome: unknown) => (outcome as [[string, number, number]])[0][2];
 
 describe('fencing in the coordination group', () => {
   let fixture: LockFixture;
@@ -95,30 +95,30 @@ describe('fencing in the coordination group', () => {
     responseOf(fixture.acquire(session, [lock], X, { fence }).outcome);
 
   it("accepts the current holder's token, and rejects a previous holder's token", () => {
-    const first = tokenOf(acquireExclusive(a, 'guard'));
+    const first = grantedTokenOf(acquireExclusive(a, 'guard'));
     expect(acquireExclusive(a, 'data', `guard:${first}`)).to.be.an('array');
     fixture.release(a, 'guard');
-    const second = tokenOf(acquireExclusive(b, 'guard'));
+    const second = grantedTokenOf(acquireExclusive(b, 'guard'));
     expect(responseOf(fixture.findLock(b, 'data', `guard:${second}`).outcome), 'a fenced read').to.be.an('array');
     expect(responseOf(fixture.findLock(a, 'data', `guard:${first}`).outcome)).to.equal('FENCED');
     expect(acquireExclusive(a, 'more', `guard:${first}`)).to.equal('FENCED');
   });
 
   it('rejects a token that is lower than all held tokens, even if no newer token of its lock was seen', () => {
-    const first = tokenOf(acquireExclusive(a, 'guard'));
+    const first = grantedTokenOf(acquireExclusive(a, 'guard'));
     fixture.release(a, 'guard');
     acquireExclusive(b, 'data');
     expect(acquireExclusive(a, 'more', `guard:${first}`)).to.equal('FENCED');
   });
 
   it('rejects all waiters with a stale token together, so that removing one does not grant the lock to another', () => {
-    const fenced = { wait_ms: 1000, fence: `guard:${tokenOf(acquireExclusive(a, 'guard'))}` };
+    const fenced = { wait_ms: 1000, fence: `guard:${grantedTokenOf(acquireExclusive(a, 'guard'))}` };
     fixture.acquire(other, ['data'], S);
     // Both sessions wait for `data` with the same fence. Session b waits only because it must not overtake session a.
     expect(responseOf(fixture.acquire(a, ['data'], X, fenced).outcome)).to.equal('PENDING');
     expect(responseOf(fixture.acquire(b, ['data'], S, fenced).outcome)).to.equal('PENDING');
     fixture.release(a, 'guard');
-    const next = tokenOf(acquireExclusive(other, 'guard'));
+    const next = grantedTokenOf(acquireExclusive(other, 'guard'));
     const { settled } = fixture.findLock(other, 'data', `guard:${next}`);
     expect(settled.map(({ session, outcome }) => [session, responseOf(outcome)])).to.deep.equal([
       [a, 'FENCED'],
@@ -128,12 +128,12 @@ describe('fencing in the coordination group', () => {
   });
 
   it('grants the lock to the next waiter when a waiter with a stale token is rejected', () => {
-    const fenced = { wait_ms: 1000, fence: `guard:${tokenOf(acquireExclusive(a, 'guard'))}` };
+    const fenced = { wait_ms: 1000, fence: `guard:${grantedTokenOf(acquireExclusive(a, 'guard'))}` };
     fixture.acquire(other, ['data'], S);
     fixture.acquire(a, ['data'], X, fenced);
     expect(responseOf(fixture.acquire(b, ['data'], S, { wait_ms: 1000 }).outcome)).to.equal('PENDING');
     fixture.release(a, 'guard');
-    const next = tokenOf(acquireExclusive(other, 'guard'));
+    const next = grantedTokenOf(acquireExclusive(other, 'guard'));
     const { settled } = fixture.findLock(other, 'data', `guard:${next}`);
     const outcomes = new Map(settled.map(({ session, outcome }) => [session, responseOf(outcome)]));
     expect(outcomes.get(a)).to.equal('FENCED');
@@ -152,7 +152,7 @@ type LockAction = {
 const LOCK_NAMES = ['k1', 'k2', 'k3', 'k4'];
 const SESSION_COUNT = 5;
 
-const lockActions = fc.array(
+const anyLockActions = fc.array(
   fc.record({
     do: fc.constantFrom<LockAction['do'][]>(
       'acquire',
@@ -175,7 +175,7 @@ describe('token low-water mark computed by the lock service', () => {
   it("never causes a shard to reject a current holder's token, however late the shard receives the mark", () => {
     let checked = 0;
     fc.assert(
-      fc.property(lockActions, fc.array(fc.nat(8), { minLength: 60, maxLength: 60 }), (list, delays) => {
+      fc.property(anyLockActions, fc.array(fc.nat(8), { minLength: 60, maxLength: 60 }), (list, delays) => {
         const fixture = new LockFixture(SESSION_COUNT);
         const s0 = new TestReplica(createShardMachine('s0'));
         const floors: number[] = [];
@@ -187,9 +187,9 @@ describe('token low-water mark computed by the lock service', () => {
             fixture.acquire(session, [lock], mode, { wait_ms: 50, hold_ms: mode === 2 ? 100 : 0, delay_ms: 40 });
           else if (action === 'release') fixture.release(session, lock);
           else if (action === 'convert') fixture.convert(session, lock, mode, 50);
-          else if (action === 'wait') fixture.c.advance(30);
+          else if (action === 'wait') fixture.replica.advance(30);
           else fixture.replaceSession(session);
-          floors.push(fixture.group.locks.lowestHeldToken(fixture.c.index));
+          floors.push(fixture.group.locks.lowestHeldToken(fixture.replica.index));
           // The shard receives a recent low-water mark, not always the newest.
           s0.apply(encodeTokenFloorEntry(floors[Math.max(0, i - (delays[i] ?? 0))] ?? 0));
           for (const [, name, token] of fixture.currentHolds()) {

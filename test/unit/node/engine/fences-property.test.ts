@@ -22,7 +22,7 @@ const sessionOf = (holder: number) => 11 + holder;
  */
 type HolderAction = { readonly do: 'step' | 'repeat' | 'lurk' | 'floor'; readonly holder: number };
 
-const holderActions = fc.array(
+const anyHolderActions = fc.array(
   fc.record({
     do: fc.constantFrom<HolderAction['do'][]>('step', 'step', 'step', 'step', 'repeat', 'lurk', 'floor'),
     holder: fc.nat(HOLDER_COUNT - 1),
@@ -32,9 +32,9 @@ const holderActions = fc.array(
 
 /** The values in the queue at the end, the number of successful writes, and how many values a blocked dequeue took. */
 interface FencingRunResult {
-  readonly values: readonly number[];
-  readonly written: number;
-  readonly stolen: number;
+  readonly queuedValues: readonly number[];
+  readonly acceptedWriteCount: number;
+  readonly staleDeliveryCount: number;
 }
 
 /** Runs the steps on a real shard state machine. `fenced` selects which commands carry a fencing token. */
@@ -49,8 +49,8 @@ function runSteps(
   const sizesRead = new Map<number, number>();
   /** Holders that are blocked in a dequeue, and therefore take no further steps. */
   const blockedHolders = new Set<number>();
-  let written = 0;
-  let stolen = 0;
+  let acceptedWriteCount = 0;
+  let staleDeliveryCount = 0;
   let floor = 0;
 
   const run = (holder: number, send: (lane: number) => void) => {
@@ -78,8 +78,8 @@ function runSteps(
       const { outcome, settled } = s0.run(session, lane, 'queue.enqueue', [encodedValue(known)], {
         fence: fence(holder, fenced.writes),
       });
-      stolen += settled.filter((waiter) => waiter.outcome.form === 'result').length;
-      if (outcome?.form === 'result' && s0.query('queue.size', []) !== before) written++;
+      staleDeliveryCount += settled.filter((waiter) => waiter.outcome.form === 'result').length;
+      if (outcome?.form === 'result' && s0.query('queue.size', []) !== before) acceptedWriteCount++;
       sizesRead.delete(holder);
     });
   };
@@ -100,27 +100,27 @@ function runSteps(
       s0.apply(encodeTokenFloorEntry(floor));
     }
   }
-  const values: number[] = [];
+  const queuedValues: number[] = [];
   for (let lane = 1; ; lane++) {
     const message = s0.execute(99, lane, 'queue.dequeue', [0]);
-    if (!Array.isArray(message)) return { values, written, stolen };
-    values.push(decode(message[1] as Buffer) as number);
+    if (!Array.isArray(message)) return { queuedValues, acceptedWriteCount, staleDeliveryCount };
+    queuedValues.push(decode(message[1] as Buffer) as number);
   }
 }
 
 /** Returns true if each value equals its position, which means that every writer had seen all earlier writes. */
-function hasNoLostUpdate({ values }: FencingRunResult): boolean {
-  return values.every((value, i) => value === i);
+function hasNoLostUpdate({ queuedValues }: FencingRunResult): boolean {
+  return queuedValues.every((value, i) => value === i);
 }
 
 describe('successive lock holders that use fencing tokens', () => {
   it('lose no update, even if commands arrive late, repeatedly or after the lock was lost', () => {
     let updates = 0;
     fc.assert(
-      fc.property(holderActions, (list) => {
+      fc.property(anyHolderActions, (list) => {
         const result = runSteps(list, { reads: true, writes: true });
-        expect(result.values).to.deep.equal(result.values.map((_, i) => i));
-        updates += result.written;
+        expect(result.queuedValues).to.deep.equal(result.queuedValues.map((_, i) => i));
+        updates += result.acceptedWriteCount;
       }),
       { numRuns: 1000 },
     );
@@ -134,7 +134,7 @@ describe('successive lock holders that use fencing tokens', () => {
   ] as const)
     it(`can lose updates if ${name}, which shows that the property test detects lost updates`, () => {
       const found = fc.check(
-        fc.property(holderActions, (list) => hasNoLostUpdate(runSteps(list, fenced))),
+        fc.property(anyHolderActions, (list) => hasNoLostUpdate(runSteps(list, fenced))),
         { numRuns: 1000 },
       );
       expect(found.failed).to.equal(true);
@@ -143,7 +143,7 @@ describe('successive lock holders that use fencing tokens', () => {
   it('receive no value from a blocked dequeue once they have lost the lock', () => {
     let writeCount = 0;
     fc.assert(
-      fc.property(holderActions, (list) => {
+      fc.property(anyHolderActions, (list) => {
         // The first holder blocks at the start, and all other steps are by later holders.
         const firstHolderBlocks: HolderAction = { do: 'lurk', holder: 0 };
         const result = runSteps(
@@ -153,8 +153,8 @@ describe('successive lock holders that use fencing tokens', () => {
             writes: true,
           },
         );
-        expect(result.stolen).to.equal(0);
-        writeCount += result.written;
+        expect(result.staleDeliveryCount).to.equal(0);
+        writeCount += result.acceptedWriteCount;
       }),
       { numRuns: 300 },
     );

@@ -8,8 +8,8 @@ import { createShardMachine } from '../../../../node/state-machine/create-machin
 
 /** The wall-clock time at cluster time 0. */
 const START_WALL_TIME = 1_700_000_000_000;
-const HOUR = 3_600_000;
-const YEAR = 365 * 24 * HOUR;
+const HOUR_MS = 3_600_000;
+const YEAR_MS = 365 * 24 * HOUR_MS;
 
 describe('wall-clock timeline of a Raft group', () => {
   let timeline: WallClockTimeline;
@@ -43,8 +43,8 @@ describe('wall-clock timeline of a Raft group', () => {
 
   it('includes cluster downtime, during which cluster time does not advance', () => {
     applyTimestamp(1000, START_WALL_TIME);
-    applyTimestamp(1100, START_WALL_TIME + 8 * HOUR);
-    expect([timeline.dateAt(1100), timeline.lastJumpIndex]).to.deep.equal([1000 + 8 * HOUR, 2]);
+    applyTimestamp(1100, START_WALL_TIME + 8 * HOUR_MS);
+    expect([timeline.dateAt(1100), timeline.lastJumpIndex]).to.deep.equal([1000 + 8 * HOUR_MS, 2]);
     expect(timeline.clusterTimeOf(timeline.dateAt(1100) + 50)).to.equal(1150);
   });
 
@@ -65,12 +65,12 @@ describe('wall-clock timeline of a Raft group', () => {
 
   it('ignores a forward jump that is flagged as a clock correction, and any backward jump of more than an hour', () => {
     applyTimestamp(0, START_WALL_TIME);
-    applyTimestamp(1000, START_WALL_TIME + 24 * HOUR, true);
+    applyTimestamp(1000, START_WALL_TIME + 24 * HOUR_MS, true);
     expect(timeline.dateAt(1000)).to.equal(1000);
     applyPlainEntry(2000);
-    applyTimestamp(2000, START_WALL_TIME - HOUR);
+    applyTimestamp(2000, START_WALL_TIME - HOUR_MS);
     expect(timeline.dateAt(2000)).to.equal(2000);
-    applyTimestamp(3000, START_WALL_TIME - HOUR + 1000);
+    applyTimestamp(3000, START_WALL_TIME - HOUR_MS + 1000);
     expect(timeline.dateAt(3000)).to.equal(3000);
   });
 
@@ -78,16 +78,16 @@ describe('wall-clock timeline of a Raft group', () => {
     applyTimestamp(0, START_WALL_TIME);
     applyTimestamp(1000, 0);
     expect(timeline.dateAt(5000)).to.equal(5000);
-    applyTimestamp(5000, START_WALL_TIME + HOUR);
+    applyTimestamp(5000, START_WALL_TIME + HOUR_MS);
     expect(timeline.dateAt(5000), 'deadlines set while the time was unknown must not fire early').to.equal(5000);
-    applyTimestamp(6000, START_WALL_TIME + 2 * HOUR);
-    expect(timeline.dateAt(6000)).to.equal(5000 + HOUR);
+    applyTimestamp(6000, START_WALL_TIME + 2 * HOUR_MS);
+    expect(timeline.dateAt(6000)).to.equal(5000 + HOUR_MS);
   });
 
   it('predicts the wall-clock time of the next entry without changing its own state', () => {
     applyTimestamp(0, START_WALL_TIME);
-    expect([timeline.previewDate(100, 0, START_WALL_TIME + HOUR), timeline.previewDate(100, 0, 0)]).to.deep.equal([
-      HOUR,
+    expect([timeline.previewDate(100, 0, START_WALL_TIME + HOUR_MS), timeline.previewDate(100, 0, 0)]).to.deep.equal([
+      HOUR_MS,
       100,
     ]);
     expect(timeline.dateAt(100)).to.equal(100);
@@ -96,11 +96,11 @@ describe('wall-clock timeline of a Raft group', () => {
   it('is monotonic for any clock readings, and converts a future wall-clock time to the exact cluster time', () => {
     const wall = fc.oneof(
       fc.nat(4 * START_WALL_TIME),
-      fc.integer({ min: START_WALL_TIME - 2 * HOUR, max: START_WALL_TIME + 2 * HOUR }),
+      fc.integer({ min: START_WALL_TIME - 2 * HOUR_MS, max: START_WALL_TIME + 2 * HOUR_MS }),
     );
-    const step = fc.record({ counted: fc.nat(HOUR), wall: fc.option(wall), set: fc.boolean() });
+    const step = fc.record({ counted: fc.nat(HOUR_MS), wall: fc.option(wall), set: fc.boolean() });
     fc.assert(
-      fc.property(fc.array(step), fc.nat(HOUR), (steps, ahead) => {
+      fc.property(fc.array(step), fc.nat(HOUR_MS), (steps, ahead) => {
         const subject = new WallClockTimeline(new Tables());
         let time = 0;
         let date = 0;
@@ -119,7 +119,7 @@ describe('wall-clock timeline of a Raft group', () => {
   });
 
   it('matches real time exactly if the clocks are accurate', () => {
-    const step = fc.record({ stopped: fc.nat(HOUR), counted: fc.nat(HOUR) });
+    const step = fc.record({ stopped: fc.nat(HOUR_MS), counted: fc.nat(HOUR_MS) });
     fc.assert(
       fc.property(fc.array(step), (steps) => {
         const subject = new WallClockTimeline(new Tables());
@@ -164,8 +164,8 @@ describe('wall-clock timeline of a Raft group', () => {
 
   it('follows the slowest wall clock if cluster time is driven by a faster clock', () => {
     timeline.applyTimestamp(START_WALL_TIME, false, 0, { index: 1, term: 1, time: 0 }, 2000);
-    timeline.applyTimestamp(START_WALL_TIME + HOUR, false, 0, { index: 2, term: 1, time: HOUR + 3000 }, 5000);
-    expect(timeline.dateAt(HOUR + 3000)).to.equal(HOUR);
+    timeline.applyTimestamp(START_WALL_TIME + HOUR_MS, false, 0, { index: 2, term: 1, time: HOUR_MS + 3000 }, 5000);
+    expect(timeline.dateAt(HOUR_MS + 3000)).to.equal(HOUR_MS);
   });
 
   it('restores the clock uncertainty from stored rows', () => {
@@ -188,13 +188,13 @@ describe('wall-clock timeline of a Raft group', () => {
     const machine = createShardMachine('s0', tables);
     const apply = (bytes: Buffer, time: number) => machine.applyEntry(bytes, { index: ++index, term: 1, time });
     apply(encodeTimestampEntry(START_WALL_TIME, false), 0);
-    apply(encodeTimestampEntry(START_WALL_TIME + YEAR, false), 10);
+    apply(encodeTimestampEntry(START_WALL_TIME + YEAR_MS, false), 10);
     apply(encodeTickEntry(), 20);
-    expect(machine.timeline.dateAt(machine.time)).to.equal(YEAR + 10);
+    expect(machine.timeline.dateAt(machine.time)).to.equal(YEAR_MS + 10);
     expect([machine.ignoredEntries, machine.rowsVersion]).to.deep.equal([0, 4]);
     const copy = createShardMachine('s0');
     for (const [key, value] of tables.rows()) copy.loadRow(key, value);
     copy.onRestored(machine.time);
-    expect(copy.timeline.dateAt(30)).to.equal(YEAR + 20);
+    expect(copy.timeline.dateAt(30)).to.equal(YEAR_MS + 20);
   });
 });

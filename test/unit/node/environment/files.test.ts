@@ -103,7 +103,7 @@ describe('simulated disk', () => {
     start((error, value) => {
       outcome = error ? error.code : value;
     });
-    time.pass(0);
+    time.advance(0);
     return outcome;
   }
   function open(path: string, durable = false): File {
@@ -243,9 +243,9 @@ describe('simulated disk', () => {
     file.sync(() => {
       synced = true;
     });
-    time.pass(49);
+    time.advance(49);
     crash('lost');
-    time.pass(50);
+    time.advance(50);
     expect(synced).to.equal(false);
     expect(disk.contents('/a').toString()).to.equal('');
   });
@@ -256,7 +256,7 @@ describe('simulated disk', () => {
     write(file, 0, 'synced');
     disk.faults.slow({ operation: 'sync', ms: 50 });
     file.write(0, Buffer.from('SYN'), () => {});
-    time.pass(49);
+    time.advance(49);
     crash('lost');
     expect(disk.contents('/a').toString()).to.equal('synced');
   });
@@ -278,7 +278,7 @@ describe('simulated disk', () => {
     file.sync(() => {
       at = time.now();
     });
-    time.pass(100);
+    time.advance(100);
     expect(at).to.equal(50);
   });
 
@@ -367,7 +367,7 @@ describe('simulated disk', () => {
     const data = Buffer.from('mine');
     open('/a').write(0, data, () => {});
     data[0] = 0;
-    expect(() => time.settle()).to.throw(/buffer of a write to \/a was modified/);
+    expect(() => time.runAllDeferred()).to.throw(/buffer of a write to \/a was modified/);
   });
 
   it('throws if a file is closed while another call on it is in progress', () => {

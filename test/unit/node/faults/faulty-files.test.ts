@@ -40,7 +40,7 @@ describe('disk fault injection', () => {
     start((error) => {
       outcome = error?.code ?? 'none';
     });
-    time.pass(ms);
+    time.advance(ms);
     return outcome;
   }
   function openFile(path: string, durable = false): File {
@@ -48,7 +48,7 @@ describe('disk fault injection', () => {
     files.open(path, { create: true, durable }, (_, openedFile) => {
       file = openedFile;
     });
-    time.pass(0);
+    time.advance(0);
     if (file === null) throw new Error(`no ${path}`);
     return file;
   }
@@ -82,9 +82,9 @@ describe('disk fault injection', () => {
         expect(error).to.equal(null);
         done++;
       });
-      time.pass(9);
+      time.advance(9);
       expect(done).to.equal(0);
-      time.pass(1);
+      time.advance(1);
       expect(done).to.equal(1);
     }
     expect(write(file, 0, 'x')).to.equal('none');

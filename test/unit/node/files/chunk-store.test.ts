@@ -29,7 +29,7 @@ class ChunkStoreFixture {
 
   constructor() {
     makeDurableDirectory(this.disk.mount(), dirname(PACK_DIRECTORY), () => {});
-    this.time.settle();
+    this.time.runAllDeferred();
     this.store = this.#open();
   }
 
@@ -37,7 +37,7 @@ class ChunkStoreFixture {
   #open(): ChunkStore {
     const files = this.disk.mount();
     files.syncDirectory(dirname(PACK_DIRECTORY), () => {});
-    this.time.settle();
+    this.time.runAllDeferred();
     return new ChunkStore(files, PACK_DIRECTORY, this.time);
   }
 
@@ -52,7 +52,7 @@ class ChunkStoreFixture {
     this.store.read(createChunk(number, length).name, (error, data) => {
       result = error === null ? data : (error.code ?? '?');
     });
-    this.time.settle();
+    this.time.runAllDeferred();
     return result;
   }
 
@@ -60,7 +60,7 @@ class ChunkStoreFixture {
   restart(powerLossSeed?: number): void {
     if (powerLossSeed === undefined) this.disk.kill();
     else this.disk.crash({ random: xorshiftRandom(powerLossSeed) });
-    this.time.settle();
+    this.time.runAllDeferred();
     this.store = this.#open();
   }
 
@@ -72,9 +72,9 @@ class ChunkStoreFixture {
 /** Creates a store with one pack file of 100 chunks, of which only chunks 0 to 9 and 20 to 29 are still needed. */
 function createMostlyRemovedPack(): ChunkStoreFixture {
   const fixture = new ChunkStoreFixture();
-  fixture.time.settle();
+  fixture.time.runAllDeferred();
   for (let i = 0; i < 100; i++) fixture.write(i);
-  fixture.time.settle();
+  fixture.time.runAllDeferred();
   for (let i = 10; i < 100; i++) if (i < 20 || i >= 30) fixture.store.remove(createChunk(i).name);
   return fixture;
 }
@@ -116,7 +116,7 @@ describe('the chunk store', () => {
             durable.delete(name);
             fixture.store.remove(name);
           } else if ('tidy' in action) fixture.store.compact();
-          else if ('pass' in action) for (let i = 0; i < action.pass; i++) fixture.time.step();
+          else if ('pass' in action) for (let i = 0; i < action.pass; i++) fixture.time.runOneDeferred();
           else if ('remove' in action) {
             const { name } = createChunk(action.remove, action.length);
             durable.delete(name);
@@ -125,14 +125,14 @@ describe('the chunk store', () => {
             fixture.restart('crash' in action ? action.crash : undefined);
         }
         fixture.restart(7);
-        fixture.time.settle();
+        fixture.time.runAllDeferred();
         for (const [name, data] of known) {
           let read: Buffer | null | undefined;
           fixture.store.read(name, (error, found) => {
             expect(error).to.equal(null);
             read = found;
           });
-          fixture.time.settle();
+          fixture.time.runAllDeferred();
           if (durable.has(name)) expect(read?.equals(data)).to.equal(true);
           else if (read != null) expect(matchesChunkHash(name, read)).to.equal(true);
         }
@@ -149,7 +149,7 @@ describe('the chunk store', () => {
         .reduce((bytes, file) => bytes + fixture.disk.contents(`${PACK_DIRECTORY}/${file}`).length, 0);
     let data = Buffer.alloc(20_000, 'a');
     fixture.store.write(chunkHashOf(data), data, () => {});
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     const before = usedBytes();
     const lines = 255;
     for (let i = 0; i < lines; i++) {
@@ -157,7 +157,7 @@ describe('the chunk store', () => {
       const grown = Buffer.concat([data, line]);
       const growth = { parent: chunkHashOf(data), parentBytes: data.length };
       fixture.store.writeAppended(chunkHashOf(grown), growth, line, (error) => expect(error).to.equal(null));
-      fixture.time.settle();
+      fixture.time.runAllDeferred();
       data = grown;
     }
     // Most of the space per append goes to the chunk's name, which is longer than the appended line.
@@ -168,31 +168,31 @@ describe('the chunk store', () => {
     fixture.store.read(chunkHashOf(data), (_, found) => {
       read = [found?.equals(data), fixture.time.now() - start_ms];
     });
-    fixture.time.pass(100);
+    fixture.time.advance(100);
     // The chunk has nine fragments and eight are read concurrently, so the read takes two rounds of 1 ms.
     expect(read).to.deep.equal([true, 2]);
   });
 
   it('writes concurrent chunks to one pack with a shared sync', () => {
     const fixture = new ChunkStoreFixture();
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     let written = 0;
     for (let i = 0; i < 64; i++) fixture.write(i, 1000, () => written++);
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect([written, fixture.packFileNames()]).to.deep.equal([64, ['1']]);
   });
 
   it('deletes a pack with no needed chunks, and compacts a pack that is mostly garbage', () => {
     const fixture = new ChunkStoreFixture();
     for (let i = 0; i < 10; i++) fixture.write(i);
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     for (let i = 0; i < 9; i++) fixture.store.remove(createChunk(i).name);
     expect(fixture.packFileNames()).to.deep.equal(['1']);
     fixture.store.compact();
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect([fixture.packFileNames(), fixture.read(9)]).to.deep.equal([['2'], createChunk(9).data]);
     fixture.store.remove(createChunk(9).name);
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect(fixture.packFileNames()).to.deep.equal([]);
   });
 
@@ -200,12 +200,12 @@ describe('the chunk store', () => {
     const fixture = new ChunkStoreFixture();
     for (let i = 0; i < 300; i++) {
       fixture.write(i, 100);
-      fixture.time.settle();
+      fixture.time.runAllDeferred();
     }
     expect(fixture.packFileNames().length).to.be.below(100);
     for (let i = 300; i < 3000; i++) {
       fixture.write(i, 100);
-      fixture.time.settle();
+      fixture.time.runAllDeferred();
     }
     const packs = Number(fixture.packFileNames().sort((a, b) => Number(b) - Number(a))[0]);
     expect([packs < 3200, fixture.packFileNames().length < 100]).to.deep.equal([true, true]);
@@ -218,7 +218,7 @@ describe('the chunk store', () => {
     // Chunks 0 to 9 and 20 to 29 need one read each. Any further read fails.
     fixture.disk.faults.fail({ operation: 'read', path: PACK_DIRECTORY, code: 'EIO', skip: 2, times: 100 });
     fixture.store.compact();
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     fixture.disk.faults.heal();
     expect(fixture.packFileNames()).to.deep.equal(['2']);
     for (const i of [0, 9, 20, 29]) expect(fixture.read(i)).to.deep.equal(createChunk(i).data);
@@ -235,7 +235,7 @@ describe('the chunk store', () => {
       const fixture = createMostlyRemovedPack();
       injectFault(fixture);
       fixture.store.compact();
-      fixture.time.settle();
+      fixture.time.runAllDeferred();
       return Array.from({ length: 100 }, (_, i) => i).filter(
         (i) => fixture.store.locate(createChunk(i).name)?.file === '1',
       );
@@ -252,23 +252,23 @@ describe('the chunk store', () => {
   it('detects a corrupt chunk on read, and allows it to be rewritten', () => {
     const fixture = new ChunkStoreFixture();
     for (const i of [1, 2]) fixture.write(i);
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     const { file = '', offset = 0 } = fixture.store.locate(createChunk(1).name) ?? {};
     fixture.disk.flipBit(`${PACK_DIRECTORY}/${file}`, 8 * offset + 100);
     expect([fixture.read(1), fixture.read(2)]).to.deep.equal(['ROT', createChunk(2).data]);
     fixture.write(1);
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect(fixture.read(1)).to.deep.equal(createChunk(1).data);
   });
 
   it('rejects writes while the disk is full or nearly full, and leaves no partial pack', () => {
     const fixture = new ChunkStoreFixture();
     fixture.write(1);
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     fixture.disk.faults.setFreeSpace(200_000_000);
     const codes: string[] = [];
     for (const i of [2, 3]) fixture.write(i, 1000, (code) => codes.push(code));
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect([codes, fixture.packFileNames(), fixture.read(1)]).to.deep.equal([
       ['ENOSPC', 'ENOSPC'],
       ['1'],
@@ -277,21 +277,21 @@ describe('the chunk store', () => {
     fixture.disk.faults.fail({ operation: 'write', path: PACK_DIRECTORY, code: 'ENOSPC' });
     fixture.disk.faults.setFreeSpace(1e9);
     fixture.write(4, 1000, (code) => codes.push(code));
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect([codes.at(-1), fixture.packFileNames()]).to.deep.equal(['ENOSPC', ['1']]);
     fixture.write(2, 1000, (code) => codes.push(code));
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect([codes.at(-1), fixture.read(2)]).to.deep.equal(['', createChunk(2).data]);
   });
 
   it('compacts a mostly removed pack even if the disk is nearly full', () => {
     const fixture = new ChunkStoreFixture();
     for (let i = 0; i < 10; i++) fixture.write(i);
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     fixture.disk.faults.setFreeSpace(200_000_000);
     for (let i = 1; i < 10; i++) fixture.store.remove(createChunk(i).name);
     fixture.store.compact();
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect([fixture.packFileNames(), fixture.read(0)]).to.deep.equal([['2'], createChunk(0).data]);
   });
 
@@ -302,16 +302,16 @@ describe('the chunk store', () => {
         const fixture = new ChunkStoreFixture();
         for (let i = 1; i <= 3; i++) {
           fixture.write(i);
-          fixture.time.settle();
+          fixture.time.runAllDeferred();
         }
         fixture.disk.faults.fail({ operation, path: PACK_DIRECTORY, code: 'EMFILE', skip, times: 3 });
         fixture.restart();
-        fixture.time.pass(5000);
+        fixture.time.advance(5000);
         fixture.disk.faults.heal();
         const codes: string[] = [];
         for (let i = 4; i <= 6; i++) {
           fixture.write(i, 1000, (code) => codes.push(code));
-          fixture.time.settle();
+          fixture.time.runAllDeferred();
         }
         fixture.restart();
         const missing = [1, 2, 3, 4, 5, 6].filter((i) => !Buffer.isBuffer(fixture.read(i)));
@@ -323,7 +323,7 @@ describe('the chunk store', () => {
     const fixture = new ChunkStoreFixture();
     for (let i = 1; i <= 5; i++) {
       fixture.write(i);
-      fixture.time.settle();
+      fixture.time.runAllDeferred();
     }
     fixture.disk.flipBit(`${PACK_DIRECTORY}/1`, 100);
     fixture.restart();
@@ -335,15 +335,15 @@ describe('the chunk store', () => {
     for (let steps = 0; steps < 60; steps++) {
       const fixture = new ChunkStoreFixture();
       for (let i = 0; i < 40; i++) fixture.write(i);
-      fixture.time.settle();
+      fixture.time.runAllDeferred();
       for (let i = 0; i < 39; i += i === 20 ? 2 : 1) fixture.store.remove(createChunk(i).name);
       fixture.store.compact();
-      for (let i = 0; i < steps; i++) fixture.time.step();
+      for (let i = 0; i < steps; i++) fixture.time.runOneDeferred();
       let files: string[] | null = null;
       fixture.store.close(() => {
         files = fixture.packFileNames();
       });
-      fixture.time.settle();
+      fixture.time.runAllDeferred();
       expect([files, fixture.disk.openFiles]).to.deep.equal([fixture.packFileNames(), 0]);
     }
   });

@@ -40,7 +40,7 @@ function createAppender(chunks: FakeChunkStore): Appender {
 }
 
 /** Builds the stored version of a file. `hasState` adds the incremental hash state that only appends record. */
-function versionOf(data: Buffer, hasState: boolean): VersionRow {
+function versionRowOf(data: Buffer, hasState: boolean): VersionRow {
   const isLong = data.length > CHUNK_BYTES;
   const state = new ResumableSha256();
   state.add(data.subarray(0, data.length - (data.length % CHUNK_BYTES)));
@@ -71,9 +71,9 @@ describe('server-side file append', () => {
           // Simulates another node or a restarted node, which has no cached hash state.
           if (isNew) appender = createAppender(chunks);
           const added = pseudoRandomBytes(more, more);
-          const before = data.length === 0 ? undefined : versionOf(data, true);
+          const before = data.length === 0 ? undefined : versionRowOf(data, true);
           data = Buffer.concat([data, added]);
-          const { root, size, sha256: fileHash, hashState } = versionOf(data, true);
+          const { root, size, sha256: fileHash, hashState } = versionRowOf(data, true);
           appender.append(before, added, (error, appended) => {
             expect(error).to.equal(null);
             expect(appended).to.include({ root, size, sha256: fileHash, hashState });
@@ -95,7 +95,7 @@ describe('server-side file append', () => {
     chunks.add(data);
     for (let i = 0; i < 10; i++) {
       const line = Buffer.from(`line ${i}\n`);
-      appender.append(versionOf(data, true), line, (_, appended) => {
+      appender.append(versionRowOf(data, true), line, (_, appended) => {
         const made = appended?.newChunks ?? [];
         expect(made.map(({ data }) => data.length)).to.deep.equal([line.length, 32]);
         for (const bytes of made) chunks.store(bytes);
@@ -111,14 +111,14 @@ describe('server-side file append', () => {
     const chunks = new FakeChunkStore();
     const data = pseudoRandomBytes(CHUNK_BYTES + 10);
     chunks.add(data);
-    createAppender(chunks).append(versionOf(data, false), Buffer.from('x'), (error, appended) =>
+    createAppender(chunks).append(versionRowOf(data, false), Buffer.from('x'), (error, appended) =>
       expect([error, appended]).to.deep.equal([null, null]),
     );
   });
 
   it("fails with NO_COPY if the file's last chunk is unavailable", () => {
     createAppender(new FakeChunkStore()).append(
-      versionOf(pseudoRandomBytes(10), true),
+      versionRowOf(pseudoRandomBytes(10), true),
       Buffer.from('x'),
       (error, appended) => expect([error?.code, appended]).to.deep.equal(['NO_COPY', null]),
     );

@@ -71,7 +71,7 @@ describe('chunk garbage collection', () => {
       clock.after((i * GRACE_PERIOD_MS) / 5, () => {
         time += GRACE_PERIOD_MS / 5;
       });
-    clock.pass(2 * GRACE_PERIOD_MS);
+    clock.advance(2 * GRACE_PERIOD_MS);
     expect(runs).to.have.length(1);
     expect(runs[0]).to.be.within(GRACE_PERIOD_MS, 1.5 * GRACE_PERIOD_MS);
   });

@@ -41,13 +41,13 @@ describe('file verification during a snapshot install', () => {
   it('reports a full scan as unfinished until the file metadata is available again', () => {
     const files = createNode();
     const first = files.ask('verify');
-    files.clock.step();
+    files.clock.runOneDeferred();
     files.names = null;
-    files.clock.pass(5000);
+    files.clock.advance(5000);
     expect(first).to.deep.equal([{ checked: 1, bad: 0, repaired: 0, bytes: 5, done: false }]);
     const second = files.ask('verify');
     files.names = files.all;
-    files.clock.pass(5000);
+    files.clock.advance(5000);
     expect(second).to.deep.equal([{ checked: 2, bad: 0, repaired: 0, bytes: 10, done: true }]);
   });
 

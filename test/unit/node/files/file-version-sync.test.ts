@@ -38,7 +38,7 @@ describe('file version reports of a node', () => {
     const versionSync = new VersionSync(host, store as never, { timers } as never, fetcher as never);
     versionSync.checkNewVersions();
     for (let number = 2; number <= last; number += 2) versionSync.onVersionLost(number);
-    time.pass(2000);
+    time.advance(2000);
     const [upTo, missing] = reports.at(-1) ?? [0, []];
     expect([upTo, missing.length, missing[0], missing.at(-1)]).to.deep.equal([
       2 * MISSING_VERSIONS_MAX + 1,

@@ -12,7 +12,7 @@ import { GroupsFixture } from '../../../support/node/groups-fixture.js';
 
 const SESSION_COUNT = 300;
 /** Number of entries in the shard with the short log. */
-const SHORT_LOG_ENTRIES = 60;
+const SHORT_LOG_ENTRY_COUNT = 60;
 
 /** Returns the log of a node that opened `SESSION_COUNT` sessions, with one entry batch per session. */
 function recordEntryBatches(): { place: Buffer; run: RecoveredEntryBatch }[] {
@@ -55,7 +55,7 @@ describe('log replay after a restart', () => {
         recoveredLog: new Map(
           [
             { id: 's0', runs: found },
-            { id: 's1', runs: found.slice(0, SHORT_LOG_ENTRIES) },
+            { id: 's1', runs: found.slice(0, SHORT_LOG_ENTRY_COUNT) },
             { id: 'c', runs: found },
           ].map(({ id, runs }) => [id, { term: 1, vote: 'n1', batches: runs as never }]),
         ),
@@ -165,7 +165,7 @@ describe('log replay after a restart', () => {
       for (const { place, done } of reads.splice(0)) done(place);
       groups.apply();
     }
-    expect(short?.applied).to.be.above(SHORT_LOG_ENTRIES);
+    expect(short?.applied).to.be.above(SHORT_LOG_ENTRY_COUNT);
     expect(long?.applied).to.be.below(SESSION_COUNT / 10);
   });
 

@@ -14,7 +14,7 @@ import { nextCronTime } from '../../../../protocol/cron/search.js';
 import { TimeZone } from '../../../../protocol/cron/time-zone.js';
 import { TestReplica } from '../../../support/services/test-replica.js';
 
-const WALL_TIME = Date.parse('2026-12-01T00:00:00Z');
+const WALL_TIME_MS = Date.parse('2026-12-01T00:00:00Z');
 
 describe('the cron search', () => {
   it('returns the same times as the Croner library around changes of the UTC offset', () => {
@@ -43,7 +43,7 @@ describe('the cron search', () => {
       return TimeZone.prototype.offsetAt.call(zone, instant);
     };
     try {
-      expect(nextCronTime('* * 2 * 3 0#L 1-9999', 'Europe/Berlin', WALL_TIME)).to.equal(null);
+      expect(nextCronTime('* * 2 * 3 0#L 1-9999', 'Europe/Berlin', WALL_TIME_MS)).to.equal(null);
       expect(steps).to.be.above(0);
     } finally {
       Reflect.deleteProperty(zone, 'offsetAt');
@@ -61,7 +61,7 @@ describe('the cron planner', () => {
     const planner = new CronPlanner({
       raft: { isEstablishedLeader: true, term: 1 },
       machine: replica.machine,
-      wall: WALL_TIME,
+      wall: WALL_TIME_MS,
       get applied() {
         return replica.index;
       },

@@ -11,10 +11,10 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, ResultOf } from '../../../../protocol/schema/operations.js';
 import { createQueueShard, PRODUCER } from '../../../support/services/queue-shard-fixture.js';
 
-const MINUTE = 60_000;
-const HOUR = 60 * MINUTE;
-const DAY = 24 * HOUR;
-const MIDNIGHT = Date.parse('2027-01-05T00:00:00Z');
+const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
+const DAY_MS = 24 * HOUR_MS;
+const MIDNIGHT_MS = Date.parse('2027-01-05T00:00:00Z');
 const NIGHTLY_CRON = '0 3 * * *';
 
 /** Creates a shard and its leader, with the wall clock at `start` ms after `MIDNIGHT`. */
@@ -28,7 +28,7 @@ function createShardWithLeader(start: number, version = 4) {
     get applied() {
       return replica.index;
     },
-    wall: MIDNIGHT + start,
+    wall: MIDNIGHT_MS + start,
     time: 0,
     stopped: null,
     machine,
@@ -125,10 +125,10 @@ describe('late runs of a schedule', () => {
   });
 
   it('are not lost if the cluster stops between a run and the planning of the next run', () => {
-    const { set, apply, pass, jobs } = createShardWithLeader(2 * HOUR);
+    const { set, apply, pass, jobs } = createShardWithLeader(2 * HOUR_MS);
     set(NIGHTLY_CRON);
-    apply(encodeTimestampEntry(MIDNIGHT + 3 * HOUR, false));
-    pass(DAY + 2 * HOUR);
+    apply(encodeTimestampEntry(MIDNIGHT_MS + 3 * HOUR_MS, false));
+    pass(DAY_MS + 2 * HOUR_MS);
     expect(jobs()).to.equal(2);
   });
 });
@@ -138,17 +138,17 @@ describe('a schedule that runs every second', () => {
     const { set, store, apply, planOnce } = createShardWithLeader(0);
     set('* * * * * *', '', false, 'pulse');
     for (const name of ['a', 'z']) store(NIGHTLY_CRON, '', false, name);
-    apply(encodeTimestampEntry(MIDNIGHT + 1000, false));
+    apply(encodeTimestampEntry(MIDNIGHT_MS + 1000, false));
     expect(planOnce()).to.deep.equal(['pulse', 'z', 'a']);
   });
 });
 
 describe('a cron schedule when the wall clock jumps', () => {
   it('runs at its time of day after a jump forward, while an interval schedule is unaffected', () => {
-    const { set, jump, pass, jobs } = createShardWithLeader(-4 * HOUR);
+    const { set, jump, pass, jobs } = createShardWithLeader(-4 * HOUR_MS);
     set(NIGHTLY_CRON);
-    set(HOUR, '', false, 'interval');
-    jump(7 * HOUR - 1000);
+    set(HOUR_MS, '', false, 'interval');
+    jump(7 * HOUR_MS - 1000);
     expect(jobs()).to.equal(0);
     pass(1000);
     expect(jobs()).to.equal(1);
@@ -156,20 +156,20 @@ describe('a cron schedule when the wall clock jumps', () => {
 
   it('runs once for all runs missed in a forward jump, unless skipMissed is set and they are over a minute late', () => {
     for (const [skipMissed, late, expected] of [
-      [false, 10 * DAY, 1],
-      [true, MINUTE + 1, 0],
-      [true, MINUTE, 1],
+      [false, 10 * DAY_MS, 1],
+      [true, MINUTE_MS + 1, 0],
+      [true, MINUTE_MS, 1],
     ] as const) {
       const { set, jump, jobs, next } = createShardWithLeader(0);
       set(NIGHTLY_CRON, '', skipMissed);
-      jump(3 * HOUR + late);
-      expect([jobs(), next()]).to.deep.equal([expected, DAY - (late % DAY)]);
+      jump(3 * HOUR_MS + late);
+      expect([jobs(), next()]).to.deep.equal([expected, DAY_MS - (late % DAY_MS)]);
     }
   });
 
   it('does not run early after a jump back', () => {
-    for (const back of [30_000, HOUR]) {
-      const { set, jump, pass, jobs } = createShardWithLeader(3 * HOUR - 1000);
+    for (const back of [30_000, HOUR_MS]) {
+      const { set, jump, pass, jobs } = createShardWithLeader(3 * HOUR_MS - 1000);
       set(NIGHTLY_CRON);
       jump(-back);
       pass(back + 999);
@@ -180,22 +180,27 @@ describe('a cron schedule when the wall clock jumps', () => {
   });
 
   it('runs at a time that recurs after a jump back, if it has not yet run at that time', () => {
-    const { set, jump, next } = createShardWithLeader(4 * HOUR);
+    const { set, jump, next } = createShardWithLeader(4 * HOUR_MS);
     set(NIGHTLY_CRON);
-    jump(-2 * HOUR);
-    expect(next()).to.equal(HOUR);
+    jump(-2 * HOUR_MS);
+    expect(next()).to.equal(HOUR_MS);
   });
 
   for (const [title, cron, back, expected] of [
-    ['repeats no run after a jump back of up to a minute', '* * * * * *', MINUTE, MINUTE + 1000],
-    ['does not repeat a nightly run after a jump back of up to 3 hours', NIGHTLY_CRON, 3 * HOUR, DAY + 3 * HOUR],
-    ['does not repeat an hourly run after a jump back of minutes', '@hourly', 5 * MINUTE, HOUR + 5 * MINUTE],
-    ['does not pause an every-minute schedule after a jump back of an hour', '* * * * *', HOUR, MINUTE],
-    ['runs again after a jump back of more than 3 hours', NIGHTLY_CRON, 7 * HOUR, 7 * HOUR],
-    ['resumes after the correction of a clock that was years ahead', NIGHTLY_CRON, 1000 * DAY + HOUR, HOUR],
+    ['repeats no run after a jump back of up to a minute', '* * * * * *', MINUTE_MS, MINUTE_MS + 1000],
+    [
+      'does not repeat a nightly run after a jump back of up to 3 hours',
+      NIGHTLY_CRON,
+      3 * HOUR_MS,
+      DAY_MS + 3 * HOUR_MS,
+    ],
+    ['does not repeat an hourly run after a jump back of minutes', '@hourly', 5 * MINUTE_MS, HOUR_MS + 5 * MINUTE_MS],
+    ['does not pause an every-minute schedule after a jump back of an hour', '* * * * *', HOUR_MS, MINUTE_MS],
+    ['runs again after a jump back of more than 3 hours', NIGHTLY_CRON, 7 * HOUR_MS, 7 * HOUR_MS],
+    ['resumes after the correction of a clock that was years ahead', NIGHTLY_CRON, 1000 * DAY_MS + HOUR_MS, HOUR_MS],
   ] as const)
     it(title, () => {
-      const { set, jump, pass, elect, jobs, next } = createShardWithLeader(3 * HOUR - 1000);
+      const { set, jump, pass, elect, jobs, next } = createShardWithLeader(3 * HOUR_MS - 1000);
       set(cron);
       pass(1000);
       jump(-back);
@@ -208,11 +213,11 @@ describe('a cron schedule when the wall clock jumps', () => {
     });
 
   it('still runs at its planned time while the wall-clock time is unknown', () => {
-    const { set, apply, replica, jobs } = createShardWithLeader(2 * HOUR);
+    const { set, apply, replica, jobs } = createShardWithLeader(2 * HOUR_MS);
     set(NIGHTLY_CRON);
     apply(encodeTimestampEntry(0, false));
-    expect(replica.machine.deadline()).to.equal(replica.time + HOUR);
-    replica.advance(HOUR);
+    expect(replica.machine.deadline()).to.equal(replica.time + HOUR_MS);
+    replica.advance(HOUR_MS);
     expect(jobs()).to.equal(1);
   });
 });
@@ -222,25 +227,25 @@ describe('a cron schedule created by release 0.2.0', () => {
     const { set, elect, jump, jobs, next } = createShardWithLeader(0, 3);
     set(NIGHTLY_CRON);
     elect(4);
-    expect(next()).to.equal(3 * HOUR);
-    jump(3 * HOUR);
+    expect(next()).to.equal(3 * HOUR_MS);
+    jump(3 * HOUR_MS);
     expect(jobs()).to.equal(1);
   });
 
   it('is reactivated after the upgrade if a leader that lacked its time zone had ended it', () => {
     const { store, apply, replica, elect, next } = createShardWithLeader(0, 3);
     store(NIGHTLY_CRON, 'Europe/Berlin');
-    apply(encodePlanEntry(MIDNIGHT, [['jobs', 's', replica.index, 0]]));
+    apply(encodePlanEntry(MIDNIGHT_MS, [['jobs', 's', replica.index, 0]]));
     expect(next()).to.equal(null);
     elect(4);
-    expect(next()).to.equal(2 * HOUR);
+    expect(next()).to.equal(2 * HOUR_MS);
   });
 
   it('keeps its run times if 0.2.0 misparsed its expression, reports the problem, and can be set again unchanged', () => {
     const { set, elect, check, next, problem, problems } = createShardWithLeader(0, 3);
     set('0 12 * * ? *');
     elect(4);
-    expect(next()).to.equal(12 * MINUTE);
+    expect(next()).to.equal(12 * MINUTE_MS);
     expect(problem()).to.contain('AWS').and.to.equal(problems.at(-1));
     expect(check('0 12 * * ? *')).to.equal(undefined);
     expect(check('0 13 * * ? *')).to.contain('AWS');
@@ -274,14 +279,14 @@ describe('a leader that does not know the time zone of a schedule', () => {
       set(NIGHTLY_CRON, zone);
       hideTimeZones();
       elect();
-      pass(3 * HOUR);
-      pass(DAY + HOUR);
+      pass(3 * HOUR_MS);
+      pass(DAY_MS + HOUR_MS);
       expect([jobs(), next(), problems.length]).to.deep.equal([1, null, 1]);
       expect(problems[0]).to.contain(`${zone} is unknown`);
       expect(problem()).to.equal(version === 4 ? problems[0] : undefined);
       restoreTimeZones();
       elect();
-      expect([jobs(), next(), problem()]).to.deep.equal([version === 4 ? 2 : 1, 23 * HOUR, undefined]);
+      expect([jobs(), next(), problem()]).to.deep.equal([version === 4 ? 2 : 1, 23 * HOUR_MS, undefined]);
     });
 });
 
@@ -301,7 +306,7 @@ describe('queue listing', () => {
 
   it('includes a queue whose only setting is `keep_ms`', () => {
     const leader = createShardWithLeader(0);
-    leader.ask(PRODUCER, 'queue.keep', [HOUR]);
+    leader.ask(PRODUCER, 'queue.keep', [HOUR_MS]);
     expect(names(leader)).to.deep.equal(['jobs']);
     leader.ask(PRODUCER, 'queue.keep', [0]);
     expect(names(leader)).to.deep.equal([]);

@@ -255,7 +255,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       for (const id of killed) cluster.kill(id);
       // Restart n2 first: its cache line stays orphaned until n2's backup replica is also known to be gone.
       cluster.start('n2');
-      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}cache_orphans`), STEP_TIMEOUT_MS);
+      await cluster.until(() => cluster.increasedMetrics.has(`${METRIC_PREFIX}cache_orphans`), STEP_TIMEOUT_MS);
       cluster.start(...killed.filter((id) => id !== 'n2'));
       await get(cluster.ids.find((id) => !killed.includes(id)) ?? '');
     },
@@ -285,7 +285,10 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       cluster.kill('n3');
       await client.put('x', data, 'n1');
       cluster.start('n3');
-      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}file_chunks_fetched_total`), STEP_TIMEOUT_MS);
+      await cluster.until(
+        () => cluster.increasedMetrics.has(`${METRIC_PREFIX}file_chunks_fetched_total`),
+        STEP_TIMEOUT_MS,
+      );
       const { file, offset } = cluster.node('n1').files.store.locate(hashToString(sha256(data))) ?? {
         file: '',
         offset: 0,
@@ -293,7 +296,10 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       cluster.disk('n1').flipBit(`/n1/files/${file}`, 8 * offset);
       await client.admin('n1', 'verify', {});
       await client.stageChunks(Buffer.from('of no file'), 'n1');
-      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}file_chunks_removed_total`), STEP_TIMEOUT_MS);
+      await cluster.until(
+        () => cluster.increasedMetrics.has(`${METRIC_PREFIX}file_chunks_removed_total`),
+        STEP_TIMEOUT_MS,
+      );
     },
     increasedMetrics: [
       'files',
@@ -312,7 +318,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       const client = await cluster.result(cluster.client('a'));
       cluster.network.block('n1', 'n2');
       const enqueued = client.queue().enqueue('x');
-      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}commands_parked`), STEP_TIMEOUT_MS);
+      await cluster.until(() => cluster.increasedMetrics.has(`${METRIC_PREFIX}commands_parked`), STEP_TIMEOUT_MS);
       cluster.network.heal();
       await cluster.result(enqueued);
     },
@@ -383,7 +389,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       cluster.kill('n3');
       await overflowLog(cluster);
       cluster.start('n3');
-      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}snapshots_sent_total`), STEP_TIMEOUT_MS);
+      await cluster.until(() => cluster.increasedMetrics.has(`${METRIC_PREFIX}snapshots_sent_total`), STEP_TIMEOUT_MS);
     },
     increasedMetrics: [
       'checkpoint_seconds',
@@ -417,7 +423,10 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       cluster.start('n3');
       await cluster.until(() => sentGroup !== '', STEP_TIMEOUT_MS);
       await makeLeader(cluster, 'n2', sentGroup);
-      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}snapshots_declined_total`), STEP_TIMEOUT_MS);
+      await cluster.until(
+        () => cluster.increasedMetrics.has(`${METRIC_PREFIX}snapshots_declined_total`),
+        STEP_TIMEOUT_MS,
+      );
     },
     increasedMetrics: ['snapshots_unsent_total', 'snapshots_declined_total'],
   },
@@ -427,7 +436,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
     run: async (cluster) => {
       cluster.disk('n3').faults.setFreeSpace(0);
       await overflowLog(cluster);
-      await cluster.until(() => cluster.increased.has(`${METRIC_PREFIX}base_full`), STEP_TIMEOUT_MS);
+      await cluster.until(() => cluster.increasedMetrics.has(`${METRIC_PREFIX}base_full`), STEP_TIMEOUT_MS);
     },
     increasedMetrics: ['base_full', 'client_request_bytes', 'request_bytes'],
   },
@@ -530,7 +539,7 @@ describe('node metrics', () => {
         }
         cluster.watchMetrics(increasedMetrics);
         await run(cluster);
-        increasedSeries = cluster.increased;
+        increasedSeries = cluster.increasedMetrics;
       });
 
       for (const name of increasedMetrics)

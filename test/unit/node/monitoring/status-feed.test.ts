@@ -30,7 +30,7 @@ function groupState(change: Partial<GroupState> = {}): GroupState {
   };
 }
 
-const INITIAL_STATE: NodeState = {
+const INITIAL_NODE_STATE: NodeState = {
   node: 'n1',
   cluster: 'demo',
   address: '127.0.0.1:7101',
@@ -68,7 +68,7 @@ describe('status feed', () => {
   let now: number;
 
   beforeEach(() => {
-    state = INITIAL_STATE;
+    state = INITIAL_NODE_STATE;
     stateReads = 0;
     now = 0;
     feed = new StatusFeed(() => {
@@ -89,7 +89,9 @@ describe('status feed', () => {
   }
 
   it('sends the full state first', () => {
-    expect(subscriber.received).to.deep.equal([{ kind: 'status', sequence: 1, whole: true, state: INITIAL_STATE }]);
+    expect(subscriber.received).to.deep.equal([
+      { kind: 'status', sequence: 1, whole: true, state: INITIAL_NODE_STATE },
+    ]);
   });
 
   it('sends only changed fields and changed Raft groups after the first push', () => {
@@ -106,13 +108,13 @@ describe('status feed', () => {
   });
 
   it('reports a removed replica once as null, and sends its full state when it returns', () => {
-    const { c = groupState() } = INITIAL_STATE.groups;
+    const { c = groupState() } = INITIAL_NODE_STATE.groups;
     change({ groups: { c } });
     expect(subscriber.last?.state).to.deep.equal({ groups: { s0: null } });
     change({ sessions: 2 });
     expect(subscriber.last?.state).to.deep.equal({ sessions: 2 });
-    change({ groups: INITIAL_STATE.groups });
-    expect(subscriber.last?.state).to.deep.equal({ groups: { s0: INITIAL_STATE.groups['s0'] } });
+    change({ groups: INITIAL_NODE_STATE.groups });
+    expect(subscriber.last?.state).to.deep.equal({ groups: { s0: INITIAL_NODE_STATE.groups['s0'] } });
   });
 
   it('sends nothing if only elapsed times have changed', () => {
@@ -157,7 +159,7 @@ describe('status feed', () => {
     change({ sessions: 2 });
     change({ clients: 5 });
     expect(subscriber.received.map((message) => message.state)).to.deep.equal([
-      INITIAL_STATE,
+      INITIAL_NODE_STATE,
       { sessions: 2 },
       { clients: 5 },
     ]);
@@ -182,7 +184,7 @@ describe('status feed', () => {
     feed.subscribe(subscriber, PUSH_INTERVAL_MS_MIN);
     feed.onIterationEnd(now);
     expect(subscriber.last).to.deep.include({ sequence: 1, whole: true });
-    expect(subscriber.last?.state).to.have.all.keys(Object.keys(INITIAL_STATE));
+    expect(subscriber.last?.state).to.have.all.keys(Object.keys(INITIAL_NODE_STATE));
   });
 
   it('reports an exception thrown during a push, and sends the missed changes with the next push', () => {

@@ -36,11 +36,11 @@ function bootstrapAfterMeeting(identity: Identity, ...peers: PeerIntroduction[])
 }
 
 /** The identity of n1 once it has met all initial members, but before the cluster is bootstrapped. */
-const completeIdentity = bootstrapAfterMeeting(FRESH_IDENTITY, createPeer('n2'), createPeer('n3')).identity;
+const allMembersMetIdentity = bootstrapAfterMeeting(FRESH_IDENTITY, createPeer('n2'), createPeer('n3')).identity;
 const createSameClusterPeer = (id: string, overrides: Partial<PeerIntroduction> = {}): PeerIntroduction =>
-  createPeer(id, { cluster: completeIdentity.cluster, recorded: 'a1', ...overrides });
-const bootstrapped = bootstrapAfterMeeting(
-  completeIdentity,
+  createPeer(id, { cluster: allMembersMetIdentity.cluster, recorded: 'a1', ...overrides });
+const bootstrappedIdentity = bootstrapAfterMeeting(
+  allMembersMetIdentity,
   createSameClusterPeer('n2'),
   createSameClusterPeer('n3'),
 ).identity;
@@ -75,39 +75,39 @@ describe('cluster bootstrap', () => {
     });
 
     it('derives the cluster name once it knows all initial members, but is not bootstrapped yet', () => {
-      expect(completeIdentity.bootstrapped).to.equal(false);
-      expect(completeIdentity.cluster).to.match(/^demo#[0-9a-f]{8}$/);
-      expect(clusterName(completeIdentity.cluster)).to.equal('demo');
+      expect(allMembersMetIdentity.bootstrapped).to.equal(false);
+      expect(allMembersMetIdentity.cluster).to.match(/^demo#[0-9a-f]{8}$/);
+      expect(clusterName(allMembersMetIdentity.cluster)).to.equal('demo');
     });
 
     it('bootstraps once every peer reports the same full set of members', () => {
-      const bootstrap = bootstrapAfterMeeting(completeIdentity, createSameClusterPeer('n2'));
+      const bootstrap = bootstrapAfterMeeting(allMembersMetIdentity, createSameClusterPeer('n2'));
       expect(bootstrap.identity.bootstrapped, 'n3 may not know n2').to.equal(false);
       expect(bootstrap.admitPeer(createSameClusterPeer('n3')).action).to.equal('remember');
-      expect(bootstrap.identity).to.deep.equal({ ...completeIdentity, bootstrapped: true });
+      expect(bootstrap.identity).to.deep.equal({ ...allMembersMetIdentity, bootstrapped: true });
     });
 
     it('bootstraps if an already bootstrapped peer reports the same members', () => {
       expect(
-        bootstrapAfterMeeting(completeIdentity, createSameClusterPeer('n2', { bootstrapped: true })).identity
+        bootstrapAfterMeeting(allMembersMetIdentity, createSameClusterPeer('n2', { bootstrapped: true })).identity
           .bootstrapped,
       ).to.equal(true);
     });
 
     it('rejects a bootstrapped peer that reports a different set of members', () => {
-      const bootstrap = new Bootstrap(completeIdentity, INITIAL_MEMBERS, 1);
+      const bootstrap = new Bootstrap(allMembersMetIdentity, INITIAL_MEMBERS, 1);
       const outcome = bootstrap.admitPeer(
         createSameClusterPeer('n2', { cluster: 'demo#00000000', bootstrapped: true }),
       );
       expect(formatOutcome(outcome)).to.match(/^refuse WRONG_CLUSTER: .*demo#[0-9a-f]{8}.*demo#00000000/);
-      expect(bootstrap.identity).to.equal(completeIdentity);
+      expect(bootstrap.identity).to.equal(allMembersMetIdentity);
     });
 
     it('records an already bootstrapped peer, but does not bootstrap until it has met all initial members', () => {
       const bootstrap = bootstrapAfterMeeting(FRESH_IDENTITY, createSameClusterPeer('n2', { bootstrapped: true }));
       expect(bootstrap.identity).to.deep.equal({ ...FRESH_IDENTITY, members: { n2: 'a2' } });
       bootstrap.admitPeer(createPeer('n3'));
-      expect(bootstrap.identity).to.deep.equal({ ...completeIdentity, bootstrapped: true });
+      expect(bootstrap.identity).to.deep.equal({ ...allMembersMetIdentity, bootstrapped: true });
     });
 
     it('stops if a peer that knows all members has recorded a different incarnation ID for this node', () => {
@@ -122,7 +122,7 @@ describe('cluster bootstrap', () => {
     it('forgets peers of a previously configured member list once it has met all initial members', () => {
       const before = { ...FRESH_IDENTITY, members: { n7: 'a7' } };
       const bootstrap = bootstrapAfterMeeting(before, createPeer('n2'), createPeer('n3'));
-      expect(bootstrap.identity).to.deep.equal(completeIdentity);
+      expect(bootstrap.identity).to.deep.equal(allMembersMetIdentity);
     });
 
     it('bootstraps immediately if it is the only member', () => {
@@ -134,8 +134,8 @@ describe('cluster bootstrap', () => {
   });
 
   for (const [stage, identity] of [
-    ['complete', completeIdentity],
-    ['bootstrapped', bootstrapped],
+    ['complete', allMembersMetIdentity],
+    ['bootstrapped', bootstrappedIdentity],
   ] as const)
     describe(`a node that knows all initial members (stage: ${stage})`, () => {
       it('accepts known members at any stage of their own bootstrap', () => {
@@ -175,7 +175,7 @@ describe('cluster bootstrap', () => {
     ]);
 
     it('learns which members have joined and left, and persists the new list', () => {
-      const bootstrap = new Bootstrap(bootstrapped, INITIAL_MEMBERS, 1);
+      const bootstrap = new Bootstrap(bootstrappedIdentity, INITIAL_MEMBERS, 1);
       expect(bootstrap.updateMembers(currentMembers, 9).action).to.equal('remember');
       expect(bootstrap.identity.members).to.deep.equal({ n2: 'a2', n4: 'a4' });
       expect(bootstrap.identity.addresses['n4']).to.equal('127.0.0.1:7104');
@@ -186,7 +186,7 @@ describe('cluster bootstrap', () => {
     });
 
     it('persists its own registered address, so that a later start can detect an address change', () => {
-      const bootstrap = new Bootstrap(bootstrapped, INITIAL_MEMBERS, 1);
+      const bootstrap = new Bootstrap(bootstrappedIdentity, INITIAL_MEMBERS, 1);
       bootstrap.updateMembers(currentMembers, 9);
       expect(bootstrap.updateMembers(currentMembers, 12, '127.0.0.1:7101').action).to.equal('remember');
       expect(bootstrap.identity.addresses['n1']).to.equal('127.0.0.1:7101');
@@ -196,7 +196,7 @@ describe('cluster bootstrap', () => {
     });
 
     it('ignores an older member list while it replays the Raft log', () => {
-      const bootstrap = new Bootstrap(bootstrapped, INITIAL_MEMBERS, 1);
+      const bootstrap = new Bootstrap(bootstrappedIdentity, INITIAL_MEMBERS, 1);
       bootstrap.updateMembers(currentMembers, 9);
       const { identity } = bootstrap;
       expect(
@@ -206,7 +206,7 @@ describe('cluster bootstrap', () => {
     });
 
     it('accepts a joined member with the recorded incarnation, and rejects a member that has left', () => {
-      const bootstrap = new Bootstrap(bootstrapped, INITIAL_MEMBERS, 1);
+      const bootstrap = new Bootstrap(bootstrappedIdentity, INITIAL_MEMBERS, 1);
       bootstrap.updateMembers(currentMembers, 9);
       expect(bootstrap.admitPeer(createSameClusterPeer('n4', { bootstrapped: true })).action).to.equal('welcome');
       const empty = bootstrap.admitPeer(createSameClusterPeer('n4', { bootstrapped: true, incarnation: 'b4' }));
@@ -218,7 +218,7 @@ describe('cluster bootstrap', () => {
   });
 
   describe('a node at any stage', () => {
-    for (const identity of [FRESH_IDENTITY, completeIdentity, bootstrapped])
+    for (const identity of [FRESH_IDENTITY, allMembersMetIdentity, bootstrappedIdentity])
       it(`rejects unknown nodes and other clusters${identity === FRESH_IDENTITY ? '' : `, ${identity.bootstrapped ? 'when bootstrapped' : 'when it knows all members'}`}`, () => {
         const bootstrap = new Bootstrap(identity, INITIAL_MEMBERS, 1);
         expect(formatOutcome(bootstrap.admitPeer(createPeer('n4')))).to.match(
@@ -240,14 +240,14 @@ describe('cluster bootstrap', () => {
 
     it('distinguishes clusters that have the same name and the same node IDs', () => {
       const other = bootstrapAfterMeeting(FRESH_IDENTITY, createPeer('n2'), createPeer('n3', { incarnation: 'z' }));
-      expect(other.identity.cluster).to.not.equal(completeIdentity.cluster);
+      expect(other.identity.cluster).to.not.equal(allMembersMetIdentity.cluster);
     });
 
     it('derives the same cluster name on every member', () => {
       const n2 = new Bootstrap({ ...FRESH_IDENTITY, node: 'n2', incarnation: 'a2' }, ['n3', 'n2', 'n1'], 1);
       n2.admitPeer(createPeer('n3'));
       n2.admitPeer(createPeer('n1'));
-      expect(n2.identity.cluster).to.equal(completeIdentity.cluster);
+      expect(n2.identity.cluster).to.equal(allMembersMetIdentity.cluster);
     });
   });
 

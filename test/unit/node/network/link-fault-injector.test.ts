@@ -5,7 +5,7 @@ import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 
 const HEARTBEAT: WireMessage = { kind: 'heartbeat', round: 1, groups: [] } as unknown as WireMessage;
-const INTRODUCTION: WireMessage = {
+const PEER_INTRODUCTION: WireMessage = {
   kind: 'introduction',
   cluster: 'c',
   incarnation: 'i',
@@ -61,14 +61,14 @@ describe('link fault injection', () => {
   it('delays messages on a slow link, and keeps their order', () => {
     links.set('n2', { delay_ms: 200 });
     send('a');
-    time.pass(100);
+    time.advance(100);
     send('b');
     send('c', 'n3');
-    time.pass(99);
+    time.advance(99);
     expect(sent).to.deep.equal(['c']);
-    time.pass(1);
+    time.advance(1);
     expect(sent).to.deep.equal(['c', 'a']);
-    time.pass(100);
+    time.advance(100);
     expect(sent).to.deep.equal(['c', 'a', 'b']);
   });
 
@@ -77,12 +77,12 @@ describe('link fault injection', () => {
     send('a');
     links.set('n2', { delay_ms: 300 });
     send('b');
-    time.pass(100);
+    time.advance(100);
     expect(sent).to.deep.equal(['a']);
     links.set('n2', { delay_ms: 50 });
     expect(sent).to.deep.equal(['a', 'b']);
     send('c');
-    time.pass(50);
+    time.advance(50);
     expect(sent).to.deep.equal(['a', 'b', 'c']);
     send('d');
     links.heal('n2');
@@ -95,7 +95,7 @@ describe('link fault injection', () => {
     send('a');
     links.set('n2', { dropsOutgoing: true });
     links.heal('n2');
-    time.pass(1000);
+    time.advance(1000);
     expect(sent).to.deep.equal([]);
   });
 
@@ -111,17 +111,17 @@ describe('link fault injection', () => {
 
   it('exempts the peer introduction message from random loss, because that message is sent only once', () => {
     links.set('n2', { loss_percent: 100 });
-    send('introduction', 'n2', INTRODUCTION);
+    send('introduction', 'n2', PEER_INTRODUCTION);
     expect(sent).to.deep.equal(['introduction']);
     links.set('n2', { dropsOutgoing: true });
-    send('introduction', 'n2', INTRODUCTION);
+    send('introduction', 'n2', PEER_INTRODUCTION);
     expect(sent).to.have.length(1);
   });
 
   it('limits the number of delayed messages, and drops the excess', () => {
     links.set('n2', { delay_ms: 100 });
     for (let i = 0; i < DELAYED_MESSAGES_MAX + 10; i++) send(String(i));
-    time.pass(100);
+    time.advance(100);
     expect(sent.length).to.equal(DELAYED_MESSAGES_MAX);
     expect(sent.at(-1)).to.equal(String(DELAYED_MESSAGES_MAX - 1));
   });

@@ -5,7 +5,7 @@ import { MemberClocks } from '../../../../node/network/member-clocks.js';
 import { quorumTime } from '../../../../node/raft/quorum.js';
 import type { Configuration } from '../../../../node/raft/types.js';
 
-const NOON_MS = 1_700_000_000_000;
+const WALL_TIME_MS = 1_700_000_000_000;
 const HOUR_MS = 3_600_000;
 const YEAR_MS = 365 * 24 * HOUR_MS;
 
@@ -22,35 +22,37 @@ describe('the wall-clock time agreed by a majority', () => {
   ) => quorumTime(configuration, (id) => clocks[id]);
 
   it('returns the latest time that a majority of clocks has reached', () => {
-    expect(agreedTimeOf({ n1: NOON_MS + 9, n2: NOON_MS + 5, n3: NOON_MS })).to.equal(NOON_MS + 5);
-    expect(agreedTimeOf({ n1: NOON_MS })).to.equal(undefined);
-    expect(agreedTimeOf({ n1: NOON_MS }, configurationOf(['n1']))).to.equal(NOON_MS);
+    expect(agreedTimeOf({ n1: WALL_TIME_MS + 9, n2: WALL_TIME_MS + 5, n3: WALL_TIME_MS })).to.equal(WALL_TIME_MS + 5);
+    expect(agreedTimeOf({ n1: WALL_TIME_MS })).to.equal(undefined);
+    expect(agreedTimeOf({ n1: WALL_TIME_MS }, configurationOf(['n1']))).to.equal(WALL_TIME_MS);
   });
 
   it('returns undefined if the known clocks do not agree within one minute', () => {
-    expect(agreedTimeOf({ n1: NOON_MS + 60_000, n2: NOON_MS })).to.equal(NOON_MS);
-    expect(agreedTimeOf({ n1: NOON_MS + 60_001, n2: NOON_MS })).to.equal(undefined);
-    expect(agreedTimeOf({ n1: NOON_MS + YEAR_MS, n2: NOON_MS }, configurationOf(['n1', 'n2']))).to.equal(undefined);
+    expect(agreedTimeOf({ n1: WALL_TIME_MS + 60_000, n2: WALL_TIME_MS })).to.equal(WALL_TIME_MS);
+    expect(agreedTimeOf({ n1: WALL_TIME_MS + 60_001, n2: WALL_TIME_MS })).to.equal(undefined);
+    expect(agreedTimeOf({ n1: WALL_TIME_MS + YEAR_MS, n2: WALL_TIME_MS }, configurationOf(['n1', 'n2']))).to.equal(
+      undefined,
+    );
   });
 
   it('returns the earlier time of the two configurations during joint consensus', () => {
     const clocks = {
-      n1: NOON_MS,
-      n2: NOON_MS,
-      n3: NOON_MS + YEAR_MS,
-      n4: NOON_MS + 7,
-      n5: NOON_MS + 8,
-      n6: NOON_MS + 9,
+      n1: WALL_TIME_MS,
+      n2: WALL_TIME_MS,
+      n3: WALL_TIME_MS + YEAR_MS,
+      n4: WALL_TIME_MS + 7,
+      n5: WALL_TIME_MS + 8,
+      n6: WALL_TIME_MS + 9,
     };
     const joint = configurationOf(['n4', 'n5', 'n6'], ['n1', 'n2', 'n3']);
-    expect(agreedTimeOf(clocks, joint)).to.equal(NOON_MS);
-    expect(agreedTimeOf({ n4: NOON_MS, n5: NOON_MS, n6: NOON_MS }, joint)).to.equal(undefined);
+    expect(agreedTimeOf(clocks, joint)).to.equal(WALL_TIME_MS);
+    expect(agreedTimeOf({ n4: WALL_TIME_MS, n5: WALL_TIME_MS, n6: WALL_TIME_MS }, joint)).to.equal(undefined);
   });
 
   it('stays within the range of the correct clocks if a minority is wrong, and never exceeds it if some clocks are unknown', () => {
     const arbitraryTime = fc.oneof(
       fc.nat(2 ** 45),
-      fc.integer({ min: -100_000, max: 100_000 }).map((offset) => NOON_MS + offset),
+      fc.integer({ min: -100_000, max: 100_000 }).map((offset) => WALL_TIME_MS + offset),
     );
     fc.assert(
       fc.property(
@@ -60,8 +62,10 @@ describe('the wall-clock time agreed by a majority', () => {
         fc.nat(4),
         (f, wrongTime, offset, unknownCount) => {
           const ids = Array.from({ length: 2 * f + 1 }, (_, i) => `n${i}`);
-          const correctTimes = ids.slice(f).map((id) => NOON_MS + offset(id));
-          const clocks = Object.fromEntries(ids.map((id, i) => [id, i < f ? wrongTime(id) : NOON_MS + offset(id)]));
+          const correctTimes = ids.slice(f).map((id) => WALL_TIME_MS + offset(id));
+          const clocks = Object.fromEntries(
+            ids.map((id, i) => [id, i < f ? wrongTime(id) : WALL_TIME_MS + offset(id)]),
+          );
           expect(agreedTimeOf(clocks, configurationOf(ids))).to.be.within(
             Math.min(...correctTimes),
             Math.max(...correctTimes),
@@ -90,7 +94,7 @@ describe('tracking of member clocks', () => {
     clockJumps = 0;
     clocks = new MemberClocks('n1', {
       now: () => now,
-      wall: () => NOON_MS + Math.floor(now - 1000.5) + wallOffset,
+      wall: () => WALL_TIME_MS + Math.floor(now - 1000.5) + wallOffset,
       requestTime: (member, sent) => queries.push([member, sent]),
       onClockJump: () => clockJumps++,
     });
@@ -107,8 +111,8 @@ describe('tracking of member clocks', () => {
     clocks.onLinkUp('n2');
     expect(queries).to.deep.equal([['n2', 1000]]);
     now += 100;
-    clocks.onTimeResponse('n2', 1000, NOON_MS + 100);
-    expect(clocks.majorityWallTime(threeVoters)).to.equal(NOON_MS + 100);
+    clocks.onTimeResponse('n2', 1000, WALL_TIME_MS + 100);
+    expect(clocks.majorityWallTime(threeVoters)).to.equal(WALL_TIME_MS + 100);
     advance(4999);
     expect(queries).to.have.length(1);
     advance(1);
@@ -118,17 +122,17 @@ describe('tracking of member clocks', () => {
 
   it('extrapolates a clock between queries and while its link is down', () => {
     clocks.onLinkUp('n2');
-    clocks.onTimeResponse('n2', 1000, NOON_MS);
+    clocks.onTimeResponse('n2', 1000, WALL_TIME_MS);
     clocks.onLinkDown('n2');
     advance(HOUR_MS);
-    expect(clocks.majorityWallTime(threeVoters)).to.equal(NOON_MS + HOUR_MS);
+    expect(clocks.majorityWallTime(threeVoters)).to.equal(WALL_TIME_MS + HOUR_MS);
     expect(queries).to.have.length(1);
   });
 
   it('waits briefly after startup for unknown clocks if the known clocks disagree', () => {
     expect(clocks.majorityWallTime(threeVoters)).to.equal(undefined);
     clocks.onLinkUp('n2');
-    clocks.onTimeResponse('n2', 1000, NOON_MS + YEAR_MS);
+    clocks.onTimeResponse('n2', 1000, WALL_TIME_MS + YEAR_MS);
     expect(clocks.majorityWallTime(threeVoters)).to.equal(undefined);
     expect(clocks.majorityWallTime(configurationOf(['n1', 'n2'])), 'no other voter can break the tie').to.equal(0);
     advance(3000);
@@ -138,63 +142,66 @@ describe('tracking of member clocks', () => {
   for (const error_ms of [-50_000, -1000, 1000, 50_000])
     it(`reports the clock difference as uncertainty until a third clock outvotes one that is wrong by ${error_ms} ms`, () => {
       for (const id of ['n2', 'n3']) clocks.onLinkUp(id);
-      clocks.onTimeResponse('n2', 1000, NOON_MS + error_ms);
+      clocks.onTimeResponse('n2', 1000, WALL_TIME_MS + error_ms);
       expect(clocks.majorityWallTime(threeVoters), 'the third clock may still be reported').to.equal(undefined);
       advance(3000);
       expect([clocks.majorityWallTime(threeVoters), clocks.uncertainty_ms(threeVoters)]).to.deep.equal([
-        NOON_MS + 3000 + Math.min(0, error_ms),
+        WALL_TIME_MS + 3000 + Math.min(0, error_ms),
         Math.abs(error_ms),
       ]);
-      clocks.onTimeResponse('n3', 4000, NOON_MS + 3000);
+      clocks.onTimeResponse('n3', 4000, WALL_TIME_MS + 3000);
       expect([clocks.majorityWallTime(threeVoters), clocks.uncertainty_ms(threeVoters)]).to.deep.equal([
-        NOON_MS + 3000,
+        WALL_TIME_MS + 3000,
         0,
       ]);
     });
 
   it('reports no uncertainty in the agreed time if four of five clocks are known and only one is wrong', () => {
     const five = configurationOf(['n1', 'n2', 'n3', 'n4', 'n5']);
-    clocks.onTimeResponse('n2', 1000, NOON_MS - 50_000);
-    clocks.onTimeResponse('n3', 1000, NOON_MS);
+    clocks.onTimeResponse('n2', 1000, WALL_TIME_MS - 50_000);
+    clocks.onTimeResponse('n3', 1000, WALL_TIME_MS);
     expect(clocks.uncertainty_ms(five)).to.equal(50_000);
-    clocks.onTimeResponse('n4', 1000, NOON_MS);
-    expect([clocks.majorityWallTime(five), clocks.uncertainty_ms(five)]).to.deep.equal([NOON_MS, 0]);
+    clocks.onTimeResponse('n4', 1000, WALL_TIME_MS);
+    expect([clocks.majorityWallTime(five), clocks.uncertainty_ms(five)]).to.deep.equal([WALL_TIME_MS, 0]);
   });
 
   it('discards a late response as stale, and queries the member again', () => {
     clocks.onLinkUp('n2');
     advance(600);
-    clocks.onTimeResponse('n2', 1000, NOON_MS);
+    clocks.onTimeResponse('n2', 1000, WALL_TIME_MS);
     expect(clocks.majorityWallTime(threeVoters), 'one clock is not a majority').to.equal(undefined);
     expect(queries).to.have.length(2);
-    clocks.onTimeResponse('n2', queries[1]?.[1] ?? 0, NOON_MS + 600);
-    expect(clocks.majorityWallTime(threeVoters)).to.equal(NOON_MS + 600);
+    clocks.onTimeResponse('n2', queries[1]?.[1] ?? 0, WALL_TIME_MS + 600);
+    expect(clocks.majorityWallTime(threeVoters)).to.equal(WALL_TIME_MS + 600);
   });
 
   it('detects a change of the local wall clock', () => {
     wallOffset = HOUR_MS;
     advance(5000);
-    expect([clocks.majorityWallTime(configurationOf(['n1'])), clockJumps]).to.deep.equal([NOON_MS + 5000 + HOUR_MS, 2]);
+    expect([clocks.majorityWallTime(configurationOf(['n1'])), clockJumps]).to.deep.equal([
+      WALL_TIME_MS + 5000 + HOUR_MS,
+      2,
+    ]);
   });
 
   it('reports wrong clocks relative to the majority, or to the local clock if there is no majority', () => {
     const ids = ['n1', 'n2', 'n3'];
     for (const id of ['n2', 'n3']) clocks.onLinkUp(id);
-    clocks.onTimeResponse('n2', 1000, NOON_MS + 59_000);
+    clocks.onTimeResponse('n2', 1000, WALL_TIME_MS + 59_000);
     expect(clocks.findWrongClocks(ids)).to.equal(null);
-    clocks.onTimeResponse('n2', 1000, NOON_MS + HOUR_MS + 500);
+    clocks.onTimeResponse('n2', 1000, WALL_TIME_MS + HOUR_MS + 500);
     expect(clocks.findWrongClocks(ids)).to.deep.equal({ agreed: false, ahead_ms: { n2: HOUR_MS } });
-    clocks.onTimeResponse('n3', 1000, NOON_MS + HOUR_MS);
+    clocks.onTimeResponse('n3', 1000, WALL_TIME_MS + HOUR_MS);
     expect(clocks.findWrongClocks(ids)).to.deep.equal({ agreed: true, ahead_ms: { n1: -HOUR_MS } });
   });
 
   it('changes the agreed time only after a majority of clocks has changed', () => {
     for (const id of ['n2', 'n3']) clocks.onLinkUp(id);
-    for (const id of ['n2', 'n3']) clocks.onTimeResponse(id, 1000, NOON_MS);
+    for (const id of ['n2', 'n3']) clocks.onTimeResponse(id, 1000, WALL_TIME_MS);
     clockJumps = 0;
-    clocks.onTimeResponse('n2', 1000, NOON_MS + YEAR_MS);
-    expect([clocks.majorityWallTime(threeVoters), clockJumps]).to.deep.equal([NOON_MS, 1]);
-    clocks.onTimeResponse('n3', 1000, NOON_MS + YEAR_MS);
-    expect([clocks.majorityWallTime(threeVoters), clockJumps]).to.deep.equal([NOON_MS + YEAR_MS, 2]);
+    clocks.onTimeResponse('n2', 1000, WALL_TIME_MS + YEAR_MS);
+    expect([clocks.majorityWallTime(threeVoters), clockJumps]).to.deep.equal([WALL_TIME_MS, 1]);
+    clocks.onTimeResponse('n3', 1000, WALL_TIME_MS + YEAR_MS);
+    expect([clocks.majorityWallTime(threeVoters), clockJumps]).to.deep.equal([WALL_TIME_MS + YEAR_MS, 2]);
   });
 });

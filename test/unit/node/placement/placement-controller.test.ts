@@ -8,7 +8,7 @@ import type { Members } from '../../../../node/raft/types.js';
 import type { Replica, toProposal } from '../../../../node/replicas/replica.js';
 import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from '../../../support/services/cluster-map-fixture.js';
 
-const REPLACE_MS = 60_000;
+const REPLACE_MEMBER_AFTER_MS = 60_000;
 
 /**
  * Simulates the coordination group's leader. Proposals commit immediately, and so do shard moves unless a target node
@@ -17,7 +17,7 @@ const REPLACE_MS = 60_000;
 class PlacementFixture {
   readonly coordination = new ClusterMapFixture();
   /** Each voter set that the controller requested for the coordination group, in order, as comma-separated node IDs. */
-  readonly voterTargets: string[] = [];
+  readonly requestedVoterSets: string[] = [];
   /** Nodes that are under repair and wait for all other members. */
   readonly repairingNodes = new Set<string>();
   /** Nodes that must not be removed yet, because other nodes have too few copies of their files. */
@@ -25,11 +25,11 @@ class PlacementFixture {
   /**
    * If true, simulates the moment at which a demoted node is neither a voter nor, until the next log entry, a learner.
    */
-  isBetweenRoles = false;
+  hidesLearners = false;
   /** Nodes whose link counts as up even while they are unresponsive. */
   readonly linkedNodes = new Set<string>();
   /** The time at which each unresponsive node went down. */
-  readonly #markDown = new Map<string, number>();
+  readonly #downSinceByNode = new Map<string, number>();
   readonly #controller: PlacementController;
   /** The time at which each node joined the coordination group. */
   readonly #joinedAtByNode = new Map<string, number>();
@@ -45,26 +45,26 @@ class PlacementFixture {
       view: () => ({ configuration: { ...this.#targetMembers, outgoing: [] }, targetMembers: null }),
       lastContactAt: (id: string) => {
         const since = this.#joinedAtByNode.get(id);
-        return since === undefined ? undefined : Math.max(this.#markDown.get(id) ?? this.#now, since);
+        return since === undefined ? undefined : Math.max(this.#downSinceByNode.get(id) ?? this.#now, since);
       },
-      configurationAt: () => ({ ...this.#targetMembers, outgoing: [], ...(this.isBetweenRoles && { learners: [] }) }),
+      configurationAt: () => ({ ...this.#targetMembers, outgoing: [], ...(this.hidesLearners && { learners: [] }) }),
       setTargetMembers: (to: Members) => {
         const all = [...to.voters, ...to.learners];
         for (const id of this.#joinedAtByNode.keys()) if (!all.includes(id)) this.#joinedAtByNode.delete(id);
         for (const id of all) if (!this.#joinedAtByNode.has(id)) this.#joinedAtByNode.set(id, this.#now);
         this.#targetMembers = to;
-        this.voterTargets.push(to.voters.join());
+        this.requestedVoterSets.push(to.voters.join());
       },
     };
     const propose = ({ kind, payload }: ReturnType<typeof toProposal>) =>
       this.coordination.applyEntry(Buffer.concat([Buffer.from([kind]), payload]));
-    const plan = { shards: 8, copies, replace_ms: REPLACE_MS };
+    const plan = { shards: 8, copies, replace_ms: REPLACE_MEMBER_AFTER_MS };
     this.#controller = new PlacementController({ raft, readableIndex: 0, propose } as unknown as Replica, plan, {
       now: () => this.#now,
       map: () => this.coordination.map,
       clusterName: () => 'test#1',
       initialMembers: () => INITIAL_MEMBERS.map(testMember),
-      isConnected: (id) => this.linkedNodes.has(id) || !this.#markDown.has(id),
+      isConnected: (id) => this.linkedNodes.has(id) || !this.#downSinceByNode.has(id),
       remainingStay_ms: (id) => (this.lastCopyHolders.has(id) ? 1000 : 0),
       repairDuration: (id) => (this.repairingNodes.has(id) ? Number.POSITIVE_INFINITY : 0),
     });
@@ -82,29 +82,29 @@ class PlacementFixture {
     for (let due = this.#now; due <= until; due = Math.max(this.#controller.deadline(), this.#now + 1)) {
       this.#now = due;
       this.#controller.onIterationEnd(due);
-      this.#controller.onShardsSettled(this.#arrivedShards());
+      this.#controller.onShardsSettled(this.#settleShardMoves());
     }
     this.#now = until;
     return this;
   }
 
   /** Returns the shards that have reached their target nodes. A new replica must be up to catch up. */
-  #arrivedShards(): [group: string, epoch: number][] {
+  #settleShardMoves(): [group: string, epoch: number][] {
     const arrived = [...this.coordination.map.placements()].filter(({ group, replicas }) => {
       const current = this.#nodesByShard.get(group) ?? INITIAL_MEMBERS;
-      return replicas.every((id) => current.includes(id) || !this.#markDown.has(id));
+      return replicas.every((id) => current.includes(id) || !this.#downSinceByNode.has(id));
     });
     for (const { group, replicas } of arrived) this.#nodesByShard.set(group, replicas);
     return arrived.map(({ group, epoch }) => [group, epoch]);
   }
 
   markDown(id: string): this {
-    this.#markDown.set(id, this.#now);
+    this.#downSinceByNode.set(id, this.#now);
     return this;
   }
 
   markUp(id: string): this {
-    this.#markDown.delete(id);
+    this.#downSinceByNode.delete(id);
     return this;
   }
 
@@ -148,7 +148,7 @@ describe("placement controller on the coordination group's leader", () => {
     fixture
       .notifyAndAdvance(1000)
       .markDown('n2')
-      .notifyAndAdvance(REPLACE_MS - 1);
+      .notifyAndAdvance(REPLACE_MEMBER_AFTER_MS - 1);
     expect(fixture.voters).to.include('n2');
     fixture.notifyAndAdvance(1);
     expect(fixture.voters).to.deep.equal(['n1', 'n3', 'n4']);
@@ -195,7 +195,7 @@ describe("placement controller on the coordination group's leader", () => {
   it('assigns shards to a replaced member again as soon as it responds, without any other event', () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
     fixture.coordination.join('n4');
-    fixture.notifyAndAdvance(1000).markDown('n2').notifyAndAdvance(REPLACE_MS).notifyAndAdvance(10_000);
+    fixture.notifyAndAdvance(1000).markDown('n2').notifyAndAdvance(REPLACE_MEMBER_AFTER_MS).notifyAndAdvance(10_000);
     expect(fixture.assignedNodes).not.to.include('n2');
     expect(fixture.markUp('n2').advance(2000).assignedNodes).to.include('n2');
   });
@@ -207,7 +207,7 @@ describe("placement controller on the coordination group's leader", () => {
     fixture.repairingNodes.add('n4');
     fixture.coordination.leave('n3');
     fixture.notifyAndAdvance(10_000);
-    expect(fixture.voterTargets).to.include('n1,n2');
+    expect(fixture.requestedVoterSets).to.include('n1,n2');
     expect(fixture.coordination.map.member('n3')?.state).to.equal('removed');
     expect(fixture.notifyAndAdvance(10_000).voters).to.deep.equal(['n1', 'n2', 'n4']);
     expect(fixture.replicaCounts).to.deep.equal([3]);
@@ -227,7 +227,7 @@ describe("placement controller on the coordination group's leader", () => {
     const fixture = new PlacementFixture(3).notifyAndAdvance(1000);
     fixture.coordination.join('n4');
     fixture.notifyAndAdvance(1000).lastCopyHolders.add('n2');
-    fixture.isBetweenRoles = true;
+    fixture.hidesLearners = true;
     fixture.coordination.leave('n2');
     expect(fixture.notifyAndAdvance(10_000).coordination.map.member('n2')?.state).to.equal('leaving');
     fixture.lastCopyHolders.clear();
@@ -238,10 +238,10 @@ describe("placement controller on the coordination group's leader", () => {
     const fixture = new PlacementFixture(3).markDown('n4').notifyAndAdvance(1000);
     fixture.linkedNodes.add('n4');
     fixture.coordination.join('n4');
-    fixture.notifyAndAdvance(REPLACE_MS / 2);
+    fixture.notifyAndAdvance(REPLACE_MEMBER_AFTER_MS / 2);
     fixture.coordination.leave('n4');
     fixture.coordination.completeRemoval('n4');
-    fixture.notifyAndAdvance(REPLACE_MS);
+    fixture.notifyAndAdvance(REPLACE_MEMBER_AFTER_MS);
     fixture.coordination.join('n4');
     expect(fixture.notifyAndAdvance(1).assignedNodes).to.include('n4');
   });

@@ -3,8 +3,8 @@ import { expect } from 'chai';
 import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 import {
   append,
+  createFollower,
   entryBatch,
-  follower,
   GROUP,
   grantVote,
   RaftHarness,
@@ -12,13 +12,13 @@ import {
 } from '../../../support/raft/raft-harness.js';
 
 /** Makes `core` the leader by granting its pre-vote and vote from n2. */
-function elect(core: RaftHarness): RaftHarness {
+function electAsLeader(core: RaftHarness): RaftHarness {
   core
     .link('n2', 'n3')
     .timeOut()
     .receive('n2', grantVote(core.raft.term + 1, true))
-    .sync();
-  return core.receive('n2', grantVote(core.raft.term)).sync();
+    .completeAllWrites();
+  return core.receive('n2', grantVote(core.raft.term)).completeAllWrites();
 }
 
 describe('cluster time of a Raft group', () => {
@@ -27,13 +27,13 @@ describe('cluster time of a Raft group', () => {
     const before = core.time;
     for (let i = 0; i < 20; i++) {
       core.startRound('n2');
-      core.advance(100).replyToRound('n2');
+      core.advance(100).replyToHeartbeat('n2');
     }
     expect(core.time - before).to.equal(2000);
   });
 
   it('advances on an idle leader', () => {
-    const core = new RaftHarness({ members: ['n1'] }).timeOut().sync();
+    const core = new RaftHarness({ members: ['n1'] }).timeOut().completeAllWrites();
     const before = core.time;
     core.advance(60_000);
     expect(core.time - before).to.be.within(59_000, 60_000);
@@ -48,7 +48,7 @@ describe('cluster time of a Raft group', () => {
   });
 
   it('accumulates fractions of a millisecond', () => {
-    const core = new RaftHarness({ members: ['n1'] }).timeOut().sync();
+    const core = new RaftHarness({ members: ['n1'] }).timeOut().completeAllWrites();
     const before = core.time;
     for (let i = 0; i < 1000; i++) {
       core.now += 0.7;
@@ -59,7 +59,7 @@ describe('cluster time of a Raft group', () => {
   });
 
   it('advances on a follower only with messages from the leader', () => {
-    const core = follower('n2', { log: [1] });
+    const core = createFollower('n2', { logTerms: [1] });
     core.heartbeat('n2', 1, 0, 5000);
     core.advance(900);
     expect(core.time).to.equal(5000);
@@ -70,51 +70,51 @@ describe('cluster time of a Raft group', () => {
   });
 
   it('resumes on a new leader from the latest time received from the leader that wrote its last log entry', () => {
-    const core = follower('n2', { log: [1] });
+    const core = createFollower('n2', { logTerms: [1] });
     core.heartbeat('n2', 1, 0, 5000);
     core.unlink('n2');
     const electedAt = core.now;
-    expect(elect(core).time).to.be.within(5000, 5000 + core.now - electedAt);
+    expect(electAsLeader(core).time).to.be.within(5000, 5000 + core.now - electedAt);
     expect(core.raft.log.batchAt(2)?.time).to.be.at.least(5000);
   });
 
   it('ignores a higher time from an earlier leader if a later leader has appended entries', () => {
-    const core = follower('n2', { log: [1] });
+    const core = createFollower('n2', { logTerms: [1] });
     core.heartbeat('n2', 1, 0, 5000);
     core.receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['a'], 3000)]));
     expect(core.time).to.equal(3000);
     const electedAt = core.now;
-    elect(core.unlink('n3'));
+    electAsLeader(core.unlink('n3'));
     expect(core.raft.log.batchAt(3)?.time).to.be.within(3000, 3000 + core.now - electedAt);
   });
 
   it('ignores the time sent by a leader from which no entry has arrived', () => {
-    const core = follower('n2', { log: [1] });
+    const core = createFollower('n2', { logTerms: [1] });
     core.heartbeat('n2', 1, 0, 3000);
     core.heartbeat('n3', 2, 0, 5000);
     const electedAt = core.now;
-    elect(core.unlink('n3'));
+    electAsLeader(core.unlink('n3'));
     expect(core.raft.log.batchAt(2)?.time).to.be.within(3000, 3000 + core.now - electedAt);
   });
 
   it('ignores the times of truncated entries', () => {
-    const core = follower('n2', { runs: [entryBatch(1, 1, ['a'], 1000), entryBatch(2, 2, ['b'], 5000)] });
+    const core = createFollower('n2', { batches: [entryBatch(1, 1, ['a'], 1000), entryBatch(2, 2, ['b'], 5000)] });
     core.receive('n3', append(3, 1, 1, [entryBatch(1, 2, ['c'], 2000)]));
     const electedAt = core.now;
-    elect(core.unlink('n3'));
+    electAsLeader(core.unlink('n3'));
     expect(core.raft.log.batchAt(3)?.time).to.be.within(2000, 2000 + core.now - electedAt);
   });
 
   it('continues after a restart from the highest time on disk', () => {
-    const core = elect(new RaftHarness({ runs: [entryBatch(1, 1, ['a'], 9000)] }));
+    const core = electAsLeader(new RaftHarness({ batches: [entryBatch(1, 1, ['a'], 9000)] }));
     expect(core.raft.log.batchAt(2)?.time).to.be.within(9000, 9001);
   });
 
   it('does not count the time without a leader', () => {
-    const core = follower('n2', { log: [1] });
+    const core = createFollower('n2', { logTerms: [1] });
     core.heartbeat('n2', 1, 0, 5000);
     core.advance(900).unlink('n2');
-    elect(core);
+    electAsLeader(core);
     expect(core.time).to.be.below(5100);
   });
 

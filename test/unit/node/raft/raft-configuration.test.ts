@@ -7,8 +7,8 @@ import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 import {
   ack,
   append,
+  createFollower,
   entryBatch,
-  follower,
   GROUP,
   grantVote,
   newLeader,
@@ -27,7 +27,7 @@ describe('joint Raft configuration', () => {
     const core = new RaftHarness({ configuration: jointConfiguration }).link('n2', 'n3', 'n4', 'n5').timeOut();
     core.receive('n2', grantVote(1, true)).receive('n3', grantVote(1, true));
     expect(core.role).to.equal('precandidate');
-    expect(core.receive('n4', grantVote(1, true)).sync().role).to.equal('candidate');
+    expect(core.receive('n4', grantVote(1, true)).completeAllWrites().role).to.equal('candidate');
     core.receive('n4', grantVote(1)).receive('n5', grantVote(1));
     expect(core.role).to.equal('candidate');
     expect(core.receive('n3', grantVote(1)).role).to.equal('leader');
@@ -45,7 +45,7 @@ describe('joint Raft configuration', () => {
     const core = newLeader({ configuration: jointConfiguration }).read(7);
     for (let i = 0; i < 12; i++) {
       core.startRound('n2', 'n3');
-      core.replyToRound('n2').replyToRound('n3').advance(100);
+      core.replyToHeartbeat('n2').replyToHeartbeat('n3').advance(100);
     }
     expect(core.reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
     expect(core.role).to.equal('follower');
@@ -68,7 +68,7 @@ describe('Raft learner', () => {
     const core = newLeader({ configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4', 'n5'] } });
     core.receive('n4', ack(1, 1)).receive('n5', ack(1, 1)).read(7);
     core.startRound('n4', 'n5');
-    core.replyToRound('n4').replyToRound('n5');
+    core.replyToHeartbeat('n4').replyToHeartbeat('n5');
     expect(core.raft.commit).to.equal(0);
     expect(core.reads).to.deep.equal([]);
     core.propose('a');
@@ -87,12 +87,12 @@ describe('configuration entry in the Raft log', () => {
   const next: Configuration = { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4'] };
 
   it('takes effect as soon as it is appended, before it is committed', () => {
-    const core = follower('n2').receive('n2', append(1, 0, 0, [configurationBatch(1, 1, next)]));
+    const core = createFollower('n2').receive('n2', append(1, 0, 0, [configurationBatch(1, 1, next)]));
     expect(core.raft.view()).to.deep.include({ configuration: next, commit: 0 });
   });
 
   it('signals a configuration change when the entry is appended and when it is truncated', () => {
-    const { raft, now } = follower('n2');
+    const { raft, now } = createFollower('n2');
     const changes = [append(1, 0, 0, [entryBatch(1, 1, ['a'])]), append(1, 1, 1, [configurationBatch(1, 2, next)])].map(
       (message) => {
         raft.receive('n2', message, 1, now);
@@ -107,7 +107,7 @@ describe('configuration entry in the Raft log', () => {
   });
 
   it('reverts to the previous configuration when the entry is truncated', () => {
-    const core = follower('n2');
+    const core = createFollower('n2');
     const previous = core.raft.view().configuration;
     core.receive(
       'n2',
@@ -127,7 +127,7 @@ describe('configuration entry in the Raft log', () => {
   it('is recovered at startup, and determines whether the node is the only voter', () => {
     const alone: Configuration = { voters: ['n1'], outgoing: [], learners: [] };
     const threeVoters = { ...alone, voters: ['n1', 'n2', 'n3'] };
-    const options = { configuration: alone, runs: [configurationBatch(1, 1, threeVoters)] };
+    const options = { configuration: alone, batches: [configurationBatch(1, 1, threeVoters)] };
     const core = new RaftHarness({ ...options, configurations: [{ index: 1, configuration: threeVoters }] });
     expect(core.raft.view().configuration).to.deep.equal(threeVoters);
     expect(core.raft.deadline(), 'it waits for the other voters').to.be.greaterThan(core.now);

@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import {
   append,
+  createFollower,
   entryBatch,
-  follower,
   grantVote,
   newLeader,
   RaftHarness,
@@ -35,7 +35,9 @@ describe('Raft pre-vote (thesis 9.6)', () => {
   });
 
   it('is granted even if the voter has voted for another node in its current term', () => {
-    const core = new RaftHarness({ hardState: { term: 4, vote: '' } }).receive('n2', voteRequest(5, 0, 0)).sync();
+    const core = new RaftHarness({ hardState: { term: 4, vote: '' } })
+      .receive('n2', voteRequest(5, 0, 0))
+      .completeAllWrites();
     core.take('vote_reply');
     expect(core.receive('n3', voteRequest(6, 0, 0, { pre: true })).takeOne('vote_reply', 'n3').granted).to.equal(true);
   });
@@ -50,7 +52,7 @@ describe('Raft pre-vote (thesis 9.6)', () => {
 
   it('does not count as a real vote for a candidate', () => {
     const core = new RaftHarness().link('n2', 'n3').timeOut();
-    core.receive('n2', grantVote(1, true)).sync();
+    core.receive('n2', grantVote(1, true)).completeAllWrites();
     expect(core.role).to.equal('candidate');
     core.receive('n2', grantVote(1, true)).receive('n3', grantVote(1, true)).receive('n3', grantVote(2, true));
     expect(core.role).to.equal('candidate');
@@ -68,7 +70,7 @@ describe('Raft pre-vote (thesis 9.6)', () => {
   });
 
   it('is refused by the leader, and by a follower in contact with the leader', () => {
-    const core = follower('n2', { log: [1] });
+    const core = createFollower('n2', { logTerms: [1] });
     expect(core.receive('n3', voteRequest(9, 9, 9, { pre: true })).takeOne('vote_reply').granted).to.equal(false);
     core.advance(ELECTION_TIMEOUT_MS - 1);
     expect(core.receive('n3', voteRequest(9, 9, 9, { pre: true })).takeOne('vote_reply').granted).to.equal(false);
@@ -80,7 +82,7 @@ describe('Raft pre-vote (thesis 9.6)', () => {
   });
 
   it('is granted once the leader has been unresponsive for an election timeout', () => {
-    const core = follower('n2', { log: [1] });
+    const core = createFollower('n2', { logTerms: [1] });
     core.now += ELECTION_TIMEOUT_MS;
     expect(core.receive('n3', voteRequest(9, 9, 9, { pre: true })).takeOne('vote_reply').granted).to.equal(true);
   });
@@ -98,7 +100,7 @@ describe('Raft voting (paper 5.2)', () => {
   });
 
   it('grants one vote per term, and repeats it only to the same candidate', () => {
-    const core = new RaftHarness().receive('n2', voteRequest(3, 0, 0)).sync();
+    const core = new RaftHarness().receive('n2', voteRequest(3, 0, 0)).completeAllWrites();
     core.take('vote_reply');
     expect(core.receive('n3', voteRequest(3, 0, 0)).takeOne('vote_reply', 'n3')).to.deep.equal(refuseVote(3));
     expect(core.receive('n2', voteRequest(3, 0, 0)).takeOne('vote_reply', 'n2')).to.deep.equal(grantVote(3));
@@ -114,13 +116,13 @@ describe('Raft voting (paper 5.2)', () => {
     const core = new RaftHarness().receive('n2', voteRequest(3, 0, 0)).startWrite();
     core.receive('n3', voteRequest(4, 0, 0)).finishWrite();
     expect(core.take('vote_reply', 'n2')).to.deep.equal([]);
-    expect(core.sync().takeOne('vote_reply')).to.deep.equal(grantVote(4));
+    expect(core.completeAllWrites().takeOne('vote_reply')).to.deep.equal(grantVote(4));
   });
 
   it('sends one reply to repeated vote requests that arrive while the disk hangs', () => {
     const core = new RaftHarness();
     for (let i = 0; i < 100; i++) core.receive('n2', voteRequest(3, 0, 0));
-    expect(core.sync().take('vote_reply')).to.have.length(1);
+    expect(core.completeAllWrites().take('vote_reply')).to.have.length(1);
   });
 
   it("sends vote requests only after the candidate's own vote is durable", () => {
@@ -140,7 +142,7 @@ describe('Raft voting (paper 5.2)', () => {
     expect(
       core
         .receive('n2', voteRequest(3, 0, 0))
-        .sync()
+        .completeAllWrites()
         .takeOne('vote_reply').granted,
     ).to.equal(true);
     expect(core.advance(5000).role, 'the learner does not campaign').to.equal('learner');
@@ -149,7 +151,7 @@ describe('Raft voting (paper 5.2)', () => {
   it("aborts the voter's own pre-vote and resets its election timer when it grants a vote", () => {
     const core = new RaftHarness({ hardState: { term: 4, vote: '' } }).link('n2', 'n3').timeOut();
     expect(core.role).to.equal('precandidate');
-    core.receive('n2', voteRequest(4, 0, 0)).sync();
+    core.receive('n2', voteRequest(4, 0, 0)).completeAllWrites();
     expect(core.role).to.equal('follower');
     core.receive('n3', grantVote(5, true));
     expect(core.raft.term, 'a late pre-vote grant must not depose the candidate that got the vote').to.equal(4);
@@ -161,7 +163,7 @@ describe('Raft voting (paper 5.2)', () => {
     core
       .advance(core.raft.deadline() - core.now - 1)
       .receive('n2', voteRequest(4, 0, 0))
-      .sync();
+      .completeAllWrites();
     expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_TIMEOUT_MS);
   });
 
@@ -182,14 +184,14 @@ describe('Raft election restriction: up-to-date log (paper 5.4.1)', () => {
   for (const pre of [true, false])
     for (const [condition, lastIndex, lastTerm, granted] of cases)
       it(`${granted ? 'grants the vote if' : 'refuses the vote if'} ${condition}${pre ? ' (pre-vote)' : ''}`, () => {
-        const core = new RaftHarness({ log: [1, 2, 3] })
+        const core = new RaftHarness({ logTerms: [1, 2, 3] })
           .receive('n2', voteRequest(9, lastIndex, lastTerm, { pre }))
-          .sync();
+          .completeAllWrites();
         expect(core.takeOne('vote_reply').granted).to.equal(granted);
       });
 
   it("compares the candidate's log with the voter's durable entries only", () => {
-    const core = follower('n3', { log: [1] });
+    const core = createFollower('n3', { logTerms: [1] });
     core
       .receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['a', 'b'])]))
       .startWrite()
@@ -198,25 +200,25 @@ describe('Raft election restriction: up-to-date log (paper 5.4.1)', () => {
     expect(
       core
         .receive('n2', voteRequest(3, 1, 1))
-        .sync()
+        .completeAllWrites()
         .takeOne('vote_reply').granted,
     ).to.equal(true);
   });
 
   it("advertises only the candidate's durable entries in a vote request", () => {
-    const core = follower('n3', { log: [1] });
+    const core = createFollower('n3', { logTerms: [1] });
     core
       .receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['a', 'b'])]))
       .unlink('n3')
       .timeOut();
     expect(core.take('vote_request')[0]).to.include({ lastIndex: 1, lastTerm: 1 });
-    expect(core.sync().timeOut().take('vote_request')[0]).to.include({ lastIndex: 3, lastTerm: 2 });
+    expect(core.completeAllWrites().timeOut().take('vote_request')[0]).to.include({ lastIndex: 3, lastTerm: 2 });
   });
 
   it('adopts the higher term of a candidate even if it refuses the vote', () => {
-    const core = new RaftHarness({ log: [1, 2, 3] }).receive('n2', voteRequest(9, 1, 1));
+    const core = new RaftHarness({ logTerms: [1, 2, 3] }).receive('n2', voteRequest(9, 1, 1));
     expect(core.raft.term).to.equal(9);
-    expect(core.sync().takeOne('vote_reply')).to.deep.equal(refuseVote(9));
+    expect(core.completeAllWrites().takeOne('vote_reply')).to.deep.equal(refuseVote(9));
   });
 });
 
@@ -241,7 +243,7 @@ describe('Raft election with slow disks', () => {
     const requestPreVote = (last = 0) =>
       core.receive('n3', voteRequest(2, last, last, { pre: true })).take('vote_reply');
     expect(requestPreVote(), 'its own vote is being persisted').to.deep.equal([]);
-    core.sync();
+    core.completeAllWrites();
     expect(requestPreVote(), 'it waits for the other voters').to.deep.equal([]);
     expect(requestPreVote(1), 'a node with a newer log may win instead').to.deep.equal([grantVote(2, true)]);
     core.receive('n2', refuseVote(1)).receive('n3', refuseVote(1));
@@ -249,19 +251,19 @@ describe('Raft election with slow disks', () => {
   });
 
   it('requests votes with the log position that is durable at the time of sending', () => {
-    const core = follower('n3', { log: [1] });
+    const core = createFollower('n3', { logTerms: [1] });
     core.receive('n3', append(1, 1, 1, [entryBatch(1, 2, ['a'])])).startWrite();
     core.unlink('n3').timeOut().receive('n2', grantVote(2, true));
     core.take('vote_request');
-    expect(core.finishWrite().sync().take('vote_request')[0]).to.include({ lastIndex: 2, pre: false });
+    expect(core.finishWrite().completeAllWrites().take('vote_request')[0]).to.include({ lastIndex: 2, pre: false });
   });
 
   it('does not reveal a new term to the old leader before that term is durable', () => {
-    const core = follower('n2').receive('n3', voteRequest(5, 0, 0, { transfer: true }));
+    const core = createFollower('n2').receive('n3', voteRequest(5, 0, 0, { transfer: true }));
     const beat = () => core.raft.onHeartbeat('n2', 1, 0, 0, core.now);
     expect(beat()).to.equal(1);
     expect(core.receive('n2', append(1, 0, 0, [])).take('append_reply')).to.deep.equal([]);
-    core.sync();
+    core.completeAllWrites();
     expect(beat()).to.equal(5);
     expect(core.takeOne('append_reply')).to.include({ rejected: true, term: 5 });
   });
@@ -269,28 +271,28 @@ describe('Raft election with slow disks', () => {
 
 describe('Raft node in contact with a leader', () => {
   it('refuses votes, and stays in its term', () => {
-    const core = follower('n2', { log: [1] });
+    const core = createFollower('n2', { logTerms: [1] });
     expect(core.receive('n3', voteRequest(9, 9, 9)).takeOne('vote_reply')).to.deep.equal(refuseVote(1));
     expect(core.raft.view()).to.include({ term: 1, leader: 'n2' });
   });
 
   it('grants a vote for a leadership transfer', () => {
-    const core = follower('n2', { log: [1] });
+    const core = createFollower('n2', { logTerms: [1] });
     expect(
       core
         .receive('n3', voteRequest(2, 9, 1, { transfer: true }))
-        .sync()
+        .completeAllWrites()
         .takeOne('vote_reply'),
     ).to.deep.equal(grantVote(2));
   });
 
   it('grants a vote as soon as its link to the leader closes, without waiting for a timeout', () => {
-    const core = follower('n2', { log: [1] }).unlink('n2');
+    const core = createFollower('n2', { logTerms: [1] }).unlink('n2');
     expect(core.raft.leader).to.equal('');
     expect(
       core
         .receive('n3', voteRequest(2, 9, 1))
-        .sync()
+        .completeAllWrites()
         .takeOne('vote_reply'),
     ).to.deep.equal(grantVote(2));
   });
@@ -302,7 +304,7 @@ describe('Raft node in contact with a leader', () => {
   });
 
   it('forgets the leader when a new term begins', () => {
-    const core = follower('n2', { log: [1] });
+    const core = createFollower('n2', { logTerms: [1] });
     core.receive('n3', voteRequest(2, 9, 1, { transfer: true }));
     expect(core.raft.leader).to.equal('');
   });
@@ -316,9 +318,9 @@ describe('Raft node without a known leader', () => {
   });
 
   it('campaigns early when a peer reconnects, even if it had a leader before', () => {
-    const core = follower('n2', { log: [1] })
+    const core = createFollower('n2', { logTerms: [1] })
       .receive('n3', voteRequest(2, 1, 1, { transfer: true }))
-      .sync();
+      .completeAllWrites();
     expect(core.raft.view()).to.include({ role: 'follower', leader: '' });
     expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_TIMEOUT_MS);
     core.unlink('n3').link('n3');
@@ -326,7 +328,7 @@ describe('Raft node without a known leader', () => {
   });
 
   it('does not campaign early on a reconnection while it has a leader', () => {
-    const core = follower('n2', { log: [1] })
+    const core = createFollower('n2', { logTerms: [1] })
       .unlink('n3')
       .link('n3');
     expect(core.raft.deadline() - core.now).to.be.at.least(ELECTION_TIMEOUT_MS);
@@ -336,7 +338,7 @@ describe('Raft node without a known leader', () => {
 describe('Raft election that has not been won', () => {
   const candidate = (term = 1) => {
     const core = new RaftHarness({ hardState: { term: term - 1, vote: '' } }).link('n2', 'n3').timeOut();
-    core.receive('n2', grantVote(term, true)).sync();
+    core.receive('n2', grantVote(term, true)).completeAllWrites();
     core.sent = [];
     return core;
   };
@@ -396,12 +398,12 @@ describe('Raft group with a single voter', () => {
     const core = new RaftHarness({ members: ['n1'] }).timeOut();
     expect(core.now).to.equal(10_000);
     expect(core.role).to.equal('candidate');
-    core.sync();
+    core.completeAllWrites();
     expect(core.raft.view()).to.include({ role: 'leader', commit: 1 });
   });
 
   it('commits entries once they are on its own disk, and serves reads immediately', () => {
-    const core = new RaftHarness({ members: ['n1'] }).timeOut().sync();
+    const core = new RaftHarness({ members: ['n1'] }).timeOut().completeAllWrites();
     expect(core.propose('a')).to.equal(2);
     expect(core.startWrite().raft.commit).to.equal(1);
     expect(core.finishWrite().raft.commit).to.equal(2);

@@ -140,7 +140,7 @@ describe('failover in a simulated Raft group', () => {
       const [behind = '', ahead = ''] = cluster.followers();
       cluster.isolate(behind);
       cluster.propose(cluster.leader(), 'committed');
-      cluster.until(() => cluster.checker.committed('g') === cluster.group(cluster.leader()).log.last);
+      cluster.until(() => cluster.checker.commitIndex('g') === cluster.group(cluster.leader()).log.last);
       const oldLeader = cluster.leader();
       cluster.heal();
       cluster.sever(oldLeader, behind);
@@ -158,7 +158,7 @@ describe('failover in a simulated Raft group', () => {
       for (const id of cluster.ids) cluster.crash(id);
       cluster.start();
       cluster.until(() => cluster.hasConverged());
-      expect(cluster.group('n1').commit).to.be.at.least(cluster.checker.committed('g'));
+      expect(cluster.group('n1').commit).to.be.at.least(cluster.checker.commitIndex('g'));
     }
   });
 });

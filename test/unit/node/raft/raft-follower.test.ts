@@ -7,8 +7,8 @@ import { CONFIGURATION_ENTRY, InvariantError, LostEntriesError, NOOP_ENTRY } fro
 import {
   ack,
   append,
+  createFollower,
   entryBatch,
-  follower,
   GROUP,
   logOf,
   RaftHarness,
@@ -17,7 +17,7 @@ import {
 
 describe('Raft follower', () => {
   it('acknowledges entries only after they are durable', () => {
-    const core = follower('n2').receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b'])]));
+    const core = createFollower('n2').receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b'])]));
     expect(core.take('append_reply')).to.deep.equal([]);
     core.startWrite();
     expect(core.take('append_reply')).to.deep.equal([]);
@@ -29,7 +29,7 @@ describe('Raft follower', () => {
     const message = append(1, 0, 0, runs());
     const frame = Buffer.concat(message.runs);
     const splitAt = message.runs[0]?.length;
-    const core = follower('n2').receive('n2', {
+    const core = createFollower('n2').receive('n2', {
       ...message,
       runs: [frame.subarray(0, splitAt), frame.subarray(splitAt)],
     });
@@ -38,30 +38,30 @@ describe('Raft follower', () => {
   });
 
   it('acknowledges nothing in a new term until the term is durable', () => {
-    const core = follower('n2', { log: [1, 1] });
+    const core = createFollower('n2', { logTerms: [1, 1] });
     core.startWrite().receive('n3', append(2, 2, 1));
     expect(core.take('append_reply')).to.deep.equal([]);
-    expect(core.sync().takeOne('append_reply', 'n3')).to.deep.equal(ack(2, 2));
+    expect(core.completeAllWrites().takeOne('append_reply', 'n3')).to.deep.equal(ack(2, 2));
   });
 
   it('immediately acknowledges entries that it already has', () => {
-    const core = follower('n2', { log: [1, 1] });
+    const core = createFollower('n2', { logTerms: [1, 1] });
     expect(core.receive('n2', append(1, 0, 0, logOf([1, 1]))).takeOne('append_reply')).to.deep.equal(ack(1, 2));
   });
 
   it("acknowledges only entries that are verified to match the current leader's log", () => {
-    const core = follower('n2', { log: [1, 1, 1, 1] });
+    const core = createFollower('n2', { logTerms: [1, 1, 1, 1] });
     expect(core.receive('n2', append(1, 2, 1)).takeOne('append_reply')).to.deep.equal(ack(1, 2));
     expect(
       core
         .receive('n3', append(2, 1, 1))
-        .sync()
+        .completeAllWrites()
         .takeOne('append_reply', 'n3'),
     ).to.deep.equal(ack(2, 1));
   });
 
   it('acknowledges each write as it becomes durable', () => {
-    const core = follower('n2')
+    const core = createFollower('n2')
       .receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a'])]))
       .startWrite();
     core.receive('n2', append(1, 1, 1, [entryBatch(1, 2, ['b'])])).startWrite();
@@ -70,22 +70,22 @@ describe('Raft follower', () => {
   });
 
   it('sends no acknowledgement to the leader of a past term', () => {
-    const core = follower('n2')
+    const core = createFollower('n2')
       .receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a'])]))
       .startWrite();
     core.heartbeat('n3', 2);
-    expect(core.sync().take('append_reply')).to.deep.equal([]);
+    expect(core.completeAllWrites().take('append_reply')).to.deep.equal([]);
   });
 
   it('rejects a leader of an earlier term, and reports its own term', () => {
-    const core = follower('n2', { hardState: { term: 5, vote: '' } });
+    const core = createFollower('n2', { hardState: { term: 5, vote: '' } });
     expect(core.receive('n3', append(4, 7, 4)).takeOne('append_reply', 'n3')).to.deep.equal(reject(5, 7, 0, 0));
     expect(core.raft.leader).to.equal('n2');
     expect(core.heartbeat('n3', 4)).to.equal(5);
   });
 
   it('resets its election timer on an append or a heartbeat', () => {
-    const core = follower('n2')
+    const core = createFollower('n2')
       .advance(900)
       .receive('n2', append(1, 0, 0));
     expect(core.raft.deadline() - core.now).to.be.at.least(1000);
@@ -94,50 +94,56 @@ describe('Raft follower', () => {
   });
 
   it('throws if two nodes act as leader in the same term', () => {
-    const core = follower('n2');
+    const core = createFollower('n2');
     expect(() => core.receive('n3', append(1, 0, 0))).to.throw(InvariantError, 'two leaders');
   });
 });
 
 describe("Raft follower whose log does not match the leader's", () => {
   it('rejects the append with its last index as a retry hint if its log is too short', () => {
-    const core = follower('n2', { log: [1, 1] });
+    const core = createFollower('n2', { logTerms: [1, 1] });
     expect(core.receive('n2', append(1, 9, 1)).takeOne('append_reply')).to.deep.equal(reject(1, 9, 2, 1));
   });
 
   it("rejects the append with a retry hint: its last entry whose term is at most the append's previous term", () => {
-    const core = follower('n2', { log: [1, 1, 4, 4, 4], hardState: { term: 4, vote: '' } });
-    core.receive('n3', append(5, 5, 2)).sync();
+    const core = createFollower('n2', { logTerms: [1, 1, 4, 4, 4], hardState: { term: 4, vote: '' } });
+    core.receive('n3', append(5, 5, 2)).completeAllWrites();
     expect(core.takeOne('append_reply', 'n3')).to.deep.equal(reject(5, 5, 2, 1));
   });
 
   it('ignores the entries and the commit index of a rejected append', () => {
-    const core = follower('n2', { log: [1, 1] }).receive('n2', append(1, 5, 1, [entryBatch(1, 6, ['x'])], 2));
-    expect(core.terms).to.deep.equal([1, 1]);
+    const core = createFollower('n2', { logTerms: [1, 1] }).receive(
+      'n2',
+      append(1, 5, 1, [entryBatch(1, 6, ['x'])], 2),
+    );
+    expect(core.logTerms).to.deep.equal([1, 1]);
     expect(core.raft.commit).to.equal(0);
   });
 
   it('truncates a conflicting entry and all entries after it', () => {
-    const core = follower('n2', { log: [1, 1, 1, 1] });
-    core.receive('n3', append(2, 2, 1, [entryBatch(2, 3, ['x'])])).sync();
-    expect(core.terms).to.deep.equal([1, 1, 2]);
+    const core = createFollower('n2', { logTerms: [1, 1, 1, 1] });
+    core.receive('n3', append(2, 2, 1, [entryBatch(2, 3, ['x'])])).completeAllWrites();
+    expect(core.logTerms).to.deep.equal([1, 1, 2]);
     expect(core.takeOne('append_reply', 'n3')).to.deep.equal(ack(2, 3));
   });
 
   it('truncates in the middle of an entry batch', () => {
-    const core = follower('n2', { runs: [entryBatch(1, 1, ['a', 'b', 'c', 'd'])] });
-    core.receive('n3', append(2, 2, 1, [entryBatch(2, 3, ['x', 'y', 'z'])])).sync();
-    expect(core.terms).to.deep.equal([1, 1, 2, 2, 2]);
+    const core = createFollower('n2', { batches: [entryBatch(1, 1, ['a', 'b', 'c', 'd'])] });
+    core.receive('n3', append(2, 2, 1, [entryBatch(2, 3, ['x', 'y', 'z'])])).completeAllWrites();
+    expect(core.logTerms).to.deep.equal([1, 1, 2, 2, 2]);
   });
 
   it('throws instead of truncating a committed entry', () => {
-    const core = follower('n2', { log: [1, 1] }).receive('n2', append(1, 2, 1, [], 2));
+    const core = createFollower('n2', { logTerms: [1, 1] }).receive('n2', append(1, 2, 1, [], 2));
     expect(core.raft.commit).to.equal(2);
     expect(() => core.receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['x'])]))).to.throw(InvariantError, 'committed');
   });
 
   it('throws instead of truncating an entry already verified against the current leader', () => {
-    const core = follower('n2').receive('n2', append(2, 0, 0, [entryBatch(1, 1, ['a']), entryBatch(2, 2, ['b'])]));
+    const core = createFollower('n2').receive(
+      'n2',
+      append(2, 0, 0, [entryBatch(1, 1, ['a']), entryBatch(2, 2, ['b'])]),
+    );
     expect(() => core.receive('n2', append(2, 0, 0, [entryBatch(2, 1, ['x'])]))).to.throw(
       InvariantError,
       "matches the leader's log",
@@ -147,17 +153,17 @@ describe("Raft follower whose log does not match the leader's", () => {
 
 describe('delayed, duplicated or reordered Raft appends', () => {
   it('never cause the follower to truncate matching entries', () => {
-    const core = follower('n2');
+    const core = createFollower('n2');
     const first = append(1, 0, 0, [entryBatch(1, 1, ['a', 'b'])]);
     core
       .receive('n2', first)
       .receive('n2', append(1, 2, 1, [entryBatch(1, 3, ['c'])]))
-      .sync();
+      .completeAllWrites();
     core
       .receive('n2', first)
       .receive('n2', append(1, 0, 0))
       .receive('n2', append(1, 1, 1, [entryBatch(1, 2, ['b'])]));
-    expect(core.terms).to.deep.equal([1, 1, 1]);
+    expect(core.logTerms).to.deep.equal([1, 1, 1]);
     expect(core.startWrite().pendingWrites, 'nothing is rewritten').to.deep.equal([]);
   });
 
@@ -172,21 +178,23 @@ describe('delayed, duplicated or reordered Raft appends', () => {
         const sharedPrefix = log.slice(0, other % (log.length + 1));
         // The follower has a prefix of the leader's log, plus one entry left by an earlier leader.
         const core = new RaftHarness({
-          runs: logOf([...sharedPrefix, ...(sharedPrefix.length < log.length ? [log.at(-1) as number] : [])]),
+          batches: logOf([...sharedPrefix, ...(sharedPrefix.length < log.length ? [log.at(-1) as number] : [])]),
           hardState: { term: term + 1, vote: '' },
         });
         const entries = logOf(log);
         for (const [start, count, commitSeed] of messages) {
           const from = start % (log.length + 1);
           const runs = entries.slice(from, from + count);
-          core.receive('n2', append(term + 1, from, log[from - 1] ?? 0, runs, commitSeed % (committed + 1))).sync();
+          core
+            .receive('n2', append(term + 1, from, log[from - 1] ?? 0, runs, commitSeed % (committed + 1)))
+            .completeAllWrites();
           for (const { rejected, match } of core.take('append_reply'))
-            if (!rejected) expect(core.terms.slice(0, match)).to.deep.equal(log.slice(0, match));
+            if (!rejected) expect(core.logTerms.slice(0, match)).to.deep.equal(log.slice(0, match));
           expect(core.raft.commit).to.be.at.most(committed);
-          expect(core.terms.slice(0, core.raft.commit)).to.deep.equal(log.slice(0, core.raft.commit));
+          expect(core.logTerms.slice(0, core.raft.commit)).to.deep.equal(log.slice(0, core.raft.commit));
         }
-        core.receive('n2', append(term + 1, 0, 0, entries, committed)).sync();
-        expect(core.terms).to.deep.equal(log);
+        core.receive('n2', append(term + 1, 0, 0, entries, committed)).completeAllWrites();
+        expect(core.logTerms).to.deep.equal(log);
         expect(core.raft.commit).to.equal(committed);
       }),
       { numRuns: 300 },
@@ -196,14 +204,14 @@ describe('delayed, duplicated or reordered Raft appends', () => {
 
 describe('commit index of a Raft follower', () => {
   it('does not exceed the last entry that the append verified', () => {
-    const core = follower('n2', { log: [1, 1, 1, 1] }).receive('n2', append(1, 2, 1, [], 4));
+    const core = createFollower('n2', { logTerms: [1, 1, 1, 1] }).receive('n2', append(1, 2, 1, [], 4));
     expect(core.raft.commit).to.equal(2);
     core.receive('n2', append(1, 2, 1, [entryBatch(1, 3, ['c'])], 9));
     expect(core.raft.commit).to.equal(3);
   });
 
   it('never decreases', () => {
-    const core = follower('n2', { log: [1, 1, 1] })
+    const core = createFollower('n2', { logTerms: [1, 1, 1] })
       .receive('n2', append(1, 3, 1, [], 3))
       .receive('n2', append(1, 1, 1, [], 1));
     core.heartbeat('n2', 1, 2);
@@ -211,7 +219,7 @@ describe('commit index of a Raft follower', () => {
   });
 
   it('advances on a heartbeat, and throws if the heartbeat commits entries that the follower lacks', () => {
-    const core = follower('n2', { log: [1, 1, 1] });
+    const core = createFollower('n2', { logTerms: [1, 1, 1] });
     core.heartbeat('n2', 1, 2);
     expect(core.raft.commit).to.equal(2);
     expect(() => core.heartbeat('n2', 1, 4), 'the follower has lost acknowledged entries').to.throw(LostEntriesError);
@@ -220,18 +228,18 @@ describe('commit index of a Raft follower', () => {
 
 describe('Raft log truncation during a pending write', () => {
   it('does not mark truncated entries as durable when the write completes', () => {
-    const core = follower('n2')
+    const core = createFollower('n2')
       .receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b', 'c'])]))
       .startWrite();
     core.receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['x', 'y', 'z'])]));
     core.finishWrite();
     expect(core.raft.log.durable).to.equal(1);
     expect(core.take('append_reply', 'n3')).to.deep.equal([]);
-    expect(core.sync().take('append_reply', 'n3').at(-1)).to.deep.equal(ack(2, 4));
+    expect(core.completeAllWrites().take('append_reply', 'n3').at(-1)).to.deep.equal(ack(2, 4));
   });
 
   it('does not mark entries as durable from an earlier write of the same entries (ABA)', () => {
-    const core = follower('n2')
+    const core = createFollower('n2')
       .receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b'])]))
       .startWrite();
     core.receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['x'])])).startWrite();
@@ -243,7 +251,10 @@ describe('Raft log truncation during a pending write', () => {
   });
 
   it('omits truncated entries from the next write', () => {
-    const core = follower('n2').receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b']), entryBatch(1, 3, ['c'])]));
+    const core = createFollower('n2').receive(
+      'n2',
+      append(1, 0, 0, [entryBatch(1, 1, ['a', 'b']), entryBatch(1, 3, ['c'])]),
+    );
     core.receive('n3', append(2, 1, 1, [entryBatch(2, 2, ['x'])])).startWrite();
     const [save] = core.pendingWrites;
     expect(save?.batches.map(({ first, count, term }) => [first, count, term])).to.deep.equal([
@@ -296,7 +307,7 @@ describe('malformed Raft append', () => {
   ];
   for (const [defect, runs] of malformedCases)
     it(`is rejected without changing state if it has ${defect}`, () => {
-      const core = follower('n2', { log: [1] });
+      const core = createFollower('n2', { logTerms: [1] });
       const before = core.raft.view();
       expect(() => core.receive('n2', { ...append(3, 1, 1), runs })).to.throw(EntryBatchError);
       expect(core.raft.view()).to.deep.equal(before);

@@ -1,7 +1,7 @@
 /** Tests when a Raft leader steps down or transfers leadership. Section numbers refer to the Raft thesis. */
 import { expect } from 'chai';
 import { RaftCluster } from '../../../support/raft/raft-cluster.js';
-import { ack, append, follower, GROUP, newLeader, settledLeader } from '../../../support/raft/raft-harness.js';
+import { ack, append, createFollower, GROUP, newLeader, settledLeader } from '../../../support/raft/raft-harness.js';
 
 const ELECTION_TIMEOUT_MS = 1000;
 const timeoutNowMessage = (term: number) => ({ kind: 'timeout_now' as const, group: GROUP, term });
@@ -17,7 +17,7 @@ describe("Raft leader's quorum check (thesis 6.2)", () => {
     const core = settledLeader();
     for (let i = 0; i < 50; i++) {
       core.startRound('n2');
-      core.advance(100).replyToRound('n2');
+      core.advance(100).replyToHeartbeat('n2');
     }
     expect(core.role).to.equal('leader');
   });
@@ -26,7 +26,7 @@ describe("Raft leader's quorum check (thesis 6.2)", () => {
     const core = settledLeader();
     core.startRound('n2');
     const sentAt = core.now;
-    core.advance(0.9 * ELECTION_TIMEOUT_MS).replyToRound('n2', { sentAt });
+    core.advance(0.9 * ELECTION_TIMEOUT_MS).replyToHeartbeat('n2', { sentAt });
     expect(core.advance(0.5 * ELECTION_TIMEOUT_MS).role).to.equal('follower');
   });
 
@@ -34,7 +34,7 @@ describe("Raft leader's quorum check (thesis 6.2)", () => {
     const core = newLeader({ configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: ['n4'] } });
     for (let i = 0; i < 15; i++) {
       core.startRound('n2', 'n4');
-      core.advance(100).replyToRound('n2', { stray: 0 }).replyToRound('n4');
+      core.advance(100).replyToHeartbeat('n2', { stray: 0 }).replyToHeartbeat('n4');
     }
     expect(core.role).to.equal('follower');
   });
@@ -49,7 +49,7 @@ describe('Raft leader and slow disks', () => {
   const runHeartbeats = (core: ReturnType<typeof settledLeader>, ms: number, ...responders: string[]) => {
     for (let i = 0; i < ms / 100; i++) {
       core.startRound(...responders);
-      for (const id of responders) core.replyToRound(id);
+      for (const id of responders) core.replyToHeartbeat(id);
       core.advance(100);
     }
     return core;
@@ -68,7 +68,7 @@ describe('Raft leader and slow disks', () => {
     const core = settledLeader();
     for (let i = 0; i < 30; i++) {
       core.propose(`${i}`);
-      core.sync().receive('n2', ack(1, core.raft.log.last));
+      core.completeAllWrites().receive('n2', ack(1, core.raft.log.last));
       runHeartbeats(core, 100, 'n2', 'n3');
     }
     expect(core.take('timeout_now')).to.deep.equal([]);
@@ -100,7 +100,7 @@ describe('Raft leader and slow disks', () => {
   it('allows a quick leadership transfer to a formerly slow member after a period without writes', () => {
     const core = settledLeader();
     core.propose('a');
-    runHeartbeats(core.sync(), ELECTION_TIMEOUT_MS / 2, 'n2', 'n3')
+    runHeartbeats(core.completeAllWrites(), ELECTION_TIMEOUT_MS / 2, 'n2', 'n3')
       .receive('n2', ack(1, 2))
       .receive('n3', ack(1, 2));
     expect(core.raft.canTransferQuickly('n2', core.now)).to.equal(false);
@@ -111,7 +111,7 @@ describe('Raft leader and slow disks', () => {
   it('rules out a quick leadership transfer to a member that lacks committed entries', () => {
     const core = settledLeader();
     core.propose('a');
-    core.sync().receive('n3', ack(1, 2));
+    core.completeAllWrites().receive('n3', ack(1, 2));
     expect([core.raft.canTransferQuickly('n2', core.now), core.raft.canTransferQuickly('n3', core.now)]).to.deep.equal([
       false,
       true,
@@ -132,9 +132,9 @@ describe('Raft leader and slow disks', () => {
       cluster.setDiskLatency(oldLeader, Number.POSITIVE_INFINITY);
       const index = cluster.propose(oldLeader, 'a') as number;
       cluster.until(() => cluster.leader() !== oldLeader && cluster.leader() !== '', 10 * ELECTION_TIMEOUT_MS);
-      expect(cluster.checker.committed('g')).to.be.at.least(index);
+      expect(cluster.checker.commitIndex('g')).to.be.at.least(index);
       cluster.propose(cluster.leader(), 'b');
-      cluster.until(() => cluster.checker.committed('g') > index + 1);
+      cluster.until(() => cluster.checker.commitIndex('g') > index + 1);
       cluster.heal();
       cluster.until(() => cluster.hasConverged());
     }
@@ -169,11 +169,11 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
     core.transfer('n2');
     for (let i = 0; i < 10; i++) {
       core.startRound('n2');
-      core.advance(100).replyToRound('n2');
+      core.advance(100).replyToHeartbeat('n2');
     }
     expect(core.propose('a')).to.equal(2);
     core.startRound('n3');
-    core.replyToRound('n3');
+    core.replyToHeartbeat('n3');
     expect(core.transfer('n3'), 'another transfer can start').to.equal(true);
   });
 
@@ -217,7 +217,7 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
     core.advance(400);
     expect([core.transfer('n2'), core.transfer('n3')]).to.deep.equal([false, false]);
     core.startRound('n3');
-    core.replyToRound('n3');
+    core.replyToHeartbeat('n3');
     expect([core.transfer('n2'), core.transfer('n3')]).to.deep.equal([false, true]);
   });
 
@@ -228,34 +228,37 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
     for (const to of ['n1', 'n3', 'n4', 'n9', '']) expect(core.transfer(to), to).to.equal(false);
     expect(core.transfer('n2')).to.equal(true);
     expect(core.transfer('n2')).to.equal(false);
-    expect(follower('n2').transfer('n3'), 'a follower cannot start a transfer').to.equal(false);
+    expect(createFollower('n2').transfer('n3'), 'a follower cannot start a transfer').to.equal(false);
   });
 
   it('makes the target skip the pre-vote and set the transfer flag in its vote requests', () => {
-    const core = follower('n2', { log: [1] })
+    const core = createFollower('n2', { logTerms: [1] })
       .receive('n2', timeoutNowMessage(1))
-      .sync();
+      .completeAllWrites();
     expect(core.raft.view()).to.include({ role: 'candidate', term: 2 });
     expect(core.take('vote_request', 'n3')[0]).to.include({ pre: false, transfer: true, term: 2 });
   });
 
   it("falls back to a normal pre-vote if the target's first election times out", () => {
-    const core = follower('n2', { log: [1] })
+    const core = createFollower('n2', { logTerms: [1] })
       .receive('n2', timeoutNowMessage(1))
-      .sync();
+      .completeAllWrites();
     core.sent = [];
     core.timeOut();
     expect(core.take('vote_request', 'n3')[0]).to.include({ pre: true, transfer: false });
   });
 
   it('ignores timeout_now from an old term or from a node that is not the leader', () => {
-    const core = follower('n2', { log: [1, 2] });
+    const core = createFollower('n2', { logTerms: [1, 2] });
     core.receive('n2', timeoutNowMessage(1)).receive('n3', timeoutNowMessage(2));
     expect(core.role).to.equal('follower');
   });
 
   it('ignores timeout_now on a learner', () => {
-    const core = follower('n2', { log: [1], configuration: { voters: ['n2', 'n3'], outgoing: [], learners: ['n1'] } });
+    const core = createFollower('n2', {
+      logTerms: [1],
+      configuration: { voters: ['n2', 'n3'], outgoing: [], learners: ['n1'] },
+    });
     expect(core.receive('n2', timeoutNowMessage(1)).role).to.equal('learner');
   });
 
@@ -284,7 +287,7 @@ describe('Raft leadership transfer (thesis 3.10)', () => {
     const core = newLeader().receive('n3', ack(1, 1));
     const runRound = (...ids: string[]) => {
       core.startRound('n2', 'n3');
-      for (const id of ids) core.replyToRound(id);
+      for (const id of ids) core.replyToHeartbeat(id);
       return core.advance(100);
     };
     for (let i = 0; i < 3; i++)

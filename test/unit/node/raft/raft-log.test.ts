@@ -9,7 +9,14 @@ import {
 } from '../../../../node/raft/entry-batch.js';
 import { RaftLog } from '../../../../node/raft/raft-log.js';
 import { InvariantError } from '../../../../node/raft/types.js';
-import { append, entryBatch, follower, logOf, settledLeader, textEntry } from '../../../support/raft/raft-harness.js';
+import {
+  append,
+  createFollower,
+  entryBatch,
+  logOf,
+  settledLeader,
+  textEntry,
+} from '../../../support/raft/raft-harness.js';
 import { anyLogCommand, decodePayloads, type LogCommand, LogWithModel } from '../../../support/raft/raft-log-model.js';
 
 /** Regression example: compaction ends inside an entry batch, and a truncation then removes the rest of that batch. */
@@ -28,7 +35,7 @@ describe('RaftLog', () => {
         fc.constantFrom(0, 150, 1 << 20),
         (commands, cacheMax) => {
           const subject = new LogWithModel(cacheMax);
-          for (const item of commands) subject.do(item);
+          for (const item of commands) subject.execute(item);
         },
       ),
       { numRuns: 500, examples: [[TRUNCATE_TO_START_COMMANDS, 0]] },
@@ -37,7 +44,7 @@ describe('RaftLog', () => {
 
   it('retains little more memory than it accounts for, even if other small buffers are allocated in between', () => {
     const leaderCore = settledLeader();
-    const followerCore = follower('n2');
+    const followerCore = createFollower('n2');
     const logs = [leaderCore, followerCore].map(({ raft }) => raft.log);
     const otherBuffers: Buffer[] = [];
     for (let i = 0; i < 2000; i++) {

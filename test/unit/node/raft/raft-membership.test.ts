@@ -6,11 +6,11 @@ import type { Configuration, Members, NodeId } from '../../../../node/raft/types
 import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 import {
   ack,
-  follower,
+  createFollower,
   grantVote,
+  markRepairing,
   newLeader,
   RaftHarness,
-  repairing,
   settledLeader,
   voteRequest,
 } from '../../../support/raft/raft-harness.js';
@@ -20,11 +20,11 @@ const simpleConfiguration = (voters: NodeId[], learners: NodeId[] = []): Configu
   outgoing: [],
   learners,
 });
-const configuration = (core: RaftHarness) => core.raft.view().configuration;
+const configurationOf = (core: RaftHarness) => core.raft.view().configuration;
 
 /** Makes the leader's whole log durable on its own disk and acknowledged by `peers`. */
 function replicateTo(core: RaftHarness, ...peers: NodeId[]): RaftHarness {
-  core.sync();
+  core.completeAllWrites();
   for (const peer of peers) core.receive(peer, ack(core.raft.term, core.raft.log.last));
   return core;
 }
@@ -32,7 +32,7 @@ function replicateTo(core: RaftHarness, ...peers: NodeId[]): RaftHarness {
 /** Sends a heartbeat round, and delivers the replies of `peers`. */
 function exchangeHeartbeat(core: RaftHarness, ...peers: NodeId[]): RaftHarness {
   core.advance(1).startRound(...peers);
-  for (const peer of peers) core.replyToRound(peer);
+  for (const peer of peers) core.replyToHeartbeat(peer);
   return core;
 }
 
@@ -51,7 +51,7 @@ const JOINT_CONFIGURATION: Configuration = { voters: ['n1', 'n2', 'n4'], outgoin
 describe('Raft leader with a target membership', () => {
   it('first adds all new nodes as learners, in one entry (thesis 4.2.1)', () => {
     const core = settledLeader().link('n4', 'n5').setTarget(['n1', 'n2', 'n4', 'n5'], ['n6']);
-    expect(configuration(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n3'], ['n4', 'n5', 'n6']));
+    expect(configurationOf(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n3'], ['n4', 'n5', 'n6']));
     expect(core.raft.log.last).to.equal(2);
     expect(core.takeOne('append', 'n4').previousIndex, 'new learners receive entries immediately').to.equal(1);
   });
@@ -61,23 +61,23 @@ describe('Raft leader with a target membership', () => {
       ['n3', 'n2', 'n1'],
       ['n5'],
     );
-    expect(configuration(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n3'], ['n5']));
+    expect(configurationOf(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n3'], ['n5']));
     expect(replicateTo(core, 'n2').raft.view()).to.include({ targetMembers: null, last: 3 });
   });
 
   it('starts no change until an entry of its own term is committed (thesis erratum on single-server changes)', () => {
-    const core = newLeader({ log: [1, 1] }).setTarget(['n1', 'n2', 'n3'], ['n4']);
+    const core = newLeader({ logTerms: [1, 1] }).setTarget(['n1', 'n2', 'n3'], ['n4']);
     expect(core.raft.log.last, 'only its no-op').to.equal(3);
     core.receive('n2', ack(2, 2));
     expect(core.raft.log.last).to.equal(3);
     core.receive('n2', ack(2, 3));
-    expect(configuration(core).learners).to.deep.equal(['n4']);
+    expect(configurationOf(core).learners).to.deep.equal(['n4']);
   });
 
   it('starts no change until the previous configuration is committed (thesis 4.1)', () => {
     const core = settledLeader().setTarget(['n1', 'n2', 'n3'], ['n4']).setTarget(['n1', 'n2', 'n3'], ['n5']);
-    expect(configuration(core).learners).to.deep.equal(['n4']);
-    expect(configuration(replicateTo(core, 'n2')).learners).to.deep.equal(['n5']);
+    expect(configurationOf(core).learners).to.deep.equal(['n4']);
+    expect(configurationOf(replicateTo(core, 'n2')).learners).to.deep.equal(['n5']);
   });
 
   it('starts no change during a leadership transfer, and resumes if the transfer fails', () => {
@@ -86,7 +86,7 @@ describe('Raft leader with a target membership', () => {
     core.setTarget(['n1', 'n2', 'n3'], ['n4']);
     expect(core.raft.log.last).to.equal(1);
     for (let i = 0; i < 5; i++) exchangeHeartbeat(core, 'n2', 'n3').advance(250);
-    expect(configuration(core).learners).to.deep.equal(['n4']);
+    expect(configurationOf(core).learners).to.deep.equal(['n4']);
   });
 
   it('ignores a target that equals the current membership or has no voters', () => {
@@ -96,8 +96,8 @@ describe('Raft leader with a target membership', () => {
 
   it('switches to a new target while only learners have been added', () => {
     const core = leaderWithLearner().setTarget(['n1', 'n2', 'n3', 'n5']);
-    expect(configuration(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n3'], ['n5']));
-    expect(configuration(replicateTo(core, 'n2').setTarget(['n1', 'n2', 'n3']))).to.deep.equal(
+    expect(configurationOf(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n3'], ['n5']));
+    expect(configurationOf(replicateTo(core, 'n2').setTarget(['n1', 'n2', 'n3']))).to.deep.equal(
       simpleConfiguration(['n1', 'n2', 'n3']),
     );
   });
@@ -106,7 +106,7 @@ describe('Raft leader with a target membership', () => {
     const core = leaderWithLearner();
     core.receive('n2', voteRequest(2, 9, 1, { transfer: true }));
     expect(core.raft.view()).to.include({ role: 'follower', targetMembers: null });
-    expect(follower('n2').setTarget(['n1']).raft.view()).to.include({ last: 0, targetMembers: null });
+    expect(createFollower('n2').setTarget(['n1']).raft.view()).to.include({ last: 0, targetMembers: null });
   });
 
   it('reports the target and the learners that it is waiting for', () => {
@@ -119,11 +119,11 @@ describe('Raft leader with a target membership', () => {
   });
 
   it('signals a change when the target is reached, so that callers need not poll', () => {
-    const core = settledLeader().setTarget(['n1', 'n2', 'n3'], ['n4']).sync();
-    const { changed } = core;
+    const core = settledLeader().setTarget(['n1', 'n2', 'n3'], ['n4']).completeAllWrites();
+    const { stateChangeCount } = core;
     core.receive('n2', ack(1, 2));
     expect(core.raft.view().commit).to.equal(2);
-    expect(core.changed).to.equal(changed + 1);
+    expect(core.stateChangeCount).to.equal(stateChangeCount + 1);
   });
 
   it('accepts proposals during a membership change', () => {
@@ -134,8 +134,8 @@ describe('Raft leader with a target membership', () => {
 describe('promotion of Raft learners (thesis 4.2.1)', () => {
   it('promotes a learner once it has caught up and replies to a heartbeat', () => {
     const core = replicateTo(leaderWithLearner(), 'n4');
-    expect(configuration(core).outgoing, 'no heartbeat reply yet').to.deep.equal([]);
-    expect(configuration(exchangeHeartbeat(core, 'n2', 'n4'))).to.deep.equal(JOINT_CONFIGURATION);
+    expect(configurationOf(core).outgoing, 'no heartbeat reply yet').to.deep.equal([]);
+    expect(configurationOf(exchangeHeartbeat(core, 'n2', 'n4'))).to.deep.equal(JOINT_CONFIGURATION);
   });
 
   it('requires another catch-up round if a round took an election timeout or longer', () => {
@@ -143,9 +143,9 @@ describe('promotion of Raft learners (thesis 4.2.1)', () => {
     core.propose('a');
     for (let i = 0; i < 20; i++) exchangeHeartbeat(replicateTo(core, 'n2'), 'n2', 'n4').advance(99);
     core.receive('n4', ack(1, 2));
-    expect(configuration(core).outgoing, 'the round was slow, and there are newer entries').to.deep.equal([]);
-    expect(configuration(exchangeHeartbeat(core, 'n2', 'n4')).outgoing).to.deep.equal([]);
-    expect(configuration(replicateTo(core, 'n4')).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
+    expect(configurationOf(core).outgoing, 'the round was slow, and there are newer entries').to.deep.equal([]);
+    expect(configurationOf(exchangeHeartbeat(core, 'n2', 'n4')).outgoing).to.deep.equal([]);
+    expect(configurationOf(replicateTo(core, 'n4')).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
   it('delays the change while a learner is unreachable, but keeps committing entries', () => {
@@ -161,24 +161,24 @@ describe('promotion of Raft learners (thesis 4.2.1)', () => {
   });
 
   it('does not promote a learner that is under repair', () => {
-    const core = leaderWithLearner().sync();
-    core.receive('n4', repairing(ack(1, 2)));
-    expect(configuration(exchangeHeartbeat(core, 'n2', 'n4')).outgoing).to.deep.equal([]);
+    const core = leaderWithLearner().completeAllWrites();
+    core.receive('n4', markRepairing(ack(1, 2)));
+    expect(configurationOf(exchangeHeartbeat(core, 'n2', 'n4')).outgoing).to.deep.equal([]);
     core.receive('n4', ack(1, 2));
-    expect(configuration(core).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
+    expect(configurationOf(core).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
   it('starts no voter change until a majority of the new voters is responsive', () => {
     const core = replicateTo(settledLeader().setTarget(['n1', 'n3']), 'n2');
     exchangeHeartbeat(core, 'n2');
-    expect(configuration(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n3']));
-    expect(configuration(exchangeHeartbeat(core, 'n3')).voters).to.deep.equal(['n1', 'n3']);
+    expect(configurationOf(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n3']));
+    expect(configurationOf(exchangeHeartbeat(core, 'n3')).voters).to.deep.equal(['n1', 'n3']);
   });
 });
 
 describe('Raft joint consensus (thesis 4.3)', () => {
   it('commits and confirms reads only with majorities of both the old and the new voters', () => {
-    const core = leaderInJointConsensus().sync().read(7);
+    const core = leaderInJointConsensus().completeAllWrites().read(7);
     core.receive('n3', ack(1, 3));
     exchangeHeartbeat(core, 'n3');
     expect([core.raft.commit, core.reads.length]).to.deep.equal([2, 0]);
@@ -189,30 +189,30 @@ describe('Raft joint consensus (thesis 4.3)', () => {
 
   it('switches to the new voters alone as soon as the joint configuration is committed', () => {
     const core = leaderInJointConsensus();
-    expect(configuration(core)).to.deep.equal(JOINT_CONFIGURATION);
-    expect(configuration(replicateTo(core, 'n2'))).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n4']));
+    expect(configurationOf(core)).to.deep.equal(JOINT_CONFIGURATION);
+    expect(configurationOf(replicateTo(core, 'n2'))).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n4']));
     expect(core.raft.view(), 'the final configuration is appended').to.include({ commit: 3, last: 4 });
     expect(replicateTo(core, 'n4').raft.view()).to.include({ commit: 4, last: 4, targetMembers: null });
   });
 
   it('is completed by any leader, even one without a target membership', () => {
     const core = newLeader({ configuration: { ...JOINT_CONFIGURATION, learners: ['n5'] } });
-    expect(configuration(core).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
+    expect(configurationOf(core).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
     core.receive('n2', ack(1, 1));
-    expect(configuration(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n4'], ['n5']));
+    expect(configurationOf(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n4'], ['n5']));
   });
 
   it('completes before another membership change starts', () => {
     const core = replicateTo(leaderInJointConsensus().setTarget(['n1', 'n2', 'n3']), 'n2');
-    expect(configuration(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n4']));
-    expect(configuration(replicateTo(core, 'n2'))).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n4'], ['n3']));
+    expect(configurationOf(core)).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n4']));
+    expect(configurationOf(replicateTo(core, 'n2'))).to.deep.equal(simpleConfiguration(['n1', 'n2', 'n4'], ['n3']));
   });
 
   it("counts votes by the candidate's configuration, because a new voter may not know of its promotion", () => {
     const core = new RaftHarness({ configuration: JOINT_CONFIGURATION }).link('n2', 'n3', 'n4').timeOut();
     core.receive('n3', grantVote(1, true));
     expect(core.role).to.equal('precandidate');
-    expect(core.receive('n4', grantVote(1, true)).sync().role).to.equal('candidate');
+    expect(core.receive('n4', grantVote(1, true)).completeAllWrites().role).to.equal('candidate');
   });
 });
 
@@ -220,11 +220,11 @@ describe('removal of the Raft leader (thesis 4.2.2)', () => {
   const leavingLeader = () => exchangeHeartbeat(settledLeader().setTarget(['n2', 'n3']), 'n2', 'n3');
 
   it('transfers leadership to a remaining voter once the joint configuration is committed', () => {
-    const core = leavingLeader().sync().receive('n3', ack(1, 2));
+    const core = leavingLeader().completeAllWrites().receive('n3', ack(1, 2));
     expect(core.take('timeout_now')).to.deep.equal([]);
     core.receive('n2', ack(1, 2));
     expect(core.takeOne('timeout_now', 'n2').term).to.equal(1);
-    expect(configuration(core).outgoing, 'the next leader appends the final configuration').to.deep.equal([
+    expect(configurationOf(core).outgoing, 'the next leader appends the final configuration').to.deep.equal([
       'n1',
       'n2',
       'n3',

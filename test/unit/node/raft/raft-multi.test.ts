@@ -284,7 +284,7 @@ describe('many Raft groups on three nodes', () => {
       for (const group of groups) cluster.propose(cluster.leader(group), 'a', group);
       cluster.start();
       cluster.until(allConverged);
-      for (const group of groups) expect(cluster.checker.committed(group)).to.be.at.least(2);
+      for (const group of groups) expect(cluster.checker.commitIndex(group)).to.be.at.least(2);
     }
   });
 });

@@ -27,7 +27,7 @@ const configurationBatch = (term: number, first: number, configuration: Configur
   encodeEntryBatch(GROUP, term, first, 0, [{ kind: CONFIGURATION_ENTRY, payload: encodeConfiguration(configuration) }]);
 
 describe('Raft replica outside the configuration', () => {
-  const nonMember = (log: number[] = []) => new RaftHarness({ id: 'n4', log }).link('n1', 'n2', 'n3');
+  const nonMember = (logTerms: number[] = []) => new RaftHarness({ id: 'n4', logTerms }).link('n1', 'n2', 'n3');
 
   it('acts as a learner and never campaigns, even without a leader', () => {
     const core = nonMember([1, 1]).advance(30_000);
@@ -42,13 +42,13 @@ describe('Raft replica outside the configuration', () => {
     expect(
       core
         .receive('n1', voteRequest(2, 1, 1))
-        .sync()
+        .completeAllWrites()
         .takeOne('vote_reply'),
     ).to.include({ granted: false, term: 2 });
     expect(
       core
         .receive('n2', voteRequest(2, 2, 1))
-        .sync()
+        .completeAllWrites()
         .takeOne('vote_reply'),
     ).to.include({ granted: true, term: 2 });
     expect(core.receive('n3', voteRequest(2, 9, 1)).takeOne('vote_reply')).to.include({ granted: false, term: 2 });
@@ -66,8 +66,8 @@ describe('Raft replica outside the configuration', () => {
   it("accepts a snapshot, and takes its role from the snapshot's configuration", () => {
     const core = nonMember();
     core.heartbeat('n1', 1);
-    core.sync();
-    expect(core.install(9, 1, { configuration: simpleConfiguration(['n1', 'n4']) })).to.equal(true);
+    core.completeAllWrites();
+    expect(core.installSnapshot(9, 1, { configuration: simpleConfiguration(['n1', 'n4']) })).to.equal(true);
     expect(core.role).to.equal('follower');
   });
 
@@ -85,7 +85,13 @@ describe('Raft member that is being removed', () => {
   const leaderRemovingN3 = () => {
     const core = settledLeader().setTarget(['n1', 'n2']).advance(1);
     core.startRound('n2', 'n3');
-    core.replyToRound('n2').replyToRound('n3').sync().receive('n2', ack(1, 2)).receive('n3', ack(1, 2)).sync();
+    core
+      .replyToHeartbeat('n2')
+      .replyToHeartbeat('n3')
+      .completeAllWrites()
+      .receive('n2', ack(1, 2))
+      .receive('n3', ack(1, 2))
+      .completeAllWrites();
     expect(core.raft.view()).to.deep.include({ commit: 2, last: 3, configuration: simpleConfiguration(['n1', 'n2']) });
     return core;
   };
@@ -118,7 +124,7 @@ describe('Raft member that is being removed', () => {
       .link('n3');
     compacted.compact(1);
     compacted.receive('n3', voteRequest(2, 0, 0, { pre: true })).receive('n3', reject(1, 1, 0, 0));
-    expect(compacted.snapshots).to.deep.equal([]);
+    expect(compacted.snapshotRecipients).to.deep.equal([]);
     expect(compacted.startRound('n3').rows).to.deep.equal([null]);
   });
 
@@ -190,7 +196,7 @@ describe('Raft member that was removed while partitioned', () => {
     cluster.advance(10_000);
     expect(cluster.group(cluster.leader()).term).to.equal(term);
     expect(cluster.group(removedId).view().configuration.voters).to.include(removedId);
-    expect(cluster.snapshots).to.equal(0);
+    expect(cluster.snapshotsSent).to.equal(0);
   });
 
   it('can be added again, even with conflicting entries in its log', () => {

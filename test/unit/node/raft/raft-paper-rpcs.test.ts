@@ -4,8 +4,8 @@ import { InvariantError } from '../../../../node/raft/types.js';
 import {
   ack,
   append,
+  createFollower,
   entryBatch,
-  follower,
   grantVote,
   lastIndexIn,
   newLeader,
@@ -59,7 +59,7 @@ describe('Raft paper figure 2, persistent state: "updated on stable storage befo
   });
 
   it('log[]: acknowledges entries only after they are on disk', () => {
-    const core = follower('n2')
+    const core = createFollower('n2')
       .receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b'])]))
       .startWrite();
     expect(core.take('append_reply')).to.deep.equal([]);
@@ -68,26 +68,26 @@ describe('Raft paper figure 2, persistent state: "updated on stable storage befo
     expect(core.finishWrite().takeOne('append_reply', 'n2'), 'only the durable entries are acknowledged').to.deep.equal(
       ack(1, 2),
     );
-    expect(core.sync().takeOne('append_reply', 'n2')).to.deep.equal(ack(1, 3));
+    expect(core.completeAllWrites().takeOne('append_reply', 'n2')).to.deep.equal(ack(1, 3));
   });
 
   it('log[]: "term when entry was received by leader (first index is 1)"', () => {
     const core = settledLeader({ hardState: { term: 6, vote: '' } });
     expect(core.propose('a')).to.equal(2);
-    expect(core.terms).to.deep.equal([7, 7]);
+    expect(core.logTerms).to.deep.equal([7, 7]);
   });
 });
 
 describe('Raft paper figure 2, volatile state', () => {
   it('commitIndex "initialized to 0, increases monotonically"', () => {
-    expect(new RaftHarness({ log: [1, 1] }).raft.commit).to.equal(0);
-    const core = follower('n2', { log: [1, 1, 1] }).receive('n2', append(1, 3, 1, [], 3));
+    expect(new RaftHarness({ logTerms: [1, 1] }).raft.commit).to.equal(0);
+    const core = createFollower('n2', { logTerms: [1, 1, 1] }).receive('n2', append(1, 3, 1, [], 3));
     core.receive('n2', append(1, 3, 1, [], 1)).heartbeat('n2', 1, 2);
     expect(core.raft.commit).to.equal(3);
   });
 
   it('lastApplied: never exceeds commitIndex', () => {
-    const core = follower('n2', { log: [1, 1, 1] }).receive('n2', append(1, 3, 1, [], 2));
+    const core = createFollower('n2', { logTerms: [1, 1, 1] }).receive('n2', append(1, 3, 1, [], 2));
     core.raft.onApplied(2);
     core.raft.checkInvariants();
     core.raft.onApplied(3);
@@ -95,8 +95,8 @@ describe('Raft paper figure 2, volatile state', () => {
   });
 
   it('nextIndex[] "initialized to leader last log index + 1"', () => {
-    const core = new RaftHarness({ log: [1, 1, 2] }).link('n2', 'n3').timeOut();
-    core.receive('n2', grantVote(3, true)).sync().receive('n2', grantVote(3));
+    const core = new RaftHarness({ logTerms: [1, 1, 2] }).link('n2', 'n3').timeOut();
+    core.receive('n2', grantVote(3, true)).completeAllWrites().receive('n2', grantVote(3));
     for (const { previousIndex, previousTerm } of core.take('append'))
       expect([previousIndex, previousTerm]).to.deep.equal([3, 2]);
   });
@@ -108,9 +108,9 @@ describe('Raft paper figure 2, volatile state', () => {
     expect(core.raft.matchIndexes()['n2']).to.equal(2);
     core
       .receive('n3', append(2, 0, 0))
-      .sync()
+      .completeAllWrites()
       .timeOut();
-    core.receive('n3', grantVote(3, true)).sync().receive('n3', grantVote(3));
+    core.receive('n3', grantVote(3, true)).completeAllWrites().receive('n3', grantVote(3));
     expect(core.raft.matchIndexes()).to.deep.include({ n2: 0, n3: 0 });
   });
 });
@@ -134,7 +134,7 @@ describe('Raft paper figure 2, AppendEntries RPC', () => {
   });
 
   it('receiver 1: "reply false if term < currentTerm" (5.1), and ignores its contents', () => {
-    const core = new RaftHarness({ log: [1, 1], hardState: { term: 4, vote: '' } });
+    const core = new RaftHarness({ logTerms: [1, 1], hardState: { term: 4, vote: '' } });
     const deadline = core.raft.deadline();
     core.advance(100).receive('n2', append(3, 2, 1, [entryBatch(3, 3, ['x'])], 2));
     expect(core.takeOne('append_reply', 'n2')).to.deep.include({ rejected: true, term: 4 });
@@ -148,30 +148,30 @@ describe('Raft paper figure 2, AppendEntries RPC', () => {
     ['the entry has a lower term', 2, 2],
   ] as const)
     it(`receiver 2: "reply false if log doesn't contain an entry at prevLogIndex whose term matches" (5.3): ${label}`, () => {
-      const core = new RaftHarness({ log: [1, 1, 2], hardState: { term: 4, vote: '' } });
+      const core = new RaftHarness({ logTerms: [1, 1, 2], hardState: { term: 4, vote: '' } });
       core.receive('n2', append(4, index, term, [entryBatch(4, index + 1, ['x'])], 3));
       expect(core.takeOne('append_reply', 'n2')).to.deep.include({ rejected: true, match: index });
-      expect(core.terms).to.deep.equal([1, 1, 2]);
+      expect(core.logTerms).to.deep.equal([1, 1, 2]);
       expect(core.raft.commit).to.equal(0);
     });
 
   it('receiver 3: "if an existing entry conflicts with a new one, delete the existing entry and all that follow it" (5.3)', () => {
-    const core = new RaftHarness({ log: [1, 1, 2, 2, 2], hardState: { term: 2, vote: '' } });
-    core.receive('n2', append(3, 1, 1, [entryBatch(1, 2, ['b']), entryBatch(3, 3, ['x'])])).sync();
-    expect(core.terms).to.deep.equal([1, 1, 3]);
+    const core = new RaftHarness({ logTerms: [1, 1, 2, 2, 2], hardState: { term: 2, vote: '' } });
+    core.receive('n2', append(3, 1, 1, [entryBatch(1, 2, ['b']), entryBatch(3, 3, ['x'])])).completeAllWrites();
+    expect(core.logTerms).to.deep.equal([1, 1, 3]);
     expect(core.takeOne('append_reply')).to.deep.equal(ack(3, 3));
   });
 
   it('receiver 3: keeps later entries if there is no conflict, because the message may be delayed (5.3)', () => {
-    const core = new RaftHarness({ log: [1, 1, 2, 2, 2], hardState: { term: 2, vote: '' } });
-    core.receive('n2', append(3, 1, 1, [entryBatch(1, 2, ['b']), entryBatch(2, 3, ['c'])])).sync();
-    expect(core.terms).to.deep.equal([1, 1, 2, 2, 2]);
+    const core = new RaftHarness({ logTerms: [1, 1, 2, 2, 2], hardState: { term: 2, vote: '' } });
+    core.receive('n2', append(3, 1, 1, [entryBatch(1, 2, ['b']), entryBatch(2, 3, ['c'])])).completeAllWrites();
+    expect(core.logTerms).to.deep.equal([1, 1, 2, 2, 2]);
   });
 
   it('receiver 4: "append any new entries not already in the log"', () => {
-    const core = follower('n2', { log: [1, 1] });
+    const core = createFollower('n2', { logTerms: [1, 1] });
     core.receive('n2', append(1, 0, 0, [entryBatch(1, 1, ['a', 'b', 'c', 'd'])])).startWrite();
-    expect(core.terms).to.deep.equal([1, 1, 1, 1]);
+    expect(core.logTerms).to.deep.equal([1, 1, 1, 1]);
     expect(core.pendingWrites[0]?.batches.map(({ first, count }) => [first, count])).to.deep.equal([[3, 2]]);
   });
 
@@ -180,15 +180,15 @@ describe('Raft paper figure 2, AppendEntries RPC', () => {
     ['the last new entry', 5, 3],
   ] as const)
     it(`receiver 5: "set commitIndex = min(leaderCommit, index of last new entry)" if ${label} is lower`, () => {
-      const core = follower('n2', { log: [1, 1, 1, 1, 1] });
+      const core = createFollower('n2', { logTerms: [1, 1, 1, 1, 1] });
       core.receive('n2', append(1, 1, 1, [entryBatch(1, 2, ['b', 'c'])], commit));
       expect(core.raft.commit).to.equal(expected);
     });
 
   it('entries[] "may send more than one for efficiency", in order after prevLogIndex', () => {
-    const core = newLeader({ runs: [entryBatch(1, 1, ['a', 'b', 'c'])] })
+    const core = newLeader({ batches: [entryBatch(1, 1, ['a', 'b', 'c'])] })
       .receive('n2', reject(2, 3, 0, 0))
-      .load();
+      .completeLoads();
     const message = core.takeOne('append', 'n2');
     expect([message.previousIndex, message.previousTerm, lastIndexIn(message)]).to.deep.equal([0, 0, 4]);
   });
@@ -196,14 +196,14 @@ describe('Raft paper figure 2, AppendEntries RPC', () => {
 
 describe('Raft paper figure 2, RequestVote RPC', () => {
   it('arguments: contains the term, and the index and term of the candidate’s last log entry (5.4)', () => {
-    const core = new RaftHarness({ log: [1, 1, 2], hardState: { term: 4, vote: '' } }).link('n2', 'n3').timeOut();
+    const core = new RaftHarness({ logTerms: [1, 1, 2], hardState: { term: 4, vote: '' } }).link('n2', 'n3').timeOut();
     core.take('vote_request');
-    const [asked] = core.receive('n2', grantVote(5, true)).sync().take('vote_request', 'n3');
+    const [asked] = core.receive('n2', grantVote(5, true)).completeAllWrites().take('vote_request', 'n3');
     expect(asked).to.deep.equal(voteRequest(5, 3, 2));
   });
 
   it('results, term: "currentTerm, for candidate to update itself"', () => {
-    const core = new RaftHarness().link('n2', 'n3').timeOut().receive('n2', grantVote(1, true)).sync();
+    const core = new RaftHarness().link('n2', 'n3').timeOut().receive('n2', grantVote(1, true)).completeAllWrites();
     core.receive('n3', refuseVote(7));
     expect(core.raft.view()).to.include({ role: 'follower', term: 7 });
   });
@@ -218,7 +218,7 @@ describe('Raft paper figure 2, RequestVote RPC', () => {
     const core = new RaftHarness()
       .receive('n2', voteRequest(1, 0, 0))
       .receive('n3', voteRequest(1, 5, 1))
-      .sync();
+      .completeAllWrites();
     expect(core.takeOne('vote_reply', 'n2').granted).to.equal(true);
     expect(core.takeOne('vote_reply', 'n3').granted).to.equal(false);
   });
@@ -230,9 +230,9 @@ describe('Raft paper figure 2, RequestVote RPC', () => {
 
   it('receiver 2: "candidate’s log is at least as up-to-date": compares last terms, then log lengths (5.4.1)', () => {
     const asked = (lastIndex: number, lastTerm: number) =>
-      new RaftHarness({ log: [1, 2, 2], hardState: { term: 3, vote: '' } })
+      new RaftHarness({ logTerms: [1, 2, 2], hardState: { term: 3, vote: '' } })
         .receive('n2', voteRequest(4, lastIndex, lastTerm))
-        .sync()
+        .completeAllWrites()
         .takeOne('vote_reply', 'n2').granted;
     expect(asked(1, 3), 'a later term').to.equal(true);
     expect(asked(9, 1), 'an earlier term, even with a longer log').to.equal(false);

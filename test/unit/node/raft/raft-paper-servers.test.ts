@@ -6,8 +6,8 @@ import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 import {
   ack,
   append,
+  createFollower,
   entryBatch,
-  follower,
   grantVote,
   lastIndexIn,
   newLeader,
@@ -25,7 +25,7 @@ const ELECTION_TIMEOUT_MS = DEFAULT_RAFT_SETTINGS.election_ms;
 function newCandidate(options: RaftHarnessOptions = {}): RaftHarness {
   const core = new RaftHarness(options).link('n2', 'n3').timeOut();
   const term = core.raft.term + 1;
-  core.receive('n2', grantVote(term, true)).receive('n3', grantVote(term, true)).sync();
+  core.receive('n2', grantVote(term, true)).receive('n3', grantVote(term, true)).completeAllWrites();
   expect(core.role).to.equal('candidate');
   core.sent = [];
   return core;
@@ -54,12 +54,12 @@ describe('Raft paper figure 2, all servers', () => {
         return core;
       },
     ],
-    ['a heartbeat reply', (core) => core.replyToRound('n2', { round: core.startRound('n2').round, stray: 9 })],
+    ['a heartbeat reply', (core) => core.replyToHeartbeat('n2', { round: core.startRound('n2').round, stray: 9 })],
     ['a vote request', (core) => core.receive('n2', voteRequest(9, 9, 8, { transfer: true }))],
   ];
   for (const [label, deliver] of higherTermMessages)
     it(`"if RPC request or response contains term T > currentTerm: set currentTerm = T, convert to follower" (5.1): ${label}`, () => {
-      for (const core of [newLeader(), newCandidate(), follower('n3')])
+      for (const core of [newLeader(), newCandidate(), createFollower('n3')])
         expect(deliver(core).raft.view()).to.include({ role: 'follower', term: 9 });
     });
 
@@ -70,9 +70,9 @@ describe('Raft paper figure 2, all servers', () => {
         .receive('n3', voteRequest(9, 0, 0))
         .raft.view(),
     ).to.include({ role: 'follower', term: 9 });
-    expect(follower('n3').receive('n2', voteRequest(9, 0, 0)).raft.term).to.equal(1);
+    expect(createFollower('n3').receive('n2', voteRequest(9, 0, 0)).raft.term).to.equal(1);
     expect(
-      follower('n3')
+      createFollower('n3')
         .advance(ELECTION_TIMEOUT_MS)
         .receive('n2', voteRequest(9, 0, 0)).raft.term,
     ).to.equal(9);
@@ -85,7 +85,7 @@ describe('Raft paper figure 2, followers (5.2)', () => {
     expect(
       core
         .receive('n2', voteRequest(1, 0, 0))
-        .sync()
+        .completeAllWrites()
         .takeOne('vote_reply', 'n2').granted,
     ).to.equal(true);
     expect(core.receive('n2', append(1, 0, 0)).takeOne('append_reply', 'n2')).to.deep.equal(ack(1, 0));
@@ -95,12 +95,12 @@ describe('Raft paper figure 2, followers (5.2)', () => {
   });
 
   it('"if election timeout elapses without receiving AppendEntries RPC from current leader": starts an election', () => {
-    const core = follower('n2').timeOut();
+    const core = createFollower('n2').timeOut();
     expect(core.take('vote_request')).to.have.length(2);
   });
 
   it('"from current leader": resets the election timer on appends and heartbeats, except those of an earlier term', () => {
-    const core = follower('n2', { hardState: { term: 2, vote: '' } });
+    const core = createFollower('n2', { hardState: { term: 2, vote: '' } });
     for (let i = 0; i < 10; i++) {
       core.advance(0.9 * ELECTION_TIMEOUT_MS).receive('n2', append(2, 0, 0));
       core.advance(0.9 * ELECTION_TIMEOUT_MS).heartbeat('n2', 2);
@@ -115,7 +115,7 @@ describe('Raft paper figure 2, followers (5.2)', () => {
   });
 
   it('"or granting vote to candidate": resets the election timer on a granted vote, but not on a refused one', () => {
-    const core = new RaftHarness({ log: [1] });
+    const core = new RaftHarness({ logTerms: [1] });
     const before = core.raft.deadline();
     core.advance(0.9 * ELECTION_TIMEOUT_MS).receive('n2', voteRequest(1, 0, 0));
     expect(core.raft.deadline(), 'refused').to.equal(before);
@@ -145,7 +145,7 @@ describe('Raft paper figure 2, candidates (5.2)', () => {
       expect(core.raft.view()).to.include({ role: 'candidate', term: 5 });
       expect(core.raft.vote).to.equal('n1');
       expect(core.raft.deadline() - core.now).to.be.within(ELECTION_TIMEOUT_MS, 2 * ELECTION_TIMEOUT_MS);
-      core.sync();
+      core.completeAllWrites();
       for (const to of ['n2', 'n3']) expect(core.takeOne('vote_request', to)).to.deep.equal(voteRequest(5, 0, 0));
     }
   });
@@ -160,9 +160,9 @@ describe('Raft paper figure 2, candidates (5.2)', () => {
   });
 
   it('"if AppendEntries RPC received from new leader: convert to follower", unless its term is earlier', () => {
-    expect(newCandidate({ log: [1] }).receive('n3', append(1, 0, 0)).role).to.equal('candidate');
+    expect(newCandidate({ logTerms: [1] }).receive('n3', append(1, 0, 0)).role).to.equal('candidate');
     expect(
-      newCandidate({ log: [1] })
+      newCandidate({ logTerms: [1] })
         .receive('n3', append(2, 0, 0))
         .raft.view(),
     ).to.include({ role: 'follower', leader: 'n3' });
@@ -175,7 +175,7 @@ describe('Raft paper figure 2, candidates (5.2)', () => {
   it('"if election timeout elapses: start new election", in the next term', () => {
     const core = newCandidate().timeOut();
     core.take('vote_request');
-    core.receive('n3', grantVote(2, true)).sync();
+    core.receive('n3', grantVote(2, true)).completeAllWrites();
     expect(core.raft.view()).to.include({ role: 'candidate', term: 2 });
     expect(core.receive('n3', grantVote(1)).role, 'votes from the previous term are ignored').to.equal('candidate');
     expect(core.receive('n3', grantVote(2)).role).to.equal('leader');
@@ -184,14 +184,14 @@ describe('Raft paper figure 2, candidates (5.2)', () => {
 
 describe('Raft paper figure 2, leaders', () => {
   it('"upon election: send initial empty AppendEntries RPCs": sends the no-op entry of the new term (5.2, 8)', () => {
-    const core = newCandidate({ log: [1] }).receive('n3', grantVote(2));
+    const core = newCandidate({ logTerms: [1] }).receive('n3', grantVote(2));
     for (const to of ['n2', 'n3']) {
       const message = core.takeOne('append', to);
       expect(message).to.include({ term: 2, previousIndex: 1, previousTerm: 1 });
       expect(lastIndexIn(message)).to.equal(2);
     }
     expect(core.raft.isEstablishedLeader, 'no earlier entry is known to be committed yet (8)').to.equal(false);
-    expect(core.sync().receive('n2', ack(2, 2)).raft.isEstablishedLeader).to.equal(true);
+    expect(core.completeAllWrites().receive('n2', ack(2, 2)).raft.isEstablishedLeader).to.equal(true);
   });
 
   it('"repeat during idle periods to prevent election timeouts": an idle leader keeps leading through heartbeats (5.2)', () => {
@@ -207,7 +207,7 @@ describe('Raft paper figure 2, leaders', () => {
     const core = settledLeader();
     const index = core.propose('a');
     expect([index, core.raft.log.last, core.raft.commit]).to.deep.equal([2, 2, 1]);
-    core.sync();
+    core.completeAllWrites();
     expect(core.raft.commit).to.equal(1);
     expect(core.receive('n3', ack(1, 2)).raft.commit).to.equal(2);
   });
@@ -233,17 +233,17 @@ describe('Raft paper figure 2, leaders', () => {
   });
 
   it('"if AppendEntries fails because of log inconsistency: decrement nextIndex and retry" (5.3), until the logs match', () => {
-    const core = newLeader({ log: [1, 1, 2, 2] });
-    core.receive('n2', reject(3, 4, 3, 1)).load();
+    const core = newLeader({ logTerms: [1, 1, 2, 2] });
+    core.receive('n2', reject(3, 4, 3, 1)).completeLoads();
     const second = core.takeOne('append', 'n2');
     expect([second.previousIndex, second.previousTerm]).to.deep.equal([2, 1]);
-    core.receive('n2', reject(3, 2, 0, 0)).load();
+    core.receive('n2', reject(3, 2, 0, 0)).completeLoads();
     const third = core.takeOne('append', 'n2');
     expect([third.previousIndex, third.previousTerm]).to.deep.equal([0, 0]);
     expect(
       core
         .receive('n2', ack(3, lastIndexIn(third)))
-        .load()
+        .completeLoads()
         .takeOne('append', 'n2').previousIndex,
     ).to.equal(lastIndexIn(third));
   });
@@ -254,13 +254,13 @@ describe('Raft paper figure 2, leaders', () => {
     core.propose('b');
     core.receive('n2', ack(1, 3)).receive('n3', ack(1, 2));
     expect(core.raft.commit, "two of five, and not yet on the leader's disk").to.equal(1);
-    expect(core.sync().raft.commit, 'three have entry 2').to.equal(2);
+    expect(core.completeAllWrites().raft.commit, 'three have entry 2').to.equal(2);
     core.receive('n4', ack(1, 3));
     expect(core.raft.commit, 'three have entry 3').to.equal(3);
   });
 
   it('"and log[N].term == currentTerm: set commitIndex = N" (5.4.2): commits earlier terms only with an entry of its own term', () => {
-    const core = newLeader({ runs: [entryBatch(1, 1, ['a']), entryBatch(2, 2, ['b'])] });
+    const core = newLeader({ batches: [entryBatch(1, 1, ['a']), entryBatch(2, 2, ['b'])] });
     core.receive('n2', ack(3, 2)).receive('n3', ack(3, 2));
     expect(core.raft.commit, 'on all three').to.equal(0);
     core.receive('n2', ack(3, 3));

@@ -6,7 +6,7 @@ import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 import {
   ack,
   append,
-  follower,
+  createFollower,
   GROUP,
   grantVote,
   newLeader,
@@ -31,14 +31,14 @@ describe('read index request on the Raft leader', () => {
     expect(core.reads).to.deep.equal([]);
     core.startRound('n2', 'n3');
     expect(core.reads).to.deep.equal([]);
-    core.replyToRound('n3');
+    core.replyToHeartbeat('n3');
     expect(core.reads).to.deep.equal([{ context: 7, index: 1, refused: false }]);
   });
 
   it('is not confirmed by a heartbeat round sent before the read arrived', () => {
     const core = settledLeader();
     core.startRound('n2', 'n3');
-    core.read(7).replyToRound('n2').replyToRound('n3');
+    core.read(7).replyToHeartbeat('n2').replyToHeartbeat('n3');
     expect(core.reads).to.deep.equal([]);
     expect(core.raft.needsHeartbeatRound(2), 'it requests the next round').to.equal(true);
   });
@@ -48,13 +48,13 @@ describe('read index request on the Raft leader', () => {
     core.raft.requestReadIndex(7, 1, core.now, false);
     expect(core.raft.needsHeartbeatRound(1)).to.equal(false);
     core.startRound('n2', 'n3');
-    expect(core.replyToRound('n2').reads).to.deep.equal([{ context: 7, index: 1, refused: false }]);
+    expect(core.replyToHeartbeat('n2').reads).to.deep.equal([{ context: 7, index: 1, refused: false }]);
   });
 
   it('is not confirmed by a node that does not follow the leader', () => {
     const core = settledLeader().read(7);
     core.startRound('n2', 'n3');
-    core.replyToRound('n2', { stray: 0 });
+    core.replyToHeartbeat('n2', { stray: 0 });
     expect(core.reads).to.deep.equal([]);
     expect(core.role).to.equal('leader');
   });
@@ -62,17 +62,17 @@ describe('read index request on the Raft leader', () => {
   it('counts repeated replies from one voter only once', () => {
     const core = settledLeader({ members: ['n1', 'n2', 'n3', 'n4', 'n5'] }).read(7);
     core.startRound('n2', 'n3');
-    core.replyToRound('n2').replyToRound('n2');
+    core.replyToHeartbeat('n2').replyToHeartbeat('n2');
     expect(core.reads).to.deep.equal([]);
-    expect(core.replyToRound('n3').reads).to.have.length(1);
+    expect(core.replyToHeartbeat('n3').reads).to.have.length(1);
   });
 
   it('waits until an entry of the leader’s own term is committed', () => {
-    const core = newLeader({ log: [1] })
+    const core = newLeader({ logTerms: [1] })
       .receive('n2', ack(2, 1))
       .read(7);
     core.startRound('n2');
-    core.replyToRound('n2');
+    core.replyToHeartbeat('n2');
     expect(core.reads).to.deep.equal([]);
     core.receive('n2', ack(2, 2));
     expect(core.reads).to.deep.equal([{ context: 7, index: 2, refused: false }]);
@@ -81,14 +81,14 @@ describe('read index request on the Raft leader', () => {
   it('returns at least the commit index at the time of the request', () => {
     const core = settledLeader();
     core.propose('a');
-    core.sync().receive('n2', ack(1, 2)).read(7).startRound('n2');
-    expect(core.replyToRound('n2').reads[0]?.index).to.equal(2);
+    core.completeAllWrites().receive('n2', ack(1, 2)).read(7).startRound('n2');
+    expect(core.replyToHeartbeat('n2').reads[0]?.index).to.equal(2);
   });
 
   it("is not confirmed by a reply from a peer that was not sent this group's heartbeat", () => {
     const core = settledLeader().read(7);
     core.startRound('n2');
-    expect(core.replyToRound('n3').reads).to.deep.equal([]);
+    expect(core.replyToHeartbeat('n3').reads).to.deep.equal([]);
   });
 
   it('is not confirmed by replies to heartbeat rounds of an earlier term', () => {
@@ -98,15 +98,15 @@ describe('read index request on the Raft leader', () => {
     // The node loses and regains leadership before the replies arrive.
     core
       .receive('n2', voteRequest(2, 9, 9, { transfer: true }))
-      .sync()
+      .completeAllWrites()
       .timeOut();
-    for (const pre of [true, false]) core.receive('n3', grantVote(3, pre)).sync();
+    for (const pre of [true, false]) core.receive('n3', grantVote(3, pre)).completeAllWrites();
     expect(core.raft.view()).to.include({ role: 'leader', term: 3 });
     core.receive('n2', ack(3, core.raft.log.last)).read(7);
-    core.replyToRound('n2', { round: 1 }).replyToRound('n2', { round: 2 });
+    core.replyToHeartbeat('n2', { round: 1 }).replyToHeartbeat('n2', { round: 2 });
     expect(core.reads).to.deep.equal([]);
     core.startRound('n2');
-    expect(core.replyToRound('n2').reads).to.have.length(1);
+    expect(core.replyToHeartbeat('n2').reads).to.have.length(1);
   });
 
   it('is rejected if the leader is deposed or resigns', () => {
@@ -139,7 +139,7 @@ describe('read index request on the Raft leader', () => {
 
 describe('read index request on a Raft follower', () => {
   it("is forwarded to the leader, and returns the leader's index", () => {
-    const core = follower('n2').read(7);
+    const core = createFollower('n2').read(7);
     expect(core.takeOne('read_index', 'n2')).to.deep.equal(readIndexRequest(7));
     core.receive('n2', readIndexReply(7, 5));
     expect(core.reads).to.deep.equal([{ context: 7, index: 5, refused: false }]);
@@ -150,18 +150,18 @@ describe('read index request on a Raft follower', () => {
   });
 
   it('is rejected as soon as the link to the leader closes', () => {
-    expect(follower('n2').read(7).unlink('n2').reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
+    expect(createFollower('n2').read(7).unlink('n2').reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
   });
 
   it('is rejected if the leader changes or the election timer fires', () => {
-    const core = follower('n2').read(7);
+    const core = createFollower('n2').read(7);
     core.heartbeat('n3', 2);
     expect(core.reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
-    expect(follower('n2').read(7).timeOut().reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
+    expect(createFollower('n2').read(7).timeOut().reads).to.deep.equal([{ context: 7, index: 0, refused: true }]);
   });
 
   it('is resent, oldest first and at most once per resend_ms, if an active leader has not replied', () => {
-    const core = follower('n2', { settings: { resend_ms: 500, election_ms: 10_000 } }).read(7);
+    const core = createFollower('n2', { settings: { resend_ms: 500, election_ms: 10_000 } }).read(7);
     core.advance(400).read(8).sent = [];
     const forwarded = () =>
       core.sent.splice(0).map(({ message }) => ('context' in message ? message.context : message.kind));
@@ -177,7 +177,7 @@ describe('read index request on a Raft follower', () => {
   });
 
   it('completes only once, and ignores late or duplicate replies', () => {
-    const core = follower('n2').read(7).unlink('n2').link('n2');
+    const core = createFollower('n2').read(7).unlink('n2').link('n2');
     core.heartbeat('n2', 1);
     core.reads = [];
     expect(core.receive('n2', readIndexReply(7, 5)).reads).to.deep.equal([]);
@@ -186,7 +186,7 @@ describe('read index request on a Raft follower', () => {
   });
 
   it('is rejected if reads_max reads are already waiting', () => {
-    const core = follower('n2', { settings: { reads_max: 2 } })
+    const core = createFollower('n2', { settings: { reads_max: 2 } })
       .read(1)
       .read(2)
       .read(3);
@@ -199,7 +199,7 @@ describe('read index request forwarded by a follower', () => {
     const core = settledLeader().receive('n2', readIndexRequest(7));
     expect(core.take('read_index_reply')).to.deep.equal([]);
     core.startRound('n3');
-    expect(core.replyToRound('n3').takeOne('read_index_reply', 'n2')).to.deep.equal(readIndexReply(7, 1));
+    expect(core.replyToHeartbeat('n3').takeOne('read_index_reply', 'n2')).to.deep.equal(readIndexReply(7, 1));
   });
 
   it('is rejected if it is from another term', () => {
@@ -209,15 +209,17 @@ describe('read index request forwarded by a follower', () => {
   });
 
   it('is rejected by a node that is not the leader', () => {
-    expect(follower('n2').receive('n3', readIndexRequest(7)).takeOne('read_index_reply', 'n3').refused).to.equal(true);
+    expect(createFollower('n2').receive('n3', readIndexRequest(7)).takeOne('read_index_reply', 'n3').refused).to.equal(
+      true,
+    );
   });
 
   it('is dropped if the follower disconnects, because a restarted follower reuses read contexts', () => {
     const core = settledLeader().receive('n2', readIndexRequest(1)).unlink('n2');
     core.propose('a');
-    core.link('n2').sync().receive('n2', ack(1, 2)).receive('n2', readIndexRequest(1));
+    core.link('n2').completeAllWrites().receive('n2', ack(1, 2)).receive('n2', readIndexRequest(1));
     core.startRound('n2', 'n3');
-    core.replyToRound('n2').replyToRound('n3');
+    core.replyToHeartbeat('n2').replyToHeartbeat('n3');
     expect(core.takeOne('read_index_reply', 'n2'), 'not the old index').to.include({ index: 2, refused: false });
   });
 });
@@ -259,8 +261,8 @@ describe('read index request in a simulated Raft group of three', () => {
       cluster.start(restarted);
       cluster.advance(cluster.randomBelow(4));
       cluster.propose(leaderId, 'written');
-      const before = cluster.checker.committed('g');
-      cluster.until(() => cluster.checker.committed('g') > before);
+      const before = cluster.checker.commitIndex('g');
+      cluster.until(() => cluster.checker.commitIndex('g') > before);
       const pendingRead = cluster.read(restarted);
       cluster.until(() => pendingRead.result !== null);
     }

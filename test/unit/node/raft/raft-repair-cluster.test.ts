@@ -21,7 +21,7 @@ describe('Raft group with a replica that lost data', () => {
       cluster.start(victim);
       expect(cluster.group(victim).isRepairing).to.equal(true);
       cluster.until(() => cluster.start().hasConverged());
-      expect(cluster.repairs).to.equal(1);
+      expect(cluster.repairsCompleted).to.equal(1);
       expect(cluster.machine(victim).appliedEntries(GROUP)).to.deep.equal(
         cluster.machine(cluster.leader()).appliedEntries(GROUP),
       );
@@ -69,11 +69,11 @@ describe('Raft group with a replica that lost data', () => {
     cluster.advance(5000);
     expect(cluster.group(victim).view()).to.include({ repairing: true, leader: '', last: 0 });
     cluster.until(() => cluster.start().hasConverged());
-    expect(cluster.repairs).to.equal(1);
+    expect(cluster.repairsCompleted).to.equal(1);
   });
 
   it("keeps the replica's checkpoint if it is intact", () => {
-    const core = new RaftHarness({ repairing: true, start: checkpoint(4, 1), hardState: { term: 1, vote: '' } });
+    const core = new RaftHarness({ repairing: true, checkpoint: checkpoint(4, 1), hardState: { term: 1, vote: '' } });
     expect(core.raft.view()).to.include({ commit: 4, first: 5, repairing: true });
   });
 });

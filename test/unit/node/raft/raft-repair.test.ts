@@ -7,11 +7,11 @@ import {
   entryBatch,
   GROUP,
   logOf,
+  markRepairing,
   newLeader,
   RaftHarness,
   type RaftHarnessOptions,
   reject,
-  repairing,
   settledLeader,
   voteRequest,
 } from '../../../support/raft/raft-harness.js';
@@ -35,7 +35,7 @@ function replyWithRepairTarget(core: RaftHarness, index: number, refused = false
 
 describe('Raft replica that lost data, before it learns the current term', () => {
   it('ignores all appends and vote requests', () => {
-    const core = replicaWithDataLoss({ log: [1, 1], hardState: { term: 2, vote: 'n3' } });
+    const core = replicaWithDataLoss({ logTerms: [1, 1], hardState: { term: 2, vote: 'n3' } });
     const before = core.raft.view();
     core
       .receive('n2', append(3, 2, 1, [entryBatch(3, 3, ['x'])], 3))
@@ -57,17 +57,17 @@ describe('Raft replica that lost data, before it learns the current term', () =>
   it('never campaigns, and rejects snapshots', () => {
     const core = replicaWithDataLoss().advance(30_000);
     expect([core.sent, core.role]).to.deep.equal([[], 'follower']);
-    expect(core.install(9, 0)).to.equal(false);
+    expect(core.installSnapshot(9, 0)).to.equal(false);
   });
 
   it('persists the highest term of its peers with a vote for itself, so that it cannot vote twice', () => {
-    const core = replicaWithDataLoss({ log: [1, 2], hardState: { term: 0, vote: '' } })
+    const core = replicaWithDataLoss({ logTerms: [1, 2], hardState: { term: 0, vote: '' } })
       .enterRepairTerm(5)
       .startWrite();
     expect(core.pendingWrites[0]?.hardState).to.deep.equal({ term: 5, vote: 'n1' });
     expect(
       core
-        .sync()
+        .completeAllWrites()
         .receive('n2', voteRequest(5, 9, 5))
         .takeOne('vote_reply').granted,
     ).to.equal(false);
@@ -89,7 +89,7 @@ describe('Raft replica that lost data, before it learns the current term', () =>
 
   it('uses the term of its last entry if its hard state is lost', () => {
     expect(
-      replicaWithDataLoss({ log: [1, 4], hardState: { term: 0, vote: '' } }).enterRepairTerm(2).raft.term,
+      replicaWithDataLoss({ logTerms: [1, 4], hardState: { term: 0, vote: '' } }).enterRepairTerm(2).raft.term,
     ).to.equal(4);
   });
 });
@@ -98,26 +98,26 @@ describe('Raft replica under repair', () => {
   it('accepts entries, and acknowledges them once they and the term are durable', () => {
     const core = resyncingReplica().receive('n2', append(5, 0, 0, logOf([1, 5]), 2));
     expect(core.take('append_reply')).to.deep.equal([]);
-    expect(core.sync().takeOne('append_reply', 'n2')).to.deep.equal(repairing(ack(5, 2)));
+    expect(core.completeAllWrites().takeOne('append_reply', 'n2')).to.deep.equal(markRepairing(ack(5, 2)));
     expect(core.raft.view()).to.include({ commit: 2, repairing: true, leader: 'n2' });
   });
 
   it('refuses all votes and pre-votes, even for an up-to-date candidate', () => {
-    const core = resyncingReplica().sync();
+    const core = resyncingReplica().completeAllWrites();
     expect(
       core.receive('n3', voteRequest(9, 99, 9, { pre: true, transfer: true })).takeOne('vote_reply').granted,
     ).to.equal(false);
     expect(
       core
         .receive('n3', voteRequest(9, 99, 9, { transfer: true }))
-        .sync()
+        .completeAllWrites()
         .takeOne('vote_reply'),
     ).to.include({ granted: false, term: 9 });
   });
 
   it('never campaigns, even as a transfer target', () => {
     const core = resyncingReplica()
-      .sync()
+      .completeAllWrites()
       .receive('n2', { kind: 'timeout_now', group: GROUP, term: 5 })
       .unlink('n2')
       .advance(20_000);
@@ -126,12 +126,14 @@ describe('Raft replica under repair', () => {
   });
 
   it('sets the repairing flag in its append replies', () => {
-    const core = resyncingReplica({ log: [1, 1], hardState: { term: 1, vote: '' } }).sync();
-    expect(core.receive('n2', append(5, 9, 5)).takeOne('append_reply')).to.deep.equal(repairing(reject(5, 9, 2, 1)));
+    const core = resyncingReplica({ logTerms: [1, 1], hardState: { term: 1, vote: '' } }).completeAllWrites();
+    expect(core.receive('n2', append(5, 9, 5)).takeOne('append_reply')).to.deep.equal(
+      markRepairing(reject(5, 9, 2, 1)),
+    );
   });
 
   it("commits only entries that matched the leader's log since the repair began, whatever the leader's commit index", () => {
-    const core = resyncingReplica({ log: [1, 1, 1], hardState: { term: 1, vote: '' } });
+    const core = resyncingReplica({ logTerms: [1, 1, 1], hardState: { term: 1, vote: '' } });
     expect(core.heartbeat('n2', 5, 9)).to.equal(null);
     expect(core.raft.commit).to.equal(0);
     core.receive('n2', append(5, 2, 1)).heartbeat('n2', 5, 9);
@@ -139,8 +141,8 @@ describe('Raft replica under repair', () => {
   });
 
   it('accepts a snapshot', () => {
-    const core = resyncingReplica().sync();
-    expect(core.install(9, 5)).to.equal(true);
+    const core = resyncingReplica().completeAllWrites();
+    expect(core.installSnapshot(9, 5)).to.equal(true);
     expect(core.raft.view()).to.include({ commit: 9, repairing: true });
   });
 });
@@ -149,26 +151,26 @@ describe("completion of a Raft replica's repair", () => {
   it('occurs when the durable log reaches a read index requested during the repair', () => {
     const core = resyncingReplica()
       .receive('n2', append(5, 0, 0, logOf([1, 5, 5])))
-      .sync();
+      .completeAllWrites();
     replyWithRepairTarget(core, 5);
-    expect(core.repaired).to.equal(0);
+    expect(core.repairCount).to.equal(0);
     core.receive('n2', append(5, 3, 5, logOf([5, 5], 4))).startWrite();
-    expect(core.repaired, 'not durable').to.equal(0);
-    expect(core.finishWrite().repaired).to.equal(1);
+    expect(core.repairCount, 'not durable').to.equal(0);
+    expect(core.finishWrite().repairCount).to.equal(1);
     expect(core.heartbeat('n2', 5)).to.equal(null);
-    expect(core.repaired, 'reported only once').to.equal(1);
+    expect(core.repairCount, 'reported only once').to.equal(1);
   });
 
   it('allows voting only after the completion has been persisted', () => {
     const core = resyncingReplica()
       .receive('n2', append(5, 0, 0, logOf([1, 5])))
-      .sync();
+      .completeAllWrites();
     replyWithRepairTarget(core, 2);
-    expect(core.repaired).to.equal(1);
+    expect(core.repairCount).to.equal(1);
     expect(
       core
         .receive('n3', voteRequest(6, 9, 9, { transfer: true }))
-        .sync()
+        .completeAllWrites()
         .takeOne('vote_reply').granted,
     ).to.equal(false);
     core.endRepair();
@@ -176,7 +178,7 @@ describe("completion of a Raft replica's repair", () => {
     expect(
       core
         .receive('n3', voteRequest(6, 9, 9))
-        .sync()
+        .completeAllWrites()
         .takeOne('vote_reply').granted,
     ).to.equal(true);
     expect(
@@ -191,14 +193,16 @@ describe("completion of a Raft replica's repair", () => {
     const caughtUp = () => {
       const core = resyncingReplica()
         .receive('n2', append(5, 0, 0, logOf([1, 5])))
-        .sync();
+        .completeAllWrites();
       replyWithRepairTarget(core, 2).take('append_reply');
       return core;
     };
     expect(caughtUp().endRepair().takeOne('append_reply', 'n2')).to.include({ match: 2, repairing: false });
     const core = caughtUp();
     core.heartbeat('n3', 6);
-    expect(core.sync().endRepair().take('append_reply'), 'nothing is verified in this term').to.deep.equal([]);
+    expect(core.completeAllWrites().endRepair().take('append_reply'), 'nothing is verified in this term').to.deep.equal(
+      [],
+    );
   });
 
   it('throws if repairDone is called before the replica has caught up', () => {
@@ -209,13 +213,13 @@ describe("completion of a Raft replica's repair", () => {
   it('does not allow a vote in the term in which the repair began', () => {
     const core = resyncingReplica()
       .receive('n2', append(5, 0, 0, logOf([1, 5])))
-      .sync();
+      .completeAllWrites();
     replyWithRepairTarget(core, 2).endRepair();
     expect(core.receive('n3', voteRequest(5, 9, 9)).takeOne('vote_reply').granted).to.equal(false);
   });
 
   it('requests no read index until an append is accepted, because the leader may still count lost entries', () => {
-    const core = resyncingReplica({ log: [1, 1, 1], hardState: { term: 1, vote: '' } }).sync();
+    const core = resyncingReplica({ logTerms: [1, 1, 1], hardState: { term: 1, vote: '' } }).completeAllWrites();
     for (let i = 0; i < 20; i++) core.advance(100).heartbeat('n2', 5, 0);
     core.receive('n2', append(5, 9, 5));
     expect(core.take('read_index')).to.deep.equal([]);
@@ -224,63 +228,63 @@ describe("completion of a Raft replica's repair", () => {
   });
 
   it("requires the log to match the leader's and not only to be long enough, because surviving entries may be stale", () => {
-    const core = resyncingReplica({ log: [1, 1, 1, 2, 2], hardState: { term: 2, vote: '' } }).sync();
+    const core = resyncingReplica({ logTerms: [1, 1, 1, 2, 2], hardState: { term: 2, vote: '' } }).completeAllWrites();
     core.receive('n2', append(5, 3, 1));
-    expect(replyWithRepairTarget(core, 5).repaired).to.equal(0);
-    core.receive('n2', append(5, 3, 1, [entryBatch(3, 4, ['x', 'y'])])).sync();
-    expect(core.repaired).to.equal(1);
+    expect(replyWithRepairTarget(core, 5).repairCount).to.equal(0);
+    core.receive('n2', append(5, 3, 1, [entryBatch(3, 4, ['x', 'y'])])).completeAllWrites();
+    expect(core.repairCount).to.equal(1);
   });
 
   it('requires the term to be durable, because the next startup relies on it', () => {
-    const core = resyncingReplica({ log: [1, 1], hardState: { term: 1, vote: '' } });
+    const core = resyncingReplica({ logTerms: [1, 1], hardState: { term: 1, vote: '' } });
     core.receive('n2', append(5, 2, 1));
     replyWithRepairTarget(core, 2);
     expect(core.raft.log.durable).to.equal(2);
-    expect(core.repaired).to.equal(0);
-    expect(core.sync().repaired).to.equal(1);
+    expect(core.repairCount).to.equal(0);
+    expect(core.completeAllWrites().repairCount).to.equal(1);
   });
 
   it("requires an accepted append after a snapshot, because the leader's match index may still be too high", () => {
-    const core = resyncingReplica().sync();
-    core.install(9, 5);
+    const core = resyncingReplica().completeAllWrites();
+    core.installSnapshot(9, 5);
     core.heartbeat('n2', 5, 9);
     expect(core.take('read_index')).to.deep.equal([]);
     core.receive('n2', append(5, 9, 5));
-    expect(replyWithRepairTarget(core, 9).repaired).to.equal(1);
+    expect(replyWithRepairTarget(core, 9).repairCount).to.equal(1);
   });
 
   it('retries the read index request if it is lost or rejected, and sends a new one in a new term', () => {
     const core = resyncingReplica()
-      .sync()
+      .completeAllWrites()
       .receive('n2', append(5, 0, 0, logOf([1])));
     const [first] = core.take('read_index');
     core.advance(300).heartbeat('n2', 5);
     expect(core.take('read_index'), 'no immediate retry').to.deep.equal([]);
     core.advance(300).heartbeat('n2', 5);
-    replyWithRepairTarget(core.sync(), 0, true);
-    expect(core.repaired, 'a rejection does not complete the repair').to.equal(0);
+    replyWithRepairTarget(core.completeAllWrites(), 0, true);
+    expect(core.repairCount, 'a rejection does not complete the repair').to.equal(0);
     core.advance(600).heartbeat('n2', 5);
     expect(core.take('read_index')).to.have.length(1);
     core.heartbeat('n3', 6);
-    core.sync().receive('n3', append(6, 1, 1));
+    core.completeAllWrites().receive('n3', append(6, 1, 1));
     const [second] = core.take('read_index', 'n3');
     expect(second?.context).not.to.equal(first?.context);
     const late = { kind: 'read_index_reply' as const, group: GROUP, term: 5, index: 1, refused: false };
     expect(
-      core.receive('n2', { ...late, context: first?.context ?? 0 }).repaired,
+      core.receive('n2', { ...late, context: first?.context ?? 0 }).repairCount,
       'a reply from the old leader',
     ).to.equal(0);
     expect(core.reads, 'repair reads are not reported as client reads').to.deep.equal([]);
-    expect(core.receive('n3', { ...late, term: 6, context: second?.context ?? 0 }).repaired).to.equal(1);
+    expect(core.receive('n3', { ...late, term: 6, context: second?.context ?? 0 }).repairCount).to.equal(1);
   });
 
   it('requires a new log match and a new read index after a leader change', () => {
-    const core = resyncingReplica({ log: [1, 1], hardState: { term: 1, vote: '' } }).sync();
+    const core = resyncingReplica({ logTerms: [1, 1], hardState: { term: 1, vote: '' } }).completeAllWrites();
     core.receive('n2', append(5, 1, 1));
-    expect(replyWithRepairTarget(core, 2).repaired, 'only one of two entries is verified').to.equal(0);
+    expect(replyWithRepairTarget(core, 2).repairCount, 'only one of two entries is verified').to.equal(0);
     core.heartbeat('n3', 6);
-    core.sync().receive('n3', append(6, 2, 1));
-    expect(core.sync().repaired).to.equal(0);
+    core.completeAllWrites().receive('n3', append(6, 2, 1));
+    expect(core.completeAllWrites().repairCount).to.equal(0);
     expect(core.take('read_index', 'n3')).to.have.length(1);
   });
 });
@@ -290,17 +294,17 @@ describe('Raft leader with a follower that lost acknowledged entries', () => {
   function leaderWithStaleMatch(): RaftHarness {
     const core = settledLeader();
     core.propose('a', 'b', 'c', 'd');
-    core.sync().receive('n2', ack(1, 5)).unlink('n2').link('n2');
+    core.completeAllWrites().receive('n2', ack(1, 5)).unlink('n2').link('n2');
     expect(core.raft.commit).to.equal(5);
     expect(core.take('append', 'n2').at(-1)?.previousIndex, 'it probes at the stale match index').to.equal(5);
     return core;
   }
 
   it("resets the match index, and probes for the end of the follower's log", () => {
-    const core = leaderWithStaleMatch().receive('n2', repairing(reject(1, 5, 2, 1)));
+    const core = leaderWithStaleMatch().receive('n2', markRepairing(reject(1, 5, 2, 1)));
     expect(core.raft.matchIndexes()['n2']).to.equal(0);
     expect(core.takeOne('append', 'n2').previousIndex).to.equal(2);
-    core.receive('n2', repairing(ack(1, 5)));
+    core.receive('n2', markRepairing(ack(1, 5)));
     expect(core.raft.matchIndexes()['n2']).to.equal(5);
   });
 
@@ -311,13 +315,13 @@ describe('Raft leader with a follower that lost acknowledged entries', () => {
 
   it('does not count the lost entries towards a commit', () => {
     const core = leaderWithStaleMatch();
-    core.unlink('n3').receive('n2', repairing(reject(1, 5, 0, 0)));
+    core.unlink('n3').receive('n2', markRepairing(reject(1, 5, 0, 0)));
     core.propose('e');
-    core.sync();
+    core.completeAllWrites();
     expect(core.raft.commit, 'the commit index does not decrease').to.equal(5);
-    core.receive('n2', repairing(ack(1, 4)));
+    core.receive('n2', markRepairing(ack(1, 4)));
     expect(core.raft.commit).to.equal(5);
-    core.receive('n2', repairing(ack(1, 6)));
+    core.receive('n2', markRepairing(ack(1, 6)));
     expect(core.raft.commit, 'entries acknowledged during the repair count').to.equal(6);
   });
 
@@ -325,18 +329,18 @@ describe('Raft leader with a follower that lost acknowledged entries', () => {
     const core = leaderWithStaleMatch()
       .apply()
       .compact(4)
-      .receive('n2', repairing(reject(1, 5, 0, 0)));
-    expect(core.snapshots).to.deep.equal(['n2']);
+      .receive('n2', markRepairing(reject(1, 5, 0, 0)));
+    expect(core.snapshotRecipients).to.deep.equal(['n2']);
     expect(core.raft.matchIndexes()['n2']).to.equal(0);
     core.snapshotSent('n2', 5);
     expect(core.takeOne('append', 'n2').previousIndex).to.equal(5);
   });
 
   it('never sends timeout_now to a replica under repair', () => {
-    const core = newLeader().receive('n2', repairing(ack(1, 1)));
+    const core = newLeader().receive('n2', markRepairing(ack(1, 1)));
     expect(core.transfer('n2')).to.equal(false);
     expect(core.transfer('n3')).to.equal(true);
-    core.receive('n3', repairing(ack(1, 1)));
+    core.receive('n3', markRepairing(ack(1, 1)));
     expect(core.take('timeout_now')).to.deep.equal([]);
   });
 });

@@ -27,8 +27,8 @@ const indexRangeOf = (message: AppendRequest) => `${message.previousIndex + 1}-$
 
 describe('newly elected Raft leader', () => {
   it('appends a no-op entry of its own term', () => {
-    const core = newLeader({ log: [1, 1] });
-    expect(core.terms).to.deep.equal([1, 1, 2]);
+    const core = newLeader({ logTerms: [1, 1] });
+    expect(core.logTerms).to.deep.equal([1, 1, 2]);
     expect(decodeEntryBatch(core.raft.log.batchAt(3)?.bytes as Buffer).count).to.equal(1);
   });
 
@@ -37,14 +37,14 @@ describe('newly elected Raft leader', () => {
       .link('n2', 'n3')
       .timeOut()
       .receive('n2', grantVote(1, true))
-      .sync()
+      .completeAllWrites()
       .receive('n2', grantVote(1));
     expect(core.take('append').map(indexRangeOf)).to.deep.equal(['1-1', '1-1']);
     expect(core.raft.log.durable).to.equal(0);
   });
 
   it('commits entries of earlier terms only together with an entry of its own term (figure 8)', () => {
-    const core = newLeader({ log: [1, 1] });
+    const core = newLeader({ logTerms: [1, 1] });
     core.receive('n2', ack(2, 2)).receive('n3', ack(2, 2));
     expect(core.raft.commit).to.equal(0);
     core.receive('n2', ack(2, 3));
@@ -56,7 +56,7 @@ describe('Raft leader', () => {
   it('commits an entry once it is durable on a majority', () => {
     const core = settledLeader();
     core.propose('a');
-    core.sync();
+    core.completeAllWrites();
     expect(core.raft.commit).to.equal(1);
     core.receive('n3', ack(1, 2));
     expect(core.raft.commit).to.equal(2);
@@ -79,7 +79,7 @@ describe('Raft leader', () => {
   });
 
   it('ignores an acknowledgement from an earlier term', () => {
-    const core = newLeader({ log: [1, 1], hardState: { term: 4, vote: '' } });
+    const core = newLeader({ logTerms: [1, 1], hardState: { term: 4, vote: '' } });
     core.receive('n2', ack(4, 3)).receive('n2', ack(1, 3));
     expect(core.raft.commit).to.equal(0);
   });
@@ -87,7 +87,7 @@ describe('Raft leader', () => {
   it('ignores an acknowledgement from a non-member', () => {
     const core = settledLeader({ members: ['n1', 'n2', 'n3'] });
     core.propose('a');
-    core.receive('n9', ack(1, 2)).sync();
+    core.receive('n9', ack(1, 2)).completeAllWrites();
     expect(core.raft.commit).to.equal(1);
   });
 
@@ -106,7 +106,7 @@ describe('Raft leader', () => {
     const leaderWithLongLog = 'x'.repeat(101);
     expect(core.propose(leaderWithLongLog)).to.equal(2);
     expect(core.propose('b')).to.equal('too much uncommitted');
-    core.sync().receive('n2', ack(1, 2));
+    core.completeAllWrites().receive('n2', ack(1, 2));
     expect(core.propose('b')).to.equal(3);
   });
 
@@ -114,7 +114,7 @@ describe('Raft leader', () => {
     const core = settledLeader({ settings: { uncommitted_bytes_max: 500 } });
     for (let i = 0; i < 200; i++) {
       const first = core.propose('a', 'b', 'c') as number;
-      core.sync();
+      core.completeAllWrites();
       for (const match of [first, first + 1, first + 2]) core.receive('n2', ack(1, match));
     }
     expect(core.propose('x'.repeat(501))).to.equal(602);
@@ -171,8 +171,8 @@ describe('Raft appends to a follower', () => {
   });
 
   it("starts an append in the middle of an entry batch if the follower already has the batch's first entries", () => {
-    const core = newLeader({ runs: [entryBatch(1, 1, ['a', 'b', 'c'])] });
-    core.receive('n2', reject(2, 3, 2, 1)).load();
+    const core = newLeader({ batches: [entryBatch(1, 1, ['a', 'b', 'c'])] });
+    core.receive('n2', reject(2, 3, 2, 1)).completeLoads();
     expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['3-4']);
   });
 });
@@ -197,24 +197,24 @@ describe('replication to a Raft follower with a divergent log', () => {
   ];
   for (const [name, terms] of logs)
     it(`converges on the leader's log in a few appends (figure 7, ${name})`, () => {
-      const leaderCore = newLeader({ log: LEADER_LOG, hardState: { term: 7, vote: '' } });
-      const followerCore = new RaftHarness({ id: 'n2', log: terms, hardState: { term: 7, vote: '' } });
+      const leaderCore = newLeader({ logTerms: LEADER_LOG, hardState: { term: 7, vote: '' } });
+      const followerCore = new RaftHarness({ id: 'n2', logTerms: terms, hardState: { term: 7, vote: '' } });
       leaderCore.unlink('n2').link('n2').apply();
       let appends = 0;
       for (
         let messages = leaderCore.take('append', 'n2');
         messages.length > 0 && appends < 20;
-        messages = leaderCore.load().take('append', 'n2')
+        messages = leaderCore.completeLoads().take('append', 'n2')
       )
         for (const message of messages) {
           appends++;
-          for (const reply of followerCore.receive('n1', message).sync().take('append_reply'))
+          for (const reply of followerCore.receive('n1', message).completeAllWrites().take('append_reply'))
             leaderCore.receive('n2', reply);
         }
-      expect(followerCore.terms).to.deep.equal([...LEADER_LOG, 8]);
+      expect(followerCore.logTerms).to.deep.equal([...LEADER_LOG, 8]);
       expect(leaderCore.raft.matchIndexes()['n2']).to.equal(11);
       expect(appends, 'one append per conflicting term, not per entry').to.be.at.most(5);
-      expect(commonPrefixLength(followerCore.terms)).to.equal(10);
+      expect(commonPrefixLength(followerCore.logTerms)).to.equal(10);
     });
 
   it('never resends acknowledged entries after a stale rejection', () => {
@@ -241,9 +241,9 @@ describe('lost Raft appends', () => {
     core.propose('a');
     core.sent = [];
     core.startRound('n2');
-    core.advance(400).replyToRound('n2');
+    core.advance(400).replyToHeartbeat('n2');
     expect(core.take('append', 'n2')).to.deep.equal([]);
-    core.advance(200).replyToRound('n2');
+    core.advance(200).replyToHeartbeat('n2');
     expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-2']);
   });
 
@@ -253,7 +253,7 @@ describe('lost Raft appends', () => {
     const sentAt = core.now;
     core.propose('a');
     core.sent = [];
-    core.advance(600).replyToRound('n2', { sentAt });
+    core.advance(600).replyToHeartbeat('n2', { sentAt });
     expect(core.take('append', 'n2')).to.deep.equal([]);
   });
 
@@ -262,12 +262,12 @@ describe('lost Raft appends', () => {
     for (let i = 0; i < 9; i++) core.propose(`${i}`);
     core.sent = [];
     core.startRound('n2');
-    core.advance(600).replyToRound('n2');
+    core.advance(600).replyToHeartbeat('n2');
     expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-10']);
   });
 
   it('probes with an empty append after a reconnection if there are no new entries', () => {
-    const core = newLeader({ log: [1, 1], hardState: { term: 1, vote: '' } }).receive('n2', ack(2, 2));
+    const core = newLeader({ logTerms: [1, 1], hardState: { term: 1, vote: '' } }).receive('n2', ack(2, 2));
     core.unlink('n2').link('n2');
     expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['3-3']);
     core.receive('n2', ack(2, 3)).unlink('n2').link('n2');
@@ -288,13 +288,13 @@ describe('lost Raft appends', () => {
 
 describe('replication to a Raft follower that lags far behind', () => {
   const leaderWithLongLog = (options = {}) =>
-    newLeader({ log: Array.from({ length: 3000 }, () => 1), settings: { log_cache_bytes_max: 0, ...options } });
+    newLeader({ logTerms: Array.from({ length: 3000 }, () => 1), settings: { log_cache_bytes_max: 0, ...options } });
 
   it('loads evicted entries from disk before sending them', () => {
     const core = leaderWithLongLog().receive('n2', reject(2, 3000, 0, 0));
     expect(core.take('append', 'n2')).to.deep.equal([]);
-    expect(core.loads[0]?.first).to.equal(1);
-    core.load();
+    expect(core.requestedLoads[0]?.first).to.equal(1);
+    core.completeLoads();
     expect(core.take('append', 'n2').map(({ previousIndex }) => previousIndex)).to.deep.equal([0]);
   });
 
@@ -303,10 +303,10 @@ describe('replication to a Raft follower that lags far behind', () => {
       .receive('n2', reject(2, 3000, 0, 0))
       .receive('n3', reject(2, 3000, 6, 1));
     for (let round = 0; round < 100; round++) {
-      const requested = core.loads.map(({ first }) => first);
+      const requested = core.requestedLoads.map(({ first }) => first);
       expect(new Set(requested).size, 'no batch is loaded twice').to.equal(requested.length);
       expect(requested.length).to.be.at.most(64);
-      core.load(1);
+      core.completeLoads(1);
       for (const id of ['n2', 'n3'])
         for (const message of core.take('append', id)) core.receive(id, ack(2, lastIndexIn(message)));
     }
@@ -315,13 +315,13 @@ describe('replication to a Raft follower that lags far behind', () => {
 
   it('sends prefetched entries as they load, and coalesces those loaded while the in-flight limit was reached', () => {
     const core = leaderWithLongLog({ appends_in_flight_max: 2 }).receive('n2', reject(2, 3000, 0, 0));
-    expect(core.loads.map(({ first }) => first)).to.deep.equal(Array.from({ length: 64 }, (_, i) => 1 + i));
-    core.load(64);
+    expect(core.requestedLoads.map(({ first }) => first)).to.deep.equal(Array.from({ length: 64 }, (_, i) => 1 + i));
+    core.completeLoads(64);
     expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['1-1']);
     core.receive('n2', ack(2, 1));
     expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-64']);
-    expect(core.loads[0]?.first, 'the next entries are prefetched').to.equal(65);
-    core.load(64);
+    expect(core.requestedLoads[0]?.first, 'the next entries are prefetched').to.equal(65);
+    core.completeLoads(64);
     expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['65-65']);
     core.receive('n2', ack(2, 64));
     expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['66-128']);
@@ -329,10 +329,10 @@ describe('replication to a Raft follower that lags far behind', () => {
 
   it('does not repeat pending disk reads after a reconnection', () => {
     const core = leaderWithLongLog().receive('n2', reject(2, 3000, 0, 0));
-    const requested = core.loads.length;
+    const requested = core.requestedLoads.length;
     core.unlink('n2').link('n2');
-    expect(core.loads).to.have.length(requested);
-    core.load();
+    expect(core.requestedLoads).to.have.length(requested);
+    core.completeLoads();
     expect(core.take('append', 'n2').length).to.be.at.least(1);
   });
 
@@ -340,7 +340,7 @@ describe('replication to a Raft follower that lags far behind', () => {
     const core = leaderWithLongLog().receive('n2', reject(2, 3000, 0, 0));
     core.heartbeat('n3', 9);
     core.sent = [];
-    core.load();
+    core.completeLoads();
     expect(core.take('append')).to.deep.equal([]);
   });
 
@@ -370,7 +370,7 @@ describe('replication to a Raft follower that lags far behind', () => {
       .unlink('n3');
     for (let step = 0; step < 30; step++) {
       core.startRound('n2');
-      core.replyToRound('n2').load(64);
+      core.replyToHeartbeat('n2').completeLoads(64);
       for (const message of core.take('append', 'n2').slice(0, 1)) core.receive('n2', ack(2, lastIndexIn(message)));
       core.advance(100);
     }

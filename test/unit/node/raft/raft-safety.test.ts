@@ -14,10 +14,10 @@ const SEED_COUNT = 200;
 const STEPS_PER_SEED = 200;
 
 interface CoverageCounts {
-  proposed: number;
-  committed: number;
+  proposedEntries: number;
+  committedEntries: number;
   reads: number;
-  snapshots: number;
+  installedSnapshots: number;
   repairs: number;
   configurationChanges: number;
 }
@@ -53,10 +53,10 @@ function runSeed(seed: number): CoverageCounts {
   const latency_ms = cluster.randomBelow(2) === 0 ? 1 : 1 + cluster.randomBelow(25);
   const pace = [4, 12, 40, 100][cluster.randomBelow(4)] ?? 40;
   const coverage: CoverageCounts = {
-    proposed: 0,
-    committed: 0,
+    proposedEntries: 0,
+    committedEntries: 0,
     reads: 0,
-    snapshots: 0,
+    installedSnapshots: 0,
     repairs: 0,
     configurationChanges: 0,
   };
@@ -64,7 +64,8 @@ function runSeed(seed: number): CoverageCounts {
   const tail = [-1, 0, 6][seed % 3] ?? 0;
   const randomNode = () => cluster.ids[cluster.randomBelow(cluster.ids.length)] ?? 'n1';
   const propose = (id: string) => {
-    if (cluster.isUp(id) && typeof cluster.propose(id, `word ${coverage.proposed}`) === 'number') coverage.proposed++;
+    if (cluster.isUp(id) && typeof cluster.propose(id, `word ${coverage.proposedEntries}`) === 'number')
+      coverage.proposedEntries++;
   };
   let target: Members = { voters: initialVoters, learners: [] };
   let lastLeader = '';
@@ -85,7 +86,7 @@ function runSeed(seed: number): CoverageCounts {
     if (changesMembers && cluster.randomBelow(12) === 0) target = randomMembership(cluster);
     cluster.setTarget(target);
     if (tail >= 0) {
-      compactAndLoseData(cluster, tail);
+      randomlyCompactAndLoseData(cluster, tail);
       if (leader !== '' && cluster.isUp(leader) && cluster.randomBelow(12) === 0)
         loseDataAfterCommit(cluster, leader, propose);
     }
@@ -109,13 +110,13 @@ function runSeed(seed: number): CoverageCounts {
   cluster.until(hasReachedTarget, 10_000);
   const members = cluster.members();
   expect(members).to.have.members([...target.voters, ...target.learners]);
-  coverage.committed = cluster.checker.committed('g');
-  coverage.reads = cluster.reads;
+  coverage.committedEntries = cluster.checker.commitIndex('g');
+  coverage.reads = cluster.readsServed;
   const states = members.map((id) => cluster.machine(id).appliedEntries(GROUP));
   expect(new Set(states.map((state) => state.join())).size, 'all members have the same state').to.equal(1);
   coverage.configurationChanges = states[0]?.filter(isConfigurationEntry).length ?? 0;
-  coverage.snapshots = cluster.installed;
-  coverage.repairs = cluster.repairs;
+  coverage.installedSnapshots = cluster.snapshotsInstalled;
+  coverage.repairs = cluster.repairsCompleted;
   return coverage;
 }
 
@@ -143,7 +144,7 @@ function isConfigurationEntry(entry: string): boolean {
 }
 
 // Randomly starts slow checkpoints on running nodes, and destroys data on stopped nodes.
-function compactAndLoseData(cluster: RaftCluster, tail: number): void {
+function randomlyCompactAndLoseData(cluster: RaftCluster, tail: number): void {
   for (const id of cluster.runningIds)
     if (cluster.randomBelow(6) === 0) cluster.checkpoint(id, tail, 1 + cluster.randomBelow(20));
   for (const id of cluster.ids) if (!cluster.isUp(id) && cluster.randomBelow(12) === 0) loseRandomData(cluster, id);
@@ -218,8 +219,8 @@ function injectRandomFault(cluster: RaftCluster, randomNode: () => string): void
       break;
     case 9:
       Object.assign(cluster.network, {
-        lose: cluster.randomBelow(30),
-        double: cluster.randomBelow(30),
+        lossPercent: cluster.randomBelow(30),
+        duplicationPercent: cluster.randomBelow(30),
         latency_ms: 1 + cluster.randomBelow(30),
       });
       break;
@@ -242,10 +243,10 @@ function injectRandomFault(cluster: RaftCluster, randomNode: () => string): void
 
 describe('Raft group under random faults', () => {
   const total: CoverageCounts = {
-    proposed: 0,
-    committed: 0,
+    proposedEntries: 0,
+    committedEntries: 0,
     reads: 0,
-    snapshots: 0,
+    installedSnapshots: 0,
     repairs: 0,
     configurationChanges: 0,
   };
@@ -255,10 +256,10 @@ describe('Raft group under random faults', () => {
       for (let seed = first; seed < first + 50; seed++) {
         try {
           const coverage = runSeed(seed);
-          total.proposed += coverage.proposed;
-          total.committed += coverage.committed;
+          total.proposedEntries += coverage.proposedEntries;
+          total.committedEntries += coverage.committedEntries;
           total.reads += coverage.reads;
-          total.snapshots += coverage.snapshots;
+          total.installedSnapshots += coverage.installedSnapshots;
           total.repairs += coverage.repairs;
           total.configurationChanges += coverage.configurationChanges;
         } catch (error) {
@@ -268,10 +269,10 @@ describe('Raft group under random faults', () => {
     });
 
   it('covers enough proposals, commits, reads, snapshots, repairs and membership changes across all seeds', () => {
-    expect(total.proposed).to.be.greaterThan(5 * SEED_COUNT);
-    expect(total.committed).to.be.greaterThan(5 * SEED_COUNT);
+    expect(total.proposedEntries).to.be.greaterThan(5 * SEED_COUNT);
+    expect(total.committedEntries).to.be.greaterThan(5 * SEED_COUNT);
     expect(total.reads).to.be.greaterThan(SEED_COUNT);
-    expect(total.snapshots).to.be.greaterThan(SEED_COUNT / 2);
+    expect(total.installedSnapshots).to.be.greaterThan(SEED_COUNT / 2);
     expect(total.repairs).to.be.greaterThan(SEED_COUNT / 4);
     expect(total.configurationChanges).to.be.greaterThan(SEED_COUNT);
   });

@@ -11,14 +11,14 @@ import {
 import {
   ack,
   append,
+  createFollower,
   entryBatch,
-  follower,
   GROUP,
   lastIndexIn,
+  markRepairing,
   newLeader,
   type RaftHarness,
   reject,
-  repairing,
   settledLeader,
   voteRequest,
 } from '../../../support/raft/raft-harness.js';
@@ -26,7 +26,7 @@ import {
 describe('Raft leader whose follower needs compacted entries', () => {
   it('requests a snapshot transfer, and sends that follower no appends until it ends', () => {
     const core = compactedLeader(4).receive('n3', reject(2, 5, 2, 1));
-    expect(core.snapshots).to.deep.equal(['n3']);
+    expect(core.snapshotRecipients).to.deep.equal(['n3']);
     core.propose('a');
     expect(core.take('append', 'n3')).to.deep.equal([]);
     expect(core.take('append', 'n2')).to.have.length(1);
@@ -46,18 +46,18 @@ describe('Raft leader whose follower needs compacted entries', () => {
   it("sends no snapshot if the follower's log can match at the compaction point", () => {
     const core = compactedLeader(4)
       .receive('n3', reject(2, 5, 4, 1))
-      .load();
+      .completeLoads();
     expect(
       core.take('append', 'n3').map(({ previousIndex, previousTerm }) => [previousIndex, previousTerm]),
     ).to.deep.equal([[4, 1]]);
-    expect(core.snapshots).to.deep.equal([]);
+    expect(core.snapshotRecipients).to.deep.equal([]);
   });
 
   it("sends a snapshot if the follower's entry at the compaction point has another term", () => {
-    const core = newLeader({ log: [1, 1, 3, 3], hardState: { term: 4, vote: '' } });
+    const core = newLeader({ logTerms: [1, 1, 3, 3], hardState: { term: 4, vote: '' } });
     core.receive('n2', ack(5, 5)).apply().compact(3);
     core.receive('n3', reject(5, 4, 4, 2));
-    expect(core.snapshots).to.deep.equal(['n3']);
+    expect(core.snapshotRecipients).to.deep.equal(['n3']);
   });
 
   it('does not request a second snapshot because of a stale rejection', () => {
@@ -65,7 +65,7 @@ describe('Raft leader whose follower needs compacted entries', () => {
       .receive('n3', reject(2, 5, 2, 1))
       .receive('n3', reject(2, 5, 2, 1))
       .receive('n3', reject(2, 4, 1, 1));
-    expect(core.snapshots).to.deep.equal(['n3']);
+    expect(core.snapshotRecipients).to.deep.equal(['n3']);
   });
 
   it('keeps waiting after an old acknowledgement, but resumes appends if the follower catches up without the snapshot', () => {
@@ -85,21 +85,21 @@ describe('Raft leader whose follower needs compacted entries', () => {
       .snapshotFailed('n3');
     core.propose('a');
     core.startRound('n3');
-    core.advance(200).replyToRound('n3');
+    core.advance(200).replyToHeartbeat('n3');
     expect(core.take('append', 'n3')).to.deep.equal([]);
-    core.advance(400).replyToRound('n3').load();
+    core.advance(400).replyToHeartbeat('n3').completeLoads();
     expect(core.takeOne('append', 'n3').previousIndex).to.equal(4);
     core.receive('n3', reject(2, 4, 2, 1));
-    expect(core.snapshots).to.deep.equal(['n3', 'n3']);
+    expect(core.snapshotRecipients).to.deep.equal(['n3', 'n3']);
   });
 
   it('does not treat a long snapshot transfer as lost', () => {
     const core = compactedLeader(4).receive('n3', reject(2, 5, 2, 1));
     for (let i = 0; i < 20; i++) {
       core.startRound('n2', 'n3');
-      core.advance(100).replyToRound('n2').replyToRound('n3');
+      core.advance(100).replyToHeartbeat('n2').replyToHeartbeat('n3');
     }
-    expect([core.take('append', 'n3'), core.snapshots]).to.deep.equal([[], ['n3']]);
+    expect([core.take('append', 'n3'), core.snapshotRecipients]).to.deep.equal([[], ['n3']]);
   });
 
   it('probes again after a reconnection, because the snapshot may or may not have arrived', () => {
@@ -107,9 +107,9 @@ describe('Raft leader whose follower needs compacted entries', () => {
       .receive('n3', reject(2, 5, 2, 1))
       .unlink('n3')
       .link('n3')
-      .load();
+      .completeLoads();
     expect(core.takeOne('append', 'n3')).to.include({ previousIndex: 4, previousTerm: 1 });
-    expect(core.receive('n3', reject(2, 4, 2, 1)).snapshots).to.deep.equal(['n3', 'n3']);
+    expect(core.receive('n3', reject(2, 4, 2, 1)).snapshotRecipients).to.deep.equal(['n3', 'n3']);
     core.unlink('n3').snapshotSent('n3', 5);
     expect(core.take('append', 'n3'), 'nothing while the link is down').to.deep.equal([]);
   });
@@ -122,20 +122,20 @@ describe('Raft leader whose follower needs compacted entries', () => {
       const core = compactedLeader(4);
       core.raft.receive('n3', reject(2, 5, 2, 1), 1, core.now);
       end(core);
-      expect(core.link('n2').snapshots).to.deep.equal([]);
+      expect(core.link('n2').snapshotRecipients).to.deep.equal([]);
       core.snapshotSent('n3', 5).snapshotFailed('n3');
     }
   });
 
   it('probes at the new start of the log if it compacts during a probe', () => {
-    const core = newLeader({ log: [1, 1, 1, 1], hardState: { term: 1, vote: '' } });
+    const core = newLeader({ logTerms: [1, 1, 1, 1], hardState: { term: 1, vote: '' } });
     core.receive('n2', ack(2, 5)).apply();
-    core.receive('n3', reject(2, 4, 1, 1)).load();
+    core.receive('n3', reject(2, 4, 1, 1)).completeLoads();
     expect(core.take('append', 'n3').at(-1)).to.include({ previousIndex: 1 });
     core.compact(4).receive('n3', ack(2, 2));
     expect(core.takeOne('append', 'n3')).to.include({ previousIndex: 4, previousTerm: 1 });
     core.receive('n3', reject(2, 4, 2, 1));
-    expect(core.snapshots).to.deep.equal(['n3']);
+    expect(core.snapshotRecipients).to.deep.equal(['n3']);
   });
 
   it('sends a second snapshot if it compacts past the first during the transfer', () => {
@@ -143,17 +143,17 @@ describe('Raft leader whose follower needs compacted entries', () => {
     core.compact(5).snapshotSent('n3', 4);
     expect(core.takeOne('append', 'n3')).to.include({ previousIndex: 5 });
     core.receive('n3', reject(2, 5, 4, 1));
-    expect(core.snapshots).to.deep.equal(['n3', 'n3']);
+    expect(core.snapshotRecipients).to.deep.equal(['n3', 'n3']);
     core.snapshotSent('n3', 6);
     expect(core.takeOne('append', 'n3')).to.include({ previousIndex: 6, previousTerm: 2 });
   });
 
   it('ignores a pending disk read for entries that have since been compacted', () => {
-    const core = newLeader({ log: [1, 1, 1, 1], settings: { log_cache_bytes_max: 0, append_bytes_max: 1 } });
+    const core = newLeader({ logTerms: [1, 1, 1, 1], settings: { log_cache_bytes_max: 0, append_bytes_max: 1 } });
     core.receive('n2', ack(2, 5)).apply();
     core.receive('n3', reject(2, 4, 0, 0));
-    const [reading] = core.loads.splice(0);
-    core.compact(4).load();
+    const [reading] = core.requestedLoads.splice(0);
+    core.compact(4).completeLoads();
     expect(core.takeOne('append', 'n3').previousIndex).to.equal(4);
     expect(reading !== undefined && core.raft.log.contains(reading)).to.equal(false);
     core.raft.onBatchLoaded(reading as never, Buffer.from('whatever'), core.now);
@@ -167,7 +167,7 @@ describe('Raft leader whose follower needs compacted entries', () => {
       .receive('n3', reject(2, 5, 2, 1));
     expect(core.transferTarget).to.equal('');
     const other = settledLeader();
-    other.receive('n3', repairing(ack(1, 1))).unlink('n2');
+    other.receive('n3', markRepairing(ack(1, 1))).unlink('n2');
     expect(other.transferTarget).to.equal('');
     expect(other.transfer('n3')).to.equal(false);
   });
@@ -175,8 +175,8 @@ describe('Raft leader whose follower needs compacted entries', () => {
 
 describe('Raft follower that receives a snapshot', () => {
   it('treats the snapshot as committed and applied, and adopts its configuration', () => {
-    const core = follower('n2', { log: [1, 1] });
-    expect(core.install(9, 1, { time: 700, configuration: JOINT_CONFIGURATION })).to.equal(true);
+    const core = createFollower('n2', { logTerms: [1, 1] });
+    expect(core.installSnapshot(9, 1, { time: 700, configuration: JOINT_CONFIGURATION })).to.equal(true);
     expect(core.raft.view()).to.deep.include({
       commit: 9,
       checkpointIndex: 9,
@@ -186,39 +186,40 @@ describe('Raft follower that receives a snapshot', () => {
       configuration: JOINT_CONFIGURATION,
     });
     expect(core.time).to.equal(700);
-    core.receive('n2', append(1, 9, 1, [entryBatch(1, 10, ['x'])], 10)).sync();
+    core.receive('n2', append(1, 9, 1, [entryBatch(1, 10, ['x'])], 10)).completeAllWrites();
     expect(core.takeOne('append_reply')).to.deep.equal(ack(1, 10));
     expect(core.raft.commit).to.equal(10);
   });
 
   it('declines a snapshot at or below its commit index, and never installs one at or below its applied index', () => {
-    const core = follower('n2', { log: [1, 1, 1] });
+    const core = createFollower('n2', { logTerms: [1, 1, 1] });
     core.heartbeat('n2', 1, 2);
     expect([1, 2, 3].map((index) => core.raft.canInstall(index, 1))).to.deep.equal([false, false, true]);
     core.apply();
-    expect([core.install(1, 1), core.install(2, 1)]).to.deep.equal([false, false]);
+    expect([core.installSnapshot(1, 1), core.installSnapshot(2, 1)]).to.deep.equal([false, false]);
     expect(core.startWrite().pendingWrites).to.deep.equal([]);
     expect(core.raft.view()).to.include({ first: 1, checkpointIndex: 0, commit: 2 });
   });
 
   it('installs an accepted snapshot even if it committed those entries or became leader during the write', () => {
-    const core = follower('n2', { log: [1, 1, 1] });
+    const core = createFollower('n2', { logTerms: [1, 1, 1] });
     expect(core.raft.canInstall(2, 1)).to.equal(true);
     core.heartbeat('n2', 1, 3);
-    expect(core.install(2, 1)).to.equal(true);
+    expect(core.installSnapshot(2, 1)).to.equal(true);
     expect(core.raft.view()).to.include({ first: 3, checkpointIndex: 2, commit: 3, last: 3 });
-    const elected = newLeader({ log: [1, 1, 1] });
-    expect(elected.install(2, 1)).to.equal(true);
+    const elected = newLeader({ logTerms: [1, 1, 1] });
+    expect(elected.installSnapshot(2, 1)).to.equal(true);
     expect(elected.raft.view()).to.include({ role: 'leader', first: 3, checkpointIndex: 2, commit: 2, last: 4 });
     elected.receive('n3', ack(2, 4));
     expect(elected.raft.commit).to.equal(4);
-    expect(() => newLeader({ log: [1, 1, 1] }).install(9, 1), "a snapshot beyond the leader's own log").to.throw(
-      InvariantError,
-    );
+    expect(
+      () => newLeader({ logTerms: [1, 1, 1] }).installSnapshot(9, 1),
+      "a snapshot beyond the leader's own log",
+    ).to.throw(InvariantError);
   });
 
   it('keeps the entries and configurations after the snapshot if its log matches', () => {
-    const core = follower('n2').receive(
+    const core = createFollower('n2').receive(
       'n2',
       append(1, 0, 0, [
         entryBatch(1, 1, ['a', 'b']),
@@ -226,8 +227,8 @@ describe('Raft follower that receives a snapshot', () => {
         configurationBatch(1, 4, JOINT_CONFIGURATION),
       ]),
     );
-    core.sync();
-    expect(core.install(2, 1, { configuration: SINGLE_VOTER })).to.equal(true);
+    core.completeAllWrites();
+    expect(core.installSnapshot(2, 1, { configuration: SINGLE_VOTER })).to.equal(true);
     expect(core.raft.view()).to.deep.include({
       first: 3,
       last: 4,
@@ -241,7 +242,7 @@ describe('Raft follower that receives a snapshot', () => {
   });
 
   it('discards its whole log, including later entries and configurations, if it conflicts with the snapshot', () => {
-    const core = follower('n2', { hardState: { term: 2, vote: '' } });
+    const core = createFollower('n2', { hardState: { term: 2, vote: '' } });
     core.receive(
       'n2',
       append(2, 0, 0, [
@@ -251,9 +252,9 @@ describe('Raft follower that receives a snapshot', () => {
         entryBatch(2, 6, ['e']),
       ]),
     );
-    core.sync().heartbeat('n3', 3);
-    core.sync();
-    expect(core.install(4, 3, { configuration: SINGLE_VOTER })).to.equal(true);
+    core.completeAllWrites().heartbeat('n3', 3);
+    core.completeAllWrites();
+    expect(core.installSnapshot(4, 3, { configuration: SINGLE_VOTER })).to.equal(true);
     expect(core.raft.view()).to.deep.include({ first: 5, last: 4, durable: 4, configuration: SINGLE_VOTER });
     expect(
       core
@@ -265,11 +266,11 @@ describe('Raft follower that receives a snapshot', () => {
   });
 
   it('persists the new start of the log before the entries that follow it', () => {
-    const core = follower('n2').receive(
+    const core = createFollower('n2').receive(
       'n2',
       append(1, 0, 0, [entryBatch(1, 1, ['a', 'b']), entryBatch(1, 3, ['c', 'd', 'e']), entryBatch(1, 6, ['f'])]),
     );
-    expect(core.install(4, 1)).to.equal(true);
+    expect(core.installSnapshot(4, 1)).to.equal(true);
     const [save] = core.startWrite().pendingWrites;
     expect(save?.start).to.deep.equal({ index: 4, term: 1 });
     expect(
@@ -285,34 +286,34 @@ describe('Raft follower that receives a snapshot', () => {
   });
 
   it('does not mark new entries as durable when a write of the discarded log completes (ABA)', () => {
-    const core = follower('n2', { log: [1, 1], hardState: { term: 3, vote: '' } });
+    const core = createFollower('n2', { logTerms: [1, 1], hardState: { term: 3, vote: '' } });
     core.receive('n2', append(3, 2, 1, [entryBatch(2, 3, ['c', 'd', 'e', 'f'])])).startWrite();
     // The new leader's entry 4 has term 3, so the follower's entries that matched the previous leader's log are now
     // stale.
     core.heartbeat('n3', 4);
     core.startWrite();
-    expect(core.install(4, 3)).to.equal(true);
+    expect(core.installSnapshot(4, 3)).to.equal(true);
     core.receive('n3', append(4, 4, 3, [entryBatch(4, 5, ['x', 'y'])])).finishWrite();
     expect(core.raft.log.durable, 'entries 5 and 6 on disk are the discarded ones').to.equal(4);
-    expect(core.sync().raft.log.durable).to.equal(6);
+    expect(core.completeAllWrites().raft.log.durable).to.equal(6);
     expect(core.take('append_reply', 'n3').at(-1)).to.deep.equal(ack(4, 6));
   });
 
   it('does not write pending entries of the discarded log', () => {
-    const core = follower('n2', { log: [1, 1], hardState: { term: 3, vote: '' } });
+    const core = createFollower('n2', { logTerms: [1, 1], hardState: { term: 3, vote: '' } });
     core.receive('n2', append(3, 2, 1, [entryBatch(2, 3, ['c', 'd', 'e', 'f'])])).heartbeat('n3', 4);
-    expect(core.install(4, 3)).to.equal(true);
+    expect(core.installSnapshot(4, 3)).to.equal(true);
     expect(core.startWrite().pendingWrites[0]).to.deep.include({ start: { index: 4, term: 3 }, batches: [] });
   });
 
   it("rejects a snapshot until the leader's term is durable", () => {
-    const core = follower('n2', { log: [1, 1] });
+    const core = createFollower('n2', { logTerms: [1, 1] });
     core.heartbeat('n3', 5);
     expect(core.raft.canInstall(9, 5)).to.equal(false);
-    expect(core.install(9, 4, { leaderTerm: 5 })).to.equal(false);
-    core.sync();
+    expect(core.installSnapshot(9, 4, { leaderTerm: 5 })).to.equal(false);
+    core.completeAllWrites();
     expect(core.raft.durableTerm).to.equal(5);
-    expect(core.install(9, 4, { leaderTerm: 5 })).to.equal(true);
+    expect(core.installSnapshot(9, 4, { leaderTerm: 5 })).to.equal(true);
   });
 
   it('declines a snapshot if it is itself the leader', () => {
@@ -320,10 +321,10 @@ describe('Raft follower that receives a snapshot', () => {
   });
 
   it('installs a second snapshot before the first is persisted', () => {
-    const core = follower('n2', { log: [1, 1] });
-    core.install(5, 1);
+    const core = createFollower('n2', { logTerms: [1, 1] });
+    core.installSnapshot(5, 1);
     core.receive('n2', append(1, 5, 1, [entryBatch(1, 6, ['x'])]));
-    expect(core.install(9, 1, { configuration: JOINT_CONFIGURATION })).to.equal(true);
+    expect(core.installSnapshot(9, 1, { configuration: JOINT_CONFIGURATION })).to.equal(true);
     const [save] = core.startWrite().pendingWrites;
     expect(save).to.deep.include({ start: { index: 9, term: 1 }, batches: [] });
     core.finishWrite();
@@ -338,14 +339,14 @@ describe('Raft follower that receives a snapshot', () => {
   });
 
   it("uses the snapshot's index and term when voting and campaigning", () => {
-    const core = follower('n2', { log: [1, 1], hardState: { term: 4, vote: '' } });
-    core.install(9, 3, { leaderTerm: 4 });
+    const core = createFollower('n2', { logTerms: [1, 1], hardState: { term: 4, vote: '' } });
+    core.installSnapshot(9, 3, { leaderTerm: 4 });
     core.advance(3000);
     expect(core.take('vote_request').at(-1)).to.include({ lastIndex: 9, lastTerm: 3 });
     expect(
       core
         .receive('n2', voteRequest(9, 20, 2))
-        .sync()
+        .completeAllWrites()
         .take('vote_reply')
         .at(-1)?.granted,
     ).to.equal(false);
@@ -366,7 +367,7 @@ describe('simulated Raft group with log compaction', () => {
     }
     cluster.start(stopped);
     cluster.until(() => cluster.hasConverged());
-    expect(cluster.snapshots).to.equal(1);
+    expect(cluster.snapshotsSent).to.equal(1);
     expect(cluster.group(stopped).view().first).to.be.greaterThan(80);
     expect(cluster.group(cluster.leader()).term).to.equal(initialTerm);
     expect(cluster.machine(stopped).appliedEntries(GROUP)).to.deep.equal(
@@ -385,7 +386,7 @@ describe('simulated Raft group with log compaction', () => {
     cluster.advance(50);
     cluster.start(stopped);
     cluster.until(() => cluster.hasConverged());
-    expect(cluster.snapshots).to.equal(0);
+    expect(cluster.snapshotsSent).to.equal(0);
   });
 
   it('recovers from checkpoints and compacted logs after all nodes restart', () => {

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { DEFAULT_RAFT_SETTINGS } from '../../../../node/raft/types.js';
 import {
   ack,
-  follower,
+  createFollower,
   GROUP,
   lastIndexIn,
   type RaftHarness,
@@ -30,7 +30,7 @@ function takeAppends(core: RaftHarness): Record<string, number[]> {
  * Proposes one entry, and makes it durable on the leader and all recipients after their `latency_ms`. Returns the
  * recipients.
  */
-function replicateOne(core: RaftHarness, latency_ms: Readonly<Record<string, number>> = {}): string[] {
+function replicateOneEntry(core: RaftHarness, latency_ms: Readonly<Record<string, number>> = {}): string[] {
   core.propose('x');
   core.startWrite();
   const lastIndexes = takeAppends(core);
@@ -51,7 +51,7 @@ function busyLeader(options: RaftHarnessOptions = {}, latency_ms: Readonly<Recor
   const core = settledLeader(options);
   const others = (options.members?.length ?? 3) - 1;
   for (let i = 0; i < 8; i++)
-    expect(replicateOne(core, latency_ms), 'the first proposals go to all followers').to.have.length(others);
+    expect(replicateOneEntry(core, latency_ms), 'the first proposals go to all followers').to.have.length(others);
   return core;
 }
 
@@ -59,7 +59,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
   it('commits with one follower, and later sends the deferred entries to the other in one append', () => {
     const core = busyLeader();
     for (let i = 1; i < thrift_ms - 1; i++) {
-      expect(replicateOne(core)).to.deep.equal(['n2']);
+      expect(replicateOneEntry(core)).to.deep.equal(['n2']);
       expect(core.raft.commit).to.equal(core.raft.log.last);
     }
     core.advance(STEP_MS);
@@ -70,7 +70,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
   it('sends the entry to the deferred follower after thrift_ms if the follower that got it first does not respond', () => {
     const core = busyLeader();
     const index = core.propose('x') as number;
-    core.sync();
+    core.completeAllWrites();
     expect(takeAppends(core)).to.deep.equal({ n2: [index] });
     expect(core.raft.commit).to.equal(index - 1);
     expect(takeAppends(core.advance(thrift_ms))).to.deep.equal({ n3: [index] });
@@ -78,7 +78,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
     // The leader no longer relies on the follower that hangs.
     for (let i = 0; i < 20; i++) {
       const next = core.propose('y') as number;
-      expect(takeAppends(core.sync())['n3']).to.deep.equal([next]);
+      expect(takeAppends(core.completeAllWrites())['n3']).to.deep.equal([next]);
       core.advance(STEP_MS).receive('n3', ack(core.raft.term, next));
     }
   });
@@ -86,7 +86,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
   it('keeps sending entries first to the same follower unless another follower is much faster', () => {
     const preferredFollower = (latency_ms: Record<string, number>) => {
       const core = busyLeader();
-      const recipients = Array.from({ length: 100 }, () => replicateOne(core, latency_ms)).slice(50);
+      const recipients = Array.from({ length: 100 }, () => replicateOneEntry(core, latency_ms)).slice(50);
       return recipients.filter((members) => members.includes('n2')).length > 40 ? 'n2' : 'n3';
     };
     expect(preferredFollower({ n1: 0.125, n2: 1, n3: 0.5 })).to.equal('n2');
@@ -95,25 +95,25 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
 
   it('prefers the two fastest followers in a group of five', () => {
     const core = busyLeader({ members: ['n1', 'n2', 'n3', 'n4', 'n5'] }, { n2: 2, n4: 2 });
-    expect(replicateOne(core)).to.deep.equal(['n3', 'n5']);
+    expect(replicateOneEntry(core)).to.deep.equal(['n3', 'n5']);
     expect(core.raft.commit).to.equal(core.raft.log.last);
   });
 
   it('defers nothing if proposals are infrequent', () => {
     const core = busyLeader().advance(thrift_ms);
-    for (let i = 0; i < 3; i++) expect(replicateOne(core)).to.deep.equal(['n2', 'n3']);
+    for (let i = 0; i < 3; i++) expect(replicateOneEntry(core)).to.deep.equal(['n2', 'n3']);
   });
 
   it("defers nothing if the leader's disk, or every follower's disk, is slow", () => {
     const slow = thrift_ms / 2;
-    expect(replicateOne(busyLeader({}, { n1: slow }))).to.deep.equal(['n2', 'n3']);
-    expect(replicateOne(busyLeader({}, { n2: slow, n3: slow }))).to.deep.equal(['n2', 'n3']);
+    expect(replicateOneEntry(busyLeader({}, { n1: slow }))).to.deep.equal(['n2', 'n3']);
+    expect(replicateOneEntry(busyLeader({}, { n2: slow, n3: slow }))).to.deep.equal(['n2', 'n3']);
   });
 
   it('sends entries immediately to the deferred follower once the other follower disconnects', () => {
     const core = busyLeader();
-    replicateOne(core);
-    expect(replicateOne(core.unlink('n2'))).to.deep.equal(['n3']);
+    replicateOneEntry(core);
+    expect(replicateOneEntry(core.unlink('n2'))).to.deep.equal(['n3']);
   });
 
   it('does not defer large entries', () => {
@@ -124,14 +124,14 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
 
   it('sends the deferred entries as soon as the follower requests a read index', () => {
     const core = busyLeader();
-    replicateOne(core);
+    replicateOneEntry(core);
     core.receive('n3', { kind: 'read_index', group: GROUP, term: core.raft.term, context: 1 });
     expect(core.takeOne('append', 'n3').commit).to.equal(core.raft.log.last);
   });
 
   it('transfers leadership to a deferred follower without delay', () => {
     const core = busyLeader();
-    replicateOne(core);
+    replicateOneEntry(core);
     expect(core.raft.canTransferQuickly('n3', core.now)).to.equal(true);
     expect(core.transfer('n3')).to.equal(true);
     core.receive('n3', ack(core.raft.term, lastIndexIn(core.takeOne('append', 'n3'))));
@@ -140,11 +140,11 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
 
   it('does not busy-loop for a deferred follower that is being removed and cannot be sent entries', () => {
     const core = busyLeader();
-    expect(replicateOne(core)).to.deep.equal(['n2']);
+    expect(replicateOneEntry(core)).to.deep.equal(['n2']);
     core.setTarget(['n1', 'n2']).advance(STEP_MS);
     core.startRound('n2');
-    core.replyToRound('n2');
-    core.sync().receive('n2', ack(core.raft.term, core.raft.log.last));
+    core.replyToHeartbeat('n2');
+    core.completeAllWrites().receive('n2', ack(core.raft.term, core.raft.log.last));
     expect(core.raft.configuration).to.deep.equal({ voters: ['n1', 'n2'], outgoing: [], learners: [] });
     const due = core.now + thrift_ms;
     core.raft.tick(due);
@@ -154,7 +154,7 @@ describe('thrifty Raft replication (deferring appends to followers outside the m
   it('defers nothing during a membership change', () => {
     const core = busyLeader().setTarget(['n1', 'n2', 'n4']);
     takeAppends(core);
-    expect(replicateOne(core)).to.deep.equal(['n2', 'n3']);
+    expect(replicateOneEntry(core)).to.deep.equal(['n2', 'n3']);
   });
 });
 
@@ -165,18 +165,18 @@ describe('Raft follower that gets a pre-vote request from a node with a shorter 
     core.receive('n3', voteRequest(core.raft.term + 1, 1, 1, { pre: true })).raft.deadline() - core.now;
 
   it('campaigns almost immediately if it has also lost contact with the leader', () => {
-    const core = follower('n2', { log: [1, 1] }).advance(election_ms);
+    const core = createFollower('n2', { logTerms: [1, 1] }).advance(election_ms);
     expect(core.raft.deadline() - core.now).to.be.above(100);
     expect(campaignDelay(core)).to.be.below(10);
   });
 
   it('does not campaign early while it is in contact with the leader', () => {
-    expect(campaignDelay(follower('n2', { log: [1, 1] }))).to.be.at.least(election_ms);
+    expect(campaignDelay(createFollower('n2', { logTerms: [1, 1] }))).to.be.at.least(election_ms);
   });
 
   it('does not campaign early while it awaits the outcome of an election', () => {
-    const core = follower('n2', { log: [1, 1] }).advance(election_ms);
-    expect(campaignDelay(core.receive('n2', voteRequest(2, 2, 1)).sync())).to.be.at.least(election_ms);
+    const core = createFollower('n2', { logTerms: [1, 1] }).advance(election_ms);
+    expect(campaignDelay(core.receive('n2', voteRequest(2, 2, 1)).completeAllWrites())).to.be.at.least(election_ms);
   });
 });
 

@@ -4,7 +4,7 @@ import { decodeEntry } from '../../../../node/engine/log-entries.js';
 import { RULES_V3, RULES_V4 } from '../../../../node/engine/rules.js';
 import { TimestampProposer } from '../../../../node/replicas/timestamp-proposer.js';
 
-const NOON_MS = 1_700_000_000_000;
+const WALL_TIME_MS = 1_700_000_000_000;
 
 describe('timestamp proposer', () => {
   let proposer: TimestampProposer;
@@ -15,40 +15,40 @@ describe('timestamp proposer', () => {
   });
 
   it('detects a clock step if the clocks jump forward by a second', () => {
-    observe(NOON_MS);
-    observe(NOON_MS + 1000);
+    observe(WALL_TIME_MS);
+    observe(WALL_TIME_MS + 1000);
     expect(proposer.hasClockJumped).to.equal(true);
   });
 
   it('detects no clock step if the time moves within the uncertainty range', () => {
-    observe(NOON_MS - 50_000, 50_000);
-    observe(NOON_MS);
+    observe(WALL_TIME_MS - 50_000, 50_000);
+    observe(WALL_TIME_MS);
     expect(proposer.hasClockJumped).to.equal(false);
   });
 
   it('requests a timestamp entry before the next batch even if only the clock uncertainty has changed', () => {
-    proposer.onProposed(observe(NOON_MS));
-    expect([proposer.isEntryNeeded(observe(NOON_MS)), proposer.isEntryNeeded(observe(NOON_MS, 2000))]).to.deep.equal([
-      false,
-      true,
-    ]);
+    proposer.onProposed(observe(WALL_TIME_MS));
+    expect([
+      proposer.isEntryNeeded(observe(WALL_TIME_MS)),
+      proposer.isEntryNeeded(observe(WALL_TIME_MS, 2000)),
+    ]).to.deep.equal([false, true]);
   });
 
   it('requests an immediate entry only if the clock uncertainty is smaller than the logged uncertainty', () => {
-    observe(NOON_MS, 5000);
+    observe(WALL_TIME_MS, 5000);
     expect([0, 5000, 50_000].map((logged) => proposer.isUrgent(logged))).to.deep.equal([false, false, true]);
   });
 
   it('keeps the last clock uncertainty while the clocks disagree', () => {
-    observe(NOON_MS, 5000);
-    expect(observe(0)).to.deep.equal({ wall: NOON_MS, uncertainty_ms: 5000, time: 0 });
+    observe(WALL_TIME_MS, 5000);
+    expect(observe(0)).to.deep.equal({ wall: WALL_TIME_MS, uncertainty_ms: 5000, time: 0 });
   });
 
   it('logs an uncertain wall-clock time as unknown until all members support log entry version 4', () => {
-    const reading = observe(NOON_MS, 5000);
+    const reading = observe(WALL_TIME_MS, 5000);
     expect([RULES_V3, RULES_V4].map((version) => decodeEntry(proposer.encodeEntry(reading, version)))).to.deep.equal([
       { kind: 'date', wall: 0, isClockReset: false },
-      { kind: 'date', wall: NOON_MS, isClockReset: false, spread: 5000 },
+      { kind: 'date', wall: WALL_TIME_MS, isClockReset: false, spread: 5000 },
     ]);
   });
 });

@@ -79,7 +79,7 @@ const PERMISSION_SETS = [
   'operate',
   'join',
 ];
-const REQUEST_MATRIX: [label: string, message: WireMessage, row: string][] = [
+const ACCESS_MATRIX: [label: string, message: WireMessage, row: string][] = [
   ['enqueuing to queue jobs-1', enqueueCommand, 'x . . . x x .'],
   ['enqueuing to the default queue', commandRequest('queue.enqueue', [Buffer.from('1')]), '. . . . x x .'],
   [
@@ -171,7 +171,7 @@ const REQUEST_MATRIX: [label: string, message: WireMessage, row: string][] = [
 ];
 
 describe('permissions', () => {
-  for (const [label, message, row] of REQUEST_MATRIX)
+  for (const [label, message, row] of ACCESS_MATRIX)
     describe(`for ${label}`, () => {
       const cells = row.split(' ');
       for (const [i, user] of PERMISSION_SETS.entries())
@@ -225,7 +225,7 @@ describe('the backup permission', () => {
   });
 
   it('allows only a cache flush and its own keepalive among the other requests', () => {
-    const allowed = REQUEST_MATRIX.filter(([, message]) => isAllowed(message)).map(([label]) => label);
+    const allowed = ACCESS_MATRIX.filter(([, message]) => isAllowed(message)).map(([label]) => label);
     expect(allowed).to.deep.equal(["flushing a node's cache", "a keepalive for the user's own session"]);
     expect(isAllowed(adminRequest('cache', { flush: true, capacity: 1 }))).to.equal(false);
     expect(isAllowed(adminRequest('certificate'))).to.equal(false);

@@ -9,7 +9,7 @@ import { VirtualTime } from '../../../support/virtual-time.js';
 
 /** A manually stepped event loop. A task that is deferred in one phase runs in the next phase. */
 class ManualEventLoop implements Scheduler {
-  #runTimers: (() => void)[] = [];
+  #timers: (() => void)[] = [];
   #deferred: (() => void)[] = [];
 
   time = 0;
@@ -18,10 +18,10 @@ class ManualEventLoop implements Scheduler {
     return this.time;
   }
   after(_delay_ms: number, task: () => void): { cancel(): void } {
-    this.#runTimers.push(task);
+    this.#timers.push(task);
     return {
       cancel: () => {
-        this.#runTimers = this.#runTimers.filter((timer) => timer !== task);
+        this.#timers = this.#timers.filter((timer) => timer !== task);
       },
     };
   }
@@ -29,7 +29,7 @@ class ManualEventLoop implements Scheduler {
     this.#deferred.push(task);
   }
   runTimers(): void {
-    for (const task of this.#runTimers.splice(0)) task();
+    for (const task of this.#timers.splice(0)) task();
   }
   runDeferred(): void {
     for (const task of this.#deferred.splice(0)) task();
@@ -71,19 +71,19 @@ describe('main loop', () => {
   it('runs one asynchronous iteration for all input that has arrived', () => {
     for (let i = 0; i < 5; i++) mainLoop.wake();
     expect(events).to.deep.equal([]);
-    time.settle();
+    time.runAllDeferred();
     expect(events).to.deep.equal(['end 0']);
   });
 
   it('flags an iteration as responses-only if it was woken only to send responses', () => {
     mainLoop.wakeForResponses();
-    time.settle();
+    time.runAllDeferred();
     mainLoop.wakeForResponses();
     mainLoop.wake();
     mainLoop.wakeForResponses();
-    time.settle();
+    time.runAllDeferred();
     mainLoop.wakeForResponses();
-    time.settle();
+    time.runAllDeferred();
     expect(events).to.deep.equal(['answers 0', 'end 0', 'answers 0']);
   });
 
@@ -93,56 +93,56 @@ describe('main loop', () => {
       mainLoop.wake();
     };
     mainLoop.wake();
-    time.settle();
+    time.runAllDeferred();
     expect(events).to.deep.equal(['end 0', 'end 0']);
   });
 
   it('ticks at the deadline, and then waits for the next deadline', () => {
     deadline = 100;
     mainLoop.wake();
-    time.settle();
+    time.runAllDeferred();
     nextDeadline = 250;
-    time.pass(99);
+    time.advance(99);
     expect(events).to.deep.equal(['end 0']);
-    time.pass(1);
+    time.advance(1);
     expect(events).to.deep.equal(['end 0', 'tick 100', 'end 100']);
-    time.pass(1000);
+    time.advance(1000);
     expect(events.slice(3)).to.deep.equal(['tick 250', 'end 250']);
   });
 
   it('reschedules its timer if an iteration returns an earlier deadline', () => {
     deadline = 1000;
     mainLoop.wake();
-    time.settle();
+    time.runAllDeferred();
     deadline = 200;
     mainLoop.wake();
-    time.pass(200);
+    time.advance(200);
     expect(events).to.include('tick 200');
   });
 
   it('does not tick early if the deadline has moved later', () => {
     deadline = 100;
     mainLoop.wake();
-    time.settle();
+    time.runAllDeferred();
     for (let at = 10; at <= 90; at += 10) {
-      time.pass(10);
+      time.advance(10);
       deadline = at + 100;
       mainLoop.wake();
-      time.settle();
+      time.runAllDeferred();
     }
     events = [];
-    time.pass(99);
+    time.advance(99);
     expect(events).to.deep.equal([]);
-    time.pass(1);
+    time.advance(1);
     expect(events).to.deep.equal(['tick 190', 'end 190']);
   });
 
   it('ticks immediately if the deadline has already passed', () => {
-    time.pass(50);
+    time.advance(50);
     deadline = 20;
     mainLoop.wake();
-    time.settle();
-    time.pass(1);
+    time.runAllDeferred();
+    time.advance(1);
     expect(events).to.deep.equal(['end 50', 'tick 50', 'end 50']);
   });
 
@@ -191,11 +191,11 @@ describe('main loop', () => {
   it('does nothing after it is stopped', () => {
     deadline = 100;
     mainLoop.wake();
-    time.settle();
+    time.runAllDeferred();
     mainLoop.wake();
     mainLoop.stop();
     mainLoop.wake();
-    time.pass(1000);
+    time.advance(1000);
     expect(events).to.deep.equal(['end 0']);
   });
 });

@@ -18,7 +18,7 @@ function combinations<T>(items: readonly T[], count: number): T[][] {
  * Returns the total cost of an assignment. A node's nth replica adds the nth element of `loadCosts`, or Infinity if
  * there is none.
  */
-function costOf(assignment: readonly (readonly CandidateNode[])[], loadCosts: readonly number[]): number {
+function assignmentCost(assignment: readonly (readonly CandidateNode[])[], loadCosts: readonly number[]): number {
   const loads = new Map<string, number>();
   let sum = 0;
   for (const { node, cost } of assignment.flat()) {
@@ -52,7 +52,7 @@ describe('assignment of shard replicas to nodes', () => {
           assignments = assignments.flatMap((assignment) =>
             combinations(shard, copies).map((chosen) => [...assignment, chosen]),
           );
-        const minCost = Math.min(...assignments.map((assignment) => costOf(assignment, loadCosts)));
+        const minCost = Math.min(...assignments.map((assignment) => assignmentCost(assignment, loadCosts)));
         const runAssign = () => assignReplicas(shards, copies, (load) => loadCosts[load] ?? Number.POSITIVE_INFINITY);
         if (minCost === Number.POSITIVE_INFINITY) {
           expect(runAssign).to.throw('no node can take another replica');
@@ -62,7 +62,7 @@ describe('assignment of shard replicas to nodes', () => {
           (chosen, shard) => shards[shard]?.filter(({ node }) => chosen.includes(node)) ?? [],
         );
         expect(result.map(({ length }) => length)).to.deep.equal(shards.map(() => copies));
-        expect(costOf(result, loadCosts)).to.equal(minCost);
+        expect(assignmentCost(result, loadCosts)).to.equal(minCost);
       }),
       { numRuns: 500 },
     );

@@ -3,12 +3,12 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { explainPlacement } from '../../../../node/shards/explain.js';
 import { createHashRing, nodesAfter } from '../../../../node/shards/hash-ring.js';
-import { anyNodes, bootstrapLayout, NINE_NODES, plan } from '../../../support/node/placement-helpers.js';
+import { anyNodes, bootstrapLayout, NINE_NODES, planLayout } from '../../../support/node/placement-helpers.js';
 
 describe('placement explanation', () => {
   it('traces a name through its hash, its shard and the hash ring to its nodes', () => {
     const nodes = NINE_NODES.slice(0, 5);
-    const placements = plan(bootstrapLayout(32, nodes), nodes);
+    const placements = planLayout(bootstrapLayout(32, nodes), nodes);
     expect(explainPlacement('images', placements, nodes)).to.deep.equal({
       hashedPart: 'images',
       hash: 0xe01fbe6a,
@@ -26,7 +26,7 @@ describe('placement explanation', () => {
   it('gives every examined node the verdict `chosen` or `full` directly after bootstrap', () => {
     fc.assert(
       fc.property(anyNodes, fc.constantFrom(1, 32, 64), fc.string(), (nodes, shards, name) => {
-        const placements = plan(bootstrapLayout(shards, nodes), nodes);
+        const placements = planLayout(bootstrapLayout(shards, nodes), nodes);
         const { group, replicaVerdicts, leaderVerdicts } = explainPlacement(name, placements, nodes);
         const { replicas: actualReplicas = [], leader: actualLeader } = placements[Number(group.slice(1))] ?? {};
         const chosen = (verdicts: typeof replicaVerdicts) => verdicts.filter(({ verdict }) => verdict === 'chosen');

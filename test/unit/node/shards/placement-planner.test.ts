@@ -11,7 +11,7 @@ import {
   membershipChanges,
   NINE_NODES,
   nodeLoads,
-  plan,
+  planLayout,
   REPLICA_COUNT,
   replicaMoves,
   type ShardLayout,
@@ -21,25 +21,25 @@ const anyJoinsAndLeaves = fc.array(fc.constantFrom(...NINE_NODES), { maxLength: 
 const PROPERTY_OPTIONS = { numRuns: 30 };
 
 /** Returns the maximum share of `total` for one node: 1.25 times the mean, rounded up. */
-function maxPerNode(total: number, nodes: readonly string[]): number {
+function maxLoadPerNode(total: number, nodes: readonly string[]): number {
   return Math.ceil((1.25 * total) / nodes.length);
 }
 
-for (const shards of [1, 32, 64])
-  describe(`placement plan for ${shards} shards`, () => {
+for (const shardCount of [1, 32, 64])
+  describe(`placement plan for ${shardCount} shards`, () => {
     const forEachChange = (check: (change: MembershipChange) => void) =>
       fc.assert(
         fc.property(anyNodes, anyJoinsAndLeaves, (initialMembers, otherNodes) =>
-          membershipChanges(shards, initialMembers, otherNodes).forEach(check),
+          membershipChanges(shardCount, initialMembers, otherNodes).forEach(check),
         ),
         PROPERTY_OPTIONS,
       );
 
     it('gives each shard the requested replicas (at most one per node) and a leader among them, from any layout', () => {
       fc.assert(
-        fc.property(anyLayout(shards), anyNodes, fc.integer({ min: 1, max: 5 }), (state, nodes, copies) => {
+        fc.property(anyLayout(shardCount), anyNodes, fc.integer({ min: 1, max: 5 }), (state, nodes, copies) => {
           const planned = planPlacements(state, nodes, copies);
-          expect(planned).to.have.length(shards);
+          expect(planned).to.have.length(shardCount);
           for (const { replicas, leader } of planned) {
             expect(new Set(replicas).size).to.equal(Math.min(copies, nodes.length));
             expect(nodes).to.include.members([...replicas]);
@@ -52,54 +52,67 @@ for (const shards of [1, 32, 64])
 
     it('gives no node more than 1.25 times the mean of replicas or leaders, from any layout', () => {
       fc.assert(
-        fc.property(anyLayout(shards), anyNodes, (state, nodes) => {
-          const { held, led } = nodeLoads(plan(state, nodes), nodes);
-          expect(Math.max(...held)).to.be.at.most(maxPerNode(shards * Math.min(REPLICA_COUNT, nodes.length), nodes));
-          expect(Math.max(...led)).to.be.at.most(maxPerNode(shards, nodes));
+        fc.property(anyLayout(shardCount), anyNodes, (state, nodes) => {
+          const { held, led } = nodeLoads(planLayout(state, nodes), nodes);
+          expect(Math.max(...held)).to.be.at.most(
+            maxLoadPerNode(shardCount * Math.min(REPLICA_COUNT, nodes.length), nodes),
+          );
+          expect(Math.max(...led)).to.be.at.most(maxLoadPerNode(shardCount, nodes));
         }),
         PROPERTY_OPTIONS,
       );
     });
 
     it('keeps the replica counts of any two nodes within two of each other', () => {
-      forEachChange(({ state, next }) => {
-        const { held } = nodeLoads(plan(state, next), next);
+      forEachChange(({ layoutBefore, nodesAfter }) => {
+        const { held } = nodeLoads(planLayout(layoutBefore, nodesAfter), nodesAfter);
         expect(Math.max(...held) - Math.min(...held)).to.be.at.most(2);
       });
     });
 
     it('moves replicas only to a joining node, and no more than its share', () => {
-      forEachChange(({ state, nodes, next, node }) => {
-        if (next.length < nodes.length) return;
-        const moved = replicaMoves(state, plan(state, next));
-        expect(moved.filter((move) => move.node !== node)).to.deep.equal([]);
-        expect(moved.length).to.be.at.most(Math.ceil((shards * Math.min(REPLICA_COUNT, next.length)) / next.length));
+      forEachChange(({ layoutBefore, nodesBefore, nodesAfter, changedNode }) => {
+        if (nodesAfter.length < nodesBefore.length) return;
+        const moved = replicaMoves(layoutBefore, planLayout(layoutBefore, nodesAfter));
+        expect(moved.filter((move) => move.node !== changedNode)).to.deep.equal([]);
+        expect(moved.length).to.be.at.most(
+          Math.ceil((shardCount * Math.min(REPLICA_COUNT, nodesAfter.length)) / nodesAfter.length),
+        );
       });
     });
 
     it("moves only the lost node's replicas when a node leaves", () => {
-      forEachChange(({ state, nodes, next }) => {
-        if (next.length > nodes.length) return;
-        const left = state.flatMap(({ replicas }) => replicas.filter((id) => next.includes(id)));
-        const missing = shards * Math.min(REPLICA_COUNT, next.length) - left.length;
-        expect(replicaMoves(state, plan(state, next))).to.have.length(missing);
+      forEachChange(({ layoutBefore, nodesBefore, nodesAfter }) => {
+        if (nodesAfter.length > nodesBefore.length) return;
+        const left = layoutBefore.flatMap(({ replicas }) => replicas.filter((id) => nodesAfter.includes(id)));
+        const missing = shardCount * Math.min(REPLICA_COUNT, nodesAfter.length) - left.length;
+        expect(replicaMoves(layoutBefore, planLayout(layoutBefore, nodesAfter))).to.have.length(missing);
       });
     });
 
     it('changes only as many leaders as a joining node should get, or as a departing node had', () => {
       const names = [...NINE_NODES.slice(1), ...NINE_NODES];
-      for (const { state, nodes, next, node } of membershipChanges(shards, ['n1'], names)) {
-        const joins = next.length > nodes.length;
-        const most = joins ? Math.ceil(shards / next.length) : state.filter(({ leader }) => leader === node).length;
-        expect(countLeaderChanges(state, plan(state, next)), `${nodes} to ${next}`).to.be.at.most(most);
+      for (const { layoutBefore, nodesBefore, nodesAfter, changedNode } of membershipChanges(
+        shardCount,
+        ['n1'],
+        names,
+      )) {
+        const joins = nodesAfter.length > nodesBefore.length;
+        const most = joins
+          ? Math.ceil(shardCount / nodesAfter.length)
+          : layoutBefore.filter(({ leader }) => leader === changedNode).length;
+        expect(
+          countLeaderChanges(layoutBefore, planLayout(layoutBefore, nodesAfter)),
+          `${nodesBefore} to ${nodesAfter}`,
+        ).to.be.at.most(most);
       }
     });
 
     it('adds no replicas when planning from the bootstrap layout, in which every member hosts every shard', () => {
       for (let count = 1; count <= NINE_NODES.length; count++) {
         const nodes = NINE_NODES.slice(0, count);
-        const start = bootstrapLayout(shards, nodes);
-        const planned = plan(start, nodes);
+        const start = bootstrapLayout(shardCount, nodes);
+        const planned = planLayout(start, nodes);
         expect(replicaMoves(start, planned)).to.deep.equal([]);
         const { held } = nodeLoads(planned, nodes);
         expect(Math.max(...held) - Math.min(...held)).to.be.at.most(1);
@@ -108,17 +121,20 @@ for (const shards of [1, 32, 64])
 
     it('returns the same plan from any partially applied state of that plan', () => {
       // Each shard is unchanged, has its new replicas added, or also has its old replicas removed.
-      const progress = fc.array(fc.constantFrom('before', 'added', 'done'), { minLength: shards, maxLength: shards });
+      const progress = fc.array(fc.constantFrom('before', 'added', 'done'), {
+        minLength: shardCount,
+        maxLength: shardCount,
+      });
       fc.assert(
-        fc.property(anyLayout(shards), anyNodes, progress, (state, nodes, steps) => {
-          const planned = plan(state, nodes);
+        fc.property(anyLayout(shardCount), anyNodes, progress, (state, nodes, steps) => {
+          const planned = planLayout(state, nodes);
           const between: ShardLayout = state.map((before, shard) => {
             const after = planned[shard] ?? before;
             if (steps[shard] === 'before') return before;
             if (steps[shard] === 'done') return after;
             return { replicas: [...before.replicas, ...after.replicas], leader: before.leader };
           });
-          expect(plan(between, nodes)).to.deep.equal(planned);
+          expect(planLayout(between, nodes)).to.deep.equal(planned);
         }),
         PROPERTY_OPTIONS,
       );
@@ -128,17 +144,17 @@ for (const shards of [1, 32, 64])
       const order = fc.infiniteStream(fc.nat());
       fc.assert(
         fc.property(
-          anyLayout(shards),
+          anyLayout(shardCount),
           fc.array(anyNodes, { minLength: 1, maxLength: 3 }),
           order,
           (start, memberships, picks) => {
             let state = start;
             for (const [phase, nodes] of memberships.entries()) {
-              const directMoves = replicaMoves(state, plan(state, nodes)).length;
+              const directMoves = replicaMoves(state, planLayout(state, nodes)).length;
               let moved = 0;
               // Only the plan for the last membership is applied completely. Earlier plans stop after five shards.
-              for (let left = phase === memberships.length - 1 ? shards + 1 : 5; left > 0; left--) {
-                const planned = plan(state, nodes);
+              for (let left = phase === memberships.length - 1 ? shardCount + 1 : 5; left > 0; left--) {
+                const planned = planLayout(state, nodes);
                 const todo = planned.flatMap((placement, shard) =>
                   JSON.stringify(placement) === JSON.stringify(state[shard]) ? [] : [shard],
                 );
@@ -150,9 +166,9 @@ for (const shards of [1, 32, 64])
                 moved += replicaMoves(state, after).length;
                 state = after;
               }
-              expect(moved + replicaMoves(state, plan(state, nodes)).length).to.equal(directMoves);
+              expect(moved + replicaMoves(state, planLayout(state, nodes)).length).to.equal(directMoves);
             }
-            expect(plan(state, memberships.at(-1) ?? [])).to.deep.equal(state);
+            expect(planLayout(state, memberships.at(-1) ?? [])).to.deep.equal(state);
           },
         ),
         { numRuns: 5 },
@@ -161,7 +177,7 @@ for (const shards of [1, 32, 64])
 
     it('keeps the replicas of a node that is down, and adds none to it if there are enough other nodes', () => {
       fc.assert(
-        fc.property(anyLayout(shards), anyNodes, fc.subarray(NINE_NODES), (state, nodes, down) => {
+        fc.property(anyLayout(shardCount), anyNodes, fc.subarray(NINE_NODES), (state, nodes, down) => {
           const planned = planPlacements(state, nodes, REPLICA_COUNT, down);
           const isAvailable = (node: string) => nodes.includes(node) && !down.includes(node);
           planned.forEach(({ replicas }, shard) => {
@@ -171,7 +187,7 @@ for (const shards of [1, 32, 64])
             expect(waiting).to.have.length(Math.max(0, Math.min(REPLICA_COUNT, nodes.length) - otherNodes.length));
           });
           // A fully applied plan does not change when nodes go down or recover.
-          const settled = plan(state, nodes);
+          const settled = planLayout(state, nodes);
           expect(planPlacements(settled, nodes, REPLICA_COUNT, down)).to.deep.equal(settled);
         }),
         PROPERTY_OPTIONS,
@@ -180,8 +196,8 @@ for (const shards of [1, 32, 64])
 
     it('does not depend on the order of the node list', () => {
       fc.assert(
-        fc.property(anyLayout(shards), anyNodes, (state, nodes) => {
-          expect(plan(state, nodes)).to.deep.equal(plan(state, nodes.toSorted()));
+        fc.property(anyLayout(shardCount), anyNodes, (state, nodes) => {
+          expect(planLayout(state, nodes)).to.deep.equal(planLayout(state, nodes.toSorted()));
         }),
         PROPERTY_OPTIONS,
       );
@@ -190,8 +206,8 @@ for (const shards of [1, 32, 64])
 
 describe('placement plan for 4 shards', () => {
   it('leaves no node without a replica while another has two', () => {
-    for (const { state, next } of membershipChanges(4, ['n1'], NINE_NODES.slice(1))) {
-      const { held } = nodeLoads(plan(state, next), next);
+    for (const { layoutBefore, nodesAfter } of membershipChanges(4, ['n1'], NINE_NODES.slice(1))) {
+      const { held } = nodeLoads(planLayout(layoutBefore, nodesAfter), nodesAfter);
       expect(held).to.not.include(0);
     }
   });
@@ -202,6 +218,6 @@ describe('placement plan for 4 shards', () => {
     const state = ['abc', 'abd', 'ace', 'ade'].map((ids) => ({ replicas: [...ids], leader: null }));
     const nodes = ['a', 'b', 'c', 'd', 'e'];
     expect(nodeLoads(state, nodes).held).to.deep.equal([4, 2, 2, 2, 2]);
-    expect(replicaMoves(state, plan(state, nodes))).to.have.length(1);
+    expect(replicaMoves(state, planLayout(state, nodes))).to.have.length(1);
   });
 });

@@ -24,7 +24,7 @@ import {
   bootstrapLayout,
   NINE_NODES,
   nodeLoads,
-  plan,
+  planLayout,
   replicaMoves,
 } from '../../../support/node/placement-helpers.js';
 
@@ -42,9 +42,9 @@ const anyZoneLayout = (maxLength = 9) =>
   fc.array(fc.constantFrom(...'aaabbcd-'), { minLength: 1, maxLength }).map((zones) => zones.join(''));
 const anyReplicationFactor = fc.integer({ min: 1, max: 9 });
 
-function subsets<T>(items: readonly T[], count: number): T[][] {
+function subsetsOfSize<T>(items: readonly T[], count: number): T[][] {
   if (count === 0) return [[]];
-  return items.flatMap((item, i) => subsets(items.slice(i + 1), count - 1).map((rest) => [item, ...rest]));
+  return items.flatMap((item, i) => subsetsOfSize(items.slice(i + 1), count - 1).map((rest) => [item, ...rest]));
 }
 
 describe('shard placement with zones', () => {
@@ -102,7 +102,7 @@ describe('shard placement with zones', () => {
             return chosen.reduce((subtotal, node) => subtotal + costOf(i, node) + 3 * load(node), sum);
           }, 0);
         const even = spreadReplicas(domainSizes(nodes, zoneOf), replicas).join();
-        const allowed = subsets(nodes, replicas).filter((chosen) => domainSizes(chosen, zoneOf).join() === even);
+        const allowed = subsetsOfSize(nodes, replicas).filter((chosen) => domainSizes(chosen, zoneOf).join() === even);
         const assignments = table.reduce<string[][][]>(
           (all) => all.flatMap((assignment) => allowed.map((choice) => [...assignment, choice])),
           [[]],
@@ -123,7 +123,7 @@ describe('shard placement with zones', () => {
   });
 
   it('moves nothing if all nodes share a zone, or if no two nodes do', () => {
-    const before = plan(bootstrapLayout(32, NINE_NODES.slice(0, 5)), NINE_NODES.slice(0, 5));
+    const before = planLayout(bootstrapLayout(32, NINE_NODES.slice(0, 5)), NINE_NODES.slice(0, 5));
     for (const { nodes, zoneOf } of ['aaaaa', 'abcde', 'ab---'].map(parseZoneLayout))
       expect(planPlacements(before, nodes, 3, [], zoneOf)).to.deep.equal(before);
   });
@@ -207,7 +207,7 @@ describe('file write quorum', () => {
         const quorum = fileQuorumOf(nodes, zoneOf, replicas);
         for (const zoning of [zoneOf, NO_ZONES]) {
           const survived = domainFailureTolerance(spreadReplicas(domainSizes(nodes, zoning), replicas));
-          for (const lost of subsets([...new Set(nodes.map((id) => failureDomainOf(id, zoning)))], survived)) {
+          for (const lost of subsetsOfSize([...new Set(nodes.map((id) => failureDomainOf(id, zoning)))], survived)) {
             const isLost = (id: string) => lost.includes(failureDomainOf(id, zoning));
             expect(
               isFileQuorum(

@@ -10,9 +10,9 @@ import type { MessageOf, WireMessage } from '../../../../protocol/wire/messages.
 const ROW_BYTES = 100_000;
 const ROW_COUNT = 5;
 /** A delay after which the sender has failed a transfer to an unresponsive receiver. */
-const PAST_TIMEOUT_MS = 40_000;
+const PAST_TRANSFER_TIMEOUT_MS = 40_000;
 /** A delay after which the sender has probed an unresponsive receiver. */
-const PAST_PROBE_MS = 5000;
+const PAST_PROBE_DELAY_MS = 5000;
 
 /** A state store with a few rows that records which key spaces were written and dropped. */
 class FakeStore {
@@ -124,7 +124,7 @@ describe('snapshot transfer', () => {
         lost ||= first;
         return first;
       });
-      now += PAST_PROBE_MS;
+      now += PAST_PROBE_DELAY_MS;
       sender.onIterationEnd();
       exchangeMessages();
       expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
@@ -135,7 +135,7 @@ describe('snapshot transfer', () => {
     sender.start('s0', 'n2');
     exchangeMessages(() => true);
     expect(sender.logNeededAfter('s0')).to.equal(9);
-    now += PAST_TIMEOUT_MS;
+    now += PAST_TRANSFER_TIMEOUT_MS;
     sender.onIterationEnd();
     expect(events).to.deep.equal(['n2 failed']);
     expect(sender.logNeededAfter('s0')).to.equal(Number.POSITIVE_INFINITY);
@@ -171,7 +171,7 @@ describe('snapshot transfer', () => {
     let rows = 0;
     exchangeMessages((message) => message.kind === 'snapshot_rows' && ++rows > 2);
     receiver.close();
-    now += PAST_PROBE_MS;
+    now += PAST_PROBE_DELAY_MS;
     sender.onIterationEnd();
     exchangeMessages();
     expect(events).to.deep.equal(['n2 failed']);

@@ -19,8 +19,8 @@ import type { ApplyResult, GroupMachine } from '../../../../node/state-machine/g
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
 import { anyEntry, anyTimestampEntry } from '../../../support/services/entry-arbitraries.js';
-import { lockEntries, lockSteps } from '../../../support/services/lock-entries.js';
-import { mapEntries, mapSteps } from '../../../support/services/map-entries.js';
+import { anyLockSteps, lockEntries } from '../../../support/services/lock-entries.js';
+import { anyMapSteps, mapEntries } from '../../../support/services/map-entries.js';
 import { loadRows, StrictTables } from '../../../support/services/strict-tables.js';
 import { commandEnvelope, responseOf } from '../../../support/services/test-replica.js';
 
@@ -33,9 +33,9 @@ type GroupName = 'c' | 's0';
 interface ObservedState {
   readonly fingerprint: string;
   readonly deadline: number;
-  readonly holdings: GroupResourceUsage;
+  readonly resourceUsage: GroupResourceUsage;
   /** The responses to a fixed set of reads, and in group `c` also the fencing token low-water mark. */
-  readonly responses: readonly unknown[];
+  readonly readResponses: readonly unknown[];
 }
 
 /** A flushed checkpoint: its rows, and the observable state when it was started. */
@@ -50,7 +50,7 @@ interface FlushedCheckpoint {
 /** An action between two entries: start a checkpoint, write a slice of it, or restart. */
 type CheckpointAction = { readonly do: 'cut' | 'restart' } | { readonly do: 'tell'; readonly bytes_max: number };
 
-const action: fc.Arbitrary<CheckpointAction> = fc.oneof(
+const anyCheckpointAction: fc.Arbitrary<CheckpointAction> = fc.oneof(
   { weight: 3, arbitrary: fc.constant<CheckpointAction>({ do: 'cut' }) },
   {
     weight: 6,
@@ -58,13 +58,13 @@ const action: fc.Arbitrary<CheckpointAction> = fc.oneof(
   },
   { weight: 1, arbitrary: fc.constant<CheckpointAction>({ do: 'restart' }) },
 );
-const anyActions = fc.array(fc.tuple(fc.nat(120), action), { maxLength: 90, size: 'max' });
+const anyCheckpointPlan = fc.array(fc.tuple(fc.nat(120), anyCheckpointAction), { maxLength: 90, size: 'max' });
 
 /** A replica that applies entries, writes checkpoints, and restarts from its last checkpoint and the log after it. */
 class CheckpointedReplica {
   tables = new StrictTables();
   machine: GroupMachine;
-  #locks: ClusterLockService | undefined;
+  #lockService: ClusterLockService | undefined;
   readonly group: GroupName;
   /** Every log entry, with the result of applying it. */
   readonly log: { readonly entry: Buffer; readonly time: number; readonly applied: ApplyResult }[] = [];
@@ -102,7 +102,7 @@ class CheckpointedReplica {
         };
         break;
       case 'tell':
-        this.writeSlice(action.bytes_max);
+        this.writeCheckpointSlice(action.bytes_max);
         break;
       case 'restart':
         this.restart();
@@ -130,7 +130,7 @@ class CheckpointedReplica {
     this.#pendingCheckpoint = undefined;
   }
 
-  writeSlice(bytes_max: number): void {
+  writeCheckpointSlice(bytes_max: number): void {
     if (this.#pendingCheckpoint === undefined || this.#pendingCheckpoint.rows.next(bytes_max) !== null) return;
     const { rows, observedState, count: entryCount, time } = this.#pendingCheckpoint;
     rows.onFlushed();
@@ -139,30 +139,30 @@ class CheckpointedReplica {
   }
 
   checkpointAndRestart(): void {
-    while (this.#pendingCheckpoint !== undefined) this.writeSlice(1000);
+    while (this.#pendingCheckpoint !== undefined) this.writeCheckpointSlice(1000);
     this.runAction({ do: 'cut' });
-    while (this.#pendingCheckpoint !== undefined) this.writeSlice(1000);
+    while (this.#pendingCheckpoint !== undefined) this.writeCheckpointSlice(1000);
     this.restart();
   }
 
   #createMachine(): GroupMachine {
     if (this.group === 's0') return createShardMachine('s0', this.tables);
     const { machine, locks } = createCoordinationMachine(this.tables);
-    this.#locks = locks;
+    this.#lockService = locks;
     return machine;
   }
 
   #observedState(): ObservedState {
     const { machine } = this;
-    const responses = READS_BY_GROUP[this.group].map(([name, argument]) => {
+    const readResponses = READS_BY_GROUP[this.group].map(([name, argument]) => {
       return responseOf(machine.read(OPERATIONS[name].number, encode(argument)));
     });
-    if (this.#locks !== undefined) responses.push(this.#locks.lowestHeldToken(INDEX_BEYOND_LOG));
+    if (this.#lockService !== undefined) readResponses.push(this.#lockService.lowestHeldToken(INDEX_BEYOND_LOG));
     return {
       fingerprint: machine.fingerprint(),
       deadline: machine.deadline(),
-      holdings: machine.resourceUsage(),
-      responses,
+      resourceUsage: machine.resourceUsage(),
+      readResponses,
     };
   }
 }
@@ -186,7 +186,7 @@ const READS_BY_GROUP: Readonly<Record<GroupName, readonly (readonly [OperationNa
 
 function expectRestorable(group: GroupName, entries: fc.Arbitrary<TimedEntries>, runs: number): void {
   fc.assert(
-    fc.property(entries, anyActions, (list, plan) => {
+    fc.property(entries, anyCheckpointPlan, (list, plan) => {
       const node = new CheckpointedReplica(group);
       list.forEach(([entry, ms], i) => {
         for (const [position, step] of plan) if (position === i) node.runAction(step);
@@ -254,11 +254,11 @@ const anyShardEntries: fc.Arbitrary<TimedEntries> = (() => {
 
 describe('state machine restored from a checkpoint', () => {
   it('behaves like the original for sessions, locks, semaphores, fences and lock events', () => {
-    expectRestorable('c', lockSteps.map(lockEntries), 60);
+    expectRestorable('c', anyLockSteps.map(lockEntries), 60);
   });
 
   it('behaves like the original for members and shard placements', () => {
-    const entries = mapSteps.map((list) => mapEntries(list).map((entry) => [entry, 0] as const));
+    const entries = anyMapSteps.map((list) => mapEntries(list).map((entry) => [entry, 0] as const));
     expectRestorable('c', entries, 50);
   });
 

@@ -15,7 +15,7 @@ class ClientModel {
   lastSequence = 0;
   readonly #responseBySequence = new Map<number, RecordedResponse>();
   readonly #cancelledSequences = new Set<number>();
-  readonly #waitedSequences = new Set<number>();
+  readonly #sequencesThatWaited = new Set<number>();
   readonly #confirmedSequences = new Set<number>();
   #confirmedUpTo = 0;
 
@@ -31,7 +31,7 @@ class ClientModel {
   /** Records that `lane.confirm` confirmed the outcomes of these waiting commands. */
   confirmOutcomes(lanes: readonly number[]): void {
     for (const lane of lanes)
-      if (this.#waitedSequences.has(lane) && !this.isWaiting(lane)) this.#confirmedSequences.add(lane);
+      if (this.#sequencesThatWaited.has(lane) && !this.isWaiting(lane)) this.#confirmedSequences.add(lane);
   }
 
   recordCancellation(lane: number): void {
@@ -52,7 +52,7 @@ class ClientModel {
     }
     expect(lane, 'commands run in sequence order').to.be.at.most(this.lastSequence + 1);
     this.lastSequence = Math.max(this.lastSequence, lane);
-    const forgotten = this.#waitedSequences.has(lane)
+    const forgotten = this.#sequencesThatWaited.has(lane)
       ? this.#confirmedSequences.has(lane)
       : lane <= this.#confirmedUpTo;
     expect(response === 'LANE_FORGOTTEN', 'LANE_FORGOTTEN if and only if the response was confirmed').to.equal(
@@ -65,7 +65,7 @@ class ClientModel {
       expect(response, 'a retry gets the same response').to.deep.equal(before.response);
       return false;
     }
-    if (response === 'PENDING') this.#waitedSequences.add(lane);
+    if (response === 'PENDING') this.#sequencesThatWaited.add(lane);
     this.#responseBySequence.set(lane, { response });
     return response !== 'PENDING';
   }
@@ -110,29 +110,29 @@ type ClientStep =
   | { readonly do: 'confirm'; readonly client: number; readonly back: number }
   | { readonly do: 'pass'; readonly ms: number };
 
-const client = fc.nat(2);
+const anyClientIndex = fc.nat(2);
 const anyClientSteps = fc.array(
   fc.oneof(
     {
       weight: 8,
-      arbitrary: client.map((sender): ClientStep => ({ do: 'send', client: sender, ahead: 1, received: 0 })),
+      arbitrary: anyClientIndex.map((sender): ClientStep => ({ do: 'send', client: sender, ahead: 1, received: 0 })),
     },
     {
       weight: 8,
       arbitrary: fc
-        .tuple(client, fc.integer({ min: -4, max: 2 }), fc.constantFrom(0, 0, 2, 5))
+        .tuple(anyClientIndex, fc.integer({ min: -4, max: 2 }), fc.constantFrom(0, 0, 2, 5))
         .map(([sender, ahead, received]): ClientStep => ({ do: 'send', client: sender, ahead, received })),
     },
     {
       weight: 3,
       arbitrary: fc
-        .tuple(client, fc.integer({ min: -4, max: 2 }))
+        .tuple(anyClientIndex, fc.integer({ min: -4, max: 2 }))
         .map(([sender, ahead]): ClientStep => ({ do: 'void', client: sender, ahead })),
     },
     {
       weight: 2,
       arbitrary: fc
-        .tuple(client, fc.nat(4))
+        .tuple(anyClientIndex, fc.nat(4))
         .map(([sender, back]): ClientStep => ({ do: 'confirm', client: sender, back })),
     },
     { weight: 2, arbitrary: fc.nat(8).map((ms): ClientStep => ({ do: 'pass', ms })) },

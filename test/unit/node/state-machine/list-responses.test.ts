@@ -21,7 +21,7 @@ import {
 import { TestReplica } from '../../../support/services/test-replica.js';
 
 const LONG_NAME = '€'.repeat(250);
-const BODY = Buffer.alloc(490);
+const MESSAGE_BODY = Buffer.alloc(490);
 
 /** Operations whose declared result can exceed a frame, and whose handlers therefore limit it. */
 const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
@@ -77,7 +77,7 @@ class SingleSessionGroup extends TestReplica {
     return group;
   }
 
-  command<N extends OperationName>(name: N, argument: ArgumentOf<N>, fence = ''): ResultOf<N> {
+  runCommand<N extends OperationName>(name: N, argument: ArgumentOf<N>, fence = ''): ResultOf<N> {
     return this.execute(this.#session, ++this.#lastSequence, name, argument, {
       confirmed: this.#lastSequence - 1,
       fence,
@@ -118,9 +118,9 @@ describe('size of list responses', () => {
     it(`lists all users even if they exceed the ${limit} of one response`, async () => {
       const group = SingleSessionGroup.createCoordination();
       const permissions = new Array(64).fill(['write', 'queue', names]);
-      for (let i = 0; i < count; i++) group.command('user.set', [`user${i}`, permissions, 0, null, 0]);
+      for (let i = 0; i < count; i++) group.runCommand('user.set', [`user${i}`, permissions, 0, null, 0]);
       expect(group.query('user.list', ['', 1000])).to.have.length.within(1, count - 1);
-      expect(group.command('user.list', ['', 1000], 'lock:1'), 'fenced').to.have.length.within(1, count - 1);
+      expect(group.runCommand('user.list', ['', 1000], 'lock:1'), 'fenced').to.have.length.within(1, count - 1);
       expect((await listUsers(group.asCluster())).rows).to.have.length(count);
       expect((await listUsers(group.asCluster('user.page'))).rows).to.have.length(count);
     });
@@ -144,11 +144,11 @@ describe('size of list responses', () => {
   it('pages dead letters with long reasons, and rejects a request for too many stack traces', async () => {
     const group = new SingleSessionGroup(createShardMachine('s0'));
     group.apply(encodeTimestampEntry(1, false));
-    group.command('queue.set', [null, 1, null, null, null]);
-    group.command('queue.produce', [new Array(1000).fill([BODY, 0, 4, '', 0]), 0]);
-    const deliveries = group.command('queue.consume', [1000, 0, 0, false]);
+    group.runCommand('queue.set', [null, 1, null, null, null]);
+    group.runCommand('queue.produce', [new Array(1000).fill([MESSAGE_BODY, 0, 4, '', 0]), 0]);
+    const deliveries = group.runCommand('queue.consume', [1000, 0, 0, false]);
     for (const [id, , delivery] of deliveries)
-      group.command('queue.fail', [id, delivery, null, LONG_NAME, '€'.repeat(2000)]);
+      group.runCommand('queue.fail', [id, delivery, null, LONG_NAME, '€'.repeat(2000)]);
     const cluster = group.asCluster();
     expect((await cluster.read('queue.look', ['dead', 9, 0, 1000])).value).to.have.length.within(500, 999);
     const ids = deliveries.slice(0, 400).map(([id]) => id);
@@ -163,14 +163,14 @@ describe('size of list responses', () => {
   it('pages schedules with long names', async () => {
     const group = new SingleSessionGroup(createShardMachine('s0'));
     for (let i = 0; i < 600; i++)
-      group.command('queue.schedule', [`${LONG_NAME}${i}`, BODY, 4, LONG_NAME, LONG_NAME, 0, false]);
+      group.runCommand('queue.schedule', [`${LONG_NAME}${i}`, MESSAGE_BODY, 4, LONG_NAME, LONG_NAME, 0, false]);
     expect((await group.asCluster().read('queue.schedules', ['', 1000])).value).to.have.length.within(300, 599);
   });
 
   it('returns the correct page of `lock.waits` for every skip offset', () => {
     const group = SingleSessionGroup.createCoordination();
     const acquire = (owner: number, mode: number) =>
-      group.command('lock.acquire', [owner, [['lock', mode]], 60_000, 0, 0, 0, '']);
+      group.runCommand('lock.acquire', [owner, [['lock', mode]], 60_000, 0, 0, 0, '']);
     for (let owner = 1; owner <= 30; owner++) acquire(owner, 1);
     for (const owner of [1, 31, 32]) acquire(owner, 3);
     acquire(33, 1);

@@ -18,7 +18,7 @@ describe('crash-loop guard for opening the state store', () => {
   function runSync<T>(make: (done: Callback<T>) => void): T {
     const outcome: { error?: Error | null; value?: T } = {};
     make((error, value) => Object.assign(outcome, { error, value }));
-    time.pass(0);
+    time.advance(0);
     if (outcome.error !== null) throw outcome.error ?? new Error('the callback was not called');
     return outcome.value as T;
   }
@@ -102,7 +102,7 @@ describe('crash-loop guard for opening the state store', () => {
         disk.kill();
       }
       startOpenAttempt().finish(() => {});
-      for (let i = 0; i < steps; i++) time.step();
+      for (let i = 0; i < steps; i++) time.runOneDeferred();
       disk.crash({ random: xorshiftRandom(steps), fate: 'kept' });
       expect(startOpenAttempt().needsInspection, `${steps} steps`).to.equal(false);
     }

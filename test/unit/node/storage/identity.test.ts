@@ -44,13 +44,13 @@ describe('node identity file', () => {
       files.makeDirectory(directory, () => {});
       files.syncDirectory(parent, () => {});
     }
-    time.settle();
+    time.runAllDeferred();
   }
 
   function runSync<T>(call: (done: Callback<T>) => void): T {
     const outcome: { error?: FileError | null; value?: T } = {};
     call((error, value) => Object.assign(outcome, { error, value }));
-    time.settle();
+    time.runAllDeferred();
     expect(outcome.error).to.equal(null);
     return outcome.value as T;
   }
@@ -60,7 +60,7 @@ describe('node identity file', () => {
     writeIdentity(files, DIRECTORY, identity, (error) => {
       outcome = error;
     });
-    time.settle();
+    time.runAllDeferred();
     return outcome;
   }
 
@@ -69,7 +69,7 @@ describe('node identity file', () => {
     readIdentity(files, DIRECTORY, (error, identity) => {
       outcome = error ?? identity;
     });
-    time.settle();
+    time.runAllDeferred();
     return outcome;
   }
 
@@ -77,7 +77,7 @@ describe('node identity file', () => {
   function writeRaw(text: string): void {
     files.makeDirectory(DIRECTORY, () => {});
     files.open(IDENTITY_PATH, { create: true }, (_, file) => file.write(0, Buffer.from(text), () => {}));
-    time.settle();
+    time.runAllDeferred();
   }
 
   function readError(): StorageError {
@@ -119,7 +119,7 @@ describe('node identity file', () => {
       loadIdentity({ ...env, files }, { ...other, data: DIRECTORY }, (error) => {
         failure = error;
       });
-      time.settle();
+      time.runAllDeferred();
       expect(failure).to.have.property('code', 'BAD_CONFIG');
     }
   });
@@ -187,9 +187,9 @@ describe('node identity file', () => {
         mount(new SimulatedDisk(time));
         write(initialIdentity);
         writeIdentity(files, DIRECTORY, updatedIdentity, () => {});
-        for (let i = 0; i < steps; i++) time.step();
+        for (let i = 0; i < steps; i++) time.runOneDeferred();
         disk.crash({ random: xorshiftRandom(seed) });
-        time.settle();
+        time.runAllDeferred();
         files = disk.mount();
         const found = read();
         expect(found).to.deep.equal((found as Identity).bootstrapped ? updatedIdentity : initialIdentity);

@@ -114,7 +114,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
           setCheckpoint('c', 5, 2).crash().open();
           const entryBatches = [entryBatch('c', 6, 1, { term: 2, fill: 900 })];
           fixture.log.append({ hardStates: [], starts: [], entryBatches }, () => {});
-          for (let i = 0; i < steps; i++) fixture.time.step();
+          for (let i = 0; i < steps; i++) fixture.time.runOneDeferred();
           fixture.crash({ seed }).open();
           const remaining = fixture.recovered.get('c')?.batches.map(({ first, term }) => `${first} of term ${term}`);
           expect(remaining?.join()).to.be.oneOf(['', '6 of term 2']);
@@ -236,7 +236,7 @@ describe('write-ahead log recovery after a checkpoint', () => {
       setCheckpoint('c', 6);
       setCheckpoint('idle', 2);
       for (const [group, { index }] of fixture.checkpoints) fixture.log.release(group, index);
-      fixture.time.settle();
+      fixture.time.runAllDeferred();
       expect(fixture.fileNames()[0]).to.equal('0000000004.log');
     });
 

@@ -21,7 +21,7 @@ describe('write-ahead log compaction', () => {
   };
   const release = (group: string, index: number) => {
     fixture.log.release(group, index);
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
   };
   const segmentIds = () => fixture.fileNames().flatMap((name) => parseSegmentName(name)?.id ?? []);
   const activeSegment = () => Math.max(...segmentIds()) - 1;
@@ -70,7 +70,7 @@ describe('write-ahead log compaction', () => {
     expect(fixture.log.findSegmentPin()).to.deep.equal({ group: 'c', index: 2, pinnedBytes: total_bytes });
     fixture.log.release('c', 8);
     const pinnedEarly = fixture.log.findSegmentPin();
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect(segmentIds()[0]).to.equal(2);
     expect(fixture.log.findSegmentPin()).to.deep.equal({ group: 's0', index: 2, pinnedBytes: fixture.log.usedBytes() });
     expect(pinnedEarly, 'the same result before the segment was deleted').to.deep.equal(fixture.log.findSegmentPin());
@@ -112,7 +112,7 @@ describe('write-ahead log compaction', () => {
     fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 3, 1, { term: 2 })] }, () => {});
     release('c', 2);
     expect(segmentIds()[0]).to.equal(2);
-    fixture.time.pass(100);
+    fixture.time.advance(100);
     expect(segmentIds()[0]).to.equal(activeSegment());
   });
 
@@ -197,7 +197,7 @@ describe('write-ahead log compaction', () => {
           { hardStates: [vote('c', 2, 'n1')], starts: [], entryBatches: [entryBatch('c', 13, 1, { fill: 3000 })] },
           () => {},
         );
-        for (let i = 0; i < steps; i++) fixture.time.step();
+        for (let i = 0; i < steps; i++) fixture.time.runOneDeferred();
         fixture.crash(seed === 0 ? { fate: 'lost' } : { seed }).open();
         const [oldest = 0] = segmentIds();
         expect(oldest).to.be.at.most(at);
@@ -219,7 +219,7 @@ describe('write-ahead log compaction', () => {
     release('c', 12);
     for (let oldest = 2; oldest <= 6; oldest++) {
       expect(segmentIds()[0]).to.equal(oldest);
-      fixture.time.pass(10);
+      fixture.time.advance(10);
     }
   });
 
@@ -249,17 +249,17 @@ describe('write-ahead log compaction', () => {
     read(0);
     read(1);
     release('c', 8);
-    fixture.time.pass(20);
+    fixture.time.advance(20);
     expect(segmentIds()[0], 'the segment stays while a read is in flight').to.equal(1);
     read(1);
     expect(readResults, 'the callback is asynchronous').to.deep.equal([]);
-    fixture.time.pass(20);
+    fixture.time.advance(20);
     expect(readResults).to.deep.equal(['RELEASED']);
-    fixture.time.pass(100);
+    fixture.time.advance(100);
     expect(readResults).to.deep.equal(['RELEASED', 'right', 'right']);
     expect(segmentIds()[0]).to.equal(4);
     for (const i of [0, 2, 5]) read(i);
-    fixture.time.pass(100);
+    fixture.time.advance(100);
     expect(readResults.slice(3)).to.deep.equal(['RELEASED', 'RELEASED', 'RELEASED']);
     expect(fixture.disk.openFiles, 'the active and the preallocated segment').to.equal(2);
     expect(fixture.fatalErrors).to.deep.equal([]);
@@ -278,7 +278,7 @@ describe('write-ahead log compaction', () => {
       readResults = error?.code ?? 'read';
     });
     fixture.log.release('c', 2);
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect(readResults).to.equal('EMFILE');
     expect(fixture.fileNames()[0]).to.equal('0000000002.log');
   });
@@ -288,7 +288,7 @@ describe('write-ahead log compaction', () => {
       appendMany('c', 1, 8);
       fixture.disk.faults.fail({ operation, path: '/log', code: 'EIO', skip: 1 });
       release('c', 6);
-      fixture.time.pass(5000);
+      fixture.time.advance(5000);
       expect(fixture.fatalErrors.map(({ code }) => code)).to.deep.equal(['EIO']);
       fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 9)] }, () => failIfCalled());
       release('c', 8);
@@ -311,7 +311,7 @@ describe('write-ahead log compaction', () => {
         durable = true;
       });
     });
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect([durable, fixture.log.spaceStatus()]).to.deep.equal([false, 'full']);
     release('c', 8);
     expect([durable, fixture.log.spaceStatus()]).to.deep.equal([true, 'ok']);
@@ -325,9 +325,9 @@ describe('write-ahead log compaction', () => {
     fixture.log.close(() => {
       closed = true;
     });
-    fixture.time.pass(40);
+    fixture.time.advance(40);
     expect(closed).to.equal(false);
-    fixture.time.pass(20);
+    fixture.time.advance(20);
     expect([closed, fixture.disk.openFiles, segmentIds()[0]]).to.deep.equal([true, 0, 2]);
   });
 });

@@ -46,10 +46,10 @@ describe('write-ahead log on a full copy-on-write file system', () => {
       openLog();
       fixture.disk.faults.fail({ operation, code, times: UNLIMITED_FAILURES });
       const isAcknowledged = append(entryBatch('c', 2));
-      fixture.time.pass(5000);
+      fixture.time.advance(5000);
       expect([isAcknowledged(), fixture.log.spaceStatus()]).to.deep.equal([false, 'full']);
       fixture.disk.faults.heal();
-      fixture.time.pass(2000);
+      fixture.time.advance(2000);
       expect([isAcknowledged(), fixture.log.spaceStatus(), fixture.fatalErrors]).to.deep.equal([true, 'ok', []]);
       fixture.crash().open();
       expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
@@ -69,7 +69,7 @@ describe('write-ahead log on a full copy-on-write file system', () => {
       const fill = seed % 2 === 0 ? 3000 : 7300;
       fixture.disk.faults.fail({ operation: 'sync', code: 'ENOSPC', times: UNLIMITED_FAILURES });
       append(entryBatch('c', 2, 1, { fill }));
-      fixture.time.pass(seed * 7);
+      fixture.time.advance(seed * 7);
       fixture.crash({ seed }).disk.faults.heal();
       fixture.open();
       expect(summarizeRecovery(fixture.recovered)['c'], `seed ${seed}`).to.match(/, 1-1( 2-2)?$/);
@@ -80,14 +80,14 @@ describe('write-ahead log on a full copy-on-write file system', () => {
     fixture.disk.faults.setFreeSpace(0);
     fixture.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
     const isAcknowledged = append(entryBatch('c', 2));
-    fixture.time.pass(5000);
+    fixture.time.advance(5000);
     expect([isAcknowledged(), fixture.log.spaceStatus(), fixture.fileNames()]).to.deep.equal([
       true,
       'low',
       ['0000000001.log'],
     ]);
     fixture.disk.faults.setFreeSpace(2 * fixture.segment_bytes);
-    fixture.time.pass(1000);
+    fixture.time.advance(1000);
     expect([fixture.log.spaceStatus(), fixture.fileNames().length]).to.deep.equal(['ok', 2]);
   });
 
@@ -95,7 +95,7 @@ describe('write-ahead log on a full copy-on-write file system', () => {
     fixture.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
     fixture.disk.faults.fail({ operation: 'write', code: 'EIO' });
     const isAcknowledged = append(entryBatch('c', 2));
-    fixture.time.pass(500);
+    fixture.time.advance(500);
     expect([isAcknowledged(), fixture.fatalErrors.map(({ code }) => code)]).to.deep.equal([false, ['EIO']]);
   });
 
@@ -104,10 +104,10 @@ describe('write-ahead log on a full copy-on-write file system', () => {
       openLog();
       fixture.disk.faults.fail({ operation: 'write', code: 'ENOSPC', times: UNLIMITED_FAILURES });
       const isAcknowledged = append(entryBatch('c', 2));
-      for (let i = 0; i < steps; i++) fixture.time.step();
+      for (let i = 0; i < steps; i++) fixture.time.runOneDeferred();
       let closes = 0;
       fixture.log.close(() => closes++);
-      fixture.time.pass(5000);
+      fixture.time.advance(5000);
       expect([closes, isAcknowledged(), fixture.disk.openFiles, fixture.fatalErrors]).to.deep.equal([1, false, 0, []]);
     }
   });
@@ -116,13 +116,13 @@ describe('write-ahead log on a full copy-on-write file system', () => {
     it(`waits for space during recovery if ${operation} fails, and makes the recovered batch durable`, () => {
       fixture.disk.faults.fail({ operation: 'sync', code: 'ENOSPC' });
       append(entryBatch('c', 2));
-      fixture.time.pass(50);
+      fixture.time.advance(50);
       fixture.kill().disk.faults.fail({ operation, code: 'ENOSPC', times: UNLIMITED_FAILURES });
       const outcome = fixture.tryOpen();
-      fixture.time.pass(5000);
+      fixture.time.advance(5000);
       expect([fixture.isOpen, outcome.error]).to.deep.equal([false, null]);
       fixture.disk.faults.heal();
-      fixture.time.pass(1000);
+      fixture.time.advance(1000);
       expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
       fixture.crash().open();
       expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
@@ -132,9 +132,9 @@ describe('write-ahead log on a full copy-on-write file system', () => {
     fixture.kill().disk.faults.setFreeSpace(0);
     fixture.disk.faults.fail({ operation: 'write', code: 'ENOSPC' });
     fixture.tryOpen();
-    fixture.time.pass(50);
+    fixture.time.advance(50);
     expect(fixture.fileNames()).to.deep.equal(['0000000001.log']);
-    fixture.time.pass(1000);
+    fixture.time.advance(1000);
     expect(fixture.isOpen).to.equal(true);
   });
 
@@ -143,7 +143,7 @@ describe('write-ahead log on a full copy-on-write file system', () => {
       for (const index of [2, 3, 4]) fixture.append([entryBatch('c', index, 1, { fill: 5000 })]);
       fixture.disk.faults.fail({ operation, code: 'ENOSPC', times: 3 });
       fixture.log.release('c', 3);
-      fixture.time.pass(5000);
+      fixture.time.advance(5000);
       expect([fixture.fileNames(), fixture.fatalErrors]).to.deep.equal([['0000000003.log', '0000000004.log'], []]);
     });
 });

@@ -17,7 +17,7 @@ describe('write-ahead log under disk faults', () => {
     const fill = () => {
       fixture.disk.faults.setFreeSpace(10_000);
       fixture.open();
-      fixture.time.pass(0);
+      fixture.time.advance(0);
     };
 
     it('reports space as low, then as full, and resumes automatically when space is freed', () => {
@@ -27,7 +27,7 @@ describe('write-ahead log under disk faults', () => {
       while (fixture.log.spaceStatus() === 'low') fixture.append([entryBatch('c', next++, 1, { fill: 400 })]);
       expect(fixture.log.spaceStatus()).to.equal('full');
       fixture.disk.faults.heal();
-      fixture.time.pass(1000);
+      fixture.time.advance(1000);
       expect(fixture.log.spaceStatus()).to.equal('ok');
       for (let i = 0; i < 20; i++) fixture.append([entryBatch('c', next++, 1, { fill: 400 })]);
       fixture.crash().open();
@@ -41,10 +41,10 @@ describe('write-ahead log under disk faults', () => {
       fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 1, 1, { fill: 7800 })] }, () => {
         durable = true;
       });
-      fixture.time.pass(5000);
+      fixture.time.advance(5000);
       expect([durable, fixture.log.spaceStatus()]).to.deep.equal([false, 'full']);
       fixture.disk.faults.heal();
-      fixture.time.pass(1000);
+      fixture.time.advance(1000);
       expect([durable, fixture.log.spaceStatus()]).to.deep.equal([true, 'ok']);
       fixture.crash().open();
       expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1' });
@@ -55,7 +55,7 @@ describe('write-ahead log under disk faults', () => {
       fill();
       expect(fixture.fileNames()).to.deep.equal(['0000000001.log', '0000000002.tmp']);
       fixture.disk.faults.heal();
-      fixture.time.pass(1000);
+      fixture.time.advance(1000);
       expect(fixture.fileNames()).to.deep.equal(['0000000001.log', '0000000002.log']);
       expect(fixture.log.spaceStatus()).to.equal('ok');
     });
@@ -69,16 +69,16 @@ describe('write-ahead log under disk faults', () => {
     it('also waits and retries if it runs out of file descriptors for the next segment', () => {
       fixture.disk.faults.fail({ operation: 'open', path: '0000000002', code: 'EMFILE' });
       fixture.open();
-      fixture.time.pass(0);
+      fixture.time.advance(0);
       expect(fixture.log.spaceStatus()).to.equal('low');
-      fixture.time.pass(1000);
+      fixture.time.advance(1000);
       expect([fixture.log.spaceStatus(), fixture.fatalErrors.length]).to.deep.equal(['ok', 0]);
     });
 
     it('fails with ENOSPC if there is no space to create a new log', () => {
       fixture.disk.faults.setFreeSpace(1000);
       const outcome = fixture.tryOpen();
-      fixture.time.settle();
+      fixture.time.runAllDeferred();
       expect(outcome.error?.code).to.equal('ENOSPC');
       expect(fixture.disk.openFiles).to.equal(0);
       fixture.disk.faults.heal();
@@ -96,12 +96,12 @@ describe('write-ahead log under disk faults', () => {
         fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 2)] }, () => {
           isAcknowledged = true;
         });
-        fixture.time.pass(5000);
+        fixture.time.advance(5000);
         const append = () =>
           fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 3)] }, () => failIfCalled());
         append();
         append();
-        fixture.time.pass(5000);
+        fixture.time.advance(5000);
         expect(isAcknowledged).to.equal(false);
         expect(fixture.fatalErrors.map((error) => error.code)).to.deep.equal(['EIO']);
       });
@@ -109,7 +109,7 @@ describe('write-ahead log under disk faults', () => {
     it('reports a fatal error if preallocating a segment fails for a reason other than space', () => {
       fixture.disk.faults.fail({ operation: 'sync', path: '0000000002', code: 'EIO' });
       fixture.open();
-      fixture.time.pass(5000);
+      fixture.time.advance(5000);
       expect(fixture.fatalErrors.map((error) => error.code)).to.deep.equal(['EIO']);
       expect(fixture.fileNames()).to.deep.equal(['0000000001.log']);
     });
@@ -131,9 +131,9 @@ describe('write-ahead log under disk faults', () => {
             );
           },
         );
-        fixture.time.pass(30);
+        fixture.time.advance(30);
         expect(fixture.fatalErrors.map((error) => error.message)).to.deep.equal(['EIO: /data/n1/log/0000000003.tmp']);
-        fixture.time.pass(5000);
+        fixture.time.advance(5000);
         expect(fixture.fatalErrors).to.have.length(1);
       });
 
@@ -142,7 +142,7 @@ describe('write-ahead log under disk faults', () => {
       fixture.append([entryBatch('c', 1)]);
       fixture.disk.faults.fail({ operation: 'sync', code: 'EIO' });
       fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 2)] }, () => {});
-      fixture.time.settle();
+      fixture.time.runAllDeferred();
       fixture.kill().open();
       const recovered = summarizeRecovery(fixture.recovered);
       expect(recovered).to.deep.equal({ c: 'term 0 for , 1-1 2-2' });
@@ -160,15 +160,15 @@ describe('write-ahead log under disk faults', () => {
           fixture.log.append({ ...emptyBatch, entryBatches: [entryBatch('c', 2, 1, { fill: 4000 })] }, () =>
             failIfCalled(),
           );
-          fixture.time.pass(5);
+          fixture.time.advance(5);
           fixture.disk.faults.clearDelays();
           fixture.crash({ seed }).tryOpen();
-          for (let i = 0; i < steps; i++) fixture.time.step();
+          for (let i = 0; i < steps; i++) fixture.time.runOneDeferred();
           fixture.kill().tryOpen();
-          while (!fixture.isOpen) if (!fixture.time.step()) failIfCalled();
+          while (!fixture.isOpen) if (!fixture.time.runOneDeferred()) failIfCalled();
           const next = (fixture.recovered.get('c')?.batches.length ?? 0) + 1;
           fixture.log.append({ ...emptyBatch, entryBatches: [entryBatch('c', next, 1, { fill: 1500 })] }, () => {});
-          for (let i = 0; i < seed % 5; i++) fixture.time.step();
+          for (let i = 0; i < seed % 5; i++) fixture.time.runOneDeferred();
           fixture.crash({ seed: seed + 100 }).open();
         }
     });
@@ -208,13 +208,13 @@ describe('write-ahead log under disk faults', () => {
       fixture = new LogFixture();
       fixture.disk.faults.setFreeSpace(free_bytes);
       fixture.tryOpen();
-      while (!fixture.isOpen) fixture.time.step();
-      if (free_bytes === 10_000) fixture.time.settle();
+      while (!fixture.isOpen) fixture.time.runOneDeferred();
+      if (free_bytes === 10_000) fixture.time.runAllDeferred();
       let closed = false;
       fixture.log.close(() => {
         closed = true;
       });
-      fixture.time.pass(5000);
+      fixture.time.advance(5000);
       expect([closed, fixture.disk.openFiles]).to.deep.equal([true, 0]);
     }
   });

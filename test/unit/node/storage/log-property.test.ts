@@ -10,12 +10,12 @@ import { entryBatch, LogFixture, parseBatchHeader, type TestEntryBatch } from '.
 import { GroupLogModel } from '../../../support/storage/log-model.js';
 
 const GROUPS = ['c', 's0', 's1'] as const;
-const group = fc.constantFrom(...GROUPS);
-const share = fc.integer({ min: 0, max: 4 }).map((fourths) => fourths / 4);
+const anyGroup = fc.constantFrom(...GROUPS);
+const anyFraction = fc.integer({ min: 0, max: 4 }).map((fourths) => fourths / 4);
 
 /** Generates an append that extends the log, or overwrites up to `back` of its last entries after the checkpoint. */
-const append = fc.record({
-  group,
+const anyAppend = fc.record({
+  group: anyGroup,
   count: fc.integer({ min: 1, max: 4 }),
   fill: fc.nat(3000),
   back: fc.oneof({ weight: 4, arbitrary: fc.constant(0) }, { weight: 1, arbitrary: fc.nat(5) }),
@@ -23,18 +23,32 @@ const append = fc.record({
 /**
  * Generates a snapshot `ahead` entries after the checkpoint. If `same` is true, its term matches the log at that index.
  */
-const snapshot = fc.record({ group, ahead: fc.integer({ min: 1, max: 12 }), same: fc.boolean() });
+const anySnapshot = fc.record({ group: anyGroup, ahead: fc.integer({ min: 1, max: 12 }), same: fc.boolean() });
 const anyLogStep = fc.oneof(
-  { weight: 10, arbitrary: fc.record({ kind: fc.constant('append' as const), append }) },
-  { weight: 3, arbitrary: fc.record({ kind: fc.constant('checkpoint' as const), group, share }) },
-  { weight: 4, arbitrary: fc.record({ kind: fc.constant('release' as const), group, share, settle: fc.boolean() }) },
-  { weight: 2, arbitrary: fc.record({ kind: fc.constant('snapshot' as const), snapshot, append }) },
+  { weight: 10, arbitrary: fc.record({ kind: fc.constant('append' as const), append: anyAppend }) },
+  {
+    weight: 3,
+    arbitrary: fc.record({ kind: fc.constant('checkpoint' as const), group: anyGroup, share: anyFraction }),
+  },
+  {
+    weight: 4,
+    arbitrary: fc.record({
+      kind: fc.constant('release' as const),
+      group: anyGroup,
+      share: anyFraction,
+      settle: fc.boolean(),
+    }),
+  },
+  {
+    weight: 2,
+    arbitrary: fc.record({ kind: fc.constant('snapshot' as const), snapshot: anySnapshot, append: anyAppend }),
+  },
   {
     weight: 3,
     arbitrary: fc.record({
       kind: fc.constant('crash' as const),
-      append,
-      snapshot: fc.option(snapshot),
+      append: anyAppend,
+      snapshot: fc.option(anySnapshot),
       steps: fc.nat(20),
       // Seed 0 means a process crash without a power failure.
       seed: fc.nat(9999),
@@ -42,8 +56,8 @@ const anyLogStep = fc.oneof(
   },
 );
 type LogStep = typeof anyLogStep extends fc.Arbitrary<infer T> ? T : never;
-type AppendSpec = typeof append extends fc.Arbitrary<infer T> ? T : never;
-type SnapshotSpec = typeof snapshot extends fc.Arbitrary<infer T> ? T : never;
+type AppendSpec = typeof anyAppend extends fc.Arbitrary<infer T> ? T : never;
+type SnapshotSpec = typeof anySnapshot extends fc.Arbitrary<infer T> ? T : never;
 
 class LogModelHarness {
   readonly fixture = new LogFixture(4096).open();
@@ -73,7 +87,7 @@ class LogModelHarness {
         model.releasedIndex = Math.max(model.releasedIndex, Math.floor(index * action.share));
         this.fixture.log.release(action.group, model.releasedIndex);
         if (!action.settle) return;
-        this.fixture.time.settle();
+        this.fixture.time.runAllDeferred();
         this.#checkSegments();
         break;
       }
@@ -104,7 +118,7 @@ class LogModelHarness {
     fixture.log.append({ hardStates: [], starts, entryBatches: [entry] }, () => {
       isAcknowledged = true;
     });
-    for (let i = 0; i < action.steps; i++) fixture.time.step();
+    for (let i = 0; i < action.steps; i++) fixture.time.runOneDeferred();
     if (action.seed === 0) fixture.kill();
     else fixture.crash({ seed: action.seed });
     fixture.open();
@@ -120,11 +134,11 @@ class LogModelHarness {
       const batches = fixture.recovered.get(name)?.batches ?? [];
       if (batches[0] !== undefined) expect(batches[0].first).to.equal(checkpoint.index + 1);
       for (const { first, count, term, location } of batches)
-        for (let at = first; at < first + count; at++) model.entries.set(at, { term, place: location });
+        for (let at = first; at < first + count; at++) model.entries.set(at, { term, location });
       // The log does not persist which entries were released for compaction, so release them again after recovery.
       fixture.log.release(name, model.releasedIndex);
     }
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
   }
 
   /** Asserts that the segments are consecutive and that only the needed segments remain. */
@@ -143,9 +157,9 @@ class LogModelHarness {
   #checkReads(): void {
     const { fixture } = this;
     for (const [name, model] of this.#modelByGroup)
-      for (const [at, { term, place }] of model.entries) {
-        if (place === null || at <= model.releasedIndex) continue;
-        const bytes = fixture.read(place);
+      for (const [at, { term, location }] of model.entries) {
+        if (location === null || at <= model.releasedIndex) continue;
+        const bytes = fixture.read(location);
         if (!(bytes instanceof Buffer)) throw new Error(`entry ${at} of ${name}: ${bytes}`);
         const header = parseBatchHeader(bytes);
         expect(header).to.include({ group: name, term });

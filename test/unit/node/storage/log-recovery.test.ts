@@ -96,7 +96,7 @@ describe('write-ahead log recovery', () => {
         fixture.kill().overwrite(1, 0, image);
         for (const seed of [1, 2, 3]) {
           fixture.tryOpen();
-          for (let i = 0; i < steps; i++) fixture.time.step();
+          for (let i = 0; i < steps; i++) fixture.time.runOneDeferred();
           fixture.crash({ seed: seed + steps });
         }
         fixture.open();
@@ -112,7 +112,7 @@ describe('write-ahead log recovery', () => {
       fixture.kill().overwrite(1, 0, image);
       fixture.disk.faults.fail({ operation: 'sync', path: '0000000001.log', code: 'EIO' });
       const outcome = fixture.tryOpen();
-      fixture.time.settle();
+      fixture.time.runAllDeferred();
       expect(outcome.error?.message).to.contain('EIO');
       expect(fixture.isOpen, 'the torn batch could not be erased').to.equal(false);
       fixture.kill().open();
@@ -245,7 +245,7 @@ describe('write-ahead log recovery', () => {
       for (let bit = (end[3] ?? 0) * 8; bit < SEGMENT_BYTES * 8; bit += 97) {
         fixture.disk.flipBit(fixture.segmentPath(1), bit);
         const outcome = fixture.tryOpen();
-        fixture.time.settle();
+        fixture.time.runAllDeferred();
         // A flipped bit in the first unused sector looks like a corrupt batch header, so recovery fails. Recovery
         // erases flipped bits in later sectors.
         if (outcome.error) fixture.disk.flipBit(fixture.segmentPath(1), bit);
@@ -389,7 +389,7 @@ describe('write-ahead log recovery', () => {
     const fixture = new LogFixture();
     fixture.disk.faults.fail({ operation: 'syncDirectory', path: '/log', code: 'EIO' });
     expect(fixture.tryOpen().error).to.equal(null);
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect(fixture.fileNames()).to.deep.equal(['0000000001.log']);
     fixture.kill();
     // Delay the preallocation of the next segment, which would also sync the directory.
@@ -416,7 +416,7 @@ describe('write-ahead log recovery', () => {
         fixture.kill();
         fixture.disk.faults.fail({ operation, code: 'EIO', skip });
         const outcome = fixture.tryOpen();
-        fixture.time.settle();
+        fixture.time.runAllDeferred();
         if (outcome.error === null) break;
         expect(outcome.error.code, `${operation} ${skip}`).to.equal('EIO');
         expect(fixture.disk.openFiles, `open files after ${operation} ${skip}`).to.equal(0);

@@ -69,7 +69,7 @@ describe('write-ahead log segments', () => {
         if (bytes.equals(entryBatch('c', i + 1, 1, { fill: 900 }).bytes)) correctReads++;
       });
     });
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect(correctReads).to.equal(120);
     expect(fixture.disk.openFiles).to.be.at.most(10);
   });
@@ -77,7 +77,7 @@ describe('write-ahead log segments', () => {
   it('makes the first segment small, regardless of the configured segment size', () => {
     fixture = new LogFixture(4 << 20).open();
     expect(fixture.segmentContents(1).length).to.equal(1 << 20);
-    fixture.time.pass(1000);
+    fixture.time.advance(1000);
     expect(fixture.segmentContents(2).length).to.equal(4 << 20);
   });
 

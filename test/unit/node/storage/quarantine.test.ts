@@ -20,7 +20,7 @@ describe('quarantine of a corrupt log directory', () => {
   const quarantine = (): { error: FileError | null; path: string | null } => {
     const outcome: { error: FileError | null; path: string | null } = { error: null, path: null };
     quarantineDirectory(fixture.files, LOG_DIRECTORY, (error, path) => Object.assign(outcome, { error, path }));
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     return outcome;
   };
   const segmentPaths = () => fixture.disk.paths().filter((path) => path.endsWith('0000000001.log'));
@@ -48,7 +48,7 @@ describe('quarantine of a corrupt log directory', () => {
       for (const fate of ['lost', 'kept'] as const) {
         const before = segmentPaths().length;
         quarantineDirectory(fixture.files, LOG_DIRECTORY, () => {});
-        for (let i = 0; i < steps; i++) fixture.time.step();
+        for (let i = 0; i < steps; i++) fixture.time.runOneDeferred();
         fixture.crash({ fate });
         expect(segmentPaths()).to.have.length(before);
         if (!segmentPaths().includes(fixture.segmentPath(1))) fixture.open().kill();

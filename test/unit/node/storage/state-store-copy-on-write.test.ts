@@ -13,13 +13,13 @@ import { packRows } from '../../../support/storage/store-contract.js';
 import { until } from '../../../support/until.js';
 
 const KEY_SPACE = 1;
-const KEY = Buffer.from('key');
+const ROW_KEY = Buffer.from('key');
 
 /**
  * LMDB writes its root page through a descriptor of its own, opened with O_DSYNC. This function replaces that
  * descriptor with one of /dev/full, so that every such write fails with ENOSPC until the database is reopened.
  */
-function failRootWrites(directory: string): void {
+function failRootPageWrites(directory: string): void {
   const isRootDescriptor = (fd: string) => {
     const path = `/proc/self/fd/${fd}`;
     if (!fs.existsSync(path) || fs.readlinkSync(path) !== join(directory, 'data.mdb')) return false;
@@ -51,10 +51,10 @@ if (process.platform === 'linux')
         createLmdbStores(realFileSystem, () => true).open(directory, done),
       )) as StateStore;
     const close = () => new Promise<void>((resolve) => store.close(resolve));
-    const read = () => store.get(KEY_SPACE, KEY)?.toString();
+    const read = () => store.get(KEY_SPACE, ROW_KEY)?.toString();
     const commit = (value: string) => {
       const write = store.begin();
-      write.add(KEY_SPACE, packRows([[KEY, value]]));
+      write.add(KEY_SPACE, packRows([[ROW_KEY, value]]));
       return toPromise<void>((done) => write.commit(null, done));
     };
 
@@ -77,7 +77,7 @@ if (process.platform === 'linux')
       // The state store's writer thread runs both commits while this thread is blocked.
       const second = commit('second').then(read);
       blockThread(200);
-      failRootWrites(directory);
+      failRootPageWrites(directory);
       const third = commit('third');
       blockThread(200);
       expect(await second).to.be.oneOf(['second', 'third']);
@@ -87,7 +87,7 @@ if (process.platform === 'linux')
 
     it('retries a commit automatically each time there is no space for the root page', async () => {
       for (const value of ['second', 'third']) {
-        failRootWrites(directory);
+        failRootPageWrites(directory);
         await commit(value);
         expect([read(), store.isDiskFull]).to.deep.equal([value, false]);
       }
@@ -97,7 +97,7 @@ if (process.platform === 'linux')
     });
 
     it('keeps returning the committed rows while a commit waits for space for the root page', async () => {
-      failRootWrites(directory);
+      failRootPageWrites(directory);
       const committed = commit('second');
       const seen = new Set<string | undefined>();
       const reads = setInterval(() => seen.add(read()), 1);
@@ -108,7 +108,7 @@ if (process.platform === 'linux')
 
     it('keeps an open reader working if there is no space for the root page, and commits once the reader is closed', async () => {
       const reader = store.read(KEY_SPACE, null);
-      failRootWrites(directory);
+      failRootPageWrites(directory);
       const committed = commit('second');
       await until('the store reports a full disk', () => store.isDiskFull);
       expect([read(), store.isDiskFull]).to.deep.equal(['first', true]);

@@ -32,7 +32,7 @@ function newDirectory(): string {
 const realStoreProvider = createLmdbStores(realFileSystem);
 
 /** The process's resident memory that is not backed by a file. */
-function anonymousBytes(): number {
+function anonymousMemoryBytes(): number {
   return Number(/RssAnon:\s+(\d+) kB/.exec(readFileSync('/proc/self/status', 'utf8'))?.[1]) * 1024;
 }
 
@@ -213,12 +213,12 @@ describe('a state store on a real disk', () => {
     setFlagsFromString('--expose-gc');
     const collectGarbage = runInNewContext('gc') as () => void;
     collectGarbage();
-    const before = anonymousBytes();
+    const before = anonymousMemoryBytes();
     const growth: number[] = [];
     for (let i = 0; i < 15; i++) {
       await commit();
       collectGarbage();
-      growth.push(anonymousBytes() - before);
+      growth.push(anonymousMemoryBytes() - before);
     }
     await close(store);
     expect(growth.sort((a, b) => a - b)[7], 'median growth, with 16 MB per commit').to.be.at.most(24 << 20);

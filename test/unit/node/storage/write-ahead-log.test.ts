@@ -77,7 +77,7 @@ describe('write-ahead log', () => {
       fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 1)] }, () => {
         durable = true;
       });
-      for (let i = 0; i < steps; i++) fixture.time.step();
+      for (let i = 0; i < steps; i++) fixture.time.runOneDeferred();
       const acknowledged = durable;
       fixture.crash().open();
       if (acknowledged) expect(summarizeRecovery(fixture.recovered)).to.deep.equal({ c: 'term 0 for , 1-1' });
@@ -98,7 +98,7 @@ describe('write-ahead log', () => {
     expect(() =>
       fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 9)] }, () => {}),
     ).to.throw('in progress');
-    fixture.time.settle();
+    fixture.time.runAllDeferred();
     expect(completions).to.deep.equal(['first', 'second']);
   });
 
@@ -211,7 +211,7 @@ describe('write-ahead log', () => {
       fixture.log.append({ hardStates: [], starts: [], entryBatches: [entryBatch('c', 32)] }, () => failIfCalled());
     });
     fixture.log.close(() => order.push('closed'));
-    fixture.time.pass(1000);
+    fixture.time.advance(1000);
     expect(order).to.deep.equal(['durable', 'closed']);
     expect(fixture.disk.openFiles).to.equal(0);
     fixture.disk.faults.heal();
@@ -230,7 +230,7 @@ describe('write-ahead log', () => {
     fixture.disk.faults.slow({ operation: 'read', ms: 50 });
     for (const place of locations) if (place) fixture.log.read(place, (error) => order.push(error?.code ?? 'read'));
     fixture.log.close(() => order.push('closed'));
-    fixture.time.pass(1000);
+    fixture.time.advance(1000);
     expect(order).to.deep.equal([...locations.map(() => 'read'), 'closed']);
     expect(fixture.disk.openFiles).to.equal(0);
   });
@@ -312,7 +312,7 @@ describe('write-ahead log', () => {
               },
               () => {},
             );
-            for (let i = 0; i < item.steps; i++) fixture.time.step();
+            for (let i = 0; i < item.steps; i++) fixture.time.runOneDeferred();
             if (item.kind === 'kill') fixture.kill();
             else fixture.crash({ seed: item.seed });
             fixture.open();

@@ -8,12 +8,12 @@ import {
   readBackupRecords,
 } from '../../../../protocol/backup/backup-format.js';
 
-const writer = new BackupWriter();
+const backupWriter = new BackupWriter();
 const COMPLETE_BACKUP = Buffer.concat([
-  writer.begin('concord#1', 4),
-  writer.add(RECORD_KIND.rows, Buffer.from('some rows')),
-  writer.add(RECORD_KIND.chunk, Buffer.alloc(0)),
-  writer.end(),
+  backupWriter.begin('concord#1', 4),
+  backupWriter.add(RECORD_KIND.rows, Buffer.from('some rows')),
+  backupWriter.add(RECORD_KIND.chunk, Buffer.alloc(0)),
+  backupWriter.end(),
 ]);
 
 async function* splitIntoChunks(bytes: Buffer, length: number): AsyncGenerator<Buffer> {

@@ -251,8 +251,8 @@ describe('the client API', () => {
       client.observe((observation) => observations.push(observation));
       await env.until(() => observations.filter(({ kind }) => kind === 'status').length === 3);
       observations.length = 0;
-      for (const node of fake.nodes) node.map = 8;
-      Object.assign(fake.node('n1'), { map: 9, reportedMembers: ['n1', 'n2'] });
+      for (const node of fake.nodes) node.mapVersion = 8;
+      Object.assign(fake.node('n1'), { mapVersion: 9, reportedMembers: ['n1', 'n2'] });
       fake.elect('s0', 'n2');
       await env.until(() => observations.length > 0);
       await env.pass(5000);

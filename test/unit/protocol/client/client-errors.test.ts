@@ -131,7 +131,7 @@ describe('client errors', () => {
     leader.resetConnections();
     await env.result(laterCall);
     expect(fake.groups.s0.enqueued).to.deep.equal([0, 'kept']);
-    expect(fake.groups.s0.executed.map(([name]) => name)).to.deep.equal([
+    expect(fake.groups.s0.executedCommands.map(([name]) => name)).to.deep.equal([
       'queue.enqueue',
       'lane.void',
       'queue.enqueue',
@@ -275,7 +275,7 @@ describe('client errors', () => {
       expect(await env.result(enqueue(4))).to.equal(3);
       expect(fake.groups.s0.enqueued).to.deep.equal([0, 2, 4]);
       // The next command reuses the sequence number of a command that definitely did not run.
-      expect(fake.groups.s0.executed.map(([name]) => name)).not.to.include('lane.void');
+      expect(fake.groups.s0.executedCommands.map(([name]) => name)).not.to.include('lane.void');
     });
 
     it('fails with UNREACHABLE immediately if all nodes are down', async () => {

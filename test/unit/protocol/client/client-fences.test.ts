@@ -48,7 +48,11 @@ describe('client calls with a fencing token (`fence`)', () => {
     const receipt = await env.result(cluster.read('queue.size', [], { fence: 'deploy:9', node: 'n3' }));
     expect(receipt).to.include({ value: 1, node: 'n1', group: 's0', index: 3 });
     expect(readsReceived()).to.have.length(0);
-    expect(fake.groups.s0.executed.map(([name]) => name)).to.deep.equal(['queue.enqueue', 'queue.size', 'queue.size']);
+    expect(fake.groups.s0.executedCommands.map(([name]) => name)).to.deep.equal([
+      'queue.enqueue',
+      'queue.size',
+      'queue.size',
+    ]);
     expect(await errorOf(queue().size({ fence: 'deploy:5' }))).to.include({ code: 'FENCED' });
     expect(await env.result(queue().size()), 'without a fence, the call is a plain read').to.equal(1);
     expect(readsReceived()).to.have.length(1);
@@ -72,7 +76,7 @@ describe('client calls with a fencing token (`fence`)', () => {
     await env.result(queue().enqueue('first'));
     fake.node('n1').dropsResponses = true;
     const calls = Promise.all([queue().enqueue('x', { fence: 'deploy:5' }), queue().size({ fence: 'deploy:5' })]);
-    await env.until(() => fake.groups.s0.executed.length === 3);
+    await env.until(() => fake.groups.s0.executedCommands.length === 3);
     fake.inFlightPolicy = 'lose';
     fake.node('n1').resetConnections();
     fake.elect('s0', 'n2');
@@ -105,7 +109,7 @@ describe('client calls with a fencing token (`fence`)', () => {
     fake.elect('s0', 'n2');
     fake.commitsBlocked = false;
     await env.result(queue().enqueue('next'));
-    expect(fake.groups.s0.executed.map(([name]) => name)).to.deep.equal([
+    expect(fake.groups.s0.executedCommands.map(([name]) => name)).to.deep.equal([
       'queue.enqueue',
       'lane.void',
       'queue.enqueue',

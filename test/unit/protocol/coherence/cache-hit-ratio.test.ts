@@ -4,7 +4,7 @@ import { CacheController } from '../../../../protocol/coherence/controller.js';
 import { seededRandom } from '../../../simulation/time.js';
 
 const KEY_COUNT = 1000;
-const CACHE_LINES = 100;
+const CACHE_LINES_MAX = 100;
 const READ_COUNT = 20_000;
 
 /** Generates a trace of keys with a Zipf distribution: the nth key is read 1/n as often as the first. */
@@ -26,14 +26,20 @@ function countLruHits(trace: readonly string[]): number {
   let hits = 0;
   for (const key of trace) {
     if (cached.delete(key)) hits++;
-    else if (cached.size === CACHE_LINES) for (const oldest of cached) if (cached.delete(oldest)) break;
+    else if (cached.size === CACHE_LINES_MAX) for (const oldest of cached) if (cached.delete(oldest)) break;
     cached.add(key);
   }
   return hits;
 }
 
 function countCacheHits(trace: readonly string[]): number {
-  const settings = { lines_max: CACHE_LINES, bytes_max: 1 << 30, policy: 'lru', canOwn: true, flush_ms: 1000 } as const;
+  const settings = {
+    lines_max: CACHE_LINES_MAX,
+    bytes_max: 1 << 30,
+    policy: 'lru',
+    canOwn: true,
+    flush_ms: 1000,
+  } as const;
   const controller = new CacheController<null>(settings);
   const value = Buffer.from([1]);
   controller.onLeaseValid(0);

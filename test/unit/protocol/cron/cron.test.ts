@@ -4,7 +4,7 @@ import { findScheduleProblem, usesNewCronSyntax } from '../../../../protocol/cro
 import { previewCronRuns } from '../../../../tui/commands/definitions/next-runs.js';
 
 /** The current time for all tests, which falls on a Monday. */
-const NOW = Date.parse('2027-01-04T20:00:00Z');
+const NOW_MS = Date.parse('2027-01-04T20:00:00Z');
 
 describe('cron syntax', () => {
   const acceptedCases = [
@@ -28,8 +28,8 @@ describe('cron syntax', () => {
   ] as const;
   for (const [cron, runs] of acceptedCases)
     it(`runs \`${cron}\` at ${runs}`, () => {
-      expect(findScheduleProblem(cron, '', NOW)).to.equal(undefined);
-      expect(previewCronRuns(cron, '', NOW)).to.deep.equal(runs.split(' ').map((run) => `2027-${run}:00Z`));
+      expect(findScheduleProblem(cron, '', NOW_MS)).to.equal(undefined);
+      expect(previewCronRuns(cron, '', NOW_MS)).to.deep.equal(runs.split(' ').map((run) => `2027-${run}:00Z`));
     });
 
   const foreignSyntaxCases = [
@@ -51,8 +51,8 @@ describe('cron syntax', () => {
   for (const [cron, ...equivalents] of foreignSyntaxCases)
     it(`rejects \`${cron}\` and suggests an accepted equivalent`, () => {
       for (const equivalent of equivalents) {
-        expect(findScheduleProblem(cron, '', NOW)).to.contain(` \`${equivalent}\``);
-        expect(findScheduleProblem(equivalent, '', NOW)).to.equal(undefined);
+        expect(findScheduleProblem(cron, '', NOW_MS)).to.contain(` \`${equivalent}\``);
+        expect(findScheduleProblem(equivalent, '', NOW_MS)).to.equal(undefined);
       }
     });
 
@@ -70,7 +70,7 @@ describe('cron syntax', () => {
   ] as const;
   for (const [cron, reason] of rejectedCases)
     it(`rejects \`${cron}\` and reports the reason`, () =>
-      expect(findScheduleProblem(cron, '', NOW)).to.contain(reason));
+      expect(findScheduleProblem(cron, '', NOW_MS)).to.contain(reason));
 
   it('detects expressions that release 0.2.0 cannot parse', () => {
     expect(['0/15 * * * *', '*/15 * * * *', '2030-01-01T08:00'].map(usesNewCronSyntax)).to.deep.equal([
@@ -83,21 +83,21 @@ describe('cron syntax', () => {
 
 describe('time zone of a schedule', () => {
   it('rejects an unknown zone or an ambiguous abbreviation', () => {
-    expect(findScheduleProblem('0 3 * * *', 'bst', NOW))
+    expect(findScheduleProblem('0 3 * * *', 'bst', NOW_MS))
       .to.contain('Asia/Dhaka')
       .and.to.contain('Europe/London');
     for (const zone of ['IST', 'CST', 'EST', 'MST', 'AST'])
-      expect(findScheduleProblem('@daily', zone, NOW)).to.contain('ambig');
+      expect(findScheduleProblem('@daily', zone, NOW_MS)).to.contain('ambig');
     for (const zone of ['Mars/Base', 'UTC+2'])
-      expect(findScheduleProblem('@daily', zone, NOW)).to.contain(`${zone} is unknown`);
+      expect(findScheduleProblem('@daily', zone, NOW_MS)).to.contain(`${zone} is unknown`);
   });
 
   it('accepts UTC offsets, and reads `Etc/GMT+2` as UTC-2, like POSIX', () => {
     const zones = { '+02:00': '+02:00', '-0530': '-05:30', 'Etc/GMT+2': '-02:00', CET: '+02:00', UTC: 'Z' };
     for (const [zone, offset] of Object.entries(zones))
       for (const cron of ['0 3 1 7 *', '2027-07-01T03:00']) {
-        expect(findScheduleProblem(cron, zone, NOW)).to.equal(undefined);
-        expect(previewCronRuns(cron, zone, NOW)[0]).to.equal(`2027-07-01T03:00:00${offset}`);
+        expect(findScheduleProblem(cron, zone, NOW_MS)).to.equal(undefined);
+        expect(previewCronRuns(cron, zone, NOW_MS)[0]).to.equal(`2027-07-01T03:00:00${offset}`);
       }
   });
 });

@@ -25,8 +25,8 @@ import { until } from '../../../support/until.js';
 type CertificateContents = Record<keyof PemFiles, string | Buffer>;
 
 const TLS_NAME = 'concord';
-const EXPIRED_VALIDITY = { from: -9, days: -1 };
-const FUTURE_VALIDITY = { from: 1 };
+const EXPIRED_VALIDITY = { notBefore_days: -9, notAfter_days: -1 };
+const FUTURE_VALIDITY = { notBefore_days: 1 };
 const DAY_MS = 86_400_000;
 
 describe('certificate file validation', () => {
@@ -140,7 +140,7 @@ describe('certificate file validation', () => {
   });
 
   it('ignores expired and short-lived copies of a CA certificate in any order, also when it computes the expiry date', async () => {
-    const copies = [EXPIRED_VALIDITY, { days: 2 }, {}].flatMap((dates) => [
+    const copies = [EXPIRED_VALIDITY, { notAfter_days: 2 }, {}].flatMap((dates) => [
       root.reissue(dates),
       issuing.reissue({ ...dates, issuer: root }),
     ]);
@@ -173,7 +173,7 @@ describe('certificate file validation', () => {
 
     it('loads a not-yet-valid certificate automatically once it becomes valid @long', async () => {
       const { reloader, events } = startReloader();
-      const futureFiles = root.issueNodeCertificate(TLS_NAME, { from: 3000 / DAY_MS });
+      const futureFiles = root.issueNodeCertificate(TLS_NAME, { notBefore_days: 3000 / DAY_MS });
       writeFiles(futureFiles);
       await reloader.reload();
       expect(events[0]).to.match(/not yet valid/);

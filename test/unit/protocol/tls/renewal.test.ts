@@ -13,8 +13,8 @@ import {
 import { createSelfSigned } from '../../../../protocol/tls/self-signed.js';
 import { TestCertificateAuthority } from '../../../support/certificate-authority.js';
 
-const oldFiles = createSelfSigned('concord');
-const newFiles = createSelfSigned('concord');
+const oldPemFiles = createSelfSigned('concord');
+const newPemFiles = createSelfSigned('concord');
 
 /** True if every node trusts the certificate that each node presents. */
 function hasMutualTrust(nodes: readonly PemFiles[]): boolean {
@@ -27,21 +27,21 @@ function hasMutualTrust(nodes: readonly PemFiles[]): boolean {
 
 describe('rotation of the shared certificate', () => {
   it('keeps all nodes trusting each other, and can resume from any interrupted state', () => {
-    const nodes: PemFiles[] = [oldFiles, oldFiles, oldFiles];
+    const nodes: PemFiles[] = [oldPemFiles, oldPemFiles, oldPemFiles];
     for (const step of RENEWAL_STEPS)
       for (const [i, files] of nodes.entries()) {
-        nodes[i] = applyRenewalStep(step, files, newFiles);
+        nodes[i] = applyRenewalStep(step, files, newPemFiles);
         expect(hasMutualTrust(nodes), `${step} on node ${i}`).to.equal(true);
-        expect(findNewestCertificate(nodes)).to.deep.equal({ cert: newFiles.cert, key: newFiles.key });
-        expect(nodes.every((item) => isStepApplied(step, item, newFiles))).to.equal(i === 2);
+        expect(findNewestCertificate(nodes)).to.deep.equal({ cert: newPemFiles.cert, key: newPemFiles.key });
+        expect(nodes.every((item) => isStepApplied(step, item, newPemFiles))).to.equal(i === 2);
       }
-    expect(nodes).to.deep.equal([newFiles, newFiles, newFiles]);
+    expect(nodes).to.deep.equal([newPemFiles, newPemFiles, newPemFiles]);
   });
 
   it("keeps a node's CA, certificate and key files consistent while they are replaced one at a time", () => {
-    let files: PemFiles = oldFiles;
+    let files: PemFiles = oldPemFiles;
     for (const step of RENEWAL_STEPS) {
-      const wanted = applyRenewalStep(step, files, newFiles);
+      const wanted = applyRenewalStep(step, files, newPemFiles);
       for (const name of ['ca', 'cert', 'key'] as const) {
         files = { ...files, [name]: wanted[name] };
         expect(() => parseCredentials(files), `${step}, ${name}`).not.to.throw();
@@ -50,8 +50,8 @@ describe('rotation of the shared certificate', () => {
   });
 
   it('reports every step as done for a node that has finished the rotation', () => {
-    const done = RENEWAL_STEPS.reduce((files, step) => applyRenewalStep(step, files, newFiles), oldFiles);
-    for (const step of RENEWAL_STEPS) expect(isStepApplied(step, done, newFiles)).to.equal(true);
+    const done = RENEWAL_STEPS.reduce((files, step) => applyRenewalStep(step, files, newPemFiles), oldPemFiles);
+    for (const step of RENEWAL_STEPS) expect(isStepApplied(step, done, newPemFiles)).to.equal(true);
   });
 
   it('does not rotate a certificate that an external CA issued', () => {

@@ -14,7 +14,7 @@ import { TestCertificateAuthority } from '../../../support/certificate-authority
 import { until } from '../../../support/until.js';
 
 const TLS_NAME = 'concord';
-const EXPIRED_VALIDITY = { from: -9, days: -1 };
+const EXPIRED_VALIDITY = { notBefore_days: -9, notAfter_days: -1 };
 const NOOP_HANDLERS: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
 function secretFor({ ca }: TestCertificateAuthority): string {
@@ -115,7 +115,7 @@ describe('trust in certificate authorities', () => {
   });
 
   it('ignores a cross-signed copy of a root certificate if the root that signed the copy has expired', async () => {
-    const ca = newRoot.reissue({ issuer: root, days: 90 }) + root.reissue(EXPIRED_VALIDITY) + newRoot.ca;
+    const ca = newRoot.reissue({ issuer: root, notAfter_days: 90 }) + root.reissue(EXPIRED_VALIDITY) + newRoot.ca;
     const node = peer({ ...newRoot.issueNodeCertificate(TLS_NAME), ca });
     expect(await handshake(node, await listen(node))).to.equal('node');
   });

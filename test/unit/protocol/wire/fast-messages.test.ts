@@ -17,7 +17,7 @@ import {
 import { messageFromArray, type WireMessage } from '../../../../protocol/wire/messages.js';
 import { arbitraryMessage } from '../../../support/protocol/wire-arbitraries.js';
 
-const BOUNDARY_BUFFERS = [0, 1, 24, 25, 254, 255, 256, 65_535, 65_536].map((length) => Buffer.alloc(length, 7));
+const BOUNDARY_LENGTH_BUFFERS = [0, 1, 24, 25, 254, 255, 256, 65_535, 65_536].map((length) => Buffer.alloc(length, 7));
 const U32_BOUNDARIES = [0, 127, 128, 255, 256, 65_535, 65_536, 2 ** 32 - 1];
 const U53_BOUNDARIES = [...U32_BOUNDARIES, 2 ** 32, Number.MAX_SAFE_INTEGER];
 const GROUP_NAMES = ['', 's0', 'x'.repeat(16), 'é'.repeat(16), '€'.repeat(16)];
@@ -25,7 +25,7 @@ const ENTRY_BATCH_LISTS = [15, 16, LIMITS.runs_per_append_max].map((length) =>
   new Array<Buffer>(length).fill(Buffer.from('run')),
 );
 
-const fastPathMessage: fc.Arbitrary<WireMessage> = fc.oneof(
+const anyFastPathMessage: fc.Arbitrary<WireMessage> = fc.oneof(
   arbitraryMessage('command'),
   arbitraryMessage('read'),
   arbitraryMessage('reply'),
@@ -36,12 +36,12 @@ const fastPathMessage: fc.Arbitrary<WireMessage> = fc.oneof(
   fc.record({
     kind: fc.constant('answer' as const),
     correlation: fc.constantFrom(...U32_BOUNDARIES),
-    value: fc.constantFrom(...BOUNDARY_BUFFERS),
+    value: fc.constantFrom(...BOUNDARY_LENGTH_BUFFERS),
   }),
   fc.record({
     kind: fc.constant('command' as const),
     correlation: fc.constantFrom(...U32_BOUNDARIES),
-    envelope: fc.constantFrom(...BOUNDARY_BUFFERS),
+    envelope: fc.constantFrom(...BOUNDARY_LENGTH_BUFFERS),
   }),
   fc.record({
     kind: fc.constant('read' as const),
@@ -51,7 +51,7 @@ const fastPathMessage: fc.Arbitrary<WireMessage> = fc.oneof(
     name: fc.constantFrom('', 'jobs', '€'.repeat(LIMITS.name_length_max)),
     fence: fc.constantFrom('', 'lock:7'),
     operation: fc.constantFrom(...U32_BOUNDARIES),
-    body: fc.constantFrom(...BOUNDARY_BUFFERS),
+    body: fc.constantFrom(...BOUNDARY_LENGTH_BUFFERS),
   }),
   fc.record({
     kind: fc.constant('reply' as const),
@@ -60,7 +60,7 @@ const fastPathMessage: fc.Arbitrary<WireMessage> = fc.oneof(
     term: fc.constantFrom(...U53_BOUNDARIES),
     index: fc.constantFrom(...U53_BOUNDARIES),
     ok: fc.boolean(),
-    result: fc.constantFrom(...BOUNDARY_BUFFERS),
+    result: fc.constantFrom(...BOUNDARY_LENGTH_BUFFERS),
   }),
   fc.record({
     kind: fc.constant('append' as const),
@@ -70,7 +70,7 @@ const fastPathMessage: fc.Arbitrary<WireMessage> = fc.oneof(
     previousTerm: fc.constantFrom(...U53_BOUNDARIES),
     commit: fc.constantFrom(...U53_BOUNDARIES),
     runs: fc.oneof(
-      fc.array(fc.constantFrom(...BOUNDARY_BUFFERS), { maxLength: 3 }),
+      fc.array(fc.constantFrom(...BOUNDARY_LENGTH_BUFFERS), { maxLength: 3 }),
       fc.constantFrom(...ENTRY_BATCH_LISTS),
     ),
   }),
@@ -107,7 +107,7 @@ function decodeWithCodec(bytes: Buffer): WireMessage | undefined {
 describe('fast-path message encoding', () => {
   it('writes the same bytes as the general codec', () => {
     fc.assert(
-      fc.property(fc.array(fastPathMessage, { minLength: 1, maxLength: 5 }), (messages) => {
+      fc.property(fc.array(anyFastPathMessage, { minLength: 1, maxLength: 5 }), (messages) => {
         const writer = new FrameWriter();
         for (const message of messages) addMessage(writer, message);
         const expected = messages.map((message) => Buffer.from(encodeMessage(message)));
@@ -118,7 +118,7 @@ describe('fast-path message encoding', () => {
 
   it('decodes the same messages as the general codec', () => {
     fc.assert(
-      fc.property(fastPathMessage, (message) => {
+      fc.property(anyFastPathMessage, (message) => {
         const bytes = Buffer.from(encodeMessage(message));
         expect(decodeFast(bytes)).to.deep.equal(message);
         expect(decodeMessage(bytes)).to.deep.equal(decodeWithCodec(bytes));
@@ -128,7 +128,7 @@ describe('fast-path message encoding', () => {
 
   it('decodes a message in place inside a larger buffer if the message has no binary fields', () => {
     fc.assert(
-      fc.property(fastPathMessage, fc.uint8Array({ maxLength: 20 }), (message, padding) => {
+      fc.property(anyFastPathMessage, fc.uint8Array({ maxLength: 20 }), (message, padding) => {
         const body = encodeMessage(message);
         const bytes = Buffer.concat([padding, body, padding]);
         const plain = message.kind === 'cache_read' || message.kind === 'append_reply' ? message : undefined;
@@ -143,7 +143,7 @@ describe('fast-path message encoding', () => {
   it('leaves malformed messages and other message kinds to the general codec', () => {
     const change = fc.tuple(fc.nat(40), fc.nat(255), fc.integer({ min: -3, max: 3 }));
     fc.assert(
-      fc.property(fastPathMessage, change, (message, [at, byte, lengthDelta]) => {
+      fc.property(anyFastPathMessage, change, (message, [at, byte, lengthDelta]) => {
         const original = Buffer.from(encodeMessage(message));
         const bytes = Buffer.concat([original, Buffer.alloc(3, byte)]).subarray(
           0,

@@ -35,13 +35,13 @@ function splitIntoChunks(bytes: Buffer, lengths: readonly number[]): Buffer[] {
   return chunks;
 }
 
-const bodies = fc.array(fc.uint8Array({ minLength: 1, maxLength: 300 }).map((bytes) => Buffer.from(bytes)));
+const anyFrameBodies = fc.array(fc.uint8Array({ minLength: 1, maxLength: 300 }).map((bytes) => Buffer.from(bytes)));
 
 describe('frame decoder', () => {
   it('decodes the same bodies however the stream is split into chunks', () => {
     const lengths = fc.array(fc.integer({ min: 1, max: 50 }), { minLength: 1 });
     fc.assert(
-      fc.property(bodies, lengths, (sent, chunkLengths) => {
+      fc.property(anyFrameBodies, lengths, (sent, chunkLengths) => {
         const decoded = decodeChunks(splitIntoChunks(Buffer.concat(sent.map(encodeFrame)), chunkLengths));
         expect(decoded.fault).to.equal(null);
         expect(decoded.bodies).to.deep.equal(sent);
@@ -99,7 +99,7 @@ describe('frame decoder', () => {
 
   it('emits bodies that stay intact when the input buffer is reused', () => {
     fc.assert(
-      fc.property(bodies, fc.integer({ min: 1, max: 40 }), (sent, length) => {
+      fc.property(anyFrameBodies, fc.integer({ min: 1, max: 40 }), (sent, length) => {
         const decoder = new FrameDecoder(1000);
         const decoded: Buffer[] = [];
         for (const chunk of splitIntoChunks(Buffer.concat(sent.map(encodeFrame)), [length])) {
@@ -217,7 +217,7 @@ describe('frame writer', () => {
 
   it('concatenates several length-prefixed frames into one buffer', () => {
     fc.assert(
-      fc.property(bodies, (sent) => {
+      fc.property(anyFrameBodies, (sent) => {
         const writer = new FrameWriter();
         for (const body of sent) writer.add(body);
         const bytes = writer.take();

@@ -10,7 +10,7 @@ import { WITH_LOCK_DEFAULTS } from '../../../../tui/tools/with-lock/options.js';
 
 interface ActionInvocation {
   readonly action: string;
-  readonly lines: readonly string[];
+  readonly commandLines: readonly string[];
   readonly options: GlobalOptions;
 }
 
@@ -24,7 +24,7 @@ async function runCli(...args: string[]): Promise<ActionInvocation> {
     (action: string) =>
     async (...actionArgs: [GlobalOptions] | [readonly string[], GlobalOptions]): Promise<number> => {
       const options = actionArgs.at(-1) as GlobalOptions;
-      invocations.push({ action, lines: actionArgs.length === 2 ? actionArgs[0] : [], options });
+      invocations.push({ action, commandLines: actionArgs.length === 2 ? actionArgs[0] : [], options });
       return 7;
     };
   const actions = {
@@ -54,7 +54,7 @@ async function runCli(...args: string[]): Promise<ActionInvocation> {
 
 describe('concord command line', () => {
   it('starts the TUI or line mode if no command is given', async () => {
-    expect(await runCli()).to.deep.equal({ action: 'interact', lines: [], options: DEFAULT_OPTIONS });
+    expect(await runCli()).to.deep.equal({ action: 'interact', commandLines: [], options: DEFAULT_OPTIONS });
     const { options } = await runCli(
       '--temp',
       '--json',
@@ -91,10 +91,10 @@ describe('concord command line', () => {
     const before = await runCli('--connect', 'a:1', '--json', 'log', '5', '--from', '3', '@n2');
     const after = await runCli('log', '5', '--connect', 'a:1', '--from', '3', '@n2', '--json');
     expect(before).to.deep.equal(after);
-    expect(before.lines).to.deep.equal(['log 5 --from 3 @n2']);
+    expect(before.commandLines).to.deep.equal(['log 5 --from 3 @n2']);
     expect(before.options).to.deep.include({ connect: ['a:1'], json: true });
     expect((await runCli('--no-follow', 'size', '--temp')).options).to.deep.include({ follow: false, temp: true });
-    expect((await runCli('quit')).lines).to.deep.equal(['exit']);
+    expect((await runCli('quit')).commandLines).to.deep.equal(['exit']);
   });
 
   it('sets an explicit timeout for a long-running command such as `remove` only if --timeout is given', async () => {
@@ -105,8 +105,8 @@ describe('concord command line', () => {
 
   it('passes values to the command parser unchanged', async () => {
     const value = async (...args: string[]) => {
-      const { lines } = await runCli('enqueue', ...args);
-      return (parseCommand(lines[0] ?? '').arguments as { x: unknown }).x;
+      const { commandLines } = await runCli('enqueue', ...args);
+      return (parseCommand(commandLines[0] ?? '').arguments as { x: unknown }).x;
     };
     expect(await value('-5')).to.equal(-5);
     expect(await value('-x')).to.equal('-x');
@@ -118,8 +118,8 @@ describe('concord command line', () => {
   });
 
   it('accepts a whole command as a single shell argument', async () => {
-    expect((await runCli('enqueue(5)', '--json')).lines).to.deep.equal(['enqueue(5)']);
-    expect((await runCli('nonsense')).lines).to.deep.equal(['nonsense']);
+    expect((await runCli('enqueue(5)', '--json')).commandLines).to.deep.equal(['enqueue(5)']);
+    expect((await runCli('nonsense')).commandLines).to.deep.equal(['nonsense']);
   });
 
   it('parses the arguments of `exec` as several commands or as one split command', () => {
@@ -133,7 +133,7 @@ describe('concord command line', () => {
 
   it('accepts global options for `exec`, `up` and `down`', async () => {
     const exec = await runCli('exec', 'dequeue', '--wait', '5s', '--json');
-    expect([exec.lines, exec.options.json]).to.deep.equal([['dequeue --wait 5s'], true]);
+    expect([exec.commandLines, exec.options.json]).to.deep.equal([['dequeue --wait 5s'], true]);
     expect(await runCli('up', '--json')).to.deep.include({
       action: 'up',
       options: { ...DEFAULT_OPTIONS, json: true },
@@ -156,15 +156,15 @@ describe('concord command line', () => {
       '--queues',
       '16',
     ];
-    const { action, lines, options } = await runCli(...queue);
-    expect([action, lines]).to.deep.equal(['bench', ['queue']]);
+    const { action, commandLines, options } = await runCli(...queue);
+    expect([action, commandLines]).to.deep.equal(['bench', ['queue']]);
     const benchOptions = { inFlight: [1, 64], clients: 2, profile: true, slowDisk: 2, queues: 16 };
     expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, ...benchOptions });
     expect((await runCli('bench', 'failover', '--trials', '3')).options).to.deep.equal({
       ...DEFAULT_OPTIONS,
       trials: 3,
     });
-    expect((await runCli('bench', 'idle', '--seconds', '3')).lines).to.deep.equal(['idle']);
+    expect((await runCli('bench', 'idle', '--seconds', '3')).commandLines).to.deep.equal(['idle']);
     expect((await runCli('--connect', 'a:1', 'bench', 'queue')).options).to.deep.equal({
       ...DEFAULT_OPTIONS,
       connect: ['a:1'],
@@ -172,21 +172,24 @@ describe('concord command line', () => {
   });
 
   it('accepts files and a JUnit report path for `drill`', async () => {
-    const { action, lines, options } = await runCli('drill', 'a.yaml', 'b.yaml', '--junit', 'x.xml', '--json');
-    expect([action, lines]).to.deep.equal(['drill', ['a.yaml', 'b.yaml']]);
+    const { action, commandLines, options } = await runCli('drill', 'a.yaml', 'b.yaml', '--junit', 'x.xml', '--json');
+    expect([action, commandLines]).to.deep.equal(['drill', ['a.yaml', 'b.yaml']]);
     expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, json: true, junit: 'x.xml', recordings: '.' });
   });
 
   it("treats --raw as a global option before the command, and as the command's flag after it", async () => {
     expect(await runCli('--raw', 'read', 'k')).to.deep.include({
-      lines: ['read k'],
+      commandLines: ['read k'],
       options: { ...DEFAULT_OPTIONS, raw: true },
     });
-    expect(await runCli('read', 'k', '--raw')).to.deep.include({ lines: ['read k --raw'], options: DEFAULT_OPTIONS });
+    expect(await runCli('read', 'k', '--raw')).to.deep.include({
+      commandLines: ['read k --raw'],
+      options: DEFAULT_OPTIONS,
+    });
   });
 
   it('accepts files, --set variables and --check for `run`', async () => {
-    const { action, lines, options } = await runCli(
+    const { action, commandLines, options } = await runCli(
       'run',
       '--set',
       'n=5',
@@ -196,7 +199,7 @@ describe('concord command line', () => {
       'x=a b=c',
       '--temp',
     );
-    expect([action, lines]).to.deep.equal(['batch', ['a.txt', 'b.yaml']]);
+    expect([action, commandLines]).to.deep.equal(['batch', ['a.txt', 'b.yaml']]);
     expect(options).to.deep.include({
       temp: true,
       set: new Map<string, unknown>([
@@ -209,8 +212,8 @@ describe('concord command line', () => {
 
   it('accepts a lock, options, and a program with its own flags for `with-lock`', async () => {
     const args = ['with-lock', 'build', '--wait', '5s', '--mode', 's', '--', 'make', '-j2', '--', '--json'];
-    const { action, lines, options } = await runCli('--connect', 'a:1', ...args);
-    expect([action, lines]).to.deep.equal(['with-lock', ['build', 'make', '-j2', '--', '--json']]);
+    const { action, commandLines, options } = await runCli('--connect', 'a:1', ...args);
+    expect([action, commandLines]).to.deep.equal(['with-lock', ['build', 'make', '-j2', '--', '--json']]);
     expect(options).to.deep.equal({
       ...DEFAULT_OPTIONS,
       ...WITH_LOCK_DEFAULTS,

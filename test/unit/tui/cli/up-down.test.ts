@@ -25,7 +25,7 @@ async function runForError(command: typeof up, options: Partial<GlobalOptions>):
 }
 
 /** Runs the command and returns its error code and exit code. */
-async function runForCodes(command: typeof up, options: Partial<GlobalOptions>): Promise<[string, number]> {
+async function errorAndExitCodeOf(command: typeof up, options: Partial<GlobalOptions>): Promise<[string, number]> {
   const [error, code] = await runForError(command, options);
   return [error.code, code];
 }
@@ -33,14 +33,14 @@ async function runForCodes(command: typeof up, options: Partial<GlobalOptions>):
 describe('concord up and down', () => {
   it('fail with a usage error if --connect or --temp selects another cluster', async () => {
     for (const command of [up, down]) {
-      expect(await runForCodes(command, { connect: ['127.0.0.1:1'] })).to.deep.equal(['USAGE', 2]);
-      expect(await runForCodes(command, { temp: true })).to.deep.equal(['USAGE', 2]);
+      expect(await errorAndExitCodeOf(command, { connect: ['127.0.0.1:1'] })).to.deep.equal(['USAGE', 2]);
+      expect(await errorAndExitCodeOf(command, { temp: true })).to.deep.equal(['USAGE', 2]);
     }
   });
 
   it('are rejected with --readonly', async () => {
     for (const command of [up, down])
-      expect(await runForCodes(command, { readonly: true })).to.deep.equal(['NOT_ALLOWED', 1]);
+      expect(await errorAndExitCodeOf(command, { readonly: true })).to.deep.equal(['NOT_ALLOWED', 1]);
   });
 
   it('report a missing configuration file without referring to a line in it', async () => {

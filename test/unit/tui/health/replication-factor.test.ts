@@ -110,23 +110,26 @@ describe("choice of a cache's backup replica with zones", () => {
 describe('failure tolerance reported by `status`', () => {
   interface ToleranceScenario {
     /** The voters of the only shard, separated by spaces. */
-    readonly shard: string;
-    readonly c?: string;
+    readonly shardVoters: string;
+    readonly coordinationVoters?: string;
     readonly replicas?: number;
     /** The zones of the five nodes, one character each. `-` means no zone. */
     readonly zones?: string;
-    readonly down?: string;
+    readonly downNodes?: string;
   }
 
   function clusterStatusOf({
-    shard,
-    c = FIVE_NODES.join(' '),
+    shardVoters,
+    coordinationVoters = FIVE_NODES.join(' '),
     replicas = 3,
     zones = '-----',
-    down = '',
+    downNodes = '',
   }: ToleranceScenario): ClusterStatus {
     const members = FIVE_NODES.map((id, i) => ({ id, ...(zones[i] !== '-' && { zone: zones[i] }) }));
-    const groups = { c: groupState({ voters: c.split(' ') }), s0: groupState({ voters: shard.split(' ') }) };
+    const groups = {
+      c: groupState({ voters: coordinationVoters.split(' ') }),
+      s0: groupState({ voters: shardVoters.split(' ') }),
+    };
     const state = { replicas, members, groups } as unknown as NodeState;
     return {
       cluster: 'demo',
@@ -136,7 +139,7 @@ describe('failure tolerance reported by `status`', () => {
         address: '',
         condition: '',
         reason: '',
-        state: down.includes(id) ? null : state,
+        state: downNodes.includes(id) ? null : state,
       })),
     };
   }
@@ -147,7 +150,7 @@ describe('failure tolerance reported by `status`', () => {
   }
 
   it('reports that five nodes with three replicas survive one failure, and suggests `replicas 5`', () => {
-    expect(toleranceLines({ shard: 'n1 n2 n3' })).to.deep.equal([
+    expect(toleranceLines({ shardVoters: 'n1 n2 n3' })).to.deep.equal([
       'survives 1 node failure (5 nodes, replication factor 3); to survive 2, run `concord replicas 5`',
       'zone failures are not covered: no node has the `zone` setting',
       'cache writes with `memory` durability survive 1 node failure',
@@ -155,14 +158,14 @@ describe('failure tolerance reported by `status`', () => {
   });
 
   it('is based on the actual voters, not on the replication factor or the zone settings', () => {
-    expect(toleranceLines({ shard: 'n1 n2 n3', replicas: 5 })[0]).to.match(
+    expect(toleranceLines({ shardVoters: 'n1 n2 n3', replicas: 5 })[0]).to.match(
       /^survives 1 node failure .*once the replicas have moved/,
     );
-    expect(toleranceLines({ shard: FIVE_NODES.join(' '), replicas: 5 })[0]).to.equal(
+    expect(toleranceLines({ shardVoters: FIVE_NODES.join(' '), replicas: 5 })[0]).to.equal(
       'survives 2 node failures (5 nodes, replication factor 5)',
     );
-    const zoneFailures = (shard: string, c: string) =>
-      computeTolerance(clusterStatusOf({ shard, c, zones: 'aaabc' })).zone_failures;
+    const zoneFailures = (shardVoters: string, coordinationVoters: string) =>
+      computeTolerance(clusterStatusOf({ shardVoters, coordinationVoters, zones: 'aaabc' })).zone_failures;
     const onePerZone = 'n1 n4 n5';
     expect([
       zoneFailures(onePerZone, onePerZone),
@@ -172,8 +175,8 @@ describe('failure tolerance reported by `status`', () => {
   });
 
   it('reports the remaining tolerance separately while nodes are down', () => {
-    const toleranceWith = (down: string) =>
-      computeTolerance(clusterStatusOf({ shard: FIVE_NODES.join(' '), replicas: 5, down }));
+    const toleranceWith = (downNodes: string) =>
+      computeTolerance(clusterStatusOf({ shardVoters: FIVE_NODES.join(' '), replicas: 5, downNodes }));
     expect(['', 'n1', 'n1 n2', 'n1 n2 n3'].map((down) => toleranceWith(down).node_failures_left)).to.deep.equal([
       2,
       1,
@@ -184,21 +187,21 @@ describe('failure tolerance reported by `status`', () => {
   });
 
   it('reports an outage instead of a tolerance while there is no quorum', () => {
-    expect(toleranceLines({ shard: 'n1 n2 n3', down: 'n1 n2 n3' }).join())
+    expect(toleranceLines({ shardVoters: 'n1 n2 n3', downNodes: 'n1 n2 n3' }).join())
       .to.contain('too many nodes are down')
       .and.not.contain('survive');
   });
 
   it('accounts for files, which need a majority of all members', () => {
-    const scenario = { shard: 'n1 n2 n3', c: 'n1 n2 n3', down: 'n4 n5' };
+    const scenario = { shardVoters: 'n1 n2 n3', coordinationVoters: 'n1 n2 n3', downNodes: 'n4 n5' };
     expect(toleranceLines(scenario).at(-1)).to.equal(
       'with the nodes that are up now, survives no further node failure',
     );
   });
 
   it('names the nodes without a zone, and the number of zones needed', () => {
-    expect(toleranceLines({ shard: 'n1 n3 n5', zones: 'aabb-' })[1]).to.contain('no zone is set on n5');
-    expect(toleranceLines({ shard: 'n1 n2 n5', zones: 'aaabb' })[1]).to.contain('spread the nodes over 3 zones');
+    expect(toleranceLines({ shardVoters: 'n1 n3 n5', zones: 'aabb-' })[1]).to.contain('no zone is set on n5');
+    expect(toleranceLines({ shardVoters: 'n1 n2 n5', zones: 'aaabb' })[1]).to.contain('spread the nodes over 3 zones');
   });
 
   it("matches the TUI's health summary with five replicas", () => {

@@ -34,8 +34,8 @@ class StringSink extends Writable {
 
 interface LineModeResult {
   readonly code: number;
-  readonly out: string;
-  readonly notes: string;
+  readonly stdout: string;
+  readonly stderr: string;
 }
 
 /** Runs `lines` in line mode. A test can simulate Ctrl-C by passing `onInterrupt` in `overrides`. */
@@ -60,7 +60,7 @@ async function runLineMode(
     onInterrupt: () => () => {},
     ...overrides,
   });
-  return { code, out: out.text, notes: notes.text };
+  return { code, stdout: out.text, stderr: notes.text };
 }
 
 /** Creates a fake cluster with a working FIFO queue. */
@@ -219,10 +219,10 @@ describe('exit code', () => {
 
 describe('line mode', () => {
   it('replies to the commands in order, with one JSON object per line', async () => {
-    const { out, notes, code } = await runLineMode(createQueueCluster(), ['enqueue(5)', 'enqueue(7)', 'dequeue'], {
+    const { stdout, stderr, code } = await runLineMode(createQueueCluster(), ['enqueue(5)', 'enqueue(7)', 'dequeue'], {
       json: true,
     });
-    const replies = out
+    const replies = stdout
       .trimEnd()
       .split('\n')
       .map((line) => JSON.parse(line) as Reply);
@@ -232,7 +232,7 @@ describe('line mode', () => {
       5,
     ]);
     expect(code).to.equal(0);
-    expect(notes).to.equal('');
+    expect(stderr).to.equal('');
   });
 
   it('starts a command only after the previous one has finished', async () => {
@@ -244,12 +244,12 @@ describe('line mode', () => {
         return --running;
       },
     });
-    expect(await runLineMode(cluster, ['size', 'size', 'size'])).to.deep.include({ out: '0\n0\n0\n' });
+    expect(await runLineMode(cluster, ['size', 'size', 'size'])).to.deep.include({ stdout: '0\n0\n0\n' });
   });
 
   it('skips empty lines and comments', async () => {
     expect(await runLineMode(createQueueCluster(), ['', '# enqueue 5', '  ', 'size'])).to.deep.include({
-      out: '0\n',
+      stdout: '0\n',
       code: 0,
     });
   });
@@ -257,42 +257,42 @@ describe('line mode', () => {
   it('prints only the unescaped value for a command with --raw', async () => {
     const cluster = createQueueCluster();
     const roundTrip = async (value: string, line = 'dequeue --raw') => {
-      const { out, notes, code } = await runLineMode(cluster, [`enqueue ${value} --json`, line]);
-      return [out.split('\n').slice(1).join('\n'), notes, code];
+      const { stdout, stderr, code } = await runLineMode(cluster, [`enqueue ${value} --json`, line]);
+      return [stdout.split('\n').slice(1).join('\n'), stderr, code];
     };
     expect(await roundTrip('"two words"')).to.deep.equal(['two words\n', '', 0]);
     expect(await roundTrip('"\\u001b[2J\\ttab\\nline"')).to.deep.equal(['\u001b[2J\ttab\nline\n', '', 0]);
     expect(await roundTrip('hex:6869')).to.deep.equal(['hi', '', 0]);
     expect(await roundTrip('{a: 1}')).to.deep.equal(['{"a":1}\n', '', 0]);
-    expect(await runLineMode(cluster, ['dequeue --raw'])).to.deep.equal({ out: '', notes: '', code: EXIT.failed });
+    expect(await runLineMode(cluster, ['dequeue --raw'])).to.deep.equal({ stdout: '', stderr: '', code: EXIT.failed });
     expect(await runLineMode(cluster, ['dequeue --raw --json'])).to.deep.include({ code: EXIT.usage });
     expect(await runLineMode(cluster, ['dequeue --raw'], { json: true })).to.deep.include({ code: EXIT.usage });
   });
 
   it('prints raw values for every line with the global raw option, and other replies unchanged', async () => {
-    const { out, code } = await runLineMode(createQueueCluster(), ['enqueue "two words"', 'dequeue'], { raw: true });
-    expect({ out, code }).to.deep.equal({ out: 'queue default  id 1\ntwo words\n', code: 0 });
+    const { stdout, code } = await runLineMode(createQueueCluster(), ['enqueue "two words"', 'dequeue'], { raw: true });
+    expect({ out: stdout, code }).to.deep.equal({ out: 'queue default  id 1\ntwo words\n', code: 0 });
   });
 
   it('escapes control characters and binary in raw output to a terminal', async () => {
     const cluster = createQueueCluster();
-    const { out } = await runLineMode(
+    const { stdout } = await runLineMode(
       cluster,
       ['enqueue "\\u001b[2J\\nb" --json', 'enqueue hex:00ff --json', 'dequeue --raw', 'dequeue --raw'],
       { isTty: true },
     );
-    expect(out.split('\n').slice(2)).to.deep.equal(['\\u001b[2J', 'b', 'hex:00ff', '']);
+    expect(stdout.split('\n').slice(2)).to.deep.equal(['\\u001b[2J', 'b', 'hex:00ff', '']);
   });
 
   it('prints a note if a number is stored differently from how it was typed', async () => {
-    const { out, notes } = await runLineMode(createQueueCluster(), [
+    const { stdout, stderr } = await runLineMode(createQueueCluster(), [
       'enqueue 3.10',
       'enqueue 72225e2',
       'dequeue',
       'dequeue',
     ]);
-    expect(out.split('\n').slice(2)).to.deep.equal(['3.1', '"72225e2"', '']);
-    expect(notes).to.equal('3.10 is stored as the number 3.1; to store a string, quote it: "3.10"\n');
+    expect(stdout.split('\n').slice(2)).to.deep.equal(['3.1', '"72225e2"', '']);
+    expect(stderr).to.equal('3.10 is stored as the number 3.1; to store a string, quote it: "3.10"\n');
   });
 
   it('truncates long bodies only for peek on a terminal, and never for consumed messages', async () => {
@@ -303,7 +303,7 @@ describe('line mode', () => {
       'queue.consume': [[1, body, 1, 0]],
     });
     const isUntruncated = async (line: string, isTty: boolean) =>
-      (await runLineMode(cluster, [line], { isTty })).out.includes('THE END');
+      (await runLineMode(cluster, [line], { isTty })).stdout.includes('THE END');
     expect([await isUntruncated('peek jobs', true), await isUntruncated('peek jobs', false)]).to.deep.equal([
       false,
       true,
@@ -315,9 +315,9 @@ describe('line mode', () => {
   });
 
   it('continues after a failure, and exits with the code of the worst failure', async () => {
-    const { out, notes, code } = await runLineMode(createQueueCluster(), ['size', 'size @n9', 'nonsense', 'size']);
-    expect(out, 'only the results').to.equal('0\n0\n');
-    expect(notes.split('\n').map((line) => line.split(':')[0])).to.deep.equal([
+    const { stdout, stderr, code } = await runLineMode(createQueueCluster(), ['size', 'size @n9', 'nonsense', 'size']);
+    expect(stdout, 'only the results').to.equal('0\n0\n');
+    expect(stderr.split('\n').map((line) => line.split(':')[0])).to.deep.equal([
       'error UNKNOWN_NODE',
       'error UNKNOWN_WORD',
       '',
@@ -326,28 +326,30 @@ describe('line mode', () => {
   });
 
   it('stops at the first failure with stopOnError', async () => {
-    const { out, code } = await runLineMode(createQueueCluster(), ['size', 'size @n9', 'size'], { stopOnError: true });
-    expect(out).to.equal('0\n');
+    const { stdout, code } = await runLineMode(createQueueCluster(), ['size', 'size @n9', 'size'], {
+      stopOnError: true,
+    });
+    expect(stdout).to.equal('0\n');
     expect(code).to.equal(EXIT.failed);
   });
 
   it('stops reading input at the exit command', async () => {
-    expect(await runLineMode(createQueueCluster(), ['size', '-1', 'size'])).to.deep.include({ out: '0\n', code: 0 });
+    expect(await runLineMode(createQueueCluster(), ['size', '-1', 'size'])).to.deep.include({ stdout: '0\n', code: 0 });
     expect(
-      (await runLineMode(createQueueCluster(), ['exit', 'size'], { json: true })).out.trimEnd().split('\n'),
+      (await runLineMode(createQueueCluster(), ['exit', 'size'], { json: true })).stdout.trimEnd().split('\n'),
     ).to.have.length(1);
   });
 
   it('replies in JSON to a single command with --json', async () => {
-    const { out } = await runLineMode(createQueueCluster(), ['size', 'size --json']);
-    expect(out.split('\n')[1]).to.match(/^{"command":"size --json","ok":true,"result":0,/);
+    const { stdout } = await runLineMode(createQueueCluster(), ['size', 'size --json']);
+    expect(stdout.split('\n')[1]).to.match(/^{"command":"size --json","ok":true,"result":0,/);
   });
 
   it('replies to every command even if the cluster is unreachable', async () => {
-    const { out, code } = await runLineMode(new ConcordError('UNREACHABLE'), ['size', 'help log', 'size'], {
+    const { stdout, code } = await runLineMode(new ConcordError('UNREACHABLE'), ['size', 'help log', 'size'], {
       json: true,
     });
-    const replies = out
+    const replies = stdout
       .trimEnd()
       .split('\n')
       .map((line) => JSON.parse(line) as Reply);
@@ -364,13 +366,13 @@ describe('line mode', () => {
         return untilCancelled(request);
       },
     });
-    const { notes, code } = await runLineMode(cluster, ['dequeue --wait 1h', 'size'], {
+    const { stderr, code } = await runLineMode(cluster, ['dequeue --wait 1h', 'size'], {
       onInterrupt: (listener) => {
         interrupt = listener;
         return () => {};
       },
     });
-    expect(notes).to.match(/^error CANCELLED: .*\n$/);
+    expect(stderr).to.match(/^error CANCELLED: .*\n$/);
     expect(code).to.equal(EXIT.interrupted);
   });
 
@@ -397,7 +399,7 @@ describe('line mode', () => {
         return untilCancelled(request);
       },
     });
-    const { out, notes, code } = await runLineMode(cluster, ['dequeue --wait 1h', 'size'], {
+    const { stdout, stderr, code } = await runLineMode(cluster, ['dequeue --wait 1h', 'size'], {
       interactive: true,
       showsMetadata: true,
       onInterrupt: (listener) => {
@@ -405,8 +407,8 @@ describe('line mode', () => {
         return () => {};
       },
     });
-    expect(out).to.equal('0\n');
-    expect(notes).to.match(/^concord> .*concord> .*n1 {2}s0 {2}term 3 {2}index 41 {2}1\.5 ms\nconcord> $/s);
+    expect(stdout).to.equal('0\n');
+    expect(stderr).to.match(/^concord> .*concord> .*n1 {2}s0 {2}term 3 {2}index 41 {2}1\.5 ms\nconcord> $/s);
     expect(code).to.equal(EXIT.unknown);
   });
 
@@ -429,7 +431,7 @@ describe('line mode', () => {
     });
     const out = new OutputWriter(failing);
     const cluster = createQueueCluster();
-    expect(await runLineMode(cluster, ['size', 'size', 'size'], { out })).to.include({ code: 0, notes: '' });
+    expect(await runLineMode(cluster, ['size', 'size', 'size'], { out })).to.include({ code: 0, stderr: '' });
     return { out, cluster };
   }
 
@@ -437,6 +439,6 @@ describe('line mode', () => {
     const broken = new PassThrough();
     const running = runLineMode(createQueueCluster(), splitLines(broken, 100));
     broken.destroy(new Error('EIO'));
-    expect(await running).to.deep.equal({ code: EXIT.failed, out: '', notes: 'cannot read the input: EIO\n' });
+    expect(await running).to.deep.equal({ code: EXIT.failed, stdout: '', stderr: 'cannot read the input: EIO\n' });
   });
 });

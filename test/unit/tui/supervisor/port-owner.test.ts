@@ -7,7 +7,7 @@ import { describePortOwner, findPortOwner, type PortOwner } from '../../../../tu
 import { frameMessage } from '../../../support/processes/raw-client.js';
 import { welcome } from '../../../support/protocol/handshake-messages.js';
 
-const MODULE_URL = new URL('../../../../tui/supervisor/port-owner.js', import.meta.url).href;
+const PORT_OWNER_MODULE_URL = new URL('../../../../tui/supervisor/port-owner.js', import.meta.url).href;
 
 /**
  * A script that listens on a port and prints whether it is identified as the port's owner. Its argument is the platform
@@ -15,7 +15,7 @@ const MODULE_URL = new URL('../../../../tui/supervisor/port-owner.js', import.me
  */
 const LISTENER_SCRIPT = `
   Object.defineProperty(process, 'platform', { value: process.argv[1] });
-  const { findPortOwner } = await import('${MODULE_URL}');
+  const { findPortOwner } = await import('${PORT_OWNER_MODULE_URL}');
   const server = require('node:net').createServer((socket) => socket.destroy()).listen(0, '127.0.0.1', async () => {
     console.log(process.pid === (await findPortOwner('127.0.0.1:' + server.address().port)).pid);
     process.exit();

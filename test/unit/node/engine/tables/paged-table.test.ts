@@ -14,21 +14,21 @@ const TABLE_NAME = 'many';
 /** A state store that counts its reads. */
 class CountingStore {
   readonly rows = new InMemoryRows();
-  reads = 0;
+  readCount = 0;
   /** Number of rows that scans have read. */
   scannedRowCount = 0;
-  readonly #budget: ReadBudget;
+  readonly #readBudget: ReadBudget;
 
   constructor(budget = new ReadBudget(1 << 20)) {
-    this.#budget = budget;
+    this.#readBudget = budget;
   }
 
   /** The read-only interface through which a table accesses this store. */
   get view() {
     return {
-      budget: this.#budget,
+      budget: this.#readBudget,
       get: (key: Buffer) => {
-        this.reads++;
+        this.readCount++;
         return this.rows.get(key);
       },
       scanAfter: (after: Buffer) => this.#countedScanAfter(after),
@@ -70,7 +70,7 @@ class TableFixture {
   }
 
   /** Makes the table store its row count, as a large table does. */
-  countRows(): void {
+  enableRowCounts(): void {
     (this.table as unknown as { enableRowCounts(): void }).enableRowCounts();
   }
 
@@ -126,9 +126,9 @@ describe('paged table (rows kept in the state store)', () => {
     const fixture = new TableFixture();
     fixture.table.put('a', 1);
     fixture.checkpoint();
-    fixture.store.reads = 0;
+    fixture.store.readCount = 0;
     for (let i = 0; i < 10; i++) expect([fixture.table.get('a'), fixture.table.get('b')]).to.deep.equal([1, undefined]);
-    expect(fixture.store.reads).to.equal(2);
+    expect(fixture.store.readCount).to.equal(2);
   });
 
   it('empties the read caches of all tables when they exceed their shared budget', () => {
@@ -143,10 +143,10 @@ describe('paged table (rows kept in the state store)', () => {
     one.table.get('0');
     for (let i = 0; i < 5; i++) other.table.get(`${i}`);
     one.table.get('0');
-    expect(one.store.reads).to.equal(1);
+    expect(one.store.readCount).to.equal(1);
     for (let i = 5; i < 10; i++) other.table.get(`${i}`);
     one.table.get('0');
-    expect(one.store.reads).to.equal(2);
+    expect(one.store.readCount).to.equal(2);
   });
 
   it('does not rescan deleted rows when it is consumed from the front', () => {
@@ -194,7 +194,7 @@ describe('paged table (rows kept in the state store)', () => {
           };
           if (action === 'put') put(one);
           else if (action === 'delete') expect(fixture.table.delete(one)).to.equal(model.delete(one));
-          else if (action === 'count') fixture.countRows();
+          else if (action === 'count') fixture.enableRowCounts();
           else if (action === 'cut')
             fixture.checkpoint(() => {
               put(one);

@@ -14,19 +14,19 @@ import { loadRows, StrictTables, unpackRows } from '../../../../support/services
 
 /** A value that is modified in place. */
 interface MutableBox {
-  n: number;
+  value: number;
 }
 
-const BOX_FORMAT: RowCodec<unknown, MutableBox> = {
-  pack: ({ n }) => n,
-  unpack: (packed) => ({ n: u32.check(packed) }),
+const BOX_CODEC: RowCodec<unknown, MutableBox> = {
+  pack: ({ value }) => value,
+  unpack: (packed) => ({ value: u32.check(packed) }),
 };
 
 /**
  * Creates one table, with helpers that list a checkpoint view's rows as '+key' for a write and '-key' for a deletion.
  */
 function createBoxTable(tables: Tables = new StrictTables()) {
-  const table = tables.open('boxes', numberKey, BOX_FORMAT);
+  const table = tables.open('boxes', numberKey, BOX_CODEC);
   const readView = (cut: CheckpointView, bytes_max = 1 << 20): string[] => {
     const changes: string[] = [];
     for (let slice = cut.next(bytes_max); slice !== null; slice = cut.next(bytes_max))
@@ -51,7 +51,7 @@ function createBoxTable(tables: Tables = new StrictTables()) {
       const box = table.get(key);
       if (box === undefined) return;
       table.touch(key);
-      box.n = n;
+      box.value = n;
     },
   };
 }
@@ -59,29 +59,29 @@ function createBoxTable(tables: Tables = new StrictTables()) {
 describe('checkpoint view of a table', () => {
   it('includes each new row only once', () => {
     const { table, cut } = createBoxTable();
-    for (const key of [3, 1, 2]) table.put(key, { n: key });
+    for (const key of [3, 1, 2]) table.put(key, { value: key });
     expect(cut()).to.deep.equal(['+1', '+2', '+3']);
     expect(cut()).to.deep.equal([]);
-    table.put(4, { n: 4 });
+    table.put(4, { value: 4 });
     expect(cut()).to.deep.equal(['+4']);
   });
 
   it('includes rows that were replaced or modified in place', () => {
     const { table, cut, change } = createBoxTable();
-    for (const key of [1, 2, 3]) table.put(key, { n: key });
+    for (const key of [1, 2, 3]) table.put(key, { value: key });
     cut();
-    table.put(1, { n: 9 });
+    table.put(1, { value: 9 });
     change(3, 9);
     expect(cut()).to.deep.equal(['+1', '+3']);
   });
 
   it('includes a deletion only if the state store has the row', () => {
     const { table, cut } = createBoxTable();
-    table.put(1, { n: 1 });
-    table.put(2, { n: 2 });
+    table.put(1, { value: 1 });
+    table.put(2, { value: 2 });
     table.delete(2);
     expect(cut()).to.deep.equal(['+1']);
-    table.put(3, { n: 3 });
+    table.put(3, { value: 3 });
     table.delete(3);
     table.delete(1);
     expect(cut()).to.deep.equal(['-1']);
@@ -90,29 +90,29 @@ describe('checkpoint view of a table', () => {
 
   it('includes only the final state of a row that was deleted and inserted again', () => {
     const { table, cut } = createBoxTable();
-    table.put(1, { n: 1 });
+    table.put(1, { value: 1 });
     cut();
     table.delete(1);
-    table.put(1, { n: 2 });
+    table.put(1, { value: 2 });
     expect(cut()).to.deep.equal(['+1']);
     table.delete(1);
-    table.put(1, { n: 3 });
+    table.put(1, { value: 3 });
     table.delete(1);
     expect(cut()).to.deep.equal(['-1']);
   });
 
   it("returns each row as of the view's creation, even if the row changes before it is read", () => {
     const { tables, table, readView, cut, change } = createBoxTable();
-    for (const key of [1, 2, 3, 4]) table.put(key, { n: key });
+    for (const key of [1, 2, 3, 4]) table.put(key, { value: key });
     cut();
     for (const key of [1, 2, 3]) change(key, 10);
     table.delete(4);
     const openView = tables.beginCheckpoint();
     change(1, 11);
     table.delete(2);
-    table.put(3, { n: 11 });
-    table.put(4, { n: 11 });
-    table.put(5, { n: 11 });
+    table.put(3, { value: 11 });
+    table.put(4, { value: 11 });
+    table.put(5, { value: 11 });
     expect(readView(openView)).to.deep.equal(['+1', '+2', '+3', '-4']);
     openView.onFlushed();
     expect(cut()).to.deep.equal(['+1', '-2', '+3', '+4', '+5']);
@@ -120,10 +120,10 @@ describe('checkpoint view of a table', () => {
 
   it('includes the deletion of a row in the next view if the row is deleted while the current view is read', () => {
     const { tables, table, readView, cut } = createBoxTable();
-    table.put(1, { n: 1 });
+    table.put(1, { value: 1 });
     const openView = tables.beginCheckpoint();
     table.delete(1);
-    table.put(2, { n: 2 });
+    table.put(2, { value: 2 });
     table.delete(2);
     expect(readView(openView)).to.deep.equal(['+1']);
     openView.onFlushed();
@@ -132,7 +132,7 @@ describe('checkpoint view of a table', () => {
 
   it('allows one view at a time, which must be read completely before it is flushed', () => {
     const { tables, table, readView } = createBoxTable();
-    table.put(1, { n: 1 });
+    table.put(1, { value: 1 });
     const cut = tables.beginCheckpoint();
     expect(() => tables.beginCheckpoint()).to.throw('before the previous one was flushed');
     expect(() => cut.onFlushed()).to.throw('before all its rows were read');
@@ -157,7 +157,7 @@ describe('checkpoint view of a table', () => {
         let group = createBoxTable(strict);
         let cut: CheckpointView | undefined;
         steps.forEach(([action, n], i) => {
-          if (action === 'put') group.table.put(n, { n: i });
+          if (action === 'put') group.table.put(n, { value: i });
           else if (action === 'change') group.change(n, i);
           else if (action === 'delete') group.table.delete(n);
           else if (action === 'cut') cut ??= strict.beginCheckpoint();
@@ -200,18 +200,18 @@ describe('checkpoint view of a table', () => {
   for (const insertCount of [0, 300])
     it(`stays correct when the table's row blocks split and merge, with ${insertCount} rows inserted while the view is read`, () => {
       const { table, tables, cut, change, readView } = createBoxTable();
-      for (let key = 0; key < 1000; key++) table.put(10 * key, { n: key });
+      for (let key = 0; key < 1000; key++) table.put(10 * key, { value: key });
       cut();
       change(20, 1);
       change(9980, 1);
       // Insert rows between the changed and the unchanged rows.
-      for (let key = 0; key < 600; key++) table.put(10 * key + 5, { n: key });
+      for (let key = 0; key < 600; key++) table.put(10 * key + 5, { value: key });
       cut();
       change(9980, 2);
       for (let key = 3; key < 990; key++) table.delete(10 * key);
       for (let key = 0; key < 600; key++) table.delete(10 * key + 5);
       const openView = tables.beginCheckpoint();
-      for (let key = 0; key < insertCount; key++) table.put(10 * key + 5, { n: key });
+      for (let key = 0; key < insertCount; key++) table.put(10 * key + 5, { value: key });
       expect(readView(openView, 1000)).to.include('+9980');
       openView.onFlushed();
       expect(cut()).to.have.length(insertCount);
@@ -219,12 +219,12 @@ describe('checkpoint view of a table', () => {
 
   it('scans a large table incrementally, and skips unchanged blocks', () => {
     const { tables, table, readView, cut, change } = createBoxTable(new Tables());
-    for (let key = 0; key < 100_000; key++) table.put(key, { n: 0 });
+    for (let key = 0; key < 100_000; key++) table.put(key, { value: 0 });
     cut();
     change(99_999, 1);
     expect(readView(tables.beginCheckpoint()), 'clean blocks are skipped in one call').to.deep.equal(['+99999']);
     const other = createBoxTable(new Tables());
-    for (let key = 0; key < 100_000; key++) other.table.put(key, { n: 0 });
+    for (let key = 0; key < 100_000; key++) other.table.put(key, { value: 0 });
     other.cut();
     other.change(99_999, 1);
     const openView = other.tables.beginCheckpoint();
@@ -238,7 +238,7 @@ describe('checkpoint view of a table', () => {
   it('tracks the row count and the approximate size of changed rows', () => {
     const { tables, table, cut, change } = createBoxTable();
     expect([table.size, tables.dirtyBytes]).to.deep.equal([0, 0]);
-    for (let key = 0; key < 100; key++) table.put(key, { n: 1_000_000 });
+    for (let key = 0; key < 100; key++) table.put(key, { value: 1_000_000 });
     expect(table.size).to.equal(100);
     expect(tables.dirtyBytes).to.be.greaterThan(100);
     cut();
@@ -251,10 +251,10 @@ describe('checkpoint view of a table', () => {
     table.delete(1);
     table.delete(2);
     expect(tables.dirtyBytes).to.equal(2 * single);
-    table.put(200, { n: 1 });
+    table.put(200, { value: 1 });
     table.delete(200);
     expect(tables.dirtyBytes, 'left no trace').to.equal(2 * single);
-    table.put(1, { n: 1 });
+    table.put(1, { value: 1 });
     expect(tables.dirtyBytes, 'a row that is deleted and inserted again counts once').to.equal(2 * single);
   });
 });

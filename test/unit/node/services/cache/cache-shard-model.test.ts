@@ -37,29 +37,32 @@ type CacheStep =
   /** A timestamp entry whose wall-clock time is `ahead` ms later than the shard's own estimate. */
   | { readonly do: 'date'; readonly ahead: number };
 
-const session = fc.constantFrom(...SESSION_SLOTS);
-const backup = fc.constantFrom(0, 0, ...SESSION_SLOTS);
-const value = fc.option(fc.nat(9), { nil: null });
-const asked: fc.Arbitrary<LineRequest> = fc.oneof(
-  { weight: 3, arbitrary: fc.record({ kind: fc.constantFrom('S' as const, 'E' as const, 'X' as const), backup }) },
+const anySessionSlot = fc.constantFrom(...SESSION_SLOTS);
+const anyBackupSlot = fc.constantFrom(0, 0, ...SESSION_SLOTS);
+const anyValue = fc.option(fc.nat(9), { nil: null });
+const anyLineRequest: fc.Arbitrary<LineRequest> = fc.oneof(
+  {
+    weight: 3,
+    arbitrary: fc.record({ kind: fc.constantFrom('S' as const, 'E' as const, 'X' as const), backup: anyBackupSlot }),
+  },
   fc.record({
     kind: fc.constant('write' as const),
-    value,
+    value: anyValue,
     ifVersion: fc.option(fc.nat(3), { nil: null }),
     expire: fc.constantFrom(0, 5),
   }),
   fc.constant<LineRequest>({ kind: 'read' }),
 );
-const step: fc.Arbitrary<CacheStep> = fc.oneof(
-  { weight: 5, arbitrary: fc.record({ do: fc.constant('ask' as const), of: session, asked }) },
+const anyCacheStep: fc.Arbitrary<CacheStep> = fc.oneof(
+  { weight: 5, arbitrary: fc.record({ do: fc.constant('ask' as const), of: anySessionSlot, asked: anyLineRequest }) },
   {
     weight: 6,
     arbitrary: fc.record({
       do: fc.constant('give' as const),
-      of: session,
+      of: anySessionSlot,
       keep: fc.constantFrom(0 as const, 1 as const, 2 as const),
-      backup,
-      value: fc.option(value, { nil: undefined }),
+      backup: anyBackupSlot,
+      value: fc.option(anyValue, { nil: undefined }),
       // Offset of the written version from the shard's version. It can be 0 or less if the backup replica has saved a
       // newer write.
       ahead: fc.constantFrom(1, 1, 1, 0, -1),
@@ -68,17 +71,27 @@ const step: fc.Arbitrary<CacheStep> = fc.oneof(
   },
   {
     weight: 2,
-    arbitrary: fc.record({ do: fc.constant('save' as const), of: session, owner: session, ahead: fc.nat(3) }),
+    arbitrary: fc.record({
+      do: fc.constant('save' as const),
+      of: anySessionSlot,
+      owner: anySessionSlot,
+      ahead: fc.nat(3),
+    }),
   },
   {
     weight: 2,
-    arbitrary: fc.record({ do: fc.constant('recover' as const), of: session, owner: session, ahead: fc.nat(2) }),
+    arbitrary: fc.record({
+      do: fc.constant('recover' as const),
+      of: anySessionSlot,
+      owner: anySessionSlot,
+      ahead: fc.nat(2),
+    }),
   },
   {
     weight: 1,
     arbitrary: fc.record({
       do: fc.constant('sweep' as const),
-      sessions: fc.uniqueArray(session, { minLength: 1, maxLength: 2 }),
+      sessions: fc.uniqueArray(anySessionSlot, { minLength: 1, maxLength: 2 }),
     }),
   },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('void' as const), at: fc.nat(9) }) },
@@ -96,108 +109,112 @@ function decodeOutcome(outcome: unknown): unknown {
 
 /** Applies each step to both the real shard and the model, and compares the results. */
 class ShardAndModel {
-  readonly real: TestReplica;
+  readonly replica: TestReplica;
   readonly model = new CacheLineModel();
   readonly #lastSequenceBySession = new Map<number, number>();
   /** Maps each of the four session slots to its current session ID. A slot gets a new ID when its session ends. */
   readonly #sessionIdBySlot = new Map(SESSION_SLOTS.map((item) => [item, item]));
   #nextSessionId = 5;
   /** Wall-clock time at cluster time 0, or 0 before the first timestamp entry. */
-  #wallOffset = 0;
+  #wallOffset_ms = 0;
   #lastClockJumpIndex = 0;
 
   constructor(real: TestReplica) {
-    this.real = real;
+    this.replica = real;
   }
 
-  sessionIdOf(of: number): number {
+  sessionIdInSlot(of: number): number {
     return this.#sessionIdBySlot.get(of) ?? 0;
   }
 
   applyStep(item: CacheStep): void {
-    const { real, model } = this;
-    if (item.do === 'wait') real.time += item.ms;
-    if (item.do === 'date' && this.#wallOffset > 0 && item.ahead > 0) {
-      this.#wallOffset += item.ahead;
-      this.#lastClockJumpIndex = real.index + 1;
+    const { replica, model } = this;
+    if (item.do === 'wait') replica.time += item.ms;
+    if (item.do === 'date' && this.#wallOffset_ms > 0 && item.ahead > 0) {
+      this.#wallOffset_ms += item.ahead;
+      this.#lastClockJumpIndex = replica.index + 1;
     }
-    if (item.do === 'date') this.#wallOffset ||= START_TIME_MS;
+    if (item.do === 'date') this.#wallOffset_ms ||= START_TIME_MS;
     model.beginEntry(
-      real.index + 1,
-      real.time + Math.max(0, this.#wallOffset - START_TIME_MS),
+      replica.index + 1,
+      replica.time + Math.max(0, this.#wallOffset_ms - START_TIME_MS),
       this.#lastClockJumpIndex,
     );
     switch (item.do) {
       case 'ask':
-        this.#submit(this.sessionIdOf(item.of), item.asked);
+        this.#submit(this.sessionIdInSlot(item.of), item.asked);
         break;
       case 'give': {
-        const id = this.sessionIdOf(item.of);
-        const held = model.holds.find((hold) => hold.session === id)?.grant ?? 1;
+        const id = this.sessionIdInSlot(item.of);
+        const held = model.holds.find((hold) => hold.session === id)?.grantIndex ?? 1;
         const grant = item.stale ? held - 1 : held;
         const record =
           item.value === undefined ? null : ([item.value, Math.max(1, model.version + item.ahead)] as const);
         const payload = record === null ? null : ([encodeValue(record[0]), record[1], 0, []] as const);
-        const backupId = this.sessionIdOf(item.backup);
-        const applied = real.run(id, this.#nextSequence(id), 'line.give', [
+        const backupId = this.sessionIdInSlot(item.backup);
+        const applied = replica.run(id, this.#nextSequence(id), 'line.give', [
           [CACHE_KEY, grant, item.keep, backupId, payload as never],
         ]);
-        this.#expectMatch(applied, [model.relinquish(id, grant, item.keep, backupId, record)]);
+        this.#expectMatchesModel(applied, [model.relinquish(id, grant, item.keep, backupId, record)]);
         break;
       }
       case 'save': {
-        const [id, owner] = [this.sessionIdOf(item.of), this.sessionIdOf(item.owner)];
+        const [id, owner] = [this.sessionIdInSlot(item.of), this.sessionIdInSlot(item.owner)];
         const record = [8, model.version + item.ahead] as const;
         const payload = [CACHE_KEY, [encode(8), record[1], 0, []]] as const;
-        const applied = real.run(id, this.#nextSequence(id), 'line.save', [owner, [payload as never]]);
-        this.#expectMatch(applied, model.save(id, owner, record));
+        const applied = replica.run(id, this.#nextSequence(id), 'line.save', [owner, [payload as never]]);
+        this.#expectMatchesModel(applied, model.save(id, owner, record));
         break;
       }
       case 'recover': {
-        const [id, owner] = [this.sessionIdOf(item.of), this.sessionIdOf(item.owner)];
+        const [id, owner] = [this.sessionIdInSlot(item.of), this.sessionIdInSlot(item.owner)];
         const record = [7, model.version + item.ahead] as const;
         const payload = [CACHE_KEY, [encode(7), record[1], 0, []]] as const;
-        const applied = real.run(id, this.#nextSequence(id), 'line.recover', [owner, true, [payload as never]]);
-        this.#expectMatch(applied, model.recover(id, owner, record));
+        const applied = replica.run(id, this.#nextSequence(id), 'line.recover', [owner, true, [payload as never]]);
+        this.#expectMatchesModel(applied, model.recover(id, owner, record));
         break;
       }
       case 'sweep': {
-        const ended = item.sessions.map((of) => this.sessionIdOf(of));
+        const ended = item.sessions.map((of) => this.sessionIdInSlot(of));
         // The leader removes (sweeps) an ended session only if that session has sent a command to this shard, or the
         // shard is waiting for it.
-        const known = new Set(real.machine.sessions());
-        const applied = real.apply(encodeSweepEntry(1_000_000 + real.index, ended));
+        const known = new Set(replica.machine.sessions());
+        const applied = replica.apply(encodeSweepEntry(1_000_000 + replica.index, ended));
         model.removeSessions(ended.filter((id) => known.has(id)));
         for (const of of item.sessions) this.#sessionIdBySlot.set(of, this.#nextSessionId++);
-        this.#expectMatch(applied, undefined);
+        this.#expectMatchesModel(applied, undefined);
         break;
       }
       case 'void': {
         const waiting = model.waiting[item.at];
-        if (waiting === undefined || waiting.session === 0) return void this.#expectMatch(real.advance(0), undefined);
-        const applied = real.run(waiting.session, waiting.lane, 'lane.void', []);
+        if (waiting === undefined || waiting.session === 0)
+          return void this.#expectMatchesModel(replica.advance(0), undefined);
+        const applied = replica.run(waiting.session, waiting.lane, 'lane.void', []);
         model.abandon(waiting.session, waiting.lane);
-        this.#expectMatch(applied, 'VOID');
+        this.#expectMatchesModel(applied, 'VOID');
         break;
       }
       case 'date':
-        this.#expectMatch(real.apply(encodeTimestampEntry(this.#wallOffset + real.time, false)), undefined);
+        this.#expectMatchesModel(
+          replica.apply(encodeTimestampEntry(this.#wallOffset_ms + replica.time, false)),
+          undefined,
+        );
         break;
       case 'wait':
-        this.#expectMatch(real.advance(0), undefined);
+        this.#expectMatchesModel(replica.advance(0), undefined);
         break;
     }
   }
 
   #submit(id: number, request: LineRequest): void {
-    const { real, model } = this;
+    const { replica, model } = this;
     const lane = this.#nextSequence(id);
     const target = { name: CACHE_KEY };
     const applied =
       request.kind === 'read'
-        ? real.run(id, lane, 'line.read', [], target)
+        ? replica.run(id, lane, 'line.read', [], target)
         : request.kind === 'write'
-          ? real.run(
+          ? replica.run(
               id,
               lane,
               'line.write',
@@ -208,9 +225,9 @@ class ShardAndModel {
               ],
               target,
             )
-          : real.run(id, lane, 'line.take', [TAKE_MODE[request.kind], this.sessionIdOf(request.backup)], target);
-    const resolved = 'backup' in request ? { ...request, backup: this.sessionIdOf(request.backup) } : request;
-    this.#expectMatch(applied, model.submit(id, lane, resolved));
+          : replica.run(id, lane, 'line.take', [TAKE_MODE[request.kind], this.sessionIdInSlot(request.backup)], target);
+    const resolved = 'backup' in request ? { ...request, backup: this.sessionIdInSlot(request.backup) } : request;
+    this.#expectMatchesModel(applied, model.submit(id, lane, resolved));
   }
 
   #nextSequence(id: number): number {
@@ -219,19 +236,19 @@ class ShardAndModel {
     return lane;
   }
 
-  #expectMatch(applied: ApplyResult, expected: unknown): void {
-    const { real, model } = this;
+  #expectMatchesModel(applied: ApplyResult, expected: unknown): void {
+    const { replica, model } = this;
     expect(decodeOutcome(responseOf(applied.outcome))).to.deep.equal(expected);
     expect(
       applied.settled.map(({ session: of, lane, outcome }) => [of, lane, decodeOutcome(responseOf(outcome))]),
-    ).to.deep.equal(model.settled);
+    ).to.deep.equal(model.settledWaiters);
     const payload = applied.notices.map((notice) =>
       'recall' in notice
         ? ['recall', notice.session, notice.recall[1], notice.recall[2]]
         : ['orphan', notice.session, notice.orphan[0]],
     );
     expect(payload).to.deep.equal(model.notifications);
-    const row = real.query('line.find', [], CACHE_KEY) as unknown[] | null;
+    const row = replica.query('line.find', [], CACHE_KEY) as unknown[] | null;
     if (row === null) expect(model.state).to.deep.equal([0, 0, 0, [], 0]);
     else {
       expect(row.slice(1, 6)).to.deep.equal(model.state);
@@ -243,7 +260,7 @@ class ShardAndModel {
 describe('shard cache service under random operations', () => {
   it('returns the same results as the reference model', () => {
     fc.assert(
-      fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
+      fc.property(fc.array(anyCacheStep, { maxLength: 60, size: 'max' }), (steps) => {
         const pair = new ShardAndModel(new TestReplica(createShardMachine('s0')));
         for (const item of steps) pair.applyStep(item);
       }),
@@ -253,7 +270,7 @@ describe('shard cache service under random operations', () => {
 
   it('reaches the same state on all replicas, including one restored from rows', () => {
     fc.assert(
-      fc.property(fc.array(step, { maxLength: 60, size: 'max' }), fc.nat(60), (steps, restart) => {
+      fc.property(fc.array(anyCacheStep, { maxLength: 60, size: 'max' }), fc.nat(60), (steps, restart) => {
         const log: [Buffer, number, ApplyResult][] = [];
         const first = new TestReplica(createShardMachine('s0'));
         const apply = first.apply.bind(first);

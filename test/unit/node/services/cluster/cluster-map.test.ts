@@ -15,7 +15,7 @@ import {
 } from '../../../../../node/state-machine/create-machines.js';
 import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from '../../../../support/services/cluster-map-fixture.js';
-import { mapEntries, mapSteps } from '../../../../support/services/map-entries.js';
+import { anyMapSteps, mapEntries } from '../../../../support/services/map-entries.js';
 import { rebuildingTable } from '../../../../support/services/rebuilding-table.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
@@ -79,9 +79,9 @@ describe('cluster map', () => {
     expect(client.run('shard.map', []).status).to.equal('INVALID');
     expect(client.run('member.join', ['n4'] as never).status).to.equal('INVALID');
     expect(client.run('member.leave', [] as never).status).to.equal('INVALID');
-    expect(fixture.group.c.query('member.leave', ['n1'])).to.equal('INVALID');
+    expect(fixture.group.replica.query('member.leave', ['n1'])).to.equal('INVALID');
     for (const name of ['member.list', 'shard.map'] as const)
-      expect(fixture.group.c.query(name, [1] as never)).to.equal('INVALID');
+      expect(fixture.group.replica.query(name, [1] as never)).to.equal('INVALID');
   });
 
   it('marks member.join as needing disk space, but not member.leave', () => {
@@ -103,7 +103,7 @@ describe('cluster map', () => {
 
   it('keeps its invariants under random entries: replicas on members only, rising epochs, fixed incarnations, at least one member', () => {
     fc.assert(
-      fc.property(mapSteps, (steps) => {
+      fc.property(anyMapSteps, (steps) => {
         const { machine, cluster } = createCoordinationMachine();
         const incarnations = new Map<string, string>();
         let before = clusterMapContents(cluster);
@@ -142,7 +142,7 @@ describe('cluster map', () => {
 
   it('is identical on all replicas, even if one is restored from stored rows at a random point', () => {
     fc.assert(
-      fc.property(mapSteps, fc.nat(120), (steps, restart) => {
+      fc.property(anyMapSteps, fc.nat(120), (steps, restart) => {
         const plain = createCoordinationMachine();
         const perturbed = createCoordinationMachine(new Tables(rebuildingTable));
         const tables = new Tables();

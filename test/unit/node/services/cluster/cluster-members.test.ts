@@ -185,7 +185,7 @@ describe('cluster membership', () => {
     expect(join(joinCount)).to.equal('MEMBER_LIMIT');
     expect(join(joinCount - 1)).to.have.length(5);
     expect(fixture.memberStates()).to.have.length(LIMITS.member_names_max);
-    const list = fixture.group.c.machine.read(OPERATIONS['member.list'].number, encode([]));
+    const list = fixture.group.replica.machine.read(OPERATIONS['member.list'].number, encode([]));
     expect(list.form === 'result' ? list.bytes.length : 0).to.be.within(500_000, LIMITS.frame_bytes_max - 100);
   });
 

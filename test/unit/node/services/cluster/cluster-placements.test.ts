@@ -89,7 +89,7 @@ describe('shard placement', () => {
 
   it('returns all placements from the shard.map read', () => {
     fixture.placeShards(['s1', 1, ['n1', 'n4'], 'n4']);
-    expect(fixture.group.c.query('shard.map', [])).to.deep.equal([
+    expect(fixture.group.replica.query('shard.map', [])).to.deep.equal([
       ['s0', ['n1', 'n2', 'n3'], '', 1, true],
       ['s1', ['n1', 'n4'], 'n4', 2, false],
       ['s2', ['n1', 'n2', 'n3'], '', 1, true],

@@ -13,7 +13,7 @@ import {
 } from '../../../../support/services/lock-fixture.js';
 
 /** The reason why one owner in a cycle waits for the next owner. */
-type CycleLink =
+type WaitForEdge =
   /** The next owner holds the requested lock. */
   | { readonly by: 'hold'; readonly held: LockMode; readonly asked: LockMode }
   /** This owner and the next owner both hold the lock, and this owner requests exclusive mode. */
@@ -32,11 +32,11 @@ const anyConflictingModes = fc.constantFrom<[LockMode, LockMode][]>(
   ['u', 'x'],
   ['s', 'x'],
 );
-const anyHoldLink = anyConflictingModes.map(([held, asked]): CycleLink => ({ by: 'hold', held, asked }));
-const anyConversionLink = fc
+const anyHoldEdge = anyConflictingModes.map(([held, asked]): WaitForEdge => ({ by: 'hold', held, asked }));
+const anyConversionEdge = fc
   .constantFrom('s' as const, 'u' as const)
-  .map((held): CycleLink => ({ by: 'conversion', held }));
-const anyWaitQueueLink = anyConflictingModes.map(([front, asked]): CycleLink => ({ by: 'line', front, asked }));
+  .map((held): WaitForEdge => ({ by: 'conversion', held }));
+const anyWaitQueueEdge = anyConflictingModes.map(([front, asked]): WaitForEdge => ({ by: 'line', front, asked }));
 /**
  * Generates a cycle of waiting lock owners. The last link is a hold or a conversion, because the owner that it waits
  * for has no queued request yet.
@@ -44,11 +44,11 @@ const anyWaitQueueLink = anyConflictingModes.map(([front, asked]): CycleLink => 
 const anyWaitCycle = fc.integer({ min: 2, max: 6 }).chain((length) =>
   fc.record({
     links: fc.tuple(
-      fc.array(fc.oneof(anyHoldLink, anyConversionLink, anyWaitQueueLink), {
+      fc.array(fc.oneof(anyHoldEdge, anyConversionEdge, anyWaitQueueEdge), {
         minLength: length - 1,
         maxLength: length - 1,
       }),
-      fc.oneof(anyHoldLink, anyConversionLink),
+      fc.oneof(anyHoldEdge, anyConversionEdge),
     ),
     /** The order in which the owners take their initial locks. The last owner is the youngest. */
     ages: fc.shuffledSubarray([...Array(length).keys()], { minLength: length }),
@@ -71,7 +71,7 @@ describe('deadlock detection', () => {
         const sessionOf = (i: number): LockSession => openSessions[i % sessions] as LockSession;
         const births = new Map<number, number>();
         const acquireAs = (i: number, locks: string[], wait = 0): CommandHandle => {
-          if (!births.has(i)) births.set(i, group.c.index + 1);
+          if (!births.has(i)) births.set(i, group.replica.index + 1);
           return sessionOf(i).acquire(...locks, { owner: 10 + i, wait });
         };
         for (const i of ages) {
@@ -87,7 +87,7 @@ describe('deadlock detection', () => {
         const asked: CommandHandle[] = [];
         for (let i = length - 1; i >= 0; i--) {
           const before = i > 0 ? links[i - 1] : undefined;
-          const own = links[i] as CycleLink;
+          const own = links[i] as WaitForEdge;
           const front = before?.by === 'line' ? [`lock${i - 1}:${before.front}`] : [];
           const next = `lock${i}:${own.by === 'conversion' ? 'x' : own.asked}`;
           const single = own.by === 'conversion' && front.length === 0 && converts;

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { createCoordinationMachine } from '../../../../../node/state-machine/create-machines.js';
-import { lockEntries, lockSteps } from '../../../../support/services/lock-entries.js';
+import { anyLockSteps, lockEntries } from '../../../../support/services/lock-entries.js';
 import { LockGroup } from '../../../../support/services/lock-fixture.js';
 import { rebuildingTable } from '../../../../support/services/rebuilding-table.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
@@ -11,7 +11,7 @@ import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js'
 describe('replica determinism of locks and semaphores', () => {
   it('produces the same outcomes, state and deadline on every replica', () => {
     fc.assert(
-      fc.property(lockSteps, fc.nat(120), (list, restart) => {
+      fc.property(anyLockSteps, fc.nat(120), (list, restart) => {
         const reference = createCoordinationMachine();
         const shuffled = createCoordinationMachine(new Tables(rebuildingTable));
         let tables = new Tables();

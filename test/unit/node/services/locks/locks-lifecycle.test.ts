@@ -20,7 +20,7 @@ describe('lock lifecycle', () => {
       const multi = a.acquire('three:s', 'two', 'one', { wait: 1000 });
       expect([multi.status, holders('one'), holders('three')]).to.deep.equal(['PENDING', [], []]);
       b.release('two');
-      const { index } = group.c;
+      const { index } = group.replica;
       expect(multi.status).to.deep.equal([
         ['three', 1, index],
         ['two', 3, index],
@@ -42,7 +42,7 @@ describe('lock lifecycle', () => {
       const { token } = a.acquire('two:s', 'one:x');
       expect(holders('one')).to.deep.equal([`${a.session}/1 x`]);
       expect(a.release('two', { count: 1 }).status).to.deep.equal([3, 1, token]);
-      expect(a.release('one', { count: 1 }).status).to.have.ordered.members([3, 1, group.c.index - 2]);
+      expect(a.release('one', { count: 1 }).status).to.have.ordered.members([3, 1, group.replica.index - 2]);
     });
   });
 
@@ -54,7 +54,7 @@ describe('lock lifecycle', () => {
       const upgrade = a.convert('k', { wait: 1000 });
       expect(group.findLock('k')?.queue).to.deep.equal([`${a.session}/1 x`, `${c.session}/1 x`]);
       b.release('k');
-      expect(upgrade.status).to.deep.equal(['k', 3, group.c.index]);
+      expect(upgrade.status).to.deep.equal(['k', 3, group.replica.index]);
       a.release('k');
       expect(nonHolder.status).to.be.an('array');
     });
@@ -62,8 +62,8 @@ describe('lock lifecycle', () => {
     it('grants compatible waiters immediately after a downgrade', () => {
       a.acquire('k');
       const waiting = b.acquire('k:s', { wait: 1000 });
-      expect(a.convert('k:u').status).to.deep.equal(['k', 2, group.c.index]);
-      expect(waiting.status).to.deep.equal([['k', 1, group.c.index]]);
+      expect(a.convert('k:u').status).to.deep.equal(['k', 2, group.replica.index]);
+      expect(waiting.status).to.deep.equal([['k', 1, group.replica.index]]);
     });
 
     it('does not increment the hold count, unlike an acquire that upgrades', () => {
@@ -102,7 +102,7 @@ describe('lock lifecycle', () => {
       group.wait(99);
       expect(next.status).to.equal('PENDING');
       group.wait(1);
-      expect(next.token).to.equal(group.c.index);
+      expect(next.token).to.equal(group.replica.index);
       expect(a.release('k', { token }).status).to.equal('NOT_HOLDER');
       expect(a.pollEvents().status).to.deep.equal([[1, LOCK_EVENT_KINDS.held_too_long, 1, 'k', token, 100]]);
     });
@@ -133,9 +133,9 @@ describe('lock lifecycle', () => {
       b.acquire('k:s');
       const next = c.acquire('k', { wait: 1000 });
       expect(c.revoke('k').status).to.deep.equal([token, 2]);
-      expect(next.token).to.equal(group.c.index);
+      expect(next.token).to.equal(group.replica.index);
       expect(a.pollEvents().status).to.deep.equal([[1, LOCK_EVENT_KINDS.revoked, 1, 'k', token, 0]]);
-      expect(group.c.query('lock.fence', ['k', token])).to.deep.equal([false, next.token]);
+      expect(group.replica.query('lock.fence', ['k', token])).to.deep.equal([false, next.token]);
       expect(c.revoke('nobody’s').status).to.deep.equal([0, 0]);
     });
 
@@ -171,7 +171,7 @@ describe('lock lifecycle', () => {
       const own = b.acquire('one', { wait: 1000 });
       const next = c.acquire('one', { wait: 1000 });
       group.expire(a, b);
-      expect([own.status, next.token]).to.deep.equal(['PENDING', group.c.index]);
+      expect([own.status, next.token]).to.deep.equal(['PENDING', group.replica.index]);
       expect(holders('one')).to.deep.equal([`${c.session}/1 x`]);
       expect(group.findLock('two')).to.equal(null);
       expect(group.locks.counts.holdsLostWithSession).to.equal(2);
@@ -195,7 +195,7 @@ describe('lock lifecycle', () => {
       group.wait(99);
       expect(next.status).to.equal('PENDING');
       group.wait(1);
-      expect(next.token).to.equal(group.c.index);
+      expect(next.token).to.equal(group.replica.index);
     });
 
     it('applies no lock delay if the lock was already released', () => {

@@ -38,19 +38,19 @@ type LockStep =
   | { readonly do: 'nothing' };
 
 const LOCK_NAMES = ['a', 'b', 'c', 'd', 'e', 'f', 'g'];
-const party = fc.nat(3);
-const owner = fc.constantFrom(1, 1, 2);
-const lock = fc.constantFrom(...LOCK_NAMES.slice(0, 3));
-const mode = fc.constantFrom(1, 1, 2, 3, 3);
-const anyRequestedLocks = fc.uniqueArray(fc.tuple(lock, mode), {
+const anySessionIndex = fc.nat(3);
+const anyOwner = fc.constantFrom(1, 1, 2);
+const anyLockName = fc.constantFrom(...LOCK_NAMES.slice(0, 3));
+const anyLockMode = fc.constantFrom(1, 1, 2, 3, 3);
+const anyRequestedLocks = fc.uniqueArray(fc.tuple(anyLockName, anyLockMode), {
   minLength: 1,
   maxLength: 3,
   selector: ([name]) => name,
 });
 const anyAcquireStep = fc.record({
   do: fc.constant('ask' as const),
-  party,
-  owner,
+  party: anySessionIndex,
+  owner: anyOwner,
   locks: anyRequestedLocks,
   wait: fc.constantFrom(0, 5, 30, 30, 100),
   hold: fc.constantFrom(0, 0, 0, 8),
@@ -58,26 +58,29 @@ const anyAcquireStep = fc.record({
   birth: fc.constantFrom(0, 0, 0, 5, 1000),
   convert: fc.constantFrom(false, false, false, true),
 });
-const step: fc.Arbitrary<LockStep> = fc.oneof(
+const anyLockStep: fc.Arbitrary<LockStep> = fc.oneof(
   { weight: 12, arbitrary: anyAcquireStep },
   {
     weight: 6,
     arbitrary: fc.record({
       do: fc.constant('release' as const),
-      party,
-      owner,
-      lock,
+      party: anySessionIndex,
+      owner: anyOwner,
+      lock: anyLockName,
       count: fc.constantFrom(0, 0, 1, 2),
       stale: fc.constantFrom(false, false, false, true),
     }),
   },
-  { weight: 1, arbitrary: fc.record({ do: fc.constant('revoke' as const), lock, after: fc.constantFrom(0, 4) }) },
+  {
+    weight: 1,
+    arbitrary: fc.record({ do: fc.constant('revoke' as const), lock: anyLockName, after: fc.constantFrom(0, 4) }),
+  },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('cancel' as const), which: fc.nat(5) }) },
   {
     weight: 1,
     arbitrary: fc.record({
       do: fc.constant('end' as const),
-      parties: fc.uniqueArray(party, { minLength: 1, maxLength: 2 }),
+      parties: fc.uniqueArray(anySessionIndex, { minLength: 1, maxLength: 2 }),
     }),
   },
   { weight: 1, arbitrary: fc.constant<LockStep>({ do: 'nothing' }) },
@@ -86,9 +89,9 @@ const step: fc.Arbitrary<LockStep> = fc.oneof(
 const anyContendedSteps = fc.array(
   fc.record({
     do: fc.constant('ask' as const),
-    party,
+    party: anySessionIndex,
     owner: fc.integer({ min: 1, max: 5 }),
-    locks: fc.uniqueArray(fc.tuple(fc.constantFrom(...LOCK_NAMES), mode), {
+    locks: fc.uniqueArray(fc.tuple(fc.constantFrom(...LOCK_NAMES), anyLockMode), {
       minLength: 1,
       maxLength: 3,
       selector: ([name]) => name,
@@ -102,7 +105,10 @@ const anyContendedSteps = fc.array(
   { maxLength: 100, size: 'max' },
 );
 /** Generates a list of steps, each paired with the delay before it, in ms. */
-const anyTimedSteps = fc.array(fc.tuple(step, fc.constantFrom(0, 0, 0, 1, 3, 7)), { maxLength: 120, size: 'max' });
+const anyTimedSteps = fc.array(fc.tuple(anyLockStep, fc.constantFrom(0, 0, 0, 1, 3, 7)), {
+  maxLength: 120,
+  size: 'max',
+});
 
 /** Applies each step to both the real lock service and the model, and compares the results. */
 class ServiceAndModel {
@@ -119,9 +125,9 @@ class ServiceAndModel {
 
   applyStep([step, ms]: [LockStep, number]): void {
     const { group, model, sessions } = this;
-    group.c.time += ms;
-    model.beginEntry(group.c.index + 1, group.c.time);
-    group.settled.clear();
+    group.replica.time += ms;
+    model.beginEntry(group.replica.index + 1, group.replica.time);
+    group.waiterOutcomes.clear();
     switch (step.do) {
       case 'ask': {
         const client = this.#sessionAt(step.party);
@@ -156,7 +162,7 @@ class ServiceAndModel {
           break;
         }
         // Deadlines are processed first, so the request may have settled already.
-        const alreadySettled = model.settled.find(([key]) => key === request.key);
+        const alreadySettled = model.settledWaiters.find(([key]) => key === request.key);
         const outcome = client.cancel(request);
         if (alreadySettled === undefined) {
           expect(outcome).to.equal('VOID');
@@ -173,8 +179,8 @@ class ServiceAndModel {
           if (ended.some(({ session }) => key.startsWith(`${session}/`))) this.pendingCommands.delete(key);
         this.#expectMatchesModel();
         for (const item of ended) {
-          model.beginEntry(group.c.index + 1, group.c.time);
-          group.settled.clear();
+          model.beginEntry(group.replica.index + 1, group.replica.time);
+          group.waiterOutcomes.clear();
           sessions[sessions.indexOf(item)] = group.openSession();
           this.#expectMatchesModel();
         }
@@ -191,7 +197,7 @@ class ServiceAndModel {
   expectCleanEnd(): void {
     for (const { session } of this.sessions) {
       const reported = this.sessions.find((item) => item.session === session)?.pollEvents().status as unknown[][];
-      expect(reported.map(([, ...row]) => row)).to.deep.equal(this.model.events.get(session) ?? []);
+      expect(reported.map(([, ...row]) => row)).to.deep.equal(this.model.eventsBySession.get(session) ?? []);
     }
     this.group.expire(...this.sessions);
     this.group.wait(1000);
@@ -206,8 +212,8 @@ class ServiceAndModel {
 
   #expectMatchesModel(): void {
     const { group, model } = this;
-    const real = [...group.settled.keys()].filter((key) => this.pendingCommands.has(key));
-    for (const [key, outcome] of model.settled) {
+    const real = [...group.waiterOutcomes.keys()].filter((key) => this.pendingCommands.has(key));
+    for (const [key, outcome] of model.settledWaiters) {
       const request = this.pendingCommands.get(key);
       if (request === undefined) continue;
       expect(toModelOutcome(request), key).to.deep.equal(outcome);
@@ -217,7 +223,7 @@ class ServiceAndModel {
       real.filter((key) => this.pendingCommands.has(key)),
       'settled only by the real service',
     ).to.deep.equal([]);
-    let lowest = group.c.index + 1;
+    let lowest = group.replica.index + 1;
     for (const name of LOCK_NAMES) {
       const found = group.findLock(name);
       expect(found, name).to.deep.equal(model.describeLock(name));
@@ -228,7 +234,9 @@ class ServiceAndModel {
       const modes = found.holders.map((holder) => holder.slice(-1)).join('');
       expect(modes, "the holders' modes are compatible").to.match(/^(x|s*u?s*)$/);
     }
-    expect(group.locks.lowestHeldToken(group.c.index), 'the low-water mark is the lowest held token').to.equal(lowest);
+    expect(group.locks.lowestHeldToken(group.replica.index), 'the low-water mark is the lowest held token').to.equal(
+      lowest,
+    );
     expect(model.hasCycle(), 'no deadlock remains').to.equal(false);
     expect(model.hasGrantableWaiter(), 'no waiting request is grantable').to.equal(false);
   }

@@ -19,7 +19,7 @@ describe('lock queries', () => {
     group.wait(100);
     b.acquire('k:s', { wait: 500 });
     group.wait(50);
-    expect(group.c.query('lock.find', ['k'])).to.deep.equal([
+    expect(group.replica.query('lock.find', ['k'])).to.deep.equal([
       'k',
       token,
       [[a.session, 'anna', 1, 3, 1, 150, 850, 'build 7']],
@@ -28,11 +28,11 @@ describe('lock queries', () => {
       1,
       0,
     ]);
-    expect(group.c.query('lock.find', ['other'])).to.equal(null);
+    expect(group.replica.query('lock.find', ['other'])).to.equal(null);
   });
 
   it('lists contended locks first in the status, then the most recently granted locks', () => {
-    const since = group.c.time;
+    const since = group.replica.time;
     a.acquire('old');
     for (let i = 0; i < 9; i++) a.acquire(`k${i}`);
     a.release('k8');
@@ -47,14 +47,14 @@ describe('lock queries', () => {
     a.acquire('k', { delay: 100 });
     group.expire(a);
     group.wait(30);
-    expect(group.c.query('lock.find', ['k'])).to.deep.equal(['k', group.findLock('k')?.token, [], [], 0, 0, 70]);
+    expect(group.replica.query('lock.find', ['k'])).to.deep.equal(['k', group.findLock('k')?.token, [], [], 0, 0, 70]);
     expect(group.locks.recentLocks(), 'the lock has no holder and no waiter').to.deep.equal([]);
   });
 
   it('limits the holders and waiters in one response, and pages through the rest', () => {
     for (let i = 0; i < 700; i++) a.acquire('k:s', { owner: i });
     for (let i = 0; i < 600; i++) b.acquire('k', { owner: i, wait: 1000 });
-    const [, , holders, queue, holding, waiting] = group.c.query('lock.find', ['k']) as [
+    const [, , holders, queue, holding, waiting] = group.replica.query('lock.find', ['k']) as [
       string,
       number,
       unknown[][],
@@ -69,10 +69,10 @@ describe('lock queries', () => {
       600,
     ]);
     expect(queue.map(([, , owner]) => owner)).to.deep.equal([...Array(LOCK_ROWS_MAX / 2).keys()]);
-    const rest = group.c.query('lock.find', ['k', 250, 250]) as unknown[][];
+    const rest = group.replica.query('lock.find', ['k', 250, 250]) as unknown[][];
     expect([rest[2]?.length, rest[3]?.length]).to.deep.equal([LOCK_ROWS_MAX / 2, LOCK_ROWS_MAX / 2]);
     expect(rest[3]?.map((row) => (row as unknown[])[2])).to.deep.equal(Array.from({ length: 250 }, (_, i) => 250 + i));
-    expect(group.c.query('lock.waits', [10_000])).to.have.length(LOCK_ROWS_MAX);
+    expect(group.replica.query('lock.waits', [10_000])).to.have.length(LOCK_ROWS_MAX);
   });
 
   it('lists locks in name order, filtered by pattern or by holding session', () => {
@@ -82,7 +82,7 @@ describe('lock queries', () => {
     b.acquire('deploy/b', { wait: 1000 });
     b.acquire('build');
     const list = (glob: string, session = 0, limit = 10) =>
-      group.c.query('lock.list', [glob, session, limit]) as unknown[][];
+      group.replica.query('lock.list', [glob, session, limit]) as unknown[][];
     expect(list('deploy/*')).to.deep.equal([
       ['deploy/a', token + 1, 2, 2, 0, [a.session, b.session]],
       ['deploy/b', token, 3, 1, 1, [a.session]],
@@ -94,7 +94,7 @@ describe('lock queries', () => {
     expect(names(list('*', b.session))).to.deep.equal(['build', 'deploy/a']);
     expect(names(list('*', 0, 1))).to.deep.equal(['build']);
     const listAfter = (glob: string, session: number, after: string) =>
-      names(group.c.query('lock.list', [glob, session, 1, after]) as unknown[][]);
+      names(group.replica.query('lock.list', [glob, session, 1, after]) as unknown[][]);
     expect([listAfter('*', 0, 'build'), listAfter('d*', 0, 'b'), listAfter('*', 0, 'deploy/b')]).to.deep.equal([
       ['deploy/a'],
       ['deploy/a'],
@@ -109,19 +109,19 @@ describe('lock queries', () => {
     a.acquire('k:s', { owner: 2 });
     b.acquire('k', { wait: 1000 });
     b.acquire('k:s', { owner: 2, wait: 1000 });
-    expect(group.c.query('lock.waits', [100])).to.deep.equal([
+    expect(group.replica.query('lock.waits', [100])).to.deep.equal([
       [b.session, 1, 3, a.session, 1, 'k', 1],
       [b.session, 1, 3, a.session, 2, 'k', 1],
       [b.session, 2, 1, b.session, 1, 'k', 0],
     ]);
-    expect(group.c.query('lock.waits', [1])).to.have.length(1);
-    expect(group.c.query('lock.waits', [1, 1])).to.deep.equal([[b.session, 1, 3, a.session, 2, 'k', 1]]);
-    expect(group.c.query('lock.waits', [100, 3])).to.deep.equal([]);
+    expect(group.replica.query('lock.waits', [1])).to.have.length(1);
+    expect(group.replica.query('lock.waits', [1, 1])).to.deep.equal([[b.session, 1, 3, a.session, 2, 'k', 1]]);
+    expect(group.replica.query('lock.waits', [100, 3])).to.deep.equal([]);
   });
 
   it('reports whether a lock is still held with a given token', () => {
     const { token } = a.acquire('k');
-    const checkFence = (lock: string, fenceToken: number) => group.c.query('lock.fence', [lock, fenceToken]);
+    const checkFence = (lock: string, fenceToken: number) => group.replica.query('lock.fence', [lock, fenceToken]);
     expect(checkFence('k', token)).to.deep.equal([true, token]);
     expect(checkFence('k', token - 1)).to.deep.equal([false, token]);
     a.release('k');
@@ -129,28 +129,28 @@ describe('lock queries', () => {
   });
 
   it('reports the lowest held token, so that shards can discard older fences', () => {
-    const { locks, c } = group;
-    expect(locks.lowestHeldToken(c.index)).to.equal(c.index + 1);
+    const { locks, replica } = group;
+    expect(locks.lowestHeldToken(replica.index)).to.equal(replica.index + 1);
     const first = a.acquire('one').token;
     const second = a.acquire('two:s').token;
     b.acquire('two:s');
-    expect(locks.lowestHeldToken(c.index)).to.equal(first);
+    expect(locks.lowestHeldToken(replica.index)).to.equal(first);
     a.release('one');
-    expect(locks.lowestHeldToken(c.index)).to.equal(second);
+    expect(locks.lowestHeldToken(replica.index)).to.equal(second);
     a.release('two');
-    expect(locks.lowestHeldToken(c.index), 'b shares it').to.equal(second);
+    expect(locks.lowestHeldToken(replica.index), 'b shares it').to.equal(second);
     for (let i = 0; i < 3000; i++) {
       a.acquire('busy');
       a.release('busy');
     }
-    expect(locks.lowestHeldToken(c.index)).to.equal(second);
+    expect(locks.lowestHeldToken(replica.index)).to.equal(second);
     b.convert('two');
-    expect(locks.lowestHeldToken(c.index)).to.equal(c.index);
+    expect(locks.lowestHeldToken(replica.index)).to.equal(replica.index);
   });
 
   it('returns INVALID for malformed arguments, a command sent as a query, or a query sent as a command', () => {
-    expect(group.c.query('lock.find', [5] as never)).to.equal('INVALID');
-    expect(group.c.query('lock.acquire', [1, [['k', 3]], 0, 0, 0, 0, ''])).to.equal('INVALID');
+    expect(group.replica.query('lock.find', [5] as never)).to.equal('INVALID');
+    expect(group.replica.query('lock.acquire', [1, [['k', 3]], 0, 0, 0, 0, ''])).to.equal('INVALID');
     expect(a.run('lock.find', ['k']).status).to.equal('INVALID');
     for (const name of ['lock.acquire', 'lock.release', 'lock.convert', 'lock.revoke', 'lock.news'] as const)
       expect(a.run(name, ['?'] as never).status, name).to.equal('INVALID');

@@ -102,7 +102,12 @@ describe('lock service with thousands of waiters', () => {
 
   it('fails a request that closes thousands of cycles, instead of searching for each cycle', () => {
     const group = new LockGroup();
-    group.c.machine.applyEntry(encodeTickEntry(), { index: ++group.c.index, term: 1, time: group.c.time, version: 4 });
+    group.replica.machine.applyEntry(encodeTickEntry(), {
+      index: ++group.replica.index,
+      term: 1,
+      time: group.replica.time,
+      version: 4,
+    });
     const sessionAt = openSessionPool(group, 10);
     const oldest = group.openSession();
     oldest.acquire('first');

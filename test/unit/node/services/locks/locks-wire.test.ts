@@ -21,21 +21,21 @@ import {
 } from '../../../../support/protocol/wire-arbitraries.js';
 
 const anyUint53 = arbitraryInteger(2 ** 53 - 1);
-const name = fc.oneof(
+const anyName = fc.oneof(
   arbitraryText(LIMITS.name_length_max),
   fc.constant('ü'.repeat(255)),
   fc.constant('x'.repeat(256)),
 );
 const anyAcquireArgument = fc.tuple(
   anyUint53,
-  fc.array(fc.tuple(name, arbitraryMostlyU32), { maxLength: 70 }),
+  fc.array(fc.tuple(anyName, arbitraryMostlyU32), { maxLength: 70 }),
   arbitraryMostlyU32,
   arbitraryMostlyU32,
   arbitraryMostlyU32,
   anyUint53,
-  name,
+  anyName,
 );
-const anyReleaseArgument = fc.tuple(anyUint53, name, anyUint53, arbitraryMostlyU32);
+const anyReleaseArgument = fc.tuple(anyUint53, anyName, anyUint53, arbitraryMostlyU32);
 
 describe('fast-path decoding of lock arguments', () => {
   it('decodes and rejects the same inputs as the general codec', () => {

@@ -31,7 +31,7 @@ describe('lock service', () => {
     }
 
     it('uses the log index of the grant as the fencing token', () => {
-      expect(a.acquire('k').status).to.deep.equal([['k', 3, group.c.index]]);
+      expect(a.acquire('k').status).to.deep.equal([['k', 3, group.replica.index]]);
     });
 
     it('treats two owners in one session as separate holders', () => {
@@ -178,9 +178,9 @@ describe('lock service', () => {
       expect(b.acquire('k:u').token).to.equal(shared);
       a.release('k');
       const [, , exclusiveToken] = b.convert('k').status as [string, number, number];
-      expect(exclusiveToken).to.equal(group.c.index);
+      expect(exclusiveToken).to.equal(group.replica.index);
       const [, , sharedToken] = b.convert('k:s').status as [string, number, number];
-      expect(sharedToken).to.equal(group.c.index);
+      expect(sharedToken).to.equal(group.replica.index);
       expect(a.acquire('k:s').token).to.equal(sharedToken);
     });
 
@@ -214,7 +214,7 @@ describe('lock service', () => {
       const third = c.acquire('k', { wait: 1000 });
       // The next log entry first expires the hold of `a` and grants the lock to `b`. Its command then revokes the lock
       // from `b`.
-      group.c.time += 100;
+      group.replica.time += 100;
       a.revoke('k');
       expect(second.status).to.be.an('array');
       expect(third.status, 'a grant in this entry could not have a higher token').to.equal('PENDING');
@@ -230,10 +230,10 @@ describe('lock service', () => {
       a.revoke('k', 100);
       // The revocation removes holder `a`, which lets the upgrade of `b` through, and then removes `b` too.
       group.wait(100);
-      expect(upgrade.status).to.deep.equal(['k', 3, group.c.index]);
+      expect(upgrade.status).to.deep.equal(['k', 3, group.replica.index]);
       expect(third.status, 'a grant in this entry could not have a higher token').to.equal('PENDING');
       group.wait(1);
-      expect(third.token).to.be.above(group.c.index - 1);
+      expect(third.token).to.be.above(group.replica.index - 1);
     });
   });
 

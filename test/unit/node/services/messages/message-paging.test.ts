@@ -5,44 +5,48 @@
 import { expect } from 'chai';
 import { MessageStore } from '../../../../../node/services/messages/message-store.js';
 import { type ComparableRow, comparableRows } from '../../../../support/services/fake-message-state-store.js';
-import { createMessageStore, drain, fill } from '../../../../support/services/message-store-helpers.js';
+import {
+  appendMessages,
+  createMessageStore,
+  removeAndVerify,
+} from '../../../../support/services/message-store-helpers.js';
 
 describe('message store paging', () => {
   describe('with evicted bodies', () => {
     it('evicts the bodies farthest from the front of a queue first, and returns the same messages', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 4000, 256);
-      fill(store, 1, 1000, 256, 'near');
+      appendMessages(store, 1, 4000, 256);
+      appendMessages(store, 1, 1000, 256, 'near');
       const before = comparableRows(store);
       stateStore.checkpoint(store);
       store.evictBodies(640_000);
       expect(store.resident).to.be.within(500_000, 640_000);
-      drain(store, 900, 256);
-      drain(store, 900, 256, 'near');
+      removeAndVerify(store, 900, 256);
+      removeAndVerify(store, 900, 256, 'near');
       expect(stateStore.reads, 'the front stayed in memory').to.equal(0);
-      drain(store, 3100, 256);
+      removeAndVerify(store, 3100, 256);
       expect(stateStore.reads, 'the rest is read back one page at a time').to.be.within(10, 16);
       const near = before.filter(([key]) => key.startsWith(textToHex('near')));
       const rest = storeFromRows(near);
-      drain(rest, 900, 256, 'near');
+      removeAndVerify(rest, 900, 256, 'near');
       expect(comparableRows(store)).to.deep.equal(comparableRows(rest));
     });
 
     it('reads back only the unconsumed part of a message page', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 240, 256);
+      appendMessages(store, 1, 240, 256);
       stateStore.checkpoint(store);
-      drain(store, 200, 256);
+      removeAndVerify(store, 200, 256);
       stateStore.checkpoint(store);
       store.evictBodies(0);
-      drain(store, 1, 256);
+      removeAndVerify(store, 1, 256);
       expect(store.resident).to.be.within(39 * 256, 40 * 256);
-      drain(store, 39, 256);
+      removeAndVerify(store, 39, 256);
     });
 
     it('never evicts a body that is not yet in the state store', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 500, 256);
+      appendMessages(store, 1, 500, 256);
       const { resident } = store;
       store.evictBodies(0);
       expect(store.resident, 'not yet in a checkpoint').to.equal(resident);
@@ -51,17 +55,17 @@ describe('message store paging', () => {
       store.evictBodies(0);
       expect(store.resident, 'written but not flushed').to.equal(resident);
       stateStore.flush(store);
-      fill(store, 501, 501, 256);
+      appendMessages(store, 501, 501, 256);
       store.evictBodies(0);
       expect(store.resident, 'the page of the new message').to.be.within(256, 65_536);
-      drain(store, 501, 256);
+      removeAndVerify(store, 501, 256);
     });
 
     it("produces the same rows regardless of eviction and of the store's history", () => {
       const { stateStore, open, store } = createMessageStore();
-      fill(store, 1, 1000, 256);
-      drain(store, 300, 256);
-      fill(store, 1, 10, 5, 'a');
+      appendMessages(store, 1, 1000, 256);
+      removeAndVerify(store, 300, 256);
+      appendMessages(store, 1, 10, 5, 'a');
       stateStore.checkpoint(store);
       const rows = comparableRows(store);
       store.evictBodies(50_000);
@@ -70,14 +74,14 @@ describe('message store paging', () => {
       stateStore.restore(loaded);
       expect(comparableRows(loaded)).to.deep.equal(rows);
       const expectedStore = new MessageStore();
-      fill(expectedStore, 1, 10, 5, 'a');
-      fill(expectedStore, 301, 1000, 256);
+      appendMessages(expectedStore, 1, 10, 5, 'a');
+      appendMessages(expectedStore, 301, 1000, 256);
       expect(comparableRows(expectedStore)).to.deep.equal(rows);
     });
 
     it('throws if a page in the state store is missing or inconsistent', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 3, 10);
+      appendMessages(store, 1, 3, 10);
       stateStore.checkpoint(store);
       store.evictBodies(0);
       const [key = ''] = stateStore.rows.keys();
@@ -88,7 +92,7 @@ describe('message store paging', () => {
       };
       const otherPage = (count: number, bytes: number): Buffer => {
         const { stateStore: another, store: source } = createMessageStore();
-        fill(source, 1, count, bytes);
+        appendMessages(source, 1, count, bytes);
         another.checkpoint(source);
         return [...another.rows.values()][0] as Buffer;
       };
@@ -107,31 +111,31 @@ describe('message store paging', () => {
       );
       expect(() => [...store.rows()]).to.throw('neither in memory');
       stateStore.rows.set(key, row);
-      drain(store, 3, 10);
+      removeAndVerify(store, 3, 10);
     });
   });
 
   describe('after a restart', () => {
     it('starts with nothing dirty, and loads bodies on demand', () => {
       const { stateStore, open, store } = createMessageStore();
-      fill(store, 1, 1000, 256);
+      appendMessages(store, 1, 1000, 256);
       stateStore.checkpoint(store);
       const loaded = open();
       stateStore.restore(loaded);
       expect([loaded.size, loaded.getOrCreate('jobs').bytes, loaded.dirtyBytes]).to.deep.equal([1000, 256_000, 0]);
       expect([loaded.resident, stateStore.reads]).to.deep.equal([0, 0]);
-      drain(loaded, 250, 256);
+      removeAndVerify(loaded, 250, 256);
       expect(stateStore.reads, 'the first page').to.equal(1);
-      drain(loaded, 750, 256);
+      removeAndVerify(loaded, 750, 256);
       expect(stateStore.checkpoint(loaded), 'all four pages are deleted').to.equal(4);
       expect(stateStore.rows.size).to.equal(0);
     });
 
     it('does not restore deleted messages', () => {
       const { stateStore, open, store } = createMessageStore();
-      fill(store, 1, 1000, 256);
+      appendMessages(store, 1, 1000, 256);
       stateStore.checkpoint(store);
-      drain(store, 300, 256);
+      removeAndVerify(store, 300, 256);
       for (let id = 400; id < 500; id += 3) store.getOrCreate('jobs').remove(id);
       stateStore.checkpoint(store);
       const loaded = open();
@@ -144,16 +148,16 @@ describe('message store paging', () => {
       expect(loaded.getOrCreate('jobs').findBody(403)).to.equal(undefined);
       expect(comparableRows(loaded)).to.deep.equal(comparableRows(store));
       expect(stateStore.checkpoint(loaded)).to.equal(0);
-      drain(loaded, loaded.size, 256);
+      removeAndVerify(loaded, loaded.size, 256);
       stateStore.checkpoint(loaded);
       expect(stateStore.rows.size).to.equal(0);
     });
 
     it('rejects malformed rows', () => {
       const { stateStore, open, store } = createMessageStore();
-      fill(store, 1, 20, 8);
+      appendMessages(store, 1, 20, 8);
       stateStore.checkpoint(store);
-      drain(store, 1, 8);
+      removeAndVerify(store, 1, 8);
       stateStore.checkpoint(store);
       const [[first, bodies], [second, states]] = [...stateStore.rows].sort() as [[string, Buffer], [string, Buffer]];
       const load = (...rows: [string, Buffer][]) => {
@@ -176,27 +180,27 @@ describe('message store paging', () => {
 
     it('continues appending after the last restored message', () => {
       const { stateStore, open, store } = createMessageStore();
-      fill(store, 1, 10, 256);
+      appendMessages(store, 1, 10, 256);
       stateStore.checkpoint(store);
       const loaded = open();
       stateStore.restore(loaded);
-      fill(loaded, 11, 20, 256);
+      appendMessages(loaded, 11, 20, 256);
       expect(stateStore.checkpoint(loaded), 'all messages in one row').to.equal(1);
       expect(stateStore.rows.size).to.equal(1);
-      drain(loaded, 20, 256);
+      removeAndVerify(loaded, 20, 256);
     });
 
     it('does not rewrite the bodies of a large restored page on append', () => {
       const { stateStore, open, store } = createMessageStore();
-      fill(store, 1, 100, 256);
+      appendMessages(store, 1, 100, 256);
       stateStore.checkpoint(store);
       const loaded = open();
       stateStore.restore(loaded);
-      fill(loaded, 101, 101, 256);
+      appendMessages(loaded, 101, 101, 256);
       const bytes = stateStore.bytesWritten;
       expect(stateStore.checkpoint(loaded)).to.equal(1);
       expect(stateStore.bytesWritten - bytes).to.be.within(256, 300);
-      drain(loaded, 101, 256);
+      removeAndVerify(loaded, 101, 256);
     });
   });
 
@@ -204,7 +208,7 @@ describe('message store paging', () => {
     /** Creates a store in which each queue has 4,000 messages of 256 bytes, with all bodies evicted. */
     function storeWithEvictedBodies(...queues: string[]) {
       const { stateStore, store } = createMessageStore();
-      for (const queue of queues) fill(store, 1, 4000, 256, queue);
+      for (const queue of queues) appendMessages(store, 1, 4000, 256, queue);
       stateStore.checkpoint(store);
       store.evictBodies(0);
       return { stateStore, store };
@@ -215,19 +219,19 @@ describe('message store paging', () => {
       let missed = 0;
       for (let iteration = 0; iteration < 35; iteration++) {
         const { reads } = stateStore;
-        drain(store, iteration === 0 ? 1 : 100, 256);
+        removeAndVerify(store, iteration === 0 ? 1 : 100, 256);
         missed += stateStore.reads - reads;
         store.prefetch(1 << 20);
       }
       expect(missed, 'only the first read misses').to.equal(1);
       expect(store.resident, 'only the remaining messages are in memory').to.be.within(100_000, 300_000);
-      drain(store, 1, 256, 'idle');
+      removeAndVerify(store, 1, 256, 'idle');
       expect(stateStore.reads, 'the idle queue was not prefetched').to.equal(17);
     });
 
     it('loads nothing for a queue that has been fully consumed', () => {
       const { stateStore, store } = storeWithEvictedBodies('jobs');
-      drain(store, 4000, 256);
+      removeAndVerify(store, 4000, 256);
       const { reads } = stateStore;
       store.prefetch(1 << 20);
       expect(stateStore.reads).to.equal(reads);
@@ -238,7 +242,7 @@ describe('message store paging', () => {
       const { stateStore, store } = storeWithEvictedBodies('jobs');
       store.prefetch(1 << 20);
       expect(stateStore.reads).to.equal(0);
-      drain(store, 300, 256);
+      removeAndVerify(store, 300, 256);
       const { reads } = stateStore;
       store.prefetch(3200);
       expect(stateStore.reads - reads, 'one page').to.equal(1);
@@ -254,10 +258,10 @@ describe('message store paging', () => {
 
     it('prefetches for every queue that is being consumed', () => {
       const { stateStore, store } = storeWithEvictedBodies('a', 'b', 'c');
-      for (const queue of ['a', 'b', 'c']) drain(store, 50, 256, queue);
+      for (const queue of ['a', 'b', 'c']) removeAndVerify(store, 50, 256, queue);
       store.prefetch(200_000);
       const { reads } = stateStore;
-      for (const queue of ['a', 'b', 'c']) drain(store, 50, 256, queue);
+      for (const queue of ['a', 'b', 'c']) removeAndVerify(store, 50, 256, queue);
       expect(stateStore.reads - reads).to.equal(0);
     });
   });

@@ -46,47 +46,47 @@ type ModelQueues = Map<string, ModelMessage[]>;
 
 const QUEUE_NAMES = ['jobs', 'a', 'jobs-2'];
 
-const queue = fc.constantFrom(...QUEUE_NAMES);
-const length = fc.oneof(
+const anyQueueName = fc.constantFrom(...QUEUE_NAMES);
+const anyBodyLength = fc.oneof(
   { weight: 20, arbitrary: fc.nat(40) },
   { weight: 3, arbitrary: fc.constantFrom(300, 9000, 30_000) },
   { weight: 1, arbitrary: fc.constantFrom(65_536, 80_000) },
 );
 const anyBodyLengths = fc.oneof(
-  { weight: 4, arbitrary: fc.array(length, { minLength: 1, maxLength: 12 }) },
+  { weight: 4, arbitrary: fc.array(anyBodyLength, { minLength: 1, maxLength: 12 }) },
   { weight: 1, arbitrary: fc.integer({ min: 100, max: 600 }).map((count) => new Array<number>(count).fill(3)) },
 );
-const bytes = fc.constantFrom(0, 1, 500, 20_000, 100_000, 1 << 30);
+const anyByteLimit = fc.constantFrom(0, 1, 500, 20_000, 100_000, 1 << 30);
 const anySteps = fc.array(
   fc.oneof(
     {
       weight: 8,
       arbitrary: fc
-        .tuple(queue, anyBodyLengths, fc.constantFrom(0, 0, 0, 1, 5, 1000, 2 ** 33))
+        .tuple(anyQueueName, anyBodyLengths, fc.constantFrom(0, 0, 0, 1, 5, 1000, 2 ** 33))
         .map(([to, of, skip]): StoreStep => ({ do: 'append', queue: to, anyBodyLengths: of, skip })),
     },
     {
       weight: 6,
       arbitrary: fc
-        .tuple(queue, fc.oneof(fc.integer({ min: 1, max: 10 }), fc.constantFrom(200, 1000)))
+        .tuple(anyQueueName, fc.oneof(fc.integer({ min: 1, max: 10 }), fc.constantFrom(200, 1000)))
         .map(([from, count]): StoreStep => ({ do: 'shift', queue: from, count })),
     },
     {
       weight: 5,
       arbitrary: fc
-        .tuple(queue, fc.array(fc.nat(2000), { maxLength: 30 }))
+        .tuple(anyQueueName, fc.array(fc.nat(2000), { maxLength: 30 }))
         .map(([from, which]): StoreStep => ({ do: 'remove', queue: from, which })),
     },
     {
       weight: 5,
       arbitrary: fc
-        .tuple(queue, fc.oneof(fc.integer({ min: 1, max: 10 }), fc.constant(300)))
+        .tuple(anyQueueName, fc.oneof(fc.integer({ min: 1, max: 10 }), fc.constant(300)))
         .map(([from, count]): StoreStep => ({ do: 'lend', queue: from, count })),
     },
     {
       weight: 4,
       arbitrary: fc
-        .tuple(queue, fc.array(fc.nat(2000), { maxLength: 30 }))
+        .tuple(anyQueueName, fc.array(fc.nat(2000), { maxLength: 30 }))
         .map(([to, which]): StoreStep => ({ do: 'requeue', queue: to, which })),
     },
     { weight: 5, arbitrary: fc.constant<StoreStep>({ do: 'cut' }) },
@@ -96,8 +96,8 @@ const anySteps = fc.array(
         .tuple(fc.constantFrom(0, 1, 100, 2000, 50_000), fc.boolean())
         .map(([of, to_end]): StoreStep => ({ do: 'write', bytes: of, to_end })),
     },
-    { weight: 4, arbitrary: bytes.map((to): StoreStep => ({ do: 'shrink', bytes: to })) },
-    { weight: 4, arbitrary: bytes.map((of): StoreStep => ({ do: 'prefetch', bytes: of })) },
+    { weight: 4, arbitrary: anyByteLimit.map((to): StoreStep => ({ do: 'shrink', bytes: to })) },
+    { weight: 4, arbitrary: anyByteLimit.map((of): StoreStep => ({ do: 'prefetch', bytes: of })) },
     { weight: 1, arbitrary: fc.constant<StoreStep>({ do: 'restart' }) },
   ),
   { maxLength: 60, size: 'max' },
@@ -125,7 +125,7 @@ class StoreAndModel {
         for (let i = 0; i < step.count; i++) this.#removeFirstReady(step.queue);
         break;
       case 'remove':
-        for (const which of step.which) this.#remove(step.queue, which);
+        for (const which of step.which) this.#removeMessage(step.queue, which);
         break;
       case 'lend':
         for (let i = 0; i < step.count; i++) this.#reserve(step.queue);
@@ -228,7 +228,7 @@ class StoreAndModel {
     }
   }
 
-  #remove(name: string, which: number): void {
+  #removeMessage(name: string, which: number): void {
     const list = this.#modelQueue(name);
     const backlog = this.store.getOrCreate(name);
     const at = list.length === 0 ? 0 : which % list.length;

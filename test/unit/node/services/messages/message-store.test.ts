@@ -3,7 +3,12 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import { comparableRows } from '../../../../support/services/fake-message-state-store.js';
-import { bodyOf, createMessageStore, drain, fill } from '../../../../support/services/message-store-helpers.js';
+import {
+  appendMessages,
+  bodyOf,
+  createMessageStore,
+  removeAndVerify,
+} from '../../../../support/services/message-store-helpers.js';
 
 describe('message store', () => {
   describe('in memory', () => {
@@ -26,13 +31,13 @@ describe('message store', () => {
 
     it('never modifies a body that it has returned', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 10, 100);
+      appendMessages(store, 1, 10, 100);
       const body = store.getOrCreate('jobs').firstReady()?.body;
-      drain(store, 10, 100);
-      fill(store, 11, 2000, 100);
+      removeAndVerify(store, 10, 100);
+      appendMessages(store, 11, 2000, 100);
       stateStore.checkpoint(store);
       store.evictBodies(0);
-      fill(store, 2001, 4000, 100);
+      appendMessages(store, 2001, 4000, 100);
       expect(body?.equals(bodyOf(1, 100))).to.equal(true);
     });
 
@@ -64,20 +69,20 @@ describe('message store', () => {
 
     it('frees memory when messages are removed from any position', () => {
       const { store } = createMessageStore();
-      fill(store, 1, 10_000, 256);
+      appendMessages(store, 1, 10_000, 256);
       const full = store.resident;
       expect(full).to.be.within(2_560_000, 2_700_000);
       for (let id = 2000; id <= 6999; id++) store.getOrCreate('jobs').remove(id);
       expect(store.resident).to.be.at.most(full / 2 + 2 * 65_536);
-      drain(store, 5000, 256);
+      removeAndVerify(store, 5000, 256);
       expect(store.resident).to.be.at.most(65_536);
     });
 
     it('uses bounded memory for empty queues, regardless of their number', () => {
       const { store } = createMessageStore();
       for (let i = 0; i < 5000; i++) {
-        fill(store, 1, 20, 256, `q${i}`);
-        drain(store, 20, 256, `q${i}`);
+        appendMessages(store, 1, 20, 256, `q${i}`);
+        removeAndVerify(store, 20, 256, `q${i}`);
       }
       expect([store.nonEmptyQueueCount, store.size, store.bytes]).to.deep.equal([0, 0, 0]);
       expect(store.resident + store.indexed, 'some buffers are kept for reuse').to.be.at.most(300 * 10_000);
@@ -103,21 +108,21 @@ describe('message store', () => {
   describe('in a checkpoint', () => {
     it('writes nothing for a message that was added and removed since the last checkpoint', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 1000, 100);
-      drain(store, 1000, 100);
+      appendMessages(store, 1, 1000, 100);
+      removeAndVerify(store, 1000, 100);
       expect(store.dirtyBytes).to.equal(0);
       expect(stateStore.checkpoint(store)).to.equal(0);
     });
 
     it('writes each change since the last checkpoint exactly once', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 1000, 100);
+      appendMessages(store, 1, 1000, 100);
       expect(store.dirtyBytes).to.be.within(100_000, 200_000);
       expect(stateStore.checkpoint(store), 'pages of 256 messages').to.equal(4);
       expect(store.dirtyBytes).to.equal(0);
       expect(stateStore.checkpoint(store)).to.equal(0);
-      fill(store, 1001, 1003, 100);
-      drain(store, 5, 100);
+      appendMessages(store, 1001, 1003, 100);
+      removeAndVerify(store, 5, 100);
       const bytes = stateStore.bytesWritten;
       expect(stateStore.checkpoint(store), 'three added, five removed').to.equal(2);
       expect(stateStore.bytesWritten - bytes, 'only the changes are written').to.be.within(300, 500);
@@ -126,7 +131,7 @@ describe('message store', () => {
 
     it('does not rewrite a body when a message in the same page is removed', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 10_000, 100);
+      appendMessages(store, 1, 10_000, 100);
       stateStore.checkpoint(store);
       const bytes = stateStore.bytesWritten;
       for (let id = 1; id <= 10_000; id += 2) {
@@ -140,7 +145,7 @@ describe('message store', () => {
 
     it("rewrites a nearly empty page, so that one remaining message does not pin the page's space", () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 256, 200);
+      appendMessages(store, 1, 256, 200);
       stateStore.checkpoint(store);
       for (let id = 1; id <= 256; id++) if (id !== 100) store.getOrCreate('jobs').remove(id);
       stateStore.checkpoint(store);
@@ -152,24 +157,24 @@ describe('message store', () => {
 
     it('omits the bodies of removed messages from a page that still has other messages', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 256, 200);
+      appendMessages(store, 1, 256, 200);
       for (let id = 1; id <= 256; id++) if (id % 8 !== 0) store.getOrCreate('jobs').remove(id);
       expect(stateStore.checkpoint(store)).to.equal(1);
       expect(stateStore.bytesWritten).to.be.within(32 * 200, 32 * 200 + 400);
-      fill(store, 257, 257, 200);
+      appendMessages(store, 257, 257, 200);
       expect(stateStore.checkpoint(store)).to.equal(1);
       expect(comparableRows(stateStore.loadStore())).to.deep.equal(comparableRows(store));
     });
 
     it('writes only row deletions for a page whose messages were all removed', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 512, 100);
-      drain(store, 10, 100);
+      appendMessages(store, 1, 512, 100);
+      removeAndVerify(store, 10, 100);
       stateStore.checkpoint(store);
-      drain(store, 10, 100);
+      removeAndVerify(store, 10, 100);
       stateStore.checkpoint(store);
       expect(stateStore.rows.size, 'bodies and states of the first page, bodies of the second').to.equal(3);
-      drain(store, 492, 100);
+      removeAndVerify(store, 492, 100);
       const bytes = stateStore.bytesWritten;
       expect(stateStore.checkpoint(store, 1), 'in slices of one row').to.equal(3);
       expect(stateStore.bytesWritten - bytes).to.equal(0);
@@ -180,24 +185,24 @@ describe('message store', () => {
     it('merges slowly arriving messages into pages, with bounded rewriting', () => {
       const { stateStore, store } = createMessageStore();
       for (let id = 1; id <= 1000; id++) {
-        fill(store, id, id, 256);
+        appendMessages(store, id, id, 256);
         const bytes = stateStore.bytesWritten;
         expect(stateStore.checkpoint(store)).to.equal(1);
         expect(stateStore.bytesWritten - bytes).to.be.at.most(20_000);
         store.evictBodies(0);
       }
       expect(stateStore.rows.size, 'pages').to.be.at.most(20);
-      drain(store, 1000, 256);
+      removeAndVerify(store, 1000, 256);
     });
 
     it("writes the messages as of the checkpoint's start, even if they are removed before being written", () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 100, 1000);
+      appendMessages(store, 1, 100, 1000);
       const rowsAtStart = comparableRows(store);
       store.beginCheckpoint();
       expect(stateStore.writeSlice(store, 20_000)).to.equal(false);
-      drain(store, 100, 1000);
-      fill(store, 101, 102, 10);
+      removeAndVerify(store, 100, 1000);
+      appendMessages(store, 101, 102, 10);
       while (!stateStore.writeSlice(store, 20_000));
       stateStore.flush(store);
       expect(comparableRows(stateStore.loadStore())).to.deep.equal(rowsAtStart);
@@ -208,16 +213,16 @@ describe('message store', () => {
     it('writes the messages of a queue that was emptied and dropped after the checkpoint started', () => {
       const { stateStore, store } = createMessageStore();
       const fillAndDrain = (queue: string) => {
-        fill(store, 1, 3, 100, queue);
-        drain(store, 3, 100, queue);
+        appendMessages(store, 1, 3, 100, queue);
+        removeAndVerify(store, 3, 100, queue);
       };
-      fill(store, 1, 3, 100);
+      appendMessages(store, 1, 3, 100);
       const rowsAtStart = comparableRows(store);
       store.beginCheckpoint();
-      drain(store, 3, 100);
+      removeAndVerify(store, 3, 100);
       for (let i = 0; i < 1000; i++) fillAndDrain(`q${i}`);
       expect(store.find('jobs')).to.equal(undefined);
-      fill(store, 4, 5, 100);
+      appendMessages(store, 4, 5, 100);
       while (!stateStore.writeSlice(store, 100));
       stateStore.flush(store);
       expect(comparableRows(stateStore.loadStore())).to.deep.equal(rowsAtStart);
@@ -228,7 +233,7 @@ describe('message store', () => {
 
     it("writes the removals as of the checkpoint's start, even if more messages are removed later", () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 1000, 100);
+      appendMessages(store, 1, 1000, 100);
       stateStore.checkpoint(store);
       for (let id = 1; id <= 1000; id += 2) store.getOrCreate('jobs').remove(id);
       const rowsAtStart = comparableRows(store);
@@ -244,9 +249,9 @@ describe('message store', () => {
 
     it('uses little memory for removed pages that the next checkpoint has yet to delete', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 20_000, 100);
+      appendMessages(store, 1, 20_000, 100);
       stateStore.checkpoint(store);
-      drain(store, 20_000, 100);
+      removeAndVerify(store, 20_000, 100);
       expect(store.resident + store.indexed).to.be.at.most(2 * 65_536);
       expect(stateStore.checkpoint(store), 'one row per page').to.equal(Math.ceil(20_000 / 256));
       expect(stateStore.rows.size).to.equal(0);
@@ -254,7 +259,7 @@ describe('message store', () => {
 
     it('pauses writing when the output slice reaches its byte limit, and resumes at the same position', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 20_000, 100);
+      appendMessages(store, 1, 20_000, 100);
       stateStore.checkpoint(store);
       for (let id = 100; id <= 20_000; id += 200) store.getOrCreate('jobs').remove(id);
       store.beginCheckpoint();
@@ -273,7 +278,7 @@ describe('message store', () => {
 
     it('allows only one checkpoint at a time', () => {
       const { stateStore, store } = createMessageStore();
-      fill(store, 1, 10, 100);
+      appendMessages(store, 1, 10, 100);
       store.beginCheckpoint();
       expect(() => store.beginCheckpoint()).to.throw('before the previous one was flushed');
       expect(() => store.onFlushed()).to.throw('before all its rows were read');

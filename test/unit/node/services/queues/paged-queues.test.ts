@@ -66,9 +66,9 @@ class ReadCountingStore extends RowStore {
 }
 
 class TestShard {
-  readonly disk = new ReadCountingStore();
+  readonly stateStore = new ReadCountingStore();
   readonly #limits: QueueLimits;
-  tables = this.disk.newTables();
+  tables = this.stateStore.newTables();
   replica: TestReplica;
   #lastSequence = 0;
 
@@ -122,7 +122,7 @@ class TestShard {
   }
 
   /** Returns the results of reads that cover the data written by `fill`. */
-  readAll(): unknown {
+  querySampleData(): unknown {
     const { replica } = this;
     return [
       replica.query('queue.recall', [7], 'jobs'),
@@ -140,15 +140,15 @@ class TestShard {
 
   /** Writes a checkpoint and reloads the shard from it. Returns the number of bytes that loading read. */
   restart(): number {
-    const { disk, replica } = this;
-    disk.checkpoint(this.tables);
-    disk.bytesRead = 0;
-    this.tables = disk.newTables();
+    const { stateStore, replica } = this;
+    stateStore.checkpoint(this.tables);
+    stateStore.bytesRead = 0;
+    this.tables = stateStore.newTables();
     const machine = createShardMachine('s0', this.tables, { queue: this.#limits });
-    disk.load(this.tables);
+    stateStore.load(this.tables);
     machine.onRestored(replica.time);
     this.replica = Object.assign(new TestReplica(machine), { index: replica.index, time: replica.time });
-    return disk.bytesRead;
+    return stateStore.bytesRead;
   }
 
   /** Returns [events missed, events returned] for a listener that starts at the first job event. */
@@ -162,12 +162,12 @@ describe('queue data in the state store', () => {
   it('stores no row counts or derived rows before the v4 rules, and rebuilds the indexes at startup', () => {
     const shard = new TestShard();
     shard.fillPagedTables();
-    const before = shard.readAll();
+    const before = shard.querySampleData();
     shard.restart();
-    expect(shard.readAll()).to.deep.equal(before);
+    expect(shard.querySampleData()).to.deep.equal(before);
     expect(shard.tables.version).to.equal(4);
     const ofQueues = (keys: Buffer[]) => keys.map(String).filter((key) => key.startsWith('queues.'));
-    const stored = [...shard.disk.rowsAfter('s0', EMPTY_KEY)].map(({ key }) => key);
+    const stored = [...shard.stateStore.rowsAfter('s0', EMPTY_KEY)].map(({ key }) => key);
     expect(ofQueues(stored)).to.deep.equal(ofQueues([...shard.tables.rows()].map(([key]) => key)));
   });
 
@@ -176,10 +176,10 @@ describe('queue data in the state store', () => {
     shard.fillPagedTables();
     expect(shard.restart()).to.be.above(450_000);
     expect(shard.tables.dirtyBytes).to.equal(0);
-    const before = shard.switchToRulesV4().readAll();
+    const before = shard.switchToRulesV4().querySampleData();
     expect(shard.tables.dirtyBytes).to.be.above(50_000);
     expect(shard.restart()).to.be.below(30_000);
-    expect(shard.readAll()).to.deep.equal(before);
+    expect(shard.querySampleData()).to.deep.equal(before);
   });
 
   it('counts job results and schedule bodies as dirty bytes by their size', () => {
@@ -196,9 +196,9 @@ describe('queue data in the state store', () => {
     shard.fillPagedTables();
     shard.restart();
     shard.finishJobs(1, 1, 'plain');
-    shard.disk.reads = 0;
+    shard.stateStore.reads = 0;
     shard.finishJobs(1, 50, 'plain');
-    expect(shard.disk.reads).to.equal(0);
+    expect(shard.stateStore.reads).to.equal(0);
   });
 
   it('evicts all job events above the byte limit in one log entry before the v4 rules', () => {
@@ -269,17 +269,17 @@ describe('queue data in the state store', () => {
         const group = model[name];
         const join = (id: number, isNew: boolean) => {
           state.groups.join('q', name, id, isNew);
-          group.join(id);
+          group.addMessage(id);
         };
         const leave = (id: number | undefined, isGone: boolean) => {
-          if (id !== undefined) expect(state.groups.leave('q', id, isGone)).to.equal(group.leave(id, isGone));
+          if (id !== undefined) expect(state.groups.leave('q', id, isGone)).to.equal(group.removeMessage(id, isGone));
         };
         const actions = {
           join: () => join(++last, true),
           next: () => leave(group.activeId, true),
-          die: () => leave(count % 2 === 0 ? group.activeId : group.waiting.at(-1), false),
-          remove: () => leave(group.waiting[(7 * count) % group.waiting.length] ?? group.dead[0], true),
-          redrive: () => group.dead.length > 0 && join(group.dead.pop() as number, false),
+          die: () => leave(count % 2 === 0 ? group.activeId : group.waitingIds.at(-1), false),
+          remove: () => leave(group.waitingIds[(7 * count) % group.waitingIds.length] ?? group.deadLetterIds[0], true),
+          redrive: () => group.deadLetterIds.length > 0 && join(group.deadLetterIds.pop() as number, false),
         };
         if (kind === 'switch') state.rules.advance(RULES_V4_POSITION);
         else if (kind === 'cut') disk.checkpoint(state.tables, actions.next);
@@ -296,19 +296,19 @@ describe('queue data in the state store', () => {
 
 class MessageGroupModel {
   activeId: number | undefined;
-  waiting: number[] = [];
-  dead: number[] = [];
+  waitingIds: number[] = [];
+  deadLetterIds: number[] = [];
 
-  join(id: number): void {
+  addMessage(id: number): void {
     if (this.activeId === undefined) this.activeId = id;
-    else this.waiting = [...this.waiting, id].sort((a, b) => a - b);
+    else this.waitingIds = [...this.waitingIds, id].sort((a, b) => a - b);
   }
 
-  leave(id: number, isGone: boolean): number | undefined {
-    this.waiting = this.waiting.filter((other) => other !== id);
-    this.dead = isGone ? this.dead.filter((other) => other !== id) : [...this.dead, id];
+  removeMessage(id: number, isGone: boolean): number | undefined {
+    this.waitingIds = this.waitingIds.filter((other) => other !== id);
+    this.deadLetterIds = isGone ? this.deadLetterIds.filter((other) => other !== id) : [...this.deadLetterIds, id];
     if (id !== this.activeId) return undefined;
-    this.activeId = this.waiting.shift();
+    this.activeId = this.waitingIds.shift();
     return this.activeId;
   }
 }

@@ -83,9 +83,9 @@ describe('queues of a shard under random operations', () => {
       if (body.length > limits.body_bytes_max) return 'TOO_BIG';
       if (this.messages.length >= limits.messages_max) return 'QUEUE_FULL';
       if (this.bytes + body.length > limits.bytes_max) return 'QUEUE_FULL';
-      if (others.sum(({ messages }) => messages.length) >= 2 * limits.messages_max) return 'QUEUE_FULL';
-      if (others.sum(({ bytes }) => bytes) + body.length > 2 * limits.bytes_max) return 'QUEUE_FULL';
-      if (this.isUnused && others.isFull) return 'QUEUE_LIMIT';
+      if (others.sumOverQueues(({ messages }) => messages.length) >= 2 * limits.messages_max) return 'QUEUE_FULL';
+      if (others.sumOverQueues(({ bytes }) => bytes) + body.length > 2 * limits.bytes_max) return 'QUEUE_FULL';
+      if (this.isUnused && others.isAtQueueLimit) return 'QUEUE_LIMIT';
       const id = this.nextId++;
       for (let first = this.waiters.shift(); first !== undefined; first = this.waiters.shift()) {
         if (hasRoom(first.session)) {
@@ -103,8 +103,8 @@ describe('queues of a shard under random operations', () => {
       if (first !== undefined) return [first.id, first.body];
       if (wait_ms === 0) return null;
       if (this.waiters.length >= limits.waiters_max) return 'WAIT_LIMIT';
-      if (others.sum(({ waiters }) => waiters.length) >= 2 * limits.waiters_max) return 'WAIT_LIMIT';
-      if (this.isUnused && others.isFull) return 'QUEUE_LIMIT';
+      if (others.sumOverQueues(({ waiters }) => waiters.length) >= 2 * limits.waiters_max) return 'WAIT_LIMIT';
+      if (this.isUnused && others.isAtQueueLimit) return 'QUEUE_LIMIT';
       this.waiters.push({ session: of, sequence, deadline: time + wait_ms });
       return 'PENDING';
     }
@@ -128,25 +128,25 @@ describe('queues of a shard under random operations', () => {
       return this.queueByName.get(name || 'default') as QueueModel;
     }
 
-    get all(): QueueModel[] {
+    get queues(): QueueModel[] {
       return [...this.queueByName.values()];
     }
 
-    sum(value: (model: QueueModel) => number): number {
-      return this.all.reduce((sum, model) => sum + value(model), 0);
+    sumOverQueues(value: (model: QueueModel) => number): number {
+      return this.queues.reduce((sum, model) => sum + value(model), 0);
     }
 
-    get count(): number {
-      return this.sum(({ isUnused }) => (isUnused ? 0 : 1));
+    get usedQueueCount(): number {
+      return this.sumOverQueues(({ isUnused }) => (isUnused ? 0 : 1));
     }
 
-    get isFull(): boolean {
-      return this.count >= limits.queues_max;
+    get isAtQueueLimit(): boolean {
+      return this.usedQueueCount >= limits.queues_max;
     }
 
     /** Removes the matching waiters from all queues, and returns them sorted by deadline, then by arrival. */
     removeWaiters(shouldRemove: (waiter: Waiter) => boolean): Waiter[] {
-      const removed = this.all.flatMap((model) => model.removeWaiters(shouldRemove));
+      const removed = this.queues.flatMap((model) => model.removeWaiters(shouldRemove));
       return removed.sort((a, b) => a.deadline - b.deadline || a.sequence - b.sequence);
     }
   }
@@ -177,7 +177,7 @@ describe('queues of a shard under random operations', () => {
     }
 
     /** Returns a new shard restored from the rows of this shard. */
-    restart(): RealShard {
+    restoredCopy(): RealShard {
       const other = new RealShard();
       for (const [key, value] of this.#tables.rows()) other.#tables.loadRow(key, value);
       other.service.onRestored(0);
@@ -240,7 +240,7 @@ describe('queues of a shard under random operations', () => {
               break;
             }
             case 'abandon': {
-              const waiter = models.all.flatMap(({ waiters }) => waiters)[step.which];
+              const waiter = models.queues.flatMap(({ waiters }) => waiters)[step.which];
               if (waiter === undefined) {
                 shard.service.cancelWaits([{ session: 1, sequence: 100_000 + index }]);
               } else {
@@ -260,7 +260,7 @@ describe('queues of a shard under random operations', () => {
               shard.service.onSessionsEnded([step.session], at, effects);
               break;
             case 'restart':
-              shard = shard.restart();
+              shard = shard.restoredCopy();
               break;
             case 'end of turn':
               shard.messages.prefetch(1000);
@@ -275,14 +275,14 @@ describe('queues of a shard under random operations', () => {
           expect(real).to.deep.equal(expected);
           for (const waiter of real) recordDelivery((waiter as unknown[])[1]);
           const { queues, queue_messages, queue_bytes, queue_waiters } = shard.service.resourceUsage();
-          expect(queues?.held).to.equal(models.count);
-          expect(queue_messages?.held).to.equal(models.sum(({ messages }) => messages.length));
-          expect(queue_bytes?.held).to.equal(models.sum(({ bytes }) => bytes));
-          expect(queue_waiters?.held).to.equal(models.sum(({ waiters }) => waiters.length));
+          expect(queues?.held).to.equal(models.usedQueueCount);
+          expect(queue_messages?.held).to.equal(models.sumOverQueues(({ messages }) => messages.length));
+          expect(queue_bytes?.held).to.equal(models.sumOverQueues(({ bytes }) => bytes));
+          expect(queue_waiters?.held).to.equal(models.sumOverQueues(({ waiters }) => waiters.length));
           expect(shard.service.deadline()).to.equal(
             Math.min(
               Number.POSITIVE_INFINITY,
-              ...models.all.flatMap(({ waiters }) => waiters.map((waiter) => waiter.deadline)),
+              ...models.queues.flatMap(({ waiters }) => waiters.map((waiter) => waiter.deadline)),
             ),
           );
         });

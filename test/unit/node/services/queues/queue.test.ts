@@ -48,7 +48,9 @@ function decodeDequeued(outcome: Outcome | undefined): unknown {
 }
 
 /** Returns the waiting commands that an entry completed, as [session, sequence number, response]. */
-function settled(applied: { settled: readonly { session: number; lane: number; outcome: Outcome }[] }): unknown[] {
+function settledResponses(applied: {
+  settled: readonly { session: number; lane: number; outcome: Outcome }[];
+}): unknown[] {
   return applied.settled.map(({ session, lane, outcome }) => [session, lane, decodeDequeued(outcome)]);
 }
 
@@ -140,10 +142,10 @@ describe('queue state machine', () => {
     expect(dequeue(SESSION_A, 500).outcome).to.equal(PENDING);
     const first = enqueue(SESSION_A, 'a');
     expect(responseOf(first.outcome)).to.equal(1);
-    expect(settled(first)).to.deep.equal([[SESSION_B, 1, [1, 'a']]]);
+    expect(settledResponses(first)).to.deep.equal([[SESSION_B, 1, [1, 'a']]]);
     expect(size()).to.equal(0);
-    expect(settled(enqueue(SESSION_A, 'b'))).to.deep.equal([[SESSION_A, 1, [2, 'b']]]);
-    expect(settled(enqueue(SESSION_A, 'c'))).to.deep.equal([]);
+    expect(settledResponses(enqueue(SESSION_A, 'b'))).to.deep.equal([[SESSION_A, 1, [2, 'b']]]);
+    expect(settledResponses(enqueue(SESSION_A, 'c'))).to.deep.equal([]);
     expect(size()).to.equal(1);
   });
 
@@ -160,15 +162,15 @@ describe('queue state machine', () => {
     dequeue(SESSION_B, 100);
     dequeue(SESSION_A, 100);
     expect(replica.machine.deadline()).to.equal(10_100);
-    expect(settled(replica.advance(99))).to.deep.equal([]);
-    expect(settled(replica.advance(1))).to.deep.equal([
+    expect(settledResponses(replica.advance(99))).to.deep.equal([]);
+    expect(settledResponses(replica.advance(1))).to.deep.equal([
       [SESSION_B, 1, null],
       [SESSION_A, 2, null],
     ]);
     expect(replica.machine.deadline()).to.equal(10_300);
     replica.time += 1000;
     const late = enqueue(SESSION_B, 'a');
-    expect(settled(late), 'timeouts are processed before the command').to.deep.equal([[SESSION_A, 1, null]]);
+    expect(settledResponses(late), 'timeouts are processed before the command').to.deep.equal([[SESSION_A, 1, null]]);
     expect(replica.machine.deadline()).to.equal(Number.POSITIVE_INFINITY);
     expect(decodeDequeued(dequeue(SESSION_A).outcome), 'the message stays').to.deep.equal([1, 'a']);
   });
@@ -188,7 +190,7 @@ describe('queue state machine', () => {
     const { replica, dequeue, enqueue } = createShard();
     dequeue(SESSION_B, 1000);
     expect(replica.execute(SESSION_B, 1, 'queue.dequeue', [1000])).to.equal('PENDING');
-    expect(settled(enqueue(SESSION_A, 'a'))).to.deep.equal([[SESSION_B, 1, [1, 'a']]]);
+    expect(settledResponses(enqueue(SESSION_A, 'a'))).to.deep.equal([[SESSION_B, 1, [1, 'a']]]);
   });
 
   it('removes a cancelled dequeue, and delivers the next message to the next waiter', () => {
@@ -197,8 +199,8 @@ describe('queue state machine', () => {
     dequeue(SESSION_B, 1000);
     const cancelled = replica.run(SESSION_A, 1, 'lane.void', []);
     expect(responseOf(cancelled.outcome)).to.equal('VOID');
-    expect(settled(cancelled), 'the response already reports the cancellation').to.deep.equal([]);
-    expect(settled(enqueue(SESSION_A, 'a'))).to.deep.equal([[SESSION_B, 1, [1, 'a']]]);
+    expect(settledResponses(cancelled), 'the response already reports the cancellation').to.deep.equal([]);
+    expect(settledResponses(enqueue(SESSION_A, 'a'))).to.deep.equal([[SESSION_B, 1, [1, 'a']]]);
     expect(responseOf(replica.run(SESSION_A, 1, 'lane.void', []).outcome), 'repeated').to.equal('VOID');
     expect(responseOf(replica.run(SESSION_A, 1, 'queue.dequeue', [1000]).outcome), 'a delayed duplicate').to.equal(
       'VOID',
@@ -251,8 +253,8 @@ describe('multiple queues in a shard', () => {
     expect(decodeDequeued(dequeue(SESSION_B, 0, 'default').outcome)).to.deep.equal([1, 'b']);
     expect(dequeue(SESSION_B, 1000).outcome).to.equal(PENDING);
     expect(dequeue(SESSION_B, 1000, 'mail').outcome).to.equal(PENDING);
-    expect(settled(enqueue(SESSION_A, 'c', 'jobs'))).to.deep.equal([]);
-    expect(settled(enqueue(SESSION_A, 'd', 'mail'))).to.deep.equal([[SESSION_B, 3, [1, 'd']]]);
+    expect(settledResponses(enqueue(SESSION_A, 'c', 'jobs'))).to.deep.equal([]);
+    expect(settledResponses(enqueue(SESSION_A, 'd', 'mail'))).to.deep.equal([[SESSION_B, 3, [1, 'd']]]);
     expect(decodeDequeued(dequeue(SESSION_B, 0, 'jobs').outcome)).to.deep.equal([1, 'a']);
   });
 
@@ -297,7 +299,9 @@ describe('multiple queues in a shard', () => {
     expect(decodeDequeued(dequeue(SESSION_B, 0, 'c').outcome), 'a non-waiting dequeue creates no queue').to.equal(null);
     expect(size('c')).to.equal(0);
     expect(responseOf(enqueue(SESSION_A, 2, 'a').outcome), 'queue a already exists').to.equal(2);
-    expect(settled(enqueue(SESSION_A, 1, 'b')), 'queue b already exists').to.deep.equal([[SESSION_B, 1, [1, 1]]]);
+    expect(settledResponses(enqueue(SESSION_A, 1, 'b')), 'queue b already exists').to.deep.equal([
+      [SESSION_B, 1, [1, 1]],
+    ]);
     expect(responseOf(enqueue(SESSION_A, 1, 'c').outcome)).to.equal(1);
     expect(responseOf(enqueue(SESSION_A, 2, 'b').outcome)).to.equal('QUEUE_LIMIT');
     dequeue(SESSION_A, 0, 'c');

@@ -20,16 +20,16 @@ import {
 
 const anyU32 = arbitraryInteger(2 ** 32 - 1);
 const anyU53 = arbitraryInteger(2 ** 53 - 1);
-const bytes = fc.uint8Array({ maxLength: 300 }).map((array) => Buffer.from(array));
+const anyBuffer = fc.uint8Array({ maxLength: 300 }).map((array) => Buffer.from(array));
 const anyName = fc.oneof(arbitraryText(LIMITS.name_length_max), fc.constant('x'.repeat(256)));
 const anyListOf = <T>(item: fc.Arbitrary<T>) => fc.array(item, { maxLength: 20 });
 
 const anyQueueArgument = fc.oneof(
-  fc.tuple(anyListOf(fc.tuple(bytes, anyU53, arbitraryMostlyU32, anyName, anyU53)), anyU53),
+  fc.tuple(anyListOf(fc.tuple(anyBuffer, anyU53, arbitraryMostlyU32, anyName, anyU53)), anyU53),
   fc.tuple(arbitraryMostlyU32, arbitraryMostlyU32, arbitraryMostlyU32, fc.boolean()),
   fc.tuple(
     anyListOf(fc.tuple(anyU53, arbitraryMostlyU32)),
-    anyListOf(fc.tuple(anyName, bytes, anyU53, arbitraryMostlyU32)),
+    anyListOf(fc.tuple(anyName, anyBuffer, anyU53, arbitraryMostlyU32)),
   ),
 );
 

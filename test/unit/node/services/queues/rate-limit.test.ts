@@ -10,15 +10,15 @@ class LimiterFixture {
   readonly rateLimiter = new RateLimiter(new Tables());
   readonly deliveryTimes: number[] = [];
   time = 5003;
-  readonly #rules: number;
+  readonly #rulesVersion: number;
 
   constructor(rate: number, rules = RULES_V4) {
-    this.#rules = rules;
+    this.#rulesVersion = rules;
     this.setRate(rate);
   }
 
   setRate(rate: number): void {
-    this.rateLimiter.set('q', rate, this.time, this.#rules);
+    this.rateLimiter.set('q', rate, this.time, this.#rulesVersion);
   }
 
   /**
@@ -31,7 +31,7 @@ class LimiterFixture {
       while (this.rateLimiter.shiftUnthrottled(this.time) !== undefined);
       const free = this.rateLimiter.allowedDeliveries('q', this.time);
       for (let i = 0; i < free; i++) {
-        this.rateLimiter.recordDelivery('q', this.time, this.#rules);
+        this.rateLimiter.recordDelivery('q', this.time, this.#rulesVersion);
         this.deliveryTimes.push(this.time);
       }
       // A throttled worker is woken only at the rate limiter's deadline.

@@ -14,21 +14,21 @@ import {
   WorkQueueModel,
 } from '../../../../support/services/work-queue-model.js';
 
-const pick = fc.nat(30);
-const session = fc.constantFrom(11, 12, 13);
-const queue = fc.constantFrom('jobs', 'jobs', 'jobs', 'done');
+const anyPickIndex = fc.nat(30);
+const anySessionId = fc.constantFrom(11, 12, 13);
+const anyQueueName = fc.constantFrom('jobs', 'jobs', 'jobs', 'done');
 const oneOfNumbers = (...numbers: number[]) => fc.constantFrom(...numbers);
-const ms = oneOfNumbers(0, 0, 0, 10, 100, 1000);
+const anyDuration_ms = oneOfNumbers(0, 0, 0, 10, 100, 1000);
 const anyStep = fc.oneof(
   {
     weight: 6,
     arbitrary: fc.record({
       do: fc.constant('produce' as const),
-      queue,
+      queue: anyQueueName,
       count: oneOfNumbers(1, 1, 3, 40),
       priority: oneOfNumbers(4, 4, 4, 0, 5, 9),
-      delay: ms,
-      expire: ms,
+      delay: anyDuration_ms,
+      expire: anyDuration_ms,
       every: oneOfNumbers(0, 0, 0, 0, 0, 500),
       name: fc.constantFrom('', '', 'a', 'b'),
     }),
@@ -37,11 +37,11 @@ const anyStep = fc.oneof(
     weight: 7,
     arbitrary: fc.record({
       do: fc.constant('ask' as const),
-      queue,
-      session,
+      queue: anyQueueName,
+      session: anySessionId,
       form: fc.constantFrom('work' as const, 'work' as const, 'work' as const, 'takeAll' as const, 'take' as const),
       most: oneOfNumbers(1, 2, 20),
-      wait: ms,
+      wait: anyDuration_ms,
       visibility: oneOfNumbers(50, 500, 30_000),
     }),
   },
@@ -57,20 +57,24 @@ const anyStep = fc.oneof(
         'extend' as const,
         'reject' as const,
       ),
-      session,
-      pick,
+      session: anySessionId,
+      pick: anyPickIndex,
       delay: fc.option(oneOfNumbers(0, 100), { freq: 2 }),
     }),
   },
   {
     weight: 2,
-    arbitrary: fc.record({ do: fc.constantFrom('redrive' as const, 'purge' as const, 'remove' as const), queue, pick }),
+    arbitrary: fc.record({
+      do: fc.constantFrom('redrive' as const, 'purge' as const, 'remove' as const),
+      queue: anyQueueName,
+      pick: anyPickIndex,
+    }),
   },
   {
     weight: 2,
     arbitrary: fc.record({
       do: fc.constant('limit' as const),
-      queue,
+      queue: anyQueueName,
       most: oneOfNumbers(0, 2, 1_000_000),
       failures: oneOfNumbers(2, 5),
     }),
@@ -79,8 +83,11 @@ const anyStep = fc.oneof(
     weight: 5,
     arbitrary: fc.record({ do: fc.constant('pass' as const), ms: oneOfNumbers(1, 50, 400, 2000, 40_000) }),
   },
-  { weight: 3, arbitrary: fc.record({ do: fc.constantFrom('confirm' as const, 'cancel' as const), pick }) },
-  { weight: 1, arbitrary: fc.record({ do: fc.constant('end' as const), session }) },
+  {
+    weight: 3,
+    arbitrary: fc.record({ do: fc.constantFrom('confirm' as const, 'cancel' as const), pick: anyPickIndex }),
+  },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant('end' as const), session: anySessionId }) },
   { weight: 2, arbitrary: fc.record({ do: fc.constant('cut' as const) }) },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('stop' as const), ms: oneOfNumbers(300, 100_000) }) },
 );
@@ -92,7 +99,7 @@ const anyWorkerDeathStep: fc.Arbitrary<QueueStep> = fc.oneof(
     weight: 3,
     arbitrary: fc.record({
       do: fc.constant('produce' as const),
-      queue,
+      queue: anyQueueName,
       count: oneOfNumbers(1, 3),
       priority: oneOfNumbers(4, 9),
       delay: oneOfNumbers(0),
@@ -105,8 +112,8 @@ const anyWorkerDeathStep: fc.Arbitrary<QueueStep> = fc.oneof(
     weight: 6,
     arbitrary: fc.record({
       do: fc.constant('ask' as const),
-      queue,
-      session,
+      queue: anyQueueName,
+      session: anySessionId,
       form: fc.constant('work' as const),
       most: oneOfNumbers(1, 2, 20),
       wait: oneOfNumbers(0, 100_000),
@@ -117,13 +124,13 @@ const anyWorkerDeathStep: fc.Arbitrary<QueueStep> = fc.oneof(
     weight: 3,
     arbitrary: fc.record({
       do: fc.constantFrom('ack' as const, 'ack' as const, 'nack' as const, 'extend' as const),
-      session,
-      pick,
+      session: anySessionId,
+      pick: anyPickIndex,
       delay: oneOfNumbers(0),
     }),
   },
-  { weight: 3, arbitrary: fc.record({ do: fc.constant('end' as const), session }) },
-  { weight: 2, arbitrary: fc.record({ do: fc.constant('confirm' as const), pick }) },
+  { weight: 3, arbitrary: fc.record({ do: fc.constant('end' as const), session: anySessionId }) },
+  { weight: 2, arbitrary: fc.record({ do: fc.constant('confirm' as const), pick: anyPickIndex }) },
   {
     weight: 3,
     arbitrary: fc.record({ do: fc.constant('pass' as const), ms: oneOfNumbers(400, 1000, 1000, 30_000) }),
@@ -135,7 +142,7 @@ const anyWorkerDeathStep: fc.Arbitrary<QueueStep> = fc.oneof(
 const BOOTSTRAP_TIME_MS = 1_700_000_000_000;
 
 /** Runs each step on a shard, on a replica restored from the shard's last checkpoint, and on the model. */
-class ModelHarness {
+class ShardAndModel {
   readonly model = new WorkQueueModel();
   readonly #tables = new StrictTables();
   readonly #replica = new TestReplica(createShardMachine('s0', this.#tables));
@@ -198,7 +205,7 @@ class ModelHarness {
         break;
       case 'limit':
         this.#runCommand(11, 'queue.set', [current.most, current.failures, null, null, null], current.queue, () => {
-          model.limits.set(current.queue, current);
+          model.limitsByQueue.set(current.queue, current);
           model.serveWaiters(current.queue);
           return [current.most, current.failures, 30_000, 300_000, false];
         });
@@ -260,7 +267,7 @@ class ModelHarness {
   }
 
   /** Asserts that the restored replica has the same rows as the original shard. */
-  compareReplicas(): void {
+  expectReplicasMatch(): void {
     if (this.#restoredReplica !== undefined)
       expect(this.#restoredReplica.machine.fingerprint()).to.equal(this.#replica.machine.fingerprint());
   }
@@ -274,12 +281,19 @@ class ModelHarness {
     );
   }
 
-  #consume({ queue: name, session: sessionId, form, most, wait, visibility }: Extract<QueueStep, { do: 'ask' }>): void {
+  #consume({
+    queue: name,
+    session: sessionId,
+    form,
+    most,
+    wait,
+    visibility: visibility_ms,
+  }: Extract<QueueStep, { do: 'ask' }>): void {
     const { model } = this;
     const lane = (this.#lastSequenceBySession.get(sessionId) ?? 0) + 1;
     const expected = () => {
       const origin = { queue: name, session: sessionId, lane };
-      const request = { form, most: form === 'take' ? 1 : most, visibility, deadline: model.time + wait };
+      const request = { form, maxCount: form === 'take' ? 1 : most, visibility_ms, deadline: model.time + wait };
       const ask: ConsumeRequest = { ...origin, ...request, waited: false, delivered: [] };
       const given = model.deliver(ask);
       if (given !== undefined) return given;
@@ -288,7 +302,7 @@ class ModelHarness {
       return 'PENDING';
     };
     if (form === 'take') this.#runCommand(sessionId, 'queue.take', [wait], name, expected);
-    else this.#runCommand(sessionId, 'queue.consume', [most, wait, visibility, form === 'takeAll'], name, expected);
+    else this.#runCommand(sessionId, 'queue.consume', [most, wait, visibility_ms, form === 'takeAll'], name, expected);
   }
 
   /** Sends a worker's ack, nack, extend or reject for a receipt, which can be stale. */
@@ -346,7 +360,7 @@ class ModelHarness {
           [id, delivery, delay, false],
           name,
           nacked((job) => {
-            model.clearSuspicion(job);
+            model.clearPoisonSuspicion(job);
             model.fail(job, delay);
           }),
         );
@@ -358,7 +372,7 @@ class ModelHarness {
           [id, delivery, delay, true],
           name,
           nacked((job) => {
-            model.clearSuspicion(job);
+            model.clearPoisonSuspicion(job);
             model.requeueWithoutExpiry(job, delay ?? 0);
           }),
         );
@@ -419,7 +433,7 @@ class ModelHarness {
       expect(responseOf(applied.outcome)).to.equal('VOID');
       this.#checkSettledWaiters(applied);
     }
-    model.settled = [];
+    model.settledWaiters = [];
   }
 
   #endSession(sessionId: number): void {
@@ -459,7 +473,7 @@ class ModelHarness {
       );
       this.#checkSettledWaiters(applied);
     }
-    model.settled = [];
+    model.settledWaiters = [];
   }
 
   #applyEntry(entry: Buffer): void {
@@ -468,7 +482,7 @@ class ModelHarness {
       this.#restoredReplica.time = this.#replica.time;
       this.#checkSettledWaiters(this.#restoredReplica.apply(entry));
     }
-    this.model.settled = [];
+    this.model.settledWaiters = [];
   }
 
   #checkSettledWaiters({ settled }: ApplyResult): void {
@@ -477,7 +491,7 @@ class ModelHarness {
       lane,
       withoutBodies(responseOf(outcome)),
     ]);
-    expect(response).to.deep.equal(this.model.settled);
+    expect(response).to.deep.equal(this.model.settledWaiters);
   }
 
   #recordReceipts(name: string, response: unknown): void {
@@ -486,7 +500,7 @@ class ModelHarness {
   }
 
   #restoreFromCheckpoint(): void {
-    this.compareReplicas();
+    this.expectReplicasMatch();
     const cut = this.#tables.beginCheckpoint();
     while (cut.next(1000) !== null);
     cut.onFlushed();
@@ -532,12 +546,12 @@ describe('work queue state machine', () => {
       fc.property(fc.array(anyStep, { maxLength: 120, size: 'max' }), (steps) => {
         // Run under the rules of earlier releases, under the current rules, and with a switch halfway.
         for (const switchAt of [-1, 0, steps.length >> 1]) {
-          const harness = new ModelHarness();
+          const harness = new ShardAndModel();
           for (const [i, current] of steps.entries()) {
             if (i === switchAt) harness.enableTimestamps();
             harness.applyStep(current);
           }
-          harness.compareReplicas();
+          harness.expectReplicasMatch();
         }
       }),
       { numRuns: 20, examples: [[SESSION_ID_REUSE_STEPS], [PURGE_THEN_DELIVER_STEPS]] },
@@ -547,10 +561,10 @@ describe('work queue state machine', () => {
   it('matches a reference model when workers die frequently and leave possible poison messages', () => {
     fc.assert(
       fc.property(fc.array(anyWorkerDeathStep, { maxLength: 120, size: 'max' }), (steps) => {
-        const harness = new ModelHarness();
+        const harness = new ShardAndModel();
         harness.enableTimestamps();
         for (const current of steps) harness.applyStep(current);
-        harness.compareReplicas();
+        harness.expectReplicasMatch();
       }),
       { numRuns: 20 },
     );

@@ -21,7 +21,7 @@ describe('semaphore service', () => {
     client.run('sem.acquire', [owner, 'pool', permits, wait]);
   const release = (client: LockSession, permits: number, owner = 1): CommandHandle =>
     client.run('sem.release', [owner, 'pool', permits]);
-  const findSemaphore = (): unknown => group.c.query('sem.find', ['pool']);
+  const findSemaphore = (): unknown => group.replica.query('sem.find', ['pool']);
 
   it('grants permits while enough are free, and lists their holders', () => {
     expect(acquire(a, 2).status).to.deep.equal([3, 1, 2]);
@@ -179,7 +179,7 @@ describe('semaphore service', () => {
             lockGroup.expire(client);
             parties[party] = lockGroup.openSession();
           }
-          const [limit, free, holders, waiting] = lockGroup.c.query('sem.find', ['pool']) as [
+          const [limit, free, holders, waiting] = lockGroup.replica.query('sem.find', ['pool']) as [
             number,
             number,
             number[][],

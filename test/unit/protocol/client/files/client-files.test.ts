@@ -116,12 +116,12 @@ describe('client file storage', () => {
   });
 
   it('uploads to another node if a node is out of space', async () => {
-    files.rejectWith.set('n1', 'NO_SPACE');
+    files.chunkWriteErrorByNode.set('n1', 'NO_SPACE');
     await put('a', pseudoRandomBytes(12 * CHUNK_BYTES));
     expect(new Set(files.chunkWrites.map(([node]) => node))).to.deep.equal(new Set(['n2']));
     // The first chunks were already in flight when the node rejected the upload.
     expect(files.rejectedCount).to.be.at.most(8);
-    for (const { id } of fake.nodes) files.rejectWith.set(id, 'NO_SPACE');
+    for (const { id } of fake.nodes) files.chunkWriteErrorByNode.set(id, 'NO_SPACE');
     expect(await errorOf(cluster.files.put('a', pseudoRandomBytes(50_000)))).to.include({
       code: 'NO_SPACE',
       definite: true,
@@ -136,10 +136,10 @@ describe('client file storage', () => {
   });
 
   it('waits while too few nodes can store chunks', async () => {
-    for (const { id } of fake.nodes) files.rejectWith.set(id, 'TOO_FEW_COPIES');
+    for (const { id } of fake.nodes) files.chunkWriteErrorByNode.set(id, 'TOO_FEW_COPIES');
     const stored = cluster.files.put('a', pseudoRandomBytes(50_000));
     await env.pass(3000);
-    files.rejectWith.clear();
+    files.chunkWriteErrorByNode.clear();
     expect(await env.result(stored)).to.include({ version: 1 });
   });
 
@@ -171,7 +171,7 @@ describe('client file storage', () => {
   });
 
   it('cancels an upload immediately, even during retry backoff', async () => {
-    for (const { id } of fake.nodes) files.rejectWith.set(id, 'TOO_FEW_COPIES');
+    for (const { id } of fake.nodes) files.chunkWriteErrorByNode.set(id, 'TOO_FEW_COPIES');
     for (let ms = 2000; ms < 3000; ms += 200) {
       const aborter = new AbortController();
       const stored = errorOf(cluster.files.put('a', pseudoRandomBytes(50_000), { signal: aborter.signal }));
@@ -196,7 +196,7 @@ describe('client file storage', () => {
     it(`fails ${method} with CLOSED when the client closes, even during retry backoff`, async () => {
       await put('a', pseudoRandomBytes(100));
       for (const disk of files.disks.values()) disk.clear();
-      for (const { id } of fake.nodes) files.rejectWith.set(id, 'TOO_FEW_COPIES');
+      for (const { id } of fake.nodes) files.chunkWriteErrorByNode.set(id, 'TOO_FEW_COPIES');
       const failed = errorOf(
         method === 'get' ? buffer(cluster.files.get('a')) : cluster.files[method]('b', pseudoRandomBytes(50_000)),
       );
@@ -375,7 +375,7 @@ describe('client file storage', () => {
       const stored = await env.result(append('line', { onProgress: (item: FileProgress) => updates.push(item) }));
       const all = Buffer.concat([pseudoRandomBytes(100_000), Buffer.from('line')]);
       expect(stored).to.include({ version: 2, size: 100_004, sha256: sha256Hex(all) });
-      expect([files.chunkWrites.length - sent, files.appended]).to.deep.equal([0, ['line']]);
+      expect([files.chunkWrites.length - sent, files.appendedData]).to.deep.equal([0, ['line']]);
       expect(updates).to.deep.equal([{ bytes: 4, total: 4 }]);
     });
 
@@ -384,7 +384,7 @@ describe('client file storage', () => {
       await env.result(Promise.all(lines.map((line) => append(line))));
       expect(String(await read('log'))).to.equal(lines.join(''));
       // No append had to be resent.
-      expect(files.appended).to.deep.equal(lines);
+      expect(files.appendedData).to.deep.equal(lines);
     });
 
     it('keeps the data that another client appended concurrently', async () => {

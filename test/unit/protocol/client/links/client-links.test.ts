@@ -59,7 +59,7 @@ describe('client connections to nodes', () => {
     it('keeps working after the first node that it reached is removed', async () => {
       backends = ['n2', 'n3'];
       const removedNode = fake.node('n1');
-      for (const node of fake.nodes) Object.assign(node, { map: 9, reportedMembers: ['n2', 'n3'] });
+      for (const node of fake.nodes) Object.assign(node, { mapVersion: 9, reportedMembers: ['n2', 'n3'] });
       for (const connection of removedNode.connections) connection.destroy();
       for (const name of ['c', 's0']) fake.elect(name, 'n2');
       expect(await env.result(cluster.queue().enqueue(1, { timeout_ms: 60_000 }))).to.equal(1);
@@ -153,7 +153,7 @@ describe('client connections to nodes', () => {
     fake.name = 'fake#1';
     const down: string[] = [];
     cluster.observe((event) => event.kind === 'down' && down.push(event.node));
-    for (const node of fake.nodes) node.map = 1;
+    for (const node of fake.nodes) node.mapVersion = 1;
     fake.elect('s0', 'n2');
     await env.result(cluster.queue().enqueue('first'));
     await env.pass(5000);
@@ -172,7 +172,7 @@ describe('client connections to nodes', () => {
     cluster = await env.result(connect({ nodes: fake.addresses, env }));
     await env.pass(10);
     fake.name = 'fake#1';
-    for (const node of fake.nodes) node.map = 1;
+    for (const node of fake.nodes) node.mapVersion = 1;
     fake.elect('s0', 'n2');
     await env.pass(10);
     for (const node of fake.nodes.slice(2)) {

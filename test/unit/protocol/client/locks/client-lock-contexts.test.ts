@@ -54,7 +54,7 @@ describe('client locks of one owner', () => {
       await env.result(cluster.lock('z').acquire());
       if (reacquired !== undefined) await env.result(reacquired.release());
       await env.result(context.acquire('a'));
-      expect(service.births).to.deep.equal([0, 0, 17, 17, 0, 0]);
+      expect(service.birthArguments).to.deep.equal([0, 0, 17, 17, 0, 0]);
     });
   });
 

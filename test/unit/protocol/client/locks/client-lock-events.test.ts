@@ -20,7 +20,7 @@ describe('client lock events', () => {
   let events: LockNews[];
 
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
-  const pollCount = () => fake.groups.c.executed.filter(([name]) => name === 'lock.news').length;
+  const pollCount = () => fake.groups.c.executedCommands.filter(([name]) => name === 'lock.news').length;
   const acquire = (name: string): Promise<Lock> => env.result(cluster.lock(name).acquire());
 
   beforeEach(async () => {
@@ -169,7 +169,7 @@ describe('client lock events', () => {
     await env.pass(100);
     service.injectEvent('held_too_long', 'k');
     await env.until(() => lock?.state === 'lost');
-    await env.until(() => service.executed.at(-1)?.[0] === 'lock.release');
+    await env.until(() => service.executedCommands.at(-1)?.[0] === 'lock.release');
   });
 
   it("fails an acquire with LOCK_LOST if the lock's revocation event arrives before the grant response", async () => {
@@ -192,7 +192,9 @@ describe('client lock events', () => {
     await env.until(() => service.holdCount('j') === 0);
     // Shared holders have the same token, so the grant may be newer than the revocation. The client must therefore
     // release the lock.
-    await env.until(() => service.executed.some(([name, , lockName]) => name === 'lock.release' && lockName === 'k'));
+    await env.until(() =>
+      service.executedCommands.some(([name, , lockName]) => name === 'lock.release' && lockName === 'k'),
+    );
     expect(context.held.map(({ name }) => name)).to.deep.equal(['other']);
   });
 

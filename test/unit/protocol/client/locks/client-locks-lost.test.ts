@@ -32,7 +32,7 @@ describe('client lock loss', () => {
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
   const LOCK_LOST_ERROR = { code: 'LOCK_LOST', definite: true };
   /** Lists the lock operations that ran, in order, with their lock names. */
-  const lockOperations = () => service.executed.map(([name, , lockName]) => `${name} ${String(lockName)}`);
+  const lockOperations = () => service.executedCommands.map(([name, , lockName]) => `${name} ${String(lockName)}`);
 
   beforeEach(async () => {
     env = new FakeEnv(29);

@@ -30,7 +30,7 @@ const ALLOWED_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
 class LockStressRun {
   readonly env: FakeEnv;
   readonly coordinationGroup: MachineGroup;
-  readonly fake: FakeCluster;
+  readonly fakeCluster: FakeCluster;
   readonly clients: Cluster[] = [];
   /** The locks that workers currently rely on, by lock name. */
   readonly #holdersByName = new Map<string, Set<Lock>>();
@@ -42,7 +42,7 @@ class LockStressRun {
   constructor(seed: number) {
     this.env = new FakeEnv(seed);
     this.coordinationGroup = new MachineGroup(this.env.scheduler);
-    this.fake = new FakeCluster(this.env, 3, this.coordinationGroup);
+    this.fakeCluster = new FakeCluster(this.env, 3, this.coordinationGroup);
   }
 
   randomBelow(limit: number): number {
@@ -173,13 +173,13 @@ class LockStressRun {
   /** Repeatedly drops connections and changes the leader while any worker is running. */
   injectFaults(): void {
     if (this.activeWorkers === 0) return;
-    const node = this.fake.nodes[this.randomBelow(3)];
+    const node = this.fakeCluster.nodes[this.randomBelow(3)];
     switch (this.randomBelow(5)) {
       case 0:
         node?.resetConnections();
         break;
       case 1: {
-        const leader = this.fake.node(this.coordinationGroup.leader || 'n1');
+        const leader = this.fakeCluster.node(this.coordinationGroup.leader || 'n1');
         leader.dropsResponses = true;
         this.env.scheduler.after(10, () => {
           leader.dropsResponses = false;
@@ -188,7 +188,7 @@ class LockStressRun {
         break;
       }
       case 2:
-        if (node !== undefined) this.fake.elect('c', node.id);
+        if (node !== undefined) this.fakeCluster.elect('c', node.id);
         break;
       default:
     }
@@ -200,15 +200,15 @@ describe('client locks on the real state machine', () => {
   for (let seed = 1; seed <= 12; seed++)
     it(`enforces mutual exclusion under faults, and leaves no lock held (seed ${seed})`, async () => {
       const run = new LockStressRun(seed);
-      const { env, fake, coordinationGroup } = run;
-      for (let i = 0; i < 2; i++) run.clients.push(await env.result(connect({ nodes: fake.addresses, env })));
+      const { env, fakeCluster, coordinationGroup } = run;
+      for (let i = 0; i < 2; i++) run.clients.push(await env.result(connect({ nodes: fakeCluster.addresses, env })));
       const workers = run.clients.flatMap((client) =>
         Array.from({ length: WORKERS_PER_CLIENT }, () => run.runWorker(client)),
       );
       run.injectFaults();
       await env.result(Promise.all(workers));
-      for (const node of fake.nodes) node.dropsResponses = false;
-      fake.elect('c', 'n2');
+      for (const node of fakeCluster.nodes) node.dropsResponses = false;
+      fakeCluster.elect('c', 'n2');
       // The locks must be gone well before a session could expire and release them.
       await env.until(() => (coordinationGroup.read('lock.list', ['*', 0, 100]) as unknown[]).length === 0, 5000);
       expect(coordinationGroup.read('lock.waits', [100])).to.deep.equal([]);
@@ -220,7 +220,7 @@ describe('client locks on the real state machine', () => {
 
   it('never overlaps two `withLock` callbacks of one process', async () => {
     const run = new LockStressRun(99);
-    const cluster = await run.env.result(connect({ nodes: run.fake.addresses, env: run.env }));
+    const cluster = await run.env.result(connect({ nodes: run.fakeCluster.addresses, env: run.env }));
     const withLock = () =>
       cluster.withLock('k', async (lock) => {
         run.recordHolder(lock);

@@ -20,32 +20,32 @@ describe('client locks', () => {
       const { env, service, cluster, failure } = clients();
       await env.result(cluster.lock('k').acquire());
       expect(await failure(cluster.lock('k').acquire({ wait_ms: 0 }))).to.include({ code: 'WOULD_BLOCK' });
-      const owners = service.executed.map(([, owner]) => owner);
+      const owners = service.executedCommands.map(([, owner]) => owner);
       expect(new Set(owners).size).to.equal(owners.length);
     });
 
     it('waits for `wait_ms` in addition to the call timeout, and then fails with LOCK_TIMEOUT', async () => {
-      const { env, cluster, other, failure } = clients();
+      const { env, cluster, otherClient, failure } = clients();
       const lock = await env.result(cluster.lock('k').acquire());
       const before = env.scheduler.now();
-      expect(await failure(other.lock('k').acquire({ wait_ms: 7000, timeout_ms: 500 }))).to.include({
+      expect(await failure(otherClient.lock('k').acquire({ wait_ms: 7000, timeout_ms: 500 }))).to.include({
         code: 'LOCK_TIMEOUT',
       });
       expect(env.scheduler.now() - before).to.be.within(7000, 7100);
-      const next = other.lock('k').acquire({ wait_ms: 7000, timeout_ms: 500 });
+      const next = otherClient.lock('k').acquire({ wait_ms: 7000, timeout_ms: 500 });
       await env.pass(6000);
       await env.result(lock.release());
       expect((await env.result(next)).token).to.be.above(lock.token);
     });
 
     it('rejects invalid options without sending a request', async () => {
-      const { service, cluster, other, failure } = clients();
+      const { service, cluster, otherClient, failure } = clients();
       const invalidOptions = [{ mode: 'y' as 'x' }, { wait_ms: -1 }, { hold_ms: 2 ** 32 }, { note: 'x'.repeat(256) }];
       for (const options of invalidOptions)
         expect(await failure(cluster.lock('k').acquire(options))).to.include({ code: 'INVALID', definite: true });
-      const context = other.lockContext();
+      const context = otherClient.lockContext();
       expect(await failure(cluster.lock('k').acquire({ context }))).to.include({ code: 'INVALID' });
-      expect(service.executed).to.deep.equal([]);
+      expect(service.executedCommands).to.deep.equal([]);
     });
   });
 
@@ -57,7 +57,7 @@ describe('client locks', () => {
     });
 
     it('releases a lock that was granted before the cancellation', async () => {
-      const { env, fake, service, cluster, other, failure } = clients();
+      const { env, fake, service, cluster, otherClient, failure } = clients();
       await env.result(cluster.lock('warm').acquire());
       fake.node('n1').dropsResponses = true;
       const call = failure(cluster.lock('k').acquire({ signal: controller.signal }));
@@ -67,7 +67,7 @@ describe('client locks', () => {
       fake.node('n1').dropsResponses = false;
       fake.node('n1').resetConnections();
       await env.until(() => service.holdCount('k') === 0);
-      expect(await env.result(other.lock('k').acquire({ wait_ms: 0 }))).to.include({ state: 'held' });
+      expect(await env.result(otherClient.lock('k').acquire({ wait_ms: 0 }))).to.include({ state: 'held' });
     });
 
     it('releases a lock whose grant response did not arrive before the timeout', async () => {
@@ -82,8 +82,8 @@ describe('client locks', () => {
     });
 
     it('leaves the wait queue if it is still waiting', async () => {
-      const { env, service, cluster, other, failure } = clients();
-      const lock = await env.result(other.lock('k').acquire());
+      const { env, service, cluster, otherClient, failure } = clients();
+      const lock = await env.result(otherClient.lock('k').acquire());
       const call = failure(cluster.lock('k').acquire({ signal: controller.signal }));
       await env.until(() => service.waiterCount === 1);
       await env.pass(20);
@@ -95,8 +95,8 @@ describe('client locks', () => {
     });
 
     it('releases all locks of a multi-lock request that was granted just as it was cancelled', async () => {
-      const { env, service, cluster, other, failure } = clients();
-      const lock = await env.result(other.lock('b').acquire());
+      const { env, service, cluster, otherClient, failure } = clients();
+      const lock = await env.result(otherClient.lock('b').acquire());
       const call = failure(cluster.lockContext().acquire(['a', 'b', 'c'], { signal: controller.signal }));
       await env.until(() => service.waiterCount === 1);
       await env.pass(20);
@@ -134,8 +134,8 @@ describe('client locks', () => {
     });
 
     it('grants the lock to the next waiter', async () => {
-      const { env, service, other } = clients();
-      const next = other.lock('k').acquire();
+      const { env, service, otherClient } = clients();
+      const next = otherClient.lock('k').acquire();
       await env.until(() => service.waiterCount === 1);
       await env.result(lock.release());
       expect(lock.state).to.equal('released');

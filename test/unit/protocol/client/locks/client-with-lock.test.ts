@@ -8,7 +8,7 @@ describe('withLock', () => {
   const clients = useLockClients();
 
   it('never overlaps callbacks for the same lock, within one client or across clients', async () => {
-    const { env, service, cluster, other } = clients();
+    const { env, service, cluster, otherClient } = clients();
     let active = 0;
     let maxActive = 0;
     const callback = async (lock: Lock) => {
@@ -21,7 +21,7 @@ describe('withLock', () => {
       return lock.token;
     };
     const tokens = await env.result(
-      Promise.all(Array.from({ length: 20 }, (_, i) => (i % 3 === 0 ? other : cluster).withLock('k', callback))),
+      Promise.all(Array.from({ length: 20 }, (_, i) => (i % 3 === 0 ? otherClient : cluster).withLock('k', callback))),
     );
     expect(maxActive).to.equal(1);
     expect(new Set(tokens).size).to.equal(20);
@@ -53,8 +53,8 @@ describe('withLock', () => {
   });
 
   it('does not run the callback if the lock cannot be acquired', async () => {
-    const { env, cluster, other, failure } = clients();
-    const lock = await env.result(other.lock('k').acquire());
+    const { env, cluster, otherClient, failure } = clients();
+    const lock = await env.result(otherClient.lock('k').acquire());
     let ran = false;
     const call = cluster.withLock(
       'k',

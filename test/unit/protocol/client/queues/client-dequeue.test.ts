@@ -23,8 +23,8 @@ describe('client dequeue', () => {
 
   const queueLength = () => fake.groups.s0.queue('').messages.length;
   const unconfirmedCount = () =>
-    [...fake.groups.s0.lanes.values()].reduce((sum, lane) => sum + lane.unconfirmedDeliveries.size, 0);
-  const runCount = (name: string) => fake.groups.s0.executed.filter(([operation]) => operation === name).length;
+    [...fake.groups.s0.laneBySession.values()].reduce((sum, lane) => sum + lane.unconfirmedDeliveries.size, 0);
+  const runCount = (name: string) => fake.groups.s0.executedCommands.filter(([operation]) => operation === name).length;
 
   it('returns the message to the queue if the call is cancelled after the shard has reserved it', async () => {
     const controller = new AbortController();

@@ -22,7 +22,8 @@ describe('client batching of enqueues in the same tick', () => {
   const enqueue = (value: unknown) => cluster.queue().enqueue(value);
   const enqueueAll = (...values: unknown[]) => Promise.all(values.map(enqueue));
   /** Lists the queue commands that ran, excluding the library's internal commands. */
-  const queueCommands = () => fake.groups.s0.executed.map(([name]) => name).filter((name) => name.startsWith('queue.'));
+  const queueCommands = () =>
+    fake.groups.s0.executedCommands.map(([name]) => name).filter((name) => name.startsWith('queue.'));
 
   it('sends one command, and returns the IDs in call order', async () => {
     expect(await env.result(enqueueAll('a', 'b', 'c'))).to.deep.equal([1, 2, 3]);
@@ -50,13 +51,13 @@ describe('client batching of enqueues in the same tick', () => {
   it('falls back to single enqueues if the whole batch does not fit or the nodes do not support batches', async () => {
     for (const code of ['QUEUE_FULL', 'UNKNOWN_COMMAND']) {
       fake.groups.s0.workQueues.produceErrorCode = code;
-      fake.groups.s0.executed.length = 0;
+      fake.groups.s0.executedCommands.length = 0;
       await env.result(enqueueAll('a', 'b'));
       expect(queueCommands(), code).to.deep.equal(['queue.produce', 'queue.enqueue', 'queue.enqueue']);
     }
     fake.groups.s0.workQueues.produceErrorCode = '';
     for (const expected of [['queue.enqueue', 'queue.enqueue'], ['queue.produce']]) {
-      fake.groups.s0.executed.length = 0;
+      fake.groups.s0.executedCommands.length = 0;
       await env.result(enqueueAll('a', 'b'));
       expect(queueCommands()).to.deep.equal(expected);
       await env.pass(10_000);

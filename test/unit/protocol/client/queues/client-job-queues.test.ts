@@ -35,7 +35,7 @@ describe('client job queues', () => {
     queueService()
       .queue('jobs')
       .map(({ state }) => state);
-  const commandsNamed = (name: string) => queueService().executed.filter(([operation]) => operation === name);
+  const commandsNamed = (name: string) => queueService().executedCommands.filter(([operation]) => operation === name);
   const produce = (...files: string[]) =>
     env.result(cluster.queue<ResizeJob>('jobs').produceMany(files.map((resize) => ({ resize }))));
 
@@ -77,7 +77,7 @@ describe('client job queues', () => {
       const messages = await env.result(jobs.consume({ n: 2 }));
       const acks = messages.map((message) => message.ack());
       await env.result(Promise.all([...acks, jobs.consume()]));
-      expect(queueService().executed.map(([name]) => name)).to.deep.equal([
+      expect(queueService().executedCommands.map(([name]) => name)).to.deep.equal([
         'queue.produce',
         'queue.consume',
         'queue.ack',
@@ -136,7 +136,7 @@ describe('client job queues', () => {
         .and.have.property('message', '`priority` must be an integer from 0 to 9, got 10');
       expect(await env.failure(jobs.consume({ n: 0 }))).to.include({ code: 'INVALID' });
       expect(await env.failure(jobs.work(() => {}, { limit_ms: 10 }))).to.include({ code: 'INVALID' });
-      expect(queueService().executed).to.deep.equal([]);
+      expect(queueService().executedCommands).to.deep.equal([]);
     });
   });
 

@@ -14,16 +14,20 @@ const COMMANDS_PER_CLIENT = 150;
 
 /** The cluster layout of a run: either every node has every shard, or each shard is on only some nodes. */
 interface ClusterLayout {
-  readonly nodes: number;
+  readonly nodeCount: number;
   readonly placement: FakePlacement;
-  readonly queues: readonly string[];
+  readonly queueNames: readonly string[];
 }
 
-const ONE_SHARD_LAYOUT: ClusterLayout = { nodes: 3, placement: { shards: 1, replicas: 3 }, queues: ['default'] };
+const ONE_SHARD_LAYOUT: ClusterLayout = {
+  nodeCount: 3,
+  placement: { shards: 1, replicas: 3 },
+  queueNames: ['default'],
+};
 const MULTI_SHARD_LAYOUT: ClusterLayout = {
-  nodes: 5,
+  nodeCount: 5,
   placement: { shards: 4, replicas: 3 },
-  queues: ['default', 'a', 'b', 'c', 'd'],
+  queueNames: ['default', 'a', 'b', 'c', 'd'],
 };
 
 interface EnqueueOutcome {
@@ -121,19 +125,19 @@ async function enqueueAll(
   await Promise.all(calls);
 }
 
-async function runProducerScenario(seed: number, { nodes, placement, queues }: ClusterLayout): Promise<void> {
+async function runProducerScenario(seed: number, { nodeCount, placement, queueNames }: ClusterLayout): Promise<void> {
   const env = new FakeEnv(seed);
-  const fake = new FakeCluster(env, nodes, undefined, placement);
+  const fake = new FakeCluster(env, nodeCount, undefined, placement);
   const clusters = await env.result(
     Promise.all(['a', 'b'].map((clientId) => connect({ nodes: fake.addresses, env, clientId }))),
   );
   const results: EnqueueOutcome[] = [];
   let done = false;
-  const work = Promise.all(clusters.map((cluster) => enqueueAll(env, cluster, cluster.clientId, queues, results))).then(
-    () => {
-      done = true;
-    },
-  );
+  const work = Promise.all(
+    clusters.map((cluster) => enqueueAll(env, cluster, cluster.clientId, queueNames, results)),
+  ).then(() => {
+    done = true;
+  });
   while (!done) {
     await env.pass(env.randomBelow(300));
     if (env.scheduler.now() < 30_000) injectRandomFault(env, fake);
@@ -154,7 +158,7 @@ async function runProducerScenario(seed: number, { nodes, placement, queues }: C
   for (const { clientId } of clusters) for (const shard of fake.shards) expectCallOrder(shard, clientId);
   // Each client must still be able to run commands on every shard, even after earlier calls timed out.
   const finalCalls = clusters.flatMap((cluster) =>
-    queues.map((name) => cluster.queue(name).enqueue(`${cluster.clientId}-end ${name}`, { timeout_ms: 20_000 })),
+    queueNames.map((name) => cluster.queue(name).enqueue(`${cluster.clientId}-end ${name}`, { timeout_ms: 20_000 })),
   );
   await env.result(Promise.all(finalCalls));
   await env.pass(10_000);
@@ -211,7 +215,7 @@ async function runConsumerScenario(seed: number): Promise<void> {
   let produced = false;
   let stop = false;
   let done = false;
-  const production = enqueueAll(env, producer, 'a', ONE_SHARD_LAYOUT.queues, results).then(() => {
+  const production = enqueueAll(env, producer, 'a', ONE_SHARD_LAYOUT.queueNames, results).then(() => {
     produced = true;
   });
   const consumption = Promise.all(consumers.map((cluster) => consumeUntilStopped(env, cluster, () => stop)));
@@ -233,14 +237,14 @@ async function runConsumerScenario(seed: number): Promise<void> {
   const all = await consumption;
   const bodies = all.flatMap((result) => result.bodies);
   const indefiniteErrors = all.reduce((sum, result) => sum + result.indefiniteErrors, 0);
-  const { enqueued, lanes } = fake.groups.s0;
+  const { enqueued, laneBySession } = fake.groups.s0;
   expect(new Set(bodies).size, 'nothing is delivered twice').to.equal(bodies.length);
   expect(enqueued).to.include.members(bodies);
   const missing = enqueued.length - fake.groups.s0.queue('').messages.length - bodies.length;
   expect(missing, 'only calls with an indefinite error can lose a message').to.be.within(0, indefiniteErrors);
   for (const { value, error } of results) if (error?.definite) expect(enqueued).not.to.include(value);
   await env.pass(5000);
-  const unconfirmedOutcomes = [...lanes.values()].reduce((sum, lane) => sum + lane.outcomes.size, 0);
+  const unconfirmedOutcomes = [...laneBySession.values()].reduce((sum, lane) => sum + lane.waiterOutcomes.size, 0);
   expect(unconfirmedOutcomes, 'every outcome is confirmed').to.equal(0);
   await env.result(Promise.all(clusters.map((cluster) => cluster.close())));
 }

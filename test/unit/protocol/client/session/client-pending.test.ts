@@ -16,7 +16,8 @@ describe('client commands that wait on the server', () => {
 
   const connectClient = () => env.result(connect({ nodes: fake.addresses, env }));
   const dequeue = (wait_ms: number, timeout_ms = 5000) => cluster.queue().dequeue({ wait_ms, timeout_ms });
-  const unconfirmedCount = () => [...fake.groups.s0.lanes.values()].reduce((sum, lane) => sum + lane.outcomes.size, 0);
+  const unconfirmedCount = () =>
+    [...fake.groups.s0.laneBySession.values()].reduce((sum, lane) => sum + lane.waiterOutcomes.size, 0);
 
   beforeEach(async () => {
     env = new FakeEnv(13);
@@ -118,8 +119,8 @@ describe('client commands that wait on the server', () => {
     await env.result(dequeue(100));
     await env.until(hasUnconfirmed(0));
     const { s0 } = fake.groups;
-    const [session] = [...s0.lanes.keys()];
-    s0.lanes.get(session ?? 0)?.outcomes.set(1, { ok: true, result: Buffer.from([0xc0]) });
+    const [session] = [...s0.laneBySession.keys()];
+    s0.laneBySession.get(session ?? 0)?.waiterOutcomes.set(1, { ok: true, result: Buffer.from([0xc0]) });
     fake.node('n1').pushOutcome(s0, session ?? 0, 1, { ok: true, result: Buffer.from([0xc0]) });
     await env.until(hasUnconfirmed(0));
   });
@@ -157,21 +158,21 @@ describe('client commands that wait on the server', () => {
     fake.commitsBlocked = false;
     fake.commit();
     await env.until(hasUnconfirmed(0));
-    expect(fake.groups.s0.executed.filter(([name]) => name === 'lane.confirm').length).to.be.below(3);
+    expect(fake.groups.s0.executedCommands.filter(([name]) => name === 'lane.confirm').length).to.be.below(3);
   });
 
   it('does not send the confirmations of an ended session in the next session', async () => {
     await env.result(dequeue(50));
     fake.commitsBlocked = true;
     await env.until(() => fake.proposals.length === 1);
-    const [session] = [...fake.groups.s0.lanes.keys()];
+    const [session] = [...fake.groups.s0.laneBySession.keys()];
     fake.expireSession(session ?? 0);
     fake.commitsBlocked = false;
     fake.commit();
     await env.until(() => cluster.session.state === 'ended');
     await env.result(cluster.queue().enqueue('next'));
     await env.pass(200);
-    const ran = fake.groups.s0.executed.filter(([, sessionId]) => sessionId !== session).map(([name]) => name);
+    const ran = fake.groups.s0.executedCommands.filter(([, sessionId]) => sessionId !== session).map(([name]) => name);
     expect(ran).to.deep.equal(['queue.enqueue']);
   });
 
@@ -179,7 +180,7 @@ describe('client commands that wait on the server', () => {
     const calls = Promise.all(Array.from({ length: 100 }, () => dequeue(500)));
     await env.result(calls);
     await env.until(hasUnconfirmed(0));
-    expect(fake.groups.s0.executed.filter(([name]) => name === 'lane.confirm').length).to.be.below(5);
+    expect(fake.groups.s0.executedCommands.filter(([name]) => name === 'lane.confirm').length).to.be.below(5);
   });
 
   it('cancels the wait on the server when the call is aborted, so that no message is lost', async () => {

@@ -214,7 +214,7 @@ describe('the client session', () => {
   it('fails a waiting command with an indefinite error when it expires', async () => {
     await connectClient();
     const call = env.failure<ConcordError>(cluster.queue().dequeue({ wait_ms: 60_000 }));
-    await env.until(() => fake.groups.s0.executed.length === 1);
+    await env.until(() => fake.groups.s0.executedCommands.length === 1);
     await env.pass(20);
     fake.expireSession(cluster.session.id);
     expect(await call).to.include({ code: 'SESSION_EXPIRED', definite: false });

@@ -38,7 +38,7 @@ const entryTimings = (
 });
 
 /** Formats the spans that the call waited for as `what where-who from-to`. */
-function formatWaits(spans: readonly PathSegment[]): string[] {
+function formatWaitSpans(spans: readonly PathSegment[]): string[] {
   return spans
     .filter(({ isConcurrent }) => isConcurrent !== true)
     .map(({ what, where, who, from, to }) => `${what} ${[where, who].filter(Boolean).join('-')} ${from}-${to}`);
@@ -65,7 +65,7 @@ describe('critical path of a traced call', () => {
       { n2: 12, n3: 5 },
     );
     const spans = buildCallPath([request], 22, { 's0 5': committedEntry });
-    expect(formatWaits(spans)).to.deep.equal([
+    expect(formatWaitSpans(spans)).to.deep.equal([
       'work client 0-1',
       'way client-n1 1-2',
       'work n1 2-4',
@@ -86,7 +86,7 @@ describe('critical path of a traced call', () => {
     const spans = buildCallPath([createHop({ sent: 0, answered: 10, index: 5, told: serverTimings(0, 10) })], 10, {
       's0 5': committedEntry,
     });
-    expect(formatWaits(spans)).to.deep.equal(['work n1 0-1', 'disk n1 1-9', 'work n1 9-10']);
+    expect(formatWaitSpans(spans)).to.deep.equal(['work n1 0-1', 'disk n1 1-9', 'work n1 9-10']);
   });
 
   it('includes rejected attempts and the wait for a leader', () => {
@@ -97,9 +97,9 @@ describe('critical path of a traced call', () => {
       ],
       60,
     );
-    expect(formatWaits(spans)).to.deep.equal(['refused n2-NO_LEADER 0-4', 'leader s0 4-50', 'work n1 50-60']);
+    expect(formatWaitSpans(spans)).to.deep.equal(['refused n2-NO_LEADER 0-4', 'leader s0 4-50', 'work n1 50-60']);
     const late = buildCallPath([createHop({ sent: 30, answered: 40, told: serverTimings(0, 10) })], 40, {}, 's0');
-    expect(formatWaits(late)[0], 'the client knew no leader').to.equal('leader s0 0-30');
+    expect(formatWaitSpans(late)[0], 'the client knew no leader').to.equal('leader s0 0-30');
   });
 
   it("names the lock holder, and includes the commit of the holder's release", () => {
@@ -118,7 +118,7 @@ describe('critical path of a traced call', () => {
       'ada',
     );
     const spans = buildCallPath([request], 310, { 'c 9': releaseEntry, 'c 5': entryTimings({}) });
-    expect(formatWaits(spans)).to.deep.equal([
+    expect(formatWaitSpans(spans)).to.deep.equal([
       'work n1 0-2',
       'line c-ada 2-300',
       'disk n2 300-308',
@@ -128,7 +128,7 @@ describe('critical path of a traced call', () => {
 
   it('names the lock holder if the command timed out without the lock', () => {
     const request = createHop({ group: 'c', sent: 0, answered: 2, index: 5, ended: 100, endedBy: 9, heldBy: 'ada' });
-    expect(formatWaits(buildCallPath([request], 100))).to.deep.equal(['member n1 0-2', 'line c-ada 2-100']);
+    expect(formatWaitSpans(buildCallPath([request], 100))).to.deep.equal(['member n1 0-2', 'line c-ada 2-100']);
   });
 
   it('extends the wait in the queue to the end of the call if the command is still waiting', () => {
@@ -140,7 +140,7 @@ describe('critical path of a traced call', () => {
       isWaiting: true,
       told: serverTimings(100, 102),
     });
-    expect(formatWaits(buildCallPath([request], 200))).to.deep.equal(['work n1 0-2', 'line c 2-200']);
+    expect(formatWaitSpans(buildCallPath([request], 200))).to.deep.equal(['work n1 0-2', 'line c 2-200']);
   });
 
   it("includes the requests that a node's cache sends on the call's behalf", () => {
@@ -157,7 +157,7 @@ describe('critical path of a traced call', () => {
       { n2: 2 },
     );
     const spans = buildCallPath([request], 20, { 's3 7': committedEntry });
-    expect(formatWaits(spans)).to.deep.equal([
+    expect(formatWaitSpans(spans)).to.deep.equal([
       'work n2 0-4',
       'way n2-n1 4-6',
       'disk n1 6-12',
@@ -173,7 +173,7 @@ describe('critical path of a traced call', () => {
 
   it('names the member that had to confirm a read', () => {
     const request = createHop({ group: '', sent: 0, answered: 12, told: serverTimings(0, 10, { by: 'n3' }) });
-    expect(formatWaits(buildCallPath([request], 12))).to.deep.equal([
+    expect(formatWaitSpans(buildCallPath([request], 12))).to.deep.equal([
       'way client-n1 0-1',
       'way n1-n3 1-11',
       'way client-n1 11-12',
@@ -187,11 +187,11 @@ describe('critical path of a traced call', () => {
       answered: 10,
       told: serverTimings(0, 10, { by: 'n3', stored: true }),
     });
-    expect(formatWaits(buildCallPath([request], 10))).to.deep.equal(['member n3 0-10']);
+    expect(formatWaitSpans(buildCallPath([request], 10))).to.deep.equal(['member n3 0-10']);
   });
 
   it('shows a single span for a node of an earlier release', () => {
-    expect(formatWaits(buildCallPath([createHop({ sent: 1, answered: 9, index: 5 })], 10))).to.deep.equal([
+    expect(formatWaitSpans(buildCallPath([createHop({ sent: 1, answered: 9, index: 5 })], 10))).to.deep.equal([
       'work client 0-1',
       'member n1 1-9',
       'work client 9-10',
@@ -207,7 +207,7 @@ describe('critical path of a traced call', () => {
       ],
       10,
     );
-    expect(formatWaits(spans)).to.deep.equal(['member n2 0-8', 'member n3 8-10']);
+    expect(formatWaitSpans(spans)).to.deep.equal(['member n2 0-8', 'member n3 8-10']);
   });
 
   it('has no gaps and sums to the total time for any reported timings', () => {

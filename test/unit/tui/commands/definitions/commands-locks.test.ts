@@ -159,15 +159,15 @@ describe('`release` and `convert` commands', () => {
   });
 });
 
-const LOCK_LIST = [
+const LOCK_LIST_RESPONSE = [
   ['build', 118, 3, 1, 2, [14]],
   ['docs', 90, 1, 2, 0, [14, 17]],
 ];
-const SESSIONS = [
+const SESSIONS_RESPONSE = [
   { id: 14, client: 'ci' },
   { id: 15, client: 'cli-2' },
 ];
-const LOCK_DETAILS = [
+const LOCK_FIND_RESPONSE = [
   'build',
   118,
   [[14, 'ci', 1, 3, 2, 4100, 55_900, 'nightly']],
@@ -179,7 +179,7 @@ const LOCK_DETAILS = [
 
 describe('lock inspection commands', () => {
   it("lists every held lock with `locks`, and only this session's locks with `holds`", async () => {
-    const cluster = new FakeCluster({ 'lock.list': LOCK_LIST, sessions: SESSIONS });
+    const cluster = new FakeCluster({ 'lock.list': LOCK_LIST_RESPONSE, sessions: SESSIONS_RESPONSE });
     const context = createCommandContext(cluster);
     expect(await runForResult(context, 'locks')).to.deep.equal([
       { lock: 'build', mode: 'x', holders: 1, queue: 2, lastToken: 118, sessions: [14], clients: ['ci'] },
@@ -208,7 +208,7 @@ describe('lock inspection commands', () => {
         const [, , limit, after = ''] = argument as [string, number, number, string?];
         return all.filter(([name]) => String(name) > after).slice(0, limit);
       },
-      sessions: SESSIONS,
+      sessions: SESSIONS_RESPONSE,
     });
     const rows = (await runForResult(createCommandContext(cluster), 'locks')) as { lock: string }[];
     expect(rows.map(({ lock }) => lock)).to.deep.equal(all.map(([name]) => name));
@@ -223,7 +223,7 @@ describe('lock inspection commands', () => {
         return [name, 1, Array(Math.min(500, 700 - known)).fill(holder), [], 700, 0, 0];
       },
       'lock.waits': ({ argument }: RecordedRequest) => Array((argument as number[])[1] === 500 ? 20 : 500).fill(edge),
-      sessions: () => SESSIONS,
+      sessions: () => SESSIONS_RESPONSE,
     };
     const withoutPagination = (name: keyof typeof pages) => (request: RecordedRequest) =>
       (request.argument as unknown[]).length > 1 ? new ConcordError('INVALID') : pages[name](request);
@@ -236,20 +236,20 @@ describe('lock inspection commands', () => {
     const oldCluster = new FakeCluster({
       'lock.find': withoutPagination('lock.find'),
       'lock.waits': withoutPagination('lock.waits'),
-      sessions: SESSIONS,
+      sessions: SESSIONS_RESPONSE,
     });
     expect(await lengths(oldCluster)).to.deep.equal([500, 500]);
   });
 
   it('sends no query for `holds` if there is no session yet', async () => {
-    const cluster = new FakeCluster({ 'lock.list': LOCK_LIST });
+    const cluster = new FakeCluster({ 'lock.list': LOCK_LIST_RESPONSE });
     Object.assign(cluster, { session: { id: 0, state: 'none' } });
     expect(await runForResult(createCommandContext(cluster), 'holds')).to.deep.equal([]);
     expect(cluster.requests).to.deep.equal([]);
   });
 
   it('shows the holders and waiters with `lock`, or empty lists for an unused lock', async () => {
-    const context = createCommandContext(new FakeCluster({ 'lock.find': LOCK_DETAILS }));
+    const context = createCommandContext(new FakeCluster({ 'lock.find': LOCK_FIND_RESPONSE }));
     expect(await runForResult(context, 'lock build')).to.deep.equal({
       lock: 'build',
       mode: 'x',
@@ -270,7 +270,7 @@ describe('lock inspection commands', () => {
 
   it('returns one edge per waiter for `waits`, and renders the edges as text', async () => {
     const context = createCommandContext(
-      new FakeCluster({ 'lock.waits': [[15, 1, 1, 14, 2, 'build', 3]], sessions: SESSIONS }),
+      new FakeCluster({ 'lock.waits': [[15, 1, 1, 14, 2, 'build', 3]], sessions: SESSIONS_RESPONSE }),
     );
     const response = await runLine(context, 'waits');
     expect(response.result).to.deep.equal({
@@ -352,7 +352,7 @@ describe('`sem` command', () => {
 
 describe('text output of `lock`', () => {
   it('has a summary line, a table of holders and a table of waiters', async () => {
-    const context = createCommandContext(new FakeCluster({ 'lock.find': LOCK_DETAILS }));
+    const context = createCommandContext(new FakeCluster({ 'lock.find': LOCK_FIND_RESPONSE }));
     expect(renderText(await runLine(context, 'lock build'), 'lock').split('\n')).to.deep.equal([
       'lock build  mode x  lastToken 118  delay -',
       'holders',

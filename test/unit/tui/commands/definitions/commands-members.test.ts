@@ -22,7 +22,7 @@ type MemberRow = [id: string, address: string, incarnation: string, state: strin
 
 /** A fake cluster with changing membership. Its two shards are placed on all members that are not removed. */
 class FakeMembershipCluster extends FakeCluster {
-  readonly states = new Map([
+  readonly stateByMember = new Map([
     ['n1', 'member'],
     ['n2', 'member'],
     ['n3', 'member'],
@@ -42,25 +42,25 @@ class FakeMembershipCluster extends FakeCluster {
   }
 
   #activeMembers(): string[] {
-    return [...this.states].filter(([, state]) => state !== 'removed').map(([id]) => id);
+    return [...this.stateByMember].filter(([, state]) => state !== 'removed').map(([id]) => id);
   }
 
   #pollMembers(): MemberRow[] {
-    for (const [id, state] of this.states)
-      if (state === 'leaving' && --this.pollsUntilRemoved < 0) this.states.set(id, 'removed');
-    return [...this.states].map(([id, state]) => [id, '', '', state, 1]);
+    for (const [id, state] of this.stateByMember)
+      if (state === 'leaving' && --this.pollsUntilRemoved < 0) this.stateByMember.set(id, 'removed');
+    return [...this.stateByMember].map(([id, state]) => [id, '', '', state, 1]);
   }
 
   #leave(id: string): unknown {
-    if (!this.states.has(id))
+    if (!this.stateByMember.has(id))
       return new ConcordError('UNKNOWN_NODE', `node ${id} has never been a member of this cluster`);
-    if (this.states.get(id) === 'member') this.states.set(id, 'leaving');
+    if (this.stateByMember.get(id) === 'member') this.stateByMember.set(id, 'leaving');
     return 'leaving';
   }
 }
 
 /** Runs a command line and returns its progress messages. */
-async function runForProgress(context: CommandContext, line: string): Promise<string[]> {
+async function progressMessagesOf(context: CommandContext, line: string): Promise<string[]> {
   const messages: string[] = [];
   await executeLine(line, { ...context, onProgress: (text) => messages.push(text) }, new AbortController().signal);
   return messages;
@@ -105,29 +105,32 @@ describe('`remove` command', () => {
     context.view.select({ use: 'n3' });
     expect(await runForErrorCode(context, 'remove n3')).to.equal('CONFIRM');
     expect(await runForResult(context, 'remove n3 --yes')).to.deep.equal({ node: 'n3', state: 'removed', moved: 2 });
-    expect(cluster.states.get('n3')).to.equal('removed');
+    expect(cluster.stateByMember.get('n3')).to.equal('removed');
     expect(supervisor.nodes.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
     expect(context.view.use, 'commands no longer go to the removed node').to.equal('auto');
   });
 
   it('reports how many shards have moved', async () => {
-    expect(await runForProgress(createCommandContext(new FakeMembershipCluster()), 'remove n3 --yes')).to.deep.equal([
-      'removing n3: 0 of 2 shards have moved',
-    ]);
+    expect(
+      await progressMessagesOf(createCommandContext(new FakeMembershipCluster()), 'remove n3 --yes'),
+    ).to.deep.equal(['removing n3: 0 of 2 shards have moved']);
   });
 
   it('includes a shard in the progress total if it was assigned to the node just before the node began to leave', async () => {
     let polls = 0;
     const map = () => ['s0', 's1'].map((group, i) => [group, i === 0 || polls++ > 0 ? ['n3'] : ['n1'], 'n1', 2, true]);
     expect(
-      await runForProgress(createCommandContext(new FakeMembershipCluster({ 'shard.map': map })), 'remove n3 --yes'),
+      await progressMessagesOf(
+        createCommandContext(new FakeMembershipCluster({ 'shard.map': map })),
+        'remove n3 --yes',
+      ),
     ).to.deep.equal(['removing n3: 0 of 2 shards have moved']);
   });
 
   it('names other nodes that are down in the progress message, because they may have to take over shards', async () => {
     const cluster = new FakeMembershipCluster();
     cluster.members[0] = { id: 'n1', address: '127.0.0.1:7101', connected: false };
-    expect(await runForProgress(createCommandContext(cluster), 'remove n3 --yes')).to.deep.equal([
+    expect(await progressMessagesOf(createCommandContext(cluster), 'remove n3 --yes')).to.deep.equal([
       'removing n3: 0 of 2 shards have moved, and n1 is down',
     ]);
   });
@@ -156,7 +159,7 @@ describe('`remove` command', () => {
     const { error } = await runLine(context, 'remove n3 --yes');
     expect(error).to.deep.include({ code: 'NOT_RUNNING' });
     expect(error?.message).to.contain('--force');
-    expect(cluster.states.get('n3')).to.equal('member');
+    expect(cluster.stateByMember.get('n3')).to.equal('member');
     const requestCount = cluster.requests.length;
     expect(await runForResult(context, 'remove n3 --force --yes')).to.deep.include({ state: 'removed' });
     expect(supervisor.requests).to.deep.equal([['kill', 'n3']]);
@@ -204,7 +207,7 @@ describe('`health` on a cluster that has just started', () => {
       return nodeState(id, { started_ms: 100 * polls, ...(polls < 3 ? { groups } : {}) });
     };
     const context = createCommandContext(new FakeCluster({ status }));
-    expect(await runForProgress(context, 'health')).to.deep.equal(['the cluster is starting']);
+    expect(await progressMessagesOf(context, 'health')).to.deep.equal(['the cluster is starting']);
     expect(await runForResult(context, 'health')).to.deep.equal({ healthy: true, problems: [] });
   });
 

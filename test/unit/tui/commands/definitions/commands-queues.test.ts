@@ -14,11 +14,11 @@ import {
 } from '../../../../support/tui/command-fakes.js';
 
 const DEFAULT_SETTINGS = [1_000_000, 5, 30_000, 300_000, false];
-const QUEUE_DETAILS = [0, 0, 0, 0, 0, 0, DEFAULT_SETTINGS, 0, 0];
+const QUEUE_FIND_RESPONSE = [0, 0, 0, 0, 0, 0, DEFAULT_SETTINGS, 0, 0];
 /** Fake cluster responses, by operation, for a queue with default settings. */
 const SETTINGS_RESPONSES = {
   'queue.set': DEFAULT_SETTINGS,
-  'queue.find': QUEUE_DETAILS,
+  'queue.find': QUEUE_FIND_RESPONSE,
   'queue.configure': [],
   'queue.settings': [],
 };

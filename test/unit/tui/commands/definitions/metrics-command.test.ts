@@ -24,14 +24,14 @@ const metricRow = (name: string, labels: Record<string, string>, value: number):
 ];
 
 /** The metrics of the leader, n1. */
-const LEADER_ROWS = [
+const LEADER_METRIC_ROWS = [
   metricRow('commands_total', { operation: 'queue.enqueue', outcome: 'done' }, 1_234_567),
   metricRow('commands_parked', {}, 3),
   metricRow('commands_parked_limit', {}, 16_384),
   metricRow('disk_sync_seconds', { quantile: '0.99' }, 0.003_25),
   metricRow('disk_sync_seconds_count', {}, 20_000),
 ];
-const FOLLOWER_ROWS = [
+const FOLLOWER_METRIC_ROWS = [
   metricRow('up', {}, 1),
   metricRow('commands_parked', {}, 0),
   metricRow('commands_parked_limit', {}, 16_384),
@@ -41,17 +41,17 @@ const FOLLOWER_ROWS = [
 ];
 
 /** Creates a fake cluster in which the `down` nodes are unreachable. */
-function clusterWithout(...down: string[]): FakeCluster {
+function clusterWithDownNodes(...down: string[]): FakeCluster {
   return new FakeCluster({
     metrics: ({ options }: RecordedRequest) => {
       const id = options?.node ?? '';
       if (down.includes(id)) return new ConcordError('UNREACHABLE');
-      return id === 'n1' ? LEADER_ROWS : FOLLOWER_ROWS;
+      return id === 'n1' ? LEADER_METRIC_ROWS : FOLLOWER_METRIC_ROWS;
     },
   });
 }
 
-const run = (cluster: FakeCluster, line: string, supervisor: FakeSupervisor | null = null): Promise<Reply> =>
+const runCommandLine = (cluster: FakeCluster, line: string, supervisor: FakeSupervisor | null = null): Promise<Reply> =>
   executeLine(line, createCommandContext(cluster, supervisor), new AbortController().signal);
 
 describe('`metrics` command', () => {
@@ -66,7 +66,7 @@ describe('`metrics` command', () => {
       ['metrics', 3],
       ['metrics @n1', 1],
     ] as const) {
-      const { result } = await run(cluster, line);
+      const { result } = await runCommandLine(cluster, line);
       expect((result as { value: number }[]).map(({ value }) => value)).to.deep.equal(
         Array(nodes).fill([0, 1, 2]).flat(),
       );
@@ -74,12 +74,12 @@ describe('`metrics` command', () => {
   });
 
   it('queries every node with the pattern, and returns one row per value', async () => {
-    const cluster = clusterWithout();
-    const { result } = await run(cluster, 'metrics disk_*');
+    const cluster = clusterWithDownNodes();
+    const { result } = await runCommandLine(cluster, 'metrics disk_*');
     expect(cluster.requests.map(({ argument, options }) => [options?.node, argument])).to.deep.equal(
       ['n1', 'n2', 'n3'].map((id) => [id, { pattern: 'disk_*', from: 0 }]),
     );
-    expect(result).to.have.length(LEADER_ROWS.length + 2 * FOLLOWER_ROWS.length);
+    expect(result).to.have.length(LEADER_METRIC_ROWS.length + 2 * FOLLOWER_METRIC_ROWS.length);
     expect((result as unknown[])[0]).to.deep.equal({
       node: 'n1',
       name: 'concord_commands_total',
@@ -89,37 +89,39 @@ describe('`metrics` command', () => {
   });
 
   it('queries only the specified node, and reports which node responded', async () => {
-    const cluster = clusterWithout();
-    const reply = await run(cluster, 'metrics @n2');
+    const cluster = clusterWithDownNodes();
+    const reply = await runCommandLine(cluster, 'metrics @n2');
     expect(cluster.requests.map(({ argument, options }) => [options?.node, argument])).to.deep.equal([
       ['n2', { pattern: '', from: 0 }],
     ]);
     expect(reply.node).to.equal('n2');
-    expect(reply.result).to.have.length(FOLLOWER_ROWS.length);
+    expect(reply.result).to.have.length(FOLLOWER_METRIC_ROWS.length);
   });
 
   it('reports `concord_up` 0 for an unreachable node, regardless of the pattern', async () => {
-    const { result } = await run(clusterWithout('n3'), 'metrics disk');
+    const { result } = await runCommandLine(clusterWithDownNodes('n3'), 'metrics disk');
     expect((result as { node: string }[]).filter(({ node }) => node === 'n3')).to.deep.equal([
       { node: 'n3', name: 'concord_up', labels: {}, value: 0 },
     ]);
     const supervisor = new FakeSupervisor();
     supervisor.updateNode('n2', { state: 'killed', pid: null });
-    const cluster = clusterWithout();
-    const killed = await run(cluster, 'metrics', supervisor);
+    const cluster = clusterWithDownNodes();
+    const killed = await runCommandLine(cluster, 'metrics', supervisor);
     expect(cluster.requests.map(({ options }) => options?.node)).to.deep.equal(['n1', 'n3']);
     expect(killed.result).to.deep.include({ node: 'n2', name: 'concord_up', labels: {}, value: 0 });
   });
 
   it('fails if no node responds, or if a node rejects the query', async () => {
-    expect((await run(clusterWithout('n1', 'n2', 'n3'), 'metrics')).error?.code).to.equal('UNREACHABLE');
-    expect((await run(clusterWithout('n2'), 'metrics @n2')).error?.code).to.equal('UNREACHABLE');
+    expect((await runCommandLine(clusterWithDownNodes('n1', 'n2', 'n3'), 'metrics')).error?.code).to.equal(
+      'UNREACHABLE',
+    );
+    expect((await runCommandLine(clusterWithDownNodes('n2'), 'metrics @n2')).error?.code).to.equal('UNREACHABLE');
     const rejecting = new FakeCluster({ metrics: new ConcordError('INVALID', '2500 values are more than one answer') });
-    expect((await run(rejecting, 'metrics')).error).to.include({ code: 'INVALID' });
+    expect((await runCommandLine(rejecting, 'metrics')).error).to.include({ code: 'INVALID' });
   });
 
   it('outputs exact numbers in JSON', async () => {
-    const json = JSON.parse(renderJson(await run(clusterWithout(), 'metrics @n2')));
+    const json = JSON.parse(renderJson(await runCommandLine(clusterWithDownNodes(), 'metrics @n2')));
     expect(json).to.include({ command: 'metrics @n2', ok: true, error: null, node: 'n2' });
     expect(json.result[3]).to.deep.equal({
       node: 'n2',
@@ -130,7 +132,9 @@ describe('`metrics` command', () => {
   });
 
   it('prints a table with one column per node and one for limits, in registry order', async () => {
-    expect(renderText(await run(clusterWithout('n3'), 'metrics'), 'metrics').split('\n')).to.deep.equal([
+    expect(
+      renderText(await runCommandLine(clusterWithDownNodes('n3'), 'metrics'), 'metrics').split('\n'),
+    ).to.deep.equal([
       'metric                                                n1      n2         n3  limit',
       'up                                                    -       1          0   -',
       'commands_total{operation=queue.enqueue,outcome=done}  1.23M   -          -   -',
@@ -140,19 +144,21 @@ describe('`metrics` command', () => {
       'disk_sync_seconds_count                               20k     -          -   -',
       'disk_log_bytes                                        -       67.1MB     -   -',
     ]);
-    expect(renderText(await run(new FakeCluster({ metrics: [] }), 'metrics nothing'), 'metrics')).to.equal('(none)');
+    expect(renderText(await runCommandLine(new FakeCluster({ metrics: [] }), 'metrics nothing'), 'metrics')).to.equal(
+      '(none)',
+    );
   });
 
   it('prints a row for a limit even if only the limit matches the pattern', async () => {
     const limits = new FakeCluster({ metrics: [metricRow('commands_parked_limit', {}, 16_384)] });
-    expect(renderText(await run(limits, 'metrics *_limit @n1'), 'metrics')).to.equal(
+    expect(renderText(await runCommandLine(limits, 'metrics *_limit @n1'), 'metrics')).to.equal(
       'metric           n1  limit\ncommands_parked   -  16.4k',
     );
   });
 
   it('shows names, values and limits within an 80-column screen', async () => {
     const theme = createTheme({ ascii: false, colour: false });
-    const rows = replyRows(await run(clusterWithout('n3'), 'metrics'), 78, theme);
+    const rows = replyRows(await runCommandLine(clusterWithDownNodes('n3'), 'metrics'), 78, theme);
     const lines = rows.map((screenRow) => rowText(screenRow, theme).trimEnd());
     for (const line of lines) expect(displayWidth(line), line).to.be.at.most(78);
     expect(lines[0]).to.contain('7 rows');

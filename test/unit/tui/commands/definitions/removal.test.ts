@@ -17,32 +17,42 @@ import {
 } from '../../../../support/tui/command-fakes.js';
 
 interface RemovalScenario {
-  readonly size?: number;
-  readonly down?: readonly string[];
-  readonly full?: string;
+  readonly nodeCount?: number;
+  readonly downNodes?: readonly string[];
+  readonly fullDiskNode?: string;
   /** Returns the state of shard s0 on its leader, n1. */
-  readonly shard?: () => Partial<GroupState>;
+  readonly shardState?: () => Partial<GroupState>;
   readonly isRemoved?: () => boolean;
   /** If true, n3 has the only replica of shard s0. */
   readonly isSoleReplica?: boolean;
 }
 
-function createCluster({ size = 3, down = [], full, shard, isRemoved, isSoleReplica }: RemovalScenario): FakeCluster {
-  const ids = Array.from({ length: size }, (_, i) => `n${i + 1}`);
-  const members = ids.map((id) => ({ id, address: '', connected: !down.includes(id), leaving: false }));
+function createCluster({
+  nodeCount = 3,
+  downNodes = [],
+  fullDiskNode,
+  shardState,
+  isRemoved,
+  isSoleReplica,
+}: RemovalScenario): FakeCluster {
+  const ids = Array.from({ length: nodeCount }, (_, i) => `n${i + 1}`);
+  const members = ids.map((id) => ({ id, address: '', connected: !downNodes.includes(id), leaving: false }));
   const stateOf = (id: string): NodeState => {
     const role = id === 'n1' ? 'leader' : 'follower';
-    const groups = { c: groupState({ role, voters: ids }), s0: groupState({ role, ...(id === 'n1' && shard?.()) }) };
+    const groups = {
+      c: groupState({ role, voters: ids }),
+      s0: groupState({ role, ...(id === 'n1' && shardState?.()) }),
+    };
     return nodeState(id, {
       members,
       groups: isSoleReplica && id !== 'n3' ? { c: groups.c } : groups,
-      responsive: ids.filter((member) => !down.includes(member)),
-      space: id === full ? 'full' : 'ok',
+      responsive: ids.filter((member) => !downNodes.includes(member)),
+      space: id === fullDiskNode ? 'full' : 'ok',
     });
   };
   const cluster = new FakeCluster({
     status: ({ options: { node = '' } = {} }: RecordedRequest) =>
-      down.includes(node) ? new ConcordError('UNREACHABLE') : stateOf(node),
+      downNodes.includes(node) ? new ConcordError('UNREACHABLE') : stateOf(node),
     'member.list': () => ids.map((id) => [id, '', '', isRemoved?.() ? 'removed' : 'member', 1]),
     'member.leave': new ConcordError('TIMEOUT'),
     'shard.map': [['s0', ['n1', 'n2', 'n3'], 'n1', 2, true]],
@@ -65,12 +75,15 @@ describe('remove command: checks before any change', () => {
   }
 
   it('fails if a shard has no quorum', async () => {
-    const message = await expectRejection(createCluster({ size: 5, down: ['n2', 'n3'] }), 'remove n3 --force');
+    const message = await expectRejection(
+      createCluster({ nodeCount: 5, downNodes: ['n2', 'n3'] }),
+      'remove n3 --force',
+    );
     expect(message).to.contain('no quorum in s0 because n2 and n3 are unavailable').and.contain('concord-node recover');
   });
 
   it('fails if the node is down and has the only replica of a shard', async () => {
-    const cluster = createCluster({ down: ['n3'], isSoleReplica: true });
+    const cluster = createCluster({ downNodes: ['n3'], isSoleReplica: true });
     expect(await expectRejection(cluster, 'remove n3 --force')).to.contain('no quorum in s0 because n3 is unavailable');
   });
 
@@ -80,38 +93,40 @@ describe('remove command: checks before any change', () => {
   });
 
   it('suggests adding a node, exactly once, if the last member is to be removed', async () => {
-    const { error } = await runLine(createCommandContext(createCluster({ size: 1 })), 'remove n1 --yes');
+    const { error } = await runLine(createCommandContext(createCluster({ nodeCount: 1 })), 'remove n1 --yes');
     expect(`${error?.message} ${error?.hint}`.match(/\bAdd\b/g)).to.have.length(1);
   });
 
   it('fails if the coordination group has no quorum', async () => {
-    expect(await expectRejection(createCluster({ down: ['n2', 'n3'] }), 'remove n3 --force')).to.contain(
+    expect(await expectRejection(createCluster({ downNodes: ['n2', 'n3'] }), 'remove n3 --force')).to.contain(
       'no quorum in c s0',
     );
   });
 
   it('fails if the remaining members would have no quorum', async () => {
-    expect(await expectRejection(createCluster({ down: ['n2'] }), 'remove n3')).to.contain('n2 is down');
+    expect(await expectRejection(createCluster({ downNodes: ['n2'] }), 'remove n3')).to.contain('n2 is down');
   });
 
   it('fails if the only node that could take a replica is down or has a full disk', async () => {
-    expect(await expectRejection(createCluster({ size: 4, down: ['n4'] }), 'remove n3')).to.contain('s0: n4 is down');
-    expect(await expectRejection(createCluster({ size: 4, full: 'n4' }), 'remove n3')).to.contain(
+    expect(await expectRejection(createCluster({ nodeCount: 4, downNodes: ['n4'] }), 'remove n3')).to.contain(
+      's0: n4 is down',
+    );
+    expect(await expectRejection(createCluster({ nodeCount: 4, fullDiskNode: 'n4' }), 'remove n3')).to.contain(
       'the disk of n4 is full',
     );
   });
 
   it('fails if a file cannot get enough replicas on other nodes', async () => {
-    const cluster = createCluster({ full: 'n2' });
+    const cluster = createCluster({ fullDiskNode: 'n2' });
     Object.assign(cluster.files, { list: () => [{ path: 'a.txt', on: ['n1', 'n3'] }] });
     expect(await expectRejection(cluster, 'remove n3')).to.contain('last copies of the file a.txt');
   });
 
   it('allows removing a down node even if another down node is also a voter of its shard', async () => {
     const cluster = createCluster({
-      size: 6,
-      down: ['n5', 'n6'],
-      shard: () => ({ voters: ['n1', 'n2', 'n3', 'n4', 'n6'] }),
+      nodeCount: 6,
+      downNodes: ['n5', 'n6'],
+      shardState: () => ({ voters: ['n1', 'n2', 'n3', 'n4', 'n6'] }),
     });
     await runLine(createCommandContext(cluster), 'remove n6 --force --yes');
     expect(cluster.requests.map(({ name }) => name)).to.include('member.leave');
@@ -119,7 +134,7 @@ describe('remove command: checks before any change', () => {
 
   it('does not kill a local node that a quorum depends on', async () => {
     const supervisor = new FakeSupervisor();
-    expect(await expectRejection(createCluster({ down: ['n2'] }), 'remove n3 --force', supervisor)).to.contain(
+    expect(await expectRejection(createCluster({ downNodes: ['n2'] }), 'remove n3 --force', supervisor)).to.contain(
       '--force kills n3',
     );
     expect(supervisor.requests).to.deep.equal([]);
@@ -143,23 +158,23 @@ describe('remove command: after the request is sent', () => {
   });
 
   it('fails with the reason if a quorum is lost', async () => {
-    const error = await waitForRemoval({ size: 5, down: ['n2', 'n3'] });
+    const error = await waitForRemoval({ nodeCount: 5, downNodes: ['n2', 'n3'] });
     expect(String(error)).to.contain('no quorum in s0').and.contain('stays marked as leaving');
   });
 
   it('reports that the member stays marked as leaving if the wait is interrupted', async () => {
-    expect(String(await waitForRemoval({ size: 4 }, AbortSignal.abort()))).to.contain('stays marked as leaving');
+    expect(String(await waitForRemoval({ nodeCount: 4 }, AbortSignal.abort()))).to.contain('stays marked as leaving');
   });
 
   it('fails if the replica moves make no progress', async () => {
-    expect(String(await waitForRemoval({ size: 4 }))).to.contain('no progress');
+    expect(String(await waitForRemoval({ nodeCount: 4 }))).to.contain('no progress');
   });
 
   it('keeps waiting while a new replica catches up', async () => {
     const end = performance.now() + 3 * timing.stalled_ms;
     let n4 = 0;
-    const shard = () => ({ aim: ['n1', 'n2', 'n4'], match: { n4: n4++ } });
-    const slowScenario = { size: 4, shard, isRemoved: () => n4 > 0 && performance.now() > end };
+    const shardState = () => ({ aim: ['n1', 'n2', 'n4'], match: { n4: n4++ } });
+    const slowScenario = { nodeCount: 4, shardState, isRemoved: () => n4 > 0 && performance.now() > end };
     expect(await waitForRemoval(slowScenario)).to.equal(1);
   });
 });

@@ -3,8 +3,8 @@ import { expect } from 'chai';
 import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
 import { okReply } from '../../../../support/tui/fake-cluster.js';
 
-const lock = { lock: 'deploy', mode: 'x', token: 8, session: 7 };
-const RM_MESSAGE =
+const acquireResult = { lock: 'deploy', mode: 'x', token: 8, session: 7 };
+const FILE_DELETED_MESSAGE =
   'deleted img/logo.png; for 24 hours, `revert` can restore a version listed by `versions img/logo.png`';
 
 describe('success message of a command', () => {
@@ -15,16 +15,16 @@ describe('success message of a command', () => {
       { queue: 'jobs', id: 3, duplicate: true },
       'duplicate of message 3 in queue jobs: nothing was added',
     ],
-    ['acquire deploy', lock, 'you hold deploy exclusively until `release deploy` or exit'],
-    ['try deploy --hold 1m', lock, 'you hold deploy exclusively for 1m 00s, or until `release deploy`'],
+    ['acquire deploy', acquireResult, 'you hold deploy exclusively until `release deploy` or exit'],
+    ['try deploy --hold 1m', acquireResult, 'you hold deploy exclusively for 1m 00s, or until `release deploy`'],
     // A suggested command quotes the name if necessary, so that it can be typed as shown.
-    ['acquire "a lock"', lock, 'you hold a lock exclusively until `release "a lock"` or exit'],
+    ['acquire "a lock"', acquireResult, 'you hold a lock exclusively until `release "a lock"` or exit'],
     [
       'queue "a queue" pause',
       { queue: 'a queue' },
       'paused queue a queue: no messages are delivered until `queue "a queue" resume`',
     ],
-    ['acquire a b', [lock, lock], 'you hold a and b until you release them or exit'],
+    ['acquire a b', [acquireResult, acquireResult], 'you hold a and b until you release them or exit'],
     ['release deploy', { lock: 'deploy', held: 0 }, 'released deploy'],
     ['release deploy', { lock: 'deploy', held: 1 }, 'you still hold deploy: release it 1 more time'],
     ['write city Oslo', { key: 'city', version: 2 }, 'written on n1; other cached copies are invalidated'],
@@ -34,7 +34,7 @@ describe('success message of a command', () => {
       'stored img/logo.png (12.3 kB) on n1 and n2; not yet on n3',
     ],
     ['get img/logo.png', { size: 12_300, from: 'n2', to: 'logo.png' }, 'downloaded 12.3 kB to logo.png from n2'],
-    ['rm img/logo.png', { path: 'img/logo.png', version: 7 }, RM_MESSAGE],
+    ['rm img/logo.png', { path: 'img/logo.png', version: 7 }, FILE_DELETED_MESSAGE],
     ['evict never', { key: 'never', state: 'I' }, 'evicted never from the cache of n1'],
     ['kill n1', { node: 'n1', state: 'killed', pid: null }, 'killed n1: `start n1` restarts it'],
     ['transfer n2 --all', [{}, {}], 'transferred the leadership of 2 groups to n2'],

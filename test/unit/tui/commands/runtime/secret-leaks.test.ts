@@ -33,7 +33,7 @@ import { until } from '../../../../support/until.js';
 
 const SECRET_KEY = 'q3Vx-9LkTz_0bWn7HcYe2AuJr5MdPo8sGi1fKv4XyB6';
 const SECRET = `ann@concord/${SECRET_KEY}`;
-const KEY_PREFIX = SECRET_KEY.slice(0, 12);
+const SECRET_KEY_PREFIX = SECRET_KEY.slice(0, 12);
 
 /** Returns the bytes of a recording that contains one command and its result. */
 function recordCommand(line: string, result: unknown): Buffer {
@@ -69,7 +69,7 @@ describe('secrets and local files', () => {
 
   it('keeps secrets in typed lines, results and bytes out of a recording', () => {
     const file = recordCommand(`write k ${SECRET}`, { secret: SECRET, value: Buffer.from(`\0${SECRET}`) });
-    expect(gunzipSync(file).toString()).to.not.contain(KEY_PREFIX);
+    expect(gunzipSync(file).toString()).to.not.contain(SECRET_KEY_PREFIX);
     const replay = decodeRecording(file, 'file');
     expect(replay.stateAt(replay.endTime).output[0]).to.have.deep.nested.property('reply.result', {
       secret: 'ann@concord/REDACTED',
@@ -90,8 +90,8 @@ describe('secrets and local files', () => {
 
   it('keeps secrets out of errors', async () => {
     const error = new ConcordError('USAGE', `what is ${SECRET}`, { details: { names: [SECRET] } });
-    expect(JSON.stringify(errorReply(SECRET, error, null))).to.not.contain(KEY_PREFIX);
-    expect(inspect(await connect({ nodes: [SECRET] }).catch((thrown) => thrown))).to.not.contain(KEY_PREFIX);
+    expect(JSON.stringify(errorReply(SECRET, error, null))).to.not.contain(SECRET_KEY_PREFIX);
+    expect(inspect(await connect({ nodes: [SECRET] }).catch((thrown) => thrown))).to.not.contain(SECRET_KEY_PREFIX);
   });
 
   it('keeps secrets out of the history file, removes stored secrets, and restricts the file mode to 0600', async () => {

@@ -28,7 +28,7 @@ function editorWith(text: string, history: readonly string[] = []): EditorState 
   return applyCommands(emptyEditor(history), typeText(before + after), ...back);
 }
 
-function renderLine({ line }: EditorState): string {
+function lineWithCursor({ line }: EditorState): string {
   return `${line.text.slice(0, line.cursor)}|${line.text.slice(line.cursor)}`;
 }
 
@@ -60,15 +60,15 @@ describe('line editor', () => {
   ];
   for (const [before, edit, result] of edits) {
     it(`applies ${edit} to turn "${before}" into "${result}"`, () =>
-      expect(renderLine(applyCommands(editorWith(before), edit))).to.equal(result));
+      expect(lineWithCursor(applyCommands(editorWith(before), edit))).to.equal(result));
   }
 
   it('moves and deletes by graphemes, not by code units', () => {
     const family = '👩‍👩‍👧';
     const text = `a${family}e\u0301`;
-    expect(renderLine(applyCommands(editorWith(`${text}|`), 'delete.left'))).to.equal(`a${family}|`);
-    expect(renderLine(applyCommands(editorWith(`${text}|`), 'delete.left', 'delete.left'))).to.equal('a|');
-    expect(renderLine(applyCommands(editorWith(`a|${family}b`), 'delete.right'))).to.equal('a|b');
+    expect(lineWithCursor(applyCommands(editorWith(`${text}|`), 'delete.left'))).to.equal(`a${family}|`);
+    expect(lineWithCursor(applyCommands(editorWith(`${text}|`), 'delete.left', 'delete.left'))).to.equal('a|');
+    expect(lineWithCursor(applyCommands(editorWith(`a|${family}b`), 'delete.right'))).to.equal('a|b');
   });
 
   it('keeps the cursor on a grapheme boundary when a combining mark is typed', () => {
@@ -78,37 +78,37 @@ describe('line editor', () => {
   });
 
   it('keeps the cursor on a grapheme boundary when typed text combines with the following character', () => {
-    expect(renderLine(applyCommands(editorWith('|🇪'), typeText('🇩')))).to.equal('🇩🇪|');
+    expect(lineWithCursor(applyCommands(editorWith('|🇪'), typeText('🇩')))).to.equal('🇩🇪|');
   });
 
   it('pastes (yanks) cut text, and joins the text of consecutive cuts', () => {
-    expect(renderLine(applyCommands(editorWith('one two|'), 'kill.chunk-left', 'kill.chunk-left', 'yank'))).to.equal(
-      'one two|',
-    );
-    expect(renderLine(applyCommands(editorWith('one |two'), 'kill.to-end', 'cursor.home', 'yank'))).to.equal(
+    expect(
+      lineWithCursor(applyCommands(editorWith('one two|'), 'kill.chunk-left', 'kill.chunk-left', 'yank')),
+    ).to.equal('one two|');
+    expect(lineWithCursor(applyCommands(editorWith('one |two'), 'kill.to-end', 'cursor.home', 'yank'))).to.equal(
       'two|one ',
     );
-    expect(renderLine(applyCommands(editorWith('a|b'), 'kill.to-end', 'cursor.home', 'kill.to-end', 'yank'))).to.equal(
-      'a|',
-    );
+    expect(
+      lineWithCursor(applyCommands(editorWith('a|b'), 'kill.to-end', 'cursor.home', 'kill.to-end', 'yank')),
+    ).to.equal('a|');
   });
 
   it('can still paste (yank) cut text after the line is submitted', () => {
     const state = applyCommands(editorWith('value|'), 'kill.to-start', { do: 'submitted' }, 'yank');
-    expect(renderLine(state)).to.equal('value|');
+    expect(lineWithCursor(state)).to.equal('value|');
   });
 
   it('undoes consecutive typed characters as one step, and other edits one at a time', () => {
     const state = applyCommands(emptyEditor(), typeText('a'), typeText('b'), 'delete.left', typeText('c'));
-    expect(renderLine(state)).to.equal('ac|');
-    expect(renderLine(applyCommands(state, 'undo'))).to.equal('a|');
-    expect(renderLine(applyCommands(state, 'undo', 'undo'))).to.equal('ab|');
-    expect(renderLine(applyCommands(state, 'undo', 'undo', 'undo'))).to.equal('|');
-    expect(renderLine(applyCommands(state, 'undo', 'undo', 'undo', 'undo'))).to.equal('|');
+    expect(lineWithCursor(state)).to.equal('ac|');
+    expect(lineWithCursor(applyCommands(state, 'undo'))).to.equal('a|');
+    expect(lineWithCursor(applyCommands(state, 'undo', 'undo'))).to.equal('ab|');
+    expect(lineWithCursor(applyCommands(state, 'undo', 'undo', 'undo'))).to.equal('|');
+    expect(lineWithCursor(applyCommands(state, 'undo', 'undo', 'undo', 'undo'))).to.equal('|');
   });
 
   it('restores a cleared line on undo', () =>
-    expect(renderLine(applyCommands(editorWith('enqueue(1)|'), 'clear', 'undo'))).to.equal('enqueue(1)|'));
+    expect(lineWithCursor(applyCommands(editorWith('enqueue(1)|'), 'clear', 'undo'))).to.equal('enqueue(1)|'));
 
   it('limits the line length without splitting a grapheme', () => {
     const state = applyCommands(emptyEditor(), typeText('x'.repeat(LINE_LENGTH_MAX - 1)), typeText('👩‍👧'));
@@ -144,16 +144,16 @@ describe('command history', () => {
 
   it('skips lines that do not start with the typed text, and restores that text afterwards', () => {
     const state = applyCommands(editorWith('enq|', history), 'history.back', 'history.back');
-    expect(renderLine(state)).to.equal('enqueue(1)|');
-    expect(renderLine(applyCommands(state, 'history.back'))).to.equal('enqueue(1)|');
-    expect(renderLine(applyCommands(state, 'history.forward', 'history.forward'))).to.equal('enq|');
+    expect(lineWithCursor(state)).to.equal('enqueue(1)|');
+    expect(lineWithCursor(applyCommands(state, 'history.back'))).to.equal('enqueue(1)|');
+    expect(lineWithCursor(applyCommands(state, 'history.forward', 'history.forward'))).to.equal('enq|');
   });
 
   it('adds submitted lines, except blank lines and consecutive duplicates', () => {
     const lines = ['log', 'log', '  ', 'nodes'].reduce<readonly string[]>(addToHistory, []);
     expect(lines).to.deep.equal(['log', 'nodes']);
     const state = applyCommands(editorWith('dequeue|', history), { do: 'submitted' });
-    expect(renderLine(state)).to.equal('|');
+    expect(lineWithCursor(state)).to.equal('|');
     expect(state.history.at(-1)).to.equal('dequeue');
   });
 
@@ -191,7 +191,7 @@ describe('reverse history search', () => {
   });
 
   it('restores the typed text on cancel, and keeps the matched line on accept', () => {
-    expect(renderLine(searchWith(typeText('log'), 'search.cancel'))).to.equal('draft|');
+    expect(lineWithCursor(searchWith(typeText('log'), 'search.cancel'))).to.equal('draft|');
     const accepted = searchWith(typeText('log'), 'search.accept');
     expect([accepted.search, accepted.line.text]).to.deep.equal([null, 'log 5']);
     expect(searchWith(typeText('log'), 'cursor.home').search).to.equal(null);
@@ -206,20 +206,20 @@ describe('tab completion', () => {
 
   it('inserts the candidate if there is only one', () => {
     const state = applyCommands(editorWith('kill n|'), offer(5, 'n1'));
-    expect(renderLine(state)).to.equal('kill n1 |');
+    expect(lineWithCursor(state)).to.equal('kill n1 |');
     expect(state.completion).to.equal(null);
-    expect(renderLine(applyCommands(editorWith('kill(n|)'), offer(5, 'n1')))).to.equal('kill(n1|)');
+    expect(lineWithCursor(applyCommands(editorWith('kill(n|)'), offer(5, 'n1')))).to.equal('kill(n1|)');
   });
 
   it('inserts the common prefix of several candidates and opens the list', () => {
     const state = applyCommands(editorWith('e|(1)'), offer(0, 'enqueue', 'enlist'));
-    expect(renderLine(state)).to.equal('en|(1)');
+    expect(lineWithCursor(state)).to.equal('en|(1)');
     expect(state.completion?.candidates).to.have.lengthOf(2);
   });
 
   it('cycles through the candidates and back to the typed text', () => {
     const state = applyCommands(editorWith('kill |'), offer(5, 'n1', 'n2'));
-    const cycle = (...steps: SimpleEdit[]) => renderLine(applyCommands(state, ...steps));
+    const cycle = (...steps: SimpleEdit[]) => lineWithCursor(applyCommands(state, ...steps));
     const next: SimpleEdit = 'complete.next';
     expect([cycle(next), cycle(next, next), cycle(next, next, next), cycle('complete.previous')]).to.deep.equal([
       'kill n1|',
@@ -232,7 +232,7 @@ describe('tab completion', () => {
   it('filters an open list during typing, and never inserts a candidate automatically', () => {
     const state = applyCommands(editorWith('e|'), offer(0, 'enqueue', 'exit'), typeText('x'));
     const refreshed = reduceEditor(state, { ...offer(0, 'exit'), refresh: true } as EditorCommand);
-    expect(renderLine(refreshed)).to.equal('ex|');
+    expect(lineWithCursor(refreshed)).to.equal('ex|');
     expect(refreshed.completion?.candidates).to.have.lengthOf(1);
   });
 

@@ -14,17 +14,17 @@ import { findDifference } from '../../../../../tui/tools/batch/expectation.js';
 const ISO_TIME = '1969-07-20T20:17:40.500Z';
 const encodedDateBody = encodeValue({ at: new Date(ISO_TIME) });
 const replyOf = (result: unknown) => ({ command: 'dequeue', ok: true, result, error: null }) as Reply;
-const reply = replyOf(decodePlainBody(encodedDateBody));
+const dateReply = replyOf(decodePlainBody(encodedDateBody));
 
 describe('a Date value in the CLI and TUI', () => {
   it('is printed as {"$date"} in plain output, in --json output and in log entries', () => {
     const text = `{"at":{"$date":"${ISO_TIME}"}}`;
-    expect([renderText(reply, 'dequeue'), formatMsgpack(encodedDateBody)]).to.deep.equal([text, text]);
-    expect(renderJson(reply)).to.contain(`"result":${text}`);
+    expect([renderText(dateReply, 'dequeue'), formatMsgpack(encodedDateBody)]).to.deep.equal([text, text]);
+    expect(renderJson(dateReply)).to.contain(`"result":${text}`);
   });
 
   it('is shown as an unquoted ISO 8601 time in the TUI', () => {
-    expect(formatCellValue(reply.result)).to.equal(`{at: ${ISO_TIME}}`);
+    expect(formatCellValue(dateReply.result)).to.equal(`{at: ${ISO_TIME}}`);
     expect(isTable([new Date(ISO_TIME)])).to.equal(false);
   });
 
@@ -35,8 +35,8 @@ describe('a Date value in the CLI and TUI', () => {
   });
 
   it('is compared by its time in the expectations of a batch file', () => {
-    expect(findDifference({ equals: { at: { $date: ISO_TIME } } }, reply)).to.equal(null);
-    expect(findDifference({ equals: { at: {} } }, reply)).not.to.equal(null);
+    expect(findDifference({ equals: { at: { $date: ISO_TIME } } }, dateReply)).to.equal(null);
+    expect(findDifference({ equals: { at: {} } }, dateReply)).not.to.equal(null);
   });
 });
 

@@ -15,7 +15,7 @@ import type { BatchTotals } from '../../../../../tui/tools/batch/step-result.js'
 import { type BatchRunResult, createQueueCluster, runBatchText } from '../../../../support/tui/batch-harness.js';
 
 const PLAIN_STYLE: ReportStyle = { colour: false, usesGlyphs: false, columns: 80 };
-const ESCAPE = '\u001b[';
+const ANSI_ESCAPE_PREFIX = '\u001b[';
 
 /** A batch file that produces everything a report can show. */
 const SAMPLE_BATCH = `version: 1
@@ -107,12 +107,12 @@ describe('the text report of a batch run', () => {
   it('uses colours and symbols only on a terminal, and fits lines to the terminal width', async () => {
     const batchRun = await runBatchText(`version: 1\nsteps: ["enqueue(${'x'.repeat(200)})", {run: size, expect: 5}]\n`);
     for (const line of formatReport(batchRun)) expect(line.length).to.be.at.most(80);
-    expect(formatReport(batchRun).join('')).not.to.contain(ESCAPE);
+    expect(formatReport(batchRun).join('')).not.to.contain(ANSI_ESCAPE_PREFIX);
     const [first = '', second = ''] = formatReport(batchRun, { colour: true, usesGlyphs: true, columns: 80 });
     expect(first)
       .to.match(/^.\[32m✓.\[0m/)
-      .and.contain(`${ESCAPE}2m`);
-    expect(second).to.contain(`${ESCAPE}31m✗`);
+      .and.contain(`${ANSI_ESCAPE_PREFIX}2m`);
+    expect(second).to.contain(`${ANSI_ESCAPE_PREFIX}31m✗`);
   });
 
   it('prints a header and a summary with the totals', async () => {

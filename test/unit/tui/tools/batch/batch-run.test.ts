@@ -214,10 +214,10 @@ describe('step execution in batch files', () => {
         return 0;
       },
     });
-    const clock = (advance: typeof advanceClock) => {
+    const exposeAdvanceClock = (advance: typeof advanceClock) => {
       advanceClock = advance;
     };
-    const batchRun = await runBatchText(batchWithSteps('- {run: size, within: 1s}'), { cluster, clock });
+    const batchRun = await runBatchText(batchWithSteps('- {run: size, within: 1s}'), { cluster, exposeAdvanceClock });
     expect(onlyFailedStep(batchRun).reason).to.equal(
       'the expectation was met only after 2.0 s, later than `within` allows',
     );
@@ -286,7 +286,7 @@ describe('`finally` steps in batch files', () => {
     const text = `${batchWithSteps('- dequeue --wait 1h', '- size')}finally:\n  - size\n  - dequeue --wait 1h\n`;
     const batchRun = await runBatchText(text, {
       cluster: cluster(),
-      interrupts: (once, twice) => {
+      exposeInterrupts: (once, twice) => {
         setImmediate(once);
         setImmediate(() => setImmediate(twice));
       },
@@ -301,7 +301,7 @@ describe('`finally` steps in batch files', () => {
 
   it('skips the `finally` steps if no other step has run', async () => {
     const batchRun = await runBatchText(`${batchWithSteps('- size')}${finallySection}`, {
-      interrupts: (once) => once(),
+      exposeInterrupts: (once) => once(),
     });
     expect(batchRun.stepResults).to.be.empty;
     expect(batchRun.totals).to.include({ skipped: 3, code: EXIT.interrupted });
@@ -322,7 +322,7 @@ describe('multiple clients in a batch file', () => {
       ),
       {
         cluster,
-        onContext: (client) => asked.push(client),
+        onSessionRequest: (client) => asked.push(client),
       },
     );
     expect(asked.slice(0, 3)).to.deep.equal(['a-1', 'a-2', 'b']);
@@ -347,7 +347,7 @@ describe('multiple clients in a batch file', () => {
       '- {name: a, steps: [{run: size, as: b}, {as: b, do: [size, {run: size, as: a}]}]}',
       '- {name: b}',
     );
-    await runBatchText(text, { onContext: (client) => asked.push(client) });
+    await runBatchText(text, { onSessionRequest: (client) => asked.push(client) });
     expect(asked).to.deep.equal(['b', 'b', 'a']);
   });
 
@@ -411,7 +411,7 @@ describe('multiple clients in a batch file', () => {
     );
     const batchRun = await runBatchText(text, {
       cluster,
-      interrupts: (once) => setImmediate(() => setImmediate(once)),
+      exposeInterrupts: (once) => setImmediate(() => setImmediate(once)),
     });
     expect(batchRun.lines).to.deep.equal(['a barrier x stopped', 'b dequeue --wait 1h stopped']);
     expect(batchRun.totals.code).to.equal(EXIT.interrupted);

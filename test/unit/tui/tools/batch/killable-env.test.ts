@@ -25,7 +25,7 @@ function createTrackingEnv() {
 }
 
 const closedSocketNames: string[] = [];
-const handlers = (name: string): SocketHandlers => ({
+const closeTrackingHandlers = (name: string): SocketHandlers => ({
   open() {},
   data() {},
   drain() {},
@@ -40,8 +40,8 @@ describe('killable client environment', () => {
   it('closes every connection when killed, and calls the close handler of each', async () => {
     const { env, open } = createTrackingEnv();
     const killable = createKillableEnv(env);
-    killable.env.network.connect('a:1', handlers('a'));
-    killable.env.network.connect('b:1', handlers('b')).end();
+    killable.env.network.connect('a:1', closeTrackingHandlers('a'));
+    killable.env.network.connect('b:1', closeTrackingHandlers('b')).end();
     expect([...open]).to.deep.equal(['a:1']);
     killable.kill();
     expect([...open]).to.deep.equal([]);
@@ -53,7 +53,7 @@ describe('killable client environment', () => {
     const { env, open } = createTrackingEnv();
     const killable = createKillableEnv(env);
     killable.kill();
-    killable.env.network.connect('a:1', handlers('a'));
+    killable.env.network.connect('a:1', closeTrackingHandlers('a'));
     expect([...open]).to.deep.equal([]);
     await new Promise(setImmediate);
     expect(closedSocketNames).to.deep.equal(['a']);

@@ -22,12 +22,12 @@ class FakeLocks {
   }
 
   /** Grants the oldest pending lock request. */
-  grant(): Promise<void> {
+  grantOldest(): Promise<void> {
     return this.#completeOldest(this.#pendingGrants);
   }
 
   /** Completes the oldest pending release. */
-  release(): Promise<void> {
+  completeOldestRelease(): Promise<void> {
     return this.#completeOldest(this.#pendingReleases);
   }
 
@@ -54,26 +54,26 @@ describe('the lock benchmark workload', () => {
     const slots = load.createCalls(4);
     for (const call of slots) void call();
     load.setRecording(true);
-    await locks.grant();
+    await locks.grantOldest();
     expect(load.handOverLatencies?.count, 'the first holder has no predecessor').to.equal(0);
     now = 3;
-    await locks.grant();
-    await locks.release();
+    await locks.grantOldest();
+    await locks.completeOldestRelease();
     expect([load.handOverLatencies?.count, load.handOverLatencies?.max_ms]).to.deep.equal([1, 3]);
     now = 4;
-    await locks.grant();
+    await locks.grantOldest();
     expect(load.handOverLatencies?.count).to.equal(2);
     expect(
       load.handOverLatencies?.quantile(0),
       'the completion of an earlier release does not affect the timing',
     ).to.be.within(1, 1.02);
-    await locks.release();
-    await locks.release();
-    await locks.grant();
+    await locks.completeOldestRelease();
+    await locks.completeOldestRelease();
+    await locks.grantOldest();
     expect(load.handOverLatencies?.count, 'the lock was free in between').to.equal(2);
     load.setRecording(false);
     void slots[0]?.();
-    await locks.grant();
+    await locks.grantOldest();
     expect(load.handOverLatencies?.count).to.equal(2);
   });
 

@@ -4,7 +4,7 @@ import { ConcordError } from '../../../../../protocol/errors.js';
 import { type MonitoredCluster, measureWorkload } from '../../../../../tui/tools/bench/measurement/measure.js';
 import type { Workload } from '../../../../../tui/tools/bench/measurement/workload.js';
 
-const FAKE_TARGET: MonitoredCluster = {
+const FAKE_CLUSTER: MonitoredCluster = {
   cluster: {
     members: [],
     admin: () => Promise.reject(new ConcordError('UNREACHABLE')),
@@ -23,13 +23,13 @@ class FakeWorkload implements Workload {
   drainCount = 0;
   callCount = 0;
   shouldFail = false;
-  #actionAtCall = Number.POSITIVE_INFINITY;
-  #action = () => {};
+  #scheduledCallNumber = Number.POSITIVE_INFINITY;
+  #scheduledAction = () => {};
 
   createCalls() {
     return [
       () => {
-        if (++this.callCount === this.#actionAtCall) this.#action();
+        if (++this.callCount === this.#scheduledCallNumber) this.#scheduledAction();
         if (this.shouldFail) return Promise.reject(new ConcordError('TIMEOUT'));
         return new Promise((resolve) => setTimeout(resolve, 1));
       },
@@ -40,8 +40,8 @@ class FakeWorkload implements Workload {
 
   /** Runs `action` during the nth call from now, where n is `calls`. */
   runAfterCalls(calls: number, action: () => void): void {
-    this.#actionAtCall = this.callCount + calls;
-    this.#action = action;
+    this.#scheduledCallNumber = this.callCount + calls;
+    this.#scheduledAction = action;
   }
 
   async prepare(): Promise<void> {}
@@ -67,7 +67,7 @@ describe('benchmark measurement', () => {
   it('excludes responses from before and after the measured interval', async () => {
     const workload = new FakeWorkload();
     const { latencies, usage, failures, interrupted, leader } = await measureWorkload(
-      FAKE_TARGET,
+      FAKE_CLUSTER,
       workload,
       MEASURE_OPTIONS,
       NEVER_ABORTED,
@@ -81,7 +81,7 @@ describe('benchmark measurement', () => {
   it('drains the workload at its call limit, and resumes until the full duration has been measured', async () => {
     const workload = new FakeWorkload();
     workload.calls_max = 500;
-    const { latencies, usage } = await measureWorkload(FAKE_TARGET, workload, MEASURE_OPTIONS, NEVER_ABORTED);
+    const { latencies, usage } = await measureWorkload(FAKE_CLUSTER, workload, MEASURE_OPTIONS, NEVER_ABORTED);
     expect(usage.ms).to.be.at.least(MEASURE_OPTIONS.seconds * 1000 - 1);
     expect(workload.drainCount).to.be.greaterThan(1);
     expect(latencies.count).to.be.greaterThan(0).and.lessThan(workload.callCount);
@@ -92,7 +92,7 @@ describe('benchmark measurement', () => {
     const interruption = new AbortController();
     let adminRequests = 0;
     const cluster: MonitoredCluster['cluster'] = {
-      ...FAKE_TARGET.cluster,
+      ...FAKE_CLUSTER.cluster,
       members: [{ id: 'n1', address: 'a:1', connected: true }],
       admin() {
         // Each usage sample makes two admin requests, so the fourth request marks the start of the measured interval.
@@ -102,7 +102,7 @@ describe('benchmark measurement', () => {
     };
     const options = { depth: 4, seconds: 3600 };
     const { latencies, interrupted } = await measureWorkload(
-      { ...FAKE_TARGET, cluster },
+      { ...FAKE_CLUSTER, cluster },
       workload,
       options,
       interruption.signal,
@@ -114,7 +114,7 @@ describe('benchmark measurement', () => {
   it('fails with CANCELLED if interrupted before the measured interval starts', async () => {
     const interruption = new AbortController();
     interruption.abort();
-    const error = await measureWorkload(FAKE_TARGET, new FakeWorkload(), MEASURE_OPTIONS, interruption.signal).catch(
+    const error = await measureWorkload(FAKE_CLUSTER, new FakeWorkload(), MEASURE_OPTIONS, interruption.signal).catch(
       (caught) => caught,
     );
     expect(error).to.have.property('code', 'CANCELLED');
@@ -124,7 +124,7 @@ describe('benchmark measurement', () => {
     const workload = new FakeWorkload();
     workload.shouldFail = true;
     const { latencies, failures } = await measureWorkload(
-      FAKE_TARGET,
+      FAKE_CLUSTER,
       workload,
       { depth: 64, seconds: 3600 },
       NEVER_ABORTED,

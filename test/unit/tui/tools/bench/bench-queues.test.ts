@@ -6,14 +6,14 @@ import { BenchQueues } from '../../../../../tui/tools/bench/load/bench-queues.js
 
 /** In-memory queues that any number of fake clients share. */
 class FakeQueues {
-  readonly queues = new Map<string, unknown[]>();
+  readonly messagesByQueue = new Map<string, unknown[]>();
   /** Name of the queue that rejects enqueues, or '' for none. */
   fullQueueName = '';
   readonly enqueueCountByClient: number[] = [];
 
   messagesOf(name: string): unknown[] {
-    const queue = this.queues.get(name) ?? [];
-    this.queues.set(name, queue);
+    const queue = this.messagesByQueue.get(name) ?? [];
+    this.messagesByQueue.set(name, queue);
     return queue;
   }
 
@@ -34,7 +34,8 @@ class FakeQueues {
 }
 
 describe('benchmark queues', () => {
-  const sizes = ({ queues }: FakeQueues) => [...queues].map(([name, messages]) => [name, messages.length]);
+  const sizes = ({ messagesByQueue }: FakeQueues) =>
+    [...messagesByQueue].map(([name, messages]) => [name, messages.length]);
 
   it('uses the default queue, or spreads the messages of every client evenly over several queues', async () => {
     const singleFake = new FakeQueues();

@@ -61,18 +61,18 @@ describe('process statistics from /proc', () => {
   });
 });
 
-const cpu = (user_us: number, system_us = 0) => ({ user_us, system_us });
+const cpuTime = (user_us: number, system_us = 0) => ({ user_us, system_us });
 const nodeCounters = (uptime_ms: number, syncs: number, elections = 1, user_us = 0): NodeCounters => ({
   uptime_ms,
-  cpu: cpu(user_us),
+  cpu: cpuTime(user_us),
   syncs,
   elections,
 });
 
-function createSample(at_ms: number, parts: Partial<UsageSample>): UsageSample {
+function createUsageSample(at_ms: number, parts: Partial<UsageSample>): UsageSample {
   return {
     at_ms,
-    clientCpu: cpu(0),
+    clientCpu: cpuTime(0),
     cpuByLocalNode: new Map(),
     machineCpu_us: null,
     countersByNode: new Map(),
@@ -82,38 +82,38 @@ function createSample(at_ms: number, parts: Partial<UsageSample>): UsageSample {
 
 describe('resource usage between two samples', () => {
   it('reports CPU time per process and for the rest of the machine', () => {
-    const from = createSample(1000, {
-      clientCpu: cpu(10, 1),
-      cpuByLocalNode: new Map([['n1', cpu(100, 50)]]),
+    const from = createUsageSample(1000, {
+      clientCpu: cpuTime(10, 1),
+      cpuByLocalNode: new Map([['n1', cpuTime(100, 50)]]),
       machineCpu_us: 1000,
     });
-    const to = createSample(3000, {
-      clientCpu: cpu(40, 3),
-      cpuByLocalNode: new Map([['n1', cpu(160, 90)]]),
+    const to = createUsageSample(3000, {
+      clientCpu: cpuTime(40, 3),
+      cpuByLocalNode: new Map([['n1', cpuTime(160, 90)]]),
       machineCpu_us: 1500,
     });
     const { ms, clientCpu, cpuByNode, otherProcessesCpu_us } = usageBetween(from, to);
-    expect([ms, clientCpu, cpuByNode.get('n1')]).to.deep.equal([2000, cpu(30, 2), cpu(60, 40)]);
+    expect([ms, clientCpu, cpuByNode.get('n1')]).to.deep.equal([2000, cpuTime(30, 2), cpuTime(60, 40)]);
     expect(otherProcessesCpu_us).to.equal(500 - 32 - 100);
   });
 
   it('falls back to the metrics and uptime of a node if /proc has no data for it', () => {
-    const from = createSample(0, {
+    const from = createUsageSample(0, {
       countersByNode: new Map([['n1', nodeCounters(5000, 100, 1, 1000)]]),
       machineCpu_us: 0,
     });
-    const to = createSample(1000, {
+    const to = createUsageSample(1000, {
       countersByNode: new Map([['n1', nodeCounters(7000, 300, 1, 5000)]]),
       machineCpu_us: 700,
     });
     const { cpuByNode, syncs, otherProcessesCpu_us } = usageBetween(from, to);
-    expect([cpuByNode.get('n1'), syncs.get('n1')]).to.deep.equal([cpu(2000), 100]);
+    expect([cpuByNode.get('n1'), syncs.get('n1')]).to.deep.equal([cpuTime(2000), 100]);
     expect(otherProcessesCpu_us).to.equal(700);
   });
 
   it('omits a node that restarted or did not respond, but counts its elections', () => {
-    const from = createSample(0, { countersByNode: new Map([['n1', nodeCounters(9000, 50, 4)]]) });
-    const to = createSample(1000, {
+    const from = createUsageSample(0, { countersByNode: new Map([['n1', nodeCounters(9000, 50, 4)]]) });
+    const to = createUsageSample(1000, {
       countersByNode: new Map([
         ['n1', nodeCounters(500, 10, 2)],
         ['n2', nodeCounters(9000, 10, 1)],
@@ -121,17 +121,20 @@ describe('resource usage between two samples', () => {
     });
     expect([...usageBetween(from, to).syncs]).to.deep.equal([]);
     expect(countElections(from, to)).to.equal(3);
-    const withoutRestart = createSample(0, { countersByNode: new Map([['n1', nodeCounters(9000, 50, 4)]]) });
+    const withoutRestart = createUsageSample(0, { countersByNode: new Map([['n1', nodeCounters(9000, 50, 4)]]) });
     expect(
-      countElections(withoutRestart, createSample(1, { countersByNode: new Map([['n1', nodeCounters(9001, 50, 4)]]) })),
+      countElections(
+        withoutRestart,
+        createUsageSample(1, { countersByNode: new Map([['n1', nodeCounters(9001, 50, 4)]]) }),
+      ),
     ).to.equal(0);
   });
 
   it('sums the usage of two intervals', () => {
     const part = usageBetween(
-      createSample(0, { countersByNode: new Map([['n1', nodeCounters(1, 0)]]), machineCpu_us: 0 }),
-      createSample(100, {
-        clientCpu: cpu(5),
+      createUsageSample(0, { countersByNode: new Map([['n1', nodeCounters(1, 0)]]), machineCpu_us: 0 }),
+      createUsageSample(100, {
+        clientCpu: cpuTime(5),
         countersByNode: new Map([['n1', nodeCounters(101, 7)]]),
         machineCpu_us: 50,
       }),
@@ -139,7 +142,7 @@ describe('resource usage between two samples', () => {
     const sum = addUsage(part, part);
     expect([sum.ms, sum.clientCpu, sum.syncs.get('n1'), sum.otherProcessesCpu_us]).to.deep.equal([
       200,
-      cpu(10),
+      cpuTime(10),
       14,
       90,
     ]);
@@ -159,7 +162,12 @@ describe('resource usage between two samples', () => {
       row('elections_started_total', 1, { group: 'c' }),
       row('elections_started_total', 2, { group: 's0' }),
     ];
-    expect(parseCounters(rows)).to.deep.equal({ uptime_ms: 2500, cpu: cpu(500_000, 250_000), syncs: 12, elections: 3 });
+    expect(parseCounters(rows)).to.deep.equal({
+      uptime_ms: 2500,
+      cpu: cpuTime(500_000, 250_000),
+      syncs: 12,
+      elections: 3,
+    });
   });
 });
 
@@ -170,11 +178,11 @@ const LOAD_SAMPLE: LoadSample = {
   handOverLatencies: null,
   usage: {
     ms: 500,
-    clientCpu: cpu(4000, 2000),
+    clientCpu: cpuTime(4000, 2000),
     cpuByNode: new Map([
-      ['n3', cpu(5000)],
-      ['n2', cpu(7000, 3000)],
-      ['n1', cpu(4500)],
+      ['n3', cpuTime(5000)],
+      ['n2', cpuTime(7000, 3000)],
+      ['n1', cpuTime(4500)],
     ]),
     syncs: new Map([['n2', 100]]),
     otherProcessesCpu_us: 250_000,
@@ -238,7 +246,7 @@ describe('the results of a load benchmark', () => {
     const emptySample: LoadSample = {
       ...LOAD_SAMPLE,
       latencies: new LatencyHistogram(),
-      usage: { ms: 500, clientCpu: cpu(0), cpuByNode: new Map(), syncs: new Map(), otherProcessesCpu_us: null },
+      usage: { ms: 500, clientCpu: cpuTime(0), cpuByNode: new Map(), syncs: new Map(), otherProcessesCpu_us: null },
       leader: '',
       finalRssAnonBytes: new Map(),
     };

@@ -20,21 +20,27 @@ const GIB = 2 ** 30;
 const DAY_MS = 86_400_000;
 const NOW = Date.UTC(2030, 0, 1);
 
-const disk = { directory: '/data', free: 50 * GIB, total: 100 * GIB, kind: 'local', syncs_ms: [1, 2, 90] } as const;
+const HEALTHY_DISK = {
+  directory: '/data',
+  free: 50 * GIB,
+  total: 100 * GIB,
+  kind: 'local',
+  syncs_ms: [1, 2, 90],
+} as const;
 const HEALTHY_NODE = { id: 'n1', isResponding: true, portErrors: [], openFileLimit: 65_536 };
 const HEALTHY_MACHINE: MachineFacts = {
   configPath: '/etc/concord/node.yaml',
   configError: '',
   nodes: [HEALTHY_NODE],
   settings: { memory_budget: GIB / 4, log_budget: GIB / 2, connections: 1024 },
-  disk,
+  disk: HEALTHY_DISK,
   memory: 4 * GIB,
   isClockSynced: true,
   certificateExpiresAt: NOW + DAY_MS,
 };
 
 /** Asserts that there is exactly one finding and that it has a remedy. Returns its severity and text. */
-function singleFinding(findings: readonly DoctorFinding[]): string {
+function expectSingleFinding(findings: readonly DoctorFinding[]): string {
   expect(findings).to.have.length(1);
   const [{ severity, what, mend } = { severity: '', what: '', mend: '' }] = findings;
   expect(mend).to.not.equal('');
@@ -62,16 +68,19 @@ describe('concord doctor', () => {
       'error: 7101 is taken',
     ],
     'a full disk': [
-      { disk: { ...disk, free: GIB / 4 } },
+      { disk: { ...HEALTHY_DISK, free: GIB / 4 } },
       'warning: low disk space for /data: 268 MB of 107 GB free, but the Raft logs alone can take 537 MB',
     ],
     'a slow disk': [
-      { disk: { ...disk, syncs_ms: [1, 30, 40] } },
+      { disk: { ...HEALTHY_DISK, syncs_ms: [1, 30, 40] } },
       'warning: slow disk: the median fsync takes 30ms, and every command waits for an fsync',
     ],
-    'a network file system': [{ disk: { ...disk, kind: 'network' } }, 'warning: /data is on a network file system'],
+    'a network file system': [
+      { disk: { ...HEALTHY_DISK, kind: 'network' } },
+      'warning: /data is on a network file system',
+    ],
     'an in-memory file system': [
-      { disk: { ...disk, kind: 'memory' } },
+      { disk: { ...HEALTHY_DISK, kind: 'memory' } },
       'warning: /data is on an in-memory file system: its data is lost when this machine stops',
     ],
     memory: [
@@ -94,7 +103,7 @@ describe('concord doctor', () => {
   };
   for (const [what, [facts, expected]] of Object.entries(problemCases))
     it(`reports one finding with a remedy for ${what}`, () => {
-      expect(singleFinding(diagnoseMachine({ ...HEALTHY_MACHINE, ...facts }, NOW))).to.equal(expected);
+      expect(expectSingleFinding(diagnoseMachine({ ...HEALTHY_MACHINE, ...facts }, NOW))).to.equal(expected);
     });
 
   it('measures a disk without leaving files behind', () => {
@@ -192,10 +201,10 @@ describe('concord doctor', () => {
 
     it('reports mixed versions and slow disks', () => {
       const versions = found({ version: '1' }, { version: '2' }, { version: '1' });
-      expect(singleFinding(diagnoseCluster(versions, new Map()))).to.equal(
+      expect(expectSingleFinding(diagnoseCluster(versions, new Map()))).to.equal(
         'warning: members run different versions: n1 n3 1, n2 2',
       );
-      expect(singleFinding(diagnoseCluster(found(), new Map([['n2', 0.25]])))).to.equal(
+      expect(expectSingleFinding(diagnoseCluster(found(), new Map([['n2', 0.25]])))).to.equal(
         'warning: slow disk on n2: p99 fsync latency is at least 250ms',
       );
     });

@@ -12,7 +12,7 @@ import { type GuardOptions, runGuarded } from '../../../../../tui/tools/with-loc
 import { GrantedLock, GrantedLocks } from '../../../../support/tui/granted-locks.js';
 
 /** A shell loop that runs much longer than a test, but not forever. */
-const LONG_LOOP = 'i=0; while [ $i -lt 1500 ]; do sleep 0.01; i=$((i+1)); done';
+const LONG_SHELL_LOOP = 'i=0; while [ $i -lt 1500 ]; do sleep 0.01; i=$((i+1)); done';
 
 describe('program run by `with-lock`', () => {
   let directory = '';
@@ -72,7 +72,7 @@ describe('program run by `with-lock`', () => {
   it('receives forwarded signals until it exits', async () => {
     let forwardSignal = (_signal: NodeJS.Signals) => {};
     let listening = false;
-    const running = run(`trap "echo int > \\"$OUT\\"; exit 5" INT; echo ready > "$OUT"; ${LONG_LOOP}`, {
+    const running = run(`trap "echo int > \\"$OUT\\"; exit 5" INT; echo ready > "$OUT"; ${LONG_SHELL_LOOP}`, {
       onSignal: (listener) => {
         forwardSignal = listener;
         listening = true;
@@ -89,14 +89,14 @@ describe('program run by `with-lock`', () => {
   });
 
   it('receives SIGTERM when the lock is lost', async () => {
-    const running = run(`trap "exit 7" TERM; echo ready > "$OUT"; ${LONG_LOOP}`);
+    const running = run(`trap "exit 7" TERM; echo ready > "$OUT"; ${LONG_SHELL_LOOP}`);
     await waitForOutput('ready');
     lock.lose();
     expect(await running).to.deep.equal({ code: 7, failure: null });
   });
 
   it('receives SIGKILL after the grace period if it ignores SIGTERM', async () => {
-    const running = run(`trap "echo term >> \\"$OUT\\"" TERM; echo ready > "$OUT"; ${LONG_LOOP}`, {
+    const running = run(`trap "echo term >> \\"$OUT\\"" TERM; echo ready > "$OUT"; ${LONG_SHELL_LOOP}`, {
       killAfter_ms: 700,
     });
     await waitForOutput('ready');
@@ -107,11 +107,11 @@ describe('program run by `with-lock`', () => {
 
   it('is terminated if the lock was lost before it started', async () => {
     lock.lose();
-    expect((await run(LONG_LOOP)).code).to.equal(143);
+    expect((await run(LONG_SHELL_LOOP)).code).to.equal(143);
   });
 
   it('is terminated with all its descendants, including background processes, when the lock is lost', async () => {
-    const script = `(${LONG_LOOP}) & (echo $$ >> "$OUT"; ${LONG_LOOP} &); echo ready >> "$OUT"; ${LONG_LOOP}`;
+    const script = `(${LONG_SHELL_LOOP}) & (echo $$ >> "$OUT"; ${LONG_SHELL_LOOP} &); echo ready >> "$OUT"; ${LONG_SHELL_LOOP}`;
     const running = run(script);
     await waitForOutput('ready');
     const findProcesses = () => findPidsByOutputFile(outputPath());
