@@ -11,7 +11,6 @@ import { BackupRecords } from './backup-records.js';
 import { OrphanFlusher, type PeerLiveness } from './orphan-flusher.js';
 import { ShutdownCoordinator, type ShutdownHost, type ShutdownPeers } from './shutdown-coordinator.js';
 
-/** Maximum memory for the unflushed writes that this node holds for other caches. */
 const BACKUP_BYTES_MAX = 64 << 20;
 const BACKUP_SEARCH_INTERVAL_MS = 1000;
 /** The cache replaces a backup replica that does not respond within this time, because writers are waiting. */
@@ -140,7 +139,6 @@ export class BackupReplication {
     return candidates.toSorted((a, b) => rank(a) - rank(b))[0] ?? '';
   }
 
-  /** True if this node and its responsive peers lack a majority in some Raft group. */
   get isCutOffFromQuorum(): boolean {
     return !this.#hasQuorumWith(this.#responsivePeers);
   }

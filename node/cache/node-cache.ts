@@ -338,7 +338,6 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     if (this.#removePending(request)) request.client.respond({ ...outcome, correlation: request.correlation });
   }
 
-  /** Stops tracking a pending request. Returns false if the request was not pending. */
   #removePending(request: PendingCacheRequest): boolean {
     this.host.timers.clear(request);
     const traced = this.#tracedRequests.delete(request) ? request.client.traceOf(request.correlation) : undefined;

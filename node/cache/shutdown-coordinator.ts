@@ -49,7 +49,6 @@ export class ShutdownCoordinator {
     for (const node of this.#releasedBy) if (!connected.includes(node)) this.#releasedBy.delete(node);
   }
 
-  /** Handles a stopping peer's query of whether this node still needs that peer. */
   onQuery(node: string): void {
     const isFlushed = this.#stoppingPeers.get(node);
     if (isFlushed !== undefined) {

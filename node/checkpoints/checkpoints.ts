@@ -21,14 +21,16 @@ export interface StorageBudgets {
 
 /** Bytes of rows encoded per loop iteration: about 1 ms of work. */
 const SLICE_BYTES = 128 << 10;
-/** A checkpoint is due if a restart would replay more log bytes than this, or than `REPLAY_FRACTION` of the budget. */
+/**
+ * A checkpoint is due if a restart would replay more log bytes than this, or than `REPLAY_LOG_FRACTION` of the budget.
+ */
 const REPLAY_BYTES_MAX = 64 << 20;
 const REPLAY_LOG_FRACTION = 1 / 8;
 /** A checkpoint is due if rows that are not yet in the state store exceed this fraction of the memory budget. */
 const DIRTY_MEMORY_FRACTION = 1 / 16;
 /**
  * So that a lightly loaded cluster restarts quickly, a checkpoint is also due above this replay size: once the group
- * has applied nothing for `IDLE_CHECKPOINT_MS`, or `BUSY_CHECKPOINT_MS` after its last checkpoint began.
+ * has applied nothing for `IDLE_CHECKPOINT_DELAY_MS`, or `BUSY_CHECKPOINT_INTERVAL_MS` after its last checkpoint began.
  */
 const REPLAY_BYTES_MIN = 64 << 10;
 const IDLE_CHECKPOINT_DELAY_MS = 5000;
@@ -69,7 +71,6 @@ interface RunningCheckpoint {
   readonly startedAt: number;
   readonly view: CheckpointView;
   readonly transaction: StoreTransaction;
-  /** Total size of the rows added to the transaction so far. */
   bytes: number;
   hasAllRows: boolean;
   isCommitting: boolean;

@@ -48,7 +48,6 @@ export class NodeRepair {
           .sort();
   }
 
-  /** True if every replica that is still a member of its group has been repaired. */
   get isComplete(): boolean {
     return this.#hasAllPeerTerms && ![...this.#unrepairedGroups.keys()].some((group) => this.#host.isMemberOf(group));
   }

@@ -13,7 +13,6 @@ export class StateLoader {
     this.#coordination = coordination;
   }
 
-  /** Queues a replica for loading, and suspends it until its state is loaded. */
   add(replica: Replica, metadata: CheckpointMetadata): void {
     this.#checkpointsToLoad.set(replica, metadata);
     replica.suspend(replica.machine);

@@ -182,7 +182,6 @@ export class StateStorage {
     return this.#lastSnapshotByGroup.get(group) ?? null;
   }
 
-  /** True while a snapshot of the Raft group is being received or installed. */
   isInstalling(group: GroupId): boolean {
     const replica = this.#groups.replica(group);
     if (replica?.stopped != null) return false;

@@ -30,12 +30,10 @@ export interface NodeOptions extends NetworkOptions, PlacementSettings {
   readonly files?: FileSettings;
   /** Lower limits for the state machines, for tests. All members must have the same limits. */
   readonly limits?: MachineLimits;
-  /** Set only if fault injection is enabled on this node. */
   readonly faults?: FaultInjection;
 }
 
 export interface NodeHandlers {
-  /** Writes an event to the node's log output. */
   event(event: string, fields: Readonly<Record<string, unknown>>): void;
   /** Persists the node's changed identity. The node waits for `done`. */
   saveIdentity(identity: Identity, done: () => void): void;

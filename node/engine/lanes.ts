@@ -243,7 +243,10 @@ export class Lanes {
     );
   }
 
-  /** From `RULES_V4` on, each error message counts as `REJECTION_BYTES`, because releases word errors differently. */
+  /**
+   * From `RULES_V4` on, each error message counts as `REJECTION_CHARGE_BYTES`, because releases word errors
+   * differently.
+   */
   #chargedBytes(stored: number, excess: number): number {
     return this.#rulesVersion() >= RULES_V4 ? stored - excess : stored;
   }
@@ -298,7 +301,7 @@ function laneBytes(lane: LaneState): number {
   return lane.responses.bytes + lane.outcomeBytes;
 }
 
-/** How far a lane's error messages exceed `REJECTION_BYTES` each, in total. Negative if they are shorter. */
+/** How far a lane's error messages exceed `REJECTION_CHARGE_BYTES` each, in total. Negative if they are shorter. */
 function excessMessageBytes(lane: LaneState): number {
   return lane.messageBytes - lane.rejectionCount * REJECTION_CHARGE_BYTES;
 }

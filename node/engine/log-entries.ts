@@ -29,7 +29,7 @@ export const ENTRY_KINDS = {
   plan: 23,
   /** An empty entry that makes every replica hash its state, for comparison. Version 4. */
   digest: 24,
-  /** Replaces `plan` with run times that follow the wall clock: [`WallPlannedRun`...]. In shards; version 4. */
+  /** Replaces `plan` with run times that follow the wall clock: [`PlannedCronRun`...]. In shards; version 4. */
   wallPlan: 25,
   /** Ends the waits and holds that users' remaining permissions forbid: [[rights, session IDs]...]. Version 4. */
   revoke: 26,
@@ -109,7 +109,6 @@ export type DecodedEntry =
   | { readonly kind: 'settled'; readonly shards: readonly (readonly [group: string, epoch: number])[] }
   | { readonly kind: 'gone'; readonly members: readonly (readonly [id: string, since: number])[] };
 
-/** A log entry that a leader generates, as opposed to a client's command. */
 export type InternalEntry = Exclude<DecodedEntry, { envelope: Envelope }>;
 
 const INDEX_BYTES = 6;
@@ -197,7 +196,7 @@ export function encodeTimestampEntry(wall: number, isClockReset: boolean, spread
   return withHeader(ENTRY_KINDS.date, 1, encode(spread === 0 ? [wall, isClockReset] : [wall, isClockReset, spread]));
 }
 
-/** `wall` is the current Unix time in ms. The caller must pass at most `PLANS_MAX` schedules. */
+/** `wall` is the current Unix time in ms. The caller must pass at most `PLANS_PER_ENTRY_MAX` schedules. */
 export function encodePlanEntry(wall: number, plans: readonly PlannedRun[]): Buffer {
   return withHeader(ENTRY_KINDS.plan, 1, encode([wall, plans]));
 }

@@ -1,7 +1,7 @@
 /**
  * Limits list responses by rows, MessagePack items and bytes, so that every response passes the codec and fits a frame.
  * A page depends only on the rows that are added to it. Commands use pages too, so changing a limit here changes the
- * result of existing log entries (see `Rules`).
+ * result of existing log entries (see `StateMachineRules`).
  */
 import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';

@@ -31,8 +31,8 @@ export interface Instant {
   /** True once the log has a timestamp entry, so all members run 0.2.0 or later. Until then, 0.1.0's rules apply. */
   readonly hasTimestamp: boolean;
   /**
-   * The entry format version whose behaviour is active in the Raft group (see `Rules`). Any change to the result of an
-   * existing kind of entry must depend on this version, so that a replayed log keeps its meaning.
+   * The entry format version whose behaviour is active in the Raft group (see `StateMachineRules`). Any change to the
+   * result of an existing kind of entry must depend on this version, so that a replayed log keeps its meaning.
    */
   readonly rulesVersion: number;
 }
@@ -63,7 +63,6 @@ export type Rejection = Extract<Outcome, { form: 'rejection' }>;
 
 export interface Command {
   readonly session: number;
-  /** The command's sequence number within its session and Raft group. */
   readonly sequence: number;
   readonly operation: number;
   readonly name: string;

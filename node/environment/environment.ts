@@ -23,7 +23,6 @@ export interface File {
 }
 
 export interface OpenOptions {
-  /** Creates the file if it does not exist. */
   readonly create?: boolean;
   /** Creates the file, and fails with EEXIST if it exists. */
   readonly exclusive?: boolean;
@@ -67,7 +66,6 @@ export interface Environment extends Env {
   wall(): number;
   readonly files: FileSystem;
   readonly stores: StateStoreProvider;
-  /** The node's TLS certificate, if it has one. It can be rotated while the node runs. */
   readonly certificate?: ActiveCertificate;
   /** Measures the node's process. Absent if the node has no process of its own. */
   readonly process?: ProcessProbe;

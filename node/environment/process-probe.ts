@@ -10,7 +10,6 @@ const SAMPLE_INTERVAL_MS = 250;
 export interface ProcessProbe {
   /** When the process started, as Unix time in seconds. */
   readonly startTime: number;
-  /** Maximum number of files and connections that the process can have open. */
   readonly descriptors_max: number;
   /** Returns the memory usage in bytes. */
   memory(): {

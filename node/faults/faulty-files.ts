@@ -8,7 +8,6 @@ export class FaultyFiles implements FileSystem {
   readonly #scheduler: Scheduler;
   /** If true, simulates a full disk: no file can grow, but space that is already allocated can still be written. */
   isFull = false;
-  /** Injected minimum duration of a sync. */
   sync_ms = 0;
 
   constructor(files: FileSystem, scheduler: Scheduler) {

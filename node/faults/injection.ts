@@ -29,7 +29,6 @@ export interface FaultTargets {
   readonly disk: FaultyFiles;
   /** The underlying file system without injected faults, on which bits are flipped. */
   readonly files: FileSystem;
-  /** The node's data directory. */
   readonly data: string;
 }
 

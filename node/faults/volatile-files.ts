@@ -175,7 +175,6 @@ function deferUntilSync(directory: VolatileDirectory, change: () => void): void 
   directory.pendingChanges.push(change);
 }
 
-/** Moves a file or directory to its durable name on disk. */
 function moveOnDisk(entry: VolatileFile | VolatileDirectory, location: DiskLocation): void {
   fs.renameSync(entry.realPath, join(location.directory.realPath, location.name));
   entry.location = location;

@@ -29,7 +29,6 @@ export class GracePeriods {
     return this.#buckets.map(({ number, chunks }) => ({ number, bits: chunks.serialized }));
   }
 
-  /** Adds the chunk uses that a previous process saved. */
   restore(buckets: readonly SavedGraceBucket[]): void {
     for (const { number, bits } of buckets) {
       const existing = this.#buckets.find((bucket) => bucket.number === number);
@@ -40,7 +39,6 @@ export class GracePeriods {
     this.#buckets.sort((a, b) => b.number - a.number);
   }
 
-  /** Records that a chunk was used at the cluster time `time`. */
   touch(chunk: ChunkHash, time: number): void {
     const number = Math.floor(time / this.#bucket_ms);
     let [newest] = this.#buckets;

@@ -48,7 +48,6 @@ export interface NodeFilesHost
     Pick<PeerChunksHost, 'nodes' | 'isPartitioned'> {
   /** All members, including those that are leaving, because they may have chunks that the others lack. */
   allMembers(): readonly string[];
-  /** True if this node knows of a leader of the coordination group. */
   hasLeader(): boolean;
 }
 
@@ -283,7 +282,6 @@ export class NodeFiles {
     );
   }
 
-  /** Runs `task` for incoming data, or rejects the request if too many bytes are already being written. */
   #admitIncomingData(
     data: Buffer,
     kind: 'here' | 'spread',

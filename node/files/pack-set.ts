@@ -44,7 +44,6 @@ export class PackSet {
     return this.#bySizeClass.flatMap((packs) => (packs.size >= PACKS_PER_MERGE_MIN ? [...packs] : []));
   }
 
-  /** The packs that consist mostly of removed chunks. */
   get sparse(): Pack[] {
     return [...this.#all].filter(
       ({ bytes, live_bytes, chunks, liveChunks }) =>

@@ -29,7 +29,6 @@ export interface PeerChunksHost {
   readonly self: string;
   /** The addresses through which this node connects to the cluster. */
   nodes(): readonly string[];
-  /** True while an injected fault partitions this node from `node`. */
   isPartitioned(node: string): boolean;
   onReachabilityChanged(): void;
   onConnectionLost(node: string): void;

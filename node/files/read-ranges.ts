@@ -7,7 +7,6 @@ import { type ChunkData, isEntryIntact } from './pack.js';
 /** Maximum size of a combined read, because all its chunks are verified in one loop iteration. */
 const RANGE_BYTES_MAX = 256 << 10;
 
-/** A contiguous range of chunks in one pack. */
 export interface ChunkRange {
   readonly pack: number;
   readonly offset: number;
@@ -31,7 +30,6 @@ export function groupIntoRanges(locations: readonly ChunkLocation[]): ChunkRange
   return ranges;
 }
 
-/** Calls `onChunk` for each chunk in the range that is readable and intact. */
 export function readChunkRange(
   range: ChunkRange,
   read: ReadPack,

@@ -14,7 +14,9 @@ import type { ChunkStore } from './chunk-store.js';
 import { CHUNK_BYTES, type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { PeerChunks } from './peer-chunks.js';
 
-/** Concurrency limits: chunks per version, and total bytes. Each version counts as at least `VERSION_BYTES_MIN`. */
+/**
+ * Concurrency limits: chunks per version, and total bytes. Each version counts as at least `VERSION_CHARGE_BYTES_MIN`.
+ */
 const FETCHES_PER_VERSION_MAX = 2;
 const IN_FLIGHT_BYTES_MAX = 4 << 20;
 const VERSION_CHARGE_BYTES_MIN = 64 << 10;
@@ -82,7 +84,6 @@ export class VersionSync {
     this.#syncVersions();
   }
 
-  /** Called when this node has lost a chunk of the version `number`. */
   onVersionLost(number: number): void {
     if (this.#missingVersions.has(number) || number > (this.#lastCheckedVersion ?? 0)) return;
     this.#missingVersions.set(number, false);

@@ -7,7 +7,7 @@ const DIRTY_FRACTION_MAX = 1 / 2;
 const TOTAL_LIMIT_BYTES_MIN = 16 << 20;
 /**
  * Counting dirty bytes costs more than applying a small entry. So a replica recounts only after applying this fraction
- * of the limit, or `RECOUNT_ENTRIES` entries, since a small entry can change many rows.
+ * of the limit, or `RECOUNT_AFTER_ENTRIES` entries, since a small entry can change many rows.
  */
 const RECOUNT_AFTER_FRACTION = 1 / 1024;
 const RECOUNT_AFTER_ENTRIES = 16;

@@ -5,9 +5,7 @@ import type { RaftGroup } from '../raft/group.js';
 import type { LogLocation, WriteAheadLog, WriteBatch } from '../storage/write-ahead-log.js';
 
 export class GroupCommit {
-  /** The time that each write batch took to become durable. */
   readonly appendLatency = new DurationHistogram();
-  /** The total size of the log entries in each write batch. */
   readonly batchBytes = new Histogram();
   readonly #log: WriteAheadLog;
   readonly #now: () => number;

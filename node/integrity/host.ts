@@ -24,7 +24,6 @@ export interface IntegrityHost {
   fatal(error: Error): void;
 }
 
-/** Returns the other voters and learners of a replica's Raft group. */
 export function otherMembers({ raft }: Replica, self: NodeId): NodeId[] {
   return allMembers(raft.configuration).filter((id) => id !== self);
 }

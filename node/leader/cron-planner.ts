@@ -68,7 +68,6 @@ class PlanBatch {
 export class CronPlanner {
   readonly #shard: Replica;
   readonly #logProblem: ProblemReporter;
-  /** The Raft term for which the planner's state is valid. */
   #term: number | undefined;
   #lastCheckedIndex = -1;
   #nextCheckAt = Number.POSITIVE_INFINITY;

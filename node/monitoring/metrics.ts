@@ -57,7 +57,6 @@ interface LabelledMetrics<L extends string> {
   ): void;
 }
 
-/** The metrics whose only label is `L`. */
 type MetricLabelledBy<L extends string> = {
   [N in MetricName]: keyof MetricLabels<N> extends L ? N : never;
 }[MetricName];
@@ -113,7 +112,9 @@ export class MetricsRegistry {
     this.#register({ name, labels: {}, rows });
   }
 
-  /** Registers a gauge that is labelled with user-chosen names, of which at most `NAMES_MAX` are reported. */
+  /**
+   * Registers a gauge that is labelled with user-chosen names, of which at most `NAMES_PER_METRIC_MAX` are reported.
+   */
   addNamed<N extends MetricNameOfKind<'gauge'>>(
     name: N,
     label: keyof MetricLabels<N> & string,

@@ -12,7 +12,6 @@ export interface Login {
   readonly hash: Buffer;
 }
 
-/** A human-readable description of a request, and the permissions that it requires. */
 export interface RequestDescription {
   readonly description: string;
   readonly needs: readonly AccessRequirement[];
@@ -20,7 +19,6 @@ export interface RequestDescription {
   readonly principal: string | null;
 }
 
-/** Collects timing details for a request that the client has asked to trace. */
 export class RequestTrace {
   /** The member that first had to confirm the read or store the data ('' if none), and whether it wrote to disk. */
   awaitedMember = '';
@@ -51,7 +49,6 @@ export interface Requester {
   /** Returns true if a revocation has failed the request. Its handler must still respond; that response is dropped. */
   isCancelled?(correlation: number): boolean;
   push(message: WireMessage): void;
-  /** Enables tracing for the next request with this correlation number. */
   startTrace(correlation: number, trace: RequestTrace): void;
   traceOf(correlation: number): RequestTrace | undefined;
 }

@@ -26,7 +26,6 @@ export interface TrackedRequest {
 export class ClientConnection implements Requester {
   readonly connection: Connection;
   readonly number: number;
-  /** The name that the client sent in its `hello`. */
   readonly name: string;
   /** Null if authentication is disabled or the client is a node. */
   readonly login: Login | null;

@@ -28,7 +28,6 @@ interface QueuedRequest {
   readonly start: () => boolean;
 }
 
-/** Tracks which users are active on this node. */
 export class FairScheduler {
   readonly scheduler: Scheduler;
   readonly #busyUsers = new Set<UserShare>();
@@ -62,7 +61,6 @@ export class FairScheduler {
   }
 }
 
-/** Limits and queues the requests of one user. */
 export class UserShare {
   readonly #fairScheduler: FairScheduler;
   #inFlightCount = 0;

@@ -40,7 +40,6 @@ export class LinkFailures {
     this.#handlers.onUnreachable(peer, failure);
   }
 
-  /** Call when the member has connected or has left the cluster. */
   clear(peer: string): void {
     this.#failureByPeer.delete(peer);
     const logged = this.#lastLoggedByPeer.get(peer);

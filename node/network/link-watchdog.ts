@@ -6,7 +6,6 @@ import type { Connection } from '../../protocol/wire/connection.js';
 
 /** Idle time is counted in checks of this interval, so that a long stall of this process counts as only one check. */
 const CHECK_INTERVAL_MS = 500;
-/** A link's idle timeout is multiplied by this while the connection is slow. */
 const SLOW_LINK_TIMEOUT_FACTOR = 4;
 
 interface WatchedLink {

@@ -30,7 +30,6 @@ export interface MembershipOptions {
   readonly join?: readonly string[];
   readonly identity: Identity;
   readonly raft: { readonly election_ms: number };
-  /** Present only if the node allows fault injection. */
   readonly faults?: { readonly links: LinkFaultInjector };
 }
 
@@ -258,7 +257,6 @@ export class Membership {
     return new Map(ids.map((id) => [id, ownValue(addresses, id) ?? '']));
   }
 
-  /** Opens links to the known members and closes all others. */
   #updateLinks(): void {
     const addresses = this.#recordedAddresses();
     this.#faultInjector?.update([...addresses.keys()]);

@@ -162,7 +162,6 @@ export class PeerLinks {
     return this.#peers.get(id)?.connection?.pendingBytes ?? 0;
   }
 
-  /** Returns the address at which clients reach a member. */
   addressOf(id: string): string {
     return this.#peers.get(id)?.addresses.advertised ?? '';
   }

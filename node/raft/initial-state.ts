@@ -31,7 +31,6 @@ export interface RaftGroupOptions {
   readonly random: RandomSource;
   readonly hardState: HardState;
   readonly batches: readonly EntryBatch[];
-  /** The configurations in `batches`, in log order. */
   readonly configurations: readonly IndexedConfiguration[];
   /** The newest flushed checkpoint. `batches` must contain its entry or begin right after it. */
   readonly checkpoint?: RaftCheckpoint | null;

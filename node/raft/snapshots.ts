@@ -8,7 +8,6 @@ import { adoptLeaderTime, configurationOf, onConfigurationChanged, type RaftStat
 import { type Configuration, invariant, type NodeId } from './types.js';
 
 export interface RaftCheckpoint {
-  /** Index of the last applied entry. */
   readonly index: number;
   readonly term: number;
   /** Cluster time of the last applied entry, in ms. */

@@ -90,7 +90,6 @@ export interface LeadershipTransfer {
 export interface RaftOutbox {
   messages: OutgoingMessage[];
   readResults: ReadIndexResult[];
-  /** Entry batches that the node must read from disk. */
   batchesToLoad: EntryBatch[];
   /** Followers that must be sent a snapshot, because they need compacted entries. */
   snapshotTargets: NodeId[];
@@ -98,7 +97,6 @@ export interface RaftOutbox {
   isRepairComplete: boolean;
   /** True if the role, term, leader or configuration has changed, or the configuration was committed. */
   hasStateChanged: boolean;
-  /** Why this replica stepped down as leader, for the event log. */
   stepDownReason: string;
 }
 
@@ -136,7 +134,6 @@ export interface RaftState {
   commit: number;
   /** Index of the last applied entry, as reported by the node. Used only for invariants and memory management. */
   applied: number;
-  /** Index of the newest checkpoint that is known to be flushed. */
   checkpointIndex: number;
 
   role: Role;
@@ -185,7 +182,6 @@ export interface RaftState {
 
   // Leader state.
   readonly progress: Map<NodeId, FollowerProgress>;
-  /** Index of the no-op entry that began this leader's term. */
   termStartIndex: number;
   transfer: LeadershipTransfer | null;
   membership: MembershipChange | null;

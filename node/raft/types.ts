@@ -34,7 +34,7 @@ export interface HardState {
 export interface Proposal {
   readonly kind: number;
   readonly payload: Buffer;
-  /** The entry version (see `ENTRIES_VERSION`) that introduced this kind or encoding. Default: 1. */
+  /** The entry version (see `NEWEST_ENTRY_VERSION`) that introduced this kind or encoding. Default: 1. */
   readonly version?: number;
 }
 

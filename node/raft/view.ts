@@ -81,7 +81,6 @@ export interface RaftQueueDepths {
   readonly pendingReads: number;
   /** Votes and acknowledgements that are waiting for a disk write. */
   readonly heldMessages: number;
-  /** The highest number of appends in flight to any one member. */
   readonly appendsInFlight: number;
 }
 

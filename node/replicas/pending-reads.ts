@@ -3,7 +3,6 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { ReadIndexResult } from '../raft/state.js';
 
-/** Maximum number of reads that wait at one node for one Raft group. */
 export const PENDING_READS_MAX = 65_536;
 /** Limits the wait for a read index to be applied, because a replay can be slow and another node can respond sooner. */
 const APPLY_WAIT_MS_MAX = 200;

@@ -20,7 +20,6 @@ const LATE_COMMANDS_FRACTION = 1 / 8;
 const SKIPPED_WAITS_MAX = 256;
 
 export interface LeaderLoad {
-  /** The number of commands in the batch that has not been proposed yet. */
   readonly commands: number;
   readonly bytes: number;
   /** The number of commands that were proposed and have no response yet. */

@@ -90,7 +90,6 @@ export interface ReplicaHost extends PendingReadsHost {
   readonly self: string;
   /** Returns the round-trip time to a member, in ms. */
   roundTripTime(member: string): number;
-  /** The slowest recent commands of all Raft groups on this node. */
   readonly slowestCommands: SlowestItems<SlowCommandRecord>;
 }
 
@@ -142,7 +141,6 @@ export class Replica {
     return Math.max(this.#applied, this.#replayToIndex);
   }
 
-  /** True if the replica has work for the end of the loop iteration. */
   get hasWork(): boolean {
     const hasRequests = this.#proposalQueue.length > 0 || this.reads.hasNew;
     return hasRequests || this.raft.isDirty || this.#applied < this.#applyLimit;

@@ -17,7 +17,6 @@ export class SessionConnections {
     this.#clients.delete(session);
   }
 
-  /** Removes a closed connection from all sessions. */
   detach(client: Requester): void {
     for (const [session, current] of this.#clients) if (current.number === client.number) this.#clients.delete(session);
   }

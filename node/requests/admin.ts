@@ -78,7 +78,6 @@ export interface AdminHost extends ReplicaSource {
   /** Returns a piece of a backup: state of a Raft group, or a chunk of a file. */
   handleBackup(argument: AdminRequestArgument, deadline_ms: number, done: AdminResponder): void;
   wake(): void;
-  /** Undefined unless the node was started with `--faults`. */
   readonly faults?: FaultInjection | undefined;
   onFaultsChanged?(command: string): void;
 }

@@ -304,7 +304,9 @@ export class CommandHandler {
     return this.#parked.length;
   }
 
-  /** Returns 0 if it proposed the command, `REJECTED`, or the index of group `c` that this node must reach first. */
+  /**
+   * Returns 0 if it proposed the command, `REJECTED_INDEX`, or the index of group `c` that this node must reach first.
+   */
   #tryPropose(command: PendingCommand, now = this.#host.now()): number {
     const {
       client,

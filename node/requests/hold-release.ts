@@ -26,7 +26,7 @@ const RELEASING_OPERATIONS: ReadonlySet<OperationName | undefined> = new Set<Ope
   'line.give',
 ]);
 
-/** A rejection of an operation that can end a hold must consume its sequence number (see `encodeVoidFor`). */
+/** A rejection of an operation that can end a hold must consume its sequence number (see `encodeLaneVoid`). */
 export function canReleaseHold(operation: number): boolean {
   return RELEASING_OPERATIONS.has(findOperation(operation)?.name);
 }

@@ -27,7 +27,6 @@ export class LogRateLimiter {
     this.#report = report;
   }
 
-  /** Counts a log line, and returns true if it can be written. */
   tryAdmit(source: string): boolean {
     const now = this.#scheduler.now();
     if (now >= this.#windowEnd) {

@@ -22,7 +22,6 @@ export class WorkBudget {
     return this.#debtPaidAt - this.#now() > this.#burst_ms;
   }
 
-  /** Runs `work` and charges its duration to the budget. */
   spend<T>(work: () => T): T {
     const start = this.#now();
     try {

@@ -15,7 +15,6 @@ limitHeapGrowth();
 disableOptimizer();
 
 export interface CompiledBundle {
-  /** True if V8 accepted the code cache. */
   readonly isCacheAccepted: boolean;
   run(): void;
   /** Saves the code that V8 has compiled so far to the cache file, for the next start. */

@@ -25,8 +25,9 @@ import { Subsystems } from './subsystems.js';
 
 const LEADERSHIP_TRANSFER_MS_MAX = 2000;
 /**
- * A stopping node rejects cache writes until none has arrived for `WRITE_IDLE_MS`, for at most `WRITE_DRAIN_MS_MAX`. If
- * it closed its connections earlier, clients would not learn the outcome of their in-flight writes.
+ * A stopping node rejects cache writes until none has arrived for `CACHE_WRITE_IDLE_MS`, for at most
+ * `CACHE_DRAIN_MS_MAX`. If it closed its connections earlier, clients would not learn the outcome of their in-flight
+ * writes.
  */
 const CACHE_WRITE_IDLE_MS = 50;
 const CACHE_DRAIN_MS_MAX = 500;

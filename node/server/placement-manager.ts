@@ -35,7 +35,6 @@ export class PlacementManager {
   readonly #controller: PlacementController;
   readonly #mover: ShardMover;
   readonly #zoneReporter: ZoneReporter;
-  /** The log index of the last cluster map change that this node has processed. */
   #lastMapIndex = 0;
 
   constructor(options: NodeOptions, host: PlacementManagerHost) {

@@ -5,7 +5,7 @@
  */
 import { domainSizes, spreadReplicas, type ZoneLookup } from '../../protocol/schema/primitives/replication.js';
 
-/** A shard can have `replicas_max` replicas per failure domain, in at most `fullDomains_max` domains. */
+/** A shard can have `replicas_max` replicas per failure domain, in at most `domainsAtLimit_max` domains. */
 export interface ZoneLimit {
   readonly replicas_max: number;
   readonly domainsAtLimit_max: number;

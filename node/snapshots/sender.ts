@@ -30,7 +30,6 @@ const STORE_GROWTH_BYTES_MAX = 1 << 30;
 export interface SnapshotSenderHost {
   now(): number;
   term(group: GroupId): number;
-  /** Returns the metadata of a Raft group's latest flushed checkpoint. */
   checkpoint(group: GroupId): CheckpointMetadata | undefined;
   send(to: NodeId, message: WireMessage): void;
   /** Called when a member has installed the snapshot at `index`, with the transfer's size and duration. */

@@ -22,7 +22,6 @@ export interface JoinOptions extends IdentityOptions {
   /** The joining node's listen address. Peers connect to it unless `advertise` is set. */
   readonly listen: string;
   readonly advertise?: string;
-  /** Addresses of one or more existing members. */
   readonly join: readonly string[];
 }
 

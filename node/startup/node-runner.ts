@@ -9,7 +9,6 @@ import { type BootHandlers, type BootOptions, bootNode, isCorruptOrRolledBack } 
 const BOOTS_PER_PROCESS_MAX = 4;
 
 export interface NodeRunnerHandlers extends Pick<NodeHandlers, 'event'> {
-  /** Called after each boot, with the node's listen address. */
   onListening(address: string): void;
   onListenError(error: Error): void;
   /** The node cannot continue, and a restart would not repair it. */

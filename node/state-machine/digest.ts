@@ -78,7 +78,7 @@ export class StateDigest {
     this.#pendingPage = { table, backlog, baseId, row: new BodiesRow(value) };
   }
 
-  /** Hashes each message of the pending page. Without `states`, all its messages are new (`NEW_BITS`). */
+  /** Hashes each message of the pending page. Without `states`, all its messages are new (`NEW_MESSAGE_BITS`). */
   #hashPage(states?: Buffer): void {
     if (this.#pendingPage === undefined) return;
     const { table, backlog, baseId, row } = this.#pendingPage;

@@ -45,7 +45,6 @@ import { WallClockTimeline } from '../engine/timeline.js';
 import type { SessionService } from '../services/sessions/sessions.js';
 import { StateDigest } from './digest.js';
 
-/** A waiting command that has received its final outcome. */
 export interface SettledCommand {
   readonly session: number;
   readonly lane: number;

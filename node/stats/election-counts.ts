@@ -6,7 +6,6 @@ export interface ElectionState {
   readonly term: number;
   /** The leader's ID, or '' while the replica knows of no leader. */
   readonly leader: NodeId;
-  /** The candidate that the replica voted for in `term`. */
   readonly vote: NodeId;
   /** While it is being repaired, a replica votes for itself without being a candidate. */
   readonly isRepairing: boolean;
@@ -15,7 +14,6 @@ export interface ElectionState {
 export class ElectionCounts {
   campaigns = 0;
   won = 0;
-  /** The number of times that this node stopped being the leader. */
   lost = 0;
   /** The same leader in a new term also counts as a leader change. */
   leaderChanges = 0;

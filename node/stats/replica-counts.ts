@@ -7,9 +7,7 @@ export class ReplicaCounts {
   /** Command counts, shared by all Raft groups of the node. */
   readonly commands: RequestCounts;
   readonly elections: ElectionCounts;
-  /** Time from the arrival of a command to its response. */
   readonly commandLatency = new DurationHistogram();
-  /** Time from the arrival of a read to its response. */
   readonly readLatency = new DurationHistogram();
   readonly entriesPerProposal = new Histogram();
   proposedBytes = 0;

@@ -10,14 +10,11 @@ import { StorageError, unsupportedFormatError } from './errors.js';
 export interface CheckpointMetadata {
   /** The state store's key space that holds this checkpoint's rows. The group's rows in other spaces are obsolete. */
   readonly space: number;
-  /** Index of the last applied entry. */
   readonly index: number;
   readonly term: number;
   /** Cluster time of the last applied entry, in ms. */
   readonly time: number;
-  /** The Raft configuration that is active at the last applied entry. */
   readonly configuration: Configuration;
-  /** The format version of the checkpoint's rows. */
   readonly rows: number;
 }
 

@@ -13,7 +13,6 @@ export class StorageError extends Error implements FileError {
   override readonly name = 'StorageError';
   readonly code: StorageErrorCode;
   readonly path: string;
-  /** Byte offset of the error in the file. */
   readonly offset: number;
 
   constructor(code: StorageErrorCode, path: string, offset: number, problem: string) {

@@ -31,7 +31,6 @@ export interface Identity {
   readonly starts: readonly string[];
   /** The newest boot ID that this node has seen from each other member. */
   readonly met: Readonly<Record<string, string>>;
-  /** Log entries that an operator has skipped. Absent if there are none. */
   readonly skipped?: readonly SkippedEntry[];
 }
 

@@ -126,7 +126,6 @@ export function databaseSize(directory: string): number {
 
 /** An error in a form that can be passed between threads. */
 export interface StoreFailure {
-  /** The `code` of a FileError or StorageError. */
   readonly code: string;
   readonly message: string;
 }

@@ -6,7 +6,6 @@ import { segmentPath } from './segment.js';
 const IDLE_FILES_MAX = 8;
 
 interface OpenFile {
-  /** Null while the file is being opened. */
   file: File | null;
   refCount: number;
   waiters: ((error: FileError | null, file: File | null) => void)[];

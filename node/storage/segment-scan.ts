@@ -17,7 +17,6 @@ export interface SegmentScan {
   /** Number of the next write batch, or null if it is unknown. */
   readonly nextBatchNumber: number | null;
   readonly lastBatchOffset: number;
-  /** Offset at which the next write batch goes. */
   readonly endOffset: number;
   /** End offset of a torn, and therefore unacknowledged, write batch. Equal to `end` if there is none. */
   readonly tornEndOffset: number;

@@ -52,7 +52,6 @@ const CLUSTER_RECORD_SCHEMA = tuple(text(LIMITS.name_length_max), u32);
 const DATE_RECORD_SCHEMA = tuple(u53);
 const MISSING_SHARD_SCHEMA = tuple(text(LIMITS.group_length_max));
 
-/** What a trial restore found in a backup. */
 export interface BackupContents {
   /** ISO 8601. For a backup without a `date` record, the time of its newest entry; null if that is unknown too. */
   readonly date: string | null;

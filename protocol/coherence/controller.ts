@@ -82,7 +82,7 @@ export class CacheController<R> {
     return true;
   }
 
-  /** Evicts all dirty cache lines and up to `max` others. Eviction is complete when `heldCount` is 0. */
+  /** Evicts all dirty cache lines and up to `max` others. Eviction is complete when `heldLineCount` is 0. */
   evictAll(now_ms: number, max = Number.POSITIVE_INFINITY): void {
     for (const line of [...this.#dirtyLines]) this.#evictLine(line, now_ms);
     let remaining = max;

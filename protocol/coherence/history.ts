@@ -35,7 +35,6 @@ export interface CacheCounts {
   writes: number;
   /** Cache lines that were dropped because another cache wrote the key. */
   invalidations: number;
-  /** Values that this cache wrote back to their shards. */
   write_backs: number;
   evictions: number;
 }

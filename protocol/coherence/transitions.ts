@@ -8,7 +8,6 @@ import type { LineEvent, LineState } from '../schema/services/cache.js';
  */
 export type TransitionAction = 'take_s' | 'take_x' | 'hit' | 'change' | 'remember' | 'give' | 'write_back' | 'nothing';
 
-/** The action for an event, and the states that the cache line can have afterwards. */
 export interface LineTransition {
   readonly does: TransitionAction;
   readonly to: readonly LineState[];

@@ -12,7 +12,6 @@ import { TimeZone } from './time-zone.js';
 
 const SECOND_MS = 1000;
 const DAY_MS = 86_400_000;
-/** The longest interval that repeats when clocks are set back. */
 const CLOCK_SETBACK_MS_MAX = 3 * 3_600_000;
 
 /** The first run after `wall_ms`, both in Unix ms; null if none. @throws Error for an invalid expression or zone */

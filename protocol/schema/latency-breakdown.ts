@@ -14,9 +14,7 @@ import type { EntryTimings } from './trace-data.js';
  */
 export type WaitKind = 'way' | 'disk' | 'work' | 'line' | 'leader' | 'refused' | 'member';
 
-/** One interval of a request's time, and what it was spent on. */
 export interface WaitInterval {
-  /** What the time was spent on. */
   readonly what: WaitKind;
   /** Where the time was spent: a node ID, `client`, or a Raft group. */
   readonly where: string;

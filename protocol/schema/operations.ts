@@ -11,10 +11,8 @@ export const OPERATIONS = mergeDeclarations('operations');
 /** The name of a wire protocol operation, such as `queue.produce`. See protocol/docs/reference.md. */
 export type OperationName = keyof typeof OPERATIONS;
 
-/** The argument type of the wire protocol operation `N`. */
 export type ArgumentOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)[N]['argument']>;
 
-/** The result type of the wire protocol operation `N`. */
 export type ResultOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)[N]['result']>;
 
 /** The `result` of a reply in which a state machine rejects the request: [code, message, details]. */

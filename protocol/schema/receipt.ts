@@ -4,7 +4,6 @@
  */
 
 export interface DeliveryReceipt {
-  /** The shard that stores the queue. */
   readonly group: string;
   readonly queue: string;
   readonly id: number;

@@ -5,7 +5,6 @@ import { extractCertificates, hasEncryptedKey, parseCertificates } from './pem.j
 
 export { extractCertificates, keyIdOf };
 
-/** The PEM text of the certificate, private key and CA files. */
 export interface PemFiles {
   /** The certificate, followed by any intermediate certificates. */
   readonly cert: string;

@@ -1,7 +1,6 @@
 /** Counts values in fixed buckets that widen with the value. Recording a value allocates no memory. */
 
 const RECORDED_VALUE_MAX = 2 ** 32 - 1;
-/** The upper bounds of the buckets that metrics export. */
 const EXPORTED_BUCKET_BOUNDS = Array.from({ length: 16 }, (_, i) => 4 ** i);
 
 export interface BucketLayout {

@@ -19,7 +19,6 @@ import type { MessageName, MessageOf, SenderRole, WireMessage } from './messages
 const PROGRESS_PONG_INTERVAL_MS = 500;
 /** The correlation ID of an unsolicited progress pong. No ping uses this ID. */
 const PROGRESS_PONG_ID = 0xffff_ffff;
-/** How long a connection counts as slow after a progress pong. */
 const SLOW_AFTER_PONG_MS = 5000;
 
 export interface CloseReason {
@@ -92,7 +91,7 @@ export class Connection {
   #isCongested = false;
   #isReading = true;
   #failureCause: FailureCause | undefined;
-  /** The sent-frame count when a partial frame last arrived. `#quietSince`: when that count changed, in ms. */
+  /** The sent-frame count when a partial frame last arrived. `#quietSince_ms`: when that count changed, in ms. */
   #sentAtPartialFrame = -1;
   #quietSince_ms = 0;
   #slowUntil_ms = Number.NEGATIVE_INFINITY;

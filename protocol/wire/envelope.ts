@@ -26,7 +26,6 @@ export interface Envelope {
   readonly fence: string;
   /** The principal on whose behalf the command is sent, or ''. */
   readonly principal: string;
-  /** The operation's number, as declared in `OPERATIONS`. */
   readonly operation: number;
   /** The operation's argument, as MessagePack. */
   readonly body: Buffer;

@@ -13,7 +13,6 @@ export interface ValueHint {
 export interface GeneratorOptions {
   /** Earlier values to reuse in matching fields. This is how IDs, receipts, tokens and versions get into arguments. */
   readonly hints: readonly ValueHint[];
-  /** The probability that a number, string, byte string or list is a boundary value. */
   readonly boundaryChance: number;
   /**
    * The probability that a non-boundary value is unusual. A low value makes operations touch the same data more often.

@@ -25,9 +25,6 @@ export interface WorkloadMix {
   readonly operations: readonly DeclaredOperation[];
   readonly names: readonly string[];
   readonly sessionCount: number;
-  /**
-   * `boundary` and the following fields, up to `restart`, are probabilities per generated value or per workload step.
-   */
   readonly boundaryChance: number;
   readonly unusualChance: number;
   readonly fenceChance: number;
@@ -38,7 +35,6 @@ export interface WorkloadMix {
   readonly clockSteps_ms: readonly number[];
 }
 
-/** Maximum number of attempts in one search for an accepted request. */
 const ATTEMPTS_PER_SEARCH_MAX = 12;
 /** The largest clock jump to a deadline. It is limited because cluster time is stored in 48 bits. */
 const CLOCK_JUMP_MS_MAX = 2 ** 33;

@@ -11,7 +11,6 @@ export interface MutationResult {
   readonly seconds: number;
 }
 
-/** Maximum length of the text in the table's last column. */
 const OUTCOME_TEXT_LENGTH_MAX = 96;
 
 export function formatResultRow({ name, seeds, caught, trouble, seconds }: MutationResult, width: number): string {

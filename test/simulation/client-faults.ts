@@ -1,6 +1,6 @@
 /**
- * Faults of client processes. They are drawn after the faults in `BASE_FAULTS`, so a seed's earlier random choices do
- * not change.
+ * Faults of client processes. They are drawn after the faults in `ORIGINAL_FAULTS`, so a seed's earlier random choices
+ * do not change.
  */
 import { type FaultInjector, noCleanup } from './fault-context.js';
 

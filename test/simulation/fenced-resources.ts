@@ -13,7 +13,6 @@ import type { Dice } from './seed-config.js';
 
 /** The errors that a request with a stale fencing token may return. */
 export const FENCED_ERRORS: ReadonlySet<string> = new Set(['FENCED']);
-/** Maximum time that a lock holder waits for its update of the counter, in ms. */
 const COUNTER_UPDATE_WAIT_MS = 300;
 /** Maximum number of recent fences that are kept for reuse after they have become stale. */
 const RECENT_FENCES_MAX = 8;
@@ -102,7 +101,7 @@ export class FencedResources {
     this.#cluster.count('fences piled up');
   }
 
-  /** Increments the counter outside the cluster. Stops waiting for the update after `UPDATE_WAIT_MS`. */
+  /** Increments the counter outside the cluster. Stops waiting for the update after `COUNTER_UPDATE_WAIT_MS`. */
   async incrementCounter(hold: ClientHold): Promise<void> {
     const { client, handle } = hold;
     if (!('token' in handle) || this.#updatingTokens.has(handle.token)) return;

@@ -17,7 +17,8 @@ import type { ClientWorkload } from './workload-runner.js';
 const PATHS = ['a', 'docs/b', 'docs/c d'] as const;
 const APPEND_PATH = 'log';
 /**
- * Range of the random timeout of one request, in ms. A whole transfer retries, and can take up to `TRANSFER_MS_MAX`.
+ * Range of the random timeout of one request, in ms. A whole transfer retries, and can take up to
+ * `FILE_TRANSFER_MS_MAX`.
  */
 const CALL_TIMEOUT_MS_MIN = 300;
 const CALL_TIMEOUT_MS_MAX = 6000;

@@ -13,7 +13,6 @@ import { FASTEST_CLOCK_RATE } from './time.js';
 
 /** Upper bound on terms, so that an index and a term can be packed into one number. */
 const TERMS_MAX = 2 ** 20;
-/** Rounding error of cluster time, which is truncated to milliseconds. */
 const CLUSTER_TIME_ROUNDING_MS = 1;
 
 interface ObservedEntry {
@@ -24,7 +23,7 @@ interface ObservedEntry {
   /** Format version of the entry batch that contains the entry. */
   readonly version: number;
   /**
-   * True simulated time at which the leader created the entry, in ms. If `readBack` is set, the time at which it was
+   * True simulated time at which the leader created the entry, in ms. If `mayBeOld` is set, the time at which it was
    * first seen.
    */
   readonly createdAt: number;
@@ -65,16 +64,13 @@ export class GroupHistory {
   readonly #leaderByTerm = new Map<number, string>();
   /** The highest term in which any node has started an election. */
   #highestElectionTerm = 0;
-  /** The candidate that each voter chose, keyed by `term/voter`. */
   readonly #votesByTermAndVoter = new Map<string, string>();
   /**
    * For the Log Matching check: each entry by index and term, with a digest of the entry and the preceding term. If the
    * digest is equal on all nodes that have the entry, then by induction all earlier entries are equal too.
    */
   readonly #entries = new Map<number, ObservedEntry>();
-  /** Entry batches that were already compared, with their entry count at that time. */
   readonly #entryCountByComparedBatch = new WeakMap<EntryBatch, number>();
-  /** The committed entries, indexed by log index. */
   readonly #commitsByIndex: CommitRecord[] = [{ term: 0, commitTerm: -1 }];
   /** Committed configurations, oldest first, each with the first committed index at which it was active. */
   readonly #configurations: { readonly index: number; readonly configuration: Configuration }[] = [];

@@ -263,7 +263,7 @@ class JobChecker {
         const produced = this.#producesByBody.get(item.body)?.requestedAt ?? 0;
         const isOld = produced < this.#history.wallTimeSince(item.queue);
         const failures = item.failures - (before?.failures ?? 0);
-        // A redrive resets the failure count. After `UNCONFIRMED_DELIVERIES_MAX` deliveries, even an unconfirmed one
+        // A redrive resets the failure count. After `UNCONFIRMED_FAILURE_THRESHOLD` deliveries, even an unconfirmed one
         // counts.
         if (!isOld && failures > 0 && item.delivery < UNCONFIRMED_FAILURE_THRESHOLD) {
           if (before === undefined || failures > this.#maxFailuresOf(before))

@@ -42,7 +42,6 @@ interface DeadlockParticipant {
 
 /** The holders and waiters of all locks after one entry. */
 interface LockSnapshot {
-  /** The holds, by lock name and then by owner. */
   readonly holdsByLock: ReadonlyMap<string, ReadonlyMap<LockOwner, HoldSnapshot>>;
   readonly requests: readonly LockRequest[];
   /** The `birthIndex` of each lock owner, by owner name. A higher index means a younger owner. */

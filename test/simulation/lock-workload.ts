@@ -45,7 +45,6 @@ export class LockWorkload implements ClientWorkload {
   readonly #config: SeedConfig;
   readonly #dice: Dice;
   readonly #fencedResources: FencedResources;
-  /** Number of lock or semaphore actions in progress, by client. */
   readonly #activeActionsByClient = new Map<string, number>();
   #hasSemaphore = false;
 

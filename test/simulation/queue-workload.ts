@@ -46,7 +46,6 @@ interface QueueCall {
   readonly node: string;
 }
 
-/** Settings for a plain call: not cancelled, and not sent to a specific node. */
 const CALL_DEFAULTS = { mustSucceed: false, cancelAfter_ms: Number.POSITIVE_INFINITY, node: '' };
 
 export class QueueWorkload implements ClientWorkload {
@@ -61,7 +60,7 @@ export class QueueWorkload implements ClientWorkload {
    * session.
    */
   readonly #sessionByOutput = new Map<QueueOutput, number>();
-  /** Sessions that had expired up to index `#checkedIndex` of the coordination group. */
+  /** Sessions that had expired up to index `#expiryCheckedIndex` of the coordination group. */
   readonly #expiredSessions = new Set<number>();
   #expiryCheckedIndex = 0;
   #bodyCount = 0;

@@ -41,7 +41,6 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly disk_ms: number;
   readonly clock: () => ProcessClock;
   readonly networkDelay_ms: { readonly min: number; readonly spread: number };
-  /** Probability that a network write arrives in two pieces. */
   readonly writeSplitProbability: number;
   readonly frameFaults: FrameFaults | null;
   /**
@@ -59,7 +58,6 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly clients: number;
   /** TTL of the clients' sessions, in ms. */
   readonly ttl_ms: number;
-  /** Number of actions that a client starts together. */
   readonly actionsPerBurst: number;
   /** Maximum size of a message body, in bytes. */
   readonly body_bytes: number;
@@ -94,7 +92,6 @@ export interface WallClockConfig {
 /** Settings of the cache workload. */
 export interface CacheWorkloadConfig {
   readonly keys: readonly [string, ...string[]];
-  /** Maximum number of cache lines in a client's near cache. */
   readonly nearCacheLines_max: number;
   /** Share of the client actions that are writes. */
   readonly writeShare: number;
@@ -371,7 +368,7 @@ function drawBaseFaults(dice: Dice, corruptibleNode: string): FaultName[] {
   return drawWeightedFaults(dice, ORIGINAL_FAULT_NAMES, corruptibleNode);
 }
 
-// Chooses faults from `ADDED_FAULT_NAMES`. Returns none if the seed has fewer than two kinds of fault so far.
+// Chooses faults from `LATER_FAULT_NAMES`. Returns none if the seed has fewer than two kinds of fault so far.
 function drawAddedFaults(
   dice: Dice,
   { faults, corruptibleNode }: Pick<SeedConfig, 'faults' | 'corruptibleNode'>,

@@ -56,7 +56,8 @@ import { drawZones } from './zone-faults.js';
 const FAULT_PHASE_MS_MIN = 30_000;
 const FAULT_PHASE_MS_MAX = 150_000;
 /**
- * A seed is inconclusive if clients make fewer than `COMMANDS_MIN` calls, or fewer than `SUCCESSFUL_CALLS_MIN` succeed.
+ * A seed is inconclusive if clients make fewer than `ATTEMPTED_CALLS_MIN` calls, or fewer than `SUCCESSFUL_CALLS_MIN`
+ * succeed.
  */
 const ATTEMPTED_CALLS_MIN = 1000;
 const SUCCESSFUL_CALLS_MIN = 300;

@@ -42,7 +42,6 @@ export class SimulatedProcess implements Scheduler {
   alive = true;
   /** True while the event loop does not run, because it is blocked or the whole process is stopped. */
   paused = false;
-  /** True while the whole process, including its threads, is stopped. */
   allThreadsPaused = false;
   /** Number of times that the event loop was blocked or stopped. */
   pauseCount = 0;

@@ -6,7 +6,6 @@
 import type { DecodedEntry } from '../../node/engine/log-entries.js';
 import { InvariantViolation } from './invariant-violation.js';
 
-/** Maximum time by which a timed event may fire early, in ms. */
 export const TIMER_EARLY_MS_MAX = 1000;
 /** Maximum time by which a timed event may fire late while the wall-clock time is known, in ms. */
 const TIMER_LATE_MS_MAX = 2000;

@@ -11,7 +11,6 @@ const CONCURRENT_ENQUEUES = 32;
 const CONCURRENT_DEQUEUES = 32;
 /** The delay before an idle client polls again. */
 const POLL_INTERVAL_MS = 5;
-/** Maximum number of violations to report. */
 const VIOLATIONS_SHOWN_MAX = 20;
 
 /** The outcome of a dequeue: a message, an empty queue, a definite error, an indefinite error, or still pending. */

@@ -16,7 +16,6 @@ export interface DiskSoakConfig {
   readonly bytes: number;
 }
 
-/** The number of enqueue-dequeue pairs in flight. */
 const ENQUEUE_DEQUEUE_PAIRS_IN_FLIGHT = 512;
 const DISK_TO_LOG_BUDGET_RATIO_MAX = 3;
 

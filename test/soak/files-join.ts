@@ -47,7 +47,6 @@ const MESSAGE_BYTES = { min: 64, max: 1024 } as const;
 const CALL_TIMEOUT_MS = 60_000;
 const JOIN_TIMEOUT_MS = 900_000;
 const POLL_INTERVAL_MS = 200;
-/** Pass criterion: the maximum ratio of the bytes sent to the new node to the bytes that it stores. */
 const RECEIVED_TO_STORED_RATIO_MAX = 1.05;
 const MEMORY_BYTES_MAX = 200e6;
 

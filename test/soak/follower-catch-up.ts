@@ -36,12 +36,10 @@ const POLL_INTERVAL_MS = 20;
 /** How long the load runs before its latency is measured. */
 const WARM_UP_MS = 1000;
 const CATCH_UP_TIMEOUT_MS = 600_000;
-/** Pass criterion: the maximum memory use of the follower, in bytes. */
 const FOLLOWER_MEMORY_BYTES_MAX = 150e6;
 const P99_GROWTH_FACTOR_MAX = 2;
 
 export interface CatchUpResult {
-  /** The snapshot that the follower installed, or null if it installed none. */
   readonly installedSnapshot: Installed | null;
   /** Time from the follower's restart until it had caught up. */
   readonly caughtUp_ms: number;

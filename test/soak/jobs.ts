@@ -37,7 +37,6 @@ export interface JobSoakResult extends JobCheckResult {
   readonly produced: number;
   readonly deliveries: number;
   readonly acknowledged: number;
-  /** The longest interval in which no job was acknowledged, in ms. */
   readonly longestAckGap_ms: number;
 }
 

@@ -31,7 +31,6 @@ export interface LockSoakResult {
   /** The number of acquires by error code. The empty string counts the granted ones. */
   readonly acquires: ReadonlyMap<string, number>;
   readonly faultCounts: FaultCounts;
-  /** The longest interval between two grants. */
   readonly longestGrantGap_ms: number;
   /** The writes, rejections and lost updates of the counters that check fencing tokens. */
   readonly fencedCounters: { readonly writes: number; readonly rejections: number; readonly lostUpdates: number };

@@ -21,7 +21,6 @@ export interface PowerFailureConfig {
   readonly seed: number;
   /** The maximum interval between two power failures. */
   readonly interval_ms_max: number;
-  /** The maximum duration of a power failure. */
   readonly outage_ms_max: number;
 }
 

@@ -8,7 +8,10 @@ import type { Cluster } from '../../protocol/client/index.js';
 /** Longer than a failover, because a schedule that misses several runs makes up for only one of them. */
 const SCHEDULE_PERIOD_MS = 4000;
 const CRON_EVERY_PERIOD = `*/${SCHEDULE_PERIOD_MS / 1000} * * * * *`;
-/** The first schedule uses `CRON`. The others use intervals, staggered so that some are due during a failover. */
+/**
+ * The first schedule uses `CRON_EVERY_PERIOD`. The others use intervals, staggered so that some are due during a
+ * failover.
+ */
 const SCHEDULE_COUNT = 9;
 /** How early or late a scheduled run can be. */
 const RUN_JITTER_MS = 1000;

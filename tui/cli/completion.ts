@@ -22,7 +22,6 @@ interface SubcommandItem extends CompletionItem {
 }
 
 const SHELL_SAFE_PATTERN = /^[\w@.-]+$/;
-/** No command has completable choices after this argument position. */
 const COMPLETABLE_ARGUMENTS_MAX = 4;
 
 export function generateCompletionScript(shell: Shell, program: Command): string {

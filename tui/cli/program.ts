@@ -47,7 +47,6 @@ export class PassthroughCommand extends Command {
 export interface ProgramActions {
   /** Runs if no command is given: opens the TUI, or line mode if the TUI cannot be displayed. */
   runInteractive(options: GlobalOptions): Promise<number>;
-  /** Runs the given command lines and exits. */
   runLines(lines: readonly string[], options: GlobalOptions): Promise<number>;
   up(options: GlobalOptions): Promise<number>;
   down(options: GlobalOptions): Promise<number>;

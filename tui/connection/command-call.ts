@@ -15,7 +15,6 @@ import { AUTO_SELECTION, type TargetSelection } from './selection.js';
 /** After this delay, a blocked command reports what it is waiting for. */
 const WAIT_NOTICE_DELAY_MS = 250;
 
-/** The dependencies that all commands of one CLI or TUI process share. */
 export interface CommandContext {
   /** Resolves when the cluster is connected. @throws ConcordError if it cannot be reached or started */
   cluster(): Promise<Cluster>;

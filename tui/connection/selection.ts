@@ -3,9 +3,9 @@
 export const AUTO_SELECTION = 'auto';
 
 export class TargetSelection {
-  /** The node that receives commands, or `AUTO`. */
+  /** The node that receives commands, or `AUTO_SELECTION`. */
   use = AUTO_SELECTION;
-  /** The Raft group to display, or `AUTO` for the group of the queue `default`. */
+  /** The Raft group to display, or `AUTO_SELECTION` for the group of the queue `default`. */
   focus = AUTO_SELECTION;
   readonly #listeners = new Set<() => void>();
 

@@ -23,7 +23,6 @@ export interface NodeCertificateStatus extends NodeAuthorities {
 }
 
 export interface AuthorityStatus extends SecretListing {
-  /** The certificate status of each node that responded. */
   readonly nodes: readonly NodeCertificateStatus[];
   /** The ID of the CA in use. During a rotation, the CA of the nodes that have not switched yet. */
   readonly currentCaId: string;

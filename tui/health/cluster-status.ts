@@ -12,7 +12,7 @@ import { confirmsPeerUp } from './quorum-health.js';
 
 /** A node that does not respond within this time counts as down. A status request normally takes a few ms. */
 const RESPONSE_TIMEOUT_MS = 2000;
-/** Status timeout for a node to which this client has no connection, once `STARTUP_GRACE_MS` has passed. */
+/** Status timeout for a node to which this client has no connection, once `CLIENT_STARTUP_GRACE_MS` has passed. */
 const UNCONNECTED_STATUS_TIMEOUT_MS = 500;
 const CLIENT_STARTUP_GRACE_MS = 5000;
 /** A node with a lower uptime than this counts as still starting. */

@@ -79,7 +79,6 @@ export class LocalNodeRegistry {
     this.#save([...this.all, { id, address, founder: false, born: false, removed: false }]);
   }
 
-  /** Forgets a node that failed to join the cluster. */
   forgetFailedJoin(id: string): void {
     this.#save(this.all.filter((node) => node.id !== id));
   }

@@ -50,7 +50,6 @@ export interface Supervisor {
   detach(): Promise<void>;
 }
 
-/** A handle on one specific supervisor process. */
 export interface AttachedSupervisor extends Supervisor {
   /** True once the connection has closed. The supervisor's nodes then stop, and all requests fail. */
   readonly isDisconnected: boolean;

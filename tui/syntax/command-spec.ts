@@ -5,7 +5,6 @@ import type { Fence } from '../../protocol/schema/fence.js';
 import type { DeliveryReceipt } from '../../protocol/schema/receipt.js';
 import type { PartitionSides } from './partition-sides.js';
 
-/** Maps each kind of argument or flag value to its parsed TypeScript type. */
 export interface ArgumentKinds {
   /** JSON (object keys need no quotes), bytes such as `hex:00ff`, or otherwise the token as a string. */
   value: unknown;
@@ -96,7 +95,7 @@ export interface ArgumentSpec {
   /** The argument can be omitted. If it has a `default`, its parsed value is never undefined. */
   readonly optional?: true;
   readonly default?: number;
-  /** The upper limit of a `count` argument. Default: `COUNT_MAX`. */
+  /** The upper limit of a `count` argument. Default: `LISTED_ROWS_MAX`. */
   readonly max?: number;
   /** The command's effect if this argument is given. Applies only if it is more severe than the command's own. */
   readonly effect?: CommandEffect;

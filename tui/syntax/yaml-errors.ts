@@ -1,7 +1,6 @@
 /** Finds syntax errors in a YAML document, before its contents are validated. */
 import { type Document, isAlias, isMap, isNode, visit, type YAMLError } from 'yaml';
 
-/** A message about the character at `offset` of a file. */
 export interface SourceMessage {
   readonly offset: number;
   readonly message: string;

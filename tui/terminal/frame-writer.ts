@@ -6,7 +6,6 @@
 import { EventEmitter } from 'node:events';
 import type { Timer } from '../../protocol/platform/env.js';
 
-/** The stream to which frames are painted: a terminal, or a fake in tests. */
 export interface TerminalOutput {
   /** The width in cells; 0 or absent while it is unknown. */
   readonly columns?: number;

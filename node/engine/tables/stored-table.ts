@@ -191,7 +191,9 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     this.#changedRows++;
   }
 
-  /** Saves a row's old value if the checkpoint still needs it. Returns `IN_STORE` if it is or will be stored, or 0. */
+  /**
+   * Saves a row's old value if the checkpoint still needs it. Returns `IN_STORE_BIT` if it is or will be stored, or 0.
+   */
   #preserve(block: RowBlock<K, V>, row: number): number {
     const mark = block.marks[row] as number;
     if (!isInCheckpoint(this.#checkpointMark, mark)) return mark & IN_STORE_BIT;

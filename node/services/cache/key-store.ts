@@ -136,7 +136,7 @@ export class KeyStore {
     else this.#expiring.put([expires, key], 0);
   }
 
-  /** Deletes the row of a key that has no value. Its version is kept in `#deletedVersions`. */
+  /** Deletes the row of a key that has no value. Its version is kept in `#deletedVersionByHash`. */
   deleteIfEmpty(key: string): void {
     const entry = this.#table.get(key);
     if (entry === undefined || entry.position > 0) return;

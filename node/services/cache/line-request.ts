@@ -45,7 +45,7 @@ export function decodeLineRequest({
   return take && { take };
 }
 
-/** Returns the `RECALL` level that the request demands from conflicting caches. */
+/** Returns the `RECALL_LEVEL` level that the request demands from conflicting caches. */
 export function recallLevelOf(request: LineRequest): number {
   return 'write' in request || 'expiry' in request || ('take' in request && takeModeOf(request.take) === TAKE_MODE.X)
     ? RECALL_LEVEL.give
@@ -61,7 +61,7 @@ export function isConflicting(line: LineRow, session: number, requester: number,
   return session === line.owner || recallLevelOf(request) === RECALL_LEVEL.give;
 }
 
-/** Returns the state (`HOLD_STATE.S` or `HOLD_STATE.I`) in which a cache can keep a recalled cache line. */
+/** Returns the state (`HELD_LINE_STATE.S` or `HELD_LINE_STATE.I`) in which a cache can keep a recalled cache line. */
 export function stateAfterRecall(recall: number): number {
   return recall === RECALL_LEVEL.share ? HELD_LINE_STATE.S : HELD_LINE_STATE.I;
 }

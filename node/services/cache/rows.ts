@@ -21,7 +21,6 @@ export const NO_WRITERS: LastWrites = [];
 /** What a recall demands of a cache: nothing, a downgrade to a shared copy, or dropping its copy. */
 export const RECALL_LEVEL = { none: 0, share: 1, give: 2 } as const;
 
-/** One cache's shared or exclusive hold on a cache line. */
 export interface LineHold {
   readonly session: number;
   /** Index of the log entry that granted the hold. All messages about the hold carry this index. */

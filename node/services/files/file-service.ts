@@ -70,7 +70,7 @@ const LOG_IDLE_FRACTION = 1 / 4;
 /** Maximum number of deleted files that are purged per log entry. The rest are purged with the next entry. */
 const PURGES_PER_ENTRY_MAX = 1000;
 
-/** The dashboard shows up to this many files, which are taken from the last `RECENT_CHANGES_MAX` changes. */
+/** The dashboard shows up to this many files, which are taken from the last `SCANNED_CHANGES_MAX` changes. */
 const RECENT_FILES_MAX = 8;
 const SCANNED_CHANGES_MAX = 64;
 
@@ -88,7 +88,6 @@ export interface ReplicationPolicy {
   readonly zoneOf: ZoneLookup;
 }
 
-/** The copies that a file needs before it is committed. */
 export interface CopyQuorum {
   readonly nodes: number;
   /** The number of zones that the nodes must span, or 1 if zones do not matter. */

@@ -30,7 +30,9 @@ export interface FileVersionsRow {
   readonly removedAt: number;
 }
 
-/** A node's report that it has the contents of all file versions up to `upTo` on disk, except those in `missing`. */
+/**
+ * A node's report that it has the contents of all file versions up to `upToVersion` on disk, except those in `missing`.
+ */
 export interface ContentsReport {
   readonly upToVersion: number;
   readonly missing: ReadonlySet<number>;

@@ -62,7 +62,6 @@ export interface HoldRecord {
   nextOfOwner: HoldRecord | undefined;
 }
 
-/** One of the locks that a `LockRequest` asks for. */
 export interface RequestItem {
   readonly request: LockRequest;
   lock: LockRecord;

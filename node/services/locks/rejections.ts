@@ -11,7 +11,6 @@ const HOLDERS_IN_DETAILS_MAX = 8;
 const CYCLE_OWNERS_IN_DETAILS_MAX = 100;
 const CYCLE_OWNERS_IN_MESSAGE_MAX = 8;
 
-/** Returns the name that the client of a session chose for itself. */
 export type ClientNameLookup = (session: number) => string;
 
 export class LockRejections {

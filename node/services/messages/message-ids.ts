@@ -25,7 +25,6 @@ export class CounterFloor {
 }
 
 export class MessageIds {
-  /** Counter number -> the last message ID that the counter allocated. */
   readonly #lastIdByCounter: Table<number, number>;
   readonly #counterFloor: CounterFloor;
 

@@ -143,7 +143,7 @@ export class MessagePage implements PageSource {
     return stateOf(this.index.get(slot, STATE_BITS_COLUMN));
   }
 
-  /** Like `stateAt`, but returns `BLOCKED` for a message that waits for its message group. */
+  /** Like `stateAt`, but returns `BLOCKED_STATE` for a message that waits for its message group. */
   effectiveStateAt(slot: number): number {
     const state = this.stateAt(slot);
     return state === STATES.delayed && this.dueAt(slot) === BLOCKED_DUE_TIME ? BLOCKED_STATE : state;

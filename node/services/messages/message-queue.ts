@@ -148,7 +148,6 @@ export class MessageQueue {
     location.backlog.setState(location, record);
   }
 
-  /** Removes a message. Returns false if the queue has no message with this ID. */
   remove(id: number): boolean {
     const location = this.find(id);
     if (location === undefined) return false;

@@ -8,7 +8,6 @@ export type DeliveryFailureCause = (typeof FAILURE_CAUSES)[number];
 
 export class ShardQueueCounts {
   produced = 0;
-  /** Messages that were dropped by deduplication. */
   duplicates = 0;
   deliveries = 0;
   redeliveries = 0;

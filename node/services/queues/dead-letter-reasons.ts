@@ -9,7 +9,6 @@ import { type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { QueueLimits } from './limits.js';
 
-/** Why a message failed. A field is '' if it was not reported. */
 export interface FailureDetails {
   readonly reason: string;
   readonly stack: string;

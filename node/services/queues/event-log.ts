@@ -17,7 +17,7 @@ const PURGED_KIND = JOB_EVENTS.indexOf('purged');
 const REDRIVEN_KIND = JOB_EVENTS.indexOf('redriven');
 /** A range event (one event for many jobs) covers IDs within one aligned span of this size. */
 const IDS_PER_RANGE_SPAN = 1024;
-/** The node status shows the progress of this many jobs, taken from the last `PROGRESS_LOOKBACK` + 1 events. */
+/** The node status shows the progress of this many jobs, taken from the last `PROGRESS_LOOKBACK_EVENTS` + 1 events. */
 const PROGRESS_JOBS_SHOWN_MAX = 3;
 const PROGRESS_LOOKBACK_EVENTS = 50;
 const ENCODED_NUMBER_BYTES_MAX = 9;

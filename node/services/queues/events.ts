@@ -301,7 +301,6 @@ export class JobEvents {
     this.#queuesByEventBytes.invalidate(queue);
   }
 
-  /** Removes the queue's oldest job event. Returns false if it has none. */
   #removeOldest(queue: string): boolean {
     const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.firstEventNumber > retention.lastEventNumber) return false;

@@ -85,7 +85,6 @@ export class MessageGroups {
     this.#memberCounts = openPagedV5(tables, 'queues.groups.counts', stringKey, numberRow, true);
   }
 
-  /** True if the message group has an active message, so that a new message would be blocked. */
   hasActiveMessage(queue: string, group: string): boolean {
     return this.#blockedLists.get([queue, group]) !== undefined;
   }

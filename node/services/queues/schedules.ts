@@ -47,11 +47,11 @@ export interface StoredSchedule {
   readonly skipsMissed: boolean;
   /** Index of the log entry that last changed the schedule's timing. */
   readonly changedAtIndex: number;
-  /** Time of the next run on the Raft group's timeline, in ms, or `UNPLANNED` or `NEVER_DUE`. */
+  /** Time of the next run on the Raft group's timeline, in ms, or `DUE_UNPLANNED` or `NEVER_DUE`. */
   readonly due: number;
   /** For a cron schedule, the time of the next run by the wall clock, in ms since 1970. */
   readonly nextRunWallTime: number;
-  /** Set if the schedule is due by the wall clock at `wallTime` (0: never). `due` is then `NEVER_DUE`. */
+  /** Set if the schedule is due by the wall clock at `nextRunWallTime` (0: never). `due` is then `NEVER_DUE`. */
   readonly wallPlan?: Pick<PlannedCron, 'lastRunAt' | 'problem'> | undefined;
 }
 
@@ -163,7 +163,7 @@ interface DueSchedule {
 export class Schedules {
   /** Number of plan entries that this process has applied. Not replicated: the planner waits for it to change. */
   appliedPlanCount = 0;
-  /** Number of applied `wallPlan` entries that stopped early at `PLANNED_BYTES_MAX`. */
+  /** Number of applied `wallPlan` entries that stopped early at `PLAN_BYTES_PER_ENTRY_MAX`. */
   truncatedPlanCount = 0;
   readonly #table: SortedIndex<ScheduleKey, StoredSchedule>;
   /** Derived index of the schedules that are due on the timeline, by (due time, queue, name). */
@@ -218,7 +218,6 @@ export class Schedules {
     return undefined;
   }
 
-  /** Removes a schedule. Returns false if it does not exist. */
   remove(queue: string, name: string): boolean {
     const previous = this.#table.get([queue, name]);
     if (previous === undefined) return false;

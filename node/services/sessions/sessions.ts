@@ -28,7 +28,6 @@ import type { Tables } from '../../engine/tables/tables.js';
 export interface OpenSession {
   /** Index of the log entry that opened the session. */
   readonly id: number;
-  /** The name that the client chose for itself. */
   readonly client: string;
   readonly ttl_ms: number;
   /** Cluster time at which the session was opened, in ms. */

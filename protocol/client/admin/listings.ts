@@ -16,7 +16,6 @@ export interface Listing<Rows> {
   readonly response: CallResponse;
 }
 
-/** Lists the users whose names sort after `after`. */
 export function listUsers(
   cluster: ClusterReader,
   after = '',

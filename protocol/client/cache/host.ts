@@ -79,7 +79,6 @@ export interface CacheHostSettings extends CacheControllerSettings {
 
 /** Determines how long a closing cache waits before it ends its session. */
 export interface ClosePolicy {
-  /** True while other caches still depend on this cache. */
   isNeededByPeers(): boolean;
   /** True if the Raft log accepts no writes, so that no other cache could acquire this cache's keys. */
   isLogUnwritable(): boolean;

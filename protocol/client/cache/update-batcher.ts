@@ -58,7 +58,6 @@ interface UpdateCall extends UpdateRequest {
   reject(error: unknown): void;
 }
 
-/** The result of running the update functions of one batch. */
 interface BatchResult {
   /** The bytes to write, or undefined if no update function returned a value. */
   value: Buffer | undefined;

@@ -22,7 +22,6 @@ const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set([
   'TIMEOUT',
 ]);
 
-/** Computes the SHA-256 of a whole file from its chunks. */
 export interface FileHasher {
   add(chunk: Buffer): void;
   end(): { readonly sha256: Buffer; readonly state: Buffer | null };

@@ -26,7 +26,6 @@ export interface KeepaliveSession {
   readonly yes: Uint8Array;
 }
 
-/** One client's handle to the keepalive thread. */
 export interface KeepaliveThread {
   /** The keepalive thread's clock, in ms. It keeps advancing while the machine sleeps. */
   now(): number;

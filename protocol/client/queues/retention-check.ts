@@ -6,7 +6,6 @@ import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
 import { decodeSummary } from './queue-admin.js';
 
-/** How long a queue's retention setting is cached, depending on whether retention is on or off. */
 const RETENTION_CACHE_TTL_MS = { on: 30_000, off: 1000 };
 
 export class RetentionCheck {

@@ -20,7 +20,6 @@ export type CallStage = 'waiting' | 'numbered' | 'pending' | 'done';
 
 export type AbandonReason = Extract<ErrorCode, 'DEADLINE' | 'CANCELLED' | 'CLOSED'>;
 
-/** The lane that sends a call and handles its events. */
 export interface CallOwner {
   onResponse(call: Call, response: NodeResponse, link: Link): void;
   onLost(call: Call): void;

@@ -86,7 +86,6 @@ export class OptionNames {
   }
 }
 
-/** Returns the option names of a call that accepts only the common `CallOptions`. */
 export function callOptionNames(callName: string, aliases?: Readonly<Record<string, string>>): OptionNames {
   return new OptionNames(callName, CALL_KEYS, aliases);
 }

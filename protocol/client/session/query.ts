@@ -46,7 +46,6 @@ export interface QuerySpec {
   onFailure(error: ConcordError): void;
 }
 
-/** A client's in-flight queries, and the links and timers that they use. */
 export class Queries {
   readonly timers: TimerHeap;
   readonly random: Random;

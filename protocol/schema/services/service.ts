@@ -15,7 +15,6 @@ export type LastingEffect = 'wait' | 'hold';
 
 export interface NamingRule {
   isValid(name: string): boolean;
-  /** The rule as text, for error messages. */
   readonly rule: string;
 }
 
@@ -66,7 +65,6 @@ export interface OperationSpec<A, R> extends Omit<Operation<A, R>, 'number' | 'k
 export const command = <A, R>(number: number, spec: OperationSpec<A, R>): Operation<A, R, 'command'> =>
   createOperation(number, 'command', spec);
 
-/** Declares a read-only operation. */
 export const read = <A, R>(number: number, spec: OperationSpec<A, R>): Operation<A, R, 'read'> =>
   createOperation(number, 'read', spec);
 
@@ -107,7 +105,6 @@ export function toLimitValues<L extends Readonly<Record<string, LimitDeclaration
 export interface ServiceDeclaration {
   /** The Raft group that serves the operations: the shard that the name hashes to, `c`, or each group for itself. */
   readonly home: 'shard' | 'c' | 'any';
-  /** The operations by name, such as `line.take`. */
   readonly operations: Readonly<Record<string, Operation<unknown, unknown>>>;
   readonly limits: Readonly<Record<string, LimitDeclaration>>;
   readonly metrics: Readonly<Record<string, MetricDeclaration<MetricKind, string>>>;

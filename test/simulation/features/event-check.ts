@@ -22,7 +22,6 @@ export interface EventSubscription {
 /** A successful call of `queue.result()`. */
 export interface ResultLookup {
   readonly id: number;
-  /** The commit index when the call began. */
   readonly commitIndexAtStart: number;
   /** The true wall-clock time when the call completed, in ms since 1970. */
   readonly wallTime: number;

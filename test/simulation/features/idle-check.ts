@@ -85,7 +85,7 @@ const TIMER_PROBES: readonly TimerProbe[] = [
     disarm: unschedule,
   },
   {
-    // The probe waits for seven cron runs, so that losing every second run would exceed `LATE_MS_MAX`.
+    // The probe waits for seven cron runs, so that losing every second run would exceed `TIMER_LATENESS_MS_MAX`.
     label: 'cron schedule',
     due_ms: [1000, 2000, 3000, 4000, 5000, 6000, 7000],
     earlyTolerance_ms: 1000,

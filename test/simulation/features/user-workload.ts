@@ -28,10 +28,8 @@ const RESOURCES: readonly [Resource, ...Resource[]] = [
  * operator enqueues to it, once after each permission change.
  */
 const INBOX_PERMISSION: Permission = { level: 'write', kind: 'queue', names: 'inbox' };
-/** Probability that an action is a blocking dequeue on the inbox queue. */
 const BLOCKING_DEQUEUE_CHANCE = 0.05;
 const DEQUEUE_WAIT_MS = 3000;
-/** Probability that an action is a permission change by the operator. */
 const PERMISSION_CHANGE_CHANCE = 0.03;
 
 /** For each node, the highest log index of the coordination group that the node has ever applied. */

@@ -2,7 +2,6 @@
 import { type HistoryOperation, isOk } from './history.js';
 import type { SequentialModel } from './model.js';
 
-/** Maximum number of linearized operations that an explanation lists. */
 const LINEARIZED_OPS_SHOWN_MAX = 6;
 const STUCK_OPS_SHOWN_MAX = 12;
 

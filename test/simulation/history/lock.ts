@@ -28,7 +28,6 @@ export interface LockModelState {
   readonly lastToken: number;
   /** The holder's token, or `FREE`, or `UNKNOWN_HOLDER`. */
   readonly holder: number;
-  /** The highest token that a fenced command has presented. */
   readonly highestFenceToken: number;
 }
 

@@ -35,7 +35,6 @@ export type QueueOperation = HistoryOperation<QueueInput, QueueOutput>;
 export interface QueueFacts {
   /** Maps the ID of every message that appears in a response to its body. */
   readonly bodyById: ReadonlyMap<number, string>;
-  /** The message IDs that a dequeue has returned. */
   readonly dequeuedIds: ReadonlySet<number>;
   /** The highest message ID in any response, or 0 if there is none. */
   readonly highestId: number;
@@ -125,7 +124,6 @@ function indexCallsByBody(operations: readonly QueueOperation[]): Map<string, Qu
 class IdBodyPairs {
   readonly bodyById = new Map<number, string>();
   readonly idByBody = new Map<string, number>();
-  /** The message IDs that an enqueue has returned. */
   readonly enqueuedIds = new Set<number>();
 
   /** Adds a pair of ID and body. Returns a description of the conflict if either is already paired differently. */

@@ -22,7 +22,6 @@ export type VersionedKeyInput =
    */
   | { readonly op: 'reset'; readonly value: RegisterValue; readonly former: number; readonly version: number };
 
-/** Maximum number of contradictions that an explanation lists. */
 const CONTRADICTIONS_SHOWN_MAX = 5;
 
 type VersionedKeyModel = SequentialModel<VersionedValue, VersionedKeyInput, VersionedValue>;

@@ -37,7 +37,6 @@ export class FakeFiles {
   /** The highest number of concurrent chunk reads from clients. */
   readsInFlight_max = 0;
   #readsInFlight = 0;
-  /** The error code with which a node rejects chunk writes, by node ID. */
   readonly chunkWriteErrorByNode = new Map<string, ErrorCode>();
   rejectedCount = 0;
   /** Nodes that store chunks but cannot reach any peer to replicate them. */

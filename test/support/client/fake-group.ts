@@ -72,7 +72,6 @@ export class FakeGroup {
   onUnknownOperation: (name: string, body: Buffer) => FakeOutcome | undefined = () => undefined;
   /** If the most recently applied command is waiting, its maximum wait in ms. */
   lastCommandWait_ms = 0;
-  /** Called when a pending command gets its outcome. */
   onWaiterSettled: (session: number, lane: number, outcome: FakeOutcome) => void = () => {};
 
   constructor(name: string) {

@@ -37,7 +37,6 @@ export interface RaftHarnessOptions {
   readonly batches?: readonly EntryBatch[];
   /** The configuration entries in the replica's initial log. */
   readonly configurations?: readonly IndexedConfiguration[];
-  /** The checkpoint from which the replica starts. */
   readonly checkpoint?: RaftCheckpoint;
   readonly repairing?: boolean;
   readonly seed?: number;
@@ -197,7 +196,6 @@ export class RaftHarness {
     return this.#collectOutput();
   }
 
-  /** Completes writes until the replica has nothing left to persist. */
   completeAllWrites(): this {
     for (this.startWrite(); this.pendingWrites.length > 0; this.startWrite()) this.finishWrite();
     return this;
@@ -378,7 +376,6 @@ export function reject(term: number, match: number, hintIndex: number, hintTerm:
   return appendReply(term, true, match, hintIndex, hintTerm);
 }
 
-/** Returns a copy of `reply` marked as coming from a replica under repair. */
 export function markRepairing(reply: AppendReply): AppendReply {
   return { ...reply, repairing: true };
 }

@@ -53,7 +53,6 @@ export class RaftSimulation {
   /** Log of role changes, crashes, snapshots and repairs, for failure messages. */
   readonly trace: string[] = [];
   now = 0;
-  /** Counts of served reads, sent snapshots, installed snapshots and completed repairs. */
   readsServed = 0;
   snapshotsSent = 0;
   snapshotsInstalled = 0;

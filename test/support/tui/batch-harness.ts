@@ -34,7 +34,6 @@ export interface BatchHarnessOptions {
   readonly exposeInterrupts?: (interruptOnce: () => void, interruptAgain: () => void) => void;
   /** Receives a function with which the test can advance the clock. */
   readonly exposeAdvanceClock?: (pass: (ms: number) => void) => void;
-  /** Called whenever the run requests a client's session. */
   readonly onSessionRequest?: (client: string) => void;
   /** Called whenever a `vanish` step disconnects a client. */
   readonly onVanish?: (client: string) => void;

@@ -48,9 +48,7 @@ interface ModelTestCase<S, A, I, O> {
   anyOutput(input: I): fc.Arbitrary<O>;
   /** Maximum number of steps in a generated history, because long histories are slow to replay. Default: 300. */
   readonly historySteps_max?: number;
-  /** Converts a history to the form in which the simulator would record it. */
   toRecordedHistory?(operations: readonly HistoryOperation<I, O>[]): readonly HistoryOperation<I, O>[];
-  /** Returns false for a history that the model does not support. */
   supportsHistory?(operations: readonly HistoryOperation<I, O>[]): boolean;
 }
 

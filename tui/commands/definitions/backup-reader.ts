@@ -170,7 +170,7 @@ export class ClusterBackupReader {
     return (await this.#cluster.admin('backup', argument, this.#call.callOptions(node))).value;
   }
 
-  /** Delays `piece` of the archive as needed to stay below `BYTES_PER_S_MAX`, and reports progress. */
+  /** Delays `piece` of the archive as needed to stay below `BACKUP_BYTES_PER_S_MAX`, and reports progress. */
   async #throttle(piece: Buffer): Promise<Buffer> {
     this.bytes += piece.length;
     const ahead_ms = (this.bytes / BACKUP_BYTES_PER_S_MAX) * 1000 - (performance.now() - this.#startedAt);

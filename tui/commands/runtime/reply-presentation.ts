@@ -19,7 +19,6 @@ export function displayedResult(reply: Reply): unknown {
   return result == null ? result : (definitionOf(reply)?.screenResult?.(result) ?? result);
 }
 
-/** True if the rows of the result are displayed below its summary sentence. */
 export function showsResultRows(reply: Reply): boolean {
   return definitionOf(reply)?.showsResultRows === true;
 }

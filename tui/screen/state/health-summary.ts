@@ -18,7 +18,6 @@ import { absenceOf, activeFaults, countsTowardQuorum, isLive, sortedNodes } from
 
 export interface HealthSummary {
   readonly level: 'unknown' | 'good' | 'warn' | 'bad';
-  /** The status label, such as `AVAILABLE` or `NO RESPONSE`. */
   readonly label: string;
   /** Variants of the text after the label, longest first. Each includes its leading punctuation. */
   readonly texts: readonly [string, ...string[]];

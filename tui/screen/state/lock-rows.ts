@@ -15,7 +15,6 @@ export interface LockRow {
   /** The names of the lock's holders, possibly truncated. `held` is the total number. */
   readonly holders: readonly string[];
   readonly held: number;
-  /** How long the lock has been held, in ms. */
   readonly heldFor_ms: number;
   /** The names of the lock's waiters, possibly truncated. `waiting` is the total number. */
   readonly queue: readonly string[];

@@ -12,7 +12,6 @@ import { isLive, shardCount, sortedNodes } from './selectors.js';
 const SAMPLE_RETENTION_MS = 10_000;
 
 export interface QueuePanelRow extends QueueState {
-  /** Incoming messages per second. */
   readonly incomingPerSecond: number;
   readonly outgoingPerSecond: number;
 }

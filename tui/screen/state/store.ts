@@ -11,7 +11,6 @@ export interface ScreenClock {
   after(delay_ms: number, task: () => void): Timer;
 }
 
-/** When an action happened, in monotonic and wall-clock time. */
 export interface ActionTime {
   readonly at: number;
   readonly wall: number;

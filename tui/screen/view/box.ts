@@ -5,7 +5,6 @@ import type { Theme } from './theme.js';
 
 export interface BoxOptions {
   readonly title?: ScreenRow;
-  /** The text at the right end of the top border. */
   readonly topRightText?: ScreenRow;
   readonly footer?: ScreenRow;
   readonly borderStyle?: SpanStyle;

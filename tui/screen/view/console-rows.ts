@@ -15,7 +15,6 @@ export interface ConsoleRows {
   readonly output: readonly ScreenRow[];
   readonly popup: readonly ScreenRow[];
   readonly prompt: PromptRow;
-  /** The number of output rows above the visible ones. */
   readonly hiddenRowsAbove: number;
   readonly hiddenRowsBelow: number;
 }

@@ -15,7 +15,6 @@ export type LayoutMode =
   /** Only a message that the terminal is too small. */
   | 'tiny';
 
-/** A horizontal strip of panels that are displayed side by side. */
 export interface PanelBand {
   readonly panels: readonly LivePanel[];
   /** The height in rows, including frames. At height 1, each panel is a one-line summary. */

@@ -20,7 +20,6 @@ export interface ClientEnvironment {
   readonly continueOnFailure: boolean;
 }
 
-/** A step's position within the `repeat` loops that enclose it. */
 interface Iteration {
   readonly repeatCounter: number | null;
   /** True if the step will not run again, because every enclosing repeat is in its last iteration. */

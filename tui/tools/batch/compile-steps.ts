@@ -39,7 +39,6 @@ export function compileSteps(
   };
 }
 
-/** What a step inherits from the steps that enclose it. */
 interface StepScope {
   readonly depth: number;
   /** True inside a repeat, where `${i}` is defined. */

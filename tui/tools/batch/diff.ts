@@ -32,7 +32,7 @@ export function formatDiff({ field, expected, actual }: ReplyDifference): DiffLi
   return omitted <= 0 ? shown : [...shown.slice(0, SHOWN_LINES_MAX), { mark: ' ', text: `… ${omitted} more lines` }];
 }
 
-/** Formats a value as readable JSON with bytes in `hex:` notation. A `Phrase` is printed verbatim. */
+/** Formats a value as readable JSON with bytes in `hex:` notation. A `ValueDescription` is printed verbatim. */
 function formatValue(value: unknown, isOneLine: boolean): string[] {
   if (value instanceof ValueDescription) return [escapeHidden(value.text)];
   if (isOneLine)

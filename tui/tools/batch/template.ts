@@ -151,7 +151,6 @@ function asText(value: unknown): string {
   return typeof value === 'string' ? value : formatValue(value);
 }
 
-/** Tracks whether the current position in a command line is inside quotes or brackets. */
 class NestingScanner {
   isInQuotes = false;
   depth = 0;

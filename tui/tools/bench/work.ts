@@ -12,7 +12,7 @@ import type { BenchStepResult } from './measurement/results.js';
 import { measureSteps, type StepMeasurement, WARM_UP_MS } from './measurement/steps.js';
 
 const QUEUE_NAME = 'bench';
-/** A queue in the same shard as `QUEUE`, because the name in braces determines the shard. */
+/** A queue in the same shard as `QUEUE_NAME`, because the name in braces determines the shard. */
 const BASELINE_QUEUE_NAME = `{${QUEUE_NAME}} beside`;
 const WORKER_CONCURRENCY = 64;
 /** Messages to prefill per second of the benchmark, which is more than a worker can process. */

@@ -24,7 +24,6 @@ export interface DrillOutage {
   readonly from_ms: number;
 }
 
-/** The result of checking one guarantee of the cluster. */
 export interface GuaranteeResult {
   readonly promise: 'nothing lost' | 'nothing doubled' | 'tokens rising' | 'no stale read';
   /** Number of responses that were checked against the guarantee. */

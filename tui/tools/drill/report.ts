@@ -10,10 +10,8 @@ export interface DrillResult extends DrillFindings {
   readonly drill: string;
   readonly file: string;
   readonly ms: number;
-  /** The longest outage with which the drill still passes. */
   readonly allowed_ms: number;
   readonly steps: number;
-  /** Descriptions of the drill's failed steps. */
   readonly missed: readonly string[];
   /** When each failed step ended, relative to the start of the drill's steps. */
   readonly missed_ms: readonly number[];

@@ -10,7 +10,9 @@ import type { ProcessIdentity } from './process-tree.js';
 
 const WATCHDOG_PROGRAM = fileURLToPath(new URL('./watchdog-main.js', import.meta.url));
 const REPORT_INTERVAL_MS = 200;
-/** A killed watchdog is restarted, unless it has died this many times in a row, each within `EARLY_EXIT_MS`. */
+/**
+ * A killed watchdog is restarted, unless it has died this many times in a row, each within `EARLY_EXIT_THRESHOLD_MS`.
+ */
 const EARLY_EXITS_MAX = 10;
 const EARLY_EXIT_THRESHOLD_MS = 1000;
 

@@ -19,7 +19,6 @@ export interface TracedState {
   readonly vote: NodeId;
   readonly leader: NodeId;
   readonly commit: number;
-  /** Index of the first entry in `log`. */
   readonly firstIndex: number;
   readonly log: readonly string[];
 }

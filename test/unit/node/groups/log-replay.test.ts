@@ -11,7 +11,6 @@ import { seededRandom } from '../../../simulation/time.js';
 import { GroupsFixture } from '../../../support/node/groups-fixture.js';
 
 const SESSION_COUNT = 300;
-/** Number of entries in the shard with the short log. */
 const SHORT_LOG_ENTRY_COUNT = 60;
 
 /** Returns the log of a node that opened `SESSION_COUNT` sessions, with one entry batch per session. */

@@ -17,7 +17,7 @@ const DAY_MS = 24 * HOUR_MS;
 const MIDNIGHT_MS = Date.parse('2027-01-05T00:00:00Z');
 const NIGHTLY_CRON = '0 3 * * *';
 
-/** Creates a shard and its leader, with the wall clock at `start` ms after `MIDNIGHT`. */
+/** Creates a shard and its leader, with the wall clock at `start` ms after `MIDNIGHT_MS`. */
 function createShardWithLeader(start: number, version = 4) {
   const { replica, ask } = createQueueShard({}, true);
   const { machine } = replica;

@@ -28,7 +28,6 @@ class PlacementFixture {
   hidesLearners = false;
   /** Nodes whose link counts as up even while they are unresponsive. */
   readonly linkedNodes = new Set<string>();
-  /** The time at which each unresponsive node went down. */
   readonly #downSinceByNode = new Map<string, number>();
   readonly #controller: PlacementController;
   /** The time at which each node joined the coordination group. */

@@ -69,7 +69,7 @@ const adminRequest = (word: string, argument: unknown = {}): WireMessage => ({
 const ZERO_HASH = Buffer.alloc(32);
 const enqueueCommand = commandRequest('queue.enqueue', [Buffer.from('1')], { about: 'jobs-1' });
 
-/** The columns of `REQUEST_MATRIX`, in order. In each row of the matrix, `x` means allowed and `.` means forbidden. */
+/** The columns of `ACCESS_MATRIX`, in order. In each row of the matrix, `x` means allowed and `.` means forbidden. */
 const PERMISSION_SETS = [
   'write queue=jobs*',
   'read queue=jobs*',

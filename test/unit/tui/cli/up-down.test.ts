@@ -24,7 +24,6 @@ async function runForError(command: typeof up, options: Partial<GlobalOptions>):
   return [JSON.parse(text).error, code];
 }
 
-/** Runs the command and returns its error code and exit code. */
 async function errorAndExitCodeOf(command: typeof up, options: Partial<GlobalOptions>): Promise<[string, number]> {
   const [error, code] = await runForError(command, options);
   return [error.code, code];

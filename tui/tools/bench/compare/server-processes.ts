@@ -17,7 +17,6 @@ const POLL_INTERVAL_MS = 20;
 const ERROR_LOG_TAIL_LENGTH = 400;
 
 export interface RunningServer {
-  /** The address on which each node of the server listens for clients. */
   readonly addresses: readonly string[];
   readonly pids: Readonly<Record<string, number>>;
 }

@@ -30,7 +30,10 @@ const FRAME_END = 0xce;
 /** A frame header contains the frame's type, channel and payload length. */
 const FRAME_HEADER_BYTES = 7;
 const BASIC_CLASS_ID = 60;
-/** The flag of `delivery-mode`, the only message property that is set. `PERSISTENT` stores the message on disk. */
+/**
+ * The flag of `delivery-mode`, the only message property that is set. `DELIVERY_MODE_PERSISTENT` stores the message on
+ * disk.
+ */
 const DELIVERY_MODE_FLAG = 1 << 12;
 const DELIVERY_MODE_PERSISTENT = 2;
 

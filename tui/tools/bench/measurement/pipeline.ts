@@ -12,7 +12,6 @@ export const PIPELINE_FAILURES_MAX = 1000;
 export interface PipelineOptions {
   /** One function per client that makes one call. They are assigned to the pipeline's slots round-robin. */
   readonly calls: readonly (() => Promise<unknown>)[];
-  /** Number of calls in flight. */
   readonly depth: number;
   readonly calls_max: number;
 }

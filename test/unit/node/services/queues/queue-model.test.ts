@@ -176,7 +176,6 @@ describe('queues of a shard under random operations', () => {
       return responseOf(this.#operations.run('command', command, at, effects, at.hasTimestamp));
     }
 
-    /** Returns a new shard restored from the rows of this shard. */
     restoredCopy(): RealShard {
       const other = new RealShard();
       for (const [key, value] of this.#tables.rows()) other.#tables.loadRow(key, value);

@@ -266,7 +266,6 @@ class ShardAndModel {
     expect(this.#replica.machine.deadline(), 'an early deadline is harmless').to.be.at.most(next);
   }
 
-  /** Asserts that the restored replica has the same rows as the original shard. */
   expectReplicasMatch(): void {
     if (this.#restoredReplica !== undefined)
       expect(this.#restoredReplica.machine.fingerprint()).to.equal(this.#replica.machine.fingerprint());

@@ -59,7 +59,6 @@ class FakeMembershipCluster extends FakeCluster {
   }
 }
 
-/** Runs a command line and returns its progress messages. */
 async function progressMessagesOf(context: CommandContext, line: string): Promise<string[]> {
   const messages: string[] = [];
   await executeLine(line, { ...context, onProgress: (text) => messages.push(text) }, new AbortController().signal);

@@ -23,7 +23,6 @@ const metricRow = (name: string, labels: Record<string, string>, value: number):
   value,
 ];
 
-/** The metrics of the leader, n1. */
 const LEADER_METRIC_ROWS = [
   metricRow('commands_total', { operation: 'queue.enqueue', outcome: 'done' }, 1_234_567),
   metricRow('commands_parked', {}, 3),
@@ -40,7 +39,6 @@ const FOLLOWER_METRIC_ROWS = [
   metricRow('disk_sync_seconds', { quantile: '0.99' }, 0.000_42),
 ];
 
-/** Creates a fake cluster in which the `down` nodes are unreachable. */
 function clusterWithDownNodes(...down: string[]): FakeCluster {
   return new FakeCluster({
     metrics: ({ options }: RecordedRequest) => {

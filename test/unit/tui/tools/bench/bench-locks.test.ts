@@ -21,12 +21,10 @@ class FakeLocks {
     return { lock: (name: string) => ({ acquire: () => acquire(name) }) } as unknown as Cluster;
   }
 
-  /** Grants the oldest pending lock request. */
   grantOldest(): Promise<void> {
     return this.#completeOldest(this.#pendingGrants);
   }
 
-  /** Completes the oldest pending release. */
   completeOldestRelease(): Promise<void> {
     return this.#completeOldest(this.#pendingReleases);
   }
