@@ -44,7 +44,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COHERENCE_FILE,
-        before: 'versionOf(record) > (this.#directory.savedVersions.get(key) ?? 0);',
+        before: 'versionOf(record) > (this.#directory.backupFlushedVersions.get(key) ?? 0);',
         after: 'versionOf(record) > 0;',
       },
     ],
@@ -75,8 +75,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CONTROLLER_FILE,
-        before: 'const safeVersion = Math.max(line.flushedVersion, line.backupVersion);',
-        after: 'const safeVersion = line.newest.version;',
+        before: 'const safeVersion = Math.max(line.flushedVersion, line.backedUpVersion);',
+        after: 'const safeVersion = line.newestRecord.version;',
       },
     ],
   },
@@ -89,8 +89,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CONTROLLER_FILE,
-        before: '    line.newest = record;\n    line.copyUntil_ms',
-        after: '    line.safeRecord = line.newest = record;\n    line.copyUntil_ms',
+        before: '    line.newestRecord = record;\n    line.sharedUntil_ms',
+        after: '    line.safeRecord = line.newestRecord = record;\n    line.sharedUntil_ms',
       },
     ],
   },
@@ -100,7 +100,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'A grant that was requested before another cache wrote is used to serve readers that arrived after that write.',
     test: {
       file: 'test/unit/protocol/coherence/cache-controller.test.ts',
-      title: 'does not serve a new reader from a grant that was requested for earlier, abandoned reads',
+      title: 'does not serve a new read from a grant that was requested for an earlier read, which was then abandoned',
     },
     source: 'a past Concord bug',
     edits: [{ file: CONTROLLER_FILE, before: '    line.readsBeforeTake = 0;\n', after: '' }],
@@ -113,8 +113,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CONTROLLER_FILE,
-        before: 'const record = line.newest.version > line.flushedVersion ?',
-        after: "const record = keep === 'E' && line.newest.version > line.flushedVersion ?",
+        before: 'const record = line.newestRecord.version > line.flushedVersion ?',
+        after: "const record = keep === 'E' && line.newestRecord.version > line.flushedVersion ?",
       },
     ],
   },
@@ -139,7 +139,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COHERENCE_FILE,
-        before: 'holdOf(line, session)?.grant !== grant',
+        before: 'holdOf(line, session)?.grantIndex !== grant',
         after: 'holdOf(line, session) === undefined',
       },
     ],
@@ -152,8 +152,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CONTROLLER_FILE,
-        before: "|| (line.takeMode === '' && grant !== line.grant))",
-        after: '|| grant !== line.grant)',
+        before: "|| (line.takeMode === '' && grant !== line.grantId))",
+        after: '|| grant !== line.grantId)',
       },
     ],
   },
@@ -169,8 +169,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       },
       {
         file: CONTROLLER_FILE,
-        before: 'now_ms >= line.safeRecord.until_ms || !this.#hasLease)',
-        after: 'now_ms >= line.safeRecord.until_ms)',
+        before: 'now_ms >= line.safeRecord.expiresAt_ms || !this.#hasLease)',
+        after: 'now_ms >= line.safeRecord.expiresAt_ms)',
       },
     ],
   },
@@ -200,7 +200,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     this.#hasLease = false;
     for (const line of this.#lines.values()) {
       if (line.state === 'I') continue;
-      this.#actions.push({ kind: 'give', key: line.key, grant: line.grant, keep: 'I', backup: 0, record: null });
+      this.#actions.push({ kind: 'give', key: line.key, grant: line.grantId, keep: 'I', backupSession: 0, record: null });
       this.#untrackLine(line);
       this.#transition(line, 'I', 'end', 0);
     }
@@ -230,8 +230,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/cache/write-deduplicator.ts',
-        before: 'const entry = writer.writes.get(number);',
-        after: 'const entry = number === 0 ? writer.writes.get(number) : undefined;',
+        before: 'const entry = writer.writesBySequence.get(number);',
+        after: 'const entry = number === 0 ? writer.writesBySequence.get(number) : undefined;',
       },
     ],
   },
@@ -267,10 +267,10 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     description:
       "The former backup replica's acknowledgement still counts while the row is switched to a new one, so its writes are not recovered if the owner dies.",
     test: directedTest(
-      'does not acknowledge writes if the owner returns to its old backup replica while a new one is being registered',
+      'does not acknowledge writes if the owner switches back to its old backup replica while the shard registers a new one',
     ),
     source: "Concord's cache model",
-    edits: [{ file: CONTROLLER_FILE, before: '    if (!hasBackup) line.backup = 0;\n', after: '' }],
+    edits: [{ file: CONTROLLER_FILE, before: '    if (!hasBackup) line.backupSession = 0;\n', after: '' }],
   },
   {
     name: 'backup-writes-for-previous-session-accepted',
@@ -296,14 +296,14 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'A backup replica is notified of dead owners only by shards in which it held a cache line, so cache lines in other shards stay blocked forever.',
     test: directedTest('recovers the cache lines of a dead owner whose backup replica has never used their shard'),
     source: 'a past Concord bug',
-    edits: [{ file: REPLICATION_FILE, before: '    this.#host.watchAll();\n', after: '' }],
+    edits: [{ file: REPLICATION_FILE, before: '    this.#host.watchAllShards();\n', after: '' }],
   },
   {
     name: 'cache-session-closed-before-log-applied',
     description:
       "A leader that has not yet applied its log treats a request to close a cache's session like any other, and ends the session immediately.",
     test: directedTest(
-      "does not close a node cache's session immediately on a client's request, even at a leader that has not applied its opening",
+      "keeps a node cache's session open on a client's session.close, even if the leader has not yet applied the entry that opened it",
     ),
     source: 'a past Concord bug',
     edits: [
@@ -331,7 +331,9 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'records the loss and reverts to the last flushed value if the owner and its backup replica die together',
     ),
     source: "Concord's cache model: versions that clients may have seen",
-    edits: [{ file: COHERENCE_FILE, before: '    this.#keys.skipVersions(key, LOST_VERSIONS);\n', after: '' }],
+    edits: [
+      { file: COHERENCE_FILE, before: '    this.#keys.skipVersions(key, VERSIONS_SKIPPED_ON_LOSS);\n', after: '' },
+    ],
   },
   {
     name: 'cache-version-reused-after-delete',
@@ -342,8 +344,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/services/cache/key-store.ts',
-        before:
-          'if (entry.version > (this.#deletedVersions.get(counter) ?? 0)) this.#deletedVersions.put(counter, entry.version);',
+        before: `if (entry.version > (this.#deletedVersionByHash.get(counter) ?? 0))
+      this.#deletedVersionByHash.put(counter, entry.version);`,
         after: '',
       },
     ],

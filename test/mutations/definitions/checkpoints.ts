@@ -177,8 +177,8 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LOG_REPLAY_FILE,
-        before: 'if (extent.last >= index && (extent.termAt(index) ?? term) === term)',
-        after: 'if (extent.last >= index)',
+        before: 'if (extent.lastIndex >= index && (extent.termAt(index) ?? term) === term)',
+        after: 'if (extent.lastIndex >= index)',
       },
     ],
   },
@@ -190,7 +190,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RAFT_STATE_FILE,
-        before: 's.time = term === s.timeTerm ? Math.max(s.time, time) : time;',
+        before: 's.time = term === s.timeSourceTerm ? Math.max(s.time, time) : time;',
         after: 's.time = Math.max(s.time, time);',
       },
     ],

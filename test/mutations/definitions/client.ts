@@ -47,8 +47,8 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'protocol/client/session/send-window.ts',
-        before: 'return this.#first - 1;',
-        after: 'return this.#next - 1;',
+        before: 'return this.#firstSequence - 1;',
+        after: 'return this.#nextSequence - 1;',
       },
     ],
   },
@@ -87,7 +87,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: PIPELINE_FILE,
-        before: '      for (const call of this.pending.values()) this.#resends.add(call);\n',
+        before: '      for (const call of this.pendingBySequence.values()) this.#resends.add(call);\n',
         after: '',
       },
     ],

@@ -32,7 +32,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/services/queues/dispatch.ts',
-        before: 'return rules >= RULES_V4 ? time : messages.time;',
+        before: 'return rulesVersion >= RULES_V4 ? time : messages.time;',
         after: 'return messages.time;',
       },
     ],

@@ -68,8 +68,8 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       { file: ELECTION_FILE, before: 'if (!pre && !isHardStateDurable(s)) return;', after: '' },
       {
         file: ELECTION_FILE,
-        before: 's.out.changed = true;\n  s.votes.clear();',
-        after: 's.out.changed = true;\n  startVoteRound(s);\n  s.votes.set(s.self, true);',
+        before: 's.out.hasStateChanged = true;\n  s.votes.clear();',
+        after: 's.out.hasStateChanged = true;\n  startVoteRound(s);\n  s.votes.set(s.self, true);',
       },
     ],
   },
@@ -273,8 +273,8 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RAFT_STATE_FILE,
-        before: '  s.out.snapshots = [];\n  s.transfer = null;\n',
-        after: '  s.out.snapshots = [];\n',
+        before: '  s.out.snapshotTargets = [];\n  s.transfer = null;\n',
+        after: '  s.out.snapshotTargets = [];\n',
       },
       {
         file: LEADERSHIP_FILE,

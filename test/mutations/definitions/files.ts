@@ -57,7 +57,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SERVICE_FILE,
-        before: 'return row === undefined || row.removed > 0 ? undefined : row;',
+        before: 'return row === undefined || row.deletionNumber > 0 ? undefined : row;',
         after: 'return row;',
       },
     ],
@@ -70,8 +70,8 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SERVICE_FILE,
-        before: 'const removed = this.#nextChangeNumber();',
-        after: 'const removed = this.lastChange;',
+        before: 'const deletionNumber = this.#nextChangeNumber();',
+        after: 'const deletionNumber = this.lastChangeNumber;',
       },
     ],
   },
@@ -95,8 +95,8 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: VERSION_SYNC_FILE,
-        before: 'this.#checkedUpTo = version?.number ?? metadata.lastChange;',
-        after: 'this.#checkedUpTo = metadata.lastChange;',
+        before: 'this.#lastCheckedVersion = version?.number ?? metadata.lastChangeNumber;',
+        after: 'this.#lastCheckedVersion = metadata.lastChangeNumber;',
       },
     ],
   },
@@ -114,8 +114,8 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'protocol/client/files/appender.ts',
-        before: 'return await this.#catalog.put(write, { root, size, sha256, state }, fileCopies, version);',
-        after: 'return await this.#catalog.put(write, { root, size, sha256, state }, fileCopies, undefined);',
+        before: 'return await this.#catalog.put(write, { root, size, sha256, hashState }, fileCopies, version);',
+        after: 'return await this.#catalog.put(write, { root, size, sha256, hashState }, fileCopies, undefined);',
       },
     ],
   },

@@ -30,8 +30,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: MESSAGE_STORE_FILE,
-        before: 'this.#firstDueOnClock(CLOCKS.cluster, time);',
-        after: 'this.#firstDueOnClock(CLOCKS.cluster, Math.min(time, 0));',
+        before: 'this.#firstDueOnClock(TIMER_CLOCKS.cluster, time);',
+        after: 'this.#firstDueOnClock(TIMER_CLOCKS.cluster, Math.min(time, 0));',
       },
     ],
   },
@@ -120,8 +120,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LIFECYCLE_FILE,
-        before: 'withExpiryFlag(due > 0 ? withState(NEW_BITS, STATES.delayed) : NEW_BITS,',
-        after: 'withExpiryFlag(NEW_BITS,',
+        before: 'withExpiryFlag(due > 0 ? withState(NEW_MESSAGE_BITS, STATES.delayed) : NEW_MESSAGE_BITS,',
+        after: 'withExpiryFlag(NEW_MESSAGE_BITS,',
       },
     ],
   },
@@ -137,8 +137,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       },
       {
         file: 'node/services/queues/dedup-window.ts',
-        before: '+ this.#windowOf(queue);',
-        after: '+ this.#windowOf(queue) / 1000;',
+        before: '+ this.#windowDurationOf(queue);',
+        after: '+ this.#windowDurationOf(queue) / 1000;',
       },
     ],
   },
@@ -188,13 +188,13 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LIFECYCLE_FILE,
-        before: 'produce(queue: string, message: NewMessage, { date, rules }: Instant)',
-        after: 'produce(queue: string, message: NewMessage, { time: date, rules }: Instant)',
+        before: 'produce(queue: string, message: NewMessage, { date, rulesVersion }: Instant)',
+        after: 'produce(queue: string, message: NewMessage, { time: date, rulesVersion }: Instant)',
       },
       {
         file: 'node/services/messages/message-page.ts',
-        before: 'return state === STATES.taken ? CLOCKS.cluster : CLOCKS.wall;',
-        after: 'return state === STATES.removed ? CLOCKS.wall : CLOCKS.cluster;',
+        before: 'return state === STATES.taken ? TIMER_CLOCKS.cluster : TIMER_CLOCKS.wall;',
+        after: 'return state === STATES.removed ? TIMER_CLOCKS.wall : TIMER_CLOCKS.cluster;',
       },
     ],
     test: {

@@ -24,7 +24,8 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER_FILE,
-        before: 'for (const request of this.#state.requestsOf(session)) this.#grantRules.removeRequest(request, time);',
+        before:
+          'for (const request of this.#tables.requestsOf(session)) this.#grantRules.removeRequest(request, time);',
         after: 'void time;',
       },
     ],
@@ -36,9 +37,9 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER_FILE,
-        before: 'for (const hold of this.#state.holdsOf(owner)) this.#endHoldOfEndedSession(hold, context);',
+        before: 'for (const hold of this.#tables.holdsOf(owner)) this.#endHoldOfEndedSession(hold, context);',
         after:
-          'for (const hold of this.#state.holdsOf(owner)) if (hold.delay_ms > 0) this.#endHoldOfEndedSession(hold, context);',
+          'for (const hold of this.#tables.holdsOf(owner)) if (hold.delay_ms > 0) this.#endHoldOfEndedSession(hold, context);',
       },
     ],
   },
@@ -68,9 +69,9 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER_FILE,
-        before: 'const hold = lock && findHold(lock, this.#state.getOrCreateOwner(session, ownerNumber, 0));',
+        before: 'const hold = lock && findHold(lock, this.#tables.getOrCreateOwner(session, ownerNumber, 0));',
         after:
-          'const hold = lock && (findHold(lock, this.#state.getOrCreateOwner(session, ownerNumber, 0)) ?? lock.holds[0]);',
+          'const hold = lock && (findHold(lock, this.#tables.getOrCreateOwner(session, ownerNumber, 0)) ?? lock.holds[0]);',
       },
     ],
   },
@@ -177,8 +178,8 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LOCK_MODEL_FILE,
-        before: 'return converts ? index : NON_CONVERSION_OFFSET + index;',
-        after: 'return converts && index === 0 ? index : NON_CONVERSION_OFFSET + index;',
+        before: 'return converts ? index : NON_HOLDER_ORDER_OFFSET + index;',
+        after: 'return converts && index === 0 ? index : NON_HOLDER_ORDER_OFFSET + index;',
       },
     ],
   },
@@ -217,7 +218,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       {
         file: DEADLOCK_FILE,
         before: 'return firstHold !== undefined || requests.length > 1;',
-        after: 'return firstHold?.next !== undefined || requests.length > 1;',
+        after: 'return firstHold?.nextOfOwner !== undefined || requests.length > 1;',
       },
     ],
   },
@@ -352,7 +353,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LOCKS_FILE,
-        before: 'return Math.min(this.#state.lowestHeldToken(), appliedIndex + 1);',
+        before: 'return Math.min(this.#tables.lowestHeldToken(), appliedIndex + 1);',
         after: 'return appliedIndex + 1;',
       },
     ],
@@ -394,8 +395,8 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION_HOLDS_FILE,
-        before: '      for (const { holdState } of handles) holdState.abortSignal();',
-        after: '      for (const { holdState } of handles.slice(0, -1)) holdState.abortSignal();',
+        before: '      for (const { holdState } of handles) holdState.triggerAbort();',
+        after: '      for (const { holdState } of handles.slice(0, -1)) holdState.triggerAbort();',
       },
     ],
   },
@@ -441,10 +442,12 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION_HOLDS_FILE,
-        before:
-          'return this.#connection.run(name, argument, options, toResult, { mustRun: true, onLateResult: toResult });',
+        before: `return this.#connection.runAtCoordination(name, argument, options, toResult, {
+      mustRun: true,
+      onLateResult: toResult,
+    });`,
         after:
-          "return this.#connection.run(name, argument, options, toResult, { mustRun: name === 'lock.convert', onLateResult: toResult });",
+          "return this.#connection.runAtCoordination(name, argument, options, toResult, { mustRun: name === 'lock.convert', onLateResult: toResult });",
       },
     ],
   },

@@ -15,8 +15,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LANES_FILE,
-        before: '    this.#outcomes.put([session, sequence], outcome);\n    this.#addOutcomeBytes(',
-        after: '    this.#outcomes.delete([session, sequence]);\n    this.#addOutcomeBytes(',
+        before: '    this.#deferredOutcomes.put([session, sequence], outcome);\n    this.#addOutcomeBytes(',
+        after: '    this.#deferredOutcomes.delete([session, sequence]);\n    this.#addOutcomeBytes(',
       },
     ],
   },

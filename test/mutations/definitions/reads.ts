@@ -35,7 +35,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: READS_FILE,
-        before: 'index: s.commit >= s.termStart ? s.commit : -1',
+        before: 'index: s.commit >= s.termStartIndex ? s.commit : -1',
         after: 'index: s.commit',
       },
     ],
@@ -86,8 +86,8 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/raft/state.ts',
-        before: `  for (const context of s.forwardedReads.keys()) s.out.reads.push({ context, index: 0, refused: true });
-  s.forwardedReads.clear();
+        before: `  for (const context of s.forwardedAtByRead.keys()) s.out.readResults.push({ context, index: 0, refused: true });
+  s.forwardedAtByRead.clear();
 `,
         after: '',
       },

@@ -50,10 +50,10 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: FOLLOWER_FILE,
-        before: 'if (s.log.durable >= s.verifiedIndex) acknowledgeEntries(s);',
+        before: 'if (s.log.durable >= s.leaderMatchIndex) acknowledgeEntries(s);',
         after: 'acknowledgeEntries(s);',
       },
-      { file: FOLLOWER_FILE, before: 'Math.min(s.log.durable, s.verifiedIndex);', after: 's.verifiedIndex;' },
+      { file: FOLLOWER_FILE, before: 'Math.min(s.log.durable, s.leaderMatchIndex);', after: 's.leaderMatchIndex;' },
     ],
   },
   {
@@ -170,8 +170,8 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       "The index up to which a follower's log matches the leader is not reset in a new term, so it acknowledges entries that the new leader lacks.",
     source: "Concord's checklist: a log match is valid only for the leader of that term",
     edits: [
-      { file: RAFT_STATE_FILE, before: '  s.verifiedIndex = 0;\n', after: '' },
-      { file: ENTRIES_FILE, before: '  invariant(\n    index > s.verifiedIndex,', after: '  invariant(index > 0,' },
+      { file: RAFT_STATE_FILE, before: '  s.leaderMatchIndex = 0;\n', after: '' },
+      { file: ENTRIES_FILE, before: '  invariant(\n    index > s.leaderMatchIndex,', after: '  invariant(index > 0,' },
     ],
   },
   {

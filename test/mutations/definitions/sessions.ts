@@ -31,7 +31,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       {
         file: LANES_FILE,
         before: 'lane.responses.append(RESPONSE_RESULT, outcome.bytes);',
-        after: 'lane.responses.append(RESPONSE_WAITED, NO_BYTES);',
+        after: 'lane.responses.append(RESPONSE_DEFERRED, NO_BYTES);',
       },
     ],
   },
@@ -83,8 +83,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COMMANDS_FILE,
-        before: 'Math.max(session, machine.sweptIndex)',
-        after: 'Math.max(0, machine.sweptIndex)',
+        before: 'Math.max(session, machine.sessionSweepIndex)',
+        after: 'Math.max(0, machine.sessionSweepIndex)',
       },
     ],
   },
@@ -117,8 +117,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: GROUP_MACHINE_FILE,
-        before: 'if (!this.#ended.includes(session)) this.#lanes',
-        after: 'if (!this.#ended.includes(session) && operation !== VOID_OPERATION) this.#lanes',
+        before: 'if (!this.#endedSessions.includes(session)) this.#lanes',
+        after: 'if (!this.#endedSessions.includes(session) && operation !== LANE_VOID_OPERATION) this.#lanes',
       },
     ],
   },
@@ -131,7 +131,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       {
         file: GROUP_MACHINE_FILE,
         before: ': cached;\n    if (!isVoid',
-        after: ": isVoid && cached.form === 'result' ? VOIDED : cached;\n    if (!isVoid",
+        after: ": isVoid && cached.form === 'result' ? CANCELLED : cached;\n    if (!isVoid",
       },
     ],
   },
@@ -189,8 +189,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION_EXPIRY_FILE,
-        before: 'this.#renewedAt.set(session.id, now);\n    this.#nextCheckAt = now;',
-        after: 'this.#renewedAt.set(session.id, session.openedAt);\n    this.#nextCheckAt = now;',
+        before: 'this.#renewedAtBySession.set(session.id, now);\n    this.#nextCheckAt = now;',
+        after: 'this.#renewedAtBySession.set(session.id, session.openedAt);\n    this.#nextCheckAt = now;',
       },
     ],
   },

@@ -136,7 +136,8 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/groups/state-machines.ts',
-        before: 'this.services = this.#createServices();\n    return this.services.machine;',
+        before: `this.coordinationMachine = this.#createServices();
+    return this.coordinationMachine.machine;`,
         after: 'return this.#createServices().machine;',
       },
     ],
@@ -170,7 +171,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RAFT_REPAIR_FILE,
-        before: '  if (Math.min(s.log.durable, s.verifiedIndex) < repair.target) return;\n',
+        before: '  if (Math.min(s.log.durable, s.leaderMatchIndex) < repair.targetIndex) return;\n',
         after: '',
       },
     ],

@@ -63,8 +63,8 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LOG_RECOVERY_FILE,
-        before: 'writeZeros(segment.file, scan.end, segment.size, ',
-        after: 'writeZeros(segment.file, scan.end, scan.end, ',
+        before: 'writeZeros(segment.file, scan.endOffset, segment.size, ',
+        after: 'writeZeros(segment.file, scan.endOffset, scan.endOffset, ',
       },
     ],
   },
@@ -75,12 +75,12 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SEGMENT_SCAN_FILE,
-        before:
-          'const finish = (tornEnd: number) => done(null, { batchCount, nextBatchNumber, lastBatchAt, end: position, tornEnd });',
-        after: `const finish = (tornEnd: number) => {
-    const torn = tornEnd > position && batchCount > 1;
+        before: `const finish = (tornEndOffset: number) =>
+    done(null, { batchCount, nextBatchNumber, lastBatchOffset, endOffset: position, tornEndOffset });`,
+        after: `const finish = (tornEndOffset: number) => {
+    const torn = tornEndOffset > position && batchCount > 1;
     const cut = torn ? 1 : 0;
-    done(null, { batchCount: batchCount - cut, nextBatchNumber: nextBatchNumber === null ? null : nextBatchNumber - cut, lastBatchAt, end: torn ? lastBatchAt : position, tornEnd });
+    done(null, { batchCount: batchCount - cut, nextBatchNumber: nextBatchNumber === null ? null : nextBatchNumber - cut, lastBatchOffset, endOffset: torn ? lastBatchOffset : position, tornEndOffset });
   };`,
       },
     ],
@@ -136,8 +136,9 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LOG_RECOVERY_FILE,
-        before: 'this.#zeroTail(scanned, () => file.read(scan.lastBatchAt, scan.end - scan.lastBatchAt, rewrite));',
-        after: 'this.#zeroTail(scanned, scan.end < 0 ? () => file.read(0, 0, rewrite) : done);',
+        before:
+          'this.#zeroTail(scanned, () => file.read(scan.lastBatchOffset, scan.endOffset - scan.lastBatchOffset, rewrite));',
+        after: 'this.#zeroTail(scanned, scan.endOffset < 0 ? () => file.read(0, 0, rewrite) : done);',
       },
     ],
   },

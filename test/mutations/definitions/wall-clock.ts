@@ -27,8 +27,8 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: TIMESTAMP_PROPOSER_FILE,
-        before: '    if (last === undefined || this.hasJumped) return true;\n',
-        after: '    if (last === undefined) return false;\n    if (this.hasJumped) return true;\n',
+        before: '    if (last === undefined || this.hasClockJumped) return true;\n',
+        after: '    if (last === undefined) return false;\n    if (this.hasClockJumped) return true;\n',
       },
     ],
   },
