@@ -11,6 +11,7 @@ export const OPERATIONS = mergeDeclarations('operations');
 /** The name of a wire protocol operation, such as `queue.produce`. See protocol/docs/reference.md. */
 export type OperationName = keyof typeof OPERATIONS;
 
+/** The argument type of the wire protocol operation `N`. */
 export type ArgumentOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)[N]['argument']>;
 
 export type ResultOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)[N]['result']>;
