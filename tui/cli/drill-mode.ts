@@ -143,16 +143,10 @@ async function runOneDrill(
 /** Returns the file's path. Returns an error instead of throwing it, because a drill can pass without a recording. */
 async function saveRecording(recording: Recording, file: string): Promise<string | Error> {
   try {
-    const options = {
-      kind: RECORDING_FILE,
-      force: false,
-      advice: 'remove it, or choose another directory with --recordings',
-    };
-    await savePrivateFile(
-      () => Readable.from([encodeRecording(recording)]),
-      await resolveDestination(file, file),
-      options,
-    );
+    const advice = 'remove it, or choose another directory with --recordings';
+    const options = { kind: RECORDING_FILE, force: false, advice };
+    const destination = await resolveDestination(file, file);
+    await savePrivateFile(() => Readable.from([encodeRecording(recording)]), destination, options);
     return file;
   } catch (error) {
     return error as Error;

@@ -149,11 +149,8 @@ export function createProgram(
   );
   const createSubcommand = (name: string, description: string) =>
     addGlobalOptions(new Command(name).description(description));
-  addSubcommand(
-    createSubcommand('up', 'start the local cluster in the background'),
-    (_, options) => actions.up(options),
-    false,
-  );
+  const up = createSubcommand('up', 'start the local cluster in the background');
+  addSubcommand(up, (_, options) => actions.up(options), false);
   addSubcommand(createSubcommand('down', 'stop the local cluster'), (_, options) => actions.down(options), false);
   const invite = createSubcommand('invite', 'create a one-hour invitation for another machine to join');
   addSubcommand(invite, (_, options) => actions.invite(options));
@@ -170,25 +167,18 @@ export function createProgram(
   const doctor = createSubcommand('doctor', 'diagnose the cluster and this machine, and suggest fixes');
   doctor.addHelpText('after', '\nExit codes: 0 no problems, 1 warnings, 3 at least one check failed.');
   addSubcommand(doctor, (_, options) => actions.doctor(options));
-  addSubcommand(createSubcommand('dashboard', 'show live charts and logs of all nodes'), (_, options) =>
-    actions.dashboard(options),
-  );
+  const dashboard = createSubcommand('dashboard', 'show live charts and logs of all nodes');
+  addSubcommand(dashboard, (_, options) => actions.dashboard(options));
   const replay = createSubcommand('replay', 'play back a recording made by `save` or by a drill');
-  addSubcommand(
-    replay.argument('<file>', 'the recording file'),
-    ([file = ''], options) => actions.replay(file, options),
-    false,
-  );
+  replay.argument('<file>', 'the recording file');
+  addSubcommand(replay, ([file = ''], options) => actions.replay(file, options), false);
   const bench = new Command('bench').description(BENCH_DESCRIPTION).copyInheritedSettings(program).helpCommand(false);
   for (const [kind, command] of createBenchCommands())
     addSubcommand(command, (_, options) => actions.bench(kind, options), false, bench);
   program.addCommand(bench);
   addSubcommand(createRunCommand(), (files, options) => actions.batch(files, options), false);
-  addSubcommand(
-    createDrillCommand(),
-    (files, options) => actions.drill(files, { ...DRILL_DEFAULTS, ...options }),
-    false,
-  );
+  const drill = createDrillCommand();
+  addSubcommand(drill, (files, options) => actions.drill(files, { ...DRILL_DEFAULTS, ...options }), false);
   addSubcommand(createWithLockCommand(), ([lock = '', ...args], options) =>
     actions.withLock(lock, args, { ...WITH_LOCK_DEFAULTS, ...options }),
   );
@@ -240,12 +230,8 @@ async function resolveOptions(useDefault: boolean, ...commands: readonly Command
     return await resolveAddresses(options, useDefault);
   } catch (error) {
     if (options.json) {
-      const exitCode = await reportFailure(
-        joinShellArguments(commands[0]?.args ?? []),
-        error,
-        options,
-        standardOutput(),
-      );
+      const line = joinShellArguments(commands[0]?.args ?? []);
+      const exitCode = await reportFailure(line, error, options, standardOutput());
       throw new CommanderError(exitCode, 'concord.options', (error as Error).message);
     }
     return commands[0]?.error(`error: ${(error as Error).message}`) ?? options;

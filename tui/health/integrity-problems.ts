@@ -55,11 +55,8 @@ function stoppedReplicaProblems(group: string, replicas: ReportedReplicas): Heal
         isOutage: true,
       };
     const skip = `\`skip ${group} ${stop.index}\``;
-    return {
-      description: `${description}; ${skip} resumes it`,
-      remedy: `run ${skip}, and ${BUG_REPORT_ADVICE}`,
-      isOutage: true,
-    };
+    const remedy = `run ${skip}, and ${BUG_REPORT_ADVICE}`;
+    return { description: `${description}; ${skip} resumes it`, remedy, isOutage: true };
   });
 }
 

@@ -4,8 +4,7 @@ import { formatDuration } from '../format/format.js';
 import { formatNames } from '../syntax/names.js';
 import { type ClusterStatus, isUp, type MemberStatus, replicasOf } from './cluster-status.js';
 import { describeFaults, describeRepair } from './fault-text.js';
-import type { HealthProblem } from './integrity-problems.js';
-import { integrityProblems } from './integrity-problems.js';
+import { type HealthProblem, integrityProblems } from './integrity-problems.js';
 import {
   absentMemberProblem,
   linkProblems,

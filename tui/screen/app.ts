@@ -35,12 +35,8 @@ export async function runScreen(context: ScreenContext): Promise<number> {
   const initialState = isReplay
     ? recording.stateAt(recording.endTime)
     : initialScreenState(context.title, context.options.readonly, systemClock.now());
-  const store: ScreenStore = new ReducerStore(
-    initialState,
-    reduceScreen,
-    systemClock,
-    isReplay ? undefined : recording.onAction,
-  );
+  const onAction = isReplay ? undefined : recording.onAction;
+  const store: ScreenStore = new ReducerStore(initialState, reduceScreen, systemClock, onAction);
   if (isReplay) store.dispatch({ kind: 'stand', at: recording.opensAt ?? recording.endTime });
   const getDisplayed = memoizeDisplayedState(store.get, recording, isReplay);
   const out = new TtyFrameWriter(process.stdout, systemClock);

@@ -1,11 +1,14 @@
 /** Runs the TUI's command lines one at a time, with a bounded queue, confirmation and cancellation. */
 import { ConcordError } from '../../protocol/errors.js';
+import { ownValue } from '../../protocol/util/records.js';
 import { isBlankLine } from '../commands/parser/index.js';
 import type { Reply } from '../commands/runtime/reply.js';
-import { quitConfirmationText } from './quit-confirmation.js';
+import { pluralize } from '../format/format.js';
+import { formatNames } from '../syntax/names.js';
 import type { ScreenContext } from './screen-context.js';
 import type { ScreenAction } from './state/reducer.js';
 import { SCREEN_LIMITS, type ScreenState } from './state/screen-state.js';
+import { isLive } from './state/selectors.js';
 import type { ReducerStore } from './state/store.js';
 
 interface QueuedLine {
@@ -147,4 +150,18 @@ function internalErrorReply(command: string, cause: unknown): Reply {
   const { code, message, definite, hint, details } = new ConcordError('INTERNAL', String(cause));
   const error = { code, message, definite, hint, details };
   return { command, ok: false, result: null, error, node: null, group: null, term: null, index: null, ms: null };
+}
+
+/** The last client to quit stops the local nodes. Returns a warning if other clients are connected to them, or null. */
+function quitConfirmationText(state: ScreenState, nodeIds: readonly string[]): string | null {
+  const others = countOtherClients(state, nodeIds);
+  if (others === 0) return null;
+  const clientsText = others === 1 ? '1 other client is' : `${pluralize(others, 'other client')} are`;
+  return `Quitting stops ${formatNames(nodeIds)}, and ${clientsText} still connected. Quit anyway?`;
+}
+
+/** Estimates the number of other clients. Most connect to every node, so it takes the highest count of any node. */
+function countOtherClients(state: ScreenState, ids: readonly string[]): number {
+  const nodes = ids.flatMap((id) => ownValue(state.nodes, id) ?? []).filter((node) => isLive(state, node));
+  return Math.max(0, ...nodes.map(({ told }) => (told.clients ?? 0) - 1));
 }

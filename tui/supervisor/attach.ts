@@ -9,8 +9,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { createDirectory } from '../../protocol/platform/durable-directory.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { tryOr } from '../platform/control-flow.js';
-import type { SerializedError } from './ipc.js';
-import { deserializeError, readJsonLines } from './ipc.js';
+import { deserializeError, readJsonLines, type SerializedError } from './ipc.js';
 import { moveClusterData, readConfiguredDirectory, resolveConfigFile, resolveDataDirectory } from './locate.js';
 import { openLog, readLastError } from './log-file.js';
 import { isRunningWithArgs, listOrphans, stopOrphanedNode, stopProcess } from './processes.js';
@@ -102,11 +101,8 @@ async function attachTempCluster(options: AttachOptions): Promise<AttachedSuperv
   }
   const directory = createTempDirectory();
   try {
-    return await attachDirectory(
-      directory,
-      options.config === null ? null : resolveConfigFile(options.config),
-      options,
-    );
+    const config = options.config === null ? null : resolveConfigFile(options.config);
+    return await attachDirectory(directory, config, options);
   } catch (error) {
     rmSync(directory, { recursive: true, force: true });
     throw error;

@@ -40,7 +40,7 @@ export class CliConnection {
   #stage: 'new' | 'attached' | 'past' = 'new';
   #pendingRequests = 0;
   /** True if an update of the node states was skipped because of backpressure. */
-  #hasSkippedUpdate = false;
+  #hasUnsentNodeStates = false;
 
   constructor(socket: Socket, host: SupervisorHost, events: CliConnectionEvents) {
     this.#socket = socket;
@@ -51,7 +51,7 @@ export class CliConnection {
     }, HELLO_TIMEOUT_MS);
     socket.on('error', () => socket.destroy());
     socket.on('drain', () => {
-      if (this.#hasSkippedUpdate) this.sendNodeStates();
+      if (this.#hasUnsentNodeStates) this.sendNodeStates();
     });
     socket.on('close', () => {
       clearTimeout(helloTimer);
@@ -74,8 +74,8 @@ export class CliConnection {
   }
 
   sendNodeStates(): void {
-    this.#hasSkippedUpdate = this.#socket.writableLength > UNSENT_BYTES_MAX;
-    if (this.isAttached && !this.#hasSkippedUpdate) this.#send({ type: 'nodes', ...this.#getNodeStates() });
+    this.#hasUnsentNodeStates = this.#socket.writableLength > UNSENT_BYTES_MAX;
+    if (this.isAttached && !this.#hasUnsentNodeStates) this.#send({ type: 'nodes', ...this.#getNodeStates() });
   }
 
   rejectAndClose(error: ConcordError): void {

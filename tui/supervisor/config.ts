@@ -63,24 +63,13 @@ const configSchema = z.strictObject({
   nodes: z
     .record(nameSchema, addressSchema, { error: 'expected a line "name: address" for each node' })
     .superRefine((nodes, context) => {
+      const addIssue = (path: string[], message: string) => context.addIssue({ code: 'custom', path, message });
       const count = Object.keys(nodes).length;
-      if (count < 1 || count > LOCAL_NODES_MAX) {
-        context.addIssue({
-          code: 'custom',
-          path: [],
-          message: `expected 1 to ${LOCAL_NODES_MAX} nodes, found ${count}`,
-        });
-      }
+      if (count < 1 || count > LOCAL_NODES_MAX) addIssue([], `expected 1 to ${LOCAL_NODES_MAX} nodes, found ${count}`);
       const owners = new Map<string, string>();
       for (const [id, nodeAddress] of Object.entries(nodes)) {
         const owner = owners.get(nodeAddress);
-        if (owner !== undefined) {
-          context.addIssue({
-            code: 'custom',
-            path: [id],
-            message: `${nodeAddress} is already the address of ${owner}`,
-          });
-        }
+        if (owner !== undefined) addIssue([id], `${nodeAddress} is already the address of ${owner}`);
         owners.set(nodeAddress, id);
       }
     }),

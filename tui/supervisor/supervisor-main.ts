@@ -80,14 +80,8 @@ async function loadOptions(directory: string, socketPath: string): Promise<Super
   const { cluster, nodes, stop_grace_ms, http_offset, settings, zones = {} } = readConfig(config);
   if (!temp) return { cluster, nodes, stop_grace_ms, http_offset, settings, zones, ...common };
   const ids = nodes.map(({ id }) => id);
-  return {
-    ...(await createTempCluster(directory, ids)),
-    ...TEMP_CLUSTER_DEFAULTS,
-    stop_grace_ms,
-    settings,
-    zones,
-    ...common,
-  };
+  const tempCluster = await createTempCluster(directory, ids);
+  return { ...tempCluster, ...TEMP_CLUSTER_DEFAULTS, stop_grace_ms, settings, zones, ...common };
 }
 
 /** Names the cluster after its unique directory, so that it is not confused with an earlier one on the same ports. */

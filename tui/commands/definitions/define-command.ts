@@ -52,9 +52,11 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
 
 export type AnyCommandDefinition = CommandDefinition<readonly ArgumentSpec[], readonly FlagSpec[]>;
 
-/** Returns its argument unchanged. It exists only to infer the types of arguments, flags and result. */
-export function defineCommand<const A extends readonly ArgumentSpec[], const F extends readonly FlagSpec[], R>(
-  definition: CommandDefinition<A, F, R>,
-): CommandDefinition<A, F> {
-  return definition;
+/** Infers the types of a command's arguments, flags and result. `arguments` and `flags` default to empty. */
+export function defineCommand<
+  R,
+  const A extends readonly ArgumentSpec[] = [],
+  const F extends readonly FlagSpec[] = [],
+>(definition: Omit<CommandDefinition<A, F, R>, 'arguments' | 'flags'> & { arguments?: A; flags?: F }) {
+  return { arguments: [], flags: [], ...definition } as CommandDefinition<A, F>;
 }

@@ -30,7 +30,6 @@ export const FILE_REPAIR_COMMANDS = {
   verify: defineCommand({
     section: 'files',
     arguments: [PATH_ARGUMENT],
-    flags: [],
     effect: 'reads',
     returns: CHECK_RESULT_SHAPE,
     failsIf: CHECK_FAILURE_HELP,
@@ -43,7 +42,6 @@ export const FILE_REPAIR_COMMANDS = {
   repair: defineCommand({
     section: 'files',
     arguments: [PATH_ARGUMENT],
-    flags: [],
     effect: 'changes',
     returns: CHECK_RESULT_SHAPE,
     failsIf: CHECK_FAILURE_HELP,
@@ -67,7 +65,6 @@ export const FILE_REPAIR_COMMANDS = {
         },
       },
     ],
-    flags: [],
     effect: 'changes',
     returns: CHECK_RESULT_SHAPE,
     failsIf: CHECK_FAILURE_HELP,
@@ -83,7 +80,6 @@ export const FILE_REPAIR_COMMANDS = {
       { name: 'node', kind: 'node', help: 'the node on whose disk to corrupt the file' },
       { name: 'path', kind: 'file', help: 'the path of the file in the cluster' },
     ],
-    flags: [],
     effect: 'changes',
     returns: '{node, path, offset, before, after}',
     help: "simulate bit rot: flip a bit of a file on one node's disk",

@@ -182,7 +182,6 @@ export const FILE_COMMANDS = {
         optional: true,
       },
     ],
-    flags: [],
     effect: 'reads',
     returns: '[{path, version, size, on, missing, at, sha256}]',
     help: 'list the files in the cluster',
@@ -272,7 +271,6 @@ export const FILE_COMMANDS = {
   versions: defineCommand({
     section: 'files',
     arguments: [PATH_ARGUMENT],
-    flags: [],
     effect: 'reads',
     returns: '[{version, size, sha256, at}]',
     help: 'list the stored versions of a file',
@@ -290,7 +288,6 @@ export const FILE_COMMANDS = {
   revert: defineCommand({
     section: 'files',
     arguments: [PATH_ARGUMENT, { ...VERSION_FLAG, help: 'the file version to restore, as listed by `versions`' }],
-    flags: [],
     supportsFence: true,
     effect: 'changes',
     returns: '{path, version, size, on, missing, at, sha256}',
@@ -309,13 +306,8 @@ export const FILE_COMMANDS = {
   }),
 } as const;
 
-function describeStoredFile({
-  path,
-  size: bytes,
-  on,
-  missing,
-}: Pick<StoredFile, 'path' | 'size' | 'on' | 'missing'>): string {
-  const summary = `stored ${path} (${formatSize(bytes)}) on ${formatList(on)}`;
+function describeStoredFile({ path, size, on, missing }: Pick<StoredFile, 'path' | 'size' | 'on' | 'missing'>): string {
+  const summary = `stored ${path} (${formatSize(size)}) on ${formatList(on)}`;
   return missing.length === 0 ? summary : `${summary}; not yet on ${formatList(missing)}`;
 }
 

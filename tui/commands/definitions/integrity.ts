@@ -25,7 +25,6 @@ export const INTEGRITY_COMMANDS = {
         optional: true,
       },
     ],
-    flags: [],
     effect: 'changes',
     returns: '[{group, result, index, compared, absent, differ, tables}]',
     help: 'check that the replicas of each Raft group are equal',
@@ -85,6 +84,7 @@ export const INTEGRITY_COMMANDS = {
 interface ReplicaComparison extends Pick<ComparisonResult, 'index' | 'compared' | 'absent' | 'tables'> {
   readonly group: string;
   readonly result: 'equal' | 'differs' | 'unknown';
+  /** The nodes whose replicas disagree with the majority, or all compared nodes if there is no majority. */
   readonly differ: readonly string[];
 }
 

@@ -156,8 +156,6 @@ export const LOCK_COMMANDS = {
   }),
   holds: defineCommand({
     section: 'locks',
-    arguments: [],
-    flags: [],
     supportsFence: true,
     effect: 'reads',
     returns: `[{${LOCK_ROW_FIELDS}}]`,
@@ -180,7 +178,6 @@ export const LOCK_COMMANDS = {
     arguments: [
       { name: 'glob', kind: 'glob', help: 'a glob for lock names, with * and ? (default: all locks)', optional: true },
     ],
-    flags: [],
     supportsFence: true,
     effect: 'reads',
     returns: `[{${LOCK_ROW_FIELDS}, clients}]`,
@@ -204,7 +201,6 @@ export const LOCK_COMMANDS = {
   lock: defineCommand({
     section: 'locks',
     arguments: [LOCK_ARGUMENT],
-    flags: [],
     supportsFence: true,
     effect: 'reads',
     returns: '{lock, mode, holders, queue, lastToken, delay}',
@@ -233,8 +229,6 @@ export const LOCK_COMMANDS = {
   }),
   waits: defineCommand({
     section: 'locks',
-    arguments: [],
-    flags: [],
     supportsFence: true,
     effect: 'reads',
     returns: '{edges: [{waiter, holder, lock}]}',
@@ -298,7 +292,6 @@ export const LOCK_COMMANDS = {
   fence: defineCommand({
     section: 'locks',
     arguments: [{ name: 'fence', kind: 'fence', placeholder: 'lock:token', help: 'a lock name and a fencing token' }],
-    flags: [],
     effect: 'reads',
     returns: '{lock, token, valid, current}',
     help: 'check that a fencing token is still valid',

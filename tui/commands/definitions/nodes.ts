@@ -51,7 +51,6 @@ function defineNodeCommand(
   return defineCommand({
     section: 'nodes',
     arguments: [{ name: 'node', kind: 'node', help: 'the node ID' }],
-    flags: [],
     effect: 'changes',
     returns: '{node, state, pid}',
     examples: [`${verb} n2`],

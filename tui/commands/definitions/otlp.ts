@@ -17,7 +17,7 @@ export interface OtlpEnvironment {
 /** Returns one OTLP document, which forms one line in the file format of OpenTelemetry collectors. */
 export function toOtlp(command: string, { spans }: TraceReport, { ended_at, randomHex }: OtlpEnvironment): object {
   const traceId = randomHex(TRACE_ID_BYTES);
-  const rootSpanId = randomHex(SPAN_ID_BYTES);
+  const rootId = randomHex(SPAN_ID_BYTES);
   const duration_us = Math.max(0, ...spans.filter(({ waited }) => waited).map(({ at_us, us }) => at_us + us));
   const start_us = BigInt(Math.round(ended_at)) * 1000n - BigInt(duration_us);
   const toUnixNanos = (us: number) => String((start_us + BigInt(us)) * 1000n);
@@ -25,20 +25,14 @@ export function toOtlp(command: string, { spans }: TraceReport, { ended_at, rand
     startTimeUnixNano: toUnixNanos(at_us),
     endTimeUnixNano: toUnixNanos(at_us + us),
   });
-  const rootSpan = {
-    traceId,
-    spanId: rootSpanId,
-    name: command,
-    kind: SPAN_KIND_INTERNAL,
-    ...toSpanTimes(0, duration_us),
-  };
+  const rootSpan = { traceId, spanId: rootId, name: command, kind: SPAN_KIND_INTERNAL, ...toSpanTimes(0, duration_us) };
   const childSpansOf = (where: string) =>
     spans
       .filter((span) => span.where === where)
       .map(({ what, where: location, who, at_us, us, waited }) => ({
         traceId,
         spanId: randomHex(SPAN_ID_BYTES),
-        parentSpanId: rootSpanId,
+        parentSpanId: rootId,
         name: describeWait({ what, where: location, who: who ?? '' }),
         kind: what === 'way' ? SPAN_KIND_CLIENT : SPAN_KIND_INTERNAL,
         ...toSpanTimes(at_us, us),

@@ -55,18 +55,12 @@ async function listShardQueues(group: string, glob: string, cluster: Cluster, op
 type QueueListingRow = ReturnType<typeof toQueueRow>;
 
 function toQueueRow(
-  [queue, ready, delayed, taken, dead, oldest, workers, settings, blocked = 0]: ListedQueue,
+  [queue, ready, delayed, taken, dead, oldest, workers, positionalSettings, blocked = 0]: ListedQueue,
   group: string,
 ) {
   const counts = { ready, delayed: delayed - blocked, blocked, taken, dead };
-  return {
-    queue,
-    ...counts,
-    oldest,
-    workers,
-    group,
-    settings: settingsToJson(fromPositional(settings), isSettingDisabled),
-  };
+  const settings = settingsToJson(fromPositional(positionalSettings), isSettingDisabled);
+  return { queue, ...counts, oldest, workers, group, settings };
 }
 
 /** Converts settings to their JSON keys, such as `dedupWindow`. Durations are in ms, and null means off. */

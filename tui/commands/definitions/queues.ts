@@ -28,6 +28,13 @@ const RECEIPT_ARGUMENT = {
   kind: 'receipt',
   help: 'the receipt that `consume` returned with the message; it identifies the delivery',
 } as const;
+const PEEK_COUNT_ARGUMENT = {
+  name: 'n',
+  kind: 'count',
+  help: 'the maximum number of messages to list',
+  optional: true,
+  default: 20,
+} as const;
 const BODY_FILE_FLAG = {
   name: 'file',
   kind: 'path',
@@ -41,8 +48,6 @@ const MESSAGE_STATES = {
   taken: { help: 'messages in flight: delivered, but not yet acknowledged', effect: 'reads' },
   dead: { help: 'messages in the dead-letter queue, which failed too often or were rejected', effect: 'reads' },
 } as const;
-
-const PEEK_COUNT_DEFAULT = 20;
 
 export const QUEUE_COMMANDS = {
   enqueue: defineCommand({
@@ -70,7 +75,6 @@ export const QUEUE_COMMANDS = {
   dequeue: defineCommand({
     section: 'queue',
     synonyms: ['pop', 'take', 'receive', 'poll'],
-    arguments: [],
     flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for a message if the queue is empty (default: 0)' }],
     supportsFence: true,
     effect: 'changes',
@@ -100,7 +104,6 @@ export const QUEUE_COMMANDS = {
     arguments: [
       { name: 'queue', kind: 'queue', help: 'the queue name (default: the queue named `default`)', optional: true },
     ],
-    flags: [],
     supportsFence: true,
     effect: 'reads',
     returns: 'the number of messages',
@@ -297,7 +300,6 @@ export const QUEUE_COMMANDS = {
         optional: true,
       },
     ],
-    flags: [],
     supportsFence: true,
     effect: 'changes',
     returns: '{id, state, until}',
@@ -324,7 +326,6 @@ export const QUEUE_COMMANDS = {
         optional: true,
       },
     ],
-    flags: [],
     supportsFence: true,
     effect: 'changes',
     returns: '{id, state, until}',
@@ -351,15 +352,8 @@ export const QUEUE_COMMANDS = {
         optional: true,
         choices: MESSAGE_STATES,
       },
-      {
-        name: 'n',
-        kind: 'count',
-        help: 'the maximum number of messages to list',
-        optional: true,
-        default: PEEK_COUNT_DEFAULT,
-      },
+      PEEK_COUNT_ARGUMENT,
     ],
-    flags: [],
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason}]',
     help: 'list the messages in a queue without consuming them',
@@ -372,17 +366,7 @@ export const QUEUE_COMMANDS = {
   }),
   dead: defineCommand({
     section: 'queue',
-    arguments: [
-      QUEUE_ARGUMENT,
-      {
-        name: 'n',
-        kind: 'count',
-        help: 'the maximum number of messages to list',
-        optional: true,
-        default: PEEK_COUNT_DEFAULT,
-      },
-    ],
-    flags: [],
+    arguments: [QUEUE_ARGUMENT, PEEK_COUNT_ARGUMENT],
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason, stack}]',
     help: "list the messages in a queue's dead-letter queue",
@@ -406,7 +390,6 @@ export const QUEUE_COMMANDS = {
         keywords: ['all'],
       },
     ],
-    flags: [],
     effect: 'changes',
     returns: '{queue, count}',
     help: 'retry dead letters, resetting their failure counts',
@@ -431,7 +414,6 @@ export const QUEUE_COMMANDS = {
         choices: MESSAGE_STATES,
       },
     ],
-    flags: [],
     effect: 'destroys',
     returns: '{queue, count}',
     help: 'delete the messages in a queue, except those in flight',
@@ -456,7 +438,6 @@ export const QUEUE_COMMANDS = {
         optional: true,
       },
     ],
-    flags: [],
     effect: 'reads',
     returns: '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}]',
     help: 'list queues with their message counts',
@@ -501,7 +482,6 @@ export const QUEUE_COMMANDS = {
         placeholder: 'argument...',
       },
     ],
-    flags: [],
     effect: 'reads',
     returns: '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}',
     help: 'show, configure, pause, resume or delete a queue',

@@ -40,7 +40,6 @@ export const REPLICAS_COMMANDS = {
         effect: 'changes',
       },
     ],
-    flags: [],
     effect: 'reads',
     returns: '{replicas, previous, shards, placed, nodes, tolerance}',
     help: 'show or change the replication factor',

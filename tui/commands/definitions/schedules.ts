@@ -21,7 +21,6 @@ export const SCHEDULE_COMMANDS = {
     section: 'queue',
     synonyms: ['crontab'],
     arguments: [QUEUE_ARGUMENT],
-    flags: [],
     effect: 'reads',
     returns: '[{schedule, until, cron, timezone, every, missed, priority, body, problem}]',
     help: 'list the schedules of a queue',
@@ -121,7 +120,6 @@ export const SCHEDULE_COMMANDS = {
   unschedule: defineCommand({
     section: 'queue',
     arguments: [QUEUE_ARGUMENT, SCHEDULE_ARGUMENT],
-    flags: [],
     supportsFence: true,
     effect: 'changes',
     returns: '{queue, schedule}',

@@ -48,8 +48,6 @@ export const TRACE_COMMANDS = {
   slowest: defineCommand({
     section: 'cluster',
     synonyms: ['slowlog', 'latency'],
-    arguments: [],
-    flags: [],
     effect: 'reads',
     returns: '[{ms, command, client, waits, node, group, index, age}]',
     help: 'list the slowest commands of the last hour',

@@ -27,8 +27,6 @@ const SECRETS_MAX = USER_SERVICE.limits.secrets_max.value;
 export const USER_COMMANDS = {
   users: defineCommand({
     section: 'cluster',
-    arguments: [],
-    flags: [],
     effect: 'reads',
     returns: '[{user, may, secrets, left, authorities}]',
     help: 'list users and their permissions',

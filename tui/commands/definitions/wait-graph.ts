@@ -56,12 +56,8 @@ function drawSubtree(owner: string, text: string, depth: number, drawing: GraphD
   for (const { waiter, holder, lock } of edges) {
     const name = nameOf(waiter);
     const reason = holder.mode === null ? `queued behind ${owner}` : `held by ${owner}${modeSuffix(holder.mode)}`;
-    drawSubtree(
-      name,
-      `${name} waits for ${escapeHidden(lock)}${modeSuffix(waiter.mode)}, ${reason}`,
-      depth + 1,
-      drawing,
-    );
+    const line = `${name} waits for ${escapeHidden(lock)}${modeSuffix(waiter.mode)}, ${reason}`;
+    drawSubtree(name, line, depth + 1, drawing);
   }
 }
 

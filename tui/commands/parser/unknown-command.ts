@@ -15,16 +15,10 @@ export function explainUnknownCommand(typed: string, position: number): ConcordE
   const name = typed.toLowerCase();
   const foreign = FOREIGN_COMMANDS.find(({ names }) => names.includes(name));
   if (foreign !== undefined) return unknownCommandError(typed, position, foreign.command, foreign.advice);
-  if (isShellOnly(name))
-    return unknownCommandError(
-      typed,
-      position,
-      undefined,
-      `It is available only in a shell: see \`concord ${name} --help\``,
-    );
-  return unknownCommandError(
-    typed,
-    position,
-    COMMAND_BY_SYNONYM.get(name) ?? findClosestName(typed, listNamesAndAliases()),
-  );
+  if (isShellOnly(name)) {
+    const advice = `It is available only in a shell: see \`concord ${name} --help\``;
+    return unknownCommandError(typed, position, undefined, advice);
+  }
+  const suggestion = COMMAND_BY_SYNONYM.get(name) ?? findClosestName(typed, listNamesAndAliases());
+  return unknownCommandError(typed, position, suggestion);
 }

@@ -12,20 +12,14 @@ export interface TimedAction extends ActionTime {
 
 /** Encodes an action as JSON. Only command replies need conversion, because they can contain bytes and dates. */
 export function encodeAction(action: RecordedAction, { at, wall }: ActionTime): string {
-  return JSON.stringify([
-    at,
-    wall,
-    isReplyAction(action) ? { ...action, change: mapReply(action.change, encodeReply) } : action,
-  ]);
+  const encoded = isReplyAction(action) ? { ...action, change: mapReply(action.change, encodeReply) } : action;
+  return JSON.stringify([at, wall, encoded]);
 }
 
 export function decodeAction(line: string): TimedAction {
   const [at, wall, action] = JSON.parse(line) as [number, number, RecordedAction];
-  return {
-    at,
-    wall,
-    action: isReplyAction(action) ? { ...action, change: mapReply(action.change, decodeReply) } : action,
-  };
+  const decoded = isReplyAction(action) ? { ...action, change: mapReply(action.change, decodeReply) } : action;
+  return { at, wall, action: decoded };
 }
 
 export const encodeOutputEntry = (entry: OutputEntry): OutputEntry =>

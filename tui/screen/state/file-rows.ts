@@ -24,13 +24,8 @@ export function selectFiles(state: ScreenState): FilePanelRow[] {
     .map(({ path, size, on, missing }) => {
       const lacking = [...missing].sort(compareNames);
       const missingOnOffline = lacking.filter((id) => !isOnline(id));
-      return {
-        path,
-        size,
-        storedOn: [...on].sort(compareNames),
-        pendingNodes: lacking.filter(isOnline),
-        missingOnOffline,
-      };
+      const storedOn = [...on].sort(compareNames);
+      return { path, size, storedOn, pendingNodes: lacking.filter(isOnline), missingOnOffline };
     })
     .sort(
       (a, b) =>

@@ -117,11 +117,8 @@ function electionSummary(state: ScreenState, leaderless: number): HealthSummary 
 function availableSummary(state: ScreenState, safety: ClusterSafety, missing: readonly NodeView[]): HealthSummary {
   const nodes = sortedNodes(state);
   const faulty = nodes.filter((node) => activeFaults(state, node).length > 0);
-  const base = {
-    level: 'warn',
-    label: 'AVAILABLE',
-    remedyCommand: firstRemedy(state, [...missing, ...faulty]),
-  } as const;
+  const remedyCommand = firstRemedy(state, [...missing, ...faulty]);
+  const base = { level: 'warn', label: 'AVAILABLE', remedyCommand } as const;
   if (safety.level === 'edge')
     return { ...base, texts: atRiskTexts(state, safety, missing, base.remedyCommand !== '') };
   const full = nodes.filter((node) => isLive(state, node) && (node.told.space ?? 'ok') !== 'ok');

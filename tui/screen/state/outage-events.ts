@@ -4,8 +4,7 @@ import { formatDuration, pluralize } from '../../format/format.js';
 import { formatList } from '../../syntax/names.js';
 import { selectSafety } from './cluster-safety.js';
 import { selectGroups } from './group-summaries.js';
-import type { Outage } from './screen-state.js';
-import { createEvent, type NewEvent, type NodeView, type ScreenState } from './screen-state.js';
+import { createEvent, type NewEvent, type NodeView, type Outage, type ScreenState } from './screen-state.js';
 import { isLive, isPartitioned, sortedNodes } from './selectors.js';
 
 export function outageEvents(before: ScreenState, after: ScreenState): NewEvent[] {

@@ -66,14 +66,9 @@ export function sampleQueues(state: ScreenState, at: number): Readonly<Record<st
     const before = ownValue(state.queues, name);
     const seconds = before === undefined ? 0 : (at - before.at) / 1000;
     if (before !== undefined && seconds * 1000 < SAMPLE_INTERVAL_MS) continue;
-    const ratePerSecond = (current: number, previous: number | undefined) =>
+    const toRate = (current: number, previous: number | undefined) =>
       previous === undefined ? 0 : Math.max(0, (current - previous) / seconds);
-    next.set(name, {
-      at,
-      last: queue,
-      in: ratePerSecond(came, before?.last.came),
-      out: ratePerSecond(left, before?.last.left),
-    });
+    next.set(name, { at, last: queue, in: toRate(came, before?.last.came), out: toRate(left, before?.last.left) });
   }
   return Object.fromEntries(next);
 }

@@ -3,8 +3,7 @@ import type { CacheLine } from '../../../protocol/schema/node-state.js';
 import { type CacheKeyView, selectCacheKeys } from '../state/cache-keys.js';
 import type { NodeView, ScreenState } from '../state/screen-state.js';
 import { sortedNodes } from '../state/selectors.js';
-import type { LivePanel } from './live-panel.js';
-import { fittedColumn, listPanel, type PanelColumn } from './live-panel.js';
+import { fittedColumn, type LivePanel, listPanel, type PanelColumn } from './live-panel.js';
 import { dim, type ScreenRow, span, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
 

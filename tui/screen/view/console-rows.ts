@@ -94,12 +94,8 @@ export function textScrollOffset(state: ScreenState, id: number, theme: Theme): 
   const layout = computeLayout(state);
   const entry = state.output.find((other) => other.id === id);
   if (entry?.form !== 'done' || !isTextReply(entry.reply)) return 0;
-  const rowCount = outputRows(
-    state.output.slice(state.output.indexOf(entry)),
-    layout.outputWidth,
-    theme,
-    state.now,
-  ).length;
+  const entries = state.output.slice(state.output.indexOf(entry));
+  const rowCount = outputRows(entries, layout.outputWidth, theme, state.now).length;
   return Math.max(0, rowCount - Math.max(1, layout.outputHeight - popupRows(state, layout, theme).length));
 }
 

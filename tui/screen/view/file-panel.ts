@@ -3,8 +3,7 @@
 import { formatSize } from '../../format/format.js';
 import { formatList } from '../../syntax/names.js';
 import { type FilePanelRow, selectFiles } from '../state/file-rows.js';
-import type { LivePanel } from './live-panel.js';
-import { fittedColumn, listPanel } from './live-panel.js';
+import { fittedColumn, type LivePanel, listPanel } from './live-panel.js';
 import { dim, type ScreenRow, span } from './row.js';
 
 export const FILE_PANEL: LivePanel = {

@@ -2,8 +2,7 @@
 
 import { displayWidth, truncateEnd } from '../../terminal/cells.js';
 import type { PanelName, ScreenState } from '../state/screen-state.js';
-import type { ScreenRow } from './row.js';
-import { dim, type TextSpan } from './row.js';
+import { dim, type ScreenRow, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
 
 /** A TUI panel whose rows update live. It takes no space on the screen until it has an entry. */

@@ -2,8 +2,7 @@
 
 import { formatAge } from '../../format/format.js';
 import { type LockRow, OWN_CLIENT_LABEL, selectLocks } from '../state/lock-rows.js';
-import type { LivePanel } from './live-panel.js';
-import { fittedColumn, listPanel, type PanelColumn } from './live-panel.js';
+import { fittedColumn, type LivePanel, listPanel, type PanelColumn } from './live-panel.js';
 import { dim, type ScreenRow, span, type TextSpan } from './row.js';
 
 export const LOCK_PANEL: LivePanel = {

@@ -21,21 +21,13 @@ function messageRow({ now }: ScreenState, message: PeerMessageView, theme: Theme
   const { from, to, text, due } = message;
   const isInFlight = due !== null && due > now;
   const tone = due === null ? 'bad' : isInFlight ? 'command' : 'plain';
-  return [
-    span(`${from} `),
-    ...arrowSpans(message, now, theme),
-    span(` ${to}  `),
-    span(text, { tone, dim: !isInFlight }),
-  ];
+  const arrow = arrowSpans(message, now, theme);
+  return [span(`${from} `), ...arrow, span(` ${to}  `), span(text, { tone, dim: !isInFlight })];
 }
 
 function arrowSpans({ sent, due }: PeerMessageView, now: number, { glyphs }: Theme): TextSpan[] {
-  if (due === null)
-    return [
-      dim(glyphs.bar.repeat(ARROW_WIDTH >> 1)),
-      span(glyphs.down, { tone: 'bad' }),
-      dim(' '.repeat(ARROW_WIDTH >> 1)),
-    ];
+  const half = ARROW_WIDTH >> 1;
+  if (due === null) return [dim(glyphs.bar.repeat(half)), span(glyphs.down, { tone: 'bad' }), dim(' '.repeat(half))];
   if (due <= now) return [dim(glyphs.bar.repeat(ARROW_WIDTH - 1) + glyphs.pick)];
   const travelled = Math.min(ARROW_WIDTH - 1, Math.floor((ARROW_WIDTH * (now - sent)) / Math.max(0.001, due - sent)));
   return [

@@ -2,8 +2,7 @@
 
 import { formatCompactCount, formatRate } from '../../format/format.js';
 import { type QueuePanelRow, selectQueues } from '../state/queue-rows.js';
-import type { LivePanel } from './live-panel.js';
-import { fittedColumn, listPanel, type PanelColumn } from './live-panel.js';
+import { fittedColumn, type LivePanel, listPanel, type PanelColumn } from './live-panel.js';
 import { dim, span, type TextSpan } from './row.js';
 
 export const QUEUE_PANEL: LivePanel = {

@@ -3,8 +3,7 @@ import type { SlowState } from '../../../protocol/schema/node-state.js';
 import { formatLatency } from '../../format/format.js';
 import { describeWaits, takeSlowest } from '../../health/slowest.js';
 import type { ScreenState } from '../state/screen-state.js';
-import type { LivePanel } from './live-panel.js';
-import { fittedColumn, listPanel } from './live-panel.js';
+import { fittedColumn, type LivePanel, listPanel } from './live-panel.js';
 import { dim, span } from './row.js';
 
 export const SLOWEST_PANEL: LivePanel = {

@@ -1,8 +1,7 @@
 /** Renders values for display as one styled row of JSON, with quotes only where they are needed. */
 
 import { formatCount, formatDuration } from '../../format/format.js';
-import type { SpanStyle } from './row.js';
-import { type ScreenRow, span, type TextSpan } from './row.js';
+import { type ScreenRow, type SpanStyle, span, type TextSpan } from './row.js';
 
 const ROW_LENGTH_MAX = 2000;
 const BYTES_SHOWN_MAX = 32;

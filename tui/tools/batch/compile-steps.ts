@@ -5,8 +5,7 @@ import { BATCH_LIMITS } from './limits.js';
 import { type CommandProblem, checkCommand } from './plain-batch.js';
 import { BUILT_IN_VARIABLES, type QuantityReader } from './quantities.js';
 import type { RawClient, RawRunStep, RawStep } from './schema.js';
-import type { BatchErrors, BatchSource, ValuePath } from './source.js';
-import { didYouMean } from './source.js';
+import { type BatchErrors, type BatchSource, didYouMean, type ValuePath } from './source.js';
 import {
   createLiteralTemplate,
   fillCommand,

@@ -17,8 +17,7 @@ import { BATCH_LIMITS } from './limits.js';
 import { DEFAULT_CLIENT_NAME, formatStepLimitError } from './plain-batch.js';
 import { BUILT_IN_VARIABLES, QuantityReader } from './quantities.js';
 import type { RawBatch, RawClient } from './schema.js';
-import type { BatchErrors, BatchSource, ValuePath } from './source.js';
-import { didYouMean } from './source.js';
+import { type BatchErrors, type BatchSource, didYouMean, type ValuePath } from './source.js';
 
 export interface CompileContext {
   readonly file: string;

@@ -23,13 +23,8 @@ export function parsePlainBatch(text: string, file: string, errors: BatchErrors)
       errors.add({ ...location, column: (checked.position ?? location.column - 1) + 1 }, checked.message);
     else if (checked.commandName === 'exit') break;
     const defaults = { expect: null, capture: [], within_ms: null, asClient: null, repeat: null };
-    steps.push({
-      kind: 'run',
-      number: steps.length + 1,
-      location,
-      command: createLiteralTemplate(line.trim()),
-      ...defaults,
-    });
+    const command = createLiteralTemplate(line.trim());
+    steps.push({ kind: 'run', number: steps.length + 1, location, command, ...defaults });
   }
   if (steps.length === 0) errors.add({ line: 1, column: 1 }, 'the file contains no commands');
   if (steps.length > BATCH_LIMITS.steps_max)

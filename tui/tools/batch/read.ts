@@ -110,26 +110,12 @@ function parseStructuredBatch(
     errors.add(source.locate(['version']), `unsupported batch file version ${mismatch.found}; ${mismatch.advice}`);
     return null;
   }
-  const defaultName = basename(file, extname(file));
+  const context = { file, defaultName: basename(file, extname(file)), source, overrides, errors };
   const result = batchSchema.safeParse(value);
-  if (result.success)
-    return {
-      ...compileBatch(result.data, { file, defaultName, source, overrides, errors, hasDroppedSteps: false }),
-      notes,
-    };
+  if (result.success) return { ...compileBatch(result.data, { ...context, hasDroppedSteps: false }), notes };
   for (const issue of result.error.issues) addIssue(issue, source, errors);
   const repaired = patchSchemaErrors(value, result.error.issues);
-  return (
-    repaired &&
-    compileBatch(repaired.raw, {
-      file,
-      defaultName,
-      source,
-      overrides,
-      errors,
-      hasDroppedSteps: repaired.hasDroppedSteps,
-    })
-  );
+  return repaired && compileBatch(repaired.raw, { ...context, hasDroppedSteps: repaired.hasDroppedSteps });
 }
 
 function suggestYamlFix(code: YamlProblem['code']): string {

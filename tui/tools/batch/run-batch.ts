@@ -46,15 +46,10 @@ export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<Bat
   const clients = interrupt.aborted ? [] : batch.clients;
   await Promise.all(
     clients.map(async (client) => {
-      const clientRunner = new ClientRunner(client, {
-        ...env,
-        report,
-        barriers,
-        continueOnFailure: batch.continueOnFailure,
-      });
-      await clientRunner.runSteps(stop.signal);
+      const runner = new ClientRunner(client, { ...env, report, barriers, continueOnFailure: batch.continueOnFailure });
+      await runner.runSteps(stop.signal);
       barriers.markFinished(client.name);
-      await clientRunner.runFinally(env.forceStop);
+      await runner.runFinally(env.forceStop);
     }),
   );
   interrupt.removeEventListener('abort', stopAll);

@@ -15,8 +15,7 @@ import { runLoadProcess } from './load/load-process.js';
 import { type BenchKind, type BenchOptions, resolveBenchOptions } from './load/options.js';
 import { type BenchTarget, openBenchTarget } from './load/target.js';
 import type { BenchReporter, BenchResult } from './measurement/results.js';
-import type { LoadKind } from './measurement/workload.js';
-import { createInterruptedError } from './measurement/workload.js';
+import { createInterruptedError, type LoadKind } from './measurement/workload.js';
 import { formatBenchReport } from './report.js';
 import { benchWork } from './work.js';
 

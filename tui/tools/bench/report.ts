@@ -3,17 +3,19 @@ import { ownValue } from '../../../protocol/util/records.js';
 import { formatSize } from '../../format/format.js';
 import { formatTable, type TableRow } from '../../format/table.js';
 import { formatComparison } from './compare/report.js';
-import type {
-  BenchResult,
-  BenchStepResult,
-  CpuByProcess,
-  FailoverResult,
-  FileBenchResult,
-  IdleResult,
-  LoadResult,
-  ServerComparison,
+import {
+  type BenchResult,
+  type BenchStepResult,
+  CPU_BUDGET_US,
+  type CpuByProcess,
+  type FailoverResult,
+  type FileBenchResult,
+  formatErrorCounts,
+  type IdleResult,
+  type LoadResult,
+  roundForDisplay,
+  type ServerComparison,
 } from './measurement/results.js';
-import { CPU_BUDGET_US, formatErrorCounts, roundForDisplay } from './measurement/results.js';
 
 const MEGABYTE = 2 ** 20;
 

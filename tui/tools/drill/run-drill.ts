@@ -58,14 +58,6 @@ export async function runDrill(
   const steps = countSteps(batch);
   const { name: drill, file } = batch;
   const findings = checkHistory(load.calls, from_ms, to_ms, isDrained);
-  return {
-    drill,
-    file,
-    ms: Math.round(totals.ms),
-    allowed_ms: allowedOutage_ms,
-    ...findings,
-    steps,
-    missed,
-    missed_ms,
-  };
+  const ms = Math.round(totals.ms);
+  return { drill, file, ms, allowed_ms: allowedOutage_ms, ...findings, steps, missed, missed_ms };
 }

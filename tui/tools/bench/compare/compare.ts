@@ -2,8 +2,7 @@
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { NodeState } from '../../../../protocol/schema/node-state.js';
 import { type ComparedServer, OTHER_SERVERS } from '../drivers/servers.js';
-import type { LoadRequest } from '../load/load-process.js';
-import { runLoadProcess } from '../load/load-process.js';
+import { type LoadRequest, runLoadProcess } from '../load/load-process.js';
 import type { BenchOptions } from '../load/options.js';
 import type { BenchTarget } from '../load/target.js';
 import type { BenchReporter } from '../measurement/results.js';
@@ -15,27 +14,20 @@ type ServerWithVersion = readonly [ComparedServer, string];
 
 /** Aborting the signal ends the comparison early, with the medians of the runs so far. @throws ConcordError */
 export async function benchCompare(
-  {
-    cluster,
-    reachableAddresses,
-    secret,
-    pids,
-  }: Pick<BenchTarget, 'cluster' | 'reachableAddresses' | 'secret' | 'pids'>,
+  target: Pick<BenchTarget, 'cluster' | 'reachableAddresses' | 'secret' | 'pids'>,
   timeout_ms: number,
   { inFlight, clients, size, seconds, runs }: BenchOptions,
   signal: AbortSignal,
   reporter: BenchReporter,
 ): Promise<void> {
+  const { cluster, reachableAddresses, secret, pids } = target;
   const installed = await findInstalledServers(reporter.onProgress);
   const load = { depths: inFlight, clients, size, names: 0, queues: 1, seconds };
   const common = { ...load, timeout_ms, slow_disk_ms: null, tidy: true };
   const createMeasure = (request: Pick<LoadRequest, 'kind' | 'nodes' | 'secret' | 'pids'>): Contender['measure'] => {
+    const fullRequest = { ...common, ...request };
     return (onResult) =>
-      runLoadProcess(
-        { ...common, ...request },
-        signal,
-        (event) => event.type === 'measured' && onResult(event.figures),
-      );
+      runLoadProcess(fullRequest, signal, (event) => event.type === 'measured' && onResult(event.figures));
   };
   const { version } = (await cluster.admin('status', null)).value as NodeState;
   const concord: Contender = {

@@ -1,8 +1,7 @@
 /** Formats the results of `bench compare` as human-readable tables of 80 columns. */
 import { formatTable } from '../../../format/table.js';
 import type { ServerDurability } from '../drivers/servers.js';
-import type { ServerComparison } from '../measurement/results.js';
-import { formatErrorCounts, roundForDisplay } from '../measurement/results.js';
+import { formatErrorCounts, roundForDisplay, type ServerComparison } from '../measurement/results.js';
 
 const DURABILITY_LABELS: Readonly<Record<ServerDurability, string>> = {
   majority: 'on the disks of a majority',
@@ -42,14 +41,8 @@ function toServerRow({ server, version, command, nodes, durable }: ServerCompari
   return { server, version, command, nodes, 'an answered write is': DURABILITY_LABELS[durable] };
 }
 
-function formatWarnings({
-  in_flight,
-  server,
-  errors,
-  error_codes,
-  elections,
-  client_core_share,
-}: ServerComparison): string[] {
+function formatWarnings(result: ServerComparison): string[] {
+  const { in_flight, server, errors, error_codes, elections, client_core_share } = result;
   const note = (text: string) => `! ${server}, ${in_flight} in flight: ${text}`;
   return [
     ...(errors > 0 ? [note(`${errors} commands failed: ${formatErrorCounts(error_codes)}`)] : []),

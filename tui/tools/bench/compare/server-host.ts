@@ -2,8 +2,7 @@
 import { execFile, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../../../protocol/errors.js';
-import type { SerializedError } from '../../../supervisor/ipc.js';
-import { deserializeError } from '../../../supervisor/ipc.js';
+import { deserializeError, type SerializedError } from '../../../supervisor/ipc.js';
 import type { ComparedServer, OtherServerId } from '../drivers/servers.js';
 import { createInterruptedError } from '../measurement/workload.js';
 import type { RunningServer } from './server-processes.js';

@@ -5,8 +5,7 @@ import { serializeError } from '../../../supervisor/ipc.js';
 import type { OtherServerId } from '../drivers/servers.js';
 import { type MonitoredCluster, measureWorkload } from '../measurement/measure.js';
 import { sampleLoadAverage, summarizeLoad } from '../measurement/results.js';
-import type { LoadKind, Workload } from '../measurement/workload.js';
-import { createInterruptedError } from '../measurement/workload.js';
+import { createInterruptedError, type LoadKind, type Workload } from '../measurement/workload.js';
 import type { FromLoadProcess, LoadRequest, ToLoadProcess } from './load-process.js';
 import { createWorkload } from './workloads.js';
 

@@ -2,8 +2,7 @@
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../../../protocol/errors.js';
-import type { SerializedError } from '../../../supervisor/ipc.js';
-import { deserializeError } from '../../../supervisor/ipc.js';
+import { deserializeError, type SerializedError } from '../../../supervisor/ipc.js';
 import type { OtherServerId } from '../drivers/servers.js';
 import type { LoadResult } from '../measurement/results.js';
 import type { LoadKind } from '../measurement/workload.js';

@@ -11,8 +11,9 @@ import { pollUntil } from '../../../platform/control-flow.js';
 import type { FaultMode, Supervisor } from '../../../supervisor/types.js';
 import { isLocalNode } from '../measurement/proc.js';
 
-/** Time for a temporary cluster to settle. `CONNECT_TIMEOUT_MS` is the time to reach an existing cluster's nodes. */
-const SETTLE_TIMEOUT_MS = 30_000;
+/** Time for a temporary cluster to elect and balance its leaders, and for its replicas to catch up. */
+const STABLE_CLUSTER_TIMEOUT_MS = 30_000;
+/** Time to reach the nodes of an existing cluster. */
 const CONNECT_TIMEOUT_MS = 2000;
 const POLL_INTERVAL_MS = 20;
 
@@ -79,8 +80,8 @@ export async function waitUntilSettled(cluster: Cluster, count: number): Promise
     const isConverged = [COORDINATION_GROUP, cluster.groupOf()].every((group) => hasConverged(states, group));
     return states.length === count && isConverged && isLeadershipBalanced(states);
   };
-  if (await pollUntil(isSettled, SETTLE_TIMEOUT_MS, POLL_INTERVAL_MS)) return;
-  const message = `the ${count} nodes did not form a stable cluster within ${SETTLE_TIMEOUT_MS / 1000} s`;
+  if (await pollUntil(isSettled, STABLE_CLUSTER_TIMEOUT_MS, POLL_INTERVAL_MS)) return;
+  const message = `the ${count} nodes did not form a stable cluster within ${STABLE_CLUSTER_TIMEOUT_MS / 1000} s`;
   throw new ConcordError('START_FAILED', message);
 }
 

@@ -12,8 +12,7 @@ import {
   sampleUsageAtStart,
   usageBetween,
 } from './usage.js';
-import type { Workload } from './workload.js';
-import { createInterruptedError } from './workload.js';
+import { createInterruptedError, type Workload } from './workload.js';
 
 /** Warm-up before each interval, for JIT compilation and buffer growth. It is at most twice the measured time. */
 const WARM_UP_MS_MAX = 2000;

@@ -2,8 +2,7 @@
 import { loadavg } from 'node:os';
 import type { ServerDurability } from '../drivers/servers.js';
 import type { LoadSample } from './measure.js';
-import type { CpuTime } from './proc.js';
-import { totalCpu_us } from './proc.js';
+import { type CpuTime, totalCpu_us } from './proc.js';
 
 /** CPU time per command for each process, in µs. A value is null if it cannot be measured. */
 export interface CpuByProcess {
