@@ -12,7 +12,7 @@ import { InvariantViolation } from './invariant-violation.js';
 
 /** Number of entries before the first comparison. The entry count doubles between comparisons. */
 const ENTRIES_BEFORE_FIRST_COMPARISON = 16;
-/** Bytes of a checkpoint view that are written after each entry: one or two rows. */
+/** Bytes that a checkpoint in progress writes to the store after each applied log entry: one or two rows. */
 const SLICE_BYTES = 128;
 /** The value length that marks a deleted row. */
 const DELETED_ROW_LENGTH = 0xffffffff;

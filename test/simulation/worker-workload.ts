@@ -41,8 +41,8 @@ export class WorkerWorkload implements ClientWorkload {
   /** Number of poison messages that can still be produced. */
   #poisonRemaining: number;
   /**
-   * For each queue, when its shard first recorded a wall-clock time. The current rules for counting job failures apply
-   * from then on.
+   * For each queue, when its shard first recorded a wall-clock time. Failure counts are checked only for later jobs,
+   * because the release that added wall-clock times also changed which deliveries count as failures.
    */
   readonly #wallTimeSinceByQueue = new Map<string, number>();
   #lastTimestamp = 0;

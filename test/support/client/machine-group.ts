@@ -9,7 +9,7 @@ import { type Envelope, encodeEnvelope } from '../../../protocol/wire/envelope.j
 import { FakeGroup, type FakeOutcome } from './fake-group.js';
 
 /** A coordination group whose cluster time is the time of the given scheduler. */
-export class MachineGroup extends FakeGroup {
+export class StateMachineGroup extends FakeGroup {
   readonly #machine = createCoordinationMachine().machine;
   readonly #scheduler: Scheduler;
   #nextTickAt_ms = Number.POSITIVE_INFINITY;

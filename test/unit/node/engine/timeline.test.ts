@@ -11,7 +11,7 @@ const START_WALL_TIME = 1_700_000_000_000;
 const HOUR_MS = 3_600_000;
 const YEAR_MS = 365 * 24 * HOUR_MS;
 
-describe('wall-clock timeline of a Raft group', () => {
+describe('mapping of cluster time to wall-clock dates in a Raft group', () => {
   let timeline: WallClockTimeline;
   let index: number;
   /** Cluster time of the last entry. */
@@ -137,7 +137,7 @@ describe('wall-clock timeline of a Raft group', () => {
     );
   });
 
-  it("never advances faster than real time if real time is within each entry's uncertainty range", () => {
+  it('never advances the date by more than the elapsed time if no timestamp errs by more than its uncertainty', () => {
     const step = fc.record({ stopped: fc.nat(100_000), counted: fc.nat(100_000), slow: fc.nat(2), fast: fc.nat(2) });
     fc.assert(
       fc.property(fc.array(step), fc.nat(30_000), (steps, unit) => {
@@ -162,7 +162,7 @@ describe('wall-clock timeline of a Raft group', () => {
     );
   });
 
-  it('follows the slowest wall clock if cluster time is driven by a faster clock', () => {
+  it('advances the date at the pace of the slowest wall clock if cluster time runs faster than that clock', () => {
     timeline.applyTimestamp(START_WALL_TIME, false, 0, { index: 1, term: 1, time: 0 }, 2000);
     timeline.applyTimestamp(START_WALL_TIME + HOUR_MS, false, 0, { index: 2, term: 1, time: HOUR_MS + 3000 }, 5000);
     expect(timeline.dateAt(HOUR_MS + 3000)).to.equal(HOUR_MS);

@@ -146,7 +146,7 @@ describe('the systemd unit', () => {
   });
 
   if (existsSync(SYSTEMD_ANALYZE_PATH))
-    it('passes systemd-analyze with an exposure score of at most 3, even with every restriction relaxed', function () {
+    it('passes systemd-analyze with an exposure score of at most 3, even with a privileged port and an extra writable directory', function () {
       const directory = mkdtempSync(join(tmpdir(), 'concord-unit-'));
       const unit = join(directory, 'concord-node.service');
       const program = [process.execPath, '/home/my tools/main.js'];

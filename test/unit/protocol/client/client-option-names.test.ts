@@ -59,7 +59,7 @@ describe('option name validation', () => {
     expect(warnings.join()).to.contain('"note", "signals"');
   });
 
-  it('only warns about a misspelt option if the correct option is also set', async () => {
+  it('warns about a misspelt option instead of throwing if the correct option is also set', async () => {
     expect(await captureWarnings(() => createOptionNames().check({ delay: 5, delay_ms: 5 }))).to.have.length(1);
   });
 

@@ -250,7 +250,7 @@ describe('message group of a job that is removed while in flight', () => {
     expect(copy.query('queue.size', [], 'jobs')).to.equal(1);
   });
 
-  it('unblocks immediately if the `group_holds_max` limit is reached, or before the switch to v4 rules', () => {
+  it('unblocks immediately if the shard is at its limit of held message groups, or still applies pre-v4 rules', () => {
     for (const { states } of [setUpRemovedJob({ group_holds_max: 0 }), setUpRemovedJob({}, false)])
       expect(states()).to.deep.equal([1, 0, 0, 0]);
   });

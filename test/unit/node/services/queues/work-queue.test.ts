@@ -394,7 +394,7 @@ describe('a work queue', () => {
       expect(take(), 'the emptied group accepts new messages').to.deep.equal(['a4']);
     });
 
-    it('keeps the order of a message group for consumers that do not acknowledge, and serves all waiting consumers', () => {
+    it('delivers a message group in order to all waiting auto-ack consumers once its in-flight message is acked', () => {
       const { produce, run, ask, ack, take } = createGroupedQueue();
       produce('a1', 'a2', 'a3', 'a4');
       expect(take()).to.deep.equal(['a1']);

@@ -14,7 +14,7 @@ import {
 } from '../../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
-import { MachineGroup } from '../../../../support/client/machine-group.js';
+import { StateMachineGroup } from '../../../../support/client/machine-group.js';
 
 const LOCK_NAMES = ['a', 'b', 'c'] as const;
 const ROUNDS_PER_WORKER = 12;
@@ -29,7 +29,7 @@ const ALLOWED_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
 /** One randomized run, in which workers use locks in every way while connections and leaders fail. */
 class LockStressRun {
   readonly env: FakeEnv;
-  readonly coordinationGroup: MachineGroup;
+  readonly coordinationGroup: StateMachineGroup;
   readonly fakeCluster: FakeCluster;
   readonly clients: Cluster[] = [];
   /** The locks that workers currently rely on, by lock name. */
@@ -41,7 +41,7 @@ class LockStressRun {
 
   constructor(seed: number) {
     this.env = new FakeEnv(seed);
-    this.coordinationGroup = new MachineGroup(this.env.scheduler);
+    this.coordinationGroup = new StateMachineGroup(this.env.scheduler);
     this.fakeCluster = new FakeCluster(this.env, 3, this.coordinationGroup);
   }
 
