@@ -446,7 +446,7 @@ export class ConcordError extends Error {
 
   /** The recommended next step for the application. */
   get hint(): string {
-    // The code's hint assumes that the command may have taken effect. After INTERNAL, a retry would hit the bug again.
+    // Override the hint in `CODES`, which assumes an unknown outcome. A retry after INTERNAL would hit the bug again.
     if (this.definite && !CODES[this.code].definite && this.code !== 'INTERNAL')
       return 'The operation did not happen, so it is safe to retry.';
     return CODES[this.code].hint;

@@ -22,7 +22,8 @@ export interface StorageBudgets {
 /** Bytes of rows encoded per loop iteration: about 1 ms of work. */
 const SLICE_BYTES = 128 << 10;
 /**
- * A checkpoint is due if a restart would replay more log bytes than this, or than `REPLAY_LOG_FRACTION` of the budget.
+ * A checkpoint is due if a restart would replay more log bytes than this, or than `REPLAY_LOG_FRACTION` of the
+ * `log_budget` setting.
  */
 const REPLAY_BYTES_MAX = 64 << 20;
 const REPLAY_LOG_FRACTION = 1 / 8;

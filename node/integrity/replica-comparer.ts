@@ -243,7 +243,8 @@ export class ReplicaComparer {
     const sources = result.majority.filter((member) => previous.result.majority.includes(member));
     this.#host.logEvent('rebuild requested', { group: id, node, sources });
     this.#host.send(node, { kind: 'rebuild', group: id, term, sources });
-    // Require two new comparisons before the next rebuild. By then the rebuilt node will have reported itself stopped.
+    // Avoid a duplicate request: wait for two new comparisons. By then `node` reports its replica as stopped for the
+    // rebuild, which blocks further requests.
     group.previous = undefined;
     group.recheck_backoff_ms = COMPARISON_RETRY_MS;
   }

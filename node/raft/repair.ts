@@ -8,12 +8,12 @@
  * of voters is intact, for three reasons:
  *
  * 1. No node relies on the replica's old votes or acknowledgements in a term later than the one that the replica
- *    enters. They were sent over links that closed before it queried the terms. A leader that used one of them is in
- *    that term itself, or was elected by a majority that includes an intact member. All other members were queried, so
- *    the entered term is no lower. A candidacy of the replica that no peer saw ended with its process. In the entered
- *    term, the replica counts as having voted for itself, but never uses that vote. If it participated earlier, in a
- *    lower term, it could help an old leader commit entries that a newer leader, elected with the lost vote,
- *    overwrites. It therefore stays inactive until the term is known.
+ *    enters. The replica sent them over links that closed before it queried the terms. A leader that used one of them
+ *    is in that term itself, or was elected by a majority that includes an intact member. The replica
+ *    queried all other members, so the entered term is no lower. A candidacy of the replica that no peer saw ended with
+ *    the replica's process. In the entered term, the replica counts as having voted for itself, but never uses that
+ *    vote. If the replica participated before it knew the term, it could help an old leader in a lower term to commit
+ *    entries. A newer leader, elected with the lost vote, would overwrite them. Hence the inactive `asking` phase.
  * 2. Committed entries that the replica lost are not lost to the group. Let m be the majority of n voters. If m
  *    replicas committed an entry and k of them are under repair, m - k others still have it, and a candidate needs m
  *    votes from the n - k that vote. Since (m - k) + m > n - k, some voter has the entry and refuses every candidate
@@ -36,8 +36,9 @@
  *   that committed its removal are in no lower term than it was.
  * - The majorities in 2 belong to one set of voters. An entry and a candidate that lacks it always share such a set,
  *   because changes use joint consensus and no node becomes a voter while it is under repair.
- * - No leader resyncs a replica that is in no configuration. It must not vote until it is a member again and repaired:
- *   it has lost its record of the change, so it could elect an old member that missed the change too.
+ * - No leader resyncs a replica that is in no configuration. Such a replica must not vote until it is a member again
+ *   and repaired. The replica has lost its record of the membership change, so its vote could elect an old member that
+ *   also missed the change.
  */
 import { isHardStateDurable } from './durability.js';
 import { becomeFollower, enterTerm, type RaftRepairState, type RaftState, send } from './state.js';

@@ -12,7 +12,7 @@ const EXPIRY_NAMES = ['EX', 'PX', 'EXAT', 'PXAT', 'ttl', 'expiry', 'expiration',
 const EXPIRY_ALIASES = Object.fromEntries(EXPIRY_NAMES.map((name) => [name, 'expire_ms']));
 const CONDITION_ALIASES = { version: 'ifVersion', condition: 'ifVersion', ifMatch: 'ifVersion' };
 /** `cas` and `update` set their own write condition, so they do not accept `ifVersion`. */
-const UPDATE_ALIASES = { ...EXPIRY_ALIASES, ifVersion: 'set() with ifVersion' };
+const UPDATE_SUGGESTIONS = { ...EXPIRY_ALIASES, ifVersion: 'set() with ifVersion' };
 const SET_ALIASES = {
   ...EXPIRY_ALIASES,
   ...CONDITION_ALIASES,
@@ -26,8 +26,8 @@ const SET_ALIASES = {
 export const CACHE_OPTIONS = {
   get: callOptionNames('cache.get'),
   set: new OptionNames('cache.set', SET_KEYS, SET_ALIASES),
-  cas: new OptionNames('cache.cas', UPDATE_KEYS, UPDATE_ALIASES),
-  update: new OptionNames('cache.update', UPDATE_KEYS, UPDATE_ALIASES),
+  cas: new OptionNames('cache.cas', UPDATE_KEYS, UPDATE_SUGGESTIONS),
+  update: new OptionNames('cache.update', UPDATE_KEYS, UPDATE_SUGGESTIONS),
   delete: new OptionNames('cache.delete', DELETE_KEYS, CONDITION_ALIASES),
   keys: new OptionNames('cache.keys', LIST_KEYS, {
     match: 'the prefix, which is the first argument',
