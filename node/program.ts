@@ -109,15 +109,7 @@ async function main(args: readonly string[]): Promise<void> {
   for (const signal of ['SIGHUP', 'SIGUSR2', 'SIGALRM'] as const) process.on(signal, () => {});
   supervisor?.onClose(() => stopOnce('the supervisor exited'));
 
-  const {
-    election_ms,
-    heartbeat_ms,
-    memory_budget,
-    log_budget,
-    faults,
-    faults_hold_writes: buffersUnsyncedWrites,
-    ...rest
-  } = config;
+  const { election_ms, heartbeat_ms, memory_budget, log_budget, faults, faults_hold_writes, ...rest } = config;
   const { cache_flush_ms: flush_ms, cache_lines: lines_max, cache_bytes: bytes_max } = config;
   const options = {
     ...rest,
@@ -129,7 +121,7 @@ async function main(args: readonly string[]): Promise<void> {
   };
   optimizeAfterStart();
   watchHeap(memory_budget);
-  const faultFields = faults ? { faults, faults_hold_writes: buffersUnsyncedWrites } : {};
+  const faultFields = faults ? { faults, faults_hold_writes } : {};
   log.event('starting', { version, pid: process.pid, listen: config.listen, data: config.data, ...faultFields });
   const setUpTls = async (credentials: Credentials) => {
     const network = new (await import('../protocol/tls/network.js')).TlsNetwork(credentials);
@@ -193,7 +185,7 @@ async function main(args: readonly string[]): Promise<void> {
     const start = () => {
       if (isStopping) return;
       if (faults) {
-        const faulty = createFaultyEnvironment(env, { ...nodeOptions, buffersUnsyncedWrites });
+        const faulty = createFaultyEnvironment(env, { ...nodeOptions, buffersUnsyncedWrites: faults_hold_writes });
         node = new NodeRunner(faulty.env, { ...nodeOptions, faults: faulty.faults }, handlers);
       } else node = new NodeRunner(env, nodeOptions, handlers);
       node.start();

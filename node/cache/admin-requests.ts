@@ -106,21 +106,13 @@ function compareByKey([a]: CacheLineRow, [b]: CacheLineRow): number {
 }
 
 export function buildCacheState<R>({ history }: CacheController<R>, now_ms: number): CacheState {
-  const { counts, linesByState, invalidatedKeys } = history;
+  const { counts, linesByState, invalidatedKeys: invalidKeys } = history;
   const changes: CacheLine[] = history.recentChanges.map(({ at_ms, ...change }) => ({
     ...change,
     since_ms: Math.round(now_ms - at_ms),
   }));
   const { M: modified, E: exclusive, S: shared } = linesByState;
-  return {
-    modified,
-    exclusive,
-    shared,
-    invalid: invalidatedKeys.size,
-    hits: counts.hits,
-    misses: counts.misses,
-    changes,
-  };
+  return { modified, exclusive, shared, invalid: invalidKeys.size, hits: counts.hits, misses: counts.misses, changes };
 }
 
 function buildStatsResponse<R>(controller: CacheController<R>, backup: string): CacheStatsResponse {
@@ -128,7 +120,7 @@ function buildStatsResponse<R>(controller: CacheController<R>, backup: string): 
   const { changes: _, ...state } = buildCacheState(controller, 0);
   const { modified, exclusive, shared } = state;
   const lines = modified + exclusive + shared;
-  const { policy: activePolicy, lines_max } = controller;
+  const { policy, lines_max } = controller;
   return {
     ...state,
     invalidations,
@@ -136,7 +128,7 @@ function buildStatsResponse<R>(controller: CacheController<R>, backup: string): 
     evictions,
     lines,
     dirty: modified,
-    policy: activePolicy,
+    policy,
     capacity: lines_max,
     backup,
   };

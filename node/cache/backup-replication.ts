@@ -3,8 +3,7 @@
 import type { CacheHost } from '../../protocol/client/cache/host.js';
 import type { LineRecord } from '../../protocol/coherence/cache-line.js';
 import type { CacheController } from '../../protocol/coherence/controller.js';
-import type { RecallNotice } from '../../protocol/coherence/wire.js';
-import { decodeBackupRecord, encodeBackupRecord } from '../../protocol/coherence/wire.js';
+import { decodeBackupRecord, encodeBackupRecord, type RecallNotice } from '../../protocol/coherence/wire.js';
 import { CallbackTimer } from '../../protocol/platform/timer-heap.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { BackupRecords } from './backup-records.js';

@@ -140,7 +140,7 @@ export class StateStorage {
       whenCheckpointIdle: (group, begins) =>
         this.checkpoints.beginInstallWhenIdle(group, () => begins() && this.#suspendReplica(group)),
       onInstalled: (group, metadata, leaderTerm, bytes, since) =>
-        this.#installSnapshot(group, metadata, leaderTerm, bytes, since),
+        this.#install(group, metadata, leaderTerm, bytes, since),
       onUnreadable: (group, from, { message }) => event('snapshot unreadable', { group, from, error: message }),
       fatal,
     });
@@ -351,13 +351,7 @@ export class StateStorage {
     return true;
   }
 
-  #installSnapshot(
-    group: GroupId,
-    metadata: CheckpointMetadata,
-    leaderTerm: number,
-    bytes: number,
-    startedAt: number,
-  ): void {
+  #install(group: GroupId, metadata: CheckpointMetadata, leaderTerm: number, bytes: number, startedAt: number): void {
     const replica = this.#groups.replica(group);
     if (replica === undefined) return;
     const { index, term, time, configuration } = metadata;

@@ -88,14 +88,8 @@ export interface FlippedByte {
 }
 
 /** Simulates bit rot by durably flipping `bit` (0, the lowest, to 7) of the byte at `offset`, which must exist. */
-export function flipBit(
-  files: FileSystem,
-  path: string,
-  offset: number,
-  bit: number,
-  done: Callback<FlippedByte>,
-): void {
-  files.open(path, {}, (openError, file) => {
+export function flipBit(fs: FileSystem, path: string, offset: number, bit: number, done: Callback<FlippedByte>): void {
+  fs.open(path, {}, (openError, file) => {
     if (openError) return done(openError, NOT_FLIPPED);
     flipBitInFile(file, offset, bit, (error, flipped) =>
       file.close((closeError) => done(error ?? closeError, flipped)),

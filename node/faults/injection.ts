@@ -176,12 +176,9 @@ export class FaultInjection {
     const all = this.links.peers();
     if (argument['peers'] == null) return all;
     const peers = readField('peers', PEERS_FIELD, argument);
-    const unknownPeer = peers.find((peer) => !all.includes(peer));
-    if (unknownPeer === undefined) return peers;
-    throw new ConcordError(
-      'UNKNOWN_NODE',
-      `${unknownPeer} is not a peer of this node; its peers are ${all.join(', ')}`,
-    );
+    const unknown = peers.find((peer) => !all.includes(peer));
+    if (unknown === undefined) return peers;
+    throw new ConcordError('UNKNOWN_NODE', `${unknown} is not a peer of this node; its peers are ${all.join(', ')}`);
   }
 
   #linkFaults(peer: string): Fault[] {

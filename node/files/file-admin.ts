@@ -49,14 +49,10 @@ export class FileAdmin {
   }
 
   /** Runs an admin request, or returns its progress if it is already running. */
-  runAdminRequest(
-    command: string,
-    argument: FileAdminArgument,
-    done: (error: Error | null, value: unknown) => void,
-  ): void {
+  runAdminRequest(command: string, args: FileAdminArgument, done: (error: Error | null, value: unknown) => void): void {
     try {
-      if (command === 'locate') done(null, this.#locate(pathField.check(argument['path'])));
-      else this.#pollScrub(command, argument, (progress) => done(null, progress));
+      if (command === 'locate') done(null, this.#locate(pathField.check(args['path'])));
+      else this.#pollScrub(command, args, (progress) => done(null, progress));
     } catch (error) {
       done(error as Error, null);
     }

@@ -74,7 +74,7 @@ export class GarbageCollector {
       forEachLimited(
         multiChunk,
         1,
-        (version, next: (error: 'no index' | null) => void) => this.#markIndexedChunks(version, marked, next),
+        (version, next: (error: 'no index' | null) => void) => this.#markChunks(version, marked, next),
         (error) => {
           if (error !== null) done(null);
           else if (count === 0) done(marked);
@@ -85,11 +85,7 @@ export class GarbageCollector {
     runBatch(0);
   }
 
-  #markIndexedChunks(
-    { root, size, number }: VersionRow,
-    marked: BloomFilter,
-    done: (error: 'no index' | null) => void,
-  ): void {
+  #markChunks({ root, size, number }: VersionRow, marked: BloomFilter, done: (error: 'no index' | null) => void): void {
     this.#local.read(root, (index) => {
       const chunks = index && parseChunkIndex(index, size);
       for (const chunk of chunks ?? []) marked.add(chunk);

@@ -37,16 +37,10 @@ export class MaintenanceScheduler {
   #isStarted = false;
   readonly #collectTimer = new CallbackTimer(() => this.#collectIfDue());
 
-  constructor(
-    host: MaintenanceHost,
-    timers: TimerHeap,
-    collector: GarbageCollector,
-    scrubber: Scrubber,
-    keep_ms: number,
-  ) {
+  constructor(host: MaintenanceHost, timers: TimerHeap, gc: GarbageCollector, scrubber: Scrubber, keep_ms: number) {
     this.#host = host;
     this.#timers = timers;
-    this.#collector = collector;
+    this.#collector = gc;
     this.#scrubber = scrubber;
     this.#keep_ms = keep_ms;
   }

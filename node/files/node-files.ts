@@ -90,11 +90,11 @@ export class NodeFiles {
     });
     const { timers } = this.#peers;
     const defer = (task: () => void) => timers.defer(task);
-    const gracePeriods = new GracePeriods(keep_ms);
+    const periods = new GracePeriods(keep_ms);
     this.store = new ChunkStore(env.files, directory, env.scheduler);
     const onChunkArrived = () => this.#maintenance.markGarbagePossible();
     this.#local = new LocalChunks(this.store, { ...host, onChunkArrived }, (chunk) =>
-      gracePeriods.touch(chunk, host.clusterTime()),
+      periods.touch(chunk, host.clusterTime()),
     );
     this.#hashes = new IncrementalHashes((chunk, done) => this.#fetcher.read(chunk, (_, data) => done(data)));
     this.#fetcher = new ChunkFetcher(this.#local, this.#peers, this.#hashes, () => host.allMembers());
@@ -105,19 +105,15 @@ export class NodeFiles {
     const onVersionLost = (version: number) => this.#versionSync.onVersionLost(version);
     this.#scrubber = new Scrubber(this.#local, this.#fetcher, onVersionLost, timers);
     this.admin = new FileAdmin(timers, this.#scrubber, () => host.metadata(), this.store);
-    this.#collector = new GarbageCollector({ ...host, defer }, this.#local, gracePeriods, keep_ms);
+    this.#collector = new GarbageCollector({ ...host, defer }, this.#local, periods, keep_ms);
     this.#maintenance = new MaintenanceScheduler(host, timers, this.#collector, this.#scrubber, keep_ms);
     loadGracePeriods(env.files, directory, previousBootId, (saved) => {
       if (saved === null) return;
-      gracePeriods.restore(saved.buckets);
+      periods.restore(saved.buckets);
       this.#maintenance.restoreSavedRange(saved.since, saved.until);
     });
     this.#saveGracePeriods = (done) => {
-      const saved = {
-        since: this.#maintenance.usesRecordedSince,
-        until: host.clusterTime(),
-        buckets: gracePeriods.buckets,
-      };
+      const saved = { since: this.#maintenance.usesRecordedSince, until: host.clusterTime(), buckets: periods.buckets };
       // Grace periods cannot be saved before maintenance has started, or while removed versions are still queued.
       if (bootId === '' || !this.#maintenance.isStarted || this.#removedVersions.length > 0) done();
       else saveGracePeriods(env.files, directory, bootId, saved, done);

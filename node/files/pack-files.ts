@@ -60,7 +60,7 @@ export class PackFiles {
     this.#ensureDirectoryAndSpace(useReserve, (prepareError) => {
       if (prepareError) done(prepareError, []);
       else
-        this.#writePackFile(path, { exclusive: true }, chunks, (error, entries) => {
+        this.#write(path, { exclusive: true }, chunks, (error, entries) => {
           if (error) fail(error);
           else done(null, entries);
         });
@@ -70,7 +70,7 @@ export class PackFiles {
   /** Rewrites a pack with only these chunks. `done` receives the new entries, or null if the write failed. */
   replace(number: number, chunks: readonly ChunkData[], done: (entries: readonly PackEntry[] | null) => void): void {
     const path = this.#pathOf(number);
-    this.#writePackFile(path + REPLACEMENT_SUFFIX, { create: true }, chunks, (error, entries) =>
+    this.#write(path + REPLACEMENT_SUFFIX, { create: true }, chunks, (error, entries) =>
       this.#readers.retire(number, () => {
         if (error) this.#files.remove(path + REPLACEMENT_SUFFIX, () => this.#files.remove(path, () => done(null)));
         else this.#files.rename(path + REPLACEMENT_SUFFIX, path, () => done(entries));
@@ -120,12 +120,7 @@ export class PackFiles {
   }
 
   /** Writes a pack file with these chunks, and makes both its bytes and its name durable. */
-  #writePackFile(
-    path: string,
-    options: OpenOptions,
-    chunks: readonly ChunkData[],
-    done: Callback<readonly PackEntry[]>,
-  ): void {
+  #write(path: string, options: OpenOptions, chunks: readonly ChunkData[], done: Callback<readonly PackEntry[]>): void {
     const header = encodePackHeader(chunks);
     this.#files.open(path, options, (openError, file) => {
       if (openError) return done(openError, []);

@@ -42,11 +42,7 @@ export function updateDifference(
  * Returns the replica that the leader may rebuild: one that has differed twice in a row from a majority that includes
  * the leader. Any other difference needs an operator, because a rebuild could replace the only correct state.
  */
-export function replicaToRebuild(
-  leader: NodeId,
-  first: ComparisonResult,
-  second: ComparisonResult,
-): NodeId | undefined {
-  if (!first.majority.includes(leader) || !second.majority.includes(leader)) return undefined;
-  return second.nodes.find((id) => first.nodes.includes(id));
+export function replicaToRebuild(leader: NodeId, older: ComparisonResult, newer: ComparisonResult): NodeId | undefined {
+  if (!older.majority.includes(leader) || !newer.majority.includes(leader)) return undefined;
+  return newer.nodes.find((id) => older.nodes.includes(id));
 }

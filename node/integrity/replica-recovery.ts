@@ -48,7 +48,7 @@ interface RecoveryState {
 export class ReplicaRecovery {
   rebuildCount = 0;
   readonly #host: IntegrityHost;
-  readonly #skippedEntries: SkippedEntries;
+  readonly #skipped: SkippedEntries;
   readonly #copyState: StateCopier;
   readonly #recoveries = new Map<GroupId, RecoveryState>();
   /** Replicas with a wrong state, to be stopped once they are running, each with the members to rebuild it from. */
@@ -60,7 +60,7 @@ export class ReplicaRecovery {
 
   constructor(host: IntegrityHost, skipped: SkippedEntries, copyState: StateCopier) {
     this.#host = host;
-    this.#skippedEntries = skipped;
+    this.#skipped = skipped;
     this.#copyState = copyState;
   }
 
@@ -192,11 +192,7 @@ export class ReplicaRecovery {
       recovery.needsReload = false;
       storage.reload(replica);
     }
-    if (
-      stop.cause === 'entry' &&
-      !recovery.needsReload &&
-      this.#skippedEntries.isDurable([group, stop.index, stop.term])
-    ) {
+    if (stop.cause === 'entry' && !recovery.needsReload && this.#skipped.isDurable([group, stop.index, stop.term])) {
       this.#host.logEvent('entry skipped', { group, index: stop.index, term: stop.term, operation: stop.operation });
       this.#finishRecovery(recovery);
       return;

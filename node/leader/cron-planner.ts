@@ -245,16 +245,13 @@ export class CronPlanner {
   }
 }
 
-/** Yields unplanned schedules from after `previous`, wrapping around, so that frequent ones cannot starve others. */
-function* roundRobin(
-  schedules: Schedules,
-  previous: UnplannedSchedule | undefined,
-): IterableIterator<UnplannedSchedule> {
-  if (previous !== undefined)
-    for (const schedule of schedules.unplannedCrons([previous.queue, previous.name]))
-      if (compareNames(schedule, previous) > 0) yield schedule;
+/** Yields unplanned schedules from after `last`, wrapping around, so that frequent ones cannot starve others. */
+function* roundRobin(schedules: Schedules, last: UnplannedSchedule | undefined): IterableIterator<UnplannedSchedule> {
+  if (last !== undefined)
+    for (const schedule of schedules.unplannedCrons([last.queue, last.name]))
+      if (compareNames(schedule, last) > 0) yield schedule;
   for (const schedule of schedules.unplannedCrons()) {
-    if (previous !== undefined && compareNames(schedule, previous) > 0) return;
+    if (last !== undefined && compareNames(schedule, last) > 0) return;
     yield schedule;
   }
 }

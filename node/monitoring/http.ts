@@ -6,7 +6,7 @@ import { CONTENT_TYPE, formatPrometheus } from './prometheus-format.js';
 
 /** HTTP connections are limited because they use the same file descriptors as client connections. */
 const CONNECTIONS_MAX = 32;
-const REQUEST_TIMEOUT_MS = 5000;
+const TIMEOUT_MS = 5000;
 /** The node yields to the event loop after formatting metrics for this long. */
 const FORMAT_SLICE_MS = 1;
 
@@ -18,11 +18,7 @@ export interface MonitoredNode {
 
 /** `getNode` returns null while the node is starting or stopping. If the port is in use, the server emits `error`. */
 export function serveHttp(address: string, getNode: () => MonitoredNode | null): Server {
-  const limits = {
-    requestTimeout: REQUEST_TIMEOUT_MS,
-    headersTimeout: REQUEST_TIMEOUT_MS,
-    connectionsCheckingInterval: 1000,
-  };
+  const limits = { requestTimeout: TIMEOUT_MS, headersTimeout: TIMEOUT_MS, connectionsCheckingInterval: 1000 };
   const server = createServer(limits, ({ method = '', url = '' }, response) => {
     const node = getNode();
     if (method === 'GET' || method === 'HEAD') respondSafely(node, response, () => handleRequest(url, node, response));
@@ -39,17 +35,13 @@ export function serveHttp(address: string, getNode: () => MonitoredNode | null):
 
 function handleRequest(url: string, node: MonitoredNode | null, response: ServerResponse): void {
   const path = url.split('?', 1)[0];
-  const notReadyReason = node === null ? 'the node is starting or stopping' : node.notReadyReason();
+  const problem = node === null ? 'the node is starting or stopping' : node.notReadyReason();
   // Responding at all proves that the node's event loop is not blocked.
   if (path === '/healthz') sendText(response, 200, 'ok');
   else if (path === '/readyz')
-    sendText(
-      response,
-      notReadyReason === null ? 200 : 503,
-      notReadyReason === null ? 'ok' : `not ready: ${notReadyReason}`,
-    );
+    sendText(response, problem === null ? 200 : 503, problem === null ? 'ok' : `not ready: ${problem}`);
   else if (path !== '/metrics') sendText(response, 404, 'not found: use /metrics, /healthz or /readyz');
-  else if (node === null) sendText(response, 503, `no metrics: ${notReadyReason}`);
+  else if (node === null) sendText(response, 503, `no metrics: ${problem}`);
   else streamMetrics(node, response.setHeader('content-type', CONTENT_TYPE), formatPrometheus(node.metrics.series));
 }
 

@@ -97,12 +97,8 @@ export class MetricsRegistry {
     this.#register({ name, labels, rows: () => quantileRows(name, labels, histogram), buckets });
   }
 
-  addSummary<N extends MetricNameOfKind<'summary'>>(
-    name: N,
-    labels: MetricLabels<N>,
-    distribution: Distribution,
-  ): void {
-    this.#register({ name, labels, rows: () => quantileRows(name, labels, distribution) });
+  addSummary<N extends MetricNameOfKind<'summary'>>(name: N, labels: MetricLabels<N>, values: Distribution): void {
+    this.#register({ name, labels, rows: () => quantileRows(name, labels, values) });
   }
 
   /** Registers a counter for each operation and outcome. Counters that are still zero are omitted. */

@@ -275,11 +275,7 @@ function addStorageMetrics(metrics: MetricsRegistry, { groups, stateStorage }: M
   metrics.add('snapshots_declined_total', {}, () => snapshotReceiver.abortedCount);
   metrics.add('snapshot_received_bytes_total', {}, () => snapshotReceiver.receivedBytes);
   for (const part of ['log', 'base'] as const)
-    metrics.add(
-      'damage_found_total',
-      { part },
-      () => corruptions.filter((corruption) => corruption.part === part).length,
-    );
+    metrics.add('damage_found_total', { part }, () => corruptions.filter((found) => found.part === part).length);
 }
 
 function addIntegrityMetrics(metrics: MetricsRegistry, { groups, integrity }: MetricSources): void {

@@ -69,12 +69,8 @@ export class Gossip {
 
   /** Returns how long a healthy link to the member can be idle, in ms. */
   idleTimeoutOf(peer: string): number {
-    const peerElection_ms = this.#features.electionTimeoutOf(peer);
-    const election_ms = Math.max(
-      ELECTION_MS_MIN,
-      this.#election_ms,
-      Number.isFinite(peerElection_ms) ? peerElection_ms : 0,
-    );
+    const peer_ms = this.#features.electionTimeoutOf(peer);
+    const election_ms = Math.max(ELECTION_MS_MIN, this.#election_ms, Number.isFinite(peer_ms) ? peer_ms : 0);
     return (
       election_ms +
       PING_ALLOWANCE_MS +

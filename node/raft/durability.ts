@@ -1,6 +1,5 @@
 /** Orders a replica's disk writes and the messages that depend on them (thesis 3.8; openraft, I/O ordering). */
-import type { LogWrite, RaftState } from './state.js';
-import { send } from './state.js';
+import { type LogWrite, type RaftState, send } from './state.js';
 import type { HardState, NodeId, PeerMessage } from './types.js';
 
 /** Two kinds of message wait for a disk write: votes and acknowledgements. One of each can wait per member. */

@@ -29,7 +29,7 @@ export function onLeaderContact(s: RaftState, from: NodeId, term: number): void 
 export function onAppend(s: RaftState, from: NodeId, message: AppendRequest): void {
   if (message.term < s.term) {
     // Reply only once the current term is durable, or the sender would enter a term that cannot elect a leader yet.
-    sendWhenDurable(s, from, makeAppendReply(s, true, message.previousIndex, 0, 0));
+    sendWhenDurable(s, from, makeReply(s, true, message.previousIndex, 0, 0));
     return;
   }
   const batches = decodeBatches(s, message);
@@ -38,7 +38,7 @@ export function onAppend(s: RaftState, from: NodeId, message: AppendRequest): vo
   // Entries up to the log's start are committed, so they match the leader's without a check.
   if (message.previousIndex >= start.index && s.log.termAt(message.previousIndex) !== message.previousTerm) {
     const hint = s.log.lastPossibleMatch(message.previousIndex, message.previousTerm);
-    send(s, from, makeAppendReply(s, true, message.previousIndex, hint, s.log.termAt(hint) ?? 0));
+    send(s, from, makeReply(s, true, message.previousIndex, hint, s.log.termAt(hint) ?? 0));
     return;
   }
   for (const batch of batches) mergeBatch(s, batch);
@@ -59,16 +59,10 @@ export function acknowledgeEntries(s: RaftState): void {
   if (!s.owesAckToLeader || s.leader === '') return;
   const match = Math.min(s.log.durable, s.leaderMatchIndex);
   if (match === s.leaderMatchIndex) s.owesAckToLeader = false;
-  sendWhenDurable(s, s.leader, makeAppendReply(s, false, match, 0, 0));
+  sendWhenDurable(s, s.leader, makeReply(s, false, match, 0, 0));
 }
 
-function makeAppendReply(
-  s: RaftState,
-  rejected: boolean,
-  match: number,
-  hintIndex: number,
-  hintTerm: number,
-): AppendReply {
+function makeReply(s: RaftState, rejected: boolean, match: number, hintIndex: number, hintTerm: number): AppendReply {
   const { group, term } = s;
   const repairing = s.repair !== null;
   return { kind: 'append_reply', group, term, rejected, match, hintIndex, hintTerm, repairing };

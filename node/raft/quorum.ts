@@ -65,13 +65,10 @@ const CLOCK_SKEW_MS_MAX = 60_000;
  * clocks can be unknown. If only a minority of clocks is wrong, the result is never later than the latest correct
  * clock. If in addition all clocks are known, it is never earlier than the earliest correct clock.
  */
-export function quorumTime(
-  configuration: Configuration,
-  clockOf: (id: NodeId) => number | undefined,
-): number | undefined {
-  const incoming = majorityTime(configuration.voters, clockOf);
-  if (configuration.outgoing.length === 0 || incoming === undefined) return incoming;
-  const outgoing = majorityTime(configuration.outgoing, clockOf);
+export function quorumTime(config: Configuration, clockOf: (id: NodeId) => number | undefined): number | undefined {
+  const incoming = majorityTime(config.voters, clockOf);
+  if (config.outgoing.length === 0 || incoming === undefined) return incoming;
+  const outgoing = majorityTime(config.outgoing, clockOf);
   return outgoing === undefined ? undefined : Math.min(incoming, outgoing);
 }
 

@@ -17,14 +17,8 @@ import { OfflineStateMachine } from './offline-machine.js';
 
 /** `data` must be an empty directory, which the caller deletes afterwards. @throws ConcordError LOCAL_FILE */
 export async function trialRestore(env: Environment, from: string, data: string): Promise<BackupContents> {
-  const restored = await restoreBackup(env, {
-    id: 'n1',
-    cluster: 'trial',
-    advertisedAddress: '127.0.0.1:1',
-    data,
-    from,
-  });
-  if (restored === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);
+  const result = await restoreBackup(env, { id: 'n1', cluster: 'trial', advertisedAddress: '127.0.0.1:1', data, from });
+  if (result === null) throw new ConcordError('LOCAL_FILE', `${data} is not empty`);
   const store = await fromCallbackNonNull<StateStore>((done) => env.stores.open(`${data}/base`, done));
   try {
     const checkpoints = readCheckpointMetadata(store);
@@ -40,13 +34,13 @@ export async function trialRestore(env: Environment, from: string, data: string)
       counts.users += users?.held ?? 0;
       lastEntryAt = Math.max(lastEntryAt, machine.timeline.wallAt(metadata.time));
     }
-    const date = new Date(restored.date ?? lastEntryAt);
+    const date = new Date(result.date ?? lastEntryAt);
     return {
       date: date.getTime() > 0 ? date.toISOString() : null,
-      bytes: restored.bytes,
+      bytes: result.bytes,
       shards: checkpoints.size - 1,
       ...counts,
-      missing_shards: restored.missingShards,
+      missing_shards: result.missingShards,
       missing_chunks: await countMissingChunks(
         store,
         checkpoints.get(COORDINATION_GROUP) as CheckpointMetadata,

@@ -487,7 +487,7 @@ export class Replica {
       this.#countIfFenced(applied.outcome);
       this.counts.commandLatency.recordMs(now - waiter.arrivedAt);
       if (applied.outcome.form !== 'pending' && this.#host.slowestCommands.isSlowEnough(now - waiter.arrivedAt, now))
-        this.#recordSlowCommand(waiter, entry, position.index, now);
+        this.#trackSlowCommand(waiter, entry, position.index, now);
     }
     if (this.#wasLeader) this.#cacheNotifier.notify(applied.notices);
     this.#host.onApplied(this, applied);
@@ -514,12 +514,7 @@ export class Replica {
     }
   }
 
-  #recordSlowCommand(
-    { operation, session, arrivedAt }: CommandWaiter,
-    entry: Buffer,
-    index: number,
-    now: number,
-  ): void {
+  #trackSlowCommand({ operation, session, arrivedAt }: CommandWaiter, entry: Buffer, index: number, now: number): void {
     if (!isForegroundOperation(operation)) return;
     const { self, slowestCommands } = this.#host;
     const { id: group } = this.raft;

@@ -43,19 +43,7 @@ const AUDITED_OPERATIONS: ReadonlySet<number> = new Set(
 /** The arguments of admin requests that can be logged as the target, in order of preference. */
 const TARGET_ARGUMENTS = ['group', 'path', 'file', 'peers', 'operation', 'reach'];
 /** The arguments of admin requests that are logged. Other arguments can hold private keys. */
-const LOGGED_ARGUMENTS = [
-  'to',
-  'index',
-  'force',
-  'way',
-  'ms',
-  'disk',
-  'percent',
-  'deep',
-  'flush',
-  'policy',
-  'capacity',
-];
+const LOGGED_ARGS = ['to', 'index', 'force', 'way', 'ms', 'disk', 'percent', 'deep', 'flush', 'policy', 'capacity'];
 
 /** Returns undefined if the request is not audited. */
 export function auditActionOf(message: WireMessage): AuditAction | undefined {
@@ -99,7 +87,7 @@ function describeAdmin({ word: command, argument }: MessageOf<'admin'>): AuditAc
     return { ...action, target: '', detail: fields.has('cert') ? 'replace' : 'export' };
   }
   const targets = command === 'evict' ? ['key'] : TARGET_ARGUMENTS;
-  const settings = LOGGED_ARGUMENTS.filter((name) => fields.has(name)).map(
+  const settings = LOGGED_ARGS.filter((name) => fields.has(name)).map(
     (name) => `${name}=${formatValue(fields.get(name))}`,
   );
   return {

@@ -29,11 +29,11 @@ export type AuditLine = {
   readonly suppressed: number;
 };
 
-const RATE_WINDOW_MS = 10_000;
+const WINDOW_MS = 10_000;
 /** Maximum number of login or relay audit lines per window, for one host and for all hosts. */
 const CONNECTION_LINE_LIMITS = { perSource: 10, total: 100 };
 /** Maximum audit lines about failed actions per window, for one user and for all. Successes are never suppressed. */
-const FAILURE_LINE_LIMITS = { perSource: 100, total: 500 };
+const FAILURE_LIMITS = { perSource: 100, total: 500 };
 /** Number of recent commands that are remembered, so that a retry is not logged twice. */
 const RECENT_COMMANDS_MAX = 1024;
 const TEXT_LENGTH_MAX = 1024;
@@ -65,24 +65,9 @@ export class AuditLog {
     this.#write = (line) => event('audit', line);
     const reportSuppressed = (action: string) => (suppressed: number) =>
       this.#write({ ...EMPTY_FIELDS, action, outcome: 'suppressed', suppressed });
-    this.#loginLimiter = new LogRateLimiter(
-      scheduler,
-      RATE_WINDOW_MS,
-      CONNECTION_LINE_LIMITS,
-      reportSuppressed('login'),
-    );
-    this.#relayLimiter = new LogRateLimiter(
-      scheduler,
-      RATE_WINDOW_MS,
-      CONNECTION_LINE_LIMITS,
-      reportSuppressed('relay'),
-    );
-    this.#failureLimiter = new LogRateLimiter(
-      scheduler,
-      RATE_WINDOW_MS,
-      FAILURE_LINE_LIMITS,
-      reportSuppressed('failed actions'),
-    );
+    this.#loginLimiter = new LogRateLimiter(scheduler, WINDOW_MS, CONNECTION_LINE_LIMITS, reportSuppressed('login'));
+    this.#relayLimiter = new LogRateLimiter(scheduler, WINDOW_MS, CONNECTION_LINE_LIMITS, reportSuppressed('relay'));
+    this.#failureLimiter = new LogRateLimiter(scheduler, WINDOW_MS, FAILURE_LIMITS, reportSuppressed('failed actions'));
   }
 
   /** Wraps the client of a read or an admin request. Responding through the wrapper logs the request's outcome. */

@@ -7,15 +7,11 @@ import type { Replica } from '../replicas/replica.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 
 /** Returns the reason to reject the command, or undefined if it can be proposed. */
-export function findCronProblem(
-  shard: Replica,
-  queue: string,
-  argument: ArgumentOf<'queue.schedule'>,
-): string | undefined {
-  const [, , , cron, timezone] = argument;
+export function findCronProblem(shard: Replica, queue: string, args: ArgumentOf<'queue.schedule'>): string | undefined {
+  const [, , , cron, timezone] = args;
   const reason = findScheduleProblem(cron, timezone, shard.wall);
   // Accept an invalid schedule if it is already stored, because applications set their schedules at each start.
-  if (reason !== undefined) return isScheduleUnchanged(shard, queue || DEFAULT_QUEUE, argument) ? undefined : reason;
+  if (reason !== undefined) return isScheduleUnchanged(shard, queue || DEFAULT_QUEUE, args) ? undefined : reason;
   const outdated = shard.findOutdatedMember(RULES_V4);
   if (outdated === '' || !usesNewCronSyntax(cron)) return undefined;
   return `cron expression \`${cron}\` needs release 0.3.0, which ${outdated} is not known to run: write a step as \`*/15\` or \`5-59/15\``;

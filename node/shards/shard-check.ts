@@ -45,7 +45,7 @@ export function checkShard(
   }
   const destination = routeQueue(name, shardCount);
   if (destination.group === group && operation === ACK_OPERATION.number && body !== undefined)
-    return checkFollowUpShards(destination, body, shardCount);
+    return checkFollowUps(destination, body, shardCount);
   if (destination.group === group || (!ENQUEUE_OPERATIONS.has(operation) && messageCountOf(destination.name) > 0))
     return undefined;
   const details = { queue: destination.name, group: destination.group };
@@ -55,14 +55,10 @@ export function checkShard(
 }
 
 /** Returns an error if an ack produces a follow-up message for a queue in another shard. */
-function checkFollowUpShards(
-  { group, name }: RequestDestination,
-  body: Buffer,
-  shardCount: number,
-): ConcordError | undefined {
+function checkFollowUps({ group, name }: RequestDestination, body: Buffer, shards: number): ConcordError | undefined {
   if (!hasFollowUps(body)) return undefined;
   for (const [queue] of decodeFollowUps(body)) {
-    const destination = routeQueue(queue, shardCount);
+    const destination = routeQueue(queue, shards);
     if (destination.group === group) continue;
     const message = `queue ${destination.name} is in shard ${destination.group}, but ${name} is in ${group}: put the same {tag} in both names to keep them in one shard`;
     return new ConcordError('INVALID', message, { details: { queue: destination.name, group: destination.group } });

@@ -233,14 +233,7 @@ export class SnapshotReceiver {
     state: number,
     isOfferResponse: boolean,
   ): void {
-    const { group, transferId, receivedChunks } = progress;
-    this.#host.send(to, {
-      kind: 'snapshot_ack',
-      group,
-      transfer: transferId,
-      received: receivedChunks,
-      again: isOfferResponse,
-      state,
-    });
+    const { group, transferId: transfer, receivedChunks: received } = progress;
+    this.#host.send(to, { kind: 'snapshot_ack', group, transfer, received, again: isOfferResponse, state });
   }
 }

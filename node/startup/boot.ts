@@ -81,7 +81,7 @@ function openNode(
     const { identity } = opened;
     openAttempt = opened.openAttempt;
     const saveIdentity: NodeHandlers['saveIdentity'] = (newest, onDurable) => identityWriter.persist(newest, onDurable);
-    const onLoaded = () =>
+    const onStateLoaded = () =>
       opened.openAttempt.finish((error) => {
         openAttempt = null;
         if (error !== null) fatal(error);
@@ -91,12 +91,7 @@ function openNode(
       const initialMembers = hasMembersDigest(identity) ? identity.firstMembers : [...options.members.keys()];
       const shards = identity.shards || options.shards;
       const nodeOptions = { ...options, identity, initialMembers, shards };
-      node = new Node(
-        env,
-        nodeOptions,
-        { ...opened, corruptions },
-        { event, fatal, saveIdentity, onStateLoaded: onLoaded },
-      );
+      node = new Node(env, nodeOptions, { ...opened, corruptions }, { event, fatal, saveIdentity, onStateLoaded });
     } catch (error) {
       // The consensus core throws if the data on disk is inconsistent.
       fatal(error as Error);

@@ -102,11 +102,7 @@ export function createRowTransform(
     locks: mapRowValue(stringKey, LOCK_ROW, (lock) => ({ ...lock, token: lowestToken })),
     'fences.numbers': mapRowValue(stringKey, numberRow, () => lowestToken),
     files: mapRowValue(stringKey, FILE_ROW, ({ versions, deletionNumber, removedAt }) => ({
-      versions: versions.map((version) => ({
-        ...version,
-        number: version.number + RESTORE_COUNTER_OFFSET,
-        nodes: node,
-      })),
+      versions: versions.map((row) => ({ ...row, number: row.number + RESTORE_COUNTER_OFFSET, nodes: node })),
       deletionNumber: deletionNumber === 0 ? 0 : deletionNumber + RESTORE_COUNTER_OFFSET,
       removedAt,
     })),
@@ -116,10 +112,7 @@ export function createRowTransform(
     floor: jumpByName,
     'queues.ids': jumpByNumber,
     'cache.versions': mapRowValue(numberKey, VERSION_ROW, (version) => version + RESTORE_COUNTER_OFFSET),
-    'cache.keys': mapRowValue(stringKey, KEY_ROW, (entry) => ({
-      ...entry,
-      version: entry.version + RESTORE_COUNTER_OFFSET,
-    })),
+    'cache.keys': mapRowValue(stringKey, KEY_ROW, (row) => ({ ...row, version: row.version + RESTORE_COUNTER_OFFSET })),
   };
   return (key, value) => {
     const nameEnd = key.indexOf(0);

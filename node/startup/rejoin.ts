@@ -27,14 +27,14 @@ type MemberRows = ResultOf<'member.list'>;
 export async function resolveRejoin(env: Environment, config: NodeConfig): Promise<NodeConfig> {
   const stored = await fromCallback<Identity | null>((done) => readIdentity(env.files, config.data, done));
   if (stored !== null && rejoinGenerationOf(stored.node, config.id) === 0) return config;
-  const peerAddresses = [...config.peers.values(), ...config.join].filter(
+  const addresses = [...config.peers.values(), ...config.join].filter(
     (address) => address !== config.peers.get(config.id) && address !== (config.advertise || config.listen),
   );
   let id = stored?.node ?? config.id;
-  if ((stored === null || !hasMembersDigest(stored)) && peerAddresses.length > 0) {
+  if ((stored === null || !hasMembersDigest(stored)) && addresses.length > 0) {
     const members = await queryMembers(
       env,
-      peerAddresses,
+      addresses,
       config,
       stored === null ? FIRST_MEMBER_QUERY_TIMEOUT_MS : MEMBER_QUERY_RETRY_TIMEOUT_MS,
     );
@@ -44,13 +44,7 @@ export async function resolveRejoin(env: Environment, config: NodeConfig): Promi
       await fromCallback<void>((done) => env.files.remove(identityPath(config.data), done));
   }
   if (id === config.id) return config;
-  return {
-    ...config,
-    id,
-    peers: new Map(),
-    from: '',
-    join: peerAddresses.length > 0 ? peerAddresses : [config.listen],
-  };
+  return { ...config, id, peers: new Map(), from: '', join: addresses.length > 0 ? addresses : [config.listen] };
 }
 
 /** Returns the ID under which the node joins. @throws ConcordError BAD_CONFIG if its predecessor is still a member */

@@ -106,7 +106,7 @@ export class GroupMachine {
   /** Cluster time of the last applied entry, in ms. */
   time = 0;
   /** `#settled`, `#ended` and `#notices` collect the effects of the log entry that is being applied. */
-  #settledCommands: SettledCommand[] = [];
+  #settled: SettledCommand[] = [];
   #endedSessions: number[] = [];
   #notices: CacheNotice[] = [];
 
@@ -164,7 +164,7 @@ export class GroupMachine {
    * decrease. An exception indicates a bug, and leaves the state unusable.
    */
   applyEntry(bytes: Buffer, position: LogPosition): ApplyResult {
-    this.#settledCommands = [];
+    this.#settled = [];
     this.#endedSessions = [];
     this.#notices = [];
     const lastEntryTime = this.time;
@@ -207,14 +207,7 @@ export class GroupMachine {
     if (this.#endedSessions.length > 0) {
       for (const service of this.#services) service.onSessionsEnded?.(this.#endedSessions, at, this.#effects);
     }
-    return {
-      session,
-      lane,
-      outcome,
-      settled: this.#settledCommands,
-      ended: this.#endedSessions,
-      notices: this.#notices,
-    };
+    return { session, lane, outcome, settled: this.#settled, ended: this.#endedSessions, notices: this.#notices };
   }
 
   /**
@@ -261,14 +254,8 @@ export class GroupMachine {
   read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0): Outcome {
     const { hasTimestamp } = this.timeline;
     const date = this.timeline.previewDate(time, this.time, wall, spread);
-    const now = {
-      time,
-      date,
-      wall: wall || this.timeline.wallAt(time),
-      hasTimestamp,
-      rulesVersion: this.rules.version,
-    };
-    const outcome = this.#operations.read({ operation, body, name }, now, this.#effects);
+    const at = { time, date, wall: wall || this.timeline.wallAt(time), hasTimestamp, rulesVersion: this.rules.version };
+    const outcome = this.#operations.read({ operation, body, name }, at, this.#effects);
     this.afterOperation?.(operation);
     return outcome;
   }
@@ -575,7 +562,7 @@ export class GroupMachine {
 
   #settleWaitingCommand(session: number, lane: number, outcome: Outcome): void {
     this.#fencedWaits.remove(session, lane);
-    if (this.#lanes.settle(session, lane, outcome)) this.#settledCommands.push({ session, lane, outcome });
+    if (this.#lanes.settle(session, lane, outcome)) this.#settled.push({ session, lane, outcome });
   }
 
   #endSession(session: number): void {

@@ -23,14 +23,8 @@ const FORMAT_VERSION = 1;
 const NODE_IDS_FIELD = list(text(LIMITS.id_length_max), LIMITS.members_max);
 const METADATA_SCHEMA = tuple(u32, u53, u53, u53, u53, tuple(NODE_IDS_FIELD, NODE_IDS_FIELD, NODE_IDS_FIELD), u32);
 
-export function encodeCheckpointMetadata({
-  space,
-  index,
-  term,
-  time,
-  configuration,
-  rows,
-}: CheckpointMetadata): Buffer {
+export function encodeCheckpointMetadata(checkpoint: CheckpointMetadata): Buffer {
+  const { space, index, term, time, configuration, rows } = checkpoint;
   const { voters, outgoing, learners } = configuration;
   return encode([FORMAT_VERSION, space, index, term, time, [voters, outgoing, learners], rows]);
 }

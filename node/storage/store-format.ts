@@ -63,12 +63,8 @@ const EMPTY_KEY = Buffer.alloc(0);
 const ZERO_BYTE = Buffer.alloc(1);
 
 /** Prefixes a value with a checksum of its key and itself, so that a misplaced row is detected too. */
-export function addChecksum(
-  storedKey: Buffer,
-  value: Buffer,
-  target = Buffer.allocUnsafe(checksummedLength(value)),
-): Buffer {
-  target.writeUInt32BE(crc32(value, crc32(storedKey)), 0);
+export function addChecksum(key: Buffer, value: Buffer, target = Buffer.allocUnsafe(checksummedLength(value))): Buffer {
+  target.writeUInt32BE(crc32(value, crc32(key)), 0);
   value.copy(target, CRC_BYTES);
   return target;
 }

@@ -163,7 +163,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       operation,
       body: Buffer.from(command.body),
     });
-    if (line.waiting.length === 1) this.#sendRecalls(name, line, session, request, at, effects);
+    if (line.waiting.length === 1) this.#recall(name, line, session, request, at, effects);
     return PENDING;
   }
 
@@ -242,7 +242,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       const { session, lane } = waiter;
       const request = decodeLineRequest(waiter);
       if (request !== undefined && this.#isBlocked(line, session, request)) {
-        this.#sendRecalls(key, line, session, request, at, effects);
+        this.#recall(key, line, session, request, at, effects);
         break;
       }
       this.#directory.dequeue(key, line);
@@ -267,14 +267,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   /** Recalls the cache line from each conflicting cache, unless a sufficient recall is already outstanding. */
-  #sendRecalls(
-    key: string,
-    line: LineRow,
-    requester: number,
-    request: LineRequest,
-    at: Position,
-    effects: Effects,
-  ): void {
+  #recall(key: string, line: LineRow, requester: number, request: LineRequest, at: Position, effects: Effects): void {
     for (const notice of this.#neededRecalls(key, line, requester, request)) {
       const hold = holdOf(line, notice.session);
       if (hold !== undefined) this.#directory.markRecalled(key, hold, recallLevelOf(request), at.time);
@@ -342,23 +335,19 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
 
   #applyWrite(key: string, [value, expire_ms, condition]: KeyWrite, at: Position): Outcome {
     const entry = this.#keys.find(key);
-    const oldValue = entry === undefined ? null : this.#keys.valueOf(key, entry);
+    const current = entry === undefined ? null : this.#keys.valueOf(key, entry);
     const version = entry?.version ?? this.#keys.versionOf(key);
-    const currentVersion = oldValue === null ? 0 : version;
+    const currentVersion = current === null ? 0 : version;
     const [kind, expected] = condition ?? [];
     const isMet =
-      kind === undefined || (kind === 'version' ? expected === currentVersion : isSameValue(expected, oldValue));
+      kind === undefined || (kind === 'version' ? expected === currentVersion : isSameValue(expected, current));
     if (!isMet) {
-      const details = { version: currentVersion, value: oldValue === null ? null : Buffer.from(oldValue) };
-      return rejection(
-        'CONFLICT',
-        `${key} has ${oldValue === null ? 'no value' : 'another value or version'}`,
-        details,
-      );
+      const details = { version: currentVersion, value: current === null ? null : Buffer.from(current) };
+      return rejection('CONFLICT', `${key} has ${current === null ? 'no value' : 'another value or version'}`, details);
     }
-    if (value === null && oldValue === null) return result(encode([version]));
+    if (value === null && current === null) return result(encode([version]));
     if (entry === undefined && this.#keys.size >= this.#limits.cache_keys_max) return TOO_MANY_KEYS;
-    const storedExpiry = oldValue === null ? 0 : (entry?.expires ?? 0);
+    const storedExpiry = current === null ? 0 : (entry?.expires ?? 0);
     const update: KeyUpdate = {
       value,
       version: version + 1,
@@ -540,7 +529,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
         body: EMPTY_BODY,
       });
       this.#directory.updateExpiry(key);
-      if (line.waiting.length === 1) this.#sendRecalls(key, line, 0, { expiry: true }, at, effects);
+      if (line.waiting.length === 1) this.#recall(key, line, 0, { expiry: true }, at, effects);
       return;
     }
     this.#keys.write(key, { value: null, version: entry.version + 1, expires: 0, writers: entry.writers });

@@ -65,11 +65,7 @@ export const CLUSTER_INFO_ROW: RowCodec<unknown, ClusterInfo> = {
   },
 };
 const ZONE_FIELD = text(ZONE_LENGTH_MAX);
-const ZONE_ROW: RowCodec<string, string> = {
-  since: 5,
-  pack: (zone) => zone,
-  unpack: (packed) => ZONE_FIELD.check(packed),
-};
+const ZONE_ROW: RowCodec<string, string> = { since: 5, pack: (zone) => zone, unpack: (row) => ZONE_FIELD.check(row) };
 const INFO_ROW_KEY = 'cluster';
 
 export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {

@@ -201,28 +201,16 @@ type RequestOptions = Pick<LockRequest, 'kind' | 'hold_ms' | 'delay_ms' | 'note'
 const CONVERSION_OPTIONS: RequestOptions = { kind: 'convert', hold_ms: 0, delay_ms: 0, note: '' };
 
 function createRequest(
-  { session, sequence }: Command,
+  { session, sequence: lane }: Command,
   owner: LockOwner,
   wait_ms: number,
   { at }: ApplyContext,
   options: RequestOptions,
 ): LockRequest {
-  const { index, time } = at;
+  const { index: logIndex, time } = at;
   const { kind, hold_ms, delay_ms, note } = options;
   const deadline = time + wait_ms;
-  return {
-    session,
-    lane: sequence,
-    owner,
-    logIndex: index,
-    requestedAt: time,
-    deadline,
-    items: [],
-    kind,
-    hold_ms,
-    delay_ms,
-    note,
-  };
+  return { session, lane, owner, logIndex, requestedAt: time, deadline, items: [], kind, hold_ms, delay_ms, note };
 }
 
 function addItem(request: LockRequest, lock: LockRecord, mode: Mode, heldMode: Mode | undefined): void {

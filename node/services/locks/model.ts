@@ -153,20 +153,15 @@ export function hasConflictingHold(lock: LockRecord, mode: Mode, owner: LockOwne
   return holds.length > 1 || (holds.length === 1 && holds[0]?.owner !== owner);
 }
 
-/** Returns up to `count_max` holds of other owners that conflict with `mode`, sorted by session and owner number. */
-export function conflictingHolds(
-  lock: LockRecord,
-  mode: Mode,
-  owner: LockOwner,
-  count_max: number,
-): readonly HoldRecord[] {
+/** Returns up to `limit` holds of other owners that conflict with `mode`, sorted by session and owner number. */
+export function conflictingHolds(lock: LockRecord, mode: Mode, owner: LockOwner, limit: number): readonly HoldRecord[] {
   const { holds, updateOrExclusiveHold } = lock;
   if (!hasConflictingHold(lock, mode, owner)) return [];
   if (mode !== EXCLUSIVE) return updateOrExclusiveHold === undefined ? [] : [updateOrExclusiveHold];
   return holds
-    .slice(0, count_max + 1)
+    .slice(0, limit + 1)
     .filter((hold) => hold.owner !== owner)
-    .slice(0, count_max);
+    .slice(0, limit);
 }
 
 /** Returns why `name` is invalid for a lock or semaphore, or undefined if it is valid. */

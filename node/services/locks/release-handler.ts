@@ -53,7 +53,7 @@ export class ReleaseHandler {
     const { token } = lock;
     const holds = [...lock.holds];
     for (const hold of holds) {
-      if (after_ms === 0) this.#terminateHold(hold, LOCK_EVENT_KINDS.revoked, context);
+      if (after_ms === 0) this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
       else this.#requestRelease(hold, after_ms, context);
     }
     this.#grantRules.serveWaiters(context);
@@ -64,7 +64,7 @@ export class ReleaseHandler {
   revokeUnauthorized(hold: HoldRecord, context: ApplyContext): void {
     const { lock, owner, delay_ms } = hold;
     this.#events.add(owner, PERMISSION_LOST_EVENT, lock.name, lock.token, 0);
-    this.#terminateHold(hold, LOCK_EVENT_KINDS.revoked, context);
+    this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
     if (delay_ms > 0) this.#tables.setDelay(lock, Math.max(lock.blockedUntil, context.at.time + delay_ms));
     this.#grantRules.serveWaiters(context);
     this.#tables.flushRows();
@@ -74,11 +74,7 @@ export class ReleaseHandler {
   handleDeadline(due: LockDeadline, context: ApplyContext): void {
     switch (due.kind) {
       case 'end':
-        this.#terminateHold(
-          due.hold,
-          due.hold.revoked ? LOCK_EVENT_KINDS.revoked : LOCK_EVENT_KINDS.held_too_long,
-          context,
-        );
+        this.#endHold(due.hold, due.hold.revoked ? LOCK_EVENT_KINDS.revoked : LOCK_EVENT_KINDS.held_too_long, context);
         break;
       case 'delay':
         this.#grantRules.endDelay(due.lock);
@@ -106,7 +102,7 @@ export class ReleaseHandler {
     this.#grantRules.serveWaiters(context);
   }
 
-  #terminateHold(hold: HoldRecord, kind: number, context: ApplyContext): void {
+  #endHold(hold: HoldRecord, kind: number, context: ApplyContext): void {
     const { lock, owner, grantedAt } = hold;
     if (kind === LOCK_EVENT_KINDS.revoked) this.#counts.revokedHolds++;
     else this.#counts.expiredHolds++;

@@ -82,19 +82,13 @@ export class MessagePage implements PageSource {
   /** True if the page is permanently empty, and exists only until a checkpoint has written its changes. */
   #isDisposed = false;
 
-  /** The page updates its queue's `counts`. `expectedBytes` is a hint for the size of the body arena. */
-  constructor(
-    backlogName: string,
-    baseId: number,
-    context: StoreContext<MessagePage>,
-    counts: StateCounts,
-    expectedBytes = 0,
-  ) {
-    this.backlogName = backlogName;
+  /** The page updates its queue's `counts`. `bytesHint` is the expected size of the body arena. */
+  constructor(backlog: string, baseId: number, context: StoreContext<MessagePage>, counts: StateCounts, bytesHint = 0) {
+    this.backlogName = backlog;
     this.baseId = baseId;
     this.context = context;
     this.#counts = counts;
-    this.arena = new BodyArena(context, expectedBytes);
+    this.arena = new BodyArena(context, bytesHint);
     this.index = new PageIndex(context);
   }
 

@@ -164,15 +164,11 @@ export class MessageQueue {
   }
 
   /** Yields [location, priority] in delivery order, after a given message. Do not add or remove while iterating. */
-  *messagesAfter(
-    fromPriority: number,
-    id: number,
-    stateMask: number,
-  ): IterableIterator<readonly [MessageLocation, number]> {
+  *messagesAfter(fromPriority: number, id: number, mask: number): IterableIterator<readonly [MessageLocation, number]> {
     for (let priority = Math.min(fromPriority, PRIORITY.highest); priority >= PRIORITY.lowest; priority--)
       for (const location of this.#backlogsByPriority[priority]?.messagesAfter(
         priority === fromPriority ? id : 0,
-        stateMask,
+        mask,
       ) ?? [])
         yield [location, priority];
   }

@@ -25,18 +25,12 @@ export class PageChanges {
   #capturedStates: Buffer | undefined;
 
   /** If the bodies row is written, all `slotCount` slots must hold a message, and `bytes` is their total body size. */
-  constructor(
-    source: PageSource,
-    slotCount: number,
-    bytes: number,
-    bodiesChange: PageRowChange,
-    statesChange: PageRowChange,
-  ) {
+  constructor(source: PageSource, slotCount: number, bytes: number, bodies: PageRowChange, states: PageRowChange) {
     this.#source = source;
     this.#slotCount = slotCount;
     this.#bytes = bytes;
-    this.#bodiesChange = bodiesChange;
-    this.#statesChange = statesChange;
+    this.#bodiesChange = bodies;
+    this.#statesChange = states;
   }
 
   /** Must be called before a message state changes, so that the checkpoint writes the earlier states. */

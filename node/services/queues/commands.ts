@@ -96,7 +96,7 @@ export class QueueCommands {
     { queue, at, serveWaiters }: QueueCommandContext,
   ): Outcome {
     if (followUps.length > 0) {
-      const rejection = this.#validateReceipts(queue, receipts) ?? this.#validateFollowUps(followUps, at);
+      const rejection = this.#validateReceipts(queue, receipts) ?? this.#checkFollowUps(followUps, at);
       if (rejection !== undefined) return rejection;
     }
     const results = receipts.map(([id, delivery]): [number, number] => {
@@ -323,10 +323,7 @@ export class QueueCommands {
     return undefined;
   }
 
-  #validateFollowUps(
-    followUps: readonly (readonly [string, Buffer, number, number])[],
-    at: Instant,
-  ): Outcome | undefined {
+  #checkFollowUps(followUps: readonly (readonly [string, Buffer, number, number])[], at: Instant): Outcome | undefined {
     const volumes = new Map<string, MessageVolume>();
     for (const [target, body, , priority] of followUps) {
       const invalid = QUEUE_NAMING.isValid(target)

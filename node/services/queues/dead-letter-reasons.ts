@@ -25,25 +25,20 @@ function createTextRowCodec(length_max: number, since: number): PagedRowCodec<De
 
 export class DeadLetterReasons {
   readonly #reasons: SortedIndex<DeadLetterKey, string>;
-  readonly #stackTraces: SortedIndex<DeadLetterKey, string>;
+  readonly #stacks: SortedIndex<DeadLetterKey, string>;
   readonly #limits: QueueLimits;
 
   constructor(tables: Tables, limits: QueueLimits) {
     this.#reasons = openPagedV5(tables, 'queues.reasons', MESSAGE_KEY, createTextRowCodec(reason_length_max.value, 3));
-    this.#stackTraces = openPagedV5(
-      tables,
-      'queues.stacks',
-      MESSAGE_KEY,
-      createTextRowCodec(stack_length_max.value, 4),
-    );
+    this.#stacks = openPagedV5(tables, 'queues.stacks', MESSAGE_KEY, createTextRowCodec(stack_length_max.value, 4));
     this.#limits = limits;
   }
 
   /** Stores the failure of a dead letter. Omits the reason or the stack trace if the shard's limit is reached. */
   record(queue: string, id: number, { reason, stack }: FailureDetails): void {
-    if (this.#stackTraces.size > 0) this.#stackTraces.delete([queue, id]);
+    if (this.#stacks.size > 0) this.#stacks.delete([queue, id]);
     if (reason !== '' && this.#reasons.size < this.#limits.reasons_max) this.#reasons.put([queue, id], reason);
-    if (stack !== '' && this.#stackTraces.size < this.#limits.stacks_max) this.#stackTraces.put([queue, id], stack);
+    if (stack !== '' && this.#stacks.size < this.#limits.stacks_max) this.#stacks.put([queue, id], stack);
   }
 
   reasonOf(queue: string, id: number): string {
@@ -51,11 +46,11 @@ export class DeadLetterReasons {
   }
 
   stackOf(queue: string, id: number): string {
-    return this.#stackTraces.size === 0 ? '' : (this.#stackTraces.get([queue, id]) ?? '');
+    return this.#stacks.size === 0 ? '' : (this.#stacks.get([queue, id]) ?? '');
   }
 
   remove(queue: string, id: number): void {
     if (this.#reasons.size > 0) this.#reasons.delete([queue, id]);
-    if (this.#stackTraces.size > 0) this.#stackTraces.delete([queue, id]);
+    if (this.#stacks.size > 0) this.#stacks.delete([queue, id]);
   }
 }

@@ -7,13 +7,10 @@ import type { Tables } from '../../engine/tables/tables.js';
 import { DELIVERIES_MAX, deliveriesOf, resetDeliveries } from '../messages/state-bits.js';
 
 export class DeliveryNumbers {
-  readonly #wrapCountByMessage: Table<TupleKey<readonly ['string', 'number']>, number>;
+  readonly #wrapCounts: Table<TupleKey<readonly ['string', 'number']>, number>;
 
   constructor(tables: Tables) {
-    this.#wrapCountByMessage = tables.open('queues.deliveries', tupleKey('string', 'number'), {
-      ...numberRow,
-      since: 4,
-    });
+    this.#wrapCounts = tables.open('queues.deliveries', tupleKey('string', 'number'), { ...numberRow, since: 4 });
   }
 
   /** Returns the total delivery count of a message, which is also the number of its last delivery. */
@@ -24,15 +21,15 @@ export class DeliveryNumbers {
   /** Call before a delivery. If the delivery counter is full, records a wrap and returns bits with the counter at 0. */
   wrapCounterIfFull(queue: string, id: number, bits: number): number {
     if (deliveriesOf(bits) < DELIVERIES_MAX) return bits;
-    this.#wrapCountByMessage.put([queue, id], this.#wrapCountOf(queue, id) + 1);
+    this.#wrapCounts.put([queue, id], this.#wrapCountOf(queue, id) + 1);
     return resetDeliveries(bits);
   }
 
   remove(queue: string, id: number): void {
-    if (this.#wrapCountByMessage.size > 0) this.#wrapCountByMessage.delete([queue, id]);
+    if (this.#wrapCounts.size > 0) this.#wrapCounts.delete([queue, id]);
   }
 
   #wrapCountOf(queue: string, id: number): number {
-    return this.#wrapCountByMessage.size === 0 ? 0 : (this.#wrapCountByMessage.get([queue, id]) ?? 0);
+    return this.#wrapCounts.size === 0 ? 0 : (this.#wrapCounts.get([queue, id]) ?? 0);
   }
 }

@@ -151,21 +151,15 @@ export class JobEvents {
     }
   }
 
-  #append(
-    queue: string,
-    jobId: number,
-    kind: number,
-    value: Buffer | null,
-    { date: timestamp, rulesVersion }: Instant,
-  ): void {
+  #append(queue: string, jobId: number, kind: number, value: Buffer | null, { date, rulesVersion }: Instant): void {
     const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.keep_ms === 0) return;
     const { keep_ms, firstEventNumber } = retention;
     const lastEventNumber = retention.lastEventNumber + 1;
-    this.#log.append(queue, lastEventNumber, { timestamp, kind, jobId, value: value && Buffer.from(value) });
+    this.#log.append(queue, lastEventNumber, { timestamp: date, kind, jobId, value: value && Buffer.from(value) });
     this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
     this.#onUsageChanged(queue);
-    if (firstEventNumber === lastEventNumber) this.#updateExpiry(queue, undefined, expiryOf(timestamp, keep_ms));
+    if (firstEventNumber === lastEventNumber) this.#updateExpiry(queue, undefined, expiryOf(date, keep_ms));
     if (rulesVersion >= RULES_V4) this.#evict();
     // Release 0.2.0 evicted from the queue that records the event.
     else while (this.#isOverLimit && this.#removeOldest(queue));

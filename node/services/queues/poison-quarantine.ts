@@ -188,7 +188,7 @@ export class PoisonQuarantine {
     const key: QuarantineKey = [queue, id];
     const record = this.#table.get(key);
     if (record === undefined) return;
-    this.#removeFromIndexes(key, record);
+    this.#unindex(key, record);
     this.#table.delete(key);
   }
 
@@ -211,7 +211,7 @@ export class PoisonQuarantine {
 
   #put(key: QuarantineKey, record: QuarantineRecord): void {
     const previous = this.#table.get(key);
-    if (previous !== undefined) this.#removeFromIndexes(key, previous);
+    if (previous !== undefined) this.#unindex(key, previous);
     this.#table.put(key, record);
     this.#addToIndexes(key, record);
   }
@@ -227,10 +227,7 @@ export class PoisonQuarantine {
     this.#isolatedSessions.add(session);
   }
 
-  #removeFromIndexes(
-    key: QuarantineKey,
-    { priority, awaitsIdleSession, session, isolatedUntil }: QuarantineRecord,
-  ): void {
+  #unindex(key: QuarantineKey, { priority, awaitsIdleSession, session, isolatedUntil }: QuarantineRecord): void {
     const [queue, id] = key;
     if (awaitsIdleSession) {
       this.#waitingMessages.delete([queue, invertPriority(priority), id]);

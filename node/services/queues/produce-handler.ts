@@ -82,22 +82,15 @@ export class ProduceHandler {
     return hasSameOptions && message.body.equals(body) ? existingId : undefined;
   }
 
-  #add(
-    queue: string,
-    newMessage: NewMessageTuple,
-    every_ms: number,
-    at: Instant,
-    isDeduplicated: boolean,
-    group: string,
-  ): number {
+  #add(queue: string, message: NewMessageTuple, every_ms: number, at: Instant, dedup: boolean, group: string): number {
     const { recurringDedupIds, dedupWindow, settings } = this.#lifecycle;
-    const [body, delay_ms, priority, dedupId, expire_ms] = newMessage;
+    const [body, delay_ms, priority, dedupId, expire_ms] = message;
     if (every_ms > 0 && at.hasTimestamp) {
       const existingId = recurringDedupIds.findNonExpiring(queue, dedupId);
       if (existingId !== undefined) removeMessage(this.#lifecycle, queue, existingId, at);
     }
     const id = this.#lifecycle.produce(queue, { body, delay_ms, priority, expire_ms, every_ms, group }, at);
-    if (!isDeduplicated) return id;
+    if (!dedup) return id;
     // The deduplication ID of a recurring message stays valid for as long as the message recurs.
     if (every_ms > 0) recurringDedupIds.add(queue, dedupId, id, NEVER_EXPIRES);
     else if (at.hasTimestamp) dedupWindow.add(queue, dedupId, id, at.time);

@@ -16,8 +16,7 @@ import { type Instant, type Outcome, type Position, rejection, type UnplannedSch
 import type { PagedIndex, PagedRowCodec } from '../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../engine/tables/paged-v5.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
-import type { SortedIndex } from '../../engine/tables/table.js';
-import { lowestKeyElement } from '../../engine/tables/table.js';
+import { lowestKeyElement, type SortedIndex } from '../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
@@ -67,20 +66,10 @@ export interface PlannedCron extends UnplannedSchedule {
 
 const NAME_FIELD = text(LIMITS.name_length_max);
 const CRON_PROBLEM_FIELD = text(LIMITS.message_length_max);
-const SCHEDULE_BASE_FIELDS = [
-  bytes(LIMITS.body_bytes_max),
-  u32,
-  NAME_FIELD,
-  NAME_FIELD,
-  u53,
-  flag,
-  u53,
-  u53,
-  u53,
-] as const;
-const SCHEDULE_FIELDS = tuple(...SCHEDULE_BASE_FIELDS);
+const BASE_FIELDS = [bytes(LIMITS.body_bytes_max), u32, NAME_FIELD, NAME_FIELD, u53, flag, u53, u53, u53] as const;
+const SCHEDULE_FIELDS = tuple(...BASE_FIELDS);
 /** The row format with a wall-clock plan. Written only under `RULES_V4`. */
-const WALL_SCHEDULE_FIELDS = tuple(...SCHEDULE_BASE_FIELDS, tuple(u53, CRON_PROBLEM_FIELD));
+const WALL_SCHEDULE_FIELDS = tuple(...BASE_FIELDS, tuple(u53, CRON_PROBLEM_FIELD));
 const SCHEDULE_ROW: PagedRowCodec<ScheduleKey, StoredSchedule> = {
   since: 4,
   bytesOf: ([queue, name], { body, cron }) => 250 + queue.length + name.length + cron.length + body.length,
@@ -97,8 +86,7 @@ const SCHEDULE_ROW: PagedRowCodec<ScheduleKey, StoredSchedule> = {
     ...(wallPlan === undefined ? [] : [[wallPlan.lastRunAt, wallPlan.problem]]),
   ],
   unpack(packed) {
-    const format =
-      Array.isArray(packed) && packed.length > SCHEDULE_BASE_FIELDS.length ? WALL_SCHEDULE_FIELDS : SCHEDULE_FIELDS;
+    const format = Array.isArray(packed) && packed.length > BASE_FIELDS.length ? WALL_SCHEDULE_FIELDS : SCHEDULE_FIELDS;
     const [
       body,
       priority,
@@ -168,7 +156,7 @@ export class Schedules {
   readonly #table: SortedIndex<ScheduleKey, StoredSchedule>;
   /** Derived index of the schedules that are due on the timeline, by (due time, queue, name). */
   readonly #byDueTime: PagedIndex<ScheduleDueKey, number>;
-  readonly #unplannedIndex: PagedIndex<ScheduleKey, UnplannedSchedule>;
+  readonly #unplanned: PagedIndex<ScheduleKey, UnplannedSchedule>;
   /** Derived index of the planned cron schedules, by the wall-clock time of their next run, or `NEVER_DUE`. */
   readonly #byWallTime: PagedIndex<ScheduleDueKey, PlannedCron>;
   /** Derived count of schedules per queue, so that listing queues reads no message bodies. */
@@ -184,7 +172,7 @@ export class Schedules {
       },
     });
     this.#byDueTime = openPagedV5(tables, 'queues.schedules.due', DUE_KEY, DUE_INDEX_ROW, true);
-    this.#unplannedIndex = openPagedV5(tables, 'queues.schedules.unplanned', SCHEDULE_KEY, UNPLANNED_ROW, true);
+    this.#unplanned = openPagedV5(tables, 'queues.schedules.unplanned', SCHEDULE_KEY, UNPLANNED_ROW, true);
     this.#byWallTime = openPagedV5(tables, 'queues.schedules.wall', DUE_KEY, CRON_ROW, true);
     this.#countsByQueue = openPagedV5(tables, 'queues.schedules.counts', stringKey, numberRow, true);
     this.#schedules_max = schedules_max;
@@ -227,7 +215,7 @@ export class Schedules {
   }
 
   get hasUnplannedCrons(): boolean {
-    return this.#unplannedIndex.size > 0;
+    return this.#unplanned.size > 0;
   }
 
   get hasPlannedCrons(): boolean {
@@ -235,7 +223,7 @@ export class Schedules {
   }
 
   findUnplanned(queue: string, name: string): UnplannedSchedule | undefined {
-    return this.#unplannedIndex.get([queue, name]);
+    return this.#unplanned.get([queue, name]);
   }
 
   get(queue: string, name: string): StoredSchedule | undefined {
@@ -261,7 +249,7 @@ export class Schedules {
   /** Yields the schedules whose next run the leader must compute. Valid only in the current loop iteration. */
   *unplannedCrons(from?: ScheduleKey): IterableIterator<UnplannedSchedule> {
     if (!this.hasUnplannedCrons) return;
-    for (const [, schedule] of this.#unplannedIndex.scan(from)) yield schedule;
+    for (const [, schedule] of this.#unplanned.scan(from)) yield schedule;
   }
 
   /** Yields the planned cron schedules, starting at the key `from`. Valid only in the current loop iteration. */
@@ -361,11 +349,7 @@ export class Schedules {
     const { due, changedAtIndex, cron, timezone, nextRunWallTime, wallPlan } = schedule;
     const lastRunAt = lastRunOf(schedule);
     if (due === DUE_UNPLANNED) {
-      this.#unplannedIndex.put(
-        [queue, name],
-        { queue, name, timingIndex: changedAtIndex, cron, timezone, lastRunAt },
-        true,
-      );
+      this.#unplanned.put([queue, name], { queue, name, timingIndex: changedAtIndex, cron, timezone, lastRunAt }, true);
       return;
     }
     const isOnTimeline = wallPlan === undefined;
@@ -388,7 +372,7 @@ export class Schedules {
   #removeFromIndexes(queue: string, name: string, schedule: StoredSchedule): void {
     const { due, cron, wallPlan } = schedule;
     if (due === DUE_UNPLANNED) {
-      this.#unplannedIndex.delete([queue, name]);
+      this.#unplanned.delete([queue, name]);
       return;
     }
     if (wallPlan === undefined) this.#byDueTime.delete([due, queue, name]);

@@ -52,7 +52,7 @@ const { operations, limits } = FILE_SERVICE;
 
 export class RemoteFiles implements Files, ClientService {
   readonly #connection: ClusterConnection;
-  #cachedChunkClient: ChunkClient | undefined;
+  #lazyChunkClient: ChunkClient | undefined;
   readonly #catalog: FileCatalog;
   readonly #appender: FileAppender;
 
@@ -194,23 +194,19 @@ export class RemoteFiles implements Files, ClientService {
   }
 
   onClosing(): void {
-    this.#cachedChunkClient?.close();
+    this.#lazyChunkClient?.close();
   }
 
   get #chunkClient(): ChunkClient {
-    if (this.#cachedChunkClient === undefined) {
+    if (this.#lazyChunkClient === undefined) {
       const { env, links, settings } = this.#connection;
       // Throw if the client is closed, because connections that are opened now would never be closed.
       this.#connection.checkCall(undefined);
       const clientId = deriveClientId(FILE_CLIENT_PREFIX, settings.clientId);
       // Use the cluster's full name, so that a different cluster with the same short name is rejected.
-      this.#cachedChunkClient = new ChunkClient(
-        env,
-        { clientId, cluster: links.buildHello('').cluster },
-        settings.nodes,
-      );
+      this.#lazyChunkClient = new ChunkClient(env, { clientId, cluster: links.buildHello('').cluster }, settings.nodes);
     }
-    return this.#cachedChunkClient;
+    return this.#lazyChunkClient;
   }
 
   #checkPathAndOptions(path: string, options: CallOptions | undefined): ResolvedOptions {

@@ -3,8 +3,7 @@
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import type { ArgumentOf } from '../../schema/operations.js';
-import type { LockMode } from '../../schema/services/locks.js';
-import { LOCK_MODES, lockModeName } from '../../schema/services/locks.js';
+import { LOCK_MODES, type LockMode, lockModeName } from '../../schema/services/locks.js';
 import {
   checkDuration,
   checkName,

@@ -46,22 +46,16 @@ class PermitsHandle implements Permits, HoldHandle {
   readonly #permitsByOwner: Map<number, HoldHandle>;
   #releasePromise: Promise<void> | undefined;
 
-  constructor(
-    name: string,
-    permits: number,
-    owner: number,
-    sessionHolds: SessionHolds,
-    permitsByOwner: Map<number, HoldHandle>,
-  ) {
-    this.#permitsByOwner = permitsByOwner;
+  constructor(name: string, permits: number, owner: number, holds: SessionHolds, byOwner: Map<number, HoldHandle>) {
+    this.#permitsByOwner = byOwner;
     this.name = name;
     this.permits = permits;
     this.owner = owner;
     this.holdState = new HoldState(
       `the hold on ${permits} ${permits === 1 ? 'permit' : 'permits'} of semaphore ${name}`,
-      () => sessionHolds.checkLease(),
+      () => holds.checkLease(),
     );
-    this.#sessionHolds = sessionHolds;
+    this.#sessionHolds = holds;
   }
 
   get state(): Permits['state'] {

@@ -123,12 +123,8 @@ export class Delivery<Job> implements Message<Job> {
 
   reject(reason = '', options?: CallOptions): Promise<void> {
     return this.#settleOrWarn('reject', 'returned', () => {
-      const argument: ArgumentOf<'queue.reject'> = [
-        this.id,
-        this.deliveries,
-        clipText(String(reason), REASON_LENGTH_MAX),
-      ];
-      return this.#runCommand('queue.reject', argument, QUEUE_OPTION_NAMES.reject.check(options), ACK_POLICY, () => {
+      const args: ArgumentOf<'queue.reject'> = [this.id, this.deliveries, clipText(String(reason), REASON_LENGTH_MAX)];
+      return this.#runCommand('queue.reject', args, QUEUE_OPTION_NAMES.reject.check(options), ACK_POLICY, () => {
         this.nackResult = { state: 'dead', again_ms: 0 };
       });
     });
@@ -261,16 +257,9 @@ export class Delivery<Job> implements Message<Job> {
   ): Promise<T> {
     const { connection, target } = this.#context;
     if (name !== 'queue.extend') this.beforeSettling();
-    const response = connection.runAt(
-      target,
-      name,
-      argument,
-      options,
-      ({ value }: CallResponse) => decode(value),
-      policy,
-    );
+    const reply = connection.runAt(target, name, argument, options, ({ value }: CallResponse) => decode(value), policy);
     if (policy.spansSessions) this.#markSettleRequested();
-    return response;
+    return reply;
   }
 
   #markSettleRequested(): void {

@@ -68,14 +68,9 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     const limit = n === undefined || n === null ? Number.POSITIVE_INFINITY : checkInteger('`n`', n, 1, U32_MAX);
     for (let count = 0; ; ) {
       const batchLimit = limit === Number.POSITIVE_INFINITY ? 0 : limit - count;
-      const [moved, remaining] = await this.#runCommand(
-        'queue.redrive',
-        [batchLimit],
-        options,
-        responseValue<BulkResult>,
-      );
+      const [moved, left] = await this.#runCommand('queue.redrive', [batchLimit], options, responseValue<BulkResult>);
       count += moved;
-      if (moved === 0 || remaining === 0 || count >= limit) return count;
+      if (moved === 0 || left === 0 || count >= limit) return count;
     }
   };
 
@@ -130,7 +125,7 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
         ? this.#connection.readAt(this.#destination(), 'queue.settings', [], options, responseValue<NamedSettings>)
         : this.#runCommand('queue.configure', [changes], options, responseValue<NamedSettings>);
     const stored = await withLegacyFallback<QueueSettingsChange>(request.then(Object.fromEntries), () =>
-      this.#applySettingsLegacy(Object.fromEntries(changes), options),
+      this.#setLegacySettings(Object.fromEntries(changes), options),
     );
     return mapSettings((setting, name) => {
       const value = stored[name] ?? setting.default;
@@ -139,16 +134,13 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
   };
 
   /** Changes and reads settings on releases up to 0.2.0, which need up to three commands. */
-  async #applySettingsLegacy(
-    change: QueueSettingsChange,
-    options: CallOptions | undefined,
-  ): Promise<QueueSettingsChange> {
+  async #setLegacySettings(patch: QueueSettingsChange, options: CallOptions | undefined): Promise<QueueSettingsChange> {
     for (const [name, setting] of SETTING_ENTRIES)
-      if (setting.since > LEGACY_ENTRY_VERSION && (change[name] ?? setting.default) !== setting.default)
+      if (setting.since > LEGACY_ENTRY_VERSION && (patch[name] ?? setting.default) !== setting.default)
         throw new ConcordError('UNKNOWN_COMMAND', `cannot set \`${name}\` until all nodes are upgraded`);
-    if (change.keep_ms !== undefined) await this.#setIfSupported('queue.keep', change.keep_ms, options);
-    if (change.rate !== undefined) await this.#setIfSupported('queue.rate', change.rate, options);
-    const argument = toPositional(change);
+    if (patch.keep_ms !== undefined) await this.#setIfSupported('queue.keep', patch.keep_ms, options);
+    if (patch.rate !== undefined) await this.#setIfSupported('queue.rate', patch.rate, options);
+    const argument = toPositional(patch);
     if (argument.some((value) => value !== null)) await this.#runCommand('queue.set', argument, options, () => {});
     return decodeSummary(await this.#fetchSummary(options)).settings;
   }
@@ -204,17 +196,8 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
           options,
           responseValue<QueueListRow[]>,
         );
-        const [, ...summary] = rows.find(([queue]) => queue === name) ?? [
-          name,
-          0,
-          0,
-          0,
-          0,
-          0,
-          0,
-          DEFAULT_WIRE_SETTINGS,
-        ];
-        return [...summary, 0, 0];
+        const [, ...fields] = rows.find(([queue]) => queue === name) ?? [name, 0, 0, 0, 0, 0, 0, DEFAULT_WIRE_SETTINGS];
+        return [...fields, 0, 0];
       },
     );
   }

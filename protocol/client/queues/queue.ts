@@ -123,7 +123,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   readonly #destination: () => RequestDestination;
   readonly #queues: QueueService;
   readonly #connection: ClusterConnection;
-  #cachedContext: QueueContext | undefined;
+  #lazyContext: QueueContext | undefined;
 
   constructor(target: () => RequestDestination, queues: QueueService) {
     super(queues.connection, target);
@@ -238,19 +238,13 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       .result(checkMessageId(id), QUEUE_OPTION_NAMES.result.check(options));
 
   #context(): QueueContext {
-    if (this.#cachedContext !== undefined) return this.#cachedContext;
+    if (this.#lazyContext !== undefined) return this.#lazyContext;
     const target = this.#destination();
     const { inFlight } = this.#queues;
     const connection = this.#connection;
     const acks = new AckBatcher(inFlight, target, true);
-    this.#cachedContext = {
-      connection,
-      inFlight,
-      target,
-      acks,
-      retentionCheck: new RetentionCheck(connection, target),
-    };
-    return this.#cachedContext;
+    this.#lazyContext = { connection, inFlight, target, acks, retentionCheck: new RetentionCheck(connection, target) };
+    return this.#lazyContext;
   }
 
   /** Returns the call options, with a timeout that allows for `wait_ms`, and `wait_ms` itself. */

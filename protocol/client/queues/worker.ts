@@ -51,7 +51,7 @@ export class QueueWorker<Job> {
   readonly #onFailure: (failure: WorkFailure<Job>) => void;
   /** All messages in flight, including those whose handler has returned but whose ack is pending. */
   readonly #inFlightTasks = new Set<WorkerTask<Job>>();
-  readonly #runningTasks = new Set<WorkerTask<Job>>();
+  readonly #running = new Set<WorkerTask<Job>>();
   readonly #fetchAbort = new AbortController();
   readonly #backoff: Backoff;
   readonly #removalPoller: RemovalPoller<Job>;
@@ -85,7 +85,7 @@ export class QueueWorker<Job> {
     this.#handlesSignals = options.signals ?? true;
     this.#onProgress = options.onProgress ?? undefined;
     this.#onFailure = options.onFailure ?? ((failure) => warnOfFailure(context.target.name, failure));
-    this.#removalPoller = new RemovalPoller(context, this.#runningTasks);
+    this.#removalPoller = new RemovalPoller(context, this.#running);
     this.#backoff = new Backoff(context.connection.random, FETCH_BACKOFF_MS.first, FETCH_BACKOFF_MS.last);
     const { signal } = resolveOptions(options.signal === undefined ? {} : { signal: options.signal }, 1);
     this.#cleanups.push(onAbort(signal, () => this.stop()));
@@ -116,7 +116,7 @@ export class QueueWorker<Job> {
   }
 
   abortHandlers(error: ConcordError): void {
-    for (const task of this.#runningTasks) task.abort(error);
+    for (const task of this.#running) task.abort(error);
   }
 
   onSessionLost(): void {
@@ -126,8 +126,8 @@ export class QueueWorker<Job> {
   /** Called when the client closes and requeues the running jobs. The worker ends once its finished jobs are acked. */
   close(): void {
     this.#fetchAbort.abort();
-    const running = [...this.#runningTasks];
-    this.#runningTasks.clear();
+    const running = [...this.#running];
+    this.#running.clear();
     for (const task of running) {
       this.#inFlightTasks.delete(task);
       task.abort(new ConcordError('CLOSED'));
@@ -137,7 +137,7 @@ export class QueueWorker<Job> {
   }
 
   get #progress(): WorkProgress {
-    return { running: this.#runningTasks.size, done: this.#doneCount, failed: this.#failedCount };
+    return { running: this.#running.size, done: this.#doneCount, failed: this.#failedCount };
   }
 
   /** Fetches messages if the worker has free capacity, or ends a stopped worker once it is idle. */
@@ -147,10 +147,7 @@ export class QueueWorker<Job> {
       return;
     }
     // New handlers can start while acks are pending, but at most twice `concurrency` messages can be in flight.
-    const capacity = Math.min(
-      this.#concurrency - this.#runningTasks.size,
-      2 * this.#concurrency - this.#inFlightTasks.size,
-    );
+    const capacity = Math.min(this.#concurrency - this.#running.size, 2 * this.#concurrency - this.#inFlightTasks.size);
     if (this.#isFetching || capacity < 1 || this.#backoffTimer.slot >= 0) return;
     this.#isFetching = true;
     void this.#fetchMessages(capacity);
@@ -217,11 +214,11 @@ export class QueueWorker<Job> {
 
   async #runHandler(task: WorkerTask<Job>): Promise<void> {
     this.#inFlightTasks.add(task);
-    this.#runningTasks.add(task);
+    this.#running.add(task);
     try {
       const result = await task.withTimeout(this.#handler(task.body, task));
       // The client has closed and requeued the message, which may be why the handler returned.
-      if (!this.#runningTasks.has(task)) return;
+      if (!this.#running.has(task)) return;
       // A handler that saw its signal aborted may have returned without finishing the job.
       if (task.finalState === undefined && task.mayHaveSeenAbort) throw task.signal.reason;
       // The handler may have called `nack()` or `reject()` without awaiting it. An ack now would remove the message.
@@ -230,10 +227,10 @@ export class QueueWorker<Job> {
         await this.#ackWithResult(task, result);
       this.#ack(task);
     } catch (error) {
-      if (!this.#runningTasks.has(task)) return;
+      if (!this.#running.has(task)) return;
       void this.#fail(task, error).then(() => this.#removeTask(task));
     }
-    this.#runningTasks.delete(task);
+    this.#running.delete(task);
     this.#scheduleFetch();
   }
 
@@ -297,7 +294,7 @@ export class QueueWorker<Job> {
 
   /** Requeues the messages of handlers that are still running after `drain_ms`. Pending acks are not affected. */
   #onDrainTimeout(): void {
-    const running = [...this.#runningTasks];
+    const running = [...this.#running];
     for (const task of this.#inFlightTasks) task.abort(shutdownError());
     void Promise.all(running.map((task) => this.#requeue(task))).then(() => this.#end());
   }

@@ -31,7 +31,7 @@ export class Lane implements CallOwner {
   readonly #links: LinkPool;
   readonly #timers: TimerHeap;
   readonly #pipeline: CommandPipeline;
-  readonly #unconfirmedOutcomes: UnconfirmedOutcomes;
+  readonly #unconfirmed: UnconfirmedOutcomes;
   /** The Raft group has received confirmation of the responses to all sequence numbers up to this one. */
   #confirmedUpTo = 0;
   #submitBatch: (() => void) | undefined;
@@ -47,7 +47,7 @@ export class Lane implements CallOwner {
     this.#links = session.queries.links;
     this.#timers = session.queries.timers;
     this.#pipeline = new CommandPipeline(group, session, (call, error) => this.#rejectCall(call, error));
-    this.#unconfirmedOutcomes = new UnconfirmedOutcomes(this.#timers, {
+    this.#unconfirmed = new UnconfirmedOutcomes(this.#timers, {
       submit: (spec, onDone) => this.submitInternal(spec, Number.POSITIVE_INFINITY, onDone),
       confirmationOf: (sequence) =>
         sequence <= this.#confirmedUpTo ? 'yes' : this.#pipeline.window.isEmpty ? 'no' : 'soon',
@@ -120,16 +120,12 @@ export class Lane implements CallOwner {
   }
 
   /** Runs a command on the library's own behalf. The command follows redirects even if `follow` is false. */
-  submitInternal(
-    spec: CommandSpec,
-    timeout_ms: number,
-    onDone: (executed: boolean, error?: ConcordError) => void,
-  ): void {
+  submitInternal(spec: CommandSpec, timeout_ms: number, done: (executed: boolean, error?: ConcordError) => void): void {
     const call = this.#enqueue(spec, timeout_ms, { node: '', isInternal: true });
     call.setCallbacks(
-      () => onDone(true),
+      () => done(true),
       // An internal command runs no application code, so the error is always a `ConcordError`.
-      (error) => onDone(false, error as ConcordError),
+      (error) => done(false, error as ConcordError),
     );
     this.#trySend();
   }
@@ -169,7 +165,7 @@ export class Lane implements CallOwner {
   #failAndReset(failed: readonly Call[], code: ErrorCode, message: string): void {
     const calls = [...failed, ...this.#pipeline.pendingBySequence.values()];
     this.#pipeline.reset();
-    this.#unconfirmedOutcomes.clear();
+    this.#unconfirmed.clear();
     this.#withheldDeliveries.clear();
     this.#confirmedUpTo = 0;
     for (const call of calls) {
@@ -222,7 +218,7 @@ export class Lane implements CallOwner {
     if (outcome.session !== this.#pipeline.sessionId) return;
     const call = this.#pipeline.pendingBySequence.get(outcome.lane) ?? this.#pipeline.window.at(outcome.lane);
     if (call === undefined) {
-      if (outcome.lane < this.#pipeline.window.next) this.#unconfirmedOutcomes.add(outcome.lane);
+      if (outcome.lane < this.#pipeline.window.next) this.#unconfirmed.add(outcome.lane);
       return;
     }
     // Ignore the delivery to an abandoned call, because the `lane.void` command in flight will requeue the message.
@@ -241,9 +237,7 @@ export class Lane implements CallOwner {
     const isReachable = hasCalls
       ? this.#links.firstAvailable() !== undefined
       : sessionId > 0 && route.leader !== undefined;
-    return isReachable
-      ? new Promise((resolve) => this.#unconfirmedOutcomes.flush(hasCalls, resolve))
-      : Promise.resolve();
+    return isReachable ? new Promise((resolve) => this.#unconfirmed.flush(hasCalls, resolve)) : Promise.resolve();
   }
 
   onResponse(call: Call, response: NodeResponse, link: Link): void {
@@ -393,12 +387,9 @@ export class Lane implements CallOwner {
     const hasWaited = stage === 'pending' || call.isInDoubt;
     this.#complete(call);
     if (call.confirmsEagerly) {
-      this.#unconfirmedOutcomes.confirmNow(
-        call.sequence,
-        !hasWaited && call.sequence <= this.#pipeline.window.confirmedUpTo,
-      );
+      this.#unconfirmed.confirmNow(call.sequence, !hasWaited && call.sequence <= this.#pipeline.window.confirmedUpTo);
       this.#pipeline.route.leader?.flush();
-    } else this.#unconfirmedOutcomes.addDelivery(call.sequence);
+    } else this.#unconfirmed.addDelivery(call.sequence);
     call.finish();
   }
 
@@ -477,8 +468,7 @@ export class Lane implements CallOwner {
     if (call.stage === 'pending') this.#pipeline.pendingBySequence.delete(call.sequence);
     else this.#pipeline.window.remove(call);
     // If the call waited or lost a response, the Raft group may keep its outcome until the client confirms receipt.
-    if ((call.stage === 'pending' || call.isInDoubt) && !call.confirmsEagerly)
-      this.#unconfirmedOutcomes.add(call.sequence);
+    if ((call.stage === 'pending' || call.isInDoubt) && !call.confirmsEagerly) this.#unconfirmed.add(call.sequence);
     call.stage = 'done';
     this.#timers.clear(call);
   }

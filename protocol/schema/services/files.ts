@@ -79,7 +79,7 @@ const age_ms = u53;
 const hashState = orNull(HASH_FIELD);
 const node = named('node', text(LIMITS.id_length_max));
 const nodes = list(node, LIMITS.members_max);
-const versionCondition = named('condition', orNull(tuple(oneOf('version'), version)));
+const ifVersion = named('condition', orNull(tuple(oneOf('version'), version)));
 
 const METADATA_PAIR = tuple(text(limits.metadata_length_max.value), text(limits.metadata_length_max.value));
 const METADATA_PAIRS = list(METADATA_PAIR, LIMITS.items_max);
@@ -103,16 +103,7 @@ const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
 export const FILE_DESCRIPTION = tuple(text(limits.content_type_length_max.value), METADATA);
 const description = named('description', FILE_DESCRIPTION);
 
-const PUT_ARGUMENT = tuple(
-  path,
-  hash,
-  size,
-  orNull(hash),
-  hashState,
-  identifier('staged_at', u53),
-  nodes,
-  versionCondition,
-);
+const PUT_ARGUMENT = tuple(path, hash, size, orNull(hash), hashState, identifier('staged_at', u53), nodes, ifVersion);
 const FIND_RESULT = tuple(version, hash, size, hash, hashState, age_ms, nodes, nodes);
 
 const toStagedFile = ([path, root, size, , , , nodes]: FieldValue<typeof PUT_ARGUMENT>): StagedFileRef => ({
@@ -185,7 +176,7 @@ export const FILE_SERVICE = {
     'file.remove': command(113, {
       since: 2,
       needs: ([path]) => [writeAccess('file', path)],
-      argument: tuple(path, versionCondition),
+      argument: tuple(path, ifVersion),
       malformedMessage: 'invalid argument for file.remove: expected [path, condition]',
       result: tuple(version),
       description:
@@ -196,7 +187,7 @@ export const FILE_SERVICE = {
       since: 2,
       needs: ([from, to]) => [writeAccess('file', from), writeAccess('file', to)],
       grows: true,
-      argument: tuple(path, path, versionCondition),
+      argument: tuple(path, path, ifVersion),
       malformedMessage: 'invalid argument for file.move: expected [from, to, condition]',
       result: tuple(version),
       description:

@@ -126,8 +126,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COHERENCE_FILE,
-        before: '        this.#sendRecalls(key, line, session, request, at, effects);\n        break;\n',
-        after: '        this.#sendRecalls(key, line, session, request, at, effects);\n',
+        before: '        this.#recall(key, line, session, request, at, effects);\n        break;\n',
+        after: '        this.#recall(key, line, session, request, at, effects);\n',
       },
     ],
   },

@@ -82,8 +82,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COMMANDS_FILE,
-        before: 'this.#validateReceipts(queue, receipts) ?? this.#validateFollowUps(followUps, at)',
-        after: 'this.#validateFollowUps(followUps, at)',
+        before: 'this.#validateReceipts(queue, receipts) ?? this.#checkFollowUps(followUps, at)',
+        after: 'this.#checkFollowUps(followUps, at)',
       },
     ],
   },
