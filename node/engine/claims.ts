@@ -18,7 +18,7 @@ export interface Claim {
 
 /** A waiting command. A command that needs several permissions is listed once for each. */
 export interface WaitClaim extends Claim {
-  readonly sequence: number;
+  readonly lane: number;
 }
 
 /** Something that a session holds: a lock, semaphore permits, an in-flight message or a cache line. */

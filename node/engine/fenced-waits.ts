@@ -19,7 +19,7 @@ import type { Tables } from './tables/tables.js';
 
 export interface FencedWait extends Fence {
   readonly session: number;
-  readonly sequence: number;
+  readonly lane: number;
 }
 
 type FencedWaitKey = readonly [lock: string, token: number, session: number, lane: number];
@@ -41,23 +41,23 @@ export class FencedWaits {
     for (const [command, fence] of this.#fenceByCommand.scan()) this.#byFence.put([...fence, ...command], true);
   }
 
-  add({ lock, token, session, sequence }: FencedWait): void {
-    this.#byFence.put([lock, token, session, sequence], true);
-    this.#fenceByCommand.put([session, sequence], [lock, token]);
+  add({ lock, token, session, lane }: FencedWait): void {
+    this.#byFence.put([lock, token, session, lane], true);
+    this.#fenceByCommand.put([session, lane], [lock, token]);
   }
 
   /** Returns the waiting commands that carry a lower token of the same lock, in ascending token order. */
   findSuperseded(newer: Fence): FencedWait[] {
     if (this.#byFence.size === 0) return [];
     const rows = this.#byFence.scan([newer.lock, 0, 0, 0], [newer.lock, newer.token, 0, 0]);
-    return [...rows].map(([[lock, token, session, sequence]]) => ({ lock, token, session, sequence }));
+    return [...rows].map(([[lock, token, session, lane]]) => ({ lock, token, session, lane }));
   }
 
   /** A command with a fencing token needs write permission on the token's lock, in addition to its own permissions. */
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
-      for (const [[, sequence], [lock]] of this.#fenceByCommand.scan([session, 0], [session + 1, 0]))
-        yield { session, sequence, requirement: writeAccess('lock', lock) };
+      for (const [[, lane], [lock]] of this.#fenceByCommand.scan([session, 0], [session + 1, 0]))
+        yield { session, lane, requirement: writeAccess('lock', lock) };
   }
 
   remove(session: number, lane: number): void {

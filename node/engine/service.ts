@@ -63,7 +63,7 @@ export type Rejection = Extract<Outcome, { form: 'rejection' }>;
 
 export interface Command {
   readonly session: number;
-  readonly sequence: number;
+  readonly lane: number;
   readonly operation: number;
   readonly name: string;
   /** The user who sent the command; '' or undefined if no login was required. */
@@ -75,7 +75,7 @@ export interface Command {
 /** Identifies a command within its Raft group. `lane` is the command's sequence number. */
 export interface CommandId {
   readonly session: number;
-  readonly sequence: number;
+  readonly lane: number;
 }
 
 /** The side effects and session queries that are available to a service while an entry is applied. */

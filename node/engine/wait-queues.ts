@@ -11,7 +11,7 @@ export interface Waiter {
   /** Index of the command's log entry, which is unique across all wait queues. */
   readonly logIndex: number;
   readonly session: number;
-  readonly sequence: number;
+  readonly lane: number;
   /** When the wait times out, in ms of cluster time. */
   readonly deadline: number;
 }
@@ -62,10 +62,10 @@ export class WaitQueues<W extends Waiter = Waiter> {
     this.#addToIndexes(waiter);
   }
 
-  remove({ name, logIndex, session, sequence, deadline }: W): void {
+  remove({ name, logIndex, session, lane, deadline }: W): void {
     this.#table.delete([name, logIndex]);
     this.#byDeadline.delete([deadline, logIndex]);
-    this.#byCommand.delete([session, sequence]);
+    this.#byCommand.delete([session, lane]);
     addCount(this.#lengthByName, name, -1);
   }
 
@@ -114,9 +114,9 @@ export class WaitQueues<W extends Waiter = Waiter> {
   }
 
   #addToIndexes(waiter: W): void {
-    const { name, logIndex, session, sequence, deadline } = waiter;
+    const { name, logIndex, session, lane, deadline } = waiter;
     this.#byDeadline.put([deadline, logIndex], waiter);
-    this.#byCommand.put([session, sequence], waiter);
+    this.#byCommand.put([session, lane], waiter);
     this.#lengthByName.set(name, this.lengthOf(name) + 1);
   }
 

@@ -21,6 +21,7 @@ import { RULES_V4, StateMachineRules } from '../engine/rules.js';
 import {
   type CacheNotice,
   type CacheNotices,
+  type Command,
   type CommandId,
   type Effects,
   type GroupResourceUsage,
@@ -477,7 +478,7 @@ export class GroupMachine {
     if (isOutcome(fence)) return fence;
     const outcome = this.#execute(envelope, at, fence !== undefined);
     if (fence !== undefined && outcome.form === 'pending')
-      this.#fencedWaits.add({ ...fence, session: envelope.session, sequence: envelope.lane });
+      this.#fencedWaits.add({ ...fence, session: envelope.session, lane: envelope.lane });
     return outcome;
   }
 
@@ -485,7 +486,9 @@ export class GroupMachine {
     const { since = 1, kind = 'command' } = this.#operations.find(envelope.operation) ?? {};
     if (at.version !== undefined && since > at.version) return rejection('UNKNOWN_COMMAND');
     // Fenced reads go through the log like writes: a value read before the token is recorded could still change.
-    const outcome = this.#operations.run(isFenced ? kind : 'command', envelope, at, this.#effects, at.hasTimestamp);
+    // The dispatcher passes the envelope to command handlers without a type check.
+    const command: Command = envelope;
+    const outcome = this.#operations.run(isFenced ? kind : 'command', command, at, this.#effects, at.hasTimestamp);
     this.afterOperation?.(envelope.operation);
     return outcome;
   }
@@ -510,15 +513,15 @@ export class GroupMachine {
     const superseded = this.#fencedWaits.findSuperseded(fence);
     if (superseded.length > 0) this.#removeWaiters(superseded, at);
     for (const wait of superseded)
-      this.#settleWaitingCommand(wait.session, wait.sequence, rejectStaleToken(wait, fence.token));
+      this.#settleWaitingCommand(wait.session, wait.lane, rejectStaleToken(wait, fence.token));
     return fence;
   }
 
   /** Cancels a waiting command. Its outcome is cached until confirmed, because the cancellation can be retried too. */
-  #cancelWait(session: number, sequence: number, at: Position): Outcome {
-    this.#removeWaiters([{ session, sequence }], at);
-    this.#fencedWaits.remove(session, sequence);
-    this.#lanes.settle(session, sequence, CANCELLED);
+  #cancelWait(session: number, lane: number, at: Position): Outcome {
+    this.#removeWaiters([{ session, lane }], at);
+    this.#fencedWaits.remove(session, lane);
+    this.#lanes.settle(session, lane, CANCELLED);
     return CANCELLED;
   }
 
@@ -537,12 +540,10 @@ export class GroupMachine {
   }
 
   #endForbiddenWaits(check: RevocationCheck, at: Position): void {
-    const byCommand = new Map(
-      this.#findForbiddenWaits(check).map((wait) => [`${wait.session} ${wait.sequence}`, wait]),
-    );
-    const waits = [...byCommand.values()].sort((a, b) => a.session - b.session || a.sequence - b.sequence);
+    const byCommand = new Map(this.#findForbiddenWaits(check).map((wait) => [`${wait.session} ${wait.lane}`, wait]));
+    const waits = [...byCommand.values()].sort((a, b) => a.session - b.session || a.lane - b.lane);
     if (waits.length > 0) this.#removeWaiters(waits, at);
-    for (const wait of waits) this.#settleWaitingCommand(wait.session, wait.sequence, rejectRevokedWait(wait));
+    for (const wait of waits) this.#settleWaitingCommand(wait.session, wait.lane, rejectRevokedWait(wait));
   }
 
   #sweepEndedSessions(horizon: number, sessions: readonly number[]): void {

@@ -61,11 +61,11 @@ export class SemaphoreChecker {
   #checkWaiters(name: string, { limit, held }: SemaphoreRow, time: number): void {
     const first = this.#waitQueues.first(name);
     for (const wait of this.#waitQueues.waitersFor(name)) {
-      const { session, sequence, permits, deadline } = wait;
+      const { session, lane, permits, deadline } = wait;
       const description = `session ${session} waits for ${permits} permits of ${name}`;
       if (!this.#sessions.isOpen(session)) throw new InvariantViolation(`${description}, but the session has ended`);
-      if (this.#machine.cachedResponse(session, sequence)?.form !== 'pending')
-        throw new InvariantViolation(`${description}, but its command ${sequence} has already completed`);
+      if (this.#machine.cachedResponse(session, lane)?.form !== 'pending')
+        throw new InvariantViolation(`${description}, but its command ${lane} has already completed`);
       if (deadline <= time) throw new InvariantViolation(`${description} ${time - deadline} ms past its deadline`);
       if (wait === first && permits <= limit - held)
         throw new InvariantViolation(`${description} although they are free`);

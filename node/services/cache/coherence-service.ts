@@ -140,7 +140,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
 
   /** Serves a request immediately, or queues it behind earlier requests and the recall of conflicting copies. */
   #handleRequest(request: LineRequest, command: Command, at: Position, effects: Effects): Outcome {
-    const { name, session, sequence, operation } = command;
+    const { name, session, lane, operation } = command;
     // An expired value must be deleted before a new request is served.
     if (at.lastJumpIndex > 0) this.#expireIfDue(name, at, effects);
     const line = this.#lines.get(name);
@@ -159,7 +159,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     this.#directory.enqueue(name, line, {
       logIndex: at.index,
       session,
-      lane: sequence,
+      lane,
       operation,
       body: Buffer.from(command.body),
     });
@@ -362,11 +362,11 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     const keys = new Set([...sessions].flatMap((session) => this.#directory.keysAwaitedBy(session)));
     for (const key of keys)
       for (const waiter of this.#lines.get(key)?.waiting ?? []) {
-        const { session, lane: sequence } = waiter;
+        const { session, lane } = waiter;
         const request = sessions.has(session) ? decodeLineRequest(waiter) : undefined;
         if (request === undefined) continue;
         const isWrite = 'write' in request || ('take' in request && takeModeOf(request.take) !== TAKE_MODE.S);
-        yield { session, sequence, requirement: isWrite ? writeAccess('key', key) : readAccess('key', key) };
+        yield { session, lane, requirement: isWrite ? writeAccess('key', key) : readAccess('key', key) };
       }
   }
 
@@ -447,12 +447,12 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
     const changed = new Map<string, LineRow>();
-    for (const { session, sequence } of commands)
+    for (const { session, lane } of commands)
       for (const key of this.#directory.keysAwaitedBy(session)) {
         const line = this.#lines.get(key);
         if (
           line !== undefined &&
-          this.#directory.removeWaiters(key, line, (waiter) => waiter.session === session && waiter.lane === sequence)
+          this.#directory.removeWaiters(key, line, (waiter) => waiter.session === session && waiter.lane === lane)
         )
           changed.set(key, line);
       }

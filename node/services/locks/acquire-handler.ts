@@ -201,7 +201,7 @@ type RequestOptions = Pick<LockRequest, 'kind' | 'hold_ms' | 'delay_ms' | 'note'
 const CONVERSION_OPTIONS: RequestOptions = { kind: 'convert', hold_ms: 0, delay_ms: 0, note: '' };
 
 function createRequest(
-  { session, sequence: lane }: Command,
+  { session, lane }: Command,
   owner: LockOwner,
   wait_ms: number,
   { at }: ApplyContext,

@@ -109,7 +109,7 @@ export class LockEvents {
 
   /** Deletes confirmed events, then returns the rest or waits for one. Replaces the session's previous listener. */
   listen(
-    { session, sequence }: CommandId,
+    { session, lane }: CommandId,
     [confirmed, wait_ms]: ArgumentOf<'lock.news'>,
     { at, effects }: ApplyContext,
   ): Outcome {
@@ -121,7 +121,7 @@ export class LockEvents {
     }
     if (wait_ms === 0 || this.#countsBySession.has(session)) return this.#encodeEvents(session);
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
-    const listener = { lane: sequence, deadline: at.time + wait_ms };
+    const listener = { lane, deadline: at.time + wait_ms };
     this.#listenersBySession.put(session, listener);
     this.#listenersByDeadline.put([listener.deadline, session], null);
     return PENDING;

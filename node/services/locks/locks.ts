@@ -116,10 +116,10 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   }
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
-    for (const { session, sequence } of commands) {
-      const request = this.#tables.requests.get([session, sequence]);
+    for (const { session, lane } of commands) {
+      const request = this.#tables.requests.get([session, lane]);
       if (request === undefined) {
-        this.#events.cancelListener(session, sequence);
+        this.#events.cancelListener(session, lane);
         continue;
       }
       this.counts.recordAcquire(request, 'refused');
@@ -132,8 +132,8 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   /** Yields the permissions that waiting lock requests need. Waiting `lock.news` commands need none. */
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
-      for (const { lane: sequence, items } of this.#tables.requestsOf(session))
-        for (const { lock } of items) yield { session, sequence, requirement: writeAccess('lock', lock.name) };
+      for (const { lane, items } of this.#tables.requestsOf(session))
+        for (const { lock } of items) yield { session, lane, requirement: writeAccess('lock', lock.name) };
   }
 
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {

@@ -14,10 +14,10 @@ export function* queueWaitClaims(
   lifecycle: MessageLifecycle,
 ): Iterable<WaitClaim> {
   for (const session of sessions) {
-    for (const { name, sequence } of waiters.ofSession(session))
-      yield { session, sequence, requirement: writeAccess('queue', name) };
-    for (const { name, sequence } of lifecycle.events.listenersOf(session))
-      yield { session, sequence, requirement: readAccess('queue', name) };
+    for (const { name, lane } of waiters.ofSession(session))
+      yield { session, lane, requirement: writeAccess('queue', name) };
+    for (const { name, lane } of lifecycle.events.listenersOf(session))
+      yield { session, lane, requirement: readAccess('queue', name) };
   }
 }
 

@@ -28,11 +28,11 @@ const LISTENER_FIELDS = either(tuple(u53, u53, u53, u53, u32), tuple(u53, u53, u
 const LISTENER_ROW: WaiterCodec<JobEventListener> = {
   since: 4,
   // Only `queue.events` writes the longer format (rows version 5), and that command is rejected before `RULES_V4`.
-  pack: ({ session, sequence, deadline, after, limit, allKinds }) =>
-    allKinds ? [session, sequence, deadline, after, limit, true] : [session, sequence, deadline, after, limit],
+  pack: ({ session, lane, deadline, after, limit, allKinds }) =>
+    allKinds ? [session, lane, deadline, after, limit, true] : [session, lane, deadline, after, limit],
   unpack(packed, [name, logIndex]) {
-    const [session, sequence, deadline, after, limit, allKinds = false] = LISTENER_FIELDS.check(packed);
-    return { name, logIndex, session, sequence, deadline, after, limit, allKinds };
+    const [session, lane, deadline, after, limit, allKinds = false] = LISTENER_FIELDS.check(packed);
+    return { name, logIndex, session, lane, deadline, after, limit, allKinds };
   },
 };
 
@@ -82,7 +82,7 @@ export class EventListeners {
         this.#waiters.remove(listener);
         effects.settle(
           listener.session,
-          listener.sequence,
+          listener.lane,
           batch.buildResponse(listener, effects.hasCapacity(listener.session)),
         );
       }
@@ -96,10 +96,10 @@ export class EventListeners {
     while (!batch.isFull) {
       const listener = this.#waiters.shiftExpired(at.time);
       if (listener === undefined) return;
-      const { name, session, sequence, after } = listener;
+      const { name, session, lane, after } = listener;
       const hasCapacity =
         at.rulesVersion < RULES_V4 || after === this.#source.lastEventNumber(name) || effects.hasCapacity(session);
-      effects.settle(session, sequence, batch.buildResponse(listener, hasCapacity));
+      effects.settle(session, lane, batch.buildResponse(listener, hasCapacity));
       this.#updateUnread(name);
     }
   }

@@ -183,9 +183,9 @@ export class JobEvents {
     if (!effects.canWait(command.session)) return TOO_MANY_PENDING;
     if (this.#listeners.size >= this.#limits.waiters_max)
       return rejection('WAIT_LIMIT', 'too many commands are waiting for job events');
-    const { session, sequence } = command;
+    const { session, lane } = command;
     const deadline = at.time + wait_ms;
-    this.#listeners.add({ name: queue, logIndex: at.index, session, sequence, deadline, after, limit, allKinds });
+    this.#listeners.add({ name: queue, logIndex: at.index, session, lane, deadline, after, limit, allKinds });
     return PENDING;
   }
 

@@ -108,10 +108,10 @@ const INITIAL_RECENT_QUEUES_MAX = 1000;
 
 const WAITER_FIELDS = tuple(u53, u53, u53);
 const WAITER_ROW: WaiterCodec<Waiter> = {
-  pack: ({ session, sequence, deadline }) => [session, sequence, deadline],
+  pack: ({ session, lane, deadline }) => [session, lane, deadline],
   unpack(packed, [name, logIndex]) {
-    const [session, sequence, deadline] = WAITER_FIELDS.check(packed);
-    return { name, logIndex, session, sequence, deadline };
+    const [session, lane, deadline] = WAITER_FIELDS.check(packed);
+    return { name, logIndex, session, lane, deadline };
   },
 };
 
@@ -277,10 +277,10 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   }
 
   cancelWaits(commands: readonly CommandId[]): void {
-    for (const { session, sequence } of commands) {
-      this.#waiters.cancel(session, sequence);
-      this.#unconfirmed.delete(session, sequence);
-      this.#lifecycle.events.cancelListener(session, sequence);
+    for (const { session, lane } of commands) {
+      this.#waiters.cancel(session, lane);
+      this.#unconfirmed.delete(session, lane);
+      this.#lifecycle.events.cancelListener(session, lane);
     }
   }
 
@@ -340,8 +340,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       const waiter = this.#waiters.shiftExpired(at.time);
       if (waiter === undefined) break;
       const request = this.#requestOf(waiter);
-      this.#unconfirmed.delete(waiter.session, waiter.sequence);
-      effects.settle(waiter.session, waiter.sequence, emptyResponse(request));
+      this.#unconfirmed.delete(waiter.session, waiter.lane);
+      effects.settle(waiter.session, waiter.lane, emptyResponse(request));
     }
     const { events, rates, groupHolds } = this.#lifecycle;
     for (let ended = 0; ended < TIMERS_PER_ENTRY_MAX; ended++) {
@@ -534,7 +534,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       return outcome;
     }
     if (wait_ms === 0) return emptyResponse(request);
-    const { session, sequence } = command;
+    const { session, lane } = command;
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
     const { waiters_max, full_queues_max } = this.#limits;
     if (waiterCount >= waiters_max || this.#waiters.size >= full_queues_max * waiters_max)
@@ -543,9 +543,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       const rejection = this.#capacity.checkNewQueue();
       if (rejection !== undefined) return rejection;
     }
-    this.#waiters.add({ name: queue, logIndex: at.index, session, sequence, deadline: at.time + wait_ms });
+    this.#waiters.add({ name: queue, logIndex: at.index, session, lane, deadline: at.time + wait_ms });
     if (request.mode !== CONSUME_MODES.dequeue)
-      this.#unconfirmed.put(session, sequence, { queue, request, messages: [], didCommandWait: true });
+      this.#unconfirmed.put(session, lane, { queue, request, messages: [], didCommandWait: true });
     return PENDING;
   }
 
@@ -563,7 +563,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   /** Delivers the chosen message, or as many ready ones as the limits allow. Returns undefined if there are none. */
   #deliverMessages(
     name: string,
-    { session, sequence }: CommandId,
+    { session, lane }: CommandId,
     request: ConsumeRequest,
     choice: DeliveryChoice,
     didCommandWait: boolean,
@@ -591,7 +591,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       deliveries.push([id, body, delivery, failures]);
       messages.push(id, delivery);
     }
-    this.#unconfirmed.put(session, sequence, { queue: name, request, messages, didCommandWait });
+    this.#unconfirmed.put(session, lane, { queue: name, request, messages, didCommandWait });
     return deliveryResponse(request, deliveries);
   }
 
@@ -613,7 +613,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       if (next === undefined) return;
       const [waiter, choice] = next;
       const outcome = this.#deliverMessages(queue, waiter, this.#requestOf(waiter), choice, true, at);
-      if (outcome !== undefined) effects.settle(waiter.session, waiter.sequence, outcome);
+      if (outcome !== undefined) effects.settle(waiter.session, waiter.lane, outcome);
     }
   }
 
@@ -625,8 +625,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       const [waiter] = next;
       this.#waiters.remove(waiter);
       if (effects.hasCapacity(waiter.session)) return next;
-      this.#unconfirmed.delete(waiter.session, waiter.sequence);
-      effects.settle(waiter.session, waiter.sequence, TOO_MANY_UNCONFIRMED);
+      this.#unconfirmed.delete(waiter.session, waiter.lane);
+      effects.settle(waiter.session, waiter.lane, TOO_MANY_UNCONFIRMED);
     }
   }
 
@@ -661,8 +661,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       for (const { name } of [...this.#waiters.ofSession(session)]) this.#serveWaiters(name, at, effects);
   }
 
-  #requestOf({ session, sequence }: CommandId): ConsumeRequest {
-    return this.#unconfirmed.get(session, sequence)?.request ?? SINGLE_MESSAGE_REQUESTS.dequeue;
+  #requestOf({ session, lane }: CommandId): ConsumeRequest {
+    return this.#unconfirmed.get(session, lane)?.request ?? SINGLE_MESSAGE_REQUESTS.dequeue;
   }
 }
 

@@ -58,10 +58,10 @@ const SEMAPHORE_ROW: RowCodec<unknown, SemaphoreRow> = {
 };
 const WAITER_FIELDS = tuple(u53, u53, u53, u53, u53);
 const WAITER_ROW: WaiterCodec<PermitWaiter> = {
-  pack: ({ session, sequence, owner, permits, deadline }) => [session, sequence, owner, permits, deadline],
+  pack: ({ session, lane, owner, permits, deadline }) => [session, lane, owner, permits, deadline],
   unpack(packed, [name, logIndex]) {
-    const [session, sequence, owner, permits, deadline] = WAITER_FIELDS.check(packed);
-    return { name, logIndex, session, sequence, owner, permits, deadline };
+    const [session, lane, owner, permits, deadline] = WAITER_FIELDS.check(packed);
+    return { name, logIndex, session, lane, owner, permits, deadline };
   },
 };
 
@@ -119,8 +119,8 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
 
   cancelWaits(commands: readonly CommandId[], _at: Position, effects: Effects): void {
     const names = new Set<string>();
-    for (const { session, sequence } of commands) {
-      const waiter = this.#waiters.cancel(session, sequence);
+    for (const { session, lane } of commands) {
+      const waiter = this.#waiters.cancel(session, lane);
       if (waiter !== undefined) names.add(waiter.name);
     }
     for (const name of [...names].sort(compareStrings)) this.#serveWaiters(name, effects);
@@ -128,8 +128,8 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
 
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
     for (const session of sessions)
-      for (const { name, sequence } of this.#waiters.ofSession(session))
-        yield { session, sequence, requirement: writeAccess('sem', name) };
+      for (const { name, lane } of this.#waiters.ofSession(session))
+        yield { session, lane, requirement: writeAccess('sem', name) };
   }
 
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
@@ -162,10 +162,10 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
       waiter !== undefined;
       waiter = this.#waiters.shiftExpired(time)
     ) {
-      const { name, permits, session, sequence } = waiter;
+      const { name, permits, session, lane } = waiter;
       const semaphore = this.#semaphores.get(name);
       const message = `${this.#describeShortage(name, permits, semaphore)}; timed out waiting for ${permits}`;
-      effects.settle(session, sequence, rejection('LOCK_TIMEOUT', message, { name, free: freePermits(semaphore) }));
+      effects.settle(session, lane, rejection('LOCK_TIMEOUT', message, { name, free: freePermits(semaphore) }));
       this.#serveWaiters(name, effects);
     }
   }
@@ -199,7 +199,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   }
 
   #acquire(command: Command, argument: ArgumentOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
-    const { session, sequence } = command;
+    const { session, lane } = command;
     const [owner, name, permits, wait_ms] = argument;
     const semaphore = this.#semaphores.get(name);
     if (semaphore === undefined) return noSuchSemaphoreError(name);
@@ -217,7 +217,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
     if (this.#waiters.size >= this.#limits.semaphore_waiters_max)
       return rejection('WAIT_LIMIT', 'too many commands are waiting for semaphore permits');
-    this.#waiters.add({ name, logIndex: at.index, session, sequence, owner, permits, deadline: at.time + wait_ms });
+    this.#waiters.add({ name, logIndex: at.index, session, lane, owner, permits, deadline: at.time + wait_ms });
     return PENDING;
   }
 
@@ -260,7 +260,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     for (const waiter of this.#waiters.waitersFor(name)) {
       if (waiter.permits > freePermits(semaphore)) return;
       this.#waiters.remove(waiter);
-      effects.settle(waiter.session, waiter.sequence, this.#grantToWaiter(waiter, semaphore, effects));
+      effects.settle(waiter.session, waiter.lane, this.#grantToWaiter(waiter, semaphore, effects));
     }
     if (semaphore.limit === 0 && semaphore.held === 0) this.#semaphores.delete(name);
   }
@@ -275,7 +275,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     for (const waiter of this.#waiters.waitersFor(name)) {
       if (waiter.permits <= limit) continue;
       this.#waiters.remove(waiter);
-      effects.settle(waiter.session, waiter.sequence, tooManyPermitsError(name, waiter.permits, limit));
+      effects.settle(waiter.session, waiter.lane, tooManyPermitsError(name, waiter.permits, limit));
     }
   }
 

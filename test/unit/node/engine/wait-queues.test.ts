@@ -13,11 +13,11 @@ describe('wait queues of blocked commands', () => {
         name: 'jobs',
         logIndex,
         session: (logIndex % 3) + 1,
-        sequence: logIndex,
+        lane: logIndex,
         deadline: 100 + logIndex,
       });
     const first = waitQueues.first('jobs');
-    expect(first).to.deep.equal({ name: 'jobs', logIndex: 1, session: 2, sequence: 1, deadline: 101 });
+    expect(first).to.deep.equal({ name: 'jobs', logIndex: 1, session: 2, lane: 1, deadline: 101 });
     if (first !== undefined) waitQueues.remove(first);
     expect(waitQueues.cancel(3, 2)?.logIndex).to.equal(2);
     expect(waitQueues.cancel(3, 2)).to.equal(undefined);
@@ -34,10 +34,10 @@ describe('wait queues of blocked commands', () => {
 
   it('orders waiters per queue, but expires them in deadline order across all queues', () => {
     const waitQueues = openQueueWaiters(new Tables());
-    waitQueues.add({ name: 'b', logIndex: 1, session: 1, sequence: 1, deadline: 30 });
-    waitQueues.add({ name: 'a', logIndex: 2, session: 1, sequence: 2, deadline: 20 });
-    waitQueues.add({ name: 'b', logIndex: 3, session: 2, sequence: 1, deadline: 10 });
-    waitQueues.add({ name: 'b', logIndex: 4, session: 2, sequence: 2, deadline: 40 });
+    waitQueues.add({ name: 'b', logIndex: 1, session: 1, lane: 1, deadline: 30 });
+    waitQueues.add({ name: 'a', logIndex: 2, session: 1, lane: 2, deadline: 20 });
+    waitQueues.add({ name: 'b', logIndex: 3, session: 2, lane: 1, deadline: 10 });
+    waitQueues.add({ name: 'b', logIndex: 4, session: 2, lane: 2, deadline: 40 });
     expect(['a', 'b', 'c'].map((queue) => waitQueues.lengthOf(queue))).to.deep.equal([1, 3, 0]);
     expect(waitQueues.first('c')).to.equal(undefined);
     expect(waitQueues.first('b')?.deadline).to.equal(30);
@@ -55,7 +55,7 @@ describe('wait queues of blocked commands', () => {
         name: logIndex % 2 === 0 ? 'a' : 'b',
         logIndex,
         session: logIndex,
-        sequence: 1,
+        lane: 1,
         deadline: 100 - logIndex,
       });
     const copies = new Tables();
@@ -65,8 +65,6 @@ describe('wait queues of blocked commands', () => {
     expect(copy.lengthOf('a')).to.equal(2);
     expect(copy.deadline()).to.equal(96);
     expect(copy.cancel(3, 1)?.name).to.equal('b');
-    expect([...copy.waitersFor('b')]).to.deep.equal([
-      { name: 'b', logIndex: 1, session: 1, sequence: 1, deadline: 99 },
-    ]);
+    expect([...copy.waitersFor('b')]).to.deep.equal([{ name: 'b', logIndex: 1, session: 1, lane: 1, deadline: 99 }]);
   });
 });

@@ -16,10 +16,10 @@ describe('file version reports of a node', () => {
     const last = 3 * MISSING_VERSIONS_MAX;
     const version = (number: number) => ({ number, size: 1, root: `${number}`, nodes: 'n1 n2' });
     const names = {
-      lastChange: last,
+      lastChangeNumber: last,
       findVersion: version,
       versionsAfter: () => [],
-      reportOf: () => ({ upTo: last, missing: new Set() }),
+      reportOf: () => ({ upToVersion: last, missing: new Set() }),
     };
     const reports: [number, readonly number[]][] = [];
     const host = {

@@ -151,7 +151,7 @@ describe('Raft group state machine', () => {
       declaration,
       handlers: {
         'queue.dequeue': (_, command, _at, effects) => {
-          effects.settle(command.session, command.sequence + 1, PENDING);
+          effects.settle(command.session, command.lane + 1, PENDING);
           return PENDING;
         },
       },

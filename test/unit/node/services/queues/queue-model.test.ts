@@ -60,7 +60,7 @@ describe('queues of a shard under random operations', () => {
 
   interface Waiter {
     readonly session: number;
-    readonly sequence: number;
+    readonly lane: number;
     readonly deadline: number;
   }
 
@@ -89,23 +89,23 @@ describe('queues of a shard under random operations', () => {
       const id = this.nextId++;
       for (let first = this.waiters.shift(); first !== undefined; first = this.waiters.shift()) {
         if (hasRoom(first.session)) {
-          settle(first.sequence, [id, body]);
+          settle(first.lane, [id, body]);
           return id;
         }
-        settle(first.sequence, 'WAIT_LIMIT');
+        settle(first.lane, 'WAIT_LIMIT');
       }
       this.messages.push({ id, body });
       return id;
     }
 
-    dequeue(others: ShardModel, of: number, sequence: number, wait_ms: number, time: number): unknown {
+    dequeue(others: ShardModel, of: number, lane: number, wait_ms: number, time: number): unknown {
       const first = this.messages.shift();
       if (first !== undefined) return [first.id, first.body];
       if (wait_ms === 0) return null;
       if (this.waiters.length >= limits.waiters_max) return 'WAIT_LIMIT';
       if (others.sumOverQueues(({ waiters }) => waiters.length) >= 2 * limits.waiters_max) return 'WAIT_LIMIT';
       if (this.isUnused && others.isAtQueueLimit) return 'QUEUE_LIMIT';
-      this.waiters.push({ session: of, sequence, deadline: time + wait_ms });
+      this.waiters.push({ session: of, lane, deadline: time + wait_ms });
       return 'PENDING';
     }
 
@@ -147,7 +147,7 @@ describe('queues of a shard under random operations', () => {
     /** Removes the matching waiters from all queues, and returns them sorted by deadline, then by arrival. */
     removeWaiters(shouldRemove: (waiter: Waiter) => boolean): Waiter[] {
       const removed = this.queues.flatMap((model) => model.removeWaiters(shouldRemove));
-      return removed.sort((a, b) => a.deadline - b.deadline || a.sequence - b.sequence);
+      return removed.sort((a, b) => a.deadline - b.deadline || a.lane - b.lane);
     }
   }
 
@@ -168,7 +168,7 @@ describe('queues of a shard under random operations', () => {
       const { number: operation } = OPERATIONS[name];
       const command: Command = {
         session,
-        sequence: at.index,
+        lane: at.index,
         operation,
         name: queue,
         body: encodeArgument(name, argument),
@@ -241,17 +241,17 @@ describe('queues of a shard under random operations', () => {
             case 'abandon': {
               const waiter = models.queues.flatMap(({ waiters }) => waiters)[step.which];
               if (waiter === undefined) {
-                shard.service.cancelWaits([{ session: 1, sequence: 100_000 + index }]);
+                shard.service.cancelWaits([{ session: 1, lane: 100_000 + index }]);
               } else {
-                models.removeWaiters(({ sequence }) => sequence === waiter.sequence);
+                models.removeWaiters(({ lane }) => lane === waiter.lane);
                 for (const _ of [1, 2]) shard.service.cancelWaits([waiter]);
               }
               break;
             }
             case 'pass':
               time += step.ms;
-              for (const { sequence } of models.removeWaiters(({ deadline }) => deadline <= time))
-                expected.push([sequence, null]);
+              for (const { lane } of models.removeWaiters(({ deadline }) => deadline <= time))
+                expected.push([lane, null]);
               shard.service.advance({ ...at, time }, effects);
               break;
             case 'end':
