@@ -140,7 +140,7 @@ describe('MessagePack encode and decode', () => {
     expect(encodeErrorOf({ list: [new Set([1])] })).to.match(/a Set at list\.0/);
     expect(encodeErrorOf(new Date(0))).to.match(/a Date/);
     expect(encodeErrorOf(new ArrayBuffer(3))).to.match(/an? ArrayBuffer/);
-    expect(encodeErrorOf(new CustomClass())).to.match(/a Thing/);
+    expect(encodeErrorOf(new CustomClass())).to.match(/a CustomClass/);
     expect(encodeErrorOf(new Error('no'))).to.match(/a Error/);
     expect(encodeErrorOf(10n)).to.match(/bigint/);
     expect(encodeErrorOf([() => 1])).to.match(/a function at 0/);
