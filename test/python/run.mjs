@@ -57,7 +57,7 @@ async function runAuthenticated() {
   );
   const certified = await CertifiedCluster.make();
   try {
-    const CONCORD_SECRET = await certified.user('python', 'write all');
+    const CONCORD_SECRET = await certified.createUser('python', 'write all');
     return runWith({ CONCORD_SECRET }, certified.cluster.addresses);
   } finally {
     await certified[Symbol.asyncDispose]();
