@@ -10,11 +10,6 @@ const BOUNDARY_TEST: DirectedTest = {
   file: DIFFERENTIAL_TEST_FILE,
   title: 'loads after any command that has a numeric argument at a boundary value',
 };
-const BULK_TEST: DirectedTest = {
-  file: DIFFERENTIAL_TEST_FILE,
-  title:
-    'matches a replica that only replays the log, and keeps responses within limits, if the state exceeds one response',
-};
 const regressionTest = (title: string): DirectedTest => ({
   file: 'test/unit/node/state-machine/replica-equality.test.ts',
   title,
@@ -56,7 +51,11 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     description:
       'A queue.listen returns as many events as requested, with no limit, and encoding them throws on every replica.',
     source: BUG_SOURCE,
-    test: BULK_TEST,
+    test: {
+      file: 'test/unit/node/services/queues/job-event-limits.test.ts',
+      title:
+        'returns more than 1,000 events per response only before the v4 rules, and only if the response can be encoded',
+    },
     edits: [
       {
         file: 'node/services/queues/events.ts',
