@@ -61,9 +61,10 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'backup-not-sealed',
     description:
       "A backup replica still accepts writes from an owner after reporting that owner's final writes, so the new writes are acknowledged and lost.",
-    test: directedTest(
-      "acknowledges no further write after the owner's session has expired and the backup replica has reported its copies",
-    ),
+    test: {
+      file: 'test/unit/node/cache/backup-records.test.ts',
+      title: 'rejects further writes of an owner whose records were sealed for recovery, but not of other owners',
+    },
     source: "Concord's cache model",
     edits: [{ file: BACKUP_RECORDS_FILE, before: 'this.#sealedOwners.has(owner) || ', after: '' }],
   },
