@@ -138,7 +138,7 @@ export class Lanes {
    */
   admit(lane: LaneState, sequence: number, confirmed: number, freesSpace: boolean): Outcome | undefined {
     const { responses } = lane;
-    this.#dropConfirmed(lane, confirmed);
+    this.dropConfirmed(lane, confirmed);
     if (sequence <= responses.last) return this.#readResponse(lane, sequence);
     if (sequence > responses.last + 1) return rejection('LANE_GAP', undefined, { expected: responses.last + 1 });
     if (responses.size >= LIMITS.window_max) return WINDOW_FULL;
@@ -260,7 +260,8 @@ export class Lanes {
     this.#excessMessageBytes += sign * (bytes - REJECTION_CHARGE_BYTES);
   }
 
-  #dropConfirmed(lane: LaneState, confirmed: number): void {
+  /** Drops the cached responses up to the sequence number `confirmed`. */
+  dropConfirmed(lane: LaneState, confirmed: number): void {
     if (confirmed <= lane.responses.confirmed || lane.responses.size === 0) return;
     this.#touch(lane);
     const before = laneBytes(lane);

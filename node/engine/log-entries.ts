@@ -1,6 +1,6 @@
 /** Encodes and decodes the log entries that a state machine applies: one kind byte, followed by a payload. */
 import { decode, encode } from '../../protocol/encoding/codec.js';
-import { flag, list, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
+import { bytes as bytesField, flag, list, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Permission } from '../../protocol/schema/primitives/permissions.js';
 import { PERMISSION_LIST, packPermissions, unpackPermissions } from '../../protocol/schema/services/users.js';
@@ -35,6 +35,8 @@ export const ENTRY_KINDS = {
   revoke: 26,
   /** A timestamp entry that precedes a `revoke` entry. Timed work is deferred until the revocation. Version 4. */
   deferredDate: 27,
+  /** A `command` that follows unsequenced commands of its session: [envelope...], with the command last. Version 4. */
+  combinedCommand: 28,
   /** Bootstraps the cluster: [full name, shard count, replication factor, initial members]. Only in group `c`. */
   found: 32,
   /** Changes the target replicas of shards: [`ShardMove`...]. Only in group `c`. */
@@ -82,7 +84,7 @@ export interface Revocation {
 
 /** A decoded log entry. The body of an envelope shares memory with the entry's bytes. */
 export type DecodedEntry =
-  | { readonly kind: 'command'; readonly envelope: Envelope }
+  | { readonly kind: 'command'; readonly envelope: Envelope; readonly preceding?: readonly Envelope[] }
   | { readonly kind: 'firstCommand'; readonly openAtIndex: number; readonly envelope: Envelope }
   | { readonly kind: 'sweep'; readonly horizon: number; readonly sessions: readonly number[] }
   | { readonly kind: 'expire'; readonly sessions: readonly number[] }
@@ -112,6 +114,7 @@ export type DecodedEntry =
 export type InternalEntry = Exclude<DecodedEntry, { envelope: Envelope }>;
 
 const INDEX_BYTES = 6;
+const COMBINED_PAYLOAD = list(bytesField(LIMITS.envelope_bytes_max), LIMITS.window_max);
 const SWEEP_PAYLOAD = tuple(u53, list(u53, ENTRY_SESSIONS_MAX));
 const EXPIRE_PAYLOAD = list(u53, ENTRY_SESSIONS_MAX);
 const REVOKE_PAYLOAD = list(tuple(PERMISSION_LIST, list(u53, ENTRY_SESSIONS_MAX)), REVOCATIONS_MAX);
@@ -149,6 +152,11 @@ export function encodeFirstCommandEntry(openAtIndex: number, envelope: Buffer): 
   const bytes = withHeader(ENTRY_KINDS.firstCommand, 1 + INDEX_BYTES, envelope);
   bytes.writeUIntBE(openAtIndex, 1, INDEX_BYTES);
   return bytes;
+}
+
+/** `envelopes` belong to one session that has a lane here, and all but the last must be unsequenced commands. */
+export function encodeCombinedCommandEntry(envelopes: readonly Buffer[]): Buffer {
+  return withHeader(ENTRY_KINDS.combinedCommand, 1, encode(envelopes));
 }
 
 /** Removes up to `ENTRY_SESSIONS_MAX` sessions from a shard. They all had ended by index `horizon` of group `c`. */
@@ -247,6 +255,11 @@ export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
           openAtIndex: bytes.readUIntBE(1, INDEX_BYTES),
           envelope: decodeEnvelope(bytes, 1 + INDEX_BYTES),
         };
+      case ENTRY_KINDS.combinedCommand: {
+        const preceding = COMBINED_PAYLOAD.check(decode(bytes.subarray(1))).map((item) => decodeEnvelope(item));
+        const envelope = preceding.pop();
+        return envelope && { kind: 'command', envelope, preceding };
+      }
       case ENTRY_KINDS.sweep: {
         const [horizon, sessions] = SWEEP_PAYLOAD.check(decode(bytes.subarray(1)));
         return { kind: 'sweep', horizon, sessions };

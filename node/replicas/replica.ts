@@ -57,6 +57,8 @@ export interface CommandWaiter {
   readonly arrivedAt: number;
   /** Fails the command. If the error is definite, it was not proposed. Otherwise its outcome is unknown. */
   reject(error: ConcordError): void;
+  /** Called when the command's log entry has been applied, before the response is sent. */
+  readonly onApplied?: (position: LogPosition) => void;
 }
 
 interface QueuedProposal {
@@ -481,6 +483,7 @@ export class Replica {
       }
     const waiter = applied.outcome && this.#waiters.take(position.index);
     if (applied.outcome !== undefined && waiter !== undefined) {
+      waiter.onApplied?.(position);
       waiter.client.respond(this.#createReply(waiter.correlation, position.index, position.term, applied.outcome));
       this.#batcher.onResponse(now);
       this.counts.commands.increment(waiter.operation, OUTCOME_COUNTERS[applied.outcome.form]);

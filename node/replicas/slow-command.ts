@@ -21,7 +21,7 @@ export interface SlowCommandRecord {
 const REPORTED_WAITS_MAX = 3;
 
 /** Housekeeping commands of clients and caches, for which no application waits. */
-const HOUSEKEEPING_PATTERN = /^(?:session|lane)\.|^lock\.news$|^line\.(?:watch|give|recover|save)$/;
+const HOUSEKEEPING_PATTERN = /^(?:session|lane)\.|^lock\.news$|^queue\.start$|^line\.(?:watch|give|recover|save)$/;
 const FOREGROUND_OPERATIONS: ReadonlySet<number> = new Set(
   Object.entries(OPERATIONS).flatMap(([name, { number }]) => (HOUSEKEEPING_PATTERN.test(name) ? [] : [number])),
 );

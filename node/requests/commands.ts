@@ -4,15 +4,18 @@ import { ConcordError } from '../../protocol/errors.js';
 import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
-import { readArgument } from '../engine/fast-codec.js';
-import { ENTRY_KINDS, encodeFirstCommandEntry } from '../engine/log-entries.js';
+import { NULL_VALUE, readArgument } from '../engine/fast-codec.js';
+import { ENTRY_KINDS, encodeCombinedCommandEntry, encodeFirstCommandEntry } from '../engine/log-entries.js';
+import type { LogPosition } from '../engine/service.js';
+import { isUnsequenced, UNSEQUENCED_SINCE } from '../engine/unsequenced.js';
 import { validateArgument } from '../engine/validate.js';
 import type { Groups } from '../groups/groups.js';
 import { type Requester, sendFailure } from '../network/client.js';
-import { type Replica, toProposal } from '../replicas/replica.js';
+import { type CommandWaiter, type Replica, toProposal } from '../replicas/replica.js';
 import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/sessions.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import { findCronProblem } from './cron-check.js';
+import { HeldCommands } from './held-commands.js';
 import { canReleaseHold, isReleasingOwnHold } from './hold-release.js';
 import { withLeaderHint } from './redirects.js';
 import { encodeLaneVoid, encodeUnfencedLaneVoid, replaceVoidError } from './rejection.js';
@@ -57,6 +60,7 @@ interface PendingCommand {
   /** The operation of the rejected command that this `lane.void` replaces, or 0. */
   readonly replacedOperation: number;
   readonly needsSpace: boolean;
+  readonly isUnsequenced: boolean;
   /** The session that this command closes, or 0. */
   readonly closedSession: number;
   /**
@@ -91,6 +95,7 @@ export class CommandHandler {
   /** `lane.confirm` commands that wait to share a log write with the next command. */
   #delayedConfirms: PendingCommand[] = [];
   #confirmsDueAt = Number.POSITIVE_INFINITY;
+  readonly #held = new HeldCommands<PendingCommand>();
   parkedBytes = 0;
   /** The highest log index of group `c` for which this node has requested a read index. */
   #highestRequestedIndex = 0;
@@ -199,6 +204,7 @@ export class CommandHandler {
       operation,
       replacedOperation,
       needsSpace,
+      isUnsequenced: isUnsequenced(envelope),
       closedSession,
       requiredSession,
       bytes,
@@ -206,7 +212,8 @@ export class CommandHandler {
       arrivedAt,
       deadline,
     };
-    if (operation === LANE_CONFIRM && this.#delayedConfirms.length < DELAYED_CONFIRMS_MAX) {
+    if (command.isUnsequenced && canCombine(command) && this.#held.tryHold(command)) return;
+    if (operation === LANE_CONFIRM && !command.isUnsequenced && this.#delayedConfirms.length < DELAYED_CONFIRMS_MAX) {
       this.#delayConfirm(command);
       return;
     }
@@ -270,10 +277,23 @@ export class CommandHandler {
     const confirms = this.#delayedConfirms;
     this.#delayedConfirms = [];
     this.#confirmsDueAt = Number.POSITIVE_INFINITY;
-    for (const command of confirms) {
-      const requiredIndex = this.#tryPropose(command);
-      if (requiredIndex > 0) this.#park(command, requiredIndex);
-    }
+    for (const command of confirms) this.#proposeOrPark(command);
+  }
+
+  #proposeOrPark(command: PendingCommand): void {
+    const requiredIndex = this.#tryPropose(command);
+    if (requiredIndex > 0) this.#park(command, requiredIndex);
+  }
+
+  /** Proposes the confirmations of a closed connection at once, because its process may have crashed in a handler. */
+  onDisconnected(client: Requester): void {
+    for (const command of this.#held.firstCommandsFrom(client)) this.#proposeHeld(command);
+  }
+
+  /** Proposes the held commands of a session as one log entry, or rejects each of them. */
+  #proposeHeld(first: PendingCommand): void {
+    for (let last = this.#held.takeLast(first); last !== undefined; last = this.#held.takeLast(first))
+      this.#proposeOrPark(last);
   }
 
   /** Retries the parked commands. Called when group `c` advances, a deadline passes or a leadership ends. */
@@ -281,6 +301,7 @@ export class CommandHandler {
     const { readableIndex } = this.#coordination;
     const now = this.#host.now();
     if (now >= this.#confirmsDueAt) this.#flushConfirms();
+    for (const command of this.#held.firstCommandsDue(now)) this.#proposeHeld(command);
     const isDue = ({ command: { deadline, replica }, requiredIndex }: ParkedCommand) =>
       requiredIndex <= readableIndex || deadline <= now || !replica.raft.isLeader;
     if (!this.#parked.some(isDue)) return;
@@ -297,7 +318,8 @@ export class CommandHandler {
 
   /** Returns the monotonic time in ms at which `retry` next has work. */
   deadline(): number {
-    return this.#parked.reduce((earliest, { command }) => Math.min(earliest, command.deadline), this.#confirmsDueAt);
+    const confirmsDueAt = Math.min(this.#confirmsDueAt, this.#held.deadline());
+    return this.#parked.reduce((earliest, { command }) => Math.min(earliest, command.deadline), confirmsDueAt);
   }
 
   get parkedCount(): number {
@@ -358,7 +380,9 @@ export class CommandHandler {
     if (requiredIndex > knownIndex) return requiredIndex;
     if (client.user !== undefined && session > 0 && this.#groups.sessions.userOf(session) !== client.user)
       return rejectCommand(command, this.#ownershipError(session, client.user));
-    if (hasLane) replica.propose({ kind: ENTRY_KINDS.command, payload: bytes, version }, waiter);
+    const held = hasLane ? this.#held.takeAll(command) : undefined;
+    if (held !== undefined) proposeCombined(held, command, waiter, version);
+    else if (hasLane) replica.propose({ kind: ENTRY_KINDS.command, payload: bytes, version }, waiter);
     else if (this.#groups.sessions.isOpen(session))
       replica.propose(toProposal(encodeFirstCommandEntry(knownIndex, bytes), version), waiter);
     else return rejectCommand(command, new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
@@ -371,7 +395,8 @@ export class CommandHandler {
     return new ConcordError('FORBIDDEN', `session ${session} does not belong to user ${user}`);
   }
 
-  #requiredEntryVersion({ client, operation, session, closedSession }: PendingCommand): number {
+  #requiredEntryVersion({ client, operation, session, closedSession, isUnsequenced }: PendingCommand): number {
+    if (isUnsequenced) return UNSEQUENCED_SINCE;
     if (operation === SESSION_OPEN && client.user !== undefined) return SESSION_USER_SINCE;
     return closedSession > 0 && this.#groups.sessions.shouldDeferClose(closedSession, session)
       ? DEFERRED_CLOSE_SINCE
@@ -390,6 +415,34 @@ export class CommandHandler {
     this.#highestRequestedIndex = requiredIndex;
     this.#coordination.confirmRead(deadline, () => {});
   }
+}
+
+/** True if the leader could propose the unsequenced command now, so that it can also precede a later command. */
+function canCombine({ replica, session }: PendingCommand): boolean {
+  return (
+    replica.raft.isLeader && replica.machine.hasLane(session) && replica.findOutdatedMember(UNSEQUENCED_SINCE) === ''
+  );
+}
+
+/** Proposes unsequenced commands and the next command of their session as one log entry. */
+function proposeCombined(
+  held: readonly PendingCommand[],
+  { replica, bytes }: PendingCommand,
+  waiter: CommandWaiter,
+  version: number,
+): void {
+  const entry = encodeCombinedCommandEntry([...held.map((command) => command.bytes), bytes]);
+  const onApplied = ({ term, index }: LogPosition) => {
+    for (const { client, correlation, operation } of held) {
+      replica.counts.commands.increment(operation, REQUEST_OUTCOMES.done);
+      client.respond({ kind: 'reply', correlation, group: replica.raft.id, term, index, ok: true, result: NULL_VALUE });
+    }
+  };
+  const reject = (error: ConcordError) => {
+    for (const command of held) rejectCommand(command, error);
+    waiter.reject(error);
+  };
+  replica.propose(toProposal(entry, Math.max(version, UNSEQUENCED_SINCE)), { ...waiter, onApplied, reject });
 }
 
 function closedSessionOf({ operation, body }: Envelope): number {

@@ -224,6 +224,7 @@ export class Node {
     this.#subsystems.status.unsubscribe(client.connection);
     this.#subsystems.status.markChanged();
     for (const replica of this.groups.replicas()) replica.detach(client);
+    this.#subsystems.commands.onDisconnected(client);
   }
 
   // --- loop iteration

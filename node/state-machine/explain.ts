@@ -25,7 +25,10 @@ export function explainEntry(bytes: Buffer): EntryDescription {
     bytes: bytes.length,
   });
   switch (entry?.kind) {
-    case 'command':
+    case 'command': {
+      const confirms = entry.preceding === undefined ? '' : ' (with confirmation)';
+      return explain('command', entry.envelope.session, `${formatCommand(entry.envelope)}${confirms}`);
+    }
     case 'firstCommand':
       return explain('command', entry.envelope.session, formatCommand(entry.envelope));
     case 'sweep':

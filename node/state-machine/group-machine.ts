@@ -43,6 +43,7 @@ import type { Table } from '../engine/tables/table.js';
 import { stringKey } from '../engine/tables/table-keys.js';
 import type { Tables } from '../engine/tables/tables.js';
 import { WallClockTimeline } from '../engine/timeline.js';
+import { isUnsequenced } from '../engine/unsequenced.js';
 import type { SessionService } from '../services/sessions/sessions.js';
 import { StateDigest } from './digest.js';
 
@@ -201,6 +202,9 @@ export class GroupMachine {
     let outcome: Outcome | undefined;
     if (entry?.kind === 'command' || entry?.kind === 'firstCommand') {
       ({ session, lane } = entry.envelope);
+      if (entry.kind === 'command' && entry.preceding !== undefined)
+        for (const envelope of entry.preceding)
+          if (isUnsequenced(envelope)) this.#applyCommand(envelope, undefined, at);
       outcome = this.#applyCommand(entry.envelope, entry.kind === 'command' ? undefined : entry.openAtIndex, at);
     } else if (entry === undefined || !this.#applyInternalEntry(entry, at)) {
       this.ignoredEntries++;
@@ -416,8 +420,14 @@ export class GroupMachine {
     if (envelope.group !== this.group)
       return rejection('INVALID', `the command was sent to Raft group ${this.group}, but names another group`);
     if (session === 0) return this.#openSession(envelope, at);
-    if (sequence === 0) return rejection('INVALID', "a command's sequence number must be at least 1");
     let lane = this.#lanes.find(session);
+    if (sequence === 0) {
+      if (lane === undefined || at.rulesVersion < RULES_V4 || !isUnsequenced(envelope))
+        return rejection('INVALID', "a command's sequence number must be at least 1");
+      this.#lanes.dropConfirmed(lane, envelope.confirmed);
+      this.#reservations?.confirmUpTo(session, lane.responses.confirmed, at);
+      return this.#execute(envelope, at, false);
+    }
     if (lane === undefined) {
       const reason = this.#checkNewLane(session, openAtIndex);
       if (reason !== undefined) return reason;

@@ -14,7 +14,7 @@ export interface Envelope {
   readonly group: string;
   /** The session ID, or 0 for `session.open`. */
   readonly session: number;
-  /** The command's sequence number for its session and Raft group: 1, 2, 3, ...; 0 without a session. */
+  /** The command's sequence number for its session and Raft group: 1, 2, 3, ...; 0 if it is unsequenced. */
   readonly lane: number;
   /** The client has received all responses up to this sequence number, so replicas can drop their cached copies. */
   readonly confirmed: number;

@@ -80,10 +80,11 @@ import {
   toQueueView,
 } from './queries.js';
 import { Schedules } from './schedules.js';
-import { checkReceipt, failJob, fireTimer, recoverJob } from './settlement.js';
+import { checkReceipt, completeJobs, failJob, fireTimer, recoverJob } from './settlement.js';
 import {
   CONSUME_MODES,
   type ConsumeRequest,
+  needsAck,
   UnconfirmedDeliveries,
   type UnconfirmedDelivery,
 } from './unconfirmed-deliveries.js';
@@ -151,7 +152,21 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       this.#deliverOrWait(command, SINGLE_MESSAGE_REQUESTS.take, wait_ms, at, effects),
     'queue.dequeue': ([wait_ms], command, at, effects) =>
       this.#deliverOrWait(command, SINGLE_MESSAGE_REQUESTS.dequeue, wait_ms, at, effects),
-    'queue.consume': (argument, command, at, effects) => this.#consume(argument, command, at, effects),
+    'queue.consume': ([messages_max, wait_ms, visibility_ms, auto_ack], command, at, effects) => {
+      if (messages_max === 0) return rejectMalformed('queue.consume');
+      if (visibility_ms > declaredLimits.visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
+      const mode = auto_ack ? CONSUME_MODES.takeAll : CONSUME_MODES.work;
+      return this.#consume({ mode, messages_max, visibility_ms }, wait_ms, command, at, effects);
+    },
+    'queue.work': (argument, command, at, effects) => this.#work(argument, command, at, effects),
+    'queue.start': ([receipts, requested_ms], command, at) => {
+      if (requested_ms > declaredLimits.visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
+      const queue = this.#prepareQueue(command, at);
+      const visibility_ms = requested_ms || this.#lifecycle.settings.get(queue).visibility_ms;
+      const worker = { session: command.session, visibility_ms };
+      for (const [id, delivery] of receipts) confirmDelivery(this.#lifecycle, queue, id, delivery, worker, at);
+      return result(NULL_VALUE);
+    },
     'queue.produce': this.#wrapHandler((argument, context) => this.#commands.produce(argument, context)),
     'queue.ack': this.#wrapHandler((argument, context) => this.#commands.acknowledge(argument, context)),
     'queue.nack': this.#wrapHandler((argument, context) => this.#commands.nack(argument, context)),
@@ -304,7 +319,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     }
     const affectedQueues = new Set<string>();
     for (const { queue, request, messages } of this.#unconfirmed.removeSessions(sessions)) {
-      if (request.mode === CONSUME_MODES.work) continue;
+      if (needsAck(request)) continue;
       affectedQueues.add(queue);
       for (const [id, delivery] of toPairs(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);
     }
@@ -368,7 +383,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       // When a response is rebuilt for a retry, omit the messages that this worker no longer holds and cannot regain.
       if (
         location === undefined ||
-        (request.mode === CONSUME_MODES.work && !isCurrentDelivery(this.#lifecycle, queue, location, delivery))
+        (needsAck(request) && !isCurrentDelivery(this.#lifecycle, queue, location, delivery))
       )
         continue;
       const { bits } = location.page.recordAt(location.slot);
@@ -504,20 +519,34 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     return result(writeInteger(id));
   }
 
-  #consume(
-    [messages_max, wait_ms, requested_ms, auto_ack]: ArgumentOf<'queue.consume'>,
+  /** Acknowledges a worker's finished jobs, and delivers its next ones. */
+  #work(
+    [acks, messages_max, wait_ms, visibility_ms, prefetch]: ArgumentOf<'queue.work'>,
     command: Command,
     at: Position,
     effects: Effects,
   ): Outcome {
-    if (messages_max === 0) return rejectMalformed('queue.consume');
-    const visibility_ms = requested_ms || this.#lifecycle.settings.get(command.name || DEFAULT_QUEUE).visibility_ms;
     if (visibility_ms > declaredLimits.visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
-    const mode = auto_ack ? CONSUME_MODES.takeAll : CONSUME_MODES.work;
+    const queue = this.#prepareQueue(command, at);
+    const stale = completeJobs(this.#lifecycle, queue, acks, at);
+    if (stale !== undefined) return stale;
+    // Consumers that are already waiting come first, if the acks have made messages deliverable.
+    this.#serveWaiters(queue, at, effects);
+    this.#serveUnblockedSessions(at, effects);
+    if (messages_max === 0) return result(ENCODED_NO_MESSAGES);
+    const mode = prefetch ? CONSUME_MODES.prefetch : CONSUME_MODES.work;
+    const outcome = this.#consume({ mode, messages_max, visibility_ms }, wait_ms, command, at, effects);
+    // A rejection would claim that the acks had no effect. The worker gets it from its next command instead.
+    return outcome.form === 'rejection' && acks.length > 0 ? result(ENCODED_NO_MESSAGES) : outcome;
+  }
+
+  /** Applies the limit on messages per command and the queue's default visibility timeout, and runs the request. */
+  #consume(requested: ConsumeRequest, wait_ms: number, command: Command, at: Position, effects: Effects): Outcome {
     const request = {
-      mode,
-      messages_max: Math.min(messages_max, declaredLimits.messages_per_command_max.value),
-      visibility_ms,
+      mode: requested.mode,
+      messages_max: Math.min(requested.messages_max, declaredLimits.messages_per_command_max.value),
+      visibility_ms:
+        requested.visibility_ms || this.#lifecycle.settings.get(command.name || DEFAULT_QUEUE).visibility_ms,
     };
     return this.#deliverOrWait(command, request, wait_ms, at, effects);
   }
@@ -549,10 +578,10 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     return PENDING;
   }
 
-  /** Chooses what a consumer can receive. Only `work` requests are affected by the poison message quarantine. */
-  #chooseDelivery(queue: string, session: number, { mode }: ConsumeRequest, waitersAhead: number): DeliveryChoice {
+  /** Chooses what a consumer can receive. Only workers are affected by the poison message quarantine. */
+  #chooseDelivery(queue: string, session: number, request: ConsumeRequest, waitersAhead: number): DeliveryChoice {
     const { quarantine } = this.#lifecycle;
-    if (quarantine.isEmpty || mode !== CONSUME_MODES.work) return 'next';
+    if (quarantine.isEmpty || !needsAck(request)) return 'next';
     return quarantine.chooseDelivery(queue, session, this.#messages.inFlight.countOf(session), waitersAhead, () => {
       const messageQueue = this.#messages.find(queue);
       const first = messageQueue?.firstReady();
@@ -580,7 +609,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       return result(writeMessage(next.id, next.body));
     }
     if (choice !== 'next') this.#lifecycle.quarantine.startIsolation(name, next.id, session, at.time);
-    const worker = request.mode === CONSUME_MODES.work ? { session, visibility_ms: request.visibility_ms } : undefined;
+    const worker = needsAck(request) ? { session, visibility_ms: request.visibility_ms } : undefined;
     const deliveries: DeliveryTuple[] = [];
     const messages: number[] = [];
     for (let bytes = 0; next !== undefined && deliveries.length < limit; next = queue.firstReady()) {
@@ -597,6 +626,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
 
   #confirmArrival(session: number, { queue, request, messages }: UnconfirmedDelivery, at: Position): void {
     const { mode, visibility_ms } = request;
+    if (mode === CONSUME_MODES.prefetch) return;
     for (const [id, delivery] of toPairs(messages))
       if (mode !== CONSUME_MODES.work) confirmAndDelete(this.#lifecycle, queue, id, at);
       else if (at.hasTimestamp) confirmDelivery(this.#lifecycle, queue, id, delivery, { session, visibility_ms }, at);
@@ -666,8 +696,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   }
 }
 
-function emptyResponse({ mode }: ConsumeRequest): Outcome {
-  return result(mode === CONSUME_MODES.takeAll || mode === CONSUME_MODES.work ? ENCODED_NO_MESSAGES : NULL_VALUE);
+function emptyResponse(request: ConsumeRequest): Outcome {
+  return result(request.mode === CONSUME_MODES.takeAll || needsAck(request) ? ENCODED_NO_MESSAGES : NULL_VALUE);
 }
 
 /** Builds a response whose messages belong to the session only once it confirms the command. */

@@ -2,7 +2,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ACK_STATUS } from '../../../protocol/schema/services/queues.js';
 import { RULES_V4 } from '../../engine/rules.js';
-import type { Instant } from '../../engine/service.js';
+import { type Instant, type Outcome, rejection } from '../../engine/service.js';
 import type { MessageLocation } from '../messages/backlog.js';
 import { counterIndexOf } from '../messages/message-ids.js';
 import type { StateRecord } from '../messages/message-page.js';
@@ -72,6 +72,28 @@ export function completeJob(
     latencies.stopTiming(queue, location.id, lifecycle.messages.time, latencies.processingTimes);
   lifecycle.deleteMessage(queue, location);
   lifecycle.counts.acknowledged++;
+}
+
+/** Completes all the jobs. If one is not in flight with that delivery number, completes none and returns an error. */
+export function completeJobs(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  acks: readonly (readonly [id: number, delivery: number, jobResult: Buffer | null])[],
+  at: Instant,
+): Outcome | undefined {
+  for (const [id, delivery] of acks)
+    if (checkReceipt(lifecycle, queue, id, delivery).code !== ACK_STATUS.done)
+      return rejection('STALE_RECEIPT', `stale receipt: delivery ${delivery} of message ${id} is not in flight`, {
+        queue,
+        id,
+        delivery,
+      });
+  for (const [id, , jobResult] of acks) {
+    // Look the job up again, because each deletion can move other messages, and a job can be listed twice.
+    const location = lifecycle.messages.find(queue)?.find(id);
+    if (location !== undefined) completeJob(lifecycle, queue, location, at, jobResult);
+  }
+  return undefined;
 }
 
 /** Retries the message after `delay_ms` (null: exponential backoff), or moves it to the dead-letter queue. */

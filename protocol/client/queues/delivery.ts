@@ -155,14 +155,24 @@ export class Delivery<Job> implements Message<Job> {
     });
   }
 
+  /** Records that the caller sends the message's ack in a command of its own. */
+  beginAck(): void {
+    this.beforeSettling();
+    this.#markSettleRequested();
+  }
+
+  /** Records that the cluster has accepted the ack that `beginAck` announced. */
+  endAck(): void {
+    this.#markEnded('done');
+  }
+
   /** Adds the message's ack to a batch. Exactly one of `done` and `failed` is called. */
   protected acknowledge(
     acks: AckBatcher,
     done: (result: { readonly late: boolean }) => void,
     failed: (error: unknown) => void,
   ): void {
-    this.beforeSettling();
-    this.#markSettleRequested();
+    this.beginAck();
     acks.add(
       this.#deliveryKey,
       (result) => {

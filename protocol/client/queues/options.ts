@@ -52,6 +52,7 @@ const VISIBILITY_ALIASES = { lockDuration: 'visibility_ms', visibilityTimeout: '
 
 const WORK_KEYS: KeysOf<WorkOptions> = {
   concurrency: true,
+  prefetch: true,
   signal: true,
   signals: true,
   limit_ms: true,

@@ -193,6 +193,12 @@ export interface WorkOptions<Job = unknown> {
   /** The maximum number of handlers that this worker runs concurrently, from 1 to 1,000. Default: 1. */
   readonly concurrency?: number;
   /**
+   * How many jobs the worker fetches ahead of its running handlers, from 0 to 1,000. Prefetching raises the throughput
+   * of short jobs, but other workers cannot take a prefetched job for up to 20 s. It has no effect until all nodes run
+   * 0.3.0. Default: 0.
+   */
+  readonly prefetch?: number;
+  /**
    * Starts a graceful shutdown when aborted: the worker fetches no more messages, lets running handlers finish for up
    * to `drain_ms`, and stops. Default: none.
    */

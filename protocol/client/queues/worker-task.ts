@@ -43,22 +43,26 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   #abortReason: { readonly error: unknown } | undefined;
   readonly #timer = new CallbackTimer(() => void this.#onTimer());
   /** The monotonic time of the job timeout, or Infinity if there is none. */
-  #jobDeadline_ms: number;
+  #jobDeadline_ms = Number.POSITIVE_INFINITY;
   /** The monotonic time until which the message cannot be redelivered to another worker. */
-  #reservedUntil_ms: number;
+  #reservedUntil_ms = Number.NEGATIVE_INFINITY;
   #rejectOnTimeout: ((error: ConcordError) => void) | undefined;
   /** Created lazily, because most handlers report no progress. */
   #progressReporter: ProgressReporter | undefined;
   #lastProgressReport: { readonly sent: Promise<void>; readonly returned: Promise<void> } | undefined;
 
-  /** `limit_ms` is the job timeout (0: none), and `now_ms` is the time at which the message arrived. */
-  constructor(context: QueueContext, acks: AckBatcher, message: DeliveryFields, limit_ms: number, now_ms: number) {
+  /** `limit_ms` is the job timeout (0: none). */
+  constructor(context: QueueContext, acks: AckBatcher, message: DeliveryFields, limit_ms: number) {
     super(context, message);
     this.#context = context;
     this.#acks = acks;
     this.#jobTimeout_ms = limit_ms;
-    this.#jobDeadline_ms = limit_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + limit_ms;
-    this.#reservedUntil_ms = now_ms + visibilityForJobTimeout(limit_ms);
+  }
+
+  /** Starts the job timeout and the visibility timeout, because the handler starts at the monotonic time `now_ms`. */
+  start(now_ms: number): void {
+    if (this.#jobTimeout_ms > 0) this.#jobDeadline_ms = now_ms + this.#jobTimeout_ms;
+    this.#reservedUntil_ms = now_ms + visibilityForJobTimeout(this.#jobTimeout_ms);
   }
 
   get signal(): AbortSignal {
@@ -95,17 +99,17 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   }
 
   /**
-   * Acks the job with its handler's result. If the result cannot be stored, the job must still complete, because its
-   * side effects have happened: the reason is stored instead, or nothing if the cluster rejects that too.
+   * Acks the job with the result that `encode` returns. If the result cannot be stored, the job must still complete,
+   * because its side effects have happened: the reason is stored instead, or nothing if the cluster rejects that too.
    * @throws the reason why the result was not stored; `finalState` shows whether the job has completed
    */
-  async finishWithResult(result: unknown, options: CallOptions): Promise<void> {
+  async finishWithResult(encode: () => Buffer, options: CallOptions): Promise<void> {
     try {
-      await this.ackWithResult(checkJobValueSize('result', encodeValue(result)), options);
+      await this.ackWithResult(encode(), options);
     } catch (error) {
       const [reason] = describeError(error);
-      if (this.#isUndecided) await this.ackWithResult(encodeResultError(reason), options).catch(() => {});
-      if (this.#isUndecided) await this.ack(options).catch(() => {});
+      if (this.isUndecided) await this.ackWithResult(encodeResultError(reason), options).catch(() => {});
+      if (this.isUndecided) await this.ack(options).catch(() => {});
       throw error;
     }
   }
@@ -142,7 +146,8 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     return this.isSettleRequested || this.finalState === 'done' || this.finalState === 'returned';
   }
 
-  get #isUndecided(): boolean {
+  /** True until the job is acked, nacked, rejected or lost. */
+  get isUndecided(): boolean {
     return this.finalState === undefined && !this.isSettleRequested;
   }
 

@@ -1,40 +1,36 @@
 /** A worker fetches a queue's messages and runs a handler for each. No message is lost if worker or handler fails. */
 
+import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { CallbackTimer } from '../../platform/timer-heap.js';
+import { CallbackTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
-import {
-  checkDuration,
-  checkFunction,
-  describeValue,
-  resolveOptions,
-  throwInvalid,
-  timeoutWithWait,
-} from '../session/arguments.js';
-import type { CommandPolicy } from '../session/call.js';
-import { callListener, emitErrorWarning } from '../session/callbacks.js';
-import type { CallResponse } from '../session/types.js';
+import { checkDuration, checkFunction, describeValue, resolveOptions, throwInvalid } from '../session/arguments.js';
+import { callListener } from '../session/callbacks.js';
 import { AckBatcher } from './ack-batcher.js';
-import { checkMessageCount } from './arguments.js';
-import type { DeliveryFields, QueueContext } from './delivery.js';
+import { checkInteger, checkMessageCount } from './arguments.js';
+import type { QueueContext } from './delivery.js';
+import { type FinishedJob, JobFetcher, type JobFetcherHost } from './job-fetcher.js';
+import { PrefetchedJobs } from './prefetched-jobs.js';
 import { RemovalPoller } from './removal-poller.js';
+import { checkJobValueSize } from './results.js';
 import { shutdownSignals } from './shutdown-signals.js';
 import type { Handler, WorkFailure, WorkOptions, WorkProgress } from './types.js';
+import { warnOfFailure } from './work-failures.js';
 import { visibilityForJobTimeout, WorkerTask } from './worker-task.js';
 
 // Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
 
-const LONG_POLL_MS = 30_000;
 const FETCH_BACKOFF_MS = { first: 100, last: 5000 };
 const DEFAULT_DRAIN_MS = 25_000;
 const JOB_TIMEOUT_MS_MIN = 1000;
 /** The longest delay that a timer supports, so that an ack effectively never times out. */
 const ACK_TIMEOUT_MS = 2 ** 31 - 1;
-/** Confirm receipt of messages before a handler gets them, because the handler may then block the event loop. */
-const EAGER_CONFIRM_POLICY: CommandPolicy = { confirmsEagerly: true };
+/** Prefetched jobs run back to back for at most this long. The worker then yields to the event loop and sends acks. */
+const PREFETCH_BURST_MS = 1;
+const PREFETCH_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** Errors that a retry cannot fix. UNKNOWN_COMMAND is not included, because an upgrade may be in progress. */
 const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
 
@@ -42,25 +38,28 @@ export class QueueWorker<Job> {
   readonly #context: QueueContext;
   readonly #handler: Handler<Job>;
   readonly #concurrency: number;
-  /** The job timeout, or 0 for none. */
-  readonly #jobTimeout_ms: number;
-  readonly #acks: AckBatcher;
+  readonly #prefetch: number;
+  readonly #fetcher: JobFetcher<Job>;
+  readonly #prefetched: PrefetchedJobs<Job>;
   readonly #drain_ms: number;
   readonly #handlesSignals: boolean;
   readonly #onProgress: ((progress: WorkProgress) => void) | undefined;
   readonly #onFailure: (failure: WorkFailure<Job>) => void;
-  /** All messages in flight, including those whose handler has returned but whose ack is pending. */
+  /** The messages in flight except prefetched ones, including those whose ack is pending. */
   readonly #inFlightTasks = new Set<WorkerTask<Job>>();
   readonly #running = new Set<WorkerTask<Job>>();
-  readonly #fetchAbort = new AbortController();
+  /** The tasks whose handlers have started since the last `#advance`. */
+  readonly #newTasks: WorkerTask<Job>[] = [];
   readonly #backoff: Backoff;
   readonly #removalPoller: RemovalPoller<Job>;
-  readonly #backoffTimer = new CallbackTimer(() => this.#fetchOrEnd());
+  readonly #backoffTimer = new CallbackTimer(() => this.#advance());
   readonly #drainTimer = new CallbackTimer(() => this.#onDrainTimeout());
   #fatalFetchError: ConcordError | undefined;
   #resolveRun: (() => void) | undefined;
-  #isFetching = false;
-  #isFetchScheduled = false;
+  #isAdvanceScheduled = false;
+  #burstEndsAt_ms = 0;
+  /** True from when prefetched jobs have expired until a handler ends, so that other workers can take those jobs. */
+  #isPrefetchPaused = false;
   #doneCount = 0;
   #failedCount = 0;
   #cleanups: (() => void)[] = [];
@@ -73,12 +72,30 @@ export class QueueWorker<Job> {
     this.#context = context;
     this.#handler = handler;
     this.#concurrency = checkMessageCount('`concurrency`', options.concurrency);
-    this.#jobTimeout_ms = checkDuration('limit_ms', options.limit_ms, QUEUE_SERVICE.limits.visibility_ms_max.value);
-    if (this.#jobTimeout_ms > 0 && this.#jobTimeout_ms < JOB_TIMEOUT_MS_MIN)
+    this.#prefetch = checkInteger('`prefetch`', options.prefetch ?? 0, 0, PREFETCH_MAX);
+    const jobTimeout_ms = checkDuration('limit_ms', options.limit_ms, QUEUE_SERVICE.limits.visibility_ms_max.value);
+    if (jobTimeout_ms > 0 && jobTimeout_ms < JOB_TIMEOUT_MS_MIN)
       throwInvalid(
         `\`limit_ms\` must be 0 (no limit) or at least ${JOB_TIMEOUT_MS_MIN}, got ${describeValue(options.limit_ms)}`,
       );
-    this.#acks = new AckBatcher(context.inFlight, context.target, false, { timeout_ms: ACK_TIMEOUT_MS });
+    const acks = new AckBatcher(context.inFlight, context.target, false, { timeout_ms: ACK_TIMEOUT_MS });
+    const visibility_ms = visibilityForJobTimeout(jobTimeout_ms);
+    const host: JobFetcherHost<Job> = {
+      freeCapacity: (canPrefetch) => this.#freeCapacity(canPrefetch),
+      createTask: (message) => new WorkerTask<Job>(context, acks, message, jobTimeout_ms),
+      onDelivered: (tasks) => this.#onDelivered(tasks),
+      onPrefetched: (tasks, requestedAt_ms) => this.#onPrefetched(tasks, requestedAt_ms),
+      onAcked: (task) => this.#onSettled(task),
+      ackSeparately: (job) => this.#ackSeparately(job),
+      onFetchError: (error) => this.#onFetchError(error),
+      onResponse: () => this.#scheduleAdvance(),
+    };
+    this.#fetcher = new JobFetcher(context, host, visibility_ms, this.#prefetch > 0);
+    this.#prefetched = new PrefetchedJobs<Job>(
+      context,
+      { onExpired: (tasks) => this.#onPrefetchExpired(tasks), wake: () => this.#advance() },
+      visibility_ms,
+    );
     this.#drain_ms = checkDuration('drain_ms', options.drain_ms ?? DEFAULT_DRAIN_MS);
     if (typeof (options.signals ?? true) !== 'boolean')
       throwInvalid(`\`signals\` must be a boolean, got ${describeValue(options.signals)}`);
@@ -100,7 +117,7 @@ export class QueueWorker<Job> {
     if (this.#handlesSignals) this.#cleanups.push(shutdownSignals.listen(() => this.stop()));
     await new Promise<void>((resolve) => {
       this.#resolveRun = resolve;
-      this.#fetchOrEnd();
+      this.#advance();
     });
     if (this.#fatalFetchError !== undefined) throw this.#fatalFetchError;
     return this.#progress;
@@ -108,24 +125,27 @@ export class QueueWorker<Job> {
 
   /** Stops fetching messages, and ends the worker once all messages in flight are settled. */
   stop(): void {
-    if (this.#fetchAbort.signal.aborted) return;
-    this.#fetchAbort.abort();
+    if (this.#fetcher.isStopped) return;
+    this.#stopFetching();
     this.#context.connection.timers.clear(this.#backoffTimer);
     this.#context.connection.timers.set(this.#drainTimer, this.#drain_ms);
-    this.#fetchOrEnd();
+    this.#advance();
   }
 
   abortHandlers(error: ConcordError): void {
     for (const task of this.#running) task.abort(error);
+    this.#requeueUnstarted(this.#prefetched.clear());
   }
 
   onSessionLost(): void {
     for (const task of this.#inFlightTasks) task.onSessionLost();
+    // Other workers can have these jobs by now.
+    this.#requeueUnstarted(this.#prefetched.clear());
   }
 
   /** Called when the client closes and requeues the running jobs. The worker ends once its finished jobs are acked. */
   close(): void {
-    this.#fetchAbort.abort();
+    this.#stopFetching();
     const running = [...this.#running];
     this.#running.clear();
     for (const task of running) {
@@ -133,76 +153,90 @@ export class QueueWorker<Job> {
       task.abort(new ConcordError('CLOSED'));
     }
     this.#removeListeners();
-    this.#fetchOrEnd();
+    this.#advance();
+  }
+
+  #stopFetching(): void {
+    this.#fetcher.stop();
+    this.#requeueUnstarted(this.#prefetched.clear());
   }
 
   get #progress(): WorkProgress {
     return { running: this.#running.size, done: this.#doneCount, failed: this.#failedCount };
   }
 
-  /** Fetches messages if the worker has free capacity, or ends a stopped worker once it is idle. */
-  #fetchOrEnd(): void {
-    if (this.#fetchAbort.signal.aborted) {
-      if (this.#inFlightTasks.size === 0 && !this.#isFetching) this.#end();
+  /** Sends the acks and the request for more jobs, and starts prefetched jobs. Ends a stopped worker once it is idle. */
+  #advance(): void {
+    if (this.#fetcher.isStopped && this.#inFlightTasks.size === 0 && !this.#fetcher.isFetching) {
+      this.#end();
       return;
     }
-    // New handlers can start while acks are pending, but at most twice `concurrency` messages can be in flight.
-    const capacity = Math.min(this.#concurrency - this.#running.size, 2 * this.#concurrency - this.#inFlightTasks.size);
-    if (this.#isFetching || capacity < 1 || this.#backoffTimer.slot >= 0) return;
-    this.#isFetching = true;
-    void this.#fetchMessages(capacity);
+    // The timers are set only now, because many handlers finish immediately and their messages need no extension.
+    for (const task of this.#newTasks.splice(0)) task.scheduleExtension();
+    this.#removalPoller.ensurePolling();
+    this.#fetcher.send();
+    if (this.#prefetched.size === 0) return;
+    this.#burstEndsAt_ms = this.#context.connection.timers.now() + PREFETCH_BURST_MS;
+    this.#startPrefetched();
   }
 
-  /** Defers `#fetchOrEnd` to the end of the loop iteration, so that one fetch serves all handlers that end in it. */
-  #scheduleFetch(): void {
-    if (this.#isFetchScheduled) return;
-    this.#isFetchScheduled = true;
+  /** Defers `#advance` to the end of the loop iteration, so that one command serves all handlers that end in it. */
+  #scheduleAdvance(): void {
+    if (this.#isAdvanceScheduled) return;
+    this.#isAdvanceScheduled = true;
     this.#context.connection.timers.defer(() => {
-      this.#isFetchScheduled = false;
-      this.#fetchOrEnd();
+      this.#isAdvanceScheduled = false;
+      this.#advance();
     });
   }
 
-  async #fetchMessages(limit: number): Promise<void> {
-    const { connection, target } = this.#context;
-    const { timers, settings } = connection;
-    try {
-      const options = {
-        timeout_ms: timeoutWithWait(undefined, settings.timeout_ms, LONG_POLL_MS),
-        signal: this.#fetchAbort.signal,
-      };
-      const argument: [number, number, number, boolean] = [
-        limit,
-        LONG_POLL_MS,
-        visibilityForJobTimeout(this.#jobTimeout_ms),
-        false,
-      ];
-      const decode = ({ value }: CallResponse) => {
-        const now_ms = timers.now();
-        const toTask = (message: DeliveryFields) =>
-          new WorkerTask<Job>(this.#context, this.#acks, message, this.#jobTimeout_ms, now_ms);
-        return (value as DeliveryFields[]).map(toTask);
-      };
-      const tasks = await connection.runAt(target, 'queue.consume', argument, options, decode, EAGER_CONFIRM_POLICY);
-      this.#backoff.reset();
-      if (this.#fetchAbort.signal.aborted) await Promise.all(tasks.map((task) => this.#requeue(task)));
-      else {
-        for (const task of tasks) void this.#runHandler(task);
-        // Defer the timers, because many handlers finish immediately and their messages then need no extension.
-        timers.defer(() => {
-          for (const task of tasks) task.scheduleExtension();
-          this.#removalPoller.ensurePolling();
-        });
-      }
-    } catch (error) {
-      this.#onFetchError(error);
+  #freeCapacity(canPrefetch: boolean): number {
+    if (this.#backoffTimer.slot !== UNSET_SLOT) return 0;
+    const jobs_max = this.#concurrency + (canPrefetch && !this.#isPrefetchPaused ? this.#prefetch : 0);
+    // New jobs can arrive while acks are pending, but at most twice as many messages as jobs can be in flight.
+    return Math.min(jobs_max - this.#running.size, 2 * jobs_max - this.#inFlightTasks.size) - this.#prefetched.size;
+  }
+
+  #onDelivered(tasks: readonly WorkerTask<Job>[]): void {
+    this.#backoff.reset();
+    if (this.#fetcher.isStopped) this.#requeueUnstarted(tasks);
+    else if (tasks.length > 0) this.#startHandlers(tasks, this.#context.connection.timers.now());
+  }
+
+  #onPrefetched(tasks: readonly WorkerTask<Job>[], requestedAt_ms: number): void {
+    this.#backoff.reset();
+    if (this.#fetcher.isStopped) this.#requeueUnstarted(tasks);
+    else {
+      this.#prefetched.add(tasks, requestedAt_ms);
+      this.#burstEndsAt_ms = this.#context.connection.timers.now() + PREFETCH_BURST_MS;
+      this.#startPrefetched();
     }
-    this.#isFetching = false;
-    this.#scheduleFetch();
+  }
+
+  #startPrefetched(): void {
+    if (this.#prefetched.size === 0) return;
+    const now_ms = this.#context.connection.timers.now();
+    if (now_ms >= this.#burstEndsAt_ms) this.#scheduleAdvance();
+    else this.#startHandlers(this.#prefetched.take(this.#concurrency - this.#running.size, now_ms), now_ms);
+  }
+
+  #onPrefetchExpired(tasks: readonly WorkerTask<Job>[]): void {
+    this.#isPrefetchPaused = true;
+    this.#requeueUnstarted(tasks);
+  }
+
+  /** Returns jobs whose handlers never ran. A stopped worker ends only after the cluster has responded. */
+  #requeueUnstarted(tasks: readonly WorkerTask<Job>[]): void {
+    for (const task of tasks) {
+      this.#inFlightTasks.add(task);
+      void this.#requeue(task).then(() => {
+        this.#inFlightTasks.delete(task);
+        this.#scheduleAdvance();
+      });
+    }
   }
 
   #onFetchError(error: unknown): void {
-    if (this.#fetchAbort.signal.aborted) return;
     if (error instanceof ConcordError && PERMANENT_ERROR_CODES.has(error.code)) {
       this.#fatalFetchError = error;
       this.stop();
@@ -210,6 +244,16 @@ export class QueueWorker<Job> {
     }
     this.#context.connection.timers.set(this.#backoffTimer, this.#backoff.nextDelayMs());
     this.#reportFailure({ error });
+  }
+
+  #startHandlers(tasks: readonly WorkerTask<Job>[], now_ms: number): void {
+    if (tasks.length === 0) return;
+    this.#scheduleAdvance();
+    for (const task of tasks) {
+      task.start(now_ms);
+      this.#newTasks.push(task);
+      void this.#runHandler(task);
+    }
   }
 
   async #runHandler(task: WorkerTask<Job>): Promise<void> {
@@ -223,32 +267,38 @@ export class QueueWorker<Job> {
       if (task.finalState === undefined && task.mayHaveSeenAbort) throw task.signal.reason;
       // The handler may have called `nack()` or `reject()` without awaiting it. An ack now would remove the message.
       if (task.pendingSettlement !== undefined) await task.pendingSettlement;
-      if (result !== undefined && task.finalState === undefined && !task.isSettleRequested)
-        await this.#ackWithResult(task, result);
-      this.#ack(task);
+      const storesResult = result !== undefined && task.isUndecided && (await this.#context.retentionCheck.isEnabled());
+      if (!task.isUndecided) this.#onSettled(task);
+      else if (storesResult) this.#ackWithResult(task, result);
+      else this.#fetcher.acknowledge({ task, result: null });
     } catch (error) {
       if (!this.#running.has(task)) return;
       void this.#fail(task, error).then(() => this.#removeTask(task));
     }
     this.#running.delete(task);
-    this.#scheduleFetch();
+    this.#isPrefetchPaused = false;
+    this.#scheduleAdvance();
+    // A handler that throws synchronously gets here before the other handlers of its batch have started.
+    if (this.#prefetched.size > 0) queueMicrotask(() => this.#startPrefetched());
   }
 
-  /** Acks a message with its handler's result, if the queue retains results. */
-  async #ackWithResult(task: WorkerTask<Job>, result: unknown): Promise<void> {
-    if (!(await this.#context.retentionCheck.isEnabled())) return;
+  #ackWithResult(task: WorkerTask<Job>, value: unknown): void {
+    let result: Buffer;
     try {
-      await task.finishWithResult(result, { timeout_ms: ACK_TIMEOUT_MS });
+      result = checkJobValueSize('result', encodeValue(value));
     } catch (error) {
-      if (task.finalState === 'done') this.#reportFailure({ error, task, completed: true });
-      else if (task.finalState !== 'lost') this.#reportFailure({ error, task });
+      void this.#ackSeparatelyWithResult(task, () => {
+        throw error;
+      });
+      return;
     }
+    this.#fetcher.acknowledge({ task, result });
   }
 
-  /** Acks a message with no timeout, so that the job is not rerun. Uses no promise, because this is a hot path. */
-  #ack(task: WorkerTask<Job>): void {
-    if (task.finalState !== undefined || task.isSettleRequested) {
-      this.#onSettled(task);
+  /** Acks a message with no timeout, so that the job is not rerun. */
+  #ackSeparately({ task, result }: FinishedJob<Job>): void {
+    if (result !== null) {
+      void this.#ackSeparatelyWithResult(task, () => result);
       return;
     }
     const onError = (error: unknown) => {
@@ -260,6 +310,17 @@ export class QueueWorker<Job> {
       this.#removeTask(task);
     };
     task.finish(() => this.#onSettled(task), onError);
+  }
+
+  async #ackSeparatelyWithResult(task: WorkerTask<Job>, encode: () => Buffer): Promise<void> {
+    try {
+      await task.finishWithResult(encode, { timeout_ms: ACK_TIMEOUT_MS });
+    } catch (error) {
+      if (task.finalState === 'done') this.#reportFailure({ error, task, completed: true });
+      else if (task.finalState !== 'lost') this.#reportFailure({ error, task });
+    }
+    if (task.isUndecided) this.#ackSeparately({ task, result: null });
+    else this.#onSettled(task);
   }
 
   /** Records the outcome of a job whose handler has returned, once the cluster has responded. */
@@ -278,14 +339,13 @@ export class QueueWorker<Job> {
     task.stopExtending();
     this.#inFlightTasks.delete(task);
     if (this.#onProgress !== undefined) this.#notify('onProgress', this.#onProgress, this.#progress);
-    this.#scheduleFetch();
+    this.#scheduleAdvance();
   }
 
   /** Nacks a failed job, unless the handler has already settled it, and reports the failure. */
   async #fail(task: WorkerTask<Job>, error: unknown): Promise<void> {
     // A message that was requeued during a graceful shutdown does not count as a failure.
-    if (this.#fetchAbort.signal.aborted && task.isAborted && task.isSettleRequested && task.finalState !== 'lost')
-      return;
+    if (this.#fetcher.isStopped && task.isAborted && task.isSettleRequested && task.finalState !== 'lost') return;
     this.#failedCount++;
     if (task.finalState === undefined && !task.isSettleRequested) await task.nack({ error }).catch(() => undefined);
     const { nackResult } = task;
@@ -330,21 +390,4 @@ function shutdownError(): ConcordError {
   return new ConcordError('CANCELLED', 'the worker shut down before the job finished (see `drain_ms`)', {
     definite: true,
   });
-}
-
-/** The default `onFailure`. Without a warning, a job that always fails would go unnoticed. */
-function warnOfFailure(queue: string, { error, task, outcome, completed }: WorkFailure): void {
-  const subject = task === undefined ? 'fetching messages failed' : `message ${task.id} failed`;
-  if (completed)
-    emitErrorWarning(`queue ${queue}: message ${task?.id} completed, but its result was not stored`, error);
-  else emitErrorWarning(`queue ${queue}: ${subject} ${describeOutcome(task, outcome)}`, error);
-}
-
-function describeOutcome(task: WorkFailure['task'], outcome: WorkFailure['outcome']): string {
-  if (outcome?.state === 'dead') return 'and is now in the dead-letter queue (see dead() and redrive())';
-  if (outcome !== undefined) return `and will be retried in ${Math.ceil(outcome.again_ms / 1000)} s`;
-  if (task instanceof WorkerTask && task.isRemoved) return 'and will not be retried, because it was removed';
-  return task instanceof WorkerTask && task.finalState === 'done'
-    ? 'after it had been acknowledged'
-    : 'and will be retried';
 }

@@ -34,6 +34,8 @@ export interface CommandPolicy {
   readonly mustRun?: boolean | undefined;
   /** If true, the client sends the confirmation of a delivery before the application can process the messages. */
   readonly confirmsEagerly?: boolean | undefined;
+  /** Called each time that the leader reports that the command has run and is waiting. */
+  readonly onPending?: (() => void) | undefined;
   /** If true, the command is valid in any session, and is resent in the next session even if it may have run. */
   readonly spansSessions?: boolean | undefined;
 }
@@ -57,13 +59,14 @@ export interface CommandSpec extends CommandPolicy {
 }
 
 /** Time that the leader has to start a command that the library sends on its own behalf. */
-const INTERNAL_COMMAND_DEADLINE_MS = 5000;
+export const INTERNAL_COMMAND_DEADLINE_MS = 5000;
 const VOID_OPERATION = OPERATIONS['lane.void'].number;
 const VOID_BODY = encode([]);
 const EMPTY_BODY = Buffer.alloc(0);
 const MESSAGE_RESERVING_OPERATIONS: ReadonlySet<number> = new Set([
   OPERATIONS['queue.take'].number,
   OPERATIONS['queue.consume'].number,
+  OPERATIONS['queue.work'].number,
 ]);
 
 /** The state of one command. Only the call's lane modifies its fields. */
@@ -83,6 +86,7 @@ export class Call implements HeapTimer, LinkRequest {
   readonly mustRun: boolean;
   readonly confirmsEagerly: boolean;
   readonly spansSessions: boolean;
+  readonly onPending: (() => void) | undefined;
   /** True if the command's messages stay reserved until confirmed. They are requeued if the call is abandoned. */
   readonly reservesMessages: boolean;
   /** True if a message, lock or permit that arrives after the call was abandoned is released. */
@@ -130,6 +134,7 @@ export class Call implements HeapTimer, LinkRequest {
     this.tracer = spec.tracer;
     this.mustRun = spec.mustRun === true;
     this.confirmsEagerly = spec.confirmsEagerly === true;
+    this.onPending = spec.onPending;
     this.spansSessions = spec.spansSessions === true;
     this.reservesMessages = MESSAGE_RESERVING_OPERATIONS.has(spec.operation);
     this.releasesLateResult = this.reservesMessages || (spec.onLateResult !== undefined && !this.mustRun);

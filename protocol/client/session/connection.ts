@@ -33,6 +33,7 @@ const ACQUIRING_OPERATIONS: ReadonlySet<OperationName> = new Set([
   'queue.take',
   'queue.dequeue',
   'queue.consume',
+  'queue.work',
   'lock.acquire',
   'sem.acquire',
 ]);
@@ -153,6 +154,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         onLateResult: policy?.onLateResult,
         mustRun: policy?.mustRun,
         confirmsEagerly: policy?.confirmsEagerly,
+        onPending: policy?.onPending,
         spansSessions: policy?.spansSessions,
         onReceipt: resolved.onReceipt,
         toResult,

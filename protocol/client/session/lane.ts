@@ -5,6 +5,7 @@
 
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
+import { OPERATIONS } from '../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { hashedPart } from '../../schema/shards.js';
 import type { MessageOf } from '../../wire/messages.js';
@@ -19,10 +20,12 @@ import { CommandPipeline } from './pipeline.js';
 import { decodeReply, errorFromFailure, isPermanentError, isSequenceUnused, retryActionFor } from './retry-policy.js';
 import type { Session } from './session.js';
 import type { CallResponse } from './types.js';
-import { UnconfirmedOutcomes } from './unconfirmed-outcomes.js';
+import { buildConfirmation, UnconfirmedOutcomes } from './unconfirmed-outcomes.js';
+import { UnsequencedCommands, type UnsequencedSpec } from './unsequenced-commands.js';
 
 /** Maximum number of a lane's commands that can be in the cluster's wait queues. */
 const PENDING_COMMANDS_MAX = 16_384;
+const WORK_OPERATION = OPERATIONS['queue.work'].number;
 
 /** A lane lives as long as the client. Its sequence numbers restart with each session. */
 export class Lane implements CallOwner {
@@ -32,6 +35,7 @@ export class Lane implements CallOwner {
   readonly #timers: TimerHeap;
   readonly #pipeline: CommandPipeline;
   readonly #unconfirmed: UnconfirmedOutcomes;
+  readonly #unsequenced: UnsequencedCommands;
   /** The Raft group has received confirmation of the responses to all sequence numbers up to this one. */
   #confirmedUpTo = 0;
   #submitBatch: (() => void) | undefined;
@@ -47,6 +51,7 @@ export class Lane implements CallOwner {
     this.#links = session.queries.links;
     this.#timers = session.queries.timers;
     this.#pipeline = new CommandPipeline(group, session, (call, error) => this.#rejectCall(call, error));
+    this.#unsequenced = new UnsequencedCommands(group, this.#links, this.#timers, this.#pipeline);
     this.#unconfirmed = new UnconfirmedOutcomes(this.#timers, {
       submit: (spec, onDone) => this.submitInternal(spec, Number.POSITIVE_INFINITY, onDone),
       confirmationOf: (sequence) =>
@@ -130,6 +135,21 @@ export class Lane implements CallOwner {
     this.#trySend();
   }
 
+  /** True if a command would be written to the leader's socket now, in a session that is not known to have ended. */
+  get canSendNow(): boolean {
+    return this.#pipeline.sessionId !== 0 && this.#pipeline.canSendNow;
+  }
+
+  /** Writes an idempotent command to the leader's socket now, and resends it until it is committed. */
+  sendUnsequenced(spec: UnsequencedSpec): void {
+    this.#unsequenced.send(spec);
+  }
+
+  /** Writes the commands that were sent so far to the leader's socket, instead of at the end of the loop iteration. */
+  flush(): void {
+    this.#pipeline.route.leader?.flush();
+  }
+
   beginSession(session: number): void {
     this.#pipeline.sessionId = session;
     this.wake();
@@ -166,6 +186,7 @@ export class Lane implements CallOwner {
     const calls = [...failed, ...this.#pipeline.pendingBySequence.values()];
     this.#pipeline.reset();
     this.#unconfirmed.clear();
+    this.#unsequenced.clear();
     this.#withheldDeliveries.clear();
     this.#confirmedUpTo = 0;
     for (const call of calls) {
@@ -211,6 +232,7 @@ export class Lane implements CallOwner {
     if (this.#withheldDeliveries.size > 0 && this.#session.hasValidLease())
       for (const deliver of [...this.#withheldDeliveries.values()]) deliver();
     this.#pipeline.wake();
+    this.#unsequenced.resend();
   }
 
   /** Handles the outcome of a pending command. The outcome can be a duplicate. */
@@ -386,11 +408,20 @@ export class Lane implements CallOwner {
     }
     const hasWaited = stage === 'pending' || call.isInDoubt;
     this.#complete(call);
-    if (call.confirmsEagerly) {
-      this.#unconfirmed.confirmNow(call.sequence, !hasWaited && call.sequence <= this.#pipeline.window.confirmedUpTo);
-      this.#pipeline.route.leader?.flush();
-    } else this.#unconfirmed.addDelivery(call.sequence);
+    if (call.confirmsEagerly) this.#confirmNow(call, hasWaited);
+    else this.#unconfirmed.addDelivery(call.sequence);
     call.finish();
+  }
+
+  #confirmNow({ operation, sequence }: Call, hasWaited: boolean): void {
+    // Any command confirms the responses up to `confirmedUpTo`, except those of commands that had to wait.
+    const sequences = hasWaited || sequence > this.#pipeline.window.confirmedUpTo ? [sequence] : [];
+    // A Raft group that has run `queue.work` also supports unsequenced commands.
+    if (operation === WORK_OPERATION) this.#unsequenced.send(buildConfirmation(sequences));
+    else {
+      this.#unconfirmed.confirmNow(sequences);
+      this.flush();
+    }
   }
 
   #onPending(call: Call, response: MessageOf<'pending'>, link: Link): void {
@@ -403,6 +434,7 @@ export class Lane implements CallOwner {
     }
     if (call.isVoided) this.#pipeline.scheduleResend(call);
     this.#pipeline.route.recordSuccess(link, response.term);
+    call.onPending?.();
   }
 
   #onFailure(call: Call, error: ConcordError, link: Link): void {

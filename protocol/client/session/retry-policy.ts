@@ -37,6 +37,9 @@ const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set(['FORBIDDEN', 'INV
  */
 const RELEASE_OPERATIONS_VERSION = 2;
 
+/** A node requires the `operate` permission for an operation that it does not know, and names it by its number. */
+const UNKNOWN_OPERATION_PATTERN = /^operation \d+$/;
+
 /** True if even a `mustRun` command must fail with `code`, because retrying it would block its lane. */
 export function isPermanentError(code: ErrorCode, operation: number): boolean {
   if (code === 'UNKNOWN_COMMAND') return (findOperation(operation)?.operation.since ?? 1) > RELEASE_OPERATIONS_VERSION;
@@ -53,6 +56,8 @@ export function isSequenceUnused(code: string): boolean {
 
 /** Converts a `failure` message to an error. An unknown code becomes INTERNAL and is included in the error's text. */
 export function errorFromFailure(failure: MessageOf<'failure'>): ConcordError {
+  if (failure.code === 'FORBIDDEN' && UNKNOWN_OPERATION_PATTERN.test(String(Object(failure.details).operation)))
+    return new ConcordError('UNKNOWN_COMMAND', 'the node runs an older release that does not support this request');
   return errorFromWire(failure.code, failure.message, failure.details, failure.definite);
 }
 

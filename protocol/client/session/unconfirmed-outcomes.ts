@@ -46,12 +46,9 @@ export class UnconfirmedOutcomes {
     this.#scheduleConfirm();
   }
 
-  /**
-   * Sends a confirmation immediately. If `isImplicit` is true, any command confirms the response, so `sequence` is
-   * omitted. A failure is ignored, because it means that the session has ended.
-   */
-  confirmNow(sequence: number, isImplicit: boolean): void {
-    this.#submit(isImplicit ? [] : [sequence], () => {});
+  /** Sends a confirmation immediately. A failure is ignored, because it means that the session has ended. */
+  confirmNow(sequences: readonly number[]): void {
+    this.#submit(sequences, () => {});
   }
 
   clear(): void {
@@ -107,10 +104,12 @@ export class UnconfirmedOutcomes {
   }
 
   #submit(sequences: readonly number[], onDone: (executed: boolean) => void): void {
-    const body = encode([sequences]);
-    this.#lane.submit(
-      { operation: OPERATIONS['lane.confirm'].number, name: '', body, fence: '', toResult: () => null },
-      onDone,
-    );
+    this.#lane.submit(buildConfirmation(sequences), onDone);
   }
+}
+
+/** Builds the `lane.confirm` command for the responses to `sequences`. */
+export function buildConfirmation(sequences: readonly number[]): CommandSpec {
+  const body = encode([sequences]);
+  return { operation: OPERATIONS['lane.confirm'].number, name: '', body, fence: '', toResult: () => null };
 }

@@ -46,12 +46,13 @@ export const LANE_SERVICE = {
     }),
     'lane.confirm': command(4, {
       since: 1,
+      unsequenced: true,
       needs: NO_PERMISSION,
       argument: tuple(list(identifier('number', u53), LIMITS.window_max)),
       malformedMessage: 'invalid argument for lane.confirm: expected [[sequence number...]]',
       result: named('nil', any),
       description:
-        'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take` or `queue.consume`. Argument: `[[sequence number of a command...]]`. Result: nil.',
+        'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take`, `queue.consume` or `queue.work`. Argument: `[[sequence number of a command...]]`. Result: nil. Once all members run 0.3.0, it can be sent as an unsequenced command.',
       text: ([numbers]) => `confirm ${numbers.slice(0, SHOWN_SEQUENCE_NUMBERS_MAX).join(' ')}`,
     }),
   },

@@ -4,6 +4,7 @@
  */
 
 import {
+  any,
   between,
   either,
   type Field,
@@ -162,6 +163,9 @@ const messageStateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
 const bulkResult = tuple(u53, u53);
 /** The messages to produce: [[body, delay_ms, priority, deduplication ID, expire_ms]...]. */
 const NEW_MESSAGES = list(tuple(body, delay_ms, priority, name, quantity('expire_ms', u53)), batchLimit.value);
+
+/** Delivered messages: [[id, body, delivery number, failure count]...]. */
+const DELIVERIES = list(tuple(id, body, delivery, u32), batchLimit.value);
 
 /** A queue's summary: [ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]. */
 const QUEUE_SUMMARY_FIELDS = [u32, u32, u32, u32, u53, u32, POSITIONAL_SETTINGS] as const;
@@ -368,11 +372,39 @@ export const QUEUE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       argument: tuple(clamped('most', u32, batchLimit.value, 1), wait_ms, visibility_ms, flag),
-      result: list(tuple(id, body, delivery, u32), batchLimit.value),
+      result: DELIVERIES,
       description:
         "Delivers ready messages to a worker, which must then acknowledge them. Argument: `[most, wait_ms, visibility_ms, auto_ack]`. Result: `[id, body, delivery number, failure count]` for up to `most` messages, as many as fit one response. If no message is ready and `wait_ms` is above 0, the leader responds with `pending` and sends the result later: `[]` if `wait_ms` passes first. The worker must confirm that it has received the result, which starts the visibility timeout `visibility_ms` (0: the queue's setting). A message that is not acknowledged within that timeout counts as failed and becomes ready again. The messages are requeued without a failure if the worker cancels the command, or does not confirm it before the session ends or within `visibility_ms` (at most 30 s). If `auto_ack` is true, the confirmation itself removes the messages, as with `queue.take`.",
       text: ([maxCount, wait_ms, visibility_ms, auto_ack], queue) =>
         `${queuePrefix(queue)}consume${maxCount === 1 ? '' : ` --n ${maxCount}`}${formatMsFlag('wait', wait_ms)}${formatMsFlag('visibility', visibility_ms)}${auto_ack ? ' --auto-ack' : ''}`,
+    }),
+    'queue.work': command(185, {
+      lasting: ['wait', 'hold'],
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      // As with `queue.finish`, a few acks and short results are accepted even if disks are nearly full.
+      grows: (argument) => argument.length > 1024,
+      argument: tuple(list(tuple(id, delivery, jobValue), batchLimit.value), maxCount, wait_ms, visibility_ms, flag),
+      result: DELIVERIES,
+      description:
+        "Acknowledges a worker's finished jobs with their results, and then delivers its next jobs as `queue.consume` does. Argument: `[[[id, delivery number, job result or nil]...], most, wait_ms, visibility_ms, prefetch]`, where `most` can be 0. Result: that of `queue.consume`. If any of the finished jobs is no longer in flight with that delivery number, the command fails with `STALE_RECEIPT` and has no effect: send `queue.ack` or `queue.finish` to get the status of each job. A result or a `pending` response means that all the finished jobs are acknowledged, even if the wait later fails or is cancelled. If `prefetch` is true, confirming the result does not confirm its messages: the worker must send `queue.start` for each message within `visibility_ms` (at most 30 s), or the message is requeued without a failure.",
+      text: ([acks, maxCount, wait_ms, , prefetch], queue) => {
+        const ack = `ack ${formatReceipts(acks)}`;
+        const consume = `${prefetch ? 'prefetch' : 'consume'}${maxCount === 1 ? '' : ` --n ${maxCount}`}${formatMsFlag('wait', wait_ms)}`;
+        return `${queuePrefix(queue)}${acks.length === 0 ? consume : maxCount === 0 ? ack : `${ack}, ${consume}`}`;
+      },
+    }),
+    'queue.start': command(186, {
+      since: 4,
+      unsequenced: true,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      argument: tuple(list(tuple(id, delivery), batchLimit.value), visibility_ms),
+      result: named('nil', any),
+      description:
+        "Confirms that a worker is starting the handlers of messages that `queue.work` has prefetched, which starts their visibility timeout. Argument: `[[[id, delivery number]...], visibility_ms]`, where a `visibility_ms` of 0 selects the queue's setting. Result: nil. Messages that are already confirmed, redelivered or gone are ignored. It can be sent as an unsequenced command.",
+      text: ([receipts], queue) => `${queuePrefix(queue)}start ${formatReceipts(receipts)}`,
     }),
     'queue.ack': command(22, {
       since: 2,
@@ -390,9 +422,8 @@ export const QUEUE_SERVICE = {
       description:
         'Acknowledges delivered messages, and can add follow-up messages in the same atomic step. Argument: `[[receipt...], [follow-up...]]`. A receipt is `[id, delivery number]`, and a follow-up is `[queue, body, delay_ms, priority]`. Result: `[status, current delivery number]` for each receipt. Status 0: acknowledged. Status 1: acknowledged late (the message was requeued but not yet redelivered, or is already gone). Status 2: stale (the message was redelivered, and stays in the queue). Status 3: unknown delivery. If there are follow-ups, the whole command fails with `STALE_RECEIPT` for status 2, and with `NOT_FOUND` for status 3 or a message that is gone. It also fails if the queue of a follow-up is full, or is in another shard (`INVALID`).',
       text: ([receipts, followUps], queue) => {
-        const subject = receipts.length === 1 ? receipts.flat().join('.') : `${receipts.length} messages`;
         const followUpFlags = followUps.map(([to, value]) => ` --produce ${to} ${formatMsgpack(value)}`).join('');
-        return `${queuePrefix(queue)}ack ${subject}${followUpFlags}`;
+        return `${queuePrefix(queue)}ack ${formatReceipts(receipts)}${followUpFlags}`;
       },
     }),
     'queue.nack': command(23, {
@@ -741,6 +772,11 @@ function formatSettings(change: QueueSettingsChange, queue: string): string {
     return value === undefined ? '' : ` ${cliNameOf(name)}=${formatSetting(setting, value)}`;
   });
   return `${queuePrefix(queue)}set${assignments.join('')}`;
+}
+
+function formatReceipts(receipts: readonly (readonly [id: number, delivery: number, ...unknown[]])[]): string {
+  const [[messageId, deliveryNumber] = []] = receipts;
+  return receipts.length === 1 ? `${messageId}.${deliveryNumber}` : `${receipts.length} messages`;
 }
 
 function formatDequeue([wait_ms]: readonly [number], queue: string): string {

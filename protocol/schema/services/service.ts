@@ -44,6 +44,8 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
   needs(body: Buffer, name: string): readonly AccessRequirement[];
   /** What the command leaves active (a wait, a hold), which must end if the user loses permission. Default: none. */
   readonly lasting?: readonly LastingEffect[];
+  /** True if the command is idempotent and can be sent with sequence number 0, outside its session's order. */
+  readonly unsequenced?: true;
   /** True if this argument adds data. Such a command is rejected while too few members have free disk space. */
   readonly grows: (argument: Buffer) => boolean;
   /** The file whose chunks the argument names. The leader checks that they exist, as the state machine cannot. */

@@ -1,0 +1,187 @@
+/**
+ * Sends a worker's commands. One `queue.work` acknowledges the jobs that have finished and requests the next ones.
+ * Unlike an ack, that command can be cancelled or rejected as a whole. Its acks are then sent again separately, which is
+ * safe because an ack is idempotent.
+ */
+
+import { isUnknownCommand } from '../../errors.js';
+import type { ArgumentOf } from '../../schema/operations.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { timeoutWithWait } from '../session/arguments.js';
+import { responseValue } from '../session/results.js';
+import type { CallResponse } from '../session/types.js';
+import type { DeliveryFields, QueueContext } from './delivery.js';
+import { PREFETCH_TIMES_MS } from './prefetched-jobs.js';
+import type { WorkerTask } from './worker-task.js';
+
+const LONG_POLL_MS = 30_000;
+/** If the cluster does not support `queue.work`, try again after this time, because it may have been upgraded. */
+const LEGACY_PERIOD_MS = 10_000;
+const JOBS_PER_COMMAND_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+/** No more results are added to a command once they have this total size, which keeps it below the request limit. */
+const RESULT_BYTES_MAX = 256 << 10;
+
+export interface FinishedJob<Job> {
+  readonly task: WorkerTask<Job>;
+  /** The encoded result, or null if there is none to store. */
+  readonly result: Buffer | null;
+}
+
+export interface JobFetcherHost<Job> {
+  /** Returns how many more jobs the worker can accept now, with or without prefetching. */
+  freeCapacity(canPrefetch: boolean): number;
+  createTask(message: DeliveryFields): WorkerTask<Job>;
+  /** The jobs' arrival is already confirmed, so their handlers must start now. */
+  onDelivered(tasks: readonly WorkerTask<Job>[]): void;
+  /** `requestedAt_ms` is the monotonic time of the request, before which none of the jobs was delivered. */
+  onPrefetched(tasks: readonly WorkerTask<Job>[], requestedAt_ms: number): void;
+  onAcked(task: WorkerTask<Job>): void;
+  /** Acks a job with a command of its own, which is retried until the cluster responds. */
+  ackSeparately(job: FinishedJob<Job>): void;
+  onFetchError(error: unknown): void;
+  /** Called after each response, when `send` may have something to do. */
+  onResponse(): void;
+}
+
+export class JobFetcher<Job> {
+  readonly #context: QueueContext;
+  readonly #host: JobFetcherHost<Job>;
+  readonly #visibility_ms: number;
+  readonly #prefetches: boolean;
+  readonly #abort = new AbortController();
+  #unsentJobs: FinishedJob<Job>[] = [];
+  /** The jobs in the one command that has no response yet, or undefined. Later jobs wait for the next command. */
+  #jobsInFlight: FinishedJob<Job>[] | undefined;
+  /** True while a command requests jobs. It can wait for them after its first response. */
+  #isFetching = false;
+  /** Until this monotonic time, the worker uses the commands of release 0.2.0. */
+  #legacyUntil_ms = 0;
+
+  constructor(context: QueueContext, host: JobFetcherHost<Job>, visibility_ms: number, prefetches: boolean) {
+    this.#context = context;
+    this.#host = host;
+    this.#visibility_ms = visibility_ms;
+    this.#prefetches = prefetches;
+  }
+
+  get isStopped(): boolean {
+    return this.#abort.signal.aborted;
+  }
+
+  get isFetching(): boolean {
+    return this.#isFetching;
+  }
+
+  /** Queues a job's ack for the next `send`. */
+  acknowledge(job: FinishedJob<Job>): void {
+    if (this.isStopped || this.#isLegacy) this.#host.ackSeparately(job);
+    else {
+      job.task.beginAck();
+      this.#unsentJobs.push(job);
+    }
+  }
+
+  /** Sends the queued acks and a request for more jobs, if there is either. */
+  send(): void {
+    if (this.isStopped || this.#jobsInFlight !== undefined) return;
+    const isLegacy = this.#isLegacy;
+    const prefetches = this.#prefetches && !isLegacy;
+    const limit = this.#isFetching ? 0 : Math.min(this.#host.freeCapacity(prefetches), JOBS_PER_COMMAND_MAX);
+    if (limit > 0 || this.#unsentJobs.length > 0) void this.#run(Math.max(limit, 0), isLegacy, prefetches);
+  }
+
+  /** Cancels the request for jobs. Acks are sent separately from now on, including those without a response. */
+  stop(): void {
+    this.#abort.abort();
+    this.#ackSeparately(this.#jobsInFlight ?? []);
+    this.#ackSeparately(this.#unsentJobs);
+  }
+
+  get #isLegacy(): boolean {
+    return this.#legacyUntil_ms > 0 && this.#context.connection.timers.now() < this.#legacyUntil_ms;
+  }
+
+  async #run(limit: number, isLegacy: boolean, prefetches: boolean): Promise<void> {
+    const requestedAt_ms = this.#context.connection.timers.now();
+    const jobs = this.#takeUnsentJobs();
+    this.#jobsInFlight = jobs;
+    this.#isFetching ||= limit > 0;
+    try {
+      const tasks = await this.#submit(jobs, limit, isLegacy, prefetches);
+      this.#onAcked(jobs);
+      if (prefetches) this.#host.onPrefetched(tasks, requestedAt_ms);
+      else this.#host.onDelivered(tasks);
+    } catch (error) {
+      if (isUnknownCommand(error) && !isLegacy) {
+        this.#legacyUntil_ms = this.#context.connection.timers.now() + LEGACY_PERIOD_MS;
+        this.#ackSeparately(this.#unsentJobs);
+      }
+      // The acks can be the cause. If they are not, the next command gets the error again.
+      else if (jobs.length === 0 && !this.isStopped) this.#host.onFetchError(error);
+      this.#ackSeparately(jobs);
+    }
+    if (this.#jobsInFlight === jobs) this.#jobsInFlight = undefined;
+    if (limit > 0) this.#isFetching = false;
+    this.#host.onResponse();
+  }
+
+  #submit(jobs: FinishedJob<Job>[], limit: number, isLegacy: boolean, prefetches: boolean): Promise<WorkerTask<Job>[]> {
+    const { connection, target } = this.#context;
+    const wait_ms = limit === 0 ? 0 : prefetches ? PREFETCH_TIMES_MS.longPoll : LONG_POLL_MS;
+    const timeout_ms = timeoutWithWait(undefined, connection.settings.timeout_ms, wait_ms);
+    const options = { timeout_ms, signal: this.#abort.signal };
+    const decode = (response: CallResponse) =>
+      responseValue<DeliveryFields[]>(response).map((message) => this.#host.createTask(message));
+    // Confirm the arrival of jobs before their handlers run, because a handler can block the event loop or crash.
+    const policy = { confirmsEagerly: true, onPending: () => this.#onPending(jobs) };
+    if (isLegacy)
+      return connection.runAt(
+        target,
+        'queue.consume',
+        [limit, wait_ms, this.#visibility_ms, false],
+        options,
+        decode,
+        policy,
+      );
+    const argument: ArgumentOf<'queue.work'> = [
+      jobs.map(({ task, result }) => [task.id, task.deliveries, result]),
+      limit,
+      wait_ms,
+      prefetches ? PREFETCH_TIMES_MS.reserved : this.#visibility_ms,
+      prefetches,
+    ];
+    const response = connection.runAt(target, 'queue.work', argument, options, decode, policy);
+    connection.lane(target.group).flush();
+    return response;
+  }
+
+  #takeUnsentJobs(): FinishedJob<Job>[] {
+    let [count, bytes] = [0, 0];
+    for (const { result } of this.#unsentJobs) {
+      bytes += result?.length ?? 0;
+      if (++count === JOBS_PER_COMMAND_MAX || bytes >= RESULT_BYTES_MAX) break;
+    }
+    return this.#unsentJobs.splice(0, count);
+  }
+
+  /** A command waits for new jobs only after it has acknowledged the finished ones. */
+  #onPending(jobs: FinishedJob<Job>[]): void {
+    if (this.#jobsInFlight !== jobs) return;
+    this.#jobsInFlight = undefined;
+    this.#onAcked(jobs);
+    this.#host.onResponse();
+  }
+
+  /** Empties `jobs`, so that each job is reported once. */
+  #onAcked(jobs: FinishedJob<Job>[]): void {
+    for (const { task } of jobs.splice(0)) {
+      task.endAck();
+      this.#host.onAcked(task);
+    }
+  }
+
+  /** Empties `jobs`, so that each job is reported once. */
+  #ackSeparately(jobs: FinishedJob<Job>[]): void {
+    for (const job of jobs.splice(0)) this.#host.ackSeparately(job);
+  }
+}
