@@ -407,7 +407,7 @@ export class Lane implements CallOwner {
       return;
     }
     const hasWaited = stage === 'pending' || call.isInDoubt;
-    this.#complete(call);
+    this.#complete(call, call.confirmsEagerly);
     if (call.confirmsEagerly) this.#confirmNow(call, hasWaited);
     else this.#unconfirmed.addDelivery(call.sequence);
     call.finish();
@@ -496,11 +496,12 @@ export class Lane implements CallOwner {
     else this.#pipeline.window.voidCall(call);
   }
 
-  #complete(call: Call): void {
+  /** `confirmsNow` is true if the caller sends the response's confirmation itself. */
+  #complete(call: Call, confirmsNow = false): void {
     if (call.stage === 'pending') this.#pipeline.pendingBySequence.delete(call.sequence);
     else this.#pipeline.window.remove(call);
     // If the call waited or lost a response, the Raft group may keep its outcome until the client confirms receipt.
-    if ((call.stage === 'pending' || call.isInDoubt) && !call.confirmsEagerly) this.#unconfirmed.add(call.sequence);
+    if ((call.stage === 'pending' || call.isInDoubt) && !confirmsNow) this.#unconfirmed.add(call.sequence);
     call.stage = 'done';
     this.#timers.clear(call);
   }
