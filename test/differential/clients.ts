@@ -2,7 +2,11 @@
  * Simulated client sessions for the differential test. They number their commands, check each response, and report
  * successful requests.
  */
-import { encodeCommandEntry, encodeFirstCommandEntry } from '../../node/engine/log-entries.js';
+import {
+  encodeCombinedCommandEntry,
+  encodeCommandEntry,
+  encodeFirstCommandEntry,
+} from '../../node/engine/log-entries.js';
 import { RULES_V4 } from '../../node/engine/rules.js';
 import type { Outcome } from '../../node/engine/service.js';
 import type { ApplyResult } from '../../node/state-machine/group-machine.js';
@@ -42,7 +46,12 @@ export interface ClientSession {
   readonly sent: Map<number, ClientRequest>;
   /** Sequence numbers of blocking commands whose outcome has arrived but is not yet confirmed. */
   readonly unconfirmedSequences: number[];
+  /** The envelopes of unsequenced commands that will share a log entry with the session's next command. */
+  readonly heldEnvelopes: Buffer[];
 }
+
+const HELD_COMMANDS_MAX = 4;
+const HELD_BYTES_MAX = 2048;
 
 export function declarationOf(name: OperationName): DeclaredOperation {
   return findOperation(OPERATIONS[name].number) as DeclaredOperation;
@@ -83,9 +92,10 @@ export class SimulatedClients {
 
   /**
    * Sends a request, by default with the session's next sequence number. If `confirms` is true, the request confirms
-   * all earlier responses. Returns undefined if the request is too large to send.
+   * all earlier responses. A `lane` of `held` sends an unsequenced command, which the leader holds for the session's next
+   * command. Returns undefined if the request is held, or is too large to send.
    */
-  send(request: ClientRequest, confirms = true, lane?: number): Outcome | undefined {
+  send(request: ClientRequest, confirms = true, lane?: number | 'held'): Outcome | undefined {
     const { declared, name, argument, fence = '' } = request;
     const body = encodeArgument(argument);
     if (body === undefined) return undefined;
@@ -98,7 +108,7 @@ export class SimulatedClients {
     const isOpen = declared.name === 'session.open';
     const session = isOpen ? undefined : this.findSession(request.session);
     if (session !== undefined && confirms) session.confirmedSequence = session.lastSequence;
-    const sequence = isOpen ? 0 : (lane ?? (session?.lastSequence ?? 0) + 1);
+    const sequence = isOpen || lane === 'held' ? 0 : (lane ?? (session?.lastSequence ?? 0) + 1);
     const { group } = this.#pair;
     const id = isOpen ? 0 : request.session;
     const confirmed = session?.confirmedSequence ?? 0;
@@ -115,8 +125,17 @@ export class SimulatedClients {
       body,
     });
     const isFirst = group !== COORDINATION_GROUP && session?.lastSequence === 0;
-    const entry = isFirst ? encodeFirstCommandEntry(this.sessionIdBound, envelope) : encodeCommandEntry(envelope);
-    const applied = this.#pair.apply(entry, () => `${id}.${sequence}/${confirmed} ${describe()}`);
+    if (lane === 'held') {
+      if (!isFirst && envelope.length <= HELD_BYTES_MAX) session?.heldEnvelopes.push(envelope);
+      return undefined;
+    }
+    const held = this.#pair.rulesVersion < RULES_V4 ? [] : (session?.heldEnvelopes.splice(0, HELD_COMMANDS_MAX) ?? []);
+    const laterEntry = held.length > 0 ? encodeCombinedCommandEntry([...held, envelope]) : encodeCommandEntry(envelope);
+    const entry = isFirst ? encodeFirstCommandEntry(this.sessionIdBound, envelope) : laterEntry;
+    const applied = this.#pair.apply(
+      entry,
+      () => `${id}.${sequence}/${confirmed} ${describe()}${' after a held command'.repeat(held.length)}`,
+    );
     if (session !== undefined) this.#recordSent(session, sequence, request);
     const originalRequest = session?.sent.get(sequence) ?? request;
     if (applied.outcome !== undefined) this.#receiveOutcome(originalRequest, applied.outcome, true);
@@ -141,7 +160,14 @@ export class SimulatedClients {
   }
 
   #addSession(id: number): void {
-    this.sessions.push({ id, lastSequence: 0, confirmedSequence: 0, sent: new Map(), unconfirmedSequences: [] });
+    this.sessions.push({
+      id,
+      lastSequence: 0,
+      confirmedSequence: 0,
+      sent: new Map(),
+      unconfirmedSequences: [],
+      heldEnvelopes: [],
+    });
   }
 
   #recordSent(session: ClientSession, number: number, request: ClientRequest): void {

@@ -107,7 +107,7 @@ export class DifferentialWorkload {
         this.valueGenerator.mutate(declared.operation.argument, best.argument, { ...options, unusualChance: 0.6 });
       const request = { ...best, argument: adjust(attempt === 0 ? best.argument : variant()) };
       const before = this.#lastSuccessByOperation.get(declared);
-      const outcome = this.clients.send(request, this.#random.chance(0.7));
+      const outcome = this.clients.send(request, this.#random.chance(0.7), this.#pickSequence(declared));
       if (outcome?.form === 'pending' && !declared.operation.lasting?.includes('wait'))
         throw new Error(
           `${declared.name} waits, but does not declare \`lasting: ['wait']\`: revocation is not tested for it`,
@@ -219,8 +219,17 @@ export class DifferentialWorkload {
       this.clients.send({ ...base, declared: declarationOf('lane.void'), argument: [] }, false, lane);
     else {
       const numbers = [...session.unconfirmedSequences.splice(0, 100), ...random.subset([lane], 0.3)];
-      this.clients.send({ ...base, declared: declarationOf('lane.confirm'), argument: [numbers] }, random.chance(0.5));
+      this.clients.send(
+        { ...base, declared: declarationOf('lane.confirm'), argument: [numbers] },
+        random.chance(0.5),
+        this.#pickSequence(declarationOf('lane.confirm')),
+      );
     }
+  }
+
+  /** Returns undefined for the session's next sequence number, or one of the two ways to log an unsequenced command. */
+  #pickSequence({ operation }: DeclaredOperation): 0 | 'held' | undefined {
+    return operation.unsequenced ? this.#random.pick([undefined, 0, 'held'] as const) : undefined;
   }
 
   #advanceClock(): void {

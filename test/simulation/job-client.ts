@@ -214,15 +214,16 @@ export class JobClient {
     const { dice, now, sleep } = this.#env;
     const limit_ms = dice.pick([0, 0, 1000, 3000]);
     const visibility_ms = visibilityForJobTimeout(limit_ms);
+    const prefetch = dice.pick([0, 0, 3]);
     const startedAt = now();
     /**
      * Bounds the time of the worker's consume request. The messages of one response are handled in the same tick, and
-     * were requested after the previous response.
+     * were requested after the previous response. A prefetched message can be from any earlier response.
      */
     let [requestedAt, respondedAt] = [startedAt, startedAt];
     let isSameResponse = false;
     const handle = async (message: string, task: Task<string>) => {
-      if (!isSameResponse) [requestedAt, respondedAt] = [respondedAt, now()];
+      if (!isSameResponse && prefetch === 0) [requestedAt, respondedAt] = [respondedAt, now()];
       isSameResponse = true;
       queueMicrotask(() => {
         isSameResponse = false;
@@ -234,7 +235,14 @@ export class JobClient {
     };
     const signal = this.#abortAfter(dice.between(100, 10_000));
     // Disable signal handlers, because a simulated process gets no signals and its workers may never end.
-    const options = { concurrency: dice.pick([1, 4]), signal, signals: false, drain_ms: 1000, onFailure: () => {} };
+    const options = {
+      concurrency: dice.pick([1, 4]),
+      prefetch,
+      signal,
+      signals: false,
+      drain_ms: 1000,
+      onFailure: () => {},
+    };
     await this.#client.queue<string>(queue).work(handle, limit_ms === 0 ? options : { ...options, limit_ms });
   }
 
@@ -260,7 +268,7 @@ export class JobClient {
       respondedAt: now(),
     };
     write({ table: 'delivery', key, fields: record });
-    const { ack, finish, nack, extend, reject } = message as WorkerTask<string>;
+    const { ack, beginCombinedAck, endCombinedAck, finish, nack, extend, reject } = message as WorkerTask<string>;
     const recordAction = async <T>(
       kind: WorkerAction['kind'],
       ms: number | null,
@@ -295,6 +303,18 @@ export class JobClient {
       new Promise<{ late: boolean }>((resolve, reject) => finish.call(message as WorkerTask<string>, resolve, reject));
     Object.assign(message, actions, {
       finish: (...callbacks: Parameters<typeof finish>) => void recordAction('ack', null, finished).then(...callbacks),
+    });
+    // A worker's combined ack and fetch. Its outcome stays unknown if the worker has to send the ack again separately.
+    const combinedAckRow = { table: 'word', key: this.#nextJournalKey() } as const;
+    Object.assign(message, {
+      beginCombinedAck: () => {
+        write({ ...combinedAckRow, fields: { kind: 'ack', delivery: key, ms: null, effects: [], requestedAt: now() } });
+        beginCombinedAck.call(message);
+      },
+      endCombinedAck: () => {
+        write({ ...combinedAckRow, fields: { ending: 'ok', code: '', late: false, respondedAt: now() } });
+        endCombinedAck.call(message);
+      },
     });
     return actions;
   }

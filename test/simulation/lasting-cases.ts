@@ -112,6 +112,9 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   'queue.consume': createMessageCase(({ userClient, resourceName }) =>
     userClient.command('queue.consume', [1, LONG_WAIT_MS, 0, false], queueOptions(resourceName)),
   ),
+  'queue.work': createMessageCase(({ userClient, resourceName }) =>
+    userClient.command('queue.work', [[], 1, LONG_WAIT_MS, 0, false], queueOptions(resourceName)),
+  ),
   'queue.listen': createEventCase('queue.listen'),
   'queue.events': createEventCase('queue.events'),
   'lock.acquire': {
@@ -157,6 +160,14 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
 export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
   'queue.consume': {
     hold: (context) => enqueue(context).then(() => context.userClient.queue(context.resourceName).consume()),
+    isFree: async ({ otherClient, resourceName }) =>
+      (await otherClient.queue(resourceName).consume())[0]?.failures === 0,
+  },
+  'queue.work': {
+    hold: (context) =>
+      enqueue(context).then(() =>
+        context.userClient.command('queue.work', [[], 1, 0, 0, true], queueOptions(context.resourceName)),
+      ),
     isFree: async ({ otherClient, resourceName }) =>
       (await otherClient.queue(resourceName).consume())[0]?.failures === 0,
   },

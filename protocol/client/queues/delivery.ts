@@ -155,14 +155,14 @@ export class Delivery<Job> implements Message<Job> {
     });
   }
 
-  /** Records that the caller sends the message's ack in a command of its own. */
-  beginAck(): void {
+  /** Records that the message's worker sends the ack together with its request for more jobs. */
+  beginCombinedAck(): void {
     this.beforeSettling();
     this.#markSettleRequested();
   }
 
-  /** Records that the cluster has accepted the ack that `beginAck` announced. */
-  endAck(): void {
+  /** Records that the cluster has accepted the ack that `beginCombinedAck` announced. */
+  endCombinedAck(): void {
     this.#markEnded('done');
   }
 
@@ -172,7 +172,8 @@ export class Delivery<Job> implements Message<Job> {
     done: (result: { readonly late: boolean }) => void,
     failed: (error: unknown) => void,
   ): void {
-    this.beginAck();
+    this.beforeSettling();
+    this.#markSettleRequested();
     acks.add(
       this.#deliveryKey,
       (result) => {

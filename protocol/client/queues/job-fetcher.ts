@@ -76,7 +76,7 @@ export class JobFetcher<Job> {
   acknowledge(job: FinishedJob<Job>): void {
     if (this.isStopped || this.#isLegacy) this.#host.ackSeparately(job);
     else {
-      job.task.beginAck();
+      job.task.beginCombinedAck();
       this.#unsentJobs.push(job);
     }
   }
@@ -175,7 +175,7 @@ export class JobFetcher<Job> {
   /** Empties `jobs`, so that each job is reported once. */
   #onAcked(jobs: FinishedJob<Job>[]): void {
     for (const { task } of jobs.splice(0)) {
-      task.endAck();
+      task.endCombinedAck();
       this.#host.onAcked(task);
     }
   }

@@ -19,6 +19,7 @@ import {
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import type { Envelope } from '../../../protocol/wire/envelope.js';
 import type { CommittedEntry } from '../log-replay.js';
+import { acksOfWork, workAsConsume } from './work-command.js';
 
 /** Log entries with a lower kind number belong to the Raft core. */
 const FIRST_APPLICATION_KIND = 16;
@@ -80,12 +81,18 @@ export function replayCommands(
     if (decoded !== undefined && 'envelope' in decoded && !(commands.has(entryKey) && isVoid(decoded.envelope)))
       commands.set(entryKey, decoded.envelope);
     const completed: CompletedCommand[] = [];
+    const own = commands.get(entryKey);
+    // A `queue.work` acks its jobs when it runs, even if it then waits.
+    if (own !== undefined && applied.outcome?.form !== 'rejection' && !completedKeys.has(`${entryKey} acks`)) {
+      completedKeys.add(`${entryKey} acks`);
+      completed.push(...acksOfWork(own, at));
+    }
     for (const { session, lane, outcome } of [applied, ...applied.settled]) {
       const key = `${session}/${lane}`;
       const command = commands.get(key);
       if (command === undefined || outcome?.form !== 'result' || completedKeys.has(key)) continue;
       completedKeys.add(key);
-      completed.push(toCompletedCommand(command, outcome, at));
+      completed.push(workAsConsume(toCompletedCommand(command, outcome, at)));
     }
     visit?.(at, completed, machine);
     allCompleted.push(...completed);

@@ -253,7 +253,7 @@ export class JobFeatureWorkload implements ClientWorkload {
     queue.workers.add(client);
     cluster.processOf(client.clientId).after(dice.fraction() * WORKER_LIFETIME_MS_MAX, () => stop.abort());
     const options = { concurrency: dice.pick([1, 4]), limit_ms: HANDLER_LIMIT_MS, signal: stop.signal, signals: false };
-    await client.queue(queue.name).work(handler, { ...options, onFailure() {} });
+    await client.queue(queue.name).work(handler, { ...options, prefetch: dice.pick([0, 0, 3]), onFailure() {} });
     queue.workers.delete(client);
   }
 

@@ -99,6 +99,7 @@ export class FakeGroup {
     lane.confirmed = Math.max(lane.confirmed, command.confirmed);
     for (const [n, { waited }] of lane.unconfirmedDeliveries)
       if (!waited && n <= lane.confirmed) lane.unconfirmedDeliveries.delete(n);
+    if (number === 0) return this.#execute(lane, command);
     if (number <= lane.lastSequence) return this.#handleDuplicate(lane, command);
     if (number > lane.lastSequence + 1) return rejection('LANE_GAP');
     if (number > lane.confirmed + 1024) return rejection('WINDOW_FULL');
@@ -216,7 +217,8 @@ export class FakeGroup {
       default: {
         const workOutcome = this.workQueues.apply(name, command.name, command.session, command.lane, command.body);
         if (workOutcome !== undefined) {
-          if (workOutcome === 'pending') this.lastCommandWait_ms = (decode(command.body) as number[])[1] ?? 0;
+          if (workOutcome === 'pending')
+            this.lastCommandWait_ms = (decode(command.body) as number[])[name === 'queue.work' ? 2 : 1] ?? 0;
           return workOutcome;
         }
         const hookOutcome = this.onUnknownOperation(name, command.body);

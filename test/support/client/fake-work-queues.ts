@@ -33,7 +33,7 @@ export class FakeWorkQueues {
   #waitingConsumers: WaitingConsumer[] = [];
   /** [operation, argument] of every executed command. */
   readonly executedCommands: [string, unknown[]][] = [];
-  /** If true, acts like the previous release, which does not support `queue.fail`. */
+  /** If true, acts like the previous release, which supports neither `queue.fail` nor `queue.work`. */
   isPreviousRelease = false;
   /** The error code with which `queue.produce` is rejected, or '' to accept it. */
   produceErrorCode = '';
@@ -53,8 +53,8 @@ export class FakeWorkQueues {
 
   /** Runs a work queue command, or returns undefined for any other command. */
   apply(name: string, queue: string, session: number, lane: number, body: Buffer): WorkOutcome | 'pending' | undefined {
-    if (!/^queue\.(?:produce|consume|ack|nack|fail|extend|reject)$/.test(name)) return undefined;
-    if (this.isPreviousRelease && name === 'queue.fail') return rejection('UNKNOWN_COMMAND');
+    if (!/^queue\.(?:produce|consume|work|start|ack|nack|fail|extend|reject)$/.test(name)) return undefined;
+    if (this.isPreviousRelease && /^queue\.(?:fail|work|start)$/.test(name)) return rejection('UNKNOWN_COMMAND');
     if (this.produceErrorCode !== '' && name === 'queue.produce') return rejection(this.produceErrorCode);
     const argument = decode(body) as unknown[];
     this.executedCommands.push([name, argument]);
@@ -63,12 +63,19 @@ export class FakeWorkQueues {
         return this.#produce(queue, argument[0] as [Buffer, number][]);
       case 'queue.consume': {
         const [maxCount = 1, wait_ms = 0, visibility_ms = 0] = argument as number[];
-        const item = { queue, session, lane, maxCount, visibility_ms };
-        const delivered = this.#deliver(item);
-        if (delivered.length > 0 || wait_ms === 0) return success(delivered);
-        this.#waitingConsumers.push(item);
-        return 'pending';
+        return this.#consume({ queue, session, lane, maxCount, visibility_ms }, wait_ms);
       }
+      case 'queue.work': {
+        const [acks, maxCount, wait_ms, visibility_ms] = argument as [[number, number][], number, number, number];
+        this.#processTimeouts();
+        const isInFlight = ([id, delivery]: readonly number[]) =>
+          this.queue(queue).some((item) => item.id === id && item.state === 'taken' && item.deliveries === delivery);
+        if (!acks.every(isInFlight)) return rejection('STALE_RECEIPT');
+        for (const key of acks) this.#ack(queue, key);
+        return this.#consume({ queue, session, lane, maxCount, visibility_ms }, wait_ms);
+      }
+      case 'queue.start':
+        return success(null);
       case 'queue.ack':
         return success((argument[0] as [number, number][]).map((key) => this.#ack(queue, key)));
       default:
@@ -119,6 +126,13 @@ export class FakeWorkQueues {
     });
     this.#serveWaiters();
     return success(ids);
+  }
+
+  #consume(consumer: WaitingConsumer, wait_ms: number): WorkOutcome | 'pending' {
+    const delivered = this.#deliver(consumer);
+    if (delivered.length > 0 || wait_ms === 0) return success(delivered);
+    this.#waitingConsumers.push(consumer);
+    return 'pending';
   }
 
   #deliver({ queue, session, lane, maxCount, visibility_ms }: WaitingConsumer): unknown[] {

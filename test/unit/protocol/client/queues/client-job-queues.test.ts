@@ -10,7 +10,7 @@ import { decodeEnvelope } from '../../../../../protocol/wire/envelope.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 
-const CONSUME_OPERATION = OPERATIONS['queue.consume'].number;
+const FETCH_OPERATIONS = [OPERATIONS['queue.work'].number, OPERATIONS['queue.consume'].number];
 const EMPTY_ENVELOPE = { operation: 0, body: Buffer.alloc(0) };
 
 interface ResizeJob {
@@ -203,7 +203,7 @@ describe('client job queues', () => {
         env.blockClient();
       };
       const workerDone = cluster.queue('jobs').work(handle, { signal: controller.signal });
-      for (const [i, names] of [[[]], [[5]]].entries()) {
+      for (const [i, names] of [[[]], [[3]]].entries()) {
         await env.until(() => seen === i + 1);
         await env.pass(10);
         expect(confirmed().slice(i)).to.deep.equal([names]);
@@ -596,7 +596,7 @@ describe('client job queues', () => {
       const { s0 } = fake.groups;
       const apply = s0.apply.bind(s0);
       const rejection = { ok: false, result: encode(['INVALID', 'no such name', {}]) };
-      s0.apply = (command) => (command.operation === CONSUME_OPERATION ? rejection : apply(command));
+      s0.apply = (command) => (FETCH_OPERATIONS.includes(command.operation) ? rejection : apply(command));
       expect(await env.failure(cluster.queue('jobs').work(() => {}))).to.include({ code: 'INVALID' });
     });
 
@@ -618,7 +618,7 @@ describe('client job queues', () => {
       const apply = s0.apply.bind(s0);
       const until_ms = env.scheduler.now() + 3000;
       s0.apply = (command) => {
-        const isOld = command.operation === CONSUME_OPERATION && env.scheduler.now() < until_ms;
+        const isOld = FETCH_OPERATIONS.includes(command.operation) && env.scheduler.now() < until_ms;
         return apply(isOld ? { ...command, operation: 99 } : command);
       };
       const { progress, failures } = await runWorker(1, () => {});
