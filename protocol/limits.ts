@@ -51,6 +51,12 @@ export const LIMITS = {
   user_request_bytes_max: 64 << 20,
   node_request_bytes_max: 256 << 20,
   light_bytes_max: 4096,
+  /** The maximum number of subscriptions per connection, per user on one node, and per node. Error: `WAIT_LIMIT`. */
+  subscriptions_max: 8192,
+  user_subscriptions_max: 65_536,
+  node_subscriptions_max: 131_072,
+  /** A node stops serving the subscriptions of a connection while this many bytes of their results are unsent. */
+  subscription_bytes_pause: 256 << 10,
   /** The maximum number of unauthenticated connections from one address. */
   address_silent_max: 32,
   /** The idle timeout of an authenticated client's connection. */

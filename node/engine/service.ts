@@ -6,6 +6,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { METRICS, MetricName } from '../../protocol/schema/metrics.js';
 import type { MetricDeclaration } from '../../protocol/schema/primitives/metric.js';
 import type { Operation, ServiceDeclaration } from '../../protocol/schema/services/service.js';
+import type { ChangeFeed } from './change-feed.js';
 import type { InternalEntry } from './log-entries.js';
 
 export interface LogPosition {
@@ -179,6 +180,8 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
   /** Rebuilds derived state after loading a checkpoint of cluster time `time`. Called at most once, before any use. */
   onRestored?(time: number): void;
   readonly reservations?: Reservations;
+  /** Required if any of the service's reads declares `subscription`. */
+  readonly changes?: ChangeFeed;
   /** Applies an entry that a leader generated. Returns false if the entry is for another service. Never throws. */
   applyInternalEntry?(entry: InternalEntry, at: Position, effects: Effects): boolean;
   /** Predicts the recalls that a proposed command will cause, so that they can be sent before it is committed. */

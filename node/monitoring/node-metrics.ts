@@ -31,6 +31,7 @@ import { addQuorumMetrics } from './quorum-metrics.js';
 export interface MetricSources extends StatusSources {
   readonly commands: CommandHandler;
   readonly reads: ReadHandler;
+  readonly subscriptions: { readonly size: number };
   readonly loop: { readonly iterationDurations: Histogram };
   readonly groupCommit: GroupCommit;
   readonly files: NodeFiles;
@@ -47,6 +48,7 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
     metrics.add('certificate_end_time_seconds', {}, () => Math.floor(certificate.expires_at / 1000));
   metrics.addHistogram('turn_seconds', {}, sources.loop.iterationDurations);
   addRequestMetrics(metrics, sources);
+  metrics.addWithLimit('subscriptions', {}, LIMITS.node_subscriptions_max, () => sources.subscriptions.size);
   for (const replica of sources.groups.replicas()) {
     addReplicaMetrics(metrics, replica, sources.options.raft, sources.network.connections_max);
     metrics.add('voters_to_spare', { group: replica.raft.id }, () => failureTolerance(replica, sources));

@@ -29,6 +29,8 @@ export class ClientConnection implements Requester {
   readonly name: string;
   /** Null if authentication is disabled or the client is a node. */
   readonly login: Login | null;
+  /** Called whenever the connection's output has been passed to the operating system. */
+  drainObserver: (() => void) | undefined;
   /** The byte budgets that this connection's requests count against: its own, its user's and the node's. */
   readonly #budgets: readonly ByteBudget[];
   /** The user's share of this node's request capacity. Undefined if the client has not logged in. */

@@ -27,6 +27,8 @@ const FEATURE_APPENDS = 'appends:1';
 const FEATURE_BATCHES = 'batches:1';
 /** Advertises to clients that this node sends pongs while a large frame arrives and while it has paused reading. */
 const FEATURE_PONGS = 'receipts:1';
+/** Advertises to clients that this node supports the messages for subscriptions. */
+const FEATURE_SUBSCRIPTIONS = 'subscriptions:1';
 /** The lowest connection limit, however few file descriptors there are: enough for all members and some clients. */
 const CONNECTIONS_MIN = LIMITS.members_max + 16;
 
@@ -234,7 +236,10 @@ export class NodeNetwork {
           }
           if (peer !== null) this.peers.onClosed(peer, connection, reason);
         },
-        onDrain: () => client?.onDrained(),
+        onDrain: () => {
+          client?.drainObserver?.();
+          client?.onDrained();
+        },
         onFlushNeeded: (connection) => this.#handlers.onOutputQueued(connection),
       },
     );
@@ -279,7 +284,7 @@ export class NodeNetwork {
 
   #clientFeatures(): string[] {
     const outdated = this.members.features.findOutdatedMember(OPERATIONS['queue.batch'].since);
-    return outdated === '' ? [FEATURE_APPENDS, FEATURE_BATCHES, FEATURE_PONGS] : [FEATURE_APPENDS, FEATURE_PONGS];
+    return [FEATURE_APPENDS, ...(outdated === '' ? [FEATURE_BATCHES] : []), FEATURE_PONGS, FEATURE_SUBSCRIPTIONS];
   }
 
   #proxyToMember(hello: MessageOf<'hello'>, connection: Connection, login: Login | null): ConcordError | null {

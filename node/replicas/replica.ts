@@ -304,13 +304,22 @@ export class Replica {
 
   /** Serves a read from the applied state. Returns false if the state machine rejected the read. */
   serveRead(client: Requester, request: MessageOf<'read'>): boolean {
-    const wall = this.#host.majorityWallTime(this.raft) ?? 0;
-    const spread = this.#host.uncertainty_ms?.(this.raft) ?? 0;
-    const outcome = this.#machine.read(request.operation, request.body, request.name, this.time, wall, spread);
-    client.respond(this.#createReply(request.correlation, this.#applied, this.raft.term, outcome));
+    const outcome = this.readState(request);
+    client.respond(this.createReadReply(request.correlation, outcome));
     if (outcome.form !== 'result') return false;
     if (request.operation === LINE_WATCH) this.#registerCache(client, request.body);
     return true;
+  }
+
+  /** Reads the applied state. The result is linearizable only after a read barrier. */
+  readState({ operation, body, name }: Pick<MessageOf<'read'>, 'operation' | 'body' | 'name'>): Outcome {
+    const wall = this.#host.majorityWallTime(this.raft) ?? 0;
+    const spread = this.#host.uncertainty_ms?.(this.raft) ?? 0;
+    return this.#machine.read(operation, body, name, this.time, wall, spread);
+  }
+
+  createReadReply(correlation: number, outcome: Outcome): WireMessage {
+    return this.#createReply(correlation, this.#applied, this.raft.term, outcome);
   }
 
   /** Requests a read index for new reads, and proposes the queued commands as one batch, with a tick if one is due. */

@@ -3,7 +3,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Connection } from '../../protocol/wire/connection.js';
-import type { WireMessage } from '../../protocol/wire/messages.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { RenewalGate } from '../cache/renewal-gate.js';
 import type { NodeFiles } from '../files/node-files.js';
@@ -18,11 +18,13 @@ import type { ReadHandler } from './reads.js';
 import { isMonitoring, requiredAccessOf } from './required-permissions.js';
 import { scopeListing } from './scoped-listing.js';
 import type { SessionAddresses } from './session-addresses.js';
+import { pushFailure, type SubscriptionTable } from './subscriptions.js';
 
 export interface RequestHandlers {
   readonly groups: Groups;
   readonly commands: CommandHandler;
   readonly reads: ReadHandler;
+  readonly subscriptions: SubscriptionTable;
   readonly admin: AdminHandler;
   readonly audit: AuditLog;
   readonly sessionAddresses: SessionAddresses;
@@ -80,6 +82,29 @@ function payloadBytesOf(message: WireMessage): number {
 
 /** Handles a request now, or queues it if the client is over its limits. */
 export function serveRequest(handlers: RequestHandlers, client: ClientConnection, message: WireMessage): void {
+  // Subscriptions have their own limits. As requests in flight, they would use up the client's share while they wait.
+  if (message.kind === 'subscription_open') openSubscription(handlers, client, message);
+  else if (message.kind === 'subscription_close') handlers.subscriptions.close(client, message.correlation);
+  else admitRequest(handlers, client, message);
+}
+
+function openSubscription(
+  handlers: RequestHandlers,
+  client: ClientConnection,
+  message: MessageOf<'subscription_open'>,
+): void {
+  try {
+    const denial = client.login && authorize(handlers.groups, client.login, message, requiredAccessOf(message));
+    if (denial !== null) handlers.audit.logRejection(client, message, denial);
+    const error = denial ?? handlers.checkReady();
+    if (error === null) handlers.subscriptions.open(client, message);
+    else pushFailure(client, message.correlation, error);
+  } catch (error) {
+    pushFailure(client, message.correlation, handlers.reportException('a subscription', error));
+  }
+}
+
+function admitRequest(handlers: RequestHandlers, client: ClientConnection, message: WireMessage): void {
   const correlation = 'correlation' in message ? message.correlation : 0;
   const bytes = chargedBytesOf(message);
   client.beginRequest(correlation, bytes);

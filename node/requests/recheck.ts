@@ -1,5 +1,5 @@
 /**
- * Applies a change of users to this node's open connections: their logins, status subscriptions and waiting requests.
+ * Applies a change of users to this node's open connections: their logins, subscriptions and waiting requests.
  * Commands that wait in a Raft group are ended through its log instead (see `PermissionRevoker`).
  */
 
@@ -13,6 +13,7 @@ import type { ClientConnection } from '../network/clients.js';
 import type { NodeNetwork } from '../network/network.js';
 import { type AccessState, accessStateOf, checkLogin, checkPermissions } from './access.js';
 import { requiredAccessOf } from './required-permissions.js';
+import type { SubscriptionTable } from './subscriptions.js';
 
 /**
  * Delay before closing a connection whose user or secret was removed; new requests are rejected. The client can still
@@ -27,6 +28,7 @@ const SUBSCRIPTION_ACCESS = requiredAccessOf({ kind: 'subscribe', correlation: 0
 export interface RecheckHost {
   readonly env: { readonly scheduler: Scheduler };
   readonly status: { revoke(connection: Connection, reason: string): void };
+  readonly subscriptions: Pick<SubscriptionTable, 'revoke'>;
   readonly groups: Groups;
   readonly network: NodeNetwork;
 }
@@ -45,6 +47,7 @@ function recheckConnection(host: RecheckHost, state: AccessState, client: Client
   const loginError = checkLogin(state, login);
   const subscriptionError = loginError ?? checkPermissions(state, login.user, SUBSCRIPTION_ACCESS);
   if (subscriptionError !== null) host.status.revoke(connection, subscriptionError.message);
+  host.subscriptions.revoke(client, (access) => loginError ?? checkPermissions(state, login.user, access));
   if (loginError !== null)
     host.env.scheduler.after(REVOKED_CLOSE_DELAY_MS, () =>
       loginError.code === 'LOGIN_FAILED'

@@ -56,6 +56,8 @@ function decodeRequiredAccess(message: WireMessage): RequestDescription {
     }
     case 'read':
       return operationAccess(message.operation, message.body, message.name, message.fence);
+    case 'subscription_open':
+      return operationAccess(message.operation, message.body, message.name, '');
     case 'cache_read':
       return needs(readAccess('key', message.key));
     case 'cache_write':

@@ -222,6 +222,7 @@ export class Node {
 
   #onClientDown(client: ClientConnection): void {
     this.#subsystems.status.unsubscribe(client.connection);
+    this.#subsystems.subscriptions.detach(client);
     this.#subsystems.status.markChanged();
     for (const replica of this.groups.replicas()) replica.detach(client);
   }
@@ -285,6 +286,7 @@ export class Node {
       this.files.poll();
       if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.onIterationEnd(now);
     }
+    this.#subsystems.subscriptions.serve();
     commands.retry();
     admin.checkTransfers(now);
     if (changes.length > 0 || haveMembersChanged) this.#announceLeaders();

@@ -41,6 +41,7 @@ import { recheckConnections } from '../requests/recheck.js';
 import { Redirects } from '../requests/redirects.js';
 import { requiredAccessOf } from '../requests/required-permissions.js';
 import { SessionAddresses } from '../requests/session-addresses.js';
+import { SubscriptionTable } from '../requests/subscriptions.js';
 import { CompactedError } from '../storage/errors.js';
 import type { LogLocation, WriteAheadLog } from '../storage/write-ahead-log.js';
 import { MainLoop, type MainLoopHandlers } from './main-loop.js';
@@ -85,6 +86,7 @@ export class Subsystems {
   readonly sessionAddresses: SessionAddresses;
   readonly commands: CommandHandler;
   readonly reads: ReadHandler;
+  readonly subscriptions: SubscriptionTable;
   readonly admin: AdminHandler;
   readonly status: StatusFeed;
   readonly cache: NodeCache;
@@ -134,6 +136,7 @@ export class Subsystems {
     this.sessionAddresses = new SessionAddresses(this.groups);
     this.commands = this.#createCommands();
     this.reads = new ReadHandler(this.groups, this);
+    this.subscriptions = new SubscriptionTable(this.groups, this);
     this.admin = this.#createAdmin();
     this.status = new StatusFeed(
       () => buildNodeState(this),
@@ -151,6 +154,7 @@ export class Subsystems {
 
   readonly now = (): number => this.env.scheduler.now();
   readonly wake = (): void => this.loop.wake();
+  readonly clusterName = (): string => this.#members.identity.cluster;
   readonly replica = (group: string): Replica | undefined => this.groups.replica(group);
   readonly notLeaderError = (replica: Replica): ConcordError => this.redirects.notLeaderError(replica);
   readonly reportException = (source: string, error: unknown): ConcordError =>

@@ -144,6 +144,10 @@ export class GroupMachine {
     return this.#services.find((service) => service instanceof serviceClass) as S | undefined;
   }
 
+  changeFeedOf(declaration: GroupService['declaration']): GroupService['changes'] {
+    return this.#services.find((service) => service.declaration === declaration)?.changes;
+  }
+
   /** Loads a stored row before any entry is applied. See `Tables.loadRow`. @throws BadRow */
   loadRow(key: Buffer, value: Buffer): Buffer | undefined {
     return this.#tables.loadRow(key, value);

@@ -62,6 +62,11 @@ export const METRICS = {
     [],
     'Commands and reads rejected before they reached a Raft group, because the node was stopping or not yet a member, the group was unknown, or the request was malformed.',
   ),
+  subscriptions: limitedGauge(
+    'subscriptions',
+    [],
+    'Open subscriptions that this node serves, such as job event listeners and waits for job results.',
+  ),
   client_requests: limitedGauge(
     'requests',
     [],

@@ -184,6 +184,21 @@ export const MESSAGES = {
    * or NO_COPY. A node that was down uses it to fetch only the appended part of a file.
    */
   chunk_piece: message(31, 'client', { correlation, hash: HASH_FIELD }),
+  /**
+   * Opens a subscription at a Raft group's leader. The leader sends `subscription_page` messages, until a `reply` or a
+   * `failure` ends the subscription. `cluster` is the full name of the cluster from which the cursor in `body` came, or
+   * ''. Only for nodes with the feature `subscriptions`.
+   */
+  subscription_open: message(32, 'client', {
+    correlation,
+    cluster: text(LIMITS.name_length_max),
+    group,
+    name: text(LIMITS.name_length_max),
+    operation: u32,
+    body: bytes(LIMITS.light_bytes_max),
+  }),
+  /** Closes the subscription with this correlation ID, if it is still open. There is no response. */
+  subscription_close: message(33, 'client', { correlation }),
 
   // Messages from a node to a client.
   /** The leader of each Raft group ('' if none), sent after the welcome and on every change. `shards` is constant. */
@@ -224,6 +239,8 @@ export const MESSAGES = {
   }),
   /** The response to `keepalive`, `admin` and `subscribe`. */
   answer: message(25, 'node', { correlation, value: any }),
+  /** The next result of a subscription, which stays open. */
+  subscription_page: message(34, 'node', { correlation, result: bytes(LIMITS.frame_bytes_max) }),
   /** The node's state: all of it if `whole` is true, otherwise the changes since the previous `status`. */
   status: message(26, 'node', { sequence: u53, whole: flag, state: any }),
   /**

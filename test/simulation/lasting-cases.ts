@@ -2,7 +2,7 @@
  * Test cases for revoking a user's permission during a blocking operation or a hold: how to start each, and how another
  * user can detect its end.
  */
-import type { Cluster } from '../../protocol/client/types.js';
+import type { Cluster, JobNews } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import type { OperationName } from '../../protocol/schema/operations.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
@@ -74,11 +74,10 @@ const createMessageCase = (wait: WaitCase['wait']): WaitCase => ({
   isStillAvailable: hasOneMessage,
 });
 
-const createEventCase = (operation: 'queue.listen' | 'queue.events'): WaitCase => ({
+const createEventCase = (wait: WaitCase['wait']): WaitCase => ({
   block: ({ otherClient, resourceName }) =>
     otherClient.command('queue.keep', [LONG_WAIT_MS], queueOptions(resourceName)),
-  wait: ({ userClient, resourceName }) =>
-    userClient.command(operation, [0, 10, LONG_WAIT_MS], queueOptions(resourceName)),
+  wait,
   async unblock(context) {
     await enqueue(context);
     await (await context.otherClient.queue(context.resourceName).consume())[0]?.ack();
@@ -112,8 +111,9 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   'queue.consume': createMessageCase(({ userClient, resourceName }) =>
     userClient.command('queue.consume', [1, LONG_WAIT_MS, 0, false], queueOptions(resourceName)),
   ),
-  'queue.listen': createEventCase('queue.listen'),
-  'queue.events': createEventCase('queue.events'),
+  'queue.listen': createEventCase(({ userClient, resourceName }) =>
+    userClient.command('queue.listen', [0, 10, LONG_WAIT_MS], queueOptions(resourceName)),
+  ),
   'lock.acquire': {
     block: ({ otherClient, resourceName }) => acquire(otherClient, resourceName, X),
     wait: ({ userClient, resourceName }) => acquire(userClient, resourceName, X, LONG_WAIT_MS),
@@ -180,7 +180,7 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
   },
 };
 
-/** Blocking calls that are more than a single command: a fenced dequeue, and a read through a node's cache. */
+/** Blocking calls that are more than a single command: a fenced dequeue, subscriptions and a cache read. */
 export const COMPOUND_WAIT_CASES: Readonly<Record<string, WaitCase>> = {
   'a fenced command': {
     wait: ({ userClient, resourceName }) =>
@@ -190,6 +190,22 @@ export const COMPOUND_WAIT_CASES: Readonly<Record<string, WaitCase>> = {
       }),
     unblock: (context) => enqueue({ ...context, resourceName: `kept:for-${context.resourceName}` }),
     isStillAvailable: (context) => hasOneMessage({ ...context, resourceName: `kept:for-${context.resourceName}` }),
+  },
+  "a wait for a job's result": {
+    ...createEventCase(({ userClient, resourceName }) =>
+      userClient.queue(resourceName).result(1, { wait_ms: LONG_WAIT_MS }),
+    ),
+    userRemovalError: 'LOGIN_FAILED',
+  },
+  'a job event listener': {
+    ...createEventCase(
+      ({ userClient, resourceName }) =>
+        new Promise((resolve, reject) => {
+          const listener = (event: JobNews) => (event.kind === 'over' ? reject(event.error) : resolve(event));
+          userClient.queue(resourceName).listen(listener).catch(reject);
+        }),
+    ),
+    userRemovalError: 'LOGIN_FAILED',
   },
   "a read of a node's cache": {
     ...createCacheLineCase(({ userClient, resourceName }) =>

@@ -28,6 +28,8 @@ const MIN_VERSION_BY_MESSAGE: Readonly<Record<string, number>> = {
   digest: 4,
   overdue: 4,
   addresses: 4,
+  subscription_open: 4,
+  subscription_close: 4,
 };
 
 /** Wraps the network of a node that simulates, or once simulated, a release with the given entry format version. */
@@ -68,7 +70,7 @@ export function asOlderRelease(network: Network, entriesVersion: number): Networ
  * features, and boot IDs include the format version only from version 3 on.
  */
 function downgradeFeature(feature: string, entriesVersion: number): string[] {
-  if (entriesVersion === 1) return [];
+  if (entriesVersion === 1 || (entriesVersion < 4 && feature.startsWith('subscriptions:'))) return [];
   const name = entriesVersion < 3 ? feature.replace(/^(start:.*)-\d+$/, '$1') : feature;
   return [name.replace(/^entries:.*/, `entries:${entriesVersion}`)];
 }

@@ -101,7 +101,7 @@ describe('job removal', () => {
     const results = Promise.all(ids.map((id) => jobs.result(id, { wait_ms: HOUR_MS })));
     await cluster.advance(200);
     await cluster.result(Promise.all([...ids.map((id) => jobs.remove(id)), jobs.settings({ keep_ms: 0 })]));
-    expect((await cluster.result(results)).map((report) => report?.kind)).to.deep.equal(['removed', undefined]);
+    expect((await cluster.result(results)).map((report) => report?.kind)).to.deep.equal(['removed', 'removed']);
   });
 
   it('returns the new result of a redriven job, not its earlier failure', async () => {

@@ -1,5 +1,8 @@
-/** Tracks commands that wait for job events, and limits how many of them one log entry responds to. */
-import { either, flag, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+/**
+ * Tracks the `queue.listen` commands that wait for job events, and limits how many of them one log entry responds to.
+ * Current clients use subscriptions instead, unless the leader runs release 0.2.0.
+ */
+import { tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import { type Effects, type Outcome, type Position, TOO_MANY_UNCONFIRMED } from '../../engine/service.js';
 import { createIndex, type SortedIndex } from '../../engine/tables/table.js';
@@ -15,24 +18,20 @@ export interface JobEventListener extends Waiter {
   /** Number of the queue's last job event when the listener began to wait. */
   readonly after: number;
   readonly limit: number;
-  /** True for `queue.events`. False for `queue.listen`, which returns only the event kinds of release 0.2.0. */
-  readonly allKinds: boolean;
 }
 
 export interface JobEventSource {
   lastEventNumber(queue: string): number;
-  readPage(queue: string, after: number, limit: number, allKinds: boolean, at: Position): Outcome;
+  readPage(queue: string, after: number, limit: number, at: Position): Outcome;
 }
 
-const LISTENER_FIELDS = either(tuple(u53, u53, u53, u53, u32), tuple(u53, u53, u53, u53, u32, flag));
+const LISTENER_FIELDS = tuple(u53, u53, u53, u53, u32);
 const LISTENER_ROW: WaiterCodec<JobEventListener> = {
   since: 4,
-  // Only `queue.events` writes the longer format (rows version 5), and that command is rejected before `RULES_V4`.
-  pack: ({ session, lane, deadline, after, limit, allKinds }) =>
-    allKinds ? [session, lane, deadline, after, limit, true] : [session, lane, deadline, after, limit],
+  pack: ({ session, lane, deadline, after, limit }) => [session, lane, deadline, after, limit],
   unpack(packed, [name, logIndex]) {
-    const [session, lane, deadline, after, limit, allKinds = false] = LISTENER_FIELDS.check(packed);
-    return { name, logIndex, session, lane, deadline, after, limit, allKinds };
+    const [session, lane, deadline, after, limit] = LISTENER_FIELDS.check(packed);
+    return { name, logIndex, session, lane, deadline, after, limit };
   },
 };
 
@@ -150,11 +149,11 @@ class ResponseBatch {
     );
   }
 
-  buildResponse({ name, after, limit, allKinds }: JobEventListener, hasCapacity: boolean): Outcome {
+  buildResponse({ name, after, limit }: JobEventListener, hasCapacity: boolean): Outcome {
     this.#listenerCount++;
     if (!hasCapacity) return TOO_MANY_UNCONFIRMED;
-    const key = `${after} ${Math.min(limit, this.#source.lastEventNumber(name) - after)} ${allKinds} ${name}`;
-    const page = this.#responseByQuery.get(key) ?? this.#source.readPage(name, after, limit, allKinds, this.#at);
+    const key = `${after} ${Math.min(limit, this.#source.lastEventNumber(name) - after)} ${name}`;
+    const page = this.#responseByQuery.get(key) ?? this.#source.readPage(name, after, limit, this.#at);
     this.#responseByQuery.set(key, page);
     if (page.form === 'result') this.#bytes += page.bytes.length;
     return page;

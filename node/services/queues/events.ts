@@ -10,6 +10,7 @@ import {
   LEGACY_EVENTS,
   QUEUE_SERVICE,
 } from '../../../protocol/schema/services/queues.js';
+import { ChangeFeed } from '../../engine/change-feed.js';
 import { fillPage } from '../../engine/paging.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import {
@@ -69,6 +70,8 @@ const RETENTION_ROW: RowCodec<unknown, EventRetention> = {
 const compareExpiryKeys = tupleKey('number', 'string').compare;
 
 export class JobEvents {
+  /** Reports each event with its queue and job ID. */
+  readonly changes = new ChangeFeed();
   readonly #retentionByQueue: Table<string, EventRetention>;
   readonly #log: JobEventLog;
   readonly #listeners: EventListeners;
@@ -90,7 +93,7 @@ export class JobEvents {
     this.#log = new JobEventLog(tables);
     this.#listeners = new EventListeners(tables, {
       lastEventNumber: (queue) => this.#retentionByQueue.get(queue)?.lastEventNumber ?? 0,
-      readPage: (queue, after, limit, allKinds, at) => this.#readPage(queue, after, limit, allKinds, at),
+      readPage: (queue, after, limit, at) => this.#readPage(queue, after, limit, false, at),
     });
     this.#limits = limits;
   }
@@ -122,6 +125,7 @@ export class JobEvents {
     // Wake the listeners, which would otherwise learn only at their timeout that no more events will come.
     if (keep_ms === 0 && at.rulesVersion >= RULES_V4 && this.#listeners.hasListeners(queue))
       this.#append(queue, 0, WAKE_UP_KIND, null, at);
+    if (keep_ms === 0) this.changes.report(queue);
     const previous = this.#retentionByQueue.get(queue);
     if (previous === undefined && keep_ms === 0) return;
     const { firstEventNumber, lastEventNumber } = previous ?? { firstEventNumber: 1, lastEventNumber: 0 };
@@ -164,6 +168,18 @@ export class JobEvents {
     // Release 0.2.0 evicted from the queue that records the event.
     else while (this.#isOverLimit && this.#removeOldest(queue));
     this.#listeners.onEventRecorded(queue);
+    this.changes.report(queue, hasIdBitmap(JOB_EVENTS[kind], value) ? undefined : jobId);
+  }
+
+  /** Serves `queue.events`: returns the job events after number `after`, or only the last number if that is null. */
+  readAfter(queue: string, after: number | null, now: Instant): Outcome {
+    const last = this.#retentionByQueue.get(queue)?.lastEventNumber ?? 0;
+    // Event numbers never decrease, so the cursor is from another cluster. Lowering it would hide the lost events.
+    if (after !== null && after > last)
+      return rejection('INVALID', `queue ${queue} has not reached event ${after}: listen again without a cursor`);
+    // The last events of a queue whose retention was disabled are still delivered, or reported as missed.
+    if (after !== null && after < last) return this.#readPage(queue, after, PAGE_EVENTS_MAX, true, now);
+    return this.retentionOf(queue) === 0 ? rejectNotRetained(queue) : result(encode([last, 0, []]));
   }
 
   /** Returns the job events after number `after`, or waits for one. If `after` is null, returns the last number. */
@@ -171,26 +187,29 @@ export class JobEvents {
     queue: string,
     command: Command,
     [after, limit, wait_ms]: readonly [number | null, number, number],
-    allKinds: boolean,
     at: Position,
     effects: Effects,
   ): Outcome {
     const retention = this.#retentionByQueue.get(queue);
-    if (retention === undefined || retention.keep_ms === 0)
-      return rejection('INVALID', `queue ${queue} does not retain job events: set its keep_ms first`);
+    if (retention === undefined || retention.keep_ms === 0) return rejectNotRetained(queue);
     if (after === null) return result(encode([retention.lastEventNumber, 0, []]));
-    if (after !== retention.lastEventNumber || wait_ms === 0) return this.#readPage(queue, after, limit, allKinds, at);
+    if (after !== retention.lastEventNumber || wait_ms === 0) return this.#readPage(queue, after, limit, false, at);
     if (!effects.canWait(command.session)) return TOO_MANY_PENDING;
     if (this.#listeners.size >= this.#limits.waiters_max)
       return rejection('WAIT_LIMIT', 'too many commands are waiting for job events');
     const { session, lane } = command;
     const deadline = at.time + wait_ms;
-    this.#listeners.add({ name: queue, logIndex: at.index, session, lane, deadline, after, limit, allKinds });
+    this.#listeners.add({ name: queue, logIndex: at.index, session, lane, deadline, after, limit });
     return PENDING;
   }
 
   lastEventOf(queue: string, id: number, date: number): LastJobEvent | null {
-    const stored = this.retentionOf(queue) === 0 ? undefined : this.#log.lastEventOf(queue, id);
+    return this.retentionOf(queue) === 0 ? null : this.lastStoredEventOf(queue, id, date);
+  }
+
+  /** Also finds the events of a queue whose retention was just disabled, until a later entry removes them. */
+  lastStoredEventOf(queue: string, id: number, date: number): LastJobEvent | null {
+    const stored = this.#log.lastEventOf(queue, id);
     const event = stored && JOB_EVENTS[stored.kind];
     if (stored === undefined || event === undefined) return null;
     return [event, Math.max(0, date - stored.timestamp), hasIdBitmap(event, stored.value) ? null : stored.value];
@@ -238,8 +257,8 @@ export class JobEvents {
     return lowestKeyElement(this.#queuesByExpiry);
   }
 
-  /** Builds the response to `queue.listen`: [last event number, missed events, [[id, event, ms ago, value]...]]. */
-  #readPage(queue: string, after: number, limit: number, allKinds: boolean, { date, rulesVersion }: Position): Outcome {
+  /** Builds a page of job events: [last event number, missed events, [[id, event, ms ago, value]...]]. */
+  #readPage(queue: string, after: number, limit: number, allKinds: boolean, { date, rulesVersion }: Instant): Outcome {
     const { firstEventNumber, lastEventNumber } = this.#retentionByQueue.get(queue) ?? {
       firstEventNumber: 1,
       lastEventNumber: 0,
@@ -313,6 +332,10 @@ export class JobEvents {
     if (oldExpiry !== undefined) this.#queuesByExpiry.delete([oldExpiry, queue]);
     if (newExpiry !== undefined) this.#queuesByExpiry.put([newExpiry, queue], null);
   }
+}
+
+export function rejectNotRetained(queue: string): Outcome {
+  return rejection('INVALID', `queue ${queue} does not retain job events: set its keep_ms first`);
 }
 
 /** True for the kinds of job events that clients of release 0.2.0 know. */

@@ -1,5 +1,6 @@
 /** Read-only operations that inspect queues, messages and schedules. */
 
+import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { toPositional } from '../../../protocol/schema/services/queue-settings.js';
 import { LEGACY_STATES, MESSAGE_STATES, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
@@ -7,11 +8,11 @@ import { matchesGlob } from '../../engine/glob.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import { listAllOrReject, ResponsePage } from '../../engine/paging.js';
 import { RULES_V4 } from '../../engine/rules.js';
-import type { Instant, Outcome } from '../../engine/service.js';
+import { type Instant, type Outcome, result } from '../../engine/service.js';
 import { compareStrings } from '../../engine/tables/table-keys.js';
 import type { WaitQueues } from '../../engine/wait-queues.js';
 import { BLOCKED_DUE_TIME, failuresOf } from '../messages/state-bits.js';
-import type { LastJobEvent } from './events.js';
+import { type LastJobEvent, rejectNotRetained } from './events.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import type { Schedules } from './schedules.js';
 import { LEGACY_STATE_MASKS, legacyStateName, STATE_MASKS, stateNameAt } from './state-names.js';
@@ -69,6 +70,20 @@ export function getJobStatus(
   // A redrive before `RULES_V4` recorded no event, so a `dead` event can be out of date.
   const isOutdated = now.rulesVersion >= RULES_V4 && event === 'dead' && !hasEnded;
   return [hasEnded, isOutdated ? null : lastEvent];
+}
+
+/** Serves `queue.result`. A caller that was waiting when the queue was deleted learns that its job has ended. */
+export function getJobResult(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  [id, isWaiting]: ArgumentOf<'queue.result'>,
+  now: Instant,
+): Outcome {
+  const status = getJobStatus(lifecycle, queue, id, now);
+  const [hasEnded] = status;
+  if (lifecycle.events.retentionOf(queue) > 0) return result(encode(status));
+  if (!isWaiting || !hasEnded) return rejectNotRetained(queue);
+  return result(encode([true, lifecycle.events.lastStoredEventOf(queue, id, now.date)]));
 }
 
 export interface QueueView {

@@ -5,6 +5,7 @@ import { tuple, u53 } from '../../../protocol/encoding/fields.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queue-settings.js';
 import { ACK_STATUS, DEFAULT_QUEUE, PRIORITY, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import type { ChangeFeed } from '../../engine/change-feed.js';
 import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
 import {
   type DeliveryTuple,
@@ -69,6 +70,7 @@ import { MessageLifecycle } from './message-lifecycle.js';
 import type { DeliveryChoice } from './poison-quarantine.js';
 import {
   blockedCountField,
+  getJobResult,
   getJobStatus,
   getStackTraces,
   listQueues,
@@ -223,9 +225,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       result(encode(listSchedules(this.schedules, queue, argument, now))),
     ),
     'queue.listen': (argument, command, at, effects) =>
-      this.#lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, false, at, effects),
-    'queue.events': (argument, command, at, effects) =>
-      this.#lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, true, at, effects),
+      this.#lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
+    'queue.events': withQueueName(([after], queue, now) => this.#lifecycle.events.readAfter(queue, after, now)),
+    'queue.result': withQueueName((argument, queue, now) => getJobResult(this.#lifecycle, queue, argument, now)),
     'queue.stacks': withQueueName((argument, queue) => getStackTraces(this.#lifecycle, queue, argument)),
   };
 
@@ -245,6 +247,10 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     this.#lifecycle = new MessageLifecycle(tables, messages, this.#capacity, limits, counts);
     this.#commands = new QueueCommands(this.#lifecycle, limits);
     this.schedules = new Schedules(tables, limits.schedules_max);
+  }
+
+  get changes(): ChangeFeed {
+    return this.#lifecycle.events.changes;
   }
 
   onRestored(time: number): void {

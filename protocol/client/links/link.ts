@@ -35,7 +35,7 @@ const PAUSE_THRESHOLD_MS = 500;
 const SEND_BUFFER_BYTES_MAX = LIMITS.outgoing_bytes_pause;
 
 /** Requests that earlier releases do not support, and the feature that a node must list in its welcome for each. */
-const FEATURE_BY_REQUEST_KIND: { readonly [K in WireMessage['kind']]?: 'life' | 'appends' } = {
+const FEATURE_BY_REQUEST_KIND: { readonly [K in WireMessage['kind']]?: 'life' | 'appends' | 'subscriptions' } = {
   cache_read: 'life',
   cache_write: 'life',
   chunks_have: 'life',
@@ -45,6 +45,8 @@ const FEATURE_BY_REQUEST_KIND: { readonly [K in WireMessage['kind']]?: 'life' | 
   file_append: 'appends',
   chunk_grow: 'appends',
   chunk_piece: 'appends',
+  subscription_open: 'subscriptions',
+  subscription_close: 'subscriptions',
 };
 
 export type NodeResponse = MessageOf<'reply'> | MessageOf<'failure'> | MessageOf<'pending'> | MessageOf<'answer'>;
@@ -55,6 +57,8 @@ export type PushMessage = MessageOf<'leaders'> | MessageOf<'outcome'> | MessageO
 /** A request on a link. Each send ends in `onResponse` or `onLost`, unless the sender calls `Link.forget`. */
 export interface LinkRequest {
   onResponse(response: NodeResponse, link: Link): void;
+  /** Defined only for a subscription, which receives any number of pages before its response. */
+  onPage?(page: MessageOf<'subscription_page'>, link: Link): void;
   /** The connection closed. The request may have run, unless `flushCount` is unchanged since the request was sent. */
   onLost(link: Link, flushCount: number): void;
 }
@@ -291,7 +295,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return false;
   }
 
-  hasFeature(name: 'life' | 'appends' | 'batches' | 'receipts'): boolean {
+  hasFeature(name: 'life' | 'appends' | 'batches' | 'receipts' | 'subscriptions'): boolean {
     return this.#features.some((feature) => feature.startsWith(`${name}:`));
   }
 
@@ -387,6 +391,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
         this.#requests.take(message.correlation)?.onResponse(message, this);
         return;
       }
+      case 'subscription_page':
+        this.#requests.get(message.correlation)?.onPage?.(message, this);
+        return;
       case 'leaders':
       case 'outcome':
       case 'status':
@@ -424,7 +431,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** Detects an unresponsive node. A paused node keeps its connections open but sends nothing. */
   #checkIdle(): void {
-    if (this.isHandshakeStale && this.#requests.size === 0) {
+    // Subscriptions may never end, and they resume on the next connection.
+    if (this.isHandshakeStale && this.#requests.every((request) => request.onPage !== undefined)) {
       this.drop('reconnecting to refresh the cluster information');
       return;
     }

@@ -373,7 +373,7 @@ export class LinkPool implements LinkOwner {
 }
 
 /** After bootstrap, a cluster's name ends with `#` and a digest of its initial members. */
-function isBootstrapped(cluster: string): boolean {
+export function isBootstrapped(cluster: string): boolean {
   return cluster.includes('#');
 }
 

@@ -27,11 +27,19 @@ export class RequestTable<T> {
     return this.#lastId;
   }
 
-  take(id: number): T | undefined {
+  get(id: number): T | undefined {
     const slot = this.#slotOf(id);
-    const value = this.#values[slot];
-    if (value === undefined || this.#ids[slot] !== id) return undefined;
-    this.#values[slot] = undefined;
+    return this.#ids[slot] === id ? this.#values[slot] : undefined;
+  }
+
+  every(predicate: (value: T) => boolean): boolean {
+    return this.#values.every((value) => value === undefined || predicate(value));
+  }
+
+  take(id: number): T | undefined {
+    const value = this.get(id);
+    if (value === undefined) return undefined;
+    this.#values[this.#slotOf(id)] = undefined;
     this.#size--;
     return value;
   }

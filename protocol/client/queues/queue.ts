@@ -24,6 +24,7 @@ import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js'
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { InFlightMessages } from './in-flight-messages.js';
 import { JobEventSubscription } from './job-events.js';
+import { getJobResult } from './job-results.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { RemoteQueueAdmin } from './queue-admin.js';
 import { RetentionCheck } from './retention-check.js';
@@ -233,9 +234,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     id: number,
     options?: CallOptions & { readonly wait_ms?: number },
   ): Promise<JobStatus | undefined> =>
-    await this.#queues
-      .subscriptionFor(this.#destination())
-      .result(checkMessageId(id), QUEUE_OPTION_NAMES.result.check(options));
+    await getJobResult(this.#queues, this.#destination(), checkMessageId(id), QUEUE_OPTION_NAMES.result.check(options));
 
   #context(): QueueContext {
     if (this.#lazyContext !== undefined) return this.#lazyContext;

@@ -22,6 +22,7 @@ import { encodeRequestBody } from './request-body.js';
 import { fullResponse, withOnReceipt } from './results.js';
 import { type QueryKind, runQuery } from './run-query.js';
 import { Session, type SessionSettings, type SessionWatcher } from './session.js';
+import { Subscriptions } from './subscriptions.js';
 import type { CallOptions, CallResponse } from './types.js';
 
 /** How long `close` waits for requests in flight. This is long enough for a Raft group to elect a new leader. */
@@ -70,6 +71,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly settings: ClientSettings;
   readonly env: Env;
   readonly queries: Queries;
+  readonly subscriptions: Subscriptions;
   readonly timers: TimerHeap;
   readonly random: Random;
   readonly links: LinkPool;
@@ -91,6 +93,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.random = this.queries.random;
     this.links = this.queries.links;
     this.links.watch(this);
+    this.subscriptions = new Subscriptions(this.queries);
     this.session = new Session(this.queries, settings, keepaliveThread);
     this.session.watch(this);
   }
@@ -241,6 +244,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   abandonAll(message: string): void {
     for (const lane of this.#laneByGroup.values()) lane.failAll('CLOSED', message);
     this.queries.abandonAll();
+    this.subscriptions.abandonAll();
   }
 
   needsSession(): boolean {
@@ -294,6 +298,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     const serviceShutdowns = this.#services.map((service) => service.onClosing?.());
     for (const lane of this.#laneByGroup.values()) lane.abandonAcquisitions('CLOSED');
     for (const query of [...this.queries.inFlight]) if (query.isPlainRead) query.abandon('CLOSED');
+    this.subscriptions.abandonAll();
     for (const service of this.#services) service.onDraining?.();
     await this.#drain();
     // If the session cannot be closed, it expires after its TTL.

@@ -129,6 +129,13 @@ export const LEGACY_EVENTS = ['progress', 'completed', 'failed', 'dead'] as cons
 export const JOB_EVENTS = [...LEGACY_EVENTS, 'removed', 'purged', 'expired', 'redriven', 'released'] as const;
 export type JobEventKind = (typeof JOB_EVENTS)[number];
 
+const FINAL_EVENTS: ReadonlySet<JobEventKind> = new Set(['completed', 'dead', 'removed', 'purged', 'expired']);
+
+/** True for the job events that end a wait for the job's result. */
+export function isFinalEvent(event: JobEventKind | undefined): boolean {
+  return event !== undefined && FINAL_EVENTS.has(event);
+}
+
 /**
  * The status of an acknowledgement. `late`: the message was requeued but not yet redelivered, or is already gone.
  * `stale`: the message was redelivered, and stays in the queue. `unknown`: no such delivery ever existed.
@@ -145,6 +152,7 @@ const jobValue = orNull(opaqueBytes('result', limits.job_value_bytes_max.value))
 const progress = orNull(decodableBytes('progress', limits.job_value_bytes_max.value, 9));
 const legacyEvent = named('event', oneOf(...LEGACY_EVENTS));
 const anyEvent: Field<JobEventKind> = named('event', oneOf(...JOB_EVENTS));
+const JOB_STATUS = tuple(flag, orNull(tuple(anyEvent, u53, jobValue)));
 const id = named('id', identifier('id', u53));
 const delivery = named('delivery', identifier('delivery', u32));
 const priority = ranged('priority', u32, PRIORITY.lowest, PRIORITY.highest);
@@ -658,23 +666,43 @@ export const QUEUE_SERVICE = {
         'Returns the last retained `progress`, `completed`, `failed` or `dead` event of a job. Argument: `[job ID]`. Result: `[event, ms ago, value]` as in `queue.listen`, or nil if there is no such event.',
       text: ([messageId], queue) => `${queuePrefix(queue)}recall ${messageId}`,
     }),
-    'queue.events': command(136, {
-      lasting: ['wait'],
+    'queue.events': read(190, {
       since: 4,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
-      argument: tuple(orNull(identifier('number', u53)), maxCount, wait_ms),
+      argument: tuple(orNull(identifier('number', u53))),
       result: tuple(u53, u53, list(tuple(id, anyEvent, u53, jobValue), batchLimit.value)),
+      subscription: {
+        topic: (_, queue) => ({ name: queueOrDefault(queue) }),
+        next: (_, [last]): [number] => [last],
+        isEmpty: ([after], [last]) => last === after,
+      },
       description:
-        "Returns the job events of a queue, including five kinds that `queue.listen` omits: `removed`, `purged`, `expired`, `redriven` and `released`. The argument and the result are those of `queue.listen`. A `purged` or `redriven` event that has a value covers several jobs. The value is then a bitmap, in which bit `n % 8` of byte `n / 8` represents the job whose ID is the event's job ID plus n.",
+        "Returns the job events of a queue that follow a cursor. As a subscription, it sends each further event, and continues with the last event number of each result. Argument: `[event number]`, or `[nil]` to start at the current event number. Result: as from `queue.listen`, with five more kinds of events: `removed`, `purged`, `expired`, `redriven` and `released`. A `purged` or `redriven` event that has a value covers several jobs. The value is then a bitmap, in which bit `n % 8` of byte `n / 8` represents the job whose ID is the event's job ID plus n. Fails with `INVALID` if the queue has not reached the event number, or if it retains no events and none follow the cursor.",
       text: (_, queue) => `${queuePrefix(queue)}listen`,
+    }),
+    'queue.result': read(191, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_READ_ACCESS,
+      argument: tuple(id, flag),
+      result: JOB_STATUS,
+      subscription: {
+        topic: ([item], queue) => ({ name: queueOrDefault(queue), item }),
+        next: ([jobId], [hasEnded, event]): [number, boolean] | undefined =>
+          hasEnded || isFinalEvent(event?.[0]) ? undefined : [jobId, true],
+        isEmpty: () => true,
+      },
+      description:
+        'Returns the status of a job. As a subscription, it sends nothing until the job has ended, and then ends with that status. Argument: `[job ID, waiting]`. Result: as from `queue.report`. Fails with `INVALID` if the queue retains no events, unless `waiting` is true and the job has ended. A client sends false, and the leader sets `waiting` when it repeats the read.',
+      text: ([messageId], queue) => `${queuePrefix(queue)}result ${messageId}`,
     }),
     'queue.report': read(137, {
       since: 4,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(id),
-      result: tuple(flag, orNull(tuple(anyEvent, u53, jobValue))),
+      result: JOB_STATUS,
       description:
         'Returns whether a job has ended, and its last retained event of any kind. Argument: `[job ID]`. Result: `[ended, [event, ms ago, value] or nil]`. `ended` is true if the job is a dead letter or is no longer in the queue.',
       text: ([messageId], queue) => `${queuePrefix(queue)}recall ${messageId}`,

@@ -26,6 +26,27 @@ export interface StagedFileRef {
   readonly nodes: readonly string[];
 }
 
+/** The changes after which a subscription is read again. */
+export interface Topic {
+  readonly name: string;
+  /** If true, the topic covers every name that starts with `name`. */
+  readonly isPrefix?: true;
+  /** Limits the topic to one numbered part of the name, such as a job of a queue. */
+  readonly item?: number;
+}
+
+/**
+ * Makes a read usable as a subscription, in which the leader repeats the read after each change of its topic. The
+ * argument contains the cursor. The service must report its changes to a `ChangeFeed`.
+ */
+export interface SubscriptionRules<A, R> {
+  topic(argument: A, name: string): Topic;
+  /** Returns the argument of the following read, or undefined if `result` is final and ends the subscription. */
+  next(argument: A, result: R): A | undefined;
+  /** True if a result that is not final has nothing new. The leader does not send it, and waits for a change. */
+  isEmpty(argument: A, result: R): boolean;
+}
+
 /** A command or read with the argument type `A` and the result type `R`, each encoded as one MessagePack value. */
 export interface Operation<A, R, F extends OperationKind = OperationKind> {
   readonly number: number;
@@ -44,6 +65,8 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
   needs(body: Buffer, name: string): readonly AccessRequirement[];
   /** What the command leaves active (a wait, a hold), which must end if the user loses permission. Default: none. */
   readonly lasting?: readonly LastingEffect[];
+  /** Set if the read can also be opened as a subscription. */
+  readonly subscription?: SubscriptionRules<A, R>;
   /** True if this argument adds data. Such a command is rejected while too few members have free disk space. */
   readonly grows: (argument: Buffer) => boolean;
   /** The file whose chunks the argument names. The leader checks that they exist, as the state machine cannot. */

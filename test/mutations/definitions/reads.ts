@@ -5,8 +5,59 @@ import type { Mutation } from '../mutation.js';
 
 const HEARTBEAT_FILE = 'node/raft/heartbeat.ts';
 const READS_FILE = 'node/raft/reads.ts';
+const SUBSCRIPTIONS_FILE = 'node/requests/subscriptions.ts';
+const SUBSCRIPTIONS_TEST = 'test/simulation/subscriptions.test.ts';
 
 export const READ_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'subscription-without-read-barrier',
+    description: 'A leader serves a subscription without confirming its leadership, so it can send a stale job status.',
+    source: 'Raft thesis 6.4',
+    test: {
+      file: SUBSCRIPTIONS_TEST,
+      title: 'are not served by a partitioned leader, which ends them when it steps down',
+    },
+    edits: [
+      {
+        file: SUBSCRIPTIONS_FILE,
+        before: 'barrierIndex: replica.raft.log.last + 1,',
+        after: 'barrierIndex: replica.raft.log.last,',
+      },
+    ],
+  },
+  {
+    name: 'subscription-without-backpressure',
+    description: 'A leader keeps sending pages to a subscriber that does not read them, and buffers them all.',
+    source: 'analysis of Concord',
+    test: {
+      file: SUBSCRIPTIONS_TEST,
+      title: 'buffer a limited amount for a slow subscriber, which later receives every event',
+    },
+    edits: [
+      {
+        file: SUBSCRIPTIONS_FILE,
+        before: 'subscriber.unsentBytes += outcome.bytes.length;',
+        after: 'subscriber.unsentBytes = 0;',
+      },
+    ],
+  },
+  {
+    name: 'subscription-resumed-at-its-first-cursor',
+    description:
+      'A client reopens a subscription with its first argument, so a listener skips events after a failover.',
+    source: 'analysis of Concord',
+    test: {
+      file: SUBSCRIPTIONS_TEST,
+      title: 'deliver each event once and in order across lost connections and a failover',
+    },
+    edits: [
+      {
+        file: 'protocol/client/session/subscriptions.ts',
+        before: 'this.#argument = this.#operation.subscription?.next(this.#argument, value);',
+        after: '',
+      },
+    ],
+  },
   {
     name: 'read-without-leadership-check',
     description:

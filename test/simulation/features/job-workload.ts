@@ -277,8 +277,9 @@ export class JobFeatureWorkload implements ClientWorkload {
 
   async #lookUpResult(client: Cluster, { name, lastId, lookups }: QueueObservations): Promise<void> {
     const { cluster, dice } = this.#context;
-    const id = Math.max(1, lastId - dice.below(4));
-    const wait_ms = dice.pick([0, 0, 500]);
+    // Include jobs that were not delivered yet, so that many lookups wait until the leader pushes the result.
+    const id = Math.max(1, lastId + 2 - dice.below(6));
+    const wait_ms = dice.pick([0, 500]);
     const commitIndexAtStart = this.#commitIndexOf(name);
     // A lookup that waits makes up to three requests in a row, each with its own timeout.
     const callLimits = { timeout_ms: 3000, wait_ms: wait_ms === 0 ? 0 : wait_ms + 6000 };

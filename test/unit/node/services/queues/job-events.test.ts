@@ -3,14 +3,7 @@ import { expect } from 'chai';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
-import type { ApplyResult } from '../../../../../node/state-machine/group-machine.js';
-import { JobEventSubscription } from '../../../../../protocol/client/queues/job-events.js';
-import type { JobNews } from '../../../../../protocol/client/types.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
-import { TimerHeap } from '../../../../../protocol/platform/timer-heap.js';
-import type { ArgumentOf, OperationName } from '../../../../../protocol/schema/operations.js';
-import type { RequestDestination } from '../../../../../protocol/schema/routing.js';
-import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { createQueueShard, PRODUCER, WORKER_A, WORKER_B } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
@@ -132,96 +125,43 @@ describe('job events and results', () => {
     });
   });
 
-  describe('in the client library', () => {
-    /**
-     * Connects a client directly to a shard's state machine. `lose(n)` drops the next `n` responses to the listener.
-     */
-    function createClient() {
+  describe('read by a subscription', () => {
+    function completeJobs(count: number) {
       const jobs = shardWithRetention();
-      const waiting = new Map<number, { resolve(value: unknown): void }>();
-      const env = new FakeEnv(5);
-      let lane = 0;
-      let responsesToDrop = 0;
-      const settle = ({ settled }: ApplyResult) => {
-        for (const { lane: of, outcome } of settled) {
-          waiting.get(of)?.resolve(responseOf(outcome));
-          waiting.delete(of);
-        }
-      };
-      const connection = {
-        timers: new TimerHeap(env.scheduler),
-        random: env.random,
-        settings: { timeout_ms: 5000 },
-        checkCall: () => ({ signal: undefined }),
-        async runAt(
-          _: RequestDestination,
-          name: OperationName,
-          argument: ArgumentOf<'queue.listen'>,
-          __: unknown,
-          take: (receipt: object) => unknown,
-        ) {
-          const sequence = ++lane;
-          const applied = jobs.run(LISTENER_SESSION, name, argument);
-          settle(applied);
-          let value = responseOf(applied.outcome);
-          if (value === 'PENDING') value = await new Promise((resolve) => waiting.set(sequence, { resolve }));
-          if (responsesToDrop > 0 && responsesToDrop--) throw new Error('the connection was lost');
-          return take({ value });
-        },
-        readAt: async (
-          _: RequestDestination,
-          name: OperationName,
-          argument: never,
-          __: unknown,
-          take: (receipt: object) => unknown,
-        ) => take({ value: jobs.replica.query(name, argument, 'jobs') }),
-      };
-      return {
-        ...jobs,
-        env,
-        events: new JobEventSubscription(connection as never, { group: 's0', name: 'jobs' }, () => {}),
-        lose: (count: number) => {
-          responsesToDrop = count;
-        },
-        /** Runs one job to completion and delivers its event to the listeners. */
-        async work(id: number, result: unknown) {
-          jobs.produce(id);
-          jobs.consume(WORKER_A);
-          settle(jobs.run(WORKER_A, 'queue.finish', [id, 1, encode(result)]));
-          await env.pass(1);
-        },
-      };
+      for (let id = 1; id <= count; id++) {
+        jobs.produce(id);
+        jobs.consume(WORKER_A);
+        jobs.ask(WORKER_A, 'queue.finish', [id, 1, null]);
+      }
+      return { ...jobs, readAfter: (after: number | null) => jobs.replica.query('queue.events', [after], 'jobs') };
     }
 
-    it("delivers each job's event exactly once, even if responses are lost", async () => {
-      const { events, work, lose, env } = createClient();
-      const listenedEvents: JobNews[] = [];
-      const stop = await events.listen((event) => listenedEvents.push(event));
-      for (let id = 1; id <= 30; id++) {
-        if (id % 10 === 0) lose(2);
-        await work(id, id);
-      }
-      await env.pass(10_000);
-      expect(listenedEvents.map((event) => event.kind === 'completed' && [event.id, event.value])).to.deep.equal(
-        Array.from({ length: 30 }, (_, i) => [i + 1, i + 1]),
-      );
-      stop();
-      await work(31, 31);
-      expect(listenedEvents.length).to.equal(30);
+    it('start at the current event number without a cursor, and otherwise follow the cursor', () => {
+      const { readAfter } = completeJobs(2);
+      expect(readAfter(null)).to.deep.equal([2, 0, []]);
+      expect(readAfter(1)).to.deep.equal([2, 0, [[2, 'completed', 0, null]]]);
+      expect(readAfter(2)).to.deep.equal([2, 0, []]);
     });
 
-    it('returns the result of a finished job, and waits for the result of an unfinished job', async () => {
-      const { events, work, env } = createClient();
-      await work(1, 'done');
-      expect(await events.result(1, undefined)).to.include({ kind: 'completed', value: 'done' });
-      expect(await events.result(2, undefined)).to.equal(undefined);
-      const second = events.result(2, { wait_ms: 5000 });
-      const third = events.result(3, { wait_ms: 5000 });
-      await env.pass(10);
-      await work(2, 'soon');
-      expect(await second).to.include({ id: 2, value: 'soon' });
-      await env.pass(5000);
-      expect(await third).to.equal(undefined);
+    it('reject a cursor that is ahead of the queue instead of lowering it', () => {
+      expect(completeJobs(2).readAfter(3)).to.equal('INVALID');
+    });
+
+    it('are delivered or reported as missed before the end of retention is reported', () => {
+      const { readAfter, ask, produce } = completeJobs(2);
+      ask(PRODUCER, 'queue.keep', [0]);
+      expect(readAfter(1)).to.deep.equal([2, 0, [[2, 'completed', 0, null]]]);
+      produce(3);
+      expect(readAfter(1)).to.deep.equal([2, 1, []]);
+      expect([readAfter(2), readAfter(null)]).to.deep.equal(['INVALID', 'INVALID']);
+    });
+
+    it('report the end of a job in a queue without retention only to a caller that was waiting', () => {
+      const { replica, ask } = completeJobs(1);
+      ask(PRODUCER, 'queue.keep', [0]);
+      const read = (id: number, isWaiting: boolean) => replica.query('queue.result', [id, isWaiting], 'jobs');
+      expect(read(1, true)).to.deep.equal([true, ['completed', 0, null]]);
+      expect([read(1, false), read(2, true)]).to.deep.equal(['INVALID', 'INVALID']);
     });
   });
 });

@@ -36,7 +36,7 @@ function setUpShard(limits: Partial<QueueLimits> = {}, isSwitched = true) {
     });
   if (isSwitched) switchToRulesV4();
   ask(PRODUCER, 'queue.keep', [HOUR_MS]);
-  const page = (name = 'jobs') => ask(LISTENER_SESSION, 'queue.events', [0, 1000, 0], name) as ResultOf<'queue.events'>;
+  const page = (name = 'jobs') => replica.query('queue.events', [0], name) as ResultOf<'queue.events'>;
   return {
     ...jobs,
     switchRules: switchToRulesV4,
@@ -80,6 +80,7 @@ describe('full job event store', () => {
     complete('busy', 100, 10);
     complete('quiet', 1, 300);
     expect(replica.machine.deadline()).to.equal(0);
+    replica.advance(0);
     expect(['many', 'busy', 'quiet'].map((name) => page(name)[2].length)).to.deep.equal([200, 70, 1]);
   });
 
@@ -192,7 +193,7 @@ describe('job lifecycle events', () => {
 
   it("responds to a waiting listener when the queue's retention is disabled", () => {
     const { ask, run } = setUpShard();
-    expect(ask(LISTENER_SESSION, 'queue.events', [0, 10, HOUR_MS])).to.equal('PENDING');
+    expect(ask(LISTENER_SESSION, 'queue.listen', [0, 10, HOUR_MS])).to.equal('PENDING');
     expect(run(PRODUCER, 'queue.keep', [0]).settled.map(({ outcome }) => responseOf(outcome))).to.deep.equal([
       [1, 0, []],
     ]);

@@ -1,0 +1,148 @@
+/** Implements `queue.result()`. A call that waits is one subscription, which the leader ends with the job's status. */
+import { ConcordError, isUnknownCommand } from '../../errors.js';
+import { CallbackTimer } from '../../platform/timer-heap.js';
+import type { ResultOf } from '../../schema/operations.js';
+import type { RequestDestination } from '../../schema/routing.js';
+import { isFinalEvent } from '../../schema/services/queues.js';
+import { onAbort } from '../session/abort.js';
+import { checkOptions, checkWaitMs } from '../session/arguments.js';
+import { abandonedQueryError } from '../session/call-errors.js';
+import type { ClusterConnection } from '../session/connection.js';
+import type { CallOptions } from '../session/types.js';
+import type { JobEventSubscription } from './job-events.js';
+import { decodeJobStatus } from './job-status.js';
+import { withLegacyFallback } from './queue-admin.js';
+import type { JobStatus } from './types.js';
+
+/**
+ * Once a client has this many subscriptions, further calls share their queue's event subscription. The number of
+ * waiting calls is therefore not limited by `subscriptions_max`.
+ */
+const OWN_SUBSCRIPTIONS_MAX = 1024;
+
+export interface JobEventSource {
+  readonly connection: ClusterConnection;
+  subscriptionFor(target: RequestDestination): JobEventSubscription;
+}
+
+interface JobLookup {
+  /** True if the job is dead-lettered or gone, so waiting is pointless even if no event of the job is retained. */
+  readonly hasEnded: boolean;
+  readonly status: JobStatus | undefined;
+}
+
+/** How a wait ends: with the job's status, with an error, or with undefined if the time is up. */
+type WaitOutcome = JobLookup | ConcordError | undefined;
+
+/** Starts to watch a job, and returns a function that stops watching. */
+type JobWatch = (settle: (outcome: WaitOutcome) => void) => () => void;
+
+/** Returns a job's latest status. With `wait_ms`, first waits up to that long for the job to end. */
+export async function getJobResult(
+  source: JobEventSource,
+  target: RequestDestination,
+  id: number,
+  rawOptions: (CallOptions & { readonly wait_ms?: number }) | undefined,
+): Promise<JobStatus | undefined> {
+  const { connection } = source;
+  const { wait_ms, ...options } = checkOptions(rawOptions);
+  const wait = checkWaitMs(wait_ms, 0);
+  const { signal, node, fence, tracer, onReceipt } = connection.checkCall(options);
+  const lookUp = () => lookUpJob(connection, target, id, options);
+  // A subscription cannot carry these options, so a read applies them. The read also rejects an aborted signal.
+  const needsRead = node !== '' || fence !== '' || tracer !== undefined || onReceipt !== undefined || signal?.aborted;
+  if (wait === 0 || needsRead) {
+    const { status } = await lookUp();
+    if (wait === 0 || isFinalEvent(status?.kind)) return status;
+    connection.checkCall(options);
+  }
+  const deadline_ms = connection.timers.now() + wait;
+  const isShared = connection.subscriptions.active.size >= OWN_SUBSCRIPTIONS_MAX;
+  let outcome = isShared ? undefined : await waitFor(connection, deadline_ms, signal, watchJob(connection, target, id));
+  if (isShared || isUnknownCommand(outcome)) {
+    const { status } = await lookUp();
+    if (isFinalEvent(status?.kind)) return status;
+    outcome = await waitFor(connection, deadline_ms, signal, watchQueue(source.subscriptionFor(target), id, lookUp));
+  }
+  if (!(outcome instanceof ConcordError)) return (outcome ?? (await lookUp())).status;
+  // The error was created while a frame was read, so its stack does not show the caller.
+  Error.captureStackTrace(outcome);
+  throw outcome;
+}
+
+function waitFor(
+  { timers }: ClusterConnection,
+  deadline_ms: number,
+  signal: AbortSignal | undefined,
+  watch: JobWatch,
+): Promise<WaitOutcome> {
+  if (signal?.aborted) return Promise.resolve(abandonedQueryError('CANCELLED', true));
+  return new Promise((resolve) => {
+    const settle = (outcome: WaitOutcome) => {
+      timers.clear(timer);
+      removeAbortListener();
+      stopWatching();
+      resolve(outcome);
+    };
+    const timer = new CallbackTimer(() => settle(undefined));
+    timers.set(timer, deadline_ms - timers.now());
+    const removeAbortListener = onAbort(signal, () => settle(abandonedQueryError('CANCELLED', true)));
+    const stopWatching = watch(settle);
+  });
+}
+
+function watchJob(connection: ClusterConnection, target: RequestDestination, id: number): JobWatch {
+  return (settle) => {
+    const subscription = connection.subscriptions.open(target, 'queue.result', [id, false], {
+      onEnd: (outcome) => settle(outcome instanceof ConcordError ? outcome : decodeLookup(id, outcome)),
+    });
+    return () => subscription.close();
+  };
+}
+
+/** Watches a job through the events of its whole queue, which also works with nodes of release 0.2.0. */
+function watchQueue(events: JobEventSubscription, id: number, lookUp: () => Promise<JobLookup>): JobWatch {
+  return (settle) => {
+    const recheck = (deadEvent?: JobStatus) =>
+      lookUp().then(
+        ({ hasEnded, status }) => hasEnded && settle({ hasEnded, status: status ?? deadEvent }),
+        (error: ConcordError) => settle(deadEvent === undefined ? error : { hasEnded: true, status: deadEvent }),
+      );
+    const listening = events.listen((event) => {
+      if (event.kind === 'missed') void recheck();
+      // Deleting a queue purges its jobs and then discards its events, possibly before this client has read them.
+      else if (event.kind === 'over') void recheck().then(() => settle(event.error));
+      // The shared subscription can lag, and deliver a `dead` event for a job that has been redriven since.
+      else if (event.kind === 'dead') void recheck(event);
+      else if (isFinalEvent(event.kind)) settle({ hasEnded: true, status: event });
+    }, id);
+    // Check the job again, because it may have ended before the subscription began.
+    listening.then(() => recheck(), settle);
+    return () =>
+      void listening.then(
+        (unlisten) => unlisten(),
+        () => {},
+      );
+  };
+}
+
+function lookUpJob(
+  connection: ClusterConnection,
+  target: RequestDestination,
+  id: number,
+  options: CallOptions,
+): Promise<JobLookup> {
+  const current = connection.readAt(target, 'queue.report', [id], options, ({ value }) =>
+    decodeLookup(id, value as ResultOf<'queue.report'>),
+  );
+  return withLegacyFallback(current, () =>
+    connection.readAt(target, 'queue.recall', [id], options, ({ value }) => {
+      const found = value as ResultOf<'queue.recall'>;
+      return decodeLookup(id, [isFinalEvent(found?.[0]), found]);
+    }),
+  );
+}
+
+function decodeLookup(id: number, [hasEnded, found]: ResultOf<'queue.report'>): JobLookup {
+  return { hasEnded, status: found === null ? undefined : decodeJobStatus([id, ...found]) };
+}
