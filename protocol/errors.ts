@@ -222,7 +222,7 @@ export const CODES = {
   ),
   WAIT_LIMIT: defineCode(
     true,
-    'Too many requests are already waiting for a lock, semaphore, queue or key.',
+    'Too many requests are already waiting for a lock, semaphore, queue or key, or too many subscriptions are open.',
     'Retry with backoff, and keep fewer waiting requests in flight.',
   ),
   STALE_RECEIPT: defineCode(

@@ -120,11 +120,11 @@ function renderEnvelope(content: string): string {
 
 function renderOperations(): string {
   const rows = SERVICES.flatMap(({ home, operations }: ServiceDeclaration) =>
-    Object.entries(operations).map(([name, { number, kind, argument, result, description }]) =>
+    Object.entries(operations).map(([name, { number, kind, subscription, argument, result, description }]) =>
       renderRow(
         renderCode(name),
         number,
-        kind,
+        subscription === undefined ? kind : 'read or subscription',
         GROUP_LABELS[home],
         renderCode(formatType(argument)),
         renderCode(result.typeName),
