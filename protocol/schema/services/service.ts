@@ -65,12 +65,12 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
   needs(body: Buffer, name: string): readonly AccessRequirement[];
   /** What the command leaves active (a wait, a hold), which must end if the user loses permission. Default: none. */
   readonly lasting?: readonly LastingEffect[];
-  /** Set if the read can also be opened as a subscription. */
-  readonly subscription?: SubscriptionRules<A, R>;
   /** True if this argument adds data. Such a command is rejected while too few members have free disk space. */
   readonly grows: (argument: Buffer) => boolean;
   /** The file whose chunks the argument names. The leader checks that they exist, as the state machine cannot. */
   staged?(argument: A): StagedFileRef;
+  /** Set if the read can also be opened as a subscription. */
+  readonly subscription?: SubscriptionRules<A, R>;
   /** The description of the operation, its argument and its result in the protocol reference. */
   readonly description: string;
   /** Formats a request for the log view, given its envelope's name and sequence number. @throws FieldError */

@@ -368,6 +368,14 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
     },
     increasedMetrics: ['requests_refused_total'],
   },
+  'a client listens to job events': {
+    run: async (cluster) => {
+      const jobs = (await cluster.result(cluster.client('a'))).queue('jobs');
+      await cluster.result(jobs.settings({ keep_ms: 1000 }));
+      await cluster.result(jobs.listen(() => {}));
+    },
+    increasedMetrics: ['subscriptions'],
+  },
   'a node joins': {
     run: async (cluster) => {
       cluster.join('n4');
