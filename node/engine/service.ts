@@ -54,10 +54,18 @@ export type Outcome =
       readonly bytes: Buffer;
       /** If set, the service keeps this result until the session confirms that it arrived. See `Reservations`. */
       readonly isReserved?: true;
+      /** Set for a batch of commands. Unlike `bytes`, `firstResponse` has error messages, and so is never cached. */
+      readonly batch?: { readonly firstResponse: Buffer; readonly parts: readonly CommandPart[] };
     }
   | { readonly form: 'rejection'; readonly code: ErrorCode; readonly message: string; readonly details: ErrorDetails }
   /** The command is in a wait queue. `Effects.settle` sets its outcome later. */
   | { readonly form: 'pending' };
+
+/** One command of a batch. Request metrics count it as if it had been sent alone. */
+export interface CommandPart {
+  readonly operation: number;
+  readonly outcome: Outcome;
+}
 
 export type Rejection = Extract<Outcome, { form: 'rejection' }>;
 

@@ -483,7 +483,10 @@ export class Replica {
     if (applied.outcome !== undefined && waiter !== undefined) {
       waiter.client.respond(this.#createReply(waiter.correlation, position.index, position.term, applied.outcome));
       this.#batcher.onResponse(now);
-      this.counts.commands.increment(waiter.operation, OUTCOME_COUNTERS[applied.outcome.form]);
+      const parts = applied.outcome.form === 'result' ? applied.outcome.batch?.parts : undefined;
+      if (parts === undefined) this.counts.commands.increment(waiter.operation, OUTCOME_COUNTERS[applied.outcome.form]);
+      else
+        for (const part of parts) this.counts.commands.increment(part.operation, OUTCOME_COUNTERS[part.outcome.form]);
       this.#countIfFenced(applied.outcome);
       this.counts.commandLatency.recordMs(now - waiter.arrivedAt);
       if (applied.outcome.form !== 'pending' && this.#host.slowestCommands.isSlowEnough(now - waiter.arrivedAt, now))
@@ -635,7 +638,7 @@ function isRevocation({ proposal }: QueuedProposal): boolean {
 }
 
 function encodeOutcome(outcome: Exclude<Outcome, { form: 'pending' }>): { ok: boolean; result: Buffer } {
-  if (outcome.form === 'result') return { ok: true, result: outcome.bytes };
+  if (outcome.form === 'result') return { ok: true, result: outcome.batch?.firstResponse ?? outcome.bytes };
   return {
     ok: false,
     result: encode([outcome.code, clipText(outcome.message, LIMITS.message_length_max), outcome.details]),

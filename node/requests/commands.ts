@@ -12,6 +12,7 @@ import { type Requester, sendFailure } from '../network/client.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/sessions.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
+import { screenBatch } from './batch-screening.js';
 import { findCronProblem } from './cron-check.js';
 import { canReleaseHold, isReleasingOwnHold } from './hold-release.js';
 import { withLeaderHint } from './redirects.js';
@@ -23,6 +24,7 @@ const SESSION_CLOSE = OPERATIONS['session.close'].number;
 const LINE_TAKE = OPERATIONS['line.take'].number;
 const LINE_GIVE = OPERATIONS['line.give'].number;
 const LANE_CONFIRM = OPERATIONS['lane.confirm'].number;
+const QUEUE_BATCH = OPERATIONS['queue.batch'].number;
 const QUEUE_SCHEDULE = OPERATIONS['queue.schedule'].number;
 
 /** How long a `lane.confirm`, which no caller awaits, is delayed to share a disk sync with the next command. */
@@ -102,8 +104,8 @@ export class CommandHandler {
     this.#coordination = groups.coordination;
   }
 
-  /** Always responds to the client, immediately or later. */
-  submit(client: Requester, message: MessageOf<'command'>, isVerified = false): void {
+  /** Always responds to the client, immediately or later. `denial` is set for a batch that lacks a permission. */
+  submit(client: Requester, message: MessageOf<'command'>, isVerified = false, denial?: ConcordError): void {
     const { correlation, envelope: bytes } = message;
     let envelope: Envelope;
     try {
@@ -132,7 +134,9 @@ export class CommandHandler {
       return;
     }
     const invalid = validateArgument(envelope.operation, envelope.body) ?? this.#checkSchedule(envelope, replica);
-    if (invalid === undefined) {
+    if (invalid === undefined && envelope.operation === QUEUE_BATCH)
+      this.#acceptBatch(client, message, envelope, replica, denial);
+    else if (invalid === undefined) {
       if (isVerified || !replica.raft.isLeader || !this.#startPreconditionCheck(client, message, envelope))
         this.#accept(client, correlation, envelope, bytes, replica);
     } else if (envelope.session === 0 || invalid.code === 'OVERLOADED') sendFailure(client, correlation, invalid);
@@ -162,7 +166,13 @@ export class CommandHandler {
     }
     const { group, session, operation, principal } = envelope;
     const replica = this.#groups.replica(group);
-    if (replica === undefined || session === 0 || principal !== client.user || !canReleaseHold(operation)) return false;
+    if (replica === undefined || session === 0 || principal !== client.user) return false;
+    // The commands of a batch are checked one by one. A fencing token would apply even if all of them were rejected.
+    if (operation === QUEUE_BATCH && envelope.fence === '') {
+      this.submit(client, message, false, error);
+      return true;
+    }
+    if (!canReleaseHold(operation)) return false;
     if (!replica.suspended && isReleasingOwnHold(replica.machine, envelope)) this.submit(client, message);
     else {
       const voided = encodeUnfencedLaneVoid(envelope);
@@ -170,6 +180,33 @@ export class CommandHandler {
       this.#accept(reporting, message.correlation, decodeEnvelope(voided), voided, replica, operation);
     }
     return true;
+  }
+
+  #acceptBatch(
+    client: Requester,
+    { correlation, envelope: bytes }: MessageOf<'command'>,
+    batch: Envelope,
+    replica: Replica,
+    denial: ConcordError | undefined,
+  ): void {
+    const host = this.#host;
+    const screened = screenBatch(client, batch, {
+      replica,
+      checkRouting: (command) => this.#groups.checkRouting(command),
+      checkPermissions:
+        denial && ((command) => (host.checkPermissions ? host.checkPermissions(batch.principal, command) : denial)),
+      noSpaceError: replica.raft.isLeader && host.lacksSpace(replica) ? noSpaceError(replica) : undefined,
+    });
+    if (screened === undefined) this.#accept(client, correlation, batch, bytes, replica);
+    else
+      this.#accept(
+        screened.client,
+        correlation,
+        decodeEnvelope(screened.envelope),
+        screened.envelope,
+        replica,
+        QUEUE_BATCH,
+      );
   }
 
   /** Proposes, delays or parks a valid command. `replaces` is the operation that this `lane.void` replaces, or 0. */
@@ -342,11 +379,7 @@ export class CommandHandler {
     const version = this.#requiredEntryVersion(command);
     const outdated = replica.findOutdatedMember(version);
     if (!raft.isLeader) return rejectCommand(command, notLeader());
-    if (needsSpace && this.#host.lacksSpace(replica))
-      return rejectCommand(
-        command,
-        new ConcordError('NO_SPACE', `too few replicas of Raft group ${raft.id} have free disk space`),
-      );
+    if (needsSpace && this.#host.lacksSpace(replica)) return rejectCommand(command, noSpaceError(replica));
     if (outdated !== '') {
       const message = `${outdated} is not known to run a release that supports this command: upgrade that node first`;
       return rejectCommand(command, new ConcordError('UNKNOWN_COMMAND', message));
@@ -390,6 +423,10 @@ export class CommandHandler {
     this.#highestRequestedIndex = requiredIndex;
     this.#coordination.confirmRead(deadline, () => {});
   }
+}
+
+function noSpaceError({ raft }: Replica): ConcordError {
+  return new ConcordError('NO_SPACE', `too few replicas of Raft group ${raft.id} have free disk space`);
 }
 
 function closedSessionOf({ operation, body }: Envelope): number {

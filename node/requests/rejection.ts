@@ -28,11 +28,17 @@ export function encodeUnfencedLaneVoid(command: Envelope): Buffer {
 export function replaceVoidError(client: Requester, error: ConcordError): Requester {
   const { code, message, details } = toFailureFields(error);
   const result = encode([code, message, details]);
+  return replaceResponse(client, (response) =>
+    rejectionCodeOf(response) === 'VOID' ? ({ ...response, result } as WireMessage) : response,
+  );
+}
+
+/** Wraps `client` so that each response passes through `replace`. */
+export function replaceResponse(client: Requester, replace: (response: WireMessage) => WireMessage): Requester {
   return {
     number: client.number,
     user: client.user,
-    respond: (response) =>
-      client.respond(rejectionCodeOf(response) === 'VOID' ? ({ ...response, result } as WireMessage) : response),
+    respond: (response) => client.respond(replace(response)),
     flushIfIdle: () => client.flushIfIdle(),
     queueLargeResponse: (begin) => client.queueLargeResponse(begin),
     push: (pushed) => client.push(pushed),

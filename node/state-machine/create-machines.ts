@@ -13,6 +13,7 @@ import { LockCounts } from '../services/locks/counts.js';
 import { ClusterLockService } from '../services/locks/locks.js';
 import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
+import { QueueBatchService } from '../services/queues/batches.js';
 import { ShardQueueCounts } from '../services/queues/counts.js';
 import type { QueueLimits } from '../services/queues/limits.js';
 import { ShardQueueService } from '../services/queues/queues.js';
@@ -87,5 +88,12 @@ export function createShardMachine(
   const fences = new FencingTokens(tables, limits.fence_marks_max);
   const queues = new ShardQueueService(tables, messages, limits.queue, counts.queues);
   const lines = new CoherenceService(tables, values, limits.cacheLines, counts.cacheLines);
-  return new GroupMachine(group, tables, [queues, lines], undefined, limits.lanes, fences);
+  return new GroupMachine(
+    group,
+    tables,
+    [queues, new QueueBatchService(queues), lines],
+    undefined,
+    limits.lanes,
+    fences,
+  );
 }

@@ -89,7 +89,7 @@ export class Client implements Cluster {
       const destination = this.#destinationOf(name, options?.key ?? options?.queue);
       if (name === 'queue.dequeue')
         return this.#queues.dequeue(destination, argument as [number], options, fullResponse);
-      return this.#connection.runAt(destination, name, argument, options, fullResponse);
+      return this.#connection.runAt(destination, name, argument, options, fullResponse, { isUnbatched: true });
     });
   }
 

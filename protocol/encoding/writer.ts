@@ -90,8 +90,13 @@ export class MsgpackWriter {
   }
 
   bytes(bytes: Uint8Array): this {
+    return this.bytesHeader(bytes.length).encoded(bytes);
+  }
+
+  /** Appends bytes unchanged, such as a value that is already encoded. */
+  encoded(bytes: Uint8Array): this {
     const { length } = bytes;
-    const buffer = this.bytesHeader(length).#reserve(length);
+    const buffer = this.#reserve(length);
     const start = this.#offset;
     if (length > LOOP_COPY_BYTES_MAX) buffer.set(bytes, start);
     else for (let i = 0; i < length; i++) buffer[start + i] = bytes[i] as number;

@@ -3,7 +3,7 @@
  * The final state must equal that of the real replicas.
  */
 import { decodeEntry } from '../../node/engine/log-entries.js';
-import type { LogPosition, Outcome } from '../../node/engine/service.js';
+import type { CommandPart, LogPosition, Outcome } from '../../node/engine/service.js';
 import { Tables } from '../../node/engine/tables/tables.js';
 import type { WaitQueues } from '../../node/engine/wait-queues.js';
 import { openQueueWaiters } from '../../node/services/queues/queues.js';
@@ -16,6 +16,7 @@ import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-m
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP, routeQueue } from '../../protocol/schema/routing.js';
+import { decodeBatch } from '../../protocol/schema/services/queue-batches.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import { CacheSessionChecker } from './cache-session-checker.js';
 import { FenceChecker } from './fence-checker.js';
@@ -155,6 +156,7 @@ class MessageChecker {
     );
     if (operation === ENQUEUE_OP && outcome?.form === 'result')
       this.#recordEnqueue(name, Number(decode(outcome.bytes)));
+    if (outcome?.form === 'result' && outcome.batch !== undefined) this.#recordBatch(command, outcome.batch.parts);
     if (PURGE_OPS.includes(operation) && outcome?.form === 'result') this.#purgedQueues.add(name);
     if (operation === TAKE_OP) this.#recordDelivery(outcome, { session, lane, waited: false, confirmed: false });
     for (const item of settled)
@@ -179,6 +181,15 @@ class MessageChecker {
       throw new InvariantViolation(
         `${enqueued} messages were enqueued, but ${delivered} were delivered and ${remaining} remain`,
       );
+  }
+
+  #recordBatch({ body }: CommandFields, parts: readonly CommandPart[]): void {
+    const [queues = [], commands = []] = decodeBatch(body) ?? [];
+    for (const [i, [queue, operation]] of commands.entries()) {
+      const outcome = parts[i]?.outcome;
+      if (operation === ENQUEUE_OP && outcome?.form === 'result')
+        this.#recordEnqueue(queues[queue] ?? '', Number(decode(outcome.bytes)));
+    }
   }
 
   #recordEnqueue(queue: string, id: number): void {

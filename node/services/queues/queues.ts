@@ -87,7 +87,7 @@ import {
   UnconfirmedDeliveries,
   type UnconfirmedDelivery,
 } from './unconfirmed-deliveries.js';
-import { decodeAck, decodeBatch, decodeConsume, decodeProduce } from './wire.js';
+import { decodeAck, decodeConsume, decodeProduce } from './wire.js';
 
 const { limits: declaredLimits } = QUEUE_SERVICE;
 const SINGLE_MESSAGE_REQUESTS: Record<'dequeue' | 'take', ConsumeRequest> = {
@@ -132,6 +132,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   readonly #waiters: WaitQueues;
   readonly #unconfirmed: UnconfirmedDeliveries;
   readonly #recentQueues = new RecentNames();
+  /** During `deliverAfter`: the queues whose waiters must be served at its end. */
+  #unservedQueues: Set<string> | undefined;
   readonly #configure = this.#wrapHandler((argument: ArgumentOf<'queue.configure'>, context) =>
     this.#commands.configure(argument, context),
   );
@@ -141,7 +143,6 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     'queue.dequeue': readInteger,
     'queue.consume': decodeConsume,
     'queue.produce': decodeProduce,
-    'queue.batch': decodeBatch,
     'queue.ack': decodeAck,
   };
   readonly handlers: Handlers<typeof QUEUE_SERVICE> = {
@@ -210,7 +211,6 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     }),
     'queue.report': withQueueName(([id], queue, now) => result(encode(getJobStatus(this.#lifecycle, queue, id, now)))),
     'queue.keep': this.#wrapHandler((argument, context) => this.#commands.setRetention(argument, context)),
-    'queue.batch': this.#wrapHandler((argument, context) => this.#commands.produceBatch(argument, context)),
     'queue.line': this.#wrapHandler((argument, context) => this.#commands.produceToGroup(argument, context)),
     'queue.rate': this.#wrapHandler((argument, context) => this.#commands.setRate(argument, context)),
     'queue.finish': this.#wrapHandler((argument, context) => this.#commands.acknowledgeWithResult(argument, context)),
@@ -274,6 +274,17 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   isHeldBy(session: number, queue: string, id: number, delivery: number): boolean {
     const { code, location } = checkReceipt(this.#lifecycle, queue, id, delivery);
     return code === ACK_STATUS.done && location?.page.recordAt(location.slot).holder === session;
+  }
+
+  /** Runs several commands and serves waiters only then, so that a waiter gets all their messages in one response. */
+  deliverAfter<T>(runCommands: () => T, at: Position, effects: Effects): T {
+    const queues = new Set<string>();
+    this.#unservedQueues = queues;
+    const outcomes = runCommands();
+    this.#unservedQueues = undefined;
+    for (const queue of queues) this.#serveWaiters(queue, at, effects);
+    this.#serveUnblockedSessions(at, effects);
+    return outcomes;
   }
 
   cancelWaits(commands: readonly CommandId[]): void {
@@ -604,6 +615,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
 
   /** Delivers messages to waiting consumers. Call this whenever a queue may have more deliverable messages. */
   #serveWaiters(queue: string, at: Position, effects: Effects): void {
+    if (this.#unservedQueues?.add(queue)) return;
     while (
       this.#waiters.lengthOf(queue) > 0 &&
       hasDeliverable(this.#lifecycle, queue) &&
@@ -645,6 +657,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
 
   /** Notifies job event listeners, and serves the workers that a quarantine had held back, on all queues. */
   #serveUnblockedSessions(at: Position, effects: Effects): void {
+    if (this.#unservedQueues !== undefined) return;
     this.#lifecycle.events.notifyListeners(at, effects);
     const { decreasedSessions } = this.#messages.inFlight;
     const { isolationEndedSessions, isEmpty } = this.#lifecycle.quarantine;

@@ -21,7 +21,6 @@ import type { CallOptions, CallResponse } from '../session/types.js';
 import { AckBatcher } from './ack-batcher.js';
 import { checkDedupId, checkMessageCount, checkMessageId, checkPriority, checkVisibility } from './arguments.js';
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
-import { EnqueueBatcher } from './enqueue-batcher.js';
 import { InFlightMessages } from './in-flight-messages.js';
 import { JobEventSubscription } from './job-events.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
@@ -51,7 +50,6 @@ const LEGACY_DEQUEUE_PERIOD_MS = 10_000;
 export class QueueService {
   readonly connection: ClusterConnection;
   readonly inFlight: InFlightMessages;
-  readonly enqueueBatcher: EnqueueBatcher;
   readonly #subscriptionByQueue = new Map<string, JobEventSubscription>();
   /** Until this monotonic time, `dequeue` avoids `queue.take`, because a node runs a release that lacks it. */
   #legacyDequeueUntil_ms = 0;
@@ -61,7 +59,6 @@ export class QueueService {
   constructor(connection: ClusterConnection) {
     this.connection = connection;
     this.inFlight = new InFlightMessages(connection);
-    this.enqueueBatcher = new EnqueueBatcher(connection);
   }
 
   subscriptionFor(target: RequestDestination): JobEventSubscription {
@@ -134,10 +131,12 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   readonly enqueue = (value: Job, options?: CallOptions): Promise<number> =>
     tryAsync(() =>
-      this.#queues.enqueueBatcher.add(
+      this.#connection.runAt(
         this.#destination(),
-        encodeValue(value),
+        'queue.enqueue',
+        [encodeValue(value)],
         QUEUE_OPTION_NAMES.enqueue.check(options),
+        responseNumber,
       ),
     );
 

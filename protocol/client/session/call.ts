@@ -14,9 +14,9 @@ import type { CallResponse } from './types.js';
 
 /**
  * `waiting`: not sent yet, and has no sequence number. `numbered`: sent at least once, with no response yet. `pending`:
- * in a wait queue of the cluster, which sends the outcome later. `done`: finished.
+ * in a wait queue of the cluster, which sends the outcome later. `batched`: part of a batch. `done`: finished.
  */
-export type CallStage = 'waiting' | 'numbered' | 'pending' | 'done';
+export type CallStage = 'waiting' | 'numbered' | 'pending' | 'batched' | 'done';
 
 export type AbandonReason = Extract<ErrorCode, 'DEADLINE' | 'CANCELLED' | 'CLOSED'>;
 
@@ -24,6 +24,12 @@ export interface CallOwner {
   onResponse(call: Call, response: NodeResponse, link: Link): void;
   onLost(call: Call): void;
   abandon(call: Call, reason: AbandonReason): void;
+}
+
+/** A command that carries a batch of calls, which are its members. */
+export interface Carrier extends Call {
+  /** Handles a member that was abandoned. Returns true if no member is left, so the batch must be abandoned too. */
+  withdraw(member: Call): boolean;
 }
 
 /** How a command handles cancellation, late results and the end of its session. */
@@ -36,6 +42,8 @@ export interface CommandPolicy {
   readonly confirmsEagerly?: boolean | undefined;
   /** If true, the command is valid in any session, and is resent in the next session even if it may have run. */
   readonly spansSessions?: boolean | undefined;
+  /** If true, the command gets its own log entry even if it could be part of a batch. */
+  readonly isUnbatched?: boolean | undefined;
 }
 
 /** Policy for an ack or another decision about a delivery: the command is resent until the cluster responds. */
@@ -54,6 +62,8 @@ export interface CommandSpec extends CommandPolicy {
   readonly onReceipt?: ((response: CallResponse) => void) | undefined;
   readonly toResult: (response: CallResponse) => unknown;
   readonly tracer?: HopTracer | undefined;
+  /** True if the caller has passed options, so the call can have its own timeout or signal. */
+  readonly hasOptions?: boolean | undefined;
 }
 
 /** Time that the leader has to start a command that the library sends on its own behalf. */
@@ -89,6 +99,8 @@ export class Call implements HeapTimer, LinkRequest {
   readonly releasesLateResult: boolean;
 
   stage: CallStage = 'waiting';
+  /** The command that carries this call, once its batch is closed. */
+  batch: Carrier | undefined;
   sequence = 0;
   /** The correlation id of the attempt in flight, or 0 if there is none. */
   correlation = 0;
@@ -160,7 +172,12 @@ export class Call implements HeapTimer, LinkRequest {
 
   /** True if the command has not run and will not: it is cancellable, and was never sent or always rejected. */
   get isDefinite(): boolean {
-    return !this.isInDoubt && this.correlation === 0 && this.stage !== 'pending' && !this.mustRun;
+    return !this.mayHaveRun && !this.mustRun;
+  }
+
+  /** True if an attempt is in flight, or has ended without a definite rejection. */
+  get mayHaveRun(): boolean {
+    return this.isInDoubt || this.correlation !== 0 || this.stage === 'pending' || this.batch?.mayHaveRun === true;
   }
 
   /** True if the call can be resent in the next session. To bound retries, only `spansSessions` calls move twice. */

@@ -16,6 +16,7 @@ import type { LinkPool, LinksWatcher } from '../links/links.js';
 import { type ResolvedOptions, resolveOptions, tryAsync } from './arguments.js';
 import { createRejecter } from './async-stack.js';
 import type { CommandPolicy, CommandSpec } from './call.js';
+import { IterationEnd } from './iteration-end.js';
 import { Lane } from './lane.js';
 import { Queries, type QuerySpec } from './query.js';
 import { encodeRequestBody } from './request-body.js';
@@ -75,6 +76,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly links: LinkPool;
   readonly session: Session;
   readonly #laneByGroup = new Map<string, Lane>();
+  readonly #iterationEnd: IterationEnd;
   readonly #services: ClientService[] = [];
   readonly #defaultOptions: ResolvedOptions;
   #connecting: { resolve(): void; reject(error: ConcordError): void } | undefined;
@@ -91,6 +93,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.random = this.queries.random;
     this.links = this.queries.links;
     this.links.watch(this);
+    this.#iterationEnd = new IterationEnd(this.timers, this.links);
     this.session = new Session(this.queries, settings, keepaliveThread);
     this.session.watch(this);
   }
@@ -154,9 +157,11 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         mustRun: policy?.mustRun,
         confirmsEagerly: policy?.confirmsEagerly,
         spansSessions: policy?.spansSessions,
+        isUnbatched: policy?.isUnbatched,
         onReceipt: resolved.onReceipt,
         toResult,
         tracer: resolved.tracer,
+        hasOptions: resolved !== this.#defaultOptions,
       };
       return this.lane(destination.group).submit(spec, resolved) as Promise<T>;
     });
@@ -216,7 +221,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   lane(group: string): Lane {
     let lane = this.#laneByGroup.get(group);
     if (lane === undefined) {
-      lane = new Lane(group, this.session);
+      lane = new Lane(group, this.session, this.#iterationEnd);
       this.#laneByGroup.set(group, lane);
       if (this.session.isOpen) lane.beginSession(this.session.info.id);
     }

@@ -12,9 +12,11 @@ import type { Link, NodeResponse } from '../links/link.js';
 import type { LinkPool } from '../links/links.js';
 import { cancelledError } from './abort.js';
 import type { ResolvedOptions } from './arguments.js';
-import { type AbandonReason, Call, type CallOwner, type CommandSpec } from './call.js';
+import { type AbandonReason, Call, type CommandSpec } from './call.js';
 import { abandonedCallError, formatCallError, withheldDetails } from './call-errors.js';
+import { type BatchingLane, CommandBatcher } from './command-batcher.js';
 import type { HopTracer } from './hop-tracer.js';
+import type { IterationEnd } from './iteration-end.js';
 import { CommandPipeline } from './pipeline.js';
 import { decodeReply, errorFromFailure, isPermanentError, isSequenceUnused, retryActionFor } from './retry-policy.js';
 import type { Session } from './session.js';
@@ -25,7 +27,7 @@ import { UnconfirmedOutcomes } from './unconfirmed-outcomes.js';
 const PENDING_COMMANDS_MAX = 16_384;
 
 /** A lane lives as long as the client. Its sequence numbers restart with each session. */
-export class Lane implements CallOwner {
+export class Lane implements BatchingLane {
   readonly group: string;
   readonly #session: Session;
   readonly #links: LinkPool;
@@ -34,19 +36,19 @@ export class Lane implements CallOwner {
   readonly #unconfirmed: UnconfirmedOutcomes;
   /** The Raft group has received confirmation of the responses to all sequence numbers up to this one. */
   #confirmedUpTo = 0;
-  #submitBatch: (() => void) | undefined;
-  #batchQueueName = '';
+  readonly #batcher: CommandBatcher;
   /** The listeners of `beforeNextCommand`, by shard key: the part of a queue's name that selects the shard. */
   readonly #listenersByShardKey = new Map<string, Set<() => void>>();
   /** Calls whose message is held back, because the session may have expired and the message been redelivered. */
   readonly #withheldDeliveries = new Map<Call, () => void>();
 
-  constructor(group: string, session: Session) {
+  constructor(group: string, session: Session, iterationEnd: IterationEnd) {
     this.group = group;
     this.#session = session;
     this.#links = session.queries.links;
     this.#timers = session.queries.timers;
     this.#pipeline = new CommandPipeline(group, session, (call, error) => this.#rejectCall(call, error));
+    this.#batcher = new CommandBatcher(this, this.#pipeline, session, iterationEnd);
     this.#unconfirmed = new UnconfirmedOutcomes(this.#timers, {
       submit: (spec, onDone) => this.submitInternal(spec, Number.POSITIVE_INFINITY, onDone),
       confirmationOf: (sequence) =>
@@ -63,7 +65,6 @@ export class Lane implements CallOwner {
    * `mustRun` command is always accepted, because the services limit how many of those exist.
    */
   submit(spec: CommandSpec, { timeout_ms, signal, node }: ResolvedOptions): Promise<unknown> {
-    this.#flushBatch();
     this.#notifyNextCommand(spec.name);
     const canReject = spec.mustRun !== true;
     if (canReject && signal?.aborted === true)
@@ -78,23 +79,13 @@ export class Lane implements CallOwner {
       );
     const call = this.#enqueue(spec, timeout_ms, { node, isInternal: false });
     const promise = call.createPromise(signal);
-    this.#trySend(spec.tracer);
+    if (call.stage !== 'batched') this.trySend(spec.tracer);
     return promise;
-  }
-
-  /** Starts a batch of calls that become one command. Calls `submit` in a microtask, or before the next command. */
-  startBatch(queue: string, submit: () => void): void {
-    this.#flushBatch();
-    this.#notifyNextCommand(queue);
-    this.#submitBatch = submit;
-    this.#batchQueueName = queue;
-    queueMicrotask(() => this.#flushBatch());
   }
 
   /** Calls `listener` once, before the next command to a queue with the same shard key. Returns a cancel function. */
   beforeNextCommand(queue: string, listener: () => void): () => void {
     const shardKey = hashedPart(queue);
-    if (this.#submitBatch !== undefined && hashedPart(this.#batchQueueName) === shardKey) this.#flushBatch();
     const listeners = this.#listenersByShardKey.get(shardKey) ?? new Set();
     this.#listenersByShardKey.set(shardKey, listeners.add(listener));
     return () => {
@@ -113,12 +104,6 @@ export class Lane implements CallOwner {
     for (const listener of due) listener();
   }
 
-  #flushBatch(): void {
-    const submit = this.#submitBatch;
-    this.#submitBatch = undefined;
-    submit?.();
-  }
-
   /** Runs a command on the library's own behalf. The command follows redirects even if `follow` is false. */
   submitInternal(spec: CommandSpec, timeout_ms: number, done: (executed: boolean, error?: ConcordError) => void): void {
     const call = this.#enqueue(spec, timeout_ms, { node: '', isInternal: true });
@@ -127,7 +112,7 @@ export class Lane implements CallOwner {
       // An internal command runs no application code, so the error is always a `ConcordError`.
       (error) => done(false, error as ConcordError),
     );
-    this.#trySend();
+    if (call.stage !== 'batched') this.trySend();
   }
 
   beginSession(session: number): void {
@@ -140,8 +125,9 @@ export class Lane implements CallOwner {
    * earlier call may have run. Calls with `spansSessions` always continue. All other calls fail.
    */
   endSession(message: string): void {
-    const numbered = this.#pipeline.window.clear();
-    const waiting = this.#pipeline.sendQueue.clear();
+    this.#batcher.close();
+    const numbered = this.#batcher.unpack(this.#pipeline.window.clear());
+    const waiting = this.#batcher.unpack(this.#pipeline.sendQueue.clear());
     const isAnyInDoubt = numbered.some((call) => !call.isSettled && !call.isInternal && !call.isDefinite);
     const carriedOver = new Set(
       [...numbered, ...waiting].filter((call) => call.spansSessions || (!isAnyInDoubt && call.canChangeSession)),
@@ -159,7 +145,9 @@ export class Lane implements CallOwner {
 
   /** Fails every call because no session follows. An error is definite if its command certainly did not run. */
   failAll(code: ErrorCode, message: string): void {
-    this.#failAndReset([...this.#pipeline.sendQueue.clear(), ...this.#pipeline.window.clear()], code, message);
+    this.#batcher.close();
+    const calls = [...this.#pipeline.sendQueue.clear(), ...this.#pipeline.window.clear()];
+    this.#failAndReset(this.#batcher.unpack(calls), code, message);
   }
 
   #failAndReset(failed: readonly Call[], code: ErrorCode, message: string): void {
@@ -184,7 +172,7 @@ export class Lane implements CallOwner {
 
   /** Fails all unsent calls, because the cluster has rejected the request to open a session. */
   rejectUnsent(error: ConcordError): void {
-    for (const call of this.#pipeline.sendQueue.clear()) {
+    for (const call of this.#batcher.unpack(this.#pipeline.sendQueue.clear())) {
       this.#timers.clear(call);
       call.reject(error);
       call.finish();
@@ -193,7 +181,6 @@ export class Lane implements CallOwner {
 
   /** Abandons each call that is in a wait queue or would acquire a message, lock or permit. Other calls continue. */
   abandonAcquisitions(reason: AbandonReason): void {
-    this.#flushBatch();
     const { sendQueue, window, pendingBySequence } = this.#pipeline;
     const numbered = Array.from({ length: window.next - window.first }, (_, i) => window.at(window.first + i));
     for (const call of [...sendQueue.toArray(), ...numbered, ...pendingBySequence.values()])
@@ -232,6 +219,7 @@ export class Lane implements CallOwner {
 
   /** Confirms received results. Resolves when all commands have responses, or if the Raft group is unreachable. */
   drain(): Promise<void> {
+    if (this.#batcher.close()) this.trySend();
     const { route, sessionId, sendQueue, window } = this.#pipeline;
     const hasCalls = !window.isEmpty || sendQueue.size > 0;
     const isReachable = hasCalls
@@ -285,6 +273,10 @@ export class Lane implements CallOwner {
       case 'waiting':
         this.#pipeline.sendQueue.drop(call);
         return;
+      case 'batched':
+        if (call.batch === undefined) call.finish();
+        else if (call.batch.withdraw(call)) this.abandon(call.batch, reason);
+        return;
       case 'numbered':
       case 'pending':
         this.#pipeline.voidCall(call);
@@ -300,11 +292,13 @@ export class Lane implements CallOwner {
   #enqueue(spec: CommandSpec, timeout_ms: number, options: { node: string; isInternal: boolean }): Call {
     const call = new Call(this, spec, this.#timers.now(), options);
     if (timeout_ms !== Number.POSITIVE_INFINITY) this.#timers.set(call, timeout_ms, call.started_ms);
+    if (this.#batcher.tryAdd(call, spec)) return call;
+    this.#batcher.close();
     this.#pipeline.sendQueue.push(call);
     return call;
   }
 
-  #trySend(tracer?: HopTracer): void {
+  trySend(tracer?: HopTracer): void {
     if (this.#pipeline.sessionId === 0) this.#session.ensureOpen(tracer);
     else this.#pipeline.sendReady();
   }

@@ -3,6 +3,7 @@
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import type { Link } from '../links/link.js';
+import { BatchCall } from './batch-call.js';
 import type { Call } from './call.js';
 import { LeaderRoute } from './leader-route.js';
 import { SendQueue } from './send-queue.js';
@@ -31,6 +32,8 @@ export class CommandPipeline {
   #nextSequenceToSend = 1;
   /** A call that was sent to a node that may not be the leader. Nothing else is sent until its response arrives. */
   #leaderProbe: Call | undefined;
+  /** A batch that the cluster may not support. New calls wait for its response, so its members can be resent in order. */
+  #trialBatch: Call | undefined;
   readonly #barrierTimer = new CallbackTimer(() => this.#onBarrierTimeout());
   readonly #onDrain = () => this.wake();
 
@@ -81,6 +84,7 @@ export class CommandPipeline {
 
   get canSendNow(): boolean {
     const { leader, isBackingOff } = this.route;
+    if (this.#trialBatch?.stage === 'numbered') return false;
     return this.#leaderProbe === undefined && !isBackingOff && leader?.isUp === true && this.#clientSession.canSend();
   }
 
@@ -155,7 +159,7 @@ export class CommandPipeline {
       if (call !== undefined) return call;
     }
     const call = this.sendQueue.peek();
-    if (call === undefined || this.window.isFull) return undefined;
+    if (call === undefined || this.window.isFull || this.#trialBatch?.stage === 'numbered') return undefined;
     const bytes = this.window.bytes;
     return bytes > 0 && bytes + call.body.length > IN_FLIGHT_BYTES_MAX ? undefined : call;
   }
@@ -164,6 +168,7 @@ export class CommandPipeline {
     if (call.stage === 'waiting') {
       this.sendQueue.removePeeked();
       this.window.add(call);
+      if (call instanceof BatchCall && call.isTrial) this.#trialBatch = call;
     }
     if (!this.#resends.delete(call)) this.#nextSequenceToSend = call.sequence + 1;
     this.abandonAttempt(call);

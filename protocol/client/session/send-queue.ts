@@ -26,6 +26,12 @@ export class SendQueue {
     this.#bytes += call.body.length;
   }
 
+  /** Puts calls before all others, even if that exceeds a limit. */
+  unshift(calls: readonly Call[]): void {
+    const later = this.clear();
+    for (const call of [...calls, ...later]) this.push(call);
+  }
+
   /** Returns the oldest call that was not abandoned. */
   peek(): Call | undefined {
     for (; this.#head < this.#calls.length; this.#head++) {

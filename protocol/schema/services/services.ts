@@ -5,6 +5,7 @@ import { CLUSTER_SERVICE } from './cluster.js';
 import { FILE_SERVICE } from './files.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOCK_SERVICE } from './locks.js';
+import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
 import { QUEUE_SERVICE } from './queues.js';
 import { SEMAPHORE_SERVICE } from './semaphores.js';
 import { SESSION_SERVICE } from './sessions.js';
@@ -14,6 +15,7 @@ export const SERVICES = [
   SESSION_SERVICE,
   LANE_SERVICE,
   QUEUE_SERVICE,
+  QUEUE_BATCH_SERVICE,
   LOCK_SERVICE,
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,

@@ -1,4 +1,4 @@
-/** Workload that issues bursts of enqueues, which the client library batches, to a queue that is often nearly full. */
+/** Workload that issues bursts of `enqueue` and `produce` calls, which are batched, to a queue that is often nearly full. */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import type { CallChecker } from '../call-checker.js';
@@ -8,10 +8,9 @@ import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 
 const QUEUE_NAME = 'batched';
 const BURST_CALLS_MAX = 12;
-/**
- * Upper bound of the clients' default timeout. Batched enqueues always use the default, because they have no options.
- */
-const DEFAULT_TIMEOUT_MS_MAX = 3000;
+/** The calls of one batch get different timeouts, so that some of them end while the batch is still being retried. */
+const CALL_TIMEOUTS_MS = [20, 300, 3000, 3000, 20_000] as const;
+const ABORT_DELAYS_MS = [0, 1, 30, 300] as const;
 
 export class BatchWorkload implements ClientWorkload {
   readonly calls: CallChecker;
@@ -48,40 +47,38 @@ export class BatchWorkload implements ClientWorkload {
     const context = this.#context;
     const stored: (readonly [body: number, id: number])[] = [];
     for (const { operation, name, argument, result } of context.completedCommands(context.groupOf(QUEUE_NAME))) {
+      if (operation === 'queue.batch') context.recordCoverage('batch of enqueues');
       if (name !== QUEUE_NAME) continue;
       if (operation === 'queue.enqueue') stored.push([Number(decode(argument[0])), result]);
-      // The library falls back to `queue.produce` while it does not know that the cluster supports `queue.batch`.
       if (operation === 'queue.produce')
         for (const [i, [body]] of argument[0].entries()) stored.push([Number(decode(body)), result[i]?.[0] ?? 0]);
-      if (operation !== 'queue.batch') continue;
-      for (const [i, body] of argument[0].entries()) stored.push([Number(decode(body)), result[i] ?? 0]);
-      context.recordCoverage('batch of enqueues');
     }
-    // `queue.batch` returns the ID 0 for a message that did not fit into the queue.
-    checkEnqueues(
-      this.#enqueues,
-      stored.filter(([, id]) => id > 0),
-    );
+    checkEnqueues(this.#enqueues, stored);
   }
 
   async #enqueueBurst(client: Cluster): Promise<void> {
     const { dice } = this.#context;
-    // An enqueue with an explicit timeout is not batched: the client sends it separately, between two batches.
-    const enqueue = () => this.#enqueue(client, dice.happens(0.15) ? DEFAULT_TIMEOUT_MS_MAX : undefined);
+    const enqueue = () => this.#enqueue(client, dice.pick(CALL_TIMEOUTS_MS), dice.happens(0.1));
     const codes = await Promise.all(Array.from({ length: 2 + dice.below(BURST_CALLS_MAX - 1) }, enqueue));
     if (codes.includes('ok') && codes.includes('QUEUE_FULL'))
       this.#context.recordCoverage('batch at a nearly full queue');
   }
 
-  /** Enqueues one message and records the outcome. The call can be batched only if `timeout_ms` is undefined. */
-  async #enqueue(client: Cluster, timeout_ms: number | undefined): Promise<string> {
+  /** Adds one message with `enqueue` or `produce`, and records the outcome. */
+  async #enqueue(client: Cluster, timeout_ms: number, isAborted = false): Promise<string> {
+    const context = this.#context;
     const call: EnqueueCall = { client: client.clientId, body: this.#enqueues.length, outcome: 'unknown' };
     this.#enqueues.push(call);
-    const { code, isRejected, value } = await this.#context.call(
+    const controller = new AbortController();
+    if (isAborted) void context.sleep(context.dice.pick(ABORT_DELAYS_MS), client).then(() => controller.abort());
+    const queue = client.queue(QUEUE_NAME);
+    const options = { timeout_ms, signal: controller.signal };
+    const { code, isRejected, value } = await context.call(
       client,
       `enqueue ${call.body}`,
-      (options) => client.queue(QUEUE_NAME).enqueue(call.body, timeout_ms === undefined ? undefined : options),
-      { timeout_ms: timeout_ms ?? DEFAULT_TIMEOUT_MS_MAX, allowed: ['QUEUE_FULL'] },
+      async () =>
+        context.dice.happens(0.5) ? queue.enqueue(call.body, options) : (await queue.produce(call.body, options)).id,
+      { timeout_ms, allowed: isAborted ? ['QUEUE_FULL', 'CANCELLED'] : ['QUEUE_FULL'] },
     );
     call.outcome = value ?? (isRejected ? 'rejected' : 'unknown');
     return code;

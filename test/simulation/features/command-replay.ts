@@ -85,7 +85,7 @@ export function replayCommands(
       const command = commands.get(key);
       if (command === undefined || outcome?.form !== 'result' || completedKeys.has(key)) continue;
       completedKeys.add(key);
-      completed.push(toCompletedCommand(command, outcome, at));
+      completed.push(...toCompletedCommands(command, outcome, at));
     }
     visit?.(at, completed, machine);
     allCompleted.push(...completed);
@@ -97,8 +97,25 @@ function isVoid({ operation }: Envelope): boolean {
   return findOperation(operation)?.name === 'lane.void';
 }
 
+/** Returns the command itself and, if it is a batch, each command in the batch that succeeded. */
+function toCompletedCommands(
+  envelope: Envelope,
+  outcome: Outcome & { form: 'result' },
+  at: LogPoint,
+): CompletedCommand[] {
+  const whole = toCompletedCommand(envelope, outcome, at);
+  if (whole.operation !== 'queue.batch') return [whole];
+  const [queues, commands] = whole.argument;
+  const parts = commands.flatMap(([queue, operation, body], i) => {
+    const part = outcome.batch?.parts[i]?.outcome;
+    const command = { operation, name: queues[queue] ?? '', session: envelope.session, body };
+    return part?.form === 'result' ? [toCompletedCommand(command, part, at)] : [];
+  });
+  return [whole, ...parts];
+}
+
 function toCompletedCommand(
-  { operation, name, session, body }: Envelope,
+  { operation, name, session, body }: Pick<Envelope, 'operation' | 'name' | 'session' | 'body'>,
   { bytes }: Outcome & { form: 'result' },
   at: LogPoint,
 ): CompletedCommand {

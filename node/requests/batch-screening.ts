@@ -1,0 +1,110 @@
+/**
+ * Applies the checks that precede the log to each command of a `queue.batch`. A rejected command is replaced with a
+ * `lane.void`, so that the others still run, and its error is put into the response.
+ */
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { ConcordError } from '../../protocol/errors.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import {
+  type BatchedCommand,
+  type BatchFailure,
+  decodeBatch,
+  encodeBatch,
+  encodeBatchResult,
+  findBatchable,
+  VOID_COMMAND,
+} from '../../protocol/schema/services/queue-batches.js';
+import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
+import { validateArgument } from '../engine/validate.js';
+import { type Requester, toFailureFields } from '../network/client.js';
+import type { Replica } from '../replicas/replica.js';
+import { NO_SUCH_QUEUE, NOT_BATCHABLE } from '../services/queues/batches.js';
+import { isReleasingOwnHold } from './hold-release.js';
+import { replaceResponse } from './rejection.js';
+
+const BATCH_OPERATION = OPERATIONS['queue.batch'];
+const NOT_BATCHABLE_ERROR = new ConcordError(NOT_BATCHABLE.code, NOT_BATCHABLE.message);
+const NO_SUCH_QUEUE_ERROR = new ConcordError(NO_SUCH_QUEUE.code, NO_SUCH_QUEUE.message);
+
+export interface BatchChecks {
+  readonly replica: Pick<Replica, 'machine' | 'suspended'>;
+  checkRouting(command: BatchedCommand & { readonly group: string }): ConcordError | undefined;
+  /** Undefined if the user has the permissions for the whole batch. */
+  readonly checkPermissions: ((envelope: Buffer) => ConcordError | null) | undefined;
+  /** The error for commands that add data, or undefined if the Raft group has disk space. */
+  readonly noSpaceError: ConcordError | undefined;
+}
+
+/**
+ * Checks the commands of a batch whose argument is valid. Returns undefined if all of them pass. Otherwise returns the
+ * envelope to propose instead, and the client to respond to.
+ */
+export function screenBatch(
+  client: Requester,
+  batch: Envelope,
+  checks: BatchChecks,
+): { readonly client: Requester; readonly envelope: Buffer } | undefined {
+  const [queues = [], commands = []] = decodeBatch(batch.body) ?? [];
+  let routed: BatchedCommand | undefined;
+  const check = (command: BatchedCommand): ConcordError | undefined => {
+    const { operation, name, body } = command;
+    const declared = findBatchable(operation, body);
+    if (declared === undefined) return NOT_BATCHABLE_ERROR;
+    const denial = checks.checkPermissions && findDenial({ ...batch, ...command }, checks);
+    if (denial !== undefined) return denial;
+    if (routed?.operation !== operation || routed.name !== name) {
+      const misrouted = checks.checkRouting({ group: batch.group, operation, name, body });
+      if (misrouted !== undefined) return misrouted;
+      routed = command;
+    }
+    return validateArgument(operation, body) ?? (declared.grows(body) ? checks.noSpaceError : undefined);
+  };
+  const errorByPosition = new Map<number, ConcordError>();
+  const screened = commands.map(([queue, operation, body], position) => {
+    if (operation === VOID_COMMAND.operation) return VOID_COMMAND;
+    const name = queues[queue];
+    const command = { operation, name: name ?? '', body };
+    const error = name === undefined ? NO_SUCH_QUEUE_ERROR : check(command);
+    if (error === undefined) return command;
+    errorByPosition.set(position, error);
+    return VOID_COMMAND;
+  });
+  if (errorByPosition.size === 0) return undefined;
+  return {
+    client: replaceResponse(client, (response) =>
+      response.kind === 'reply' && response.ok
+        ? { ...response, result: replaceVoidErrors(response.result, errorByPosition) }
+        : response,
+    ),
+    envelope: encodeEnvelope({ ...batch, body: encodeBatch(screened) }),
+  };
+}
+
+function findDenial(command: Envelope, { checkPermissions, replica }: BatchChecks): ConcordError | undefined {
+  const denial = checkPermissions?.(encodeEnvelope(command)) ?? undefined;
+  const isExempt = denial !== undefined && !replica.suspended && isReleasingOwnHold(replica.machine, command);
+  return isExempt ? undefined : denial;
+}
+
+/**
+ * Only `VOID` errors are replaced. If an earlier leader has accepted the batch, the response is the cached one, in
+ * which a command that is rejected now can have succeeded.
+ */
+function replaceVoidErrors(result: Buffer, errorByPosition: ReadonlyMap<number, ConcordError>): Buffer {
+  let decoded: ReturnType<typeof BATCH_OPERATION.result.check>;
+  try {
+    decoded = BATCH_OPERATION.result.check(decode(result));
+  } catch {
+    // The client has reused the sequence number of another command, whose cached response this is.
+    return result;
+  }
+  const [results, failures] = decoded;
+  const replaced = failures.map((failure): BatchFailure => {
+    const [position, failureCode] = failure;
+    const error = failureCode === 'VOID' ? errorByPosition.get(position) : undefined;
+    if (error === undefined) return failure;
+    const { code, message, details } = toFailureFields(error);
+    return [position, code, message, details];
+  });
+  return encodeBatchResult(results.map(encode), replaced);
+}

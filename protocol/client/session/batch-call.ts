@@ -1,0 +1,125 @@
+/** One command that carries several calls. Each member keeps its own deadline, signal, result and error. */
+import { ConcordError } from '../../errors.js';
+import type { BatchFormat } from './batch-formats.js';
+import { Call, type CallOwner, type Carrier } from './call.js';
+import { fullResponse } from './results.js';
+import type { CallResponse } from './types.js';
+
+export interface BatchOwner {
+  /** True if the cluster is known to support the format. */
+  isSupported(format: BatchFormat): boolean;
+  /** Called with a member that has its result or error. */
+  finishMember(member: Call): void;
+  onBatchExecuted(batch: BatchCall): void;
+  /** Called if the batch has failed as a whole. Returns true if its members are now queued as separate commands. */
+  trySendSeparately(batch: BatchCall, error: ConcordError): boolean;
+}
+
+export class BatchCall extends Call implements Carrier {
+  readonly format: BatchFormat;
+  readonly #batchOwner: BatchOwner;
+  /** The calls in the command, in order. A call that is abandoned after the command may have run stays in the list. */
+  #members: readonly Call[];
+  #waitingCount: number;
+  /** The calls that were abandoned before the command could have run, and that the next attempt must leave out. */
+  readonly #omitted = new Set<Call>();
+  /** The body of the next attempt, or undefined if a member was abandoned since it was encoded. */
+  #currentBody: Buffer | undefined;
+
+  /** `members` must not be empty. */
+  constructor(lane: CallOwner, owner: BatchOwner, format: BatchFormat, members: readonly Call[]) {
+    const [{ name, started_ms }] = members as [Call];
+    const spec = {
+      operation: format.operation,
+      name: format.nameFor(name),
+      body: format.encode(members),
+      encodeBodyAt: () => this.#encodeAttempt(),
+      fence: '',
+      mustRun: members.some((member) => member.mustRun),
+      toResult: fullResponse,
+    };
+    super(lane, spec, started_ms, { node: '', isInternal: false });
+    this.format = format;
+    this.#batchOwner = owner;
+    this.#members = members;
+    this.#currentBody = spec.body;
+    this.#waitingCount = members.length;
+    // The batch needs no timer, because it ends with its last member. The deadline is for the envelope.
+    this.at_ms = members.reduce((latest, { at_ms }) => Math.max(latest, at_ms), 0);
+    for (const member of members) member.batch = this;
+    this.setCallbacks(
+      (response) => this.#onResult(response as CallResponse),
+      (error) => this.#onError(error as ConcordError),
+    );
+  }
+
+  /** True if the cluster may reject the format. The lane then sends no later command until it has the response. */
+  get isTrial(): boolean {
+    return !this.#batchOwner.isSupported(this.format);
+  }
+
+  withdraw(member: Call): boolean {
+    if (this.mayHaveRun) member.stage = 'done';
+    else {
+      this.#omitted.add(member);
+      member.finish();
+    }
+    this.#currentBody = undefined;
+    return --this.#waitingCount === 0;
+  }
+
+  /** Ends the batch and returns its remaining members as unsent calls, which are in doubt if the batch may have run. */
+  unpack(): Call[] {
+    const { mayHaveRun } = this;
+    const members = this.#takeMembers();
+    for (const member of members) {
+      member.stage = 'waiting';
+      member.isInDoubt = mayHaveRun;
+    }
+    return members;
+  }
+
+  #takeMembers(): Call[] {
+    const members = this.#members.filter(({ stage }) => stage === 'batched');
+    this.#members = [];
+    for (const member of members) member.batch = undefined;
+    return members;
+  }
+
+  /** Positions change only while no attempt can have run, so a cached response always matches the members. */
+  #encodeAttempt(): Buffer {
+    if (this.#currentBody !== undefined) return this.#currentBody;
+    this.#members = this.#members.filter((member) => !this.#omitted.has(member));
+    this.#omitted.clear();
+    const { placeholder, encode } = this.format;
+    this.#currentBody = encode(this.#members.map((member) => (member.stage === 'done' && placeholder) || member));
+    return this.#currentBody;
+  }
+
+  #onResult({ value, node, group, term, index, ms }: CallResponse): void {
+    const members = this.#members;
+    const outcomes = this.format.decode(value, members);
+    if (outcomes.length !== members.length)
+      throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a batch of commands`);
+    this.#batchOwner.onBatchExecuted(this);
+    // A member's `onReceipt` can abort other members, which must then count as executed.
+    this.isInDoubt = true;
+    for (let i = 0; i < members.length; i++) {
+      const member = members[i] as Call;
+      const outcome = outcomes[i];
+      if (member.stage !== 'batched') continue;
+      if (outcome instanceof ConcordError) member.reject(outcome);
+      else member.resolve({ value: outcome, node, group, term, index, ms: ms + this.started_ms - member.started_ms });
+      this.#batchOwner.finishMember(member);
+    }
+  }
+
+  #onError(error: ConcordError): void {
+    if (this.#batchOwner.trySendSeparately(this, error)) return;
+    for (const member of this.#takeMembers()) {
+      // Create a separate error for each call, so that its stack trace shows the caller.
+      member.reject(new ConcordError(error.code, error.message, error));
+      this.#batchOwner.finishMember(member);
+    }
+  }
+}

@@ -1,0 +1,166 @@
+/**
+ * Sends the queue commands that a lane gets in one event loop iteration as one command, which is much cheaper. Any
+ * other command ends the open batch first, so all commands keep their order.
+ */
+import { type ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
+import type { TimerHeap } from '../../platform/timer-heap.js';
+import { findBatchable, QUEUE_BATCH_SERVICE } from '../../schema/services/queue-batches.js';
+import type { LinkPool } from '../links/links.js';
+import { BatchCall, type BatchOwner } from './batch-call.js';
+import { ATOMIC_BATCH, type BatchFormat, INDEPENDENT_BATCH } from './batch-formats.js';
+import type { Call, CallOwner, CommandSpec } from './call.js';
+import type { IterationEnd } from './iteration-end.js';
+import type { CommandPipeline } from './pipeline.js';
+import type { Session } from './session.js';
+
+const { batch_commands_max, batch_bytes_max } = QUEUE_BATCH_SERVICE.limits;
+/** Upper bounds of the bytes that a batch needs for itself, for each command, and for each queue besides its name. */
+const OVERHEAD_BYTES = { batch: 7, command: 10, queue: 3 };
+/** If the cluster does not support batches, try again after this time, because its nodes may have been upgraded. */
+const BATCHING_RETRY_MS = 10_000;
+/** Rejections of a whole batch that need not apply to each of its commands. */
+const BATCH_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set([
+  'UNKNOWN_COMMAND',
+  'QUEUE_FULL',
+  'FORBIDDEN',
+  'NO_SPACE',
+  'TOO_BIG',
+]);
+
+export interface BatchingLane extends CallOwner {
+  /** Sends the calls in the send queue, as far as that is possible now. */
+  trySend(): void;
+}
+
+interface OpenBatch {
+  readonly format: BatchFormat;
+  readonly calls: Call[];
+  readonly queues: string[];
+  bytes: number;
+}
+
+export class CommandBatcher implements BatchOwner {
+  readonly #lane: BatchingLane;
+  readonly #pipeline: CommandPipeline;
+  readonly #session: Session;
+  readonly #iterationEnd: IterationEnd;
+  readonly #links: LinkPool;
+  readonly #timers: TimerHeap;
+  #open: OpenBatch | undefined;
+  /** The format of the last batch that the Raft group has executed. */
+  #executedFormat: BatchFormat | undefined;
+  /** Until this monotonic time, each call is sent in its own command. */
+  #unbatchedUntil_ms = 0;
+  readonly #send = () => {
+    if (this.close()) this.#lane.trySend();
+  };
+
+  constructor(lane: BatchingLane, pipeline: CommandPipeline, session: Session, iterationEnd: IterationEnd) {
+    this.#lane = lane;
+    this.#pipeline = pipeline;
+    this.#session = session;
+    this.#iterationEnd = iterationEnd;
+    this.#links = session.queries.links;
+    this.#timers = session.queries.timers;
+  }
+
+  /** Adds a new call to the open batch, or opens a batch for it. Returns false if the call must be sent alone. */
+  tryAdd(call: Call, spec: CommandSpec): boolean {
+    if (!this.#canBatch(call, spec)) return false;
+    const format = this.#open?.format ?? this.#chooseFormat();
+    if (!format.accepts(spec)) return false;
+    if (this.#open !== undefined && tryAppend(this.#open, call)) return true;
+    this.#send();
+    const batch: OpenBatch = { format, calls: [], queues: [], bytes: OVERHEAD_BYTES.batch };
+    if (!tryAppend(batch, call)) return false;
+    this.#open = batch;
+    this.#iterationEnd.schedule(this.#send);
+    return true;
+  }
+
+  /** Moves the open batch to the send queue. Returns false if no batch was open. */
+  close(): boolean {
+    const batch = this.#open;
+    if (batch === undefined) return false;
+    this.#open = undefined;
+    const calls = batch.calls.filter(({ stage }) => stage === 'batched');
+    const [first] = calls;
+    if (calls.length > 1) this.#pipeline.sendQueue.push(new BatchCall(this.#lane, this, batch.format, calls));
+    else if (first !== undefined) {
+      first.stage = 'waiting';
+      this.#pipeline.sendQueue.push(first);
+    }
+    return true;
+  }
+
+  /** Replaces each batch with its members, for a lane that has removed the calls from its send queue and window. */
+  unpack(calls: readonly Call[]): Call[] {
+    return calls.flatMap((call) => {
+      if (!(call instanceof BatchCall)) return call;
+      const members = call.unpack();
+      this.#pipeline.abandonAttempt(call);
+      call.finish();
+      return members;
+    });
+  }
+
+  isSupported(format: BatchFormat): boolean {
+    // A node of release 0.3.0 reports the feature if it knows that all members support batches.
+    return format === this.#executedFormat || this.#links.all.every((link) => link.hasFeature('batches'));
+  }
+
+  finishMember(member: Call): void {
+    this.#timers.clear(member);
+    member.finish();
+  }
+
+  onBatchExecuted({ format }: BatchCall): void {
+    this.#executedFormat = format;
+  }
+
+  trySendSeparately(batch: BatchCall, error: ConcordError): boolean {
+    if (isUnknownCommand(error)) {
+      this.#executedFormat = undefined;
+      this.#unbatchedUntil_ms = this.#timers.now() + BATCHING_RETRY_MS;
+    }
+    const { window, sendQueue } = this.#pipeline;
+    // If a later command has been sent, the members would run after it.
+    if (!error.definite || !BATCH_REJECTION_CODES.has(error.code) || window.next !== batch.sequence + 1) return false;
+    batch.isInDoubt = false;
+    sendQueue.unshift(batch.unpack());
+    return true;
+  }
+
+  /** A batch has one envelope, one route and one trace, so a call that sets any of these is sent alone. */
+  #canBatch(call: Call, { isUnbatched, onLateResult }: CommandSpec): boolean {
+    return (
+      findBatchable(call.operation, call.body) !== undefined &&
+      isUnbatched !== true &&
+      onLateResult === undefined &&
+      call.fence === '' &&
+      call.node === '' &&
+      call.tracer === undefined &&
+      this.#session.followsRedirects &&
+      call.started_ms >= this.#unbatchedUntil_ms
+    );
+  }
+
+  #chooseFormat(): BatchFormat {
+    return this.#links.all.some((link) => link.hasFeature('batches')) ? INDEPENDENT_BATCH : ATOMIC_BATCH;
+  }
+}
+
+/** Returns false and changes nothing if the call would exceed a limit of the batch. */
+function tryAppend(batch: OpenBatch, call: Call): boolean {
+  const { calls, queues, format } = batch;
+  const isNewQueue = !queues.includes(call.name);
+  const queueBytes = isNewQueue ? OVERHEAD_BYTES.queue + Buffer.byteLength(call.name) : 0;
+  const bytes = batch.bytes + queueBytes + OVERHEAD_BYTES.command + call.body.length;
+  if (calls.length >= batch_commands_max.value || bytes > batch_bytes_max.value) return false;
+  if (isNewQueue && queues.length >= format.queues_max) return false;
+  if (isNewQueue) queues.push(call.name);
+  calls.push(call);
+  batch.bytes = bytes;
+  call.stage = 'batched';
+  return true;
+}

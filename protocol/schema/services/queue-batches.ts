@@ -1,0 +1,176 @@
+/** Declares `queue.batch`: several queue commands in one log entry, each with its own outcome. */
+
+import { encode } from '../../encoding/codec.js';
+import { any, FieldError, type FieldValue, list, named, text, tuple, u32 } from '../../encoding/fields.js';
+import { MsgpackReader } from '../../encoding/reader.js';
+import { createScratchBuffer, MsgpackWriter } from '../../encoding/writer.js';
+import { LIMITS } from '../../limits.js';
+import { identifier, opaqueBytes } from '../primitives/bounds.js';
+import { NO_PERMISSION, writeAccess } from '../primitives/permissions.js';
+import { LANE_SERVICE } from './lanes.js';
+import { DEFAULT_QUEUE, hasFollowUps, QUEUE_SERVICE } from './queues.js';
+import { command, limit, type Operation } from './service.js';
+
+/**
+ * The commands that a batch can contain. Each must respond immediately, must not be audited, and must need no
+ * permission except to write its own queue. Replicas of all releases must agree on this list, so once a release is
+ * out, only operations with a newer `since` can be added.
+ */
+export const BATCHABLE_NAMES = [
+  'queue.enqueue',
+  'queue.produce',
+  'queue.line',
+  'queue.ack',
+  'queue.finish',
+  'queue.nack',
+  'queue.fail',
+  'queue.reject',
+  'queue.extend',
+  'queue.progress',
+] as const satisfies readonly (keyof typeof QUEUE_SERVICE.operations)[];
+
+const BATCHABLE_BY_NUMBER = new Map<number, { readonly name: string; readonly operation: Operation<unknown, unknown> }>(
+  BATCHABLE_NAMES.map((name) => [
+    QUEUE_SERVICE.operations[name].number,
+    { name, operation: QUEUE_SERVICE.operations[name] },
+  ]),
+);
+const ACK_OPERATION = QUEUE_SERVICE.operations['queue.ack'].number;
+
+/** One command of a batch, with the fields that its own envelope would have. */
+export interface BatchedCommand {
+  readonly operation: number;
+  readonly name: string;
+  readonly body: Buffer;
+}
+
+/** Takes the place of a command that the leader has rejected or the client has abandoned. It names no queue, and fails with `VOID`. */
+export const VOID_COMMAND: BatchedCommand = {
+  operation: LANE_SERVICE.operations['lane.void'].number,
+  name: '',
+  body: encode([]),
+};
+
+/** Returns a command's declaration if a batch can contain the command. Follow-up messages need other permissions. */
+export function findBatchable(operation: number, body: Buffer): Operation<unknown, unknown> | undefined {
+  return operation === ACK_OPERATION && hasFollowUps(body) ? undefined : BATCHABLE_BY_NUMBER.get(operation)?.operation;
+}
+
+const limits = {
+  batch_commands_max: limit(1000, 'Commands in one `queue.batch`.'),
+  batch_queues_max: limit(64, 'Queues that one `queue.batch` names.'),
+  // This limit also bounds the work of one log entry, and keeps the result within `LIMITS.items_max`.
+  batch_bytes_max: limit(60_000, 'Size of the argument of one `queue.batch`.'),
+  batch_error_bytes_max: limit(
+    256 << 10,
+    'Total size of the errors in one `queue.batch` result. Further errors have only their code.',
+  ),
+};
+const { batch_commands_max, batch_queues_max, batch_bytes_max, batch_error_bytes_max } = limits;
+
+const BATCH_ARGUMENT = tuple(
+  list(text(LIMITS.name_length_max), batch_queues_max.value),
+  list(
+    tuple(identifier('queue', u32), identifier('operation', u32), opaqueBytes('argument', batch_bytes_max.value)),
+    batch_commands_max.value,
+  ),
+);
+const BATCH_FAILURE = tuple(u32, text(32), text(LIMITS.message_length_max), any);
+
+export type BatchArgument = FieldValue<typeof BATCH_ARGUMENT>;
+/** The error of one command: [position in the batch, code, message, details]. */
+export type BatchFailure = FieldValue<typeof BATCH_FAILURE>;
+
+const BATCH_OPERATION = command(109, {
+  since: 4,
+  needs: NO_PERMISSION,
+  grows: (body) =>
+    decodeBatch(body)?.[1].some(([, operation, argument]) => findBatchable(operation, argument)?.grows(argument)) ??
+    true,
+  argument: BATCH_ARGUMENT,
+  result: tuple(list(named('result', any), batch_commands_max.value), list(BATCH_FAILURE, batch_commands_max.value)),
+  description: `Runs several commands for the queues of one shard, in order. Each command succeeds or fails as if it had been sent alone, also if it is invalid or forbidden, or needs disk space. Waiting consumers are served after the last command. Argument: \`[[queue...], [[position of its queue, operation number, encoded argument]...]]\`, with positions from 0. The operations are ${BATCHABLE_NAMES.map((name) => `\`${name}\``).join(', ')}; an ack must have no follow-up messages. \`lane.void\` is a placeholder that fails with \`VOID\`. Any other command fails with \`UNKNOWN_COMMAND\`. Result: \`[[result of each command, or nil if it failed...], [[position of a failed command, code, message, details]...]]\`. Every such error is definite. Its message can be empty, for example in the response to a retry.`,
+  text: formatBatch,
+});
+
+export const QUEUE_BATCH_SERVICE = {
+  home: 'shard',
+  limits,
+  metrics: {},
+  operations: {
+    'queue.batch': {
+      ...BATCH_OPERATION,
+      // The queues precede the commands, so the permission check does not have to decode the whole argument.
+      needs(body: Buffer) {
+        reader.openArray(body, 0, 2);
+        return readQueues().map((queue) => writeAccess('queue', queue || DEFAULT_QUEUE));
+      },
+    } as typeof BATCH_OPERATION,
+  },
+} as const;
+
+const reader = new MsgpackReader('the batch');
+const scratch = createScratchBuffer();
+
+export function encodeBatch(commands: readonly BatchedCommand[]): Buffer {
+  const queues: string[] = [];
+  for (const { operation, name } of commands)
+    if (operation !== VOID_COMMAND.operation && !queues.includes(name)) queues.push(name);
+  const out = new MsgpackWriter(scratch).array(2).array(queues.length);
+  for (const queue of queues) out.text(queue);
+  out.array(commands.length);
+  for (const { operation, name, body } of commands)
+    out
+      .array(3)
+      .uint(Math.max(0, queues.indexOf(name)))
+      .uint(operation)
+      .bytes(body);
+  return out.copy();
+}
+
+/** Returns undefined if `body` is not a `queue.batch` argument. The commands share memory with `body`. */
+export function decodeBatch(body: Buffer): BatchArgument | undefined {
+  return reader.tryReadArray(body, 2, () => {
+    const queues = readQueues();
+    const commands: BatchArgument[1] = [];
+    for (let remaining = reader.arrayLength(batch_commands_max.value); remaining > 0; remaining--) {
+      if (reader.arrayLength(3) !== 3) throw new FieldError('expected a list of 3 items');
+      commands.push([reader.u32(), reader.u32(), reader.view(batch_bytes_max.value)]);
+    }
+    return [queues, commands];
+  });
+}
+
+function readQueues(): string[] {
+  const queues: string[] = [];
+  for (let remaining = reader.arrayLength(batch_queues_max.value); remaining > 0; remaining--)
+    queues.push(reader.text(LIMITS.name_length_max));
+  return queues;
+}
+
+/** Encodes the result of a batch from the encoded result of each command. It always fits in a protocol frame. */
+export function encodeBatchResult(results: readonly Buffer[], failures: readonly BatchFailure[]): Buffer {
+  const out = new MsgpackWriter(scratch).array(2).array(results.length);
+  for (const result of results) out.encoded(result);
+  const errorsEnd = out.array(failures.length).position + batch_error_bytes_max.value;
+  for (const failure of failures) {
+    const [position, code] = failure;
+    out.encoded(encode(out.position < errorsEnd ? failure : [position, code, '', {}]));
+  }
+  return out.copy();
+}
+
+/** Counts the commands of each queue by operation, such as `batch jobs: 12 produce, 3 ack; mail: 1 produce`. */
+function formatBatch([queues, commands]: BatchArgument): string {
+  const countsByQueue = new Map<string, Map<string, number>>();
+  for (const [position, operation] of commands) {
+    const verb = BATCHABLE_BY_NUMBER.get(operation)?.name.slice('queue.'.length);
+    const prefix = verb === undefined ? '' : `${queues[position] || DEFAULT_QUEUE}: `;
+    const counts = countsByQueue.get(prefix) ?? new Map<string, number>();
+    countsByQueue.set(prefix, counts.set(verb ?? 'void', (counts.get(verb ?? 'void') ?? 0) + 1));
+  }
+  const parts = [...countsByQueue].map(
+    ([prefix, counts]) => prefix + [...counts].map(([verb, count]) => `${count} ${verb}`).join(', '),
+  );
+  return `batch ${parts.join('; ')}`;
+}
