@@ -8,6 +8,7 @@ import { hasFollowUps, QUEUE_SERVICE } from '../../protocol/schema/services/queu
 const ENQUEUE_OPERATIONS: ReadonlySet<number> = new Set([
   QUEUE_SERVICE.operations['queue.enqueue'].number,
   QUEUE_SERVICE.operations['queue.produce'].number,
+  QUEUE_SERVICE.operations['queue.enqueue_many'].number,
 ]);
 const QUEUE_LIST_OPERATIONS: ReadonlySet<number> = new Set([
   QUEUE_SERVICE.operations['queue.list'].number,

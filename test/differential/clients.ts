@@ -178,7 +178,7 @@ export class SimulatedClients {
 }
 
 /** Returns the encoded request body, or undefined if the argument is too large or cannot be encoded. */
-function encodeArgument(argument: unknown): Buffer | undefined {
+export function encodeArgument(argument: unknown): Buffer | undefined {
   try {
     const body = encode(argument);
     return body.length <= LIMITS.body_bytes_max ? body : undefined;

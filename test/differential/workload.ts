@@ -2,9 +2,17 @@
 import { decodeEntry, type InternalEntry } from '../../node/engine/log-entries.js';
 import type { DeclaredOperation } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { BATCHABLE_NAMES } from '../../protocol/schema/services/queue-batches.js';
 import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';
 import { formatValue } from './checks.js';
-import { type ClientRequest, type ClientSession, declarationOf, type Exchange, SimulatedClients } from './clients.js';
+import {
+  type ClientRequest,
+  type ClientSession,
+  declarationOf,
+  type Exchange,
+  encodeArgument,
+  SimulatedClients,
+} from './clients.js';
 import { HousekeepingGenerator, NODE_IDS } from './housekeeping.js';
 import type { RandomChoices } from './random-choices.js';
 import type { ReplicaPair } from './replica-pair.js';
@@ -35,6 +43,7 @@ export interface WorkloadMix {
   readonly clockSteps_ms: readonly number[];
 }
 
+const BATCH_CHANCE = 0.15;
 const ATTEMPTS_PER_SEARCH_MAX = 12;
 /** The largest clock jump to a deadline. It is limited because cluster time is stored in 48 bits. */
 const CLOCK_JUMP_MS_MAX = 2 ** 33;
@@ -83,6 +92,7 @@ export class DifferentialWorkload {
       this.clients.send({ ...random.pick(this.#contendedRequests), session: this.pickSession() }, random.chance(0.7));
     else {
       const declared = random.pick(mix.operations);
+      if (isBatchable(declared) && random.chance(BATCH_CHANCE)) this.#sendBatch(declared);
       const isSearch =
         declared.operation.kind === 'command' && random.chance(this.#lastSuccessByOperation.has(declared) ? 0.1 : 0.3);
       this.findAcceptedRequest(declared, isSearch ? ATTEMPTS_PER_SEARCH_MAX : 1);
@@ -123,6 +133,24 @@ export class DifferentialWorkload {
       seenErrors.add(message);
     }
     return undefined;
+  }
+
+  /** Sends a batch that starts with `first`. The generic generator would fill a batch only with malformed commands. */
+  #sendBatch(first: DeclaredOperation): void {
+    const random = this.#random;
+    const candidates = this.#mix.operations.filter(isBatchable);
+    const operations = [first, ...Array.from({ length: random.below(8) }, () => random.pick(candidates))];
+    const requests = operations.map((declared) => {
+      const related = this.#pickRelatedExchange(declared);
+      return this.#generateRequest(declared, related, this.generatorOptions(related));
+    });
+    const commands = requests.map(({ declared, argument }, position) => [
+      position,
+      declared.operation.number,
+      encodeArgument(argument) ?? Buffer.alloc(0),
+    ]);
+    const argument = [requests.map(({ name }) => name), commands];
+    this.clients.send({ ...(requests[0] as ClientRequest), declared: declarationOf('queue.batch'), argument });
   }
 
   proposeHousekeeping(kind: InternalEntry['kind']): void {
@@ -259,6 +287,10 @@ function idSuppliersOf(declared: DeclaredOperation): ReadonlySet<unknown> {
   const suppliers = new Set(operations.filter((_, i) => scores[i] === Math.max(1, ...scores)));
   ID_SUPPLIERS_BY_OPERATION.set(declared, suppliers);
   return suppliers;
+}
+
+function isBatchable({ name }: DeclaredOperation): boolean {
+  return BATCHABLE_NAMES.some((batchable) => batchable === name);
 }
 
 /** True for a result that reports that nothing was found or done. */

@@ -22,7 +22,7 @@ import type { MessageLifecycle } from './message-lifecycle.js';
 import { ProduceHandler, volumeOf } from './produce-handler.js';
 import { checkReceipt, completeJob, failJob, type ReceiptStatus, rejectJob, releaseJob } from './settlement.js';
 import { LEGACY_STATE_MASKS, legacyStateName, STATE_MASKS, stateNameAt } from './state-names.js';
-import { encodeAckResults } from './wire.js';
+import { encodeAckResults, encodeMessageIds } from './wire.js';
 
 export interface QueueCommandContext {
   readonly queue: string;
@@ -55,6 +55,28 @@ export class QueueCommands {
     const outcome = this.#produceHandler.produce(queue, argument, at);
     serveWaiters(queue);
     return outcome;
+  }
+
+  /** Enqueues each message that fits. Failing the whole batch would make the client retry it out of order. */
+  enqueueMany([bodies]: ArgumentOf<'queue.enqueue_many'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    for (const body of bodies) {
+      const tooBig = this.#lifecycle.capacity.checkBodySize(body);
+      if (tooBig !== undefined) return tooBig;
+    }
+    const ids: number[] = [];
+    let accepted = 0;
+    let firstRejection: Outcome | undefined;
+    for (const body of bodies) {
+      const rejection = this.#lifecycle.capacity.checkAdd(queue, volumeOf(body), at);
+      // Stop if the queue cannot be created: that applies to every message, and the check is expensive.
+      if (rejection?.form === 'rejection' && rejection.code !== 'QUEUE_FULL') return rejection;
+      firstRejection ??= rejection;
+      if (rejection === undefined) accepted++;
+      ids.push(rejection === undefined ? this.#lifecycle.add(queue, body) : 0);
+    }
+    if (accepted === 0 && firstRejection !== undefined) return firstRejection;
+    serveWaiters(queue);
+    return result(encodeMessageIds(ids));
   }
 
   produceToGroup(

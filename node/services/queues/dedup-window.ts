@@ -4,6 +4,7 @@
  * deduplication window, so shortening the window takes effect immediately.
  */
 
+import { isPrintableAscii } from '../../../protocol/util/printable.js';
 import { ROWS_VERSION } from '../../engine/tables/row-store.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
@@ -168,9 +169,12 @@ export class DedupWindow {
 }
 
 function encodeDedupId(dedupId: string, time: number): Buffer {
-  const body = Buffer.allocUnsafe(TIMESTAMP_BYTES + Buffer.byteLength(dedupId));
+  // For the usual ASCII ID, a loop is much faster than the two native calls that measure and write UTF-8.
+  const isAscii = isPrintableAscii(dedupId);
+  const body = Buffer.allocUnsafe(TIMESTAMP_BYTES + (isAscii ? dedupId.length : Buffer.byteLength(dedupId)));
   body.writeUIntBE(time, 0, TIMESTAMP_BYTES);
-  body.write(dedupId, TIMESTAMP_BYTES);
+  if (isAscii) for (let i = 0; i < dedupId.length; i++) body[TIMESTAMP_BYTES + i] = dedupId.charCodeAt(i);
+  else body.write(dedupId, TIMESTAMP_BYTES);
   return body;
 }
 

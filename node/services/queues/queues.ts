@@ -87,7 +87,7 @@ import {
   UnconfirmedDeliveries,
   type UnconfirmedDelivery,
 } from './unconfirmed-deliveries.js';
-import { decodeAck, decodeConsume, decodeProduce } from './wire.js';
+import { decodeAck, decodeConsume, decodeEnqueueMany, decodeProduce } from './wire.js';
 
 const { limits: declaredLimits } = QUEUE_SERVICE;
 const SINGLE_MESSAGE_REQUESTS: Record<'dequeue' | 'take', ConsumeRequest> = {
@@ -143,6 +143,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     'queue.dequeue': readInteger,
     'queue.consume': decodeConsume,
     'queue.produce': decodeProduce,
+    'queue.enqueue_many': decodeEnqueueMany,
     'queue.ack': decodeAck,
   };
   readonly handlers: Handlers<typeof QUEUE_SERVICE> = {
@@ -211,6 +212,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     }),
     'queue.report': withQueueName(([id], queue, now) => result(encode(getJobStatus(this.#lifecycle, queue, id, now)))),
     'queue.keep': this.#wrapHandler((argument, context) => this.#commands.setRetention(argument, context)),
+    'queue.enqueue_many': this.#wrapHandler((argument, context) => this.#commands.enqueueMany(argument, context)),
     'queue.line': this.#wrapHandler((argument, context) => this.#commands.produceToGroup(argument, context)),
     'queue.rate': this.#wrapHandler((argument, context) => this.#commands.setRate(argument, context)),
     'queue.finish': this.#wrapHandler((argument, context) => this.#commands.acknowledgeWithResult(argument, context)),

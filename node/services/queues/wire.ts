@@ -26,6 +26,16 @@ export function decodeProduce(body: Buffer): ArgumentOf<'queue.produce'> | undef
   ]);
 }
 
+/** Returns undefined if `body` is not a `queue.enqueue_many` argument. The decoded messages share memory with `body`. */
+export function decodeEnqueueMany(body: Buffer): ArgumentOf<'queue.enqueue_many'> | undefined {
+  return reader.tryReadArray(body, 1, () => {
+    const bodies: Buffer[] = [];
+    for (let remaining = reader.arrayLength(messages_max); remaining > 0; remaining--)
+      bodies.push(reader.view(body_bytes_max));
+    return [bodies];
+  });
+}
+
 /** Returns undefined if `body` is not a `queue.consume` argument. */
 export function decodeConsume(body: Buffer): ArgumentOf<'queue.consume'> | undefined {
   return reader.tryReadArray(body, 4, () => [reader.u32(), reader.u32(), reader.u32(), reader.flag()]);
@@ -42,6 +52,12 @@ export function decodeAck(body: Buffer): ArgumentOf<'queue.ack'> | undefined {
 export function encodeProduceResults(list: readonly (readonly [id: number, duplicate: boolean])[]): Buffer {
   const out = new MsgpackWriter(scratch).array(list.length);
   for (const [id, duplicate] of list) out.array(2).uint(id).flag(duplicate);
+  return out.copy();
+}
+
+export function encodeMessageIds(ids: readonly number[]): Buffer {
+  const out = new MsgpackWriter(scratch).array(ids.length);
+  for (const id of ids) out.uint(id);
   return out.copy();
 }
 

@@ -21,6 +21,7 @@ import type { CallOptions, CallResponse } from '../session/types.js';
 import { AckBatcher } from './ack-batcher.js';
 import { checkDedupId, checkMessageCount, checkMessageId, checkPriority, checkVisibility } from './arguments.js';
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
+import { EnqueueBatcher } from './enqueue-batcher.js';
 import { InFlightMessages } from './in-flight-messages.js';
 import { JobEventSubscription } from './job-events.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
@@ -50,6 +51,7 @@ const LEGACY_DEQUEUE_PERIOD_MS = 10_000;
 export class QueueService {
   readonly connection: ClusterConnection;
   readonly inFlight: InFlightMessages;
+  readonly enqueueBatcher: EnqueueBatcher;
   readonly #subscriptionByQueue = new Map<string, JobEventSubscription>();
   /** Until this monotonic time, `dequeue` avoids `queue.take`, because a node runs a release that lacks it. */
   #legacyDequeueUntil_ms = 0;
@@ -59,6 +61,7 @@ export class QueueService {
   constructor(connection: ClusterConnection) {
     this.connection = connection;
     this.inFlight = new InFlightMessages(connection);
+    this.enqueueBatcher = new EnqueueBatcher(connection);
   }
 
   subscriptionFor(target: RequestDestination): JobEventSubscription {
@@ -131,12 +134,10 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   readonly enqueue = (value: Job, options?: CallOptions): Promise<number> =>
     tryAsync(() =>
-      this.#connection.runAt(
+      this.#queues.enqueueBatcher.add(
         this.#destination(),
-        'queue.enqueue',
-        [encodeValue(value)],
+        encodeValue(value),
         QUEUE_OPTION_NAMES.enqueue.check(options),
-        responseNumber,
       ),
     );
 

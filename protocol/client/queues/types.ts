@@ -481,8 +481,8 @@ export type JobEvent =
  */
 export interface Queue<Job = unknown> extends QueueAdmin<Job> {
   /**
-   * Adds a message. Resolves with its id once the message is durable on a majority of replicas. Calls without options
-   * that are made in the same tick are sent as one batch.
+   * Adds a message. Resolves with its id once the message is durable on a majority of replicas. Calls that are made in
+   * the same event loop iteration are sent as one batch.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
   enqueue(value: Job, options?: CallOptions): Promise<number>;

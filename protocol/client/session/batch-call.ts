@@ -1,22 +1,26 @@
 /** One command that carries several calls. Each member keeps its own deadline, signal, result and error. */
-import { ConcordError } from '../../errors.js';
-import type { BatchFormat } from './batch-formats.js';
+import { CODES, ConcordError, isErrorCode } from '../../errors.js';
+import { OPERATIONS } from '../../schema/operations.js';
+import { type BatchFailure, encodeBatch, VOID_COMMAND } from '../../schema/services/queue-batches.js';
 import { Call, type CallOwner, type Carrier } from './call.js';
+import { withSubject } from './call-errors.js';
 import { fullResponse } from './results.js';
+import { errorFromWire } from './retry-policy.js';
 import type { CallResponse } from './types.js';
 
+const BATCH_OPERATION = OPERATIONS['queue.batch'];
+
 export interface BatchOwner {
-  /** True if the cluster is known to support the format. */
-  isSupported(format: BatchFormat): boolean;
+  /** True if the cluster is known to support batches. */
+  readonly isSupported: boolean;
   /** Called with a member that has its result or error. */
   finishMember(member: Call): void;
-  onBatchExecuted(batch: BatchCall): void;
+  onBatchExecuted(): void;
   /** Called if the batch has failed as a whole. Returns true if its members are now queued as separate commands. */
   trySendSeparately(batch: BatchCall, error: ConcordError): boolean;
 }
 
 export class BatchCall extends Call implements Carrier {
-  readonly format: BatchFormat;
   readonly #batchOwner: BatchOwner;
   /** The calls in the command, in order. A call that is abandoned after the command may have run stays in the list. */
   #members: readonly Call[];
@@ -27,19 +31,18 @@ export class BatchCall extends Call implements Carrier {
   #currentBody: Buffer | undefined;
 
   /** `members` must not be empty. */
-  constructor(lane: CallOwner, owner: BatchOwner, format: BatchFormat, members: readonly Call[]) {
-    const [{ name, started_ms }] = members as [Call];
+  constructor(lane: CallOwner, owner: BatchOwner, members: readonly Call[]) {
+    const [{ started_ms }] = members as [Call];
     const spec = {
-      operation: format.operation,
-      name: format.nameFor(name),
-      body: format.encode(members),
+      operation: BATCH_OPERATION.number,
+      name: '',
+      body: encodeBatch(members),
       encodeBodyAt: () => this.#encodeAttempt(),
       fence: '',
       mustRun: members.some((member) => member.mustRun),
       toResult: fullResponse,
     };
     super(lane, spec, started_ms, { node: '', isInternal: false });
-    this.format = format;
     this.#batchOwner = owner;
     this.#members = members;
     this.#currentBody = spec.body;
@@ -53,9 +56,9 @@ export class BatchCall extends Call implements Carrier {
     );
   }
 
-  /** True if the cluster may reject the format. The lane then sends no later command until it has the response. */
+  /** True if the cluster may not support batches. The lane then sends no later command until it has the response. */
   get isTrial(): boolean {
-    return !this.#batchOwner.isSupported(this.format);
+    return !this.#batchOwner.isSupported;
   }
 
   withdraw(member: Call): boolean {
@@ -91,17 +94,17 @@ export class BatchCall extends Call implements Carrier {
     if (this.#currentBody !== undefined) return this.#currentBody;
     this.#members = this.#members.filter((member) => !this.#omitted.has(member));
     this.#omitted.clear();
-    const { placeholder, encode } = this.format;
-    this.#currentBody = encode(this.#members.map((member) => (member.stage === 'done' && placeholder) || member));
+    this.#currentBody = encodeBatch(this.#members.map((member) => (member.stage === 'done' ? VOID_COMMAND : member)));
     return this.#currentBody;
   }
 
   #onResult({ value, node, group, term, index, ms }: CallResponse): void {
     const members = this.#members;
-    const outcomes = this.format.decode(value, members);
+    const [outcomes, failures] = BATCH_OPERATION.result.check(value);
+    for (const failure of failures) outcomes[failure[0]] = toError(failure, members);
     if (outcomes.length !== members.length)
       throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a batch of commands`);
-    this.#batchOwner.onBatchExecuted(this);
+    this.#batchOwner.onBatchExecuted();
     // A member's `onReceipt` can abort other members, which must then count as executed.
     this.isInDoubt = true;
     for (let i = 0; i < members.length; i++) {
@@ -122,4 +125,11 @@ export class BatchCall extends Call implements Carrier {
       this.#batchOwner.finishMember(member);
     }
   }
+}
+
+/** The cached response to a retry has no error messages, so the error then has the general text of its code. */
+function toError([position, code, message, details]: BatchFailure, members: readonly Call[]): ConcordError {
+  const subject = members[position]?.subject ?? '';
+  const text = message === '' && isErrorCode(code) ? withSubject(subject, CODES[code].meaning) : message;
+  return errorFromWire(code, text, details, true);
 }

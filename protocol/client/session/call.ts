@@ -62,8 +62,6 @@ export interface CommandSpec extends CommandPolicy {
   readonly onReceipt?: ((response: CallResponse) => void) | undefined;
   readonly toResult: (response: CallResponse) => unknown;
   readonly tracer?: HopTracer | undefined;
-  /** True if the caller has passed options, so the call can have its own timeout or signal. */
-  readonly hasOptions?: boolean | undefined;
 }
 
 /** Time that the leader has to start a command that the library sends on its own behalf. */

@@ -7,25 +7,18 @@ import type { TimerHeap } from '../../platform/timer-heap.js';
 import { findBatchable, QUEUE_BATCH_SERVICE } from '../../schema/services/queue-batches.js';
 import type { LinkPool } from '../links/links.js';
 import { BatchCall, type BatchOwner } from './batch-call.js';
-import { ATOMIC_BATCH, type BatchFormat, INDEPENDENT_BATCH } from './batch-formats.js';
 import type { Call, CallOwner, CommandSpec } from './call.js';
 import type { IterationEnd } from './iteration-end.js';
 import type { CommandPipeline } from './pipeline.js';
 import type { Session } from './session.js';
 
-const { batch_commands_max, batch_bytes_max } = QUEUE_BATCH_SERVICE.limits;
+const { batch_commands_max, batch_queues_max, batch_bytes_max } = QUEUE_BATCH_SERVICE.limits;
 /** Upper bounds of the bytes that a batch needs for itself, for each command, and for each queue besides its name. */
 const OVERHEAD_BYTES = { batch: 7, command: 10, queue: 3 };
 /** If the cluster does not support batches, try again after this time, because its nodes may have been upgraded. */
 const BATCHING_RETRY_MS = 10_000;
 /** Rejections of a whole batch that need not apply to each of its commands. */
-const BATCH_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set([
-  'UNKNOWN_COMMAND',
-  'QUEUE_FULL',
-  'FORBIDDEN',
-  'NO_SPACE',
-  'TOO_BIG',
-]);
+const BATCH_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_COMMAND', 'FORBIDDEN', 'NO_SPACE', 'TOO_BIG']);
 
 export interface BatchingLane extends CallOwner {
   /** Sends the calls in the send queue, as far as that is possible now. */
@@ -33,7 +26,6 @@ export interface BatchingLane extends CallOwner {
 }
 
 interface OpenBatch {
-  readonly format: BatchFormat;
   readonly calls: Call[];
   readonly queues: string[];
   bytes: number;
@@ -47,8 +39,7 @@ export class CommandBatcher implements BatchOwner {
   readonly #links: LinkPool;
   readonly #timers: TimerHeap;
   #open: OpenBatch | undefined;
-  /** The format of the last batch that the Raft group has executed. */
-  #executedFormat: BatchFormat | undefined;
+  #hasExecutedBatch = false;
   /** Until this monotonic time, each call is sent in its own command. */
   #unbatchedUntil_ms = 0;
   readonly #send = () => {
@@ -67,11 +58,10 @@ export class CommandBatcher implements BatchOwner {
   /** Adds a new call to the open batch, or opens a batch for it. Returns false if the call must be sent alone. */
   tryAdd(call: Call, spec: CommandSpec): boolean {
     if (!this.#canBatch(call, spec)) return false;
-    const format = this.#open?.format ?? this.#chooseFormat();
-    if (!format.accepts(spec)) return false;
+    if (this.#open === undefined && !this.#links.all.some((link) => link.hasFeature('batches'))) return false;
     if (this.#open !== undefined && tryAppend(this.#open, call)) return true;
     this.#send();
-    const batch: OpenBatch = { format, calls: [], queues: [], bytes: OVERHEAD_BYTES.batch };
+    const batch: OpenBatch = { calls: [], queues: [], bytes: OVERHEAD_BYTES.batch };
     if (!tryAppend(batch, call)) return false;
     this.#open = batch;
     this.#iterationEnd.schedule(this.#send);
@@ -85,7 +75,7 @@ export class CommandBatcher implements BatchOwner {
     this.#open = undefined;
     const calls = batch.calls.filter(({ stage }) => stage === 'batched');
     const [first] = calls;
-    if (calls.length > 1) this.#pipeline.sendQueue.push(new BatchCall(this.#lane, this, batch.format, calls));
+    if (calls.length > 1) this.#pipeline.sendQueue.push(new BatchCall(this.#lane, this, calls));
     else if (first !== undefined) {
       first.stage = 'waiting';
       this.#pipeline.sendQueue.push(first);
@@ -104,9 +94,9 @@ export class CommandBatcher implements BatchOwner {
     });
   }
 
-  isSupported(format: BatchFormat): boolean {
+  get isSupported(): boolean {
     // A node of release 0.3.0 reports the feature if it knows that all members support batches.
-    return format === this.#executedFormat || this.#links.all.every((link) => link.hasFeature('batches'));
+    return this.#hasExecutedBatch || this.#links.all.every((link) => link.hasFeature('batches'));
   }
 
   finishMember(member: Call): void {
@@ -114,13 +104,13 @@ export class CommandBatcher implements BatchOwner {
     member.finish();
   }
 
-  onBatchExecuted({ format }: BatchCall): void {
-    this.#executedFormat = format;
+  onBatchExecuted(): void {
+    this.#hasExecutedBatch = true;
   }
 
   trySendSeparately(batch: BatchCall, error: ConcordError): boolean {
     if (isUnknownCommand(error)) {
-      this.#executedFormat = undefined;
+      this.#hasExecutedBatch = false;
       this.#unbatchedUntil_ms = this.#timers.now() + BATCHING_RETRY_MS;
     }
     const { window, sendQueue } = this.#pipeline;
@@ -144,20 +134,16 @@ export class CommandBatcher implements BatchOwner {
       call.started_ms >= this.#unbatchedUntil_ms
     );
   }
-
-  #chooseFormat(): BatchFormat {
-    return this.#links.all.some((link) => link.hasFeature('batches')) ? INDEPENDENT_BATCH : ATOMIC_BATCH;
-  }
 }
 
 /** Returns false and changes nothing if the call would exceed a limit of the batch. */
 function tryAppend(batch: OpenBatch, call: Call): boolean {
-  const { calls, queues, format } = batch;
+  const { calls, queues } = batch;
   const isNewQueue = !queues.includes(call.name);
   const queueBytes = isNewQueue ? OVERHEAD_BYTES.queue + Buffer.byteLength(call.name) : 0;
   const bytes = batch.bytes + queueBytes + OVERHEAD_BYTES.command + call.body.length;
   if (calls.length >= batch_commands_max.value || bytes > batch_bytes_max.value) return false;
-  if (isNewQueue && queues.length >= format.queues_max) return false;
+  if (isNewQueue && queues.length >= batch_queues_max.value) return false;
   if (isNewQueue) queues.push(call.name);
   calls.push(call);
   batch.bytes = bytes;

@@ -161,7 +161,6 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         onReceipt: resolved.onReceipt,
         toResult,
         tracer: resolved.tracer,
-        hasOptions: resolved !== this.#defaultOptions,
       };
       return this.lane(destination.group).submit(spec, resolved) as Promise<T>;
     });

@@ -37,6 +37,8 @@ export class Lane implements BatchingLane {
   /** The Raft group has received confirmation of the responses to all sequence numbers up to this one. */
   #confirmedUpTo = 0;
   readonly #batcher: CommandBatcher;
+  #submitBatch: (() => void) | undefined;
+  #batchQueueName = '';
   /** The listeners of `beforeNextCommand`, by shard key: the part of a queue's name that selects the shard. */
   readonly #listenersByShardKey = new Map<string, Set<() => void>>();
   /** Calls whose message is held back, because the session may have expired and the message been redelivered. */
@@ -65,6 +67,7 @@ export class Lane implements BatchingLane {
    * `mustRun` command is always accepted, because the services limit how many of those exist.
    */
   submit(spec: CommandSpec, { timeout_ms, signal, node }: ResolvedOptions): Promise<unknown> {
+    this.#flushBatch();
     this.#notifyNextCommand(spec.name);
     const canReject = spec.mustRun !== true;
     if (canReject && signal?.aborted === true)
@@ -83,9 +86,19 @@ export class Lane implements BatchingLane {
     return promise;
   }
 
+  /** Starts a batch of calls that become one command. Calls `submit` in a microtask, or before the next command. */
+  startBatch(queue: string, submit: () => void): void {
+    this.#flushBatch();
+    this.#notifyNextCommand(queue);
+    this.#submitBatch = submit;
+    this.#batchQueueName = queue;
+    queueMicrotask(() => this.#flushBatch());
+  }
+
   /** Calls `listener` once, before the next command to a queue with the same shard key. Returns a cancel function. */
   beforeNextCommand(queue: string, listener: () => void): () => void {
     const shardKey = hashedPart(queue);
+    if (this.#submitBatch !== undefined && hashedPart(this.#batchQueueName) === shardKey) this.#flushBatch();
     const listeners = this.#listenersByShardKey.get(shardKey) ?? new Set();
     this.#listenersByShardKey.set(shardKey, listeners.add(listener));
     return () => {
@@ -102,6 +115,12 @@ export class Lane implements BatchingLane {
     const due = [...listeners];
     listeners.clear();
     for (const listener of due) listener();
+  }
+
+  #flushBatch(): void {
+    const submit = this.#submitBatch;
+    this.#submitBatch = undefined;
+    submit?.();
   }
 
   /** Runs a command on the library's own behalf. The command follows redirects even if `follow` is false. */
@@ -181,6 +200,7 @@ export class Lane implements BatchingLane {
 
   /** Abandons each call that is in a wait queue or would acquire a message, lock or permit. Other calls continue. */
   abandonAcquisitions(reason: AbandonReason): void {
+    this.#flushBatch();
     const { sendQueue, window, pendingBySequence } = this.#pipeline;
     const numbered = Array.from({ length: window.next - window.first }, (_, i) => window.at(window.first + i));
     for (const call of [...sendQueue.toArray(), ...numbered, ...pendingBySequence.values()])

@@ -18,6 +18,7 @@ import { command, limit, type Operation } from './service.js';
  */
 export const BATCHABLE_NAMES = [
   'queue.enqueue',
+  'queue.enqueue_many',
   'queue.produce',
   'queue.line',
   'queue.ack',
@@ -81,7 +82,7 @@ export type BatchArgument = FieldValue<typeof BATCH_ARGUMENT>;
 /** The error of one command: [position in the batch, code, message, details]. */
 export type BatchFailure = FieldValue<typeof BATCH_FAILURE>;
 
-const BATCH_OPERATION = command(109, {
+const BATCH_OPERATION = command(195, {
   since: 4,
   needs: NO_PERMISSION,
   grows: (body) =>

@@ -637,6 +637,17 @@ export const QUEUE_SERVICE = {
         'Adds messages to a message group, which delivers one message at a time, in the order added. Each message waits until the previous one is acknowledged or is a dead letter. Argument: `[message group, [[body, 0, priority, deduplication ID, expire_ms]...]]`, with the message fields of `queue.produce`. Result: `[id, whether it is a duplicate]` for each message. Waiting messages count as `delayed`, except in operations that report the state `blocked`.',
       text: ([group, messages], queue) => `${queuePrefix(queue)}produce ${messages.length} --group ${group}`,
     }),
+    'queue.enqueue_many': command(109, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      grows: true,
+      argument: tuple(list(body, batchLimit.value)),
+      result: list(u53, batchLimit.value),
+      description:
+        'Appends several messages to a queue, as if by one `queue.enqueue` each, in order. Argument: `[[body...]]`. Result: the ID of each message, or 0 if the queue had no capacity for that message. If no message is accepted, the command fails with the error of the first.',
+      text: ([bodies], queue) => `${queuePrefix(queue)}enqueue ${bodies.length} messages`,
+    }),
     'queue.recall': read(103, {
       since: 3,
       nameRule: QUEUE_NAMING,

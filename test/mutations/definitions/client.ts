@@ -8,6 +8,45 @@ const RENEWER_FILE = 'protocol/client/keepalive/renewer.ts';
 
 export const CLIENT_MUTATIONS: readonly Mutation[] = [
   {
+    name: 'command-overtakes-open-batch',
+    description: 'A command that cannot be batched is sent before the batch of earlier calls.',
+    source: "Concord's checklist: the commands of a lane run in call order",
+    edits: [
+      {
+        file: LANE_FILE,
+        before: '    this.#batcher.close();\n    this.#pipeline.sendQueue.push(call);',
+        after: '    this.#pipeline.sendQueue.push(call);',
+      },
+    ],
+    test: {
+      file: 'test/simulation/command-batching.test.ts',
+      title: 'runs batched calls in call order with other commands and before the client closes',
+    },
+  },
+  {
+    name: 'batched-call-in-flight-reported-as-definite',
+    description: 'A call that is aborted while its batch is in flight fails with a definite error, although it runs.',
+    source: 'Maelstrom: a timeout is indefinite',
+    edits: [{ file: 'protocol/client/session/call.ts', before: ' || this.batch?.mayHaveRun === true', after: '' }],
+    test: {
+      file: 'test/simulation/command-batching.test.ts',
+      title: 'fails an aborted call with a definite error only if its batch was not sent',
+    },
+  },
+  {
+    name: 'forbidden-command-runs-in-batch',
+    description: 'The leader proposes a command of a batch although the user lacks the permission for its queue.',
+    source: "Concord's checklist: every request is checked against the user's permissions",
+    edits: [
+      {
+        file: 'node/requests/batch-screening.ts',
+        before: 'return isExempt ? undefined : denial;',
+        after: 'return isExempt ? denial : undefined;',
+      },
+    ],
+    test: { file: 'test/simulation/command-batching.test.ts', title: 'rejects only the forbidden calls of a batch' },
+  },
+  {
     name: 'retry-with-new-sequence-number',
     description:
       'A command that timed out is retried with a new sequence number, so it runs twice if the first attempt succeeded.',

@@ -10,6 +10,8 @@ const QUEUE_NAME = 'batched';
 const BURST_CALLS_MAX = 12;
 /** The calls of one batch get different timeouts, so that some of them end while the batch is still being retried. */
 const CALL_TIMEOUTS_MS = [20, 300, 3000, 3000, 20_000] as const;
+/** Upper bound of the clients' default timeout. */
+const DEFAULT_TIMEOUT_MS_MAX = 3000;
 const ABORT_DELAYS_MS = [0, 1, 30, 300] as const;
 
 export class BatchWorkload implements ClientWorkload {
@@ -50,6 +52,9 @@ export class BatchWorkload implements ClientWorkload {
       if (operation === 'queue.batch') context.recordCoverage('batch of enqueues');
       if (name !== QUEUE_NAME) continue;
       if (operation === 'queue.enqueue') stored.push([Number(decode(argument[0])), result]);
+      // `queue.enqueue_many` returns the ID 0 for a message that did not fit into the queue.
+      if (operation === 'queue.enqueue_many')
+        for (const [i, body] of argument[0].entries()) if (result[i]) stored.push([Number(decode(body)), result[i]]);
       if (operation === 'queue.produce')
         for (const [i, [body]] of argument[0].entries()) stored.push([Number(decode(body)), result[i]?.[0] ?? 0]);
     }
@@ -58,27 +63,36 @@ export class BatchWorkload implements ClientWorkload {
 
   async #enqueueBurst(client: Cluster): Promise<void> {
     const { dice } = this.#context;
-    const enqueue = () => this.#enqueue(client, dice.pick(CALL_TIMEOUTS_MS), dice.happens(0.1));
+    const optionsChance = dice.pick([0.15, 1]);
+    const enqueue = () =>
+      dice.happens(optionsChance)
+        ? this.#enqueue(client, dice.pick(CALL_TIMEOUTS_MS), dice.happens(0.1))
+        : this.#enqueue(client, undefined);
     const codes = await Promise.all(Array.from({ length: 2 + dice.below(BURST_CALLS_MAX - 1) }, enqueue));
     if (codes.includes('ok') && codes.includes('QUEUE_FULL'))
       this.#context.recordCoverage('batch at a nearly full queue');
   }
 
   /** Adds one message with `enqueue` or `produce`, and records the outcome. */
-  async #enqueue(client: Cluster, timeout_ms: number, isAborted = false): Promise<string> {
+  async #enqueue(client: Cluster, timeout_ms: number | undefined, isAborted = false): Promise<string> {
     const context = this.#context;
     const call: EnqueueCall = { client: client.clientId, body: this.#enqueues.length, outcome: 'unknown' };
     this.#enqueues.push(call);
     const controller = new AbortController();
     if (isAborted) void context.sleep(context.dice.pick(ABORT_DELAYS_MS), client).then(() => controller.abort());
     const queue = client.queue(QUEUE_NAME);
-    const options = { timeout_ms, signal: controller.signal };
+    const options = timeout_ms === undefined ? undefined : { timeout_ms, signal: controller.signal };
     const { code, isRejected, value } = await context.call(
       client,
       `enqueue ${call.body}`,
       async () =>
-        context.dice.happens(0.5) ? queue.enqueue(call.body, options) : (await queue.produce(call.body, options)).id,
-      { timeout_ms, allowed: isAborted ? ['QUEUE_FULL', 'CANCELLED'] : ['QUEUE_FULL'] },
+        context.dice.happens(options === undefined ? 0.9 : 0.5)
+          ? queue.enqueue(call.body, options)
+          : (await queue.produce(call.body, options)).id,
+      {
+        timeout_ms: timeout_ms ?? DEFAULT_TIMEOUT_MS_MAX,
+        allowed: isAborted ? ['QUEUE_FULL', 'CANCELLED'] : ['QUEUE_FULL'],
+      },
     );
     call.outcome = value ?? (isRejected ? 'rejected' : 'unknown');
     return code;

@@ -338,7 +338,7 @@ describe('job states', () => {
   it('does not purge jobs that an earlier command of the same multi-command purge has unblocked', () => {
     const { ask, produceToGroup, idsIn } = setUpShard();
     produceToGroup('a', 2, 0);
-    for (let i = 0; i < 10; i++) ask(PRODUCER, 'queue.produce', [new Array(1000).fill([encode(0), 0, 4, '', 0]), 0]);
+    for (let i = 0; i < 10; i++) ask(PRODUCER, 'queue.enqueue_many', [new Array(1000).fill(encode(0))]);
     produceToGroup('b', 2, 9);
     expect(ask(PRODUCER, 'queue.clear', ['ready', 0])).to.deep.equal([10_000, 4]);
     expect(ask(PRODUCER, 'queue.clear', ['ready', 4])).to.deep.equal([2, 0]);

@@ -1,0 +1,148 @@
+/**
+ * Sends the `enqueue` calls of one tick as one command. Each call keeps its own result. This costs a third less than
+ * the general batching of a lane (`CommandBatcher`), and also works with releases up to 0.2.0.
+ */
+import { ConcordError, isUnknownCommand } from '../../errors.js';
+import type { ResultOf } from '../../schema/operations.js';
+import type { RequestDestination } from '../../schema/routing.js';
+import { PRIORITY, QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { createRejecter } from '../session/async-stack.js';
+import type { ClusterConnection } from '../session/connection.js';
+import { responseNumber, responseValue } from '../session/results.js';
+import type { CallOptions } from '../session/types.js';
+
+/** Limits of one batch of messages. Larger messages gain nothing from batching. */
+const BATCH_MESSAGES_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+const BATCH_BYTES_MAX = 64 << 10;
+/** If the cluster does not support batches, try again after this time, because its nodes may have been upgraded. */
+const BATCHING_RETRY_MS = 10_000;
+
+interface PendingEnqueue {
+  readonly body: Buffer;
+  resolve(id: number): void;
+}
+
+interface EnqueueBatch {
+  readonly target: RequestDestination;
+  readonly pending: PendingEnqueue[];
+  bytes: number;
+}
+
+export class EnqueueBatcher {
+  readonly #connection: ClusterConnection;
+  readonly #unsentBatchByQueue = new Map<string, EnqueueBatch>();
+  /** Until this monotonic time, each message is sent in its own command. */
+  #unbatchedUntil_ms = 0;
+
+  constructor(connection: ClusterConnection) {
+    this.#connection = connection;
+  }
+
+  /** Enqueues a message and resolves with its ID. A call with options is left to the lane. @throws ConcordError */
+  add(target: RequestDestination, body: Buffer, options: CallOptions | undefined): Promise<number> {
+    const { timers } = this.#connection;
+    if (options !== undefined || body.length > BATCH_BYTES_MAX || timers.now() < this.#unbatchedUntil_ms)
+      return this.#sendSingle(target, body, options);
+    this.#connection.checkCall(undefined);
+    const batch = this.#batchFor(target, body.length);
+    batch.bytes += body.length;
+    return new Promise((resolve) => batch.pending.push({ body, resolve }));
+  }
+
+  #sendSingle(target: RequestDestination, body: Buffer, options: CallOptions | undefined): Promise<number> {
+    return this.#connection.runAt(target, 'queue.enqueue', [body], options, responseNumber);
+  }
+
+  #batchFor(target: RequestDestination, bytes: number): EnqueueBatch {
+    const current = this.#unsentBatchByQueue.get(target.name);
+    if (
+      current !== undefined &&
+      current.pending.length < BATCH_MESSAGES_MAX &&
+      current.bytes + bytes <= BATCH_BYTES_MAX
+    )
+      return current;
+    const batch: EnqueueBatch = { target, pending: [], bytes: 0 };
+    this.#connection.lane(target.group).startBatch(target.name, () => this.#send(batch));
+    this.#unsentBatchByQueue.set(target.name, batch);
+    return batch;
+  }
+
+  #send(batch: EnqueueBatch): void {
+    const { target, pending } = batch;
+    if (this.#unsentBatchByQueue.get(target.name) === batch) this.#unsentBatchByQueue.delete(target.name);
+    const [first, second] = pending;
+    if (first !== undefined && second === undefined) {
+      this.#sendSingle(target, first.body, undefined).then(first.resolve, createRejecter(first.resolve));
+      return;
+    }
+    const start_ms = this.#connection.timers.now();
+    if (this.#connection.links.all.some((link) => link.isUp && link.hasFeature('batches')))
+      this.#sendIndependent(batch, start_ms);
+    else this.#sendAtomic(batch, start_ms);
+  }
+
+  /** Sends a batch in which the shard accepts or rejects each message separately, so nothing has to be retried. */
+  #sendIndependent(batch: EnqueueBatch, start_ms: number): void {
+    const { target, pending } = batch;
+    const bodies = pending.map(({ body }) => body);
+    this.#connection
+      .runAt(target, 'queue.enqueue_many', [bodies], undefined, responseValue<ResultOf<'queue.enqueue_many'>>)
+      .then(
+        (ids) => {
+          for (const [i, { resolve }] of pending.entries()) {
+            const id = ids[i] as number;
+            if (id > 0) resolve(id);
+            else createRejecter(resolve)(queueFullError(target.name));
+          }
+        },
+        (error) => this.#onBatchError(batch, error, start_ms, false),
+      );
+  }
+
+  /**
+   * Sends an all-or-nothing batch, for releases up to 0.2.0. If the queue has no room for the whole batch, its messages
+   * are retried one by one, unless that would reorder them with a later command to the queue.
+   */
+  #sendAtomic(batch: EnqueueBatch, start_ms: number): void {
+    const { target, pending } = batch;
+    const messages = pending.map(({ body }) => [body, 0, PRIORITY.normal, '', 0] as const);
+    const sent = this.#connection.runAt(
+      target,
+      'queue.produce',
+      [messages, 0],
+      undefined,
+      responseValue<ResultOf<'queue.produce'>>,
+    );
+    let isLast = true;
+    const cancel = this.#connection.lane(target.group).beforeNextCommand(target.name, () => {
+      isLast = false;
+    });
+    sent.then(
+      (produced) => {
+        cancel();
+        for (const [i, [id]] of produced.entries()) pending[i]?.resolve(id);
+      },
+      (error: ConcordError) => {
+        cancel();
+        this.#onBatchError(batch, error, start_ms, isLast && error.code === 'QUEUE_FULL');
+      },
+    );
+  }
+
+  #onBatchError({ target, pending }: EnqueueBatch, error: ConcordError, start_ms: number, retriesEach: boolean): void {
+    const { timers, settings } = this.#connection;
+    if (isUnknownCommand(error)) this.#unbatchedUntil_ms = timers.now() + BATCHING_RETRY_MS;
+    const timeout_ms = Math.max(1, settings.timeout_ms - (timers.now() - start_ms));
+    for (const { body, resolve } of pending) {
+      const reject = createRejecter(resolve);
+      if (retriesEach || isUnknownCommand(error)) this.#sendSingle(target, body, { timeout_ms }).then(resolve, reject);
+      // Create a separate error for each call, so that its stack trace shows the caller.
+      else reject(new ConcordError(error.code, error.message, error));
+    }
+  }
+}
+
+function queueFullError(queue: string): ConcordError {
+  const message = `queue ${queue} or its shard is at its limit of messages or bytes; retry once messages are consumed`;
+  return new ConcordError('QUEUE_FULL', message, { details: { queue } });
+}
