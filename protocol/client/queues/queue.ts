@@ -127,7 +127,12 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   constructor(target: () => RequestDestination, queues: QueueService) {
     super(queues.connection, target);
-    this.#destination = target;
+    // Routing validates and hashes the name, which is too slow to repeat for each message.
+    let destination: RequestDestination | undefined;
+    this.#destination = () => {
+      destination ??= target();
+      return destination;
+    };
     this.#queues = queues;
     this.#connection = queues.connection;
   }
@@ -257,13 +262,14 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     ];
   }
 
-  async #produce(
+  /** @throws ConcordError INVALID */
+  #produce(
     messages: readonly (readonly [body: Job, dedup: string])[],
-    rawOptions: ProduceOptions | undefined,
+    options: ProduceOptions | undefined,
   ): Promise<ProduceResult[]> {
-    if (messages.length === 0) return [];
+    if (messages.length === 0) return Promise.resolve([]);
     checkMessageCount('the number of messages in one produceMany() call', messages.length);
-    const { delay_ms, priority, expire_ms, every_ms, group, ...options } = checkOptions(rawOptions);
+    const { delay_ms, priority, expire_ms, every_ms, group } = checkOptions(options);
     const [delay, checkedPriority, expire] = [
       checkDuration('delay_ms', delay_ms),
       checkPriority(priority),
@@ -280,13 +286,13 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     const decode = ({ value }: CallResponse) =>
       (value as [number, boolean][]).map(([id, duplicate]) => ({ id, duplicate }));
     if (group === undefined || group === null)
-      return await this.#connection.runAt(this.#destination(), 'queue.produce', [encoded, every], options, decode);
+      return this.#connection.runAt(this.#destination(), 'queue.produce', [encoded, every], options, decode);
     if (delay + every > 0)
       throwInvalid(
         '`group` cannot be combined with `delay_ms` or `every_ms`, because a message group is delivered in order',
       );
     const argument: ArgumentOf<'queue.line'> = [checkName('`group`', group), encoded];
-    return await this.#connection.runAt(this.#destination(), 'queue.line', argument, options, decode);
+    return this.#connection.runAt(this.#destination(), 'queue.line', argument, options, decode);
   }
 }
 
