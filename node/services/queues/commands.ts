@@ -58,7 +58,7 @@ export class QueueCommands {
   }
 
   /** Enqueues each message that fits. Failing the whole batch would make the client retry it out of order. */
-  produceBatch([bodies]: ArgumentOf<'queue.batch'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+  enqueueMany([bodies]: ArgumentOf<'queue.enqueue_many'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
     for (const body of bodies) {
       const tooBig = this.#lifecycle.capacity.checkBodySize(body);
       if (tooBig !== undefined) return tooBig;

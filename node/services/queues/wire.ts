@@ -26,8 +26,8 @@ export function decodeProduce(body: Buffer): ArgumentOf<'queue.produce'> | undef
   ]);
 }
 
-/** Returns undefined if `body` is not a `queue.batch` argument. The decoded messages share memory with `body`. */
-export function decodeBatch(body: Buffer): ArgumentOf<'queue.batch'> | undefined {
+/** Returns undefined if `body` is not a `queue.enqueue_many` argument. The decoded messages share memory with `body`. */
+export function decodeEnqueueMany(body: Buffer): ArgumentOf<'queue.enqueue_many'> | undefined {
   return reader.tryReadArray(body, 1, () => {
     const bodies: Buffer[] = [];
     for (let remaining = reader.arrayLength(messages_max); remaining > 0; remaining--)

@@ -16,6 +16,7 @@ import type { LinkPool, LinksWatcher } from '../links/links.js';
 import { type ResolvedOptions, resolveOptions, tryAsync } from './arguments.js';
 import { createRejecter } from './async-stack.js';
 import type { CommandPolicy, CommandSpec } from './call.js';
+import { IterationEnd } from './iteration-end.js';
 import { Lane } from './lane.js';
 import { Queries, type QuerySpec } from './query.js';
 import { encodeRequestBody } from './request-body.js';
@@ -78,6 +79,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly links: LinkPool;
   readonly session: Session;
   readonly #laneByGroup = new Map<string, Lane>();
+  readonly #iterationEnd: IterationEnd;
   readonly #services: ClientService[] = [];
   readonly #defaultOptions: ResolvedOptions;
   #connecting: { resolve(): void; reject(error: ConcordError): void } | undefined;
@@ -95,6 +97,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.links = this.queries.links;
     this.links.watch(this);
     this.subscriptions = new Subscriptions(this.queries);
+    this.#iterationEnd = new IterationEnd(this.timers, this.links);
     this.session = new Session(this.queries, settings, keepaliveThread);
     this.session.watch(this);
   }
@@ -159,6 +162,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         confirmsEagerly: policy?.confirmsEagerly,
         onPending: policy?.onPending,
         spansSessions: policy?.spansSessions,
+        isUnbatched: policy?.isUnbatched,
         onReceipt: resolved.onReceipt,
         toResult,
         tracer: resolved.tracer,
@@ -221,7 +225,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   lane(group: string): Lane {
     let lane = this.#laneByGroup.get(group);
     if (lane === undefined) {
-      lane = new Lane(group, this.session);
+      lane = new Lane(group, this.session, this.#iterationEnd);
       this.#laneByGroup.set(group, lane);
       if (this.session.isOpen) lane.beginSession(this.session.info.id);
     }

@@ -13,9 +13,11 @@ import type { Link, NodeResponse } from '../links/link.js';
 import type { LinkPool } from '../links/links.js';
 import { cancelledError } from './abort.js';
 import type { ResolvedOptions } from './arguments.js';
-import { type AbandonReason, Call, type CallOwner, type CommandSpec } from './call.js';
+import { type AbandonReason, Call, type CommandSpec } from './call.js';
 import { abandonedCallError, formatCallError, withheldDetails } from './call-errors.js';
+import { type BatchingLane, CommandBatcher } from './command-batcher.js';
 import type { HopTracer } from './hop-tracer.js';
+import type { IterationEnd } from './iteration-end.js';
 import { CommandPipeline } from './pipeline.js';
 import { decodeReply, errorFromFailure, isPermanentError, isSequenceUnused, retryActionFor } from './retry-policy.js';
 import type { Session } from './session.js';
@@ -28,7 +30,7 @@ const PENDING_COMMANDS_MAX = 16_384;
 const WORK_OPERATION = OPERATIONS['queue.work'].number;
 
 /** A lane lives as long as the client. Its sequence numbers restart with each session. */
-export class Lane implements CallOwner {
+export class Lane implements BatchingLane {
   readonly group: string;
   readonly #session: Session;
   readonly #links: LinkPool;
@@ -38,6 +40,7 @@ export class Lane implements CallOwner {
   readonly #unsequenced: UnsequencedCommands;
   /** The Raft group has received confirmation of the responses to all sequence numbers up to this one. */
   #confirmedUpTo = 0;
+  readonly #batcher: CommandBatcher;
   #submitBatch: (() => void) | undefined;
   #batchQueueName = '';
   /** The listeners of `beforeNextCommand`, by shard key: the part of a queue's name that selects the shard. */
@@ -45,13 +48,14 @@ export class Lane implements CallOwner {
   /** Calls whose message is held back, because the session may have expired and the message been redelivered. */
   readonly #withheldDeliveries = new Map<Call, () => void>();
 
-  constructor(group: string, session: Session) {
+  constructor(group: string, session: Session, iterationEnd: IterationEnd) {
     this.group = group;
     this.#session = session;
     this.#links = session.queries.links;
     this.#timers = session.queries.timers;
     this.#pipeline = new CommandPipeline(group, session, (call, error) => this.#rejectCall(call, error));
     this.#unsequenced = new UnsequencedCommands(group, this.#links, this.#timers, this.#pipeline);
+    this.#batcher = new CommandBatcher(this, this.#pipeline, session, iterationEnd);
     this.#unconfirmed = new UnconfirmedOutcomes(this.#timers, {
       submit: (spec, onDone) => this.submitInternal(spec, Number.POSITIVE_INFINITY, onDone),
       confirmationOf: (sequence) =>
@@ -83,7 +87,7 @@ export class Lane implements CallOwner {
       );
     const call = this.#enqueue(spec, timeout_ms, { node, isInternal: false });
     const promise = call.createPromise(signal);
-    this.#trySend(spec.tracer);
+    if (call.stage !== 'batched') this.trySend(spec.tracer);
     return promise;
   }
 
@@ -132,7 +136,7 @@ export class Lane implements CallOwner {
       // An internal command runs no application code, so the error is always a `ConcordError`.
       (error) => done(false, error as ConcordError),
     );
-    this.#trySend();
+    if (call.stage !== 'batched') this.trySend();
   }
 
   /** True if a command would be written to the leader's socket now, in a session that is not known to have ended. */
@@ -142,6 +146,8 @@ export class Lane implements CallOwner {
 
   /** Writes an idempotent command to the leader's socket now, and resends it until it is committed. */
   sendUnsequenced(spec: UnsequencedSpec): void {
+    // A handler is about to start and may block the event loop, so earlier calls must not wait for the iteration's end.
+    if (this.#batcher.close()) this.trySend();
     this.#unsequenced.send(spec);
   }
 
@@ -160,8 +166,9 @@ export class Lane implements CallOwner {
    * earlier call may have run. Calls with `spansSessions` always continue. All other calls fail.
    */
   endSession(message: string): void {
-    const numbered = this.#pipeline.window.clear();
-    const waiting = this.#pipeline.sendQueue.clear();
+    this.#batcher.close();
+    const numbered = this.#batcher.unpack(this.#pipeline.window.clear());
+    const waiting = this.#batcher.unpack(this.#pipeline.sendQueue.clear());
     const isAnyInDoubt = numbered.some((call) => !call.isSettled && !call.isInternal && !call.isDefinite);
     const carriedOver = new Set(
       [...numbered, ...waiting].filter((call) => call.spansSessions || (!isAnyInDoubt && call.canChangeSession)),
@@ -179,7 +186,9 @@ export class Lane implements CallOwner {
 
   /** Fails every call because no session follows. An error is definite if its command certainly did not run. */
   failAll(code: ErrorCode, message: string): void {
-    this.#failAndReset([...this.#pipeline.sendQueue.clear(), ...this.#pipeline.window.clear()], code, message);
+    this.#batcher.close();
+    const calls = [...this.#pipeline.sendQueue.clear(), ...this.#pipeline.window.clear()];
+    this.#failAndReset(this.#batcher.unpack(calls), code, message);
   }
 
   #failAndReset(failed: readonly Call[], code: ErrorCode, message: string): void {
@@ -205,7 +214,7 @@ export class Lane implements CallOwner {
 
   /** Fails all unsent calls, because the cluster has rejected the request to open a session. */
   rejectUnsent(error: ConcordError): void {
-    for (const call of this.#pipeline.sendQueue.clear()) {
+    for (const call of this.#batcher.unpack(this.#pipeline.sendQueue.clear())) {
       this.#timers.clear(call);
       call.reject(error);
       call.finish();
@@ -254,6 +263,7 @@ export class Lane implements CallOwner {
 
   /** Confirms received results. Resolves when all commands have responses, or if the Raft group is unreachable. */
   drain(): Promise<void> {
+    if (this.#batcher.close()) this.trySend();
     const { route, sessionId, sendQueue, window } = this.#pipeline;
     const hasCalls = !window.isEmpty || sendQueue.size > 0;
     const isReachable = hasCalls
@@ -307,6 +317,10 @@ export class Lane implements CallOwner {
       case 'waiting':
         this.#pipeline.sendQueue.drop(call);
         return;
+      case 'batched':
+        if (call.batch === undefined) call.finish();
+        else if (call.batch.withdraw(call)) this.abandon(call.batch, reason);
+        return;
       case 'numbered':
       case 'pending':
         this.#pipeline.voidCall(call);
@@ -322,11 +336,13 @@ export class Lane implements CallOwner {
   #enqueue(spec: CommandSpec, timeout_ms: number, options: { node: string; isInternal: boolean }): Call {
     const call = new Call(this, spec, this.#timers.now(), options);
     if (timeout_ms !== Number.POSITIVE_INFINITY) this.#timers.set(call, timeout_ms, call.started_ms);
+    if (this.#batcher.tryAdd(call, spec)) return call;
+    this.#batcher.close();
     this.#pipeline.sendQueue.push(call);
     return call;
   }
 
-  #trySend(tracer?: HopTracer): void {
+  trySend(tracer?: HopTracer): void {
     if (this.#pipeline.sessionId === 0) this.#session.ensureOpen(tracer);
     else this.#pipeline.sendReady();
   }
@@ -417,7 +433,7 @@ export class Lane implements CallOwner {
     // Any command confirms the responses up to `confirmedUpTo`, except those of commands that had to wait.
     const sequences = hasWaited || sequence > this.#pipeline.window.confirmedUpTo ? [sequence] : [];
     // A Raft group that has run `queue.work` also supports unsequenced commands.
-    if (operation === WORK_OPERATION) this.#unsequenced.send(buildConfirmation(sequences));
+    if (operation === WORK_OPERATION) this.sendUnsequenced(buildConfirmation(sequences));
     else {
       this.#unconfirmed.confirmNow(sequences);
       this.flush();

@@ -676,7 +676,7 @@ export const QUEUE_SERVICE = {
         'Adds messages to a message group, which delivers one message at a time, in the order added. Each message waits until the previous one is acknowledged or is a dead letter. Argument: `[message group, [[body, 0, priority, deduplication ID, expire_ms]...]]`, with the message fields of `queue.produce`. Result: `[id, whether it is a duplicate]` for each message. Waiting messages count as `delayed`, except in operations that report the state `blocked`.',
       text: ([group, messages], queue) => `${queuePrefix(queue)}produce ${messages.length} --group ${group}`,
     }),
-    'queue.batch': command(109, {
+    'queue.enqueue_many': command(109, {
       since: 4,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
