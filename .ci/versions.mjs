@@ -12,6 +12,7 @@ const files = [
   'dist/test/unit/node/faults/volatile-files.test.js',
   'dist/test/unit/node/monitoring/metrics-process.test.js',
   'dist/test/unit/node/config/node-config.test.js',
+  'dist/test/unit/node/runtime/v8-flags.test.js',
   'dist/test/unit/node/environment/packed-rows.test.js',
   'dist/test/unit/node/storage/state-store.test.js',
   'dist/test/unit/node/engine/tables/table.test.js',

@@ -11,8 +11,8 @@ import { createFaultyEnvironment } from './faults/injection.js';
 import { type NodeLog, openNodeLog } from './monitoring/log.js';
 import { validateLogDestination } from './monitoring/log-destination.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
+import { transferDummyBuffer } from './runtime/buffer-transfer.js';
 import { watchHeap } from './runtime/heap.js';
-import { optimizeAfterStart } from './runtime/jit-control.js';
 import { checkBootstrap, explainLostData, recordRestore, wouldBootstrap } from './startup/bootstrap-guard.js';
 import { CertificateReloader, describeLockout, readCertificates } from './startup/certificate-reloader.js';
 import { MemberAddressWriter } from './startup/member-addresses.js';
@@ -119,7 +119,7 @@ async function main(args: readonly string[]): Promise<void> {
     version,
     pid: process.pid,
   };
-  optimizeAfterStart();
+  transferDummyBuffer();
   watchHeap(memory_budget);
   const faultFields = faults ? { faults, faults_hold_writes } : {};
   log.event('starting', { version, pid: process.pid, listen: config.listen, data: config.data, ...faultFields });

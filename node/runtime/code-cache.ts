@@ -2,17 +2,12 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
-import { setFlagsFromString } from 'node:v8';
 import { Script } from 'node:vm';
 import { crc32 } from 'node:zlib';
 import { limitHeapGrowth } from './heap.js';
-import { disableOptimizer } from './jit-control.js';
 
-// Optimize hot code within seconds, not minutes: V8 in Node 20 waits three times as long by default. Later versions
-// optimize sooner and warn about the flag. Flags must be set before compiling, because the code cache depends on them.
-if (process.versions.node.startsWith('20.')) setFlagsFromString('--interrupt-budget=20000');
+// V8 flags must be set before compiling, because the code cache depends on them.
 limitHeapGrowth();
-disableOptimizer();
 
 export interface CompiledBundle {
   readonly isCacheAccepted: boolean;
@@ -41,7 +36,6 @@ export function compile(path: string): CompiledBundle {
     saveCache() {
       // The program may have changed the V8 flags. Restore the startup flags, which the next start will use.
       limitHeapGrowth();
-      disableOptimizer();
       const code = script.createCachedData();
       writeFileSync(cachePath, Buffer.concat([key, checksumOf(code), code]));
     },

@@ -15,6 +15,8 @@ export interface UnitOptions {
 const UNSAFE_CHARACTERS = /["'\\%$\p{Cc}]/u;
 const HOME_DIRECTORIES = ['/home', '/root', '/run/user'];
 const TEMP_DIRECTORIES = ['/tmp', '/var/tmp'];
+/** Must match the second line of node/main.ts, because V8 rejects the node's code cache if the flags differ. */
+const HEAP_FLAG = '--initial-old-space-size=64';
 
 /** @throws ConcordError USAGE if a path cannot be written into a unit */
 export function renderUnit({
@@ -27,6 +29,7 @@ export function renderUnit({
   const paths = [...program, ...writableDirectories, ...readableFiles];
   const usesAny = (roots: readonly string[]) =>
     paths.some((path) => roots.some((root) => `${path}/`.startsWith(`${root}/`)));
+  const [runtime, mainModule] = program.map((path) => quoteUnitPath(path));
   const capabilities = hasPrivilegedPort ? 'CAP_NET_BIND_SERVICE' : '';
   return `# Written by \`concord-node setup\`. Keep your own changes in a drop-in: systemctl edit concord-node
 [Unit]
@@ -39,7 +42,7 @@ StartLimitIntervalSec=0
 [Service]
 User=${user}
 Environment=UV_THREADPOOL_SIZE=8 MALLOC_ARENA_MAX=2
-ExecStart=${program.map((path) => quoteUnitPath(path)).join(' ')} --config ${NODE_CONFIG_FILE}
+ExecStart=${runtime} ${HEAP_FLAG} ${mainModule} --config ${NODE_CONFIG_FILE}
 # Reloads the certificate and reopens the log file.
 ExecReload=/bin/kill -HUP $MAINPID
 Restart=always

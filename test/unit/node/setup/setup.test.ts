@@ -116,7 +116,7 @@ describe('the systemd unit', () => {
   it("always restarts the node, except after a configuration error or the node's removal", () => {
     expect(unitLinesOf({})).to.include.members([
       'User=concord',
-      'ExecStart=/usr/bin/node /opt/main.js --config /etc/concord/node.yaml',
+      'ExecStart=/usr/bin/node --initial-old-space-size=64 /opt/main.js --config /etc/concord/node.yaml',
       'ReadWritePaths=-/data',
       'Restart=always',
       'StartLimitIntervalSec=0',
@@ -128,7 +128,7 @@ describe('the systemd unit', () => {
     expect(
       unitLinesOf({ program: ['/usr/bin/node', '/my tools/main.js'], writableDirectories: ['/my data'] }),
     ).to.include.members([
-      'ExecStart=/usr/bin/node "/my tools/main.js" --config /etc/concord/node.yaml',
+      'ExecStart=/usr/bin/node --initial-old-space-size=64 "/my tools/main.js" --config /etc/concord/node.yaml',
       'ReadWritePaths="-/my data"',
     ]);
   });
