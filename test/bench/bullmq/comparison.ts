@@ -1,0 +1,73 @@
+/** Warms up the systems, and measures the selected loads on each of them. */
+import { withTimeout } from '../../../tui/platform/control-flow.js';
+import { type BySystem, measureInterleaved, type SystemId } from './interleaving.js';
+import type { BenchQueue, JobSystem } from './job-system.js';
+import type { Load, LoadRun } from './load.js';
+import type { ComparisonOptions } from './options.js';
+import { formatLatencyTable, formatThroughputTable, type LoadResults } from './report.js';
+
+/** Each system's warm-up, which all selected loads share, lasts as long as this many measurements. */
+const WARM_UP_MEASUREMENTS = 3;
+/** A measurement that takes this long has stalled, for example because a job was lost. */
+const MEASUREMENT_TIMEOUT_MS = 120_000;
+
+export class Comparison {
+  readonly #systems: BySystem<JobSystem>;
+  readonly #options: ComparisonOptions;
+  readonly #onProgress: (text: string) => void;
+  #queueCount = 0;
+
+  constructor(systems: BySystem<JobSystem>, options: ComparisonOptions, onProgress: (text: string) => void) {
+    this.#systems = systems;
+    this.#options = options;
+    this.#onProgress = onProgress;
+  }
+
+  /** Returns a Markdown table for each kind of load that is selected. */
+  async run(): Promise<string[]> {
+    await this.#warmUp();
+    const throughputs = await this.#measureLoads(this.#options.throughputLoads);
+    const latencies = await this.#measureLoads(this.#options.arrivalLoads);
+    return [
+      ...(throughputs.length > 0 ? [formatThroughputTable(throughputs)] : []),
+      ...(latencies.length > 0 ? [formatLatencyTable(latencies)] : []),
+    ];
+  }
+
+  async #warmUp(): Promise<void> {
+    this.#onProgress('Warming up');
+    const { throughputLoads, arrivalLoads, seconds } = this.#options;
+    const loads: readonly Load<unknown>[] = [...throughputLoads, ...arrivalLoads];
+    const duration_ms = (WARM_UP_MEASUREMENTS * seconds * 1000) / loads.length;
+    for (const load of loads)
+      await measureInterleaved(1, (system) => this.#measure(load, system, { duration_ms, seed: 0 }));
+  }
+
+  async #measureLoads<Result>(loads: readonly Load<Result>[]): Promise<LoadResults<Result>[]> {
+    const duration_ms = this.#options.seconds * 1000;
+    const results: LoadResults<Result>[] = [];
+    for (const load of loads) {
+      this.#onProgress(`Measuring: ${load.title}`);
+      const runs = await measureInterleaved(this.#options.runs, (system, run) =>
+        this.#measure(load, system, { duration_ms, seed: run + 1 }),
+      );
+      results.push({ title: load.title, runs });
+    }
+    return results;
+  }
+
+  /** Does not close the load's queues after a failure, because the servers are then stopped. */
+  async #measure<Result>(load: Load<Result>, system: SystemId, run: Omit<LoadRun, 'openQueue'>): Promise<Result> {
+    const queues: BenchQueue[] = [];
+    const openQueue: LoadRun['openQueue'] = async (results) => {
+      const queue = await this.#systems[system].openQueue(`queue-${++this.#queueCount}`, results);
+      queues.push(queue);
+      return queue;
+    };
+    const result = await withTimeout(load.measure({ ...run, openQueue }), MEASUREMENT_TIMEOUT_MS, () => {
+      throw new Error(`the load "${load.title}" did not finish on ${system} within ${MEASUREMENT_TIMEOUT_MS / 1000} s`);
+    });
+    await Promise.all(queues.map((queue) => queue.close()));
+    return result;
+  }
+}

@@ -1,0 +1,60 @@
+/** Runs the loads on Concord, through its public client library. */
+import type { Cluster, Queue } from '../../../protocol/client/index.js';
+import {
+  type BenchJob,
+  type BenchQueue,
+  type JobSystem,
+  RESULT_RETENTION_MS,
+  RESULT_TIMEOUT_MS,
+  type WorkerSettings,
+} from './job-system.js';
+
+export function createConcordSystem(client: Cluster): JobSystem {
+  return {
+    async openQueue(name, results) {
+      const queue = client.queue<BenchJob>(name);
+      // Either request also connects the client to the queue's leader before the measurement starts.
+      await (results === 'dropped' ? queue.counts() : queue.settings({ keep_ms: RESULT_RETENTION_MS }));
+      return new ConcordQueue(queue);
+    },
+  };
+}
+
+class ConcordQueue implements BenchQueue {
+  readonly #queue: Queue<BenchJob>;
+  readonly #shutdown = new AbortController();
+  readonly #workers: Promise<unknown>[] = [];
+
+  constructor(queue: Queue<BenchJob>) {
+    this.#queue = queue;
+  }
+
+  add(job: BenchJob): Promise<unknown> {
+    return this.#queue.produce(job);
+  }
+
+  addWithOptions(job: BenchJob, dedup: string, priority: number): Promise<unknown> {
+    return this.#queue.produce(job, { dedup, priority });
+  }
+
+  addMany(jobs: readonly BenchJob[]): Promise<unknown> {
+    return this.#queue.produceMany(jobs);
+  }
+
+  async addAndWait(job: BenchJob): Promise<void> {
+    const { id } = await this.#queue.produce(job);
+    const status = await this.#queue.result(id, { wait_ms: RESULT_TIMEOUT_MS });
+    if (status?.kind !== 'completed')
+      throw new Error(`job ${id} did not complete within ${RESULT_TIMEOUT_MS} ms: its last event is ${status?.kind}`);
+  }
+
+  startWorker(handler: (job: BenchJob) => unknown, settings: WorkerSettings): void {
+    this.#workers.push(this.#queue.work(handler, { ...settings, signal: this.#shutdown.signal, signals: false }));
+  }
+
+  async close(): Promise<void> {
+    this.#shutdown.abort();
+    await Promise.all(this.#workers);
+    await this.#queue.purge();
+  }
+}

@@ -1,0 +1,36 @@
+/** The interface through which a load uses either Concord or BullMQ, so that both run the same load code. */
+
+export interface BenchJob {
+  readonly text: string;
+  /** The job's planned arrival time, as `performance.now()` in the benchmark's process. */
+  readonly arrivesAt?: number;
+}
+
+export interface WorkerSettings {
+  readonly concurrency: number;
+  /** The number of jobs that a Concord worker fetches ahead. BullMQ has no such option, and ignores it. */
+  readonly prefetch?: number;
+}
+
+/** `dropped`: a completed job is deleted. `kept`: its result is retained. `awaited`: its producer also waits for it. */
+export type ResultMode = 'dropped' | 'kept' | 'awaited';
+
+export interface BenchQueue {
+  add(job: BenchJob): Promise<unknown>;
+  addWithOptions(job: BenchJob, deduplicationId: string, priority: number): Promise<unknown>;
+  addMany(jobs: readonly BenchJob[]): Promise<unknown>;
+  /** Adds a job, and resolves when a worker has completed it. The queue's result mode must be `awaited`. */
+  addAndWait(job: BenchJob): Promise<unknown>;
+  /** Starts a worker, which runs until the queue is closed. */
+  startWorker(handler: (job: BenchJob) => unknown, settings: WorkerSettings): void;
+  /** Stops the queue's workers and deletes its jobs. */
+  close(): Promise<void>;
+}
+
+export interface JobSystem {
+  /** Creates an empty queue. */
+  openQueue(name: string, results: ResultMode): Promise<BenchQueue>;
+}
+
+export const RESULT_RETENTION_MS = 60_000;
+export const RESULT_TIMEOUT_MS = 10_000;

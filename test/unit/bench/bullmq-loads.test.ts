@@ -1,0 +1,72 @@
+/** Tests that the loads of the comparison with BullMQ make the calls that their titles name. */
+import { expect } from 'chai';
+import { planArrivals } from '../../bench/bullmq/arrival-loads.js';
+import type { BenchQueue, ResultMode, WorkerSettings } from '../../bench/bullmq/job-system.js';
+import { JOB } from '../../bench/bullmq/load.js';
+import { THROUGHPUT_LOADS } from '../../bench/bullmq/throughput-loads.js';
+
+/** Records the calls of a load. Its worker handles one job. */
+class RecordingQueue implements BenchQueue {
+  readonly results: ResultMode;
+  readonly deduplicationIds: string[] = [];
+  added = 0;
+  worker: WorkerSettings | null = null;
+
+  constructor(results: ResultMode) {
+    this.results = results;
+  }
+
+  add = async () => this.added++;
+  addAndWait = this.add;
+  addWithOptions = async (_job: unknown, id: string) => this.deduplicationIds.push(id);
+  addMany = async () => {};
+  close = async () => {};
+
+  startWorker(handler: (job: typeof JOB) => unknown, settings: WorkerSettings): void {
+    this.worker = settings;
+    handler(JOB);
+  }
+}
+
+/** Runs a load for no time, so that each of its loops makes exactly one call. Returns the queues that it opened. */
+async function runOnce(title: string): Promise<RecordingQueue[]> {
+  const queues: RecordingQueue[] = [];
+  const openQueue = async (results: ResultMode) => {
+    const queue = new RecordingQueue(results);
+    queues.push(queue);
+    return queue;
+  };
+  await THROUGHPUT_LOADS.find((load) => load.title === title)?.measure({ duration_ms: 0, seed: 1, openQueue });
+  return queues;
+}
+
+describe('loads of the BullMQ comparison', () => {
+  it('spreads 64 requests evenly over 16 queues', async () => {
+    const queues = await runOnce('Add to 16 queues, 64 concurrent requests');
+    expect(queues.map(({ added }) => added)).to.deep.equal(Array(16).fill(4));
+  });
+
+  it('gives each job its own deduplication ID, so that no job is dropped as a duplicate', async () => {
+    const [queue] = await runOnce('Add with ID and priority, 64 concurrent requests');
+    expect(new Set(queue?.deduplicationIds).size).to.equal(64);
+  });
+
+  const WORK_LOADS: readonly (readonly [title: string, results: ResultMode, worker: WorkerSettings])[] = [
+    ['Work, concurrency 1', 'dropped', { concurrency: 1 }],
+    ['Work, concurrency 1 with prefetch', 'dropped', { concurrency: 1, prefetch: 64 }],
+    ['Work, concurrency 10', 'dropped', { concurrency: 10 }],
+    ['Work, concurrency 64, results kept', 'kept', { concurrency: 64 }],
+  ];
+  for (const [title, results, worker] of WORK_LOADS)
+    it(`runs the load "${title}" with the settings in its title`, async () => {
+      const [queue] = await runOnce(title);
+      expect(queue).to.deep.include({ results, worker });
+    });
+
+  it('plans arrivals at the requested rate, with exponentially distributed gaps', () => {
+    const times = planArrivals(10_000, 200, 1);
+    const gaps = times.map((time, i) => time - (times[i - 1] ?? 0));
+    expect(times.at(-1)).to.be.closeTo(50_000, 1500);
+    expect(gaps.filter((gap) => gap > 5).length / gaps.length).to.be.closeTo(1 / Math.E, 0.02);
+  });
+});
