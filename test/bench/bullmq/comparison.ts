@@ -6,8 +6,11 @@ import type { Load, LoadRun } from './load.js';
 import type { ComparisonOptions } from './options.js';
 import { formatLatencyTable, formatThroughputTable, type LoadResults } from './report.js';
 
-/** Each system's warm-up, which all selected loads share, lasts as long as this many measurements. */
-const WARM_UP_MEASUREMENTS = 3;
+/**
+ * Each system's warm-up, which all selected loads share, lasts as long as this many measurements. Three nodes that share
+ * two cores need several seconds of load to compile their code.
+ */
+const WARM_UP_MEASUREMENTS = 12;
 /** A measurement that takes this long has stalled, for example because a job was lost. */
 const MEASUREMENT_TIMEOUT_MS = 120_000;
 
@@ -38,9 +41,10 @@ export class Comparison {
     this.#onProgress('Warming up');
     const { throughputLoads, arrivalLoads, seconds } = this.#options;
     const loads: readonly Load<unknown>[] = [...throughputLoads, ...arrivalLoads];
-    const duration_ms = (WARM_UP_MEASUREMENTS * seconds * 1000) / loads.length;
+    const runs = Math.ceil(WARM_UP_MEASUREMENTS / loads.length);
+    const duration_ms = (WARM_UP_MEASUREMENTS * seconds * 1000) / (loads.length * runs);
     for (const load of loads)
-      await measureInterleaved(1, (system) => this.#measure(load, system, { duration_ms, seed: 0 }));
+      await measureInterleaved(runs, (system) => this.#measure(load, system, { duration_ms, seed: 0 }));
   }
 
   async #measureLoads<Result>(loads: readonly Load<Result>[]): Promise<LoadResults<Result>[]> {

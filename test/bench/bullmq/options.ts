@@ -4,7 +4,7 @@ import { ARRIVAL_LOADS, type Latency } from './arrival-loads.js';
 import type { Load } from './load.js';
 import { THROUGHPUT_LOADS } from './throughput-loads.js';
 
-const DEFAULTS = { runs: '5', seconds: '1' };
+const DEFAULTS = { runs: '5', seconds: '0.8' };
 /** With a shorter run, a worker could receive its whole backlog at once. */
 const SECONDS_MIN = 0.05;
 /** With a longer run, a fast machine could fill a Concord queue, which holds a million messages. */
