@@ -271,8 +271,9 @@ export class Groups {
     for (const { replica } of this.#busyReplicas) {
       this.#leaderTasks.run(replica, now);
       replica.reads.expire(now);
-      replica.flush();
+      replica.flush(now);
     }
+    this.multiRaft.sendDeferredEntriesIfDue(now);
     const { nextRound } = this.multiRaft;
     this.multiRaft.sendHeartbeatsIfDue(now, this.busyGroups());
     this.#hasSentHeartbeats = this.multiRaft.nextRound !== nextRound;
@@ -287,7 +288,7 @@ export class Groups {
     for (const { replica } of this.#busyReplicas) {
       const { raft } = replica;
       const output = raft.takeOutbox();
-      messages.push(...output.messages);
+      for (const message of output.messages) messages.push(message);
       for (const to of output.snapshotTargets) snapshots.push({ group: raft.id, to });
       if (output.isRepairComplete) repaired.push(raft.id);
       for (const batch of output.batchesToLoad) this.#loadEntryBatch(replica, batch);
@@ -307,8 +308,10 @@ export class Groups {
     return this.#busyReplicas.size > 0;
   }
 
-  *busyGroups(): IterableIterator<RaftGroup> {
-    for (const { replica } of this.#busyReplicas) yield replica.raft;
+  busyGroups(): RaftGroup[] {
+    const groups: RaftGroup[] = [];
+    for (const { replica } of this.#busyReplicas) groups.push(replica.raft);
+    return groups;
   }
 
   /** Called at the end of each loop iteration. Marks finished groups idle, and returns the next monotonic deadline. */
@@ -316,7 +319,7 @@ export class Groups {
     const now = this.#host.now();
     for (const hosted of this.#busyReplicas) {
       const { replica } = hosted;
-      hosted.dueAt = Math.min(replica.deadline(), this.#leaderTasks.deadline(replica));
+      hosted.dueAt = Math.min(replica.deadline(now), this.#leaderTasks.deadline(replica));
       this.#earliestDueAt = Math.min(this.#earliestDueAt, hosted.dueAt, replica.raft.deadline());
       if (!replica.hasWork) this.#busyReplicas.delete(hosted);
     }
@@ -340,7 +343,11 @@ export class Groups {
       id,
       this.#replicas.size,
       options,
-      { onDirty: markBusy, bytesInFlightTo: (to) => this.multiRaft.bytesInFlightTo(to, raft) },
+      {
+        onDirty: markBusy,
+        thrift: this.multiRaft.thrift,
+        bytesInFlightTo: (to) => this.multiRaft.bytesInFlightTo(to, raft),
+      },
       this.#host.now(),
     );
     this.multiRaft.add(raft);

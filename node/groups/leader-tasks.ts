@@ -31,6 +31,8 @@ interface ReplicaTasks {
   readonly tasks: readonly { onIterationEnd(now: number): void; deadline(): number }[];
   /** The tasks do not run before this monotonic time. */
   notBefore: number;
+  /** True if the replica was the leader when the tasks last ran. They run once more afterwards, to reset themselves. */
+  wasLeader: boolean;
 }
 
 export class LeaderTasks {
@@ -48,7 +50,7 @@ export class LeaderTasks {
     const { coordination } = groups;
     this.#groups = groups;
     this.#host = host;
-    this.#tasksByReplica.set(coordination, { tasks: [this.#addRevoker(coordination)], notBefore: 0 });
+    this.#tasksByReplica.set(coordination, { tasks: [this.#addRevoker(coordination)], notBefore: 0, wasLeader: true });
     this.sessionExpirer = new SessionExpirer(coordination, groups);
     this.#isolationGuard = new IsolationGuard(coordination, () => groups.shards(), election_ms);
   }
@@ -59,7 +61,7 @@ export class LeaderTasks {
     this.#sweepers.push(sweeper);
     const fencePruner = new FencePruner(shard, () => this.#lowestHeldToken());
     const planner = new CronPlanner(shard, this.#host.onScheduleProblem);
-    this.#tasksByReplica.set(shard, { tasks: [revoker, sweeper, fencePruner, planner], notBefore: 0 });
+    this.#tasksByReplica.set(shard, { tasks: [revoker, sweeper, fencePruner, planner], notBefore: 0, wasLeader: true });
   }
 
   runNodeTasks(now: number): void {
@@ -70,7 +72,9 @@ export class LeaderTasks {
   /** Runs the tasks of one replica. Tasks only read the state, so an exception does not stop the replica. */
   run(replica: Replica, now: number): void {
     const entry = this.#tasksByReplica.get(replica) as ReplicaTasks;
-    if (replica.stopped !== null || now < entry.notBefore) return;
+    const { isLeader } = replica.raft;
+    if (!(isLeader || entry.wasLeader) || replica.stopped !== null || now < entry.notBefore) return;
+    entry.wasLeader = isLeader;
     for (const task of entry.tasks) {
       try {
         task.onIterationEnd(now);
@@ -84,9 +88,9 @@ export class LeaderTasks {
 
   /** Returns the monotonic time at which to call `run` for the replica again. */
   deadline(replica: Replica): number {
-    const { tasks, notBefore } = this.#tasksByReplica.get(replica) as ReplicaTasks;
+    const { tasks, notBefore, wasLeader } = this.#tasksByReplica.get(replica) as ReplicaTasks;
     let deadline = Number.POSITIVE_INFINITY;
-    if (replica.stopped === null) for (const task of tasks) deadline = Math.min(deadline, task.deadline());
+    if (wasLeader && replica.stopped === null) for (const task of tasks) deadline = Math.min(deadline, task.deadline());
     return Math.max(notBefore, deadline);
   }
 

@@ -96,7 +96,7 @@ export class CronPlanner {
   }
 
   onIterationEnd(now: number): void {
-    const schedules = now >= this.deadline() ? this.#schedules : undefined;
+    const schedules = now >= this.deadline() ? this.#currentSchedules() : undefined;
     if (schedules !== undefined) this.#proposePlans(schedules, now);
   }
 
@@ -105,7 +105,7 @@ export class CronPlanner {
     const { raft, applied, suspended } = this.#shard;
     if (!raft.isEstablishedLeader || suspended) return Number.POSITIVE_INFINITY;
     if (raft.term !== this.#term) this.#startTerm(raft.term);
-    const schedules = applied === this.#lastCheckedIndex ? undefined : this.#schedules;
+    const schedules = applied === this.#lastCheckedIndex ? undefined : this.#currentSchedules();
     if (schedules === undefined) return this.#nextCheckAt;
     this.#lastCheckedIndex = applied;
     const inFlight = this.#planInFlight;
@@ -118,7 +118,7 @@ export class CronPlanner {
   }
 
   /** The shard's schedules. Not cached, because a snapshot replaces the state machine. */
-  get #schedules(): Schedules | undefined {
+  #currentSchedules(): Schedules | undefined {
     return this.#shard.machine.service(ShardQueueService)?.schedules;
   }
 

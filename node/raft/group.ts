@@ -38,6 +38,7 @@ import {
   becomeFollower,
   clusterTime,
   configurationOf,
+  createOutbox,
   type LogWrite,
   type RaftOutbox,
   type RaftState,
@@ -114,7 +115,7 @@ export class RaftGroup {
     if (s.uncommittedBytes > s.settings.uncommitted_bytes_max) return 'too much uncommitted';
     const bytesBefore = s.uncommittedBytes;
     const first = appendAsLeader(s, entries);
-    deferReplication(s, first, s.uncommittedBytes - bytesBefore);
+    deferReplication(s, first, s.uncommittedBytes - bytesBefore, now);
     replicateAll(s);
     return first;
   }
@@ -170,6 +171,11 @@ export class RaftGroup {
     else if (now >= s.electionAt) campaign(s);
     advanceMembership(s);
     this.#markDirtyIfChanged();
+  }
+
+  /** Sends the entries that thrifty replication has deferred until `now` or earlier. */
+  sendDeferredEntries(now: number): void {
+    if (now >= deferralDeadline(this.#state)) replicateAll(this.#beginEvent(now));
   }
 
   /** Called when disk write `sequence` and all earlier ones are durable and their entry batches have locations. */
@@ -288,16 +294,9 @@ export class RaftGroup {
   }
 
   takeOutbox(): RaftOutbox {
-    const s = this.#state;
+    const outbox = this.#state.out;
     this.#isDirty = false;
-    const outbox = { ...s.out };
-    s.out.messages = [];
-    s.out.readResults = [];
-    s.out.batchesToLoad = [];
-    s.out.snapshotTargets = [];
-    s.out.isRepairComplete = false;
-    s.out.hasStateChanged = false;
-    s.out.stepDownReason = '';
+    this.#state.out = createOutbox();
     return outbox;
   }
 

@@ -9,10 +9,12 @@ import type { RaftCheckpoint } from './snapshots.js';
 import {
   becomeFollower,
   configurationOf,
+  createOutbox,
   type IndexedConfiguration,
   type RaftState,
   type RandomSource,
 } from './state.js';
+import { ThriftSchedule } from './thrift-schedule.js';
 import {
   type Configuration,
   type GroupId,
@@ -42,6 +44,8 @@ export interface RaftGroupOptions {
   readonly repairing?: boolean;
   /** Returns the bytes of entries that all groups have in flight to a peer. Default: always 0. */
   readonly bytesInFlightTo?: (to: NodeId) => number;
+  /** The schedule of thrifty replication that all groups of the node share. Default: one for this group alone. */
+  readonly thrift?: ThriftSchedule;
   /** Called when the replica has had an event, so its outbox must be checked. */
   readonly onDirty?: () => void;
   readonly now: number;
@@ -74,6 +78,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     firstCandidate,
     groupNumber,
     bytesInFlightTo,
+    thrift: options.thrift ?? new ThriftSchedule(settings.thrift_ms),
     log,
     term,
     vote: hardState.vote,
@@ -110,8 +115,6 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     transfer: null,
     membership: null,
     uncommittedBytes: 0,
-    proposedAt: Number.NEGATIVE_INFINITY,
-    proposalStreak: 0,
     quorumCheckAt: 0,
     reads: [],
     isHardStateDirty: false,
@@ -128,16 +131,9 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     heldMessages: new Map(),
     loadingBatches: new Set(),
     repair: repairing ? createRepairState() : null,
-    out: {
-      messages: [],
-      readResults: [],
-      batchesToLoad: [],
-      snapshotTargets: [],
-      isRepairComplete: false,
-      hasStateChanged: true,
-      stepDownReason: '',
-    },
+    out: createOutbox(),
   };
+  s.out.hasStateChanged = true;
   becomeFollower(s, s.term, '', '');
   // A sole voter campaigns immediately instead of waiting for the election timeout.
   if (isQuorum(configurationOf(s), (id) => id === self)) s.electionAt = now;

@@ -4,6 +4,7 @@
  * checks and reads count the peer only where it follows.
  */
 import type { RaftGroup } from './group.js';
+import { ThriftSchedule } from './thrift-schedule.js';
 import type {
   GroupId,
   Heartbeat,
@@ -29,6 +30,7 @@ interface RoundSample {
 }
 
 export class MultiRaft {
+  readonly thrift: ThriftSchedule;
   readonly #self: NodeId;
   readonly #settings: RaftSettings;
   readonly #groups = new Map<GroupId, RaftGroup>();
@@ -50,6 +52,7 @@ export class MultiRaft {
   constructor(self: NodeId, settings: RaftSettings) {
     this.#self = self;
     this.#settings = settings;
+    this.thrift = new ThriftSchedule(settings.thrift_ms);
   }
 
   get self(): NodeId {
@@ -101,6 +104,11 @@ export class MultiRaft {
     if (message.kind === 'heartbeat') this.#onHeartbeat(from, message, now);
     else if (message.kind === 'heartbeat_reply') this.#onHeartbeatReply(from, message, now);
     else this.#groups.get(message.group)?.receive(from, message, this.nextRound, now);
+  }
+
+  /** Sends the deferred entries of all groups together, if they are due. Called after an iteration's proposals. */
+  sendDeferredEntriesIfDue(now: number): void {
+    if (this.thrift.releaseIfDue(now)) for (const group of this.#groups.values()) group.sendDeferredEntries(now);
   }
 
   /** Sends heartbeats if due or if reads need them. Called once per loop iteration with the groups that had events. */

@@ -29,12 +29,9 @@ export class FollowerProgress {
   contactAt: number;
   /** When the leader began to wait for the member's next append reply, in monotonic ms. */
   awaitingReplySince = 0;
-  lastAppendAt = Number.NEGATIVE_INFINITY;
   /** Until when thrifty replication withholds new entries from the member, or null if it does not. */
   deferredUntil: number | null = null;
   deferredBytes = 0;
-  /** True if the member was among the fastest voters, to which the leader sent its last proposal without delay. */
-  isInThriftyQuorum = true;
   /** True while the member's next entries are being read from disk. */
   isLoading = false;
   isConnected: boolean;
@@ -88,7 +85,6 @@ export class FollowerProgress {
 
   onSent(last: number, bytes: number, now: number): void {
     if (this.#inFlight.length === 0) this.awaitingReplySince = now;
-    this.lastAppendAt = now;
     this.sendTimes.record(last, now);
     this.#inFlight.push({ last, bytes, sentAt: Math.min(now, this.#unackedSince) });
     this.#bytesInFlight += bytes;

@@ -5,6 +5,7 @@ import type { IndexTimeline } from './index-timeline.js';
 import type { FollowerProgress } from './progress.js';
 import { allMembers, isVoter } from './quorum.js';
 import type { LogStart, RaftLog } from './raft-log.js';
+import type { ThriftSchedule } from './thrift-schedule.js';
 import {
   type Configuration,
   type GroupId,
@@ -127,6 +128,7 @@ export interface RaftState {
   readonly groupNumber: number;
   /** Returns the bytes of entries that all groups of this node have in flight to a peer. */
   readonly bytesInFlightTo: (to: NodeId) => number;
+  readonly thrift: ThriftSchedule;
   readonly log: RaftLog;
 
   term: number;
@@ -186,9 +188,6 @@ export interface RaftState {
   transfer: LeadershipTransfer | null;
   membership: MembershipChange | null;
   uncommittedBytes: number;
-  /** Time of the last proposal. `proposalStreak` counts consecutive proposals less than `thrift_ms` apart. */
-  proposedAt: number;
-  proposalStreak: number;
   quorumCheckAt: number;
   reads: UnconfirmedRead[];
 
@@ -211,7 +210,19 @@ export interface RaftState {
   /** Null unless the replica is recovering from data loss. */
   repair: RaftRepairState | null;
 
-  readonly out: RaftOutbox;
+  out: RaftOutbox;
+}
+
+export function createOutbox(): RaftOutbox {
+  return {
+    messages: [],
+    readResults: [],
+    batchesToLoad: [],
+    snapshotTargets: [],
+    isRepairComplete: false,
+    hasStateChanged: false,
+    stepDownReason: '',
+  };
 }
 
 export function activeConfiguration(s: RaftState): IndexedConfiguration {

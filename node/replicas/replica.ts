@@ -121,6 +121,9 @@ export class Replica {
   readonly #connections = new SessionConnections();
   readonly #cacheNotifier: CacheNotifier;
   #isTickInFlight = false;
+  /** The cached result of `#computeNextTick`, and the applied index for which it is valid (-1 if it is invalid). */
+  #nextTickTime = 0;
+  #nextTickIndex = -1;
   readonly #timestamps = new TimestampProposer();
   readonly #batcher = new ProposalBatcher();
   #wasLeader = false;
@@ -143,7 +146,7 @@ export class Replica {
 
   get hasWork(): boolean {
     const hasRequests = this.#proposalQueue.length > 0 || this.reads.hasNew;
-    return hasRequests || this.raft.isDirty || this.#applied < this.#applyLimit;
+    return hasRequests || this.raft.isDirty || this.#applied < this.#applyLimit();
   }
 
   /** The number of commands that were proposed and have no response yet. */
@@ -247,11 +250,11 @@ export class Replica {
     this.#host.wake();
   }
 
-  get #applyLimit(): number {
+  #applyLimit(): number {
     return this.#stopInfo === null ? this.raft.commit : this.#replayToIndex;
   }
 
-  get #isRunning(): boolean {
+  #isRunning(): boolean {
     return this.#stopInfo === null && !this.suspended;
   }
 
@@ -281,7 +284,7 @@ export class Replica {
 
   /** Recalls the cache lines that a proposed command needs, so that caches relinquish them while it is replicated. */
   recallLinesEarly(command: ProposedCommand): void {
-    if (this.raft.isLeader && this.#isRunning) this.#cacheNotifier.notify(this.#machine.predictNotices(command));
+    if (this.raft.isLeader && this.#isRunning()) this.#cacheNotifier.notify(this.#machine.predictNotices(command));
   }
 
   /**
@@ -314,12 +317,12 @@ export class Replica {
   }
 
   /** Requests a read index for new reads, and proposes the queued commands as one batch, with a tick if one is due. */
-  flush(): void {
+  flush(now: number): void {
     this.reads.requestIndex();
+    if (this.#proposalQueue.length === 0) this.#nextTickIndex = -1;
     if (this.holdsProposals || this.#isWaitingForClocks()) return;
     const isTickDue = this.#isTickDue();
     if (this.#proposalQueue.length === 0 && !isTickDue) return;
-    const now = this.#host.now();
     if (!isTickDue && this.#batcher.shouldWait(this.#leaderLoad(), now)) return;
     this.#batcher.onProposed(now);
     const queue = this.#proposalQueue;
@@ -381,16 +384,15 @@ export class Replica {
   }
 
   /** Returns the monotonic time at which this replica next has work, such as a read timeout or a tick. */
-  deadline(): number {
+  deadline(now = this.#host.now()): number {
     let { deadline } = this.reads;
-    if (this.raft.isLeader && !this.#isTickInFlight && this.#isRunning) {
+    if (this.raft.isLeader && !this.#isTickInFlight && this.#isRunning()) {
       const due = this.#nextTickAt();
       if (due < Number.POSITIVE_INFINITY)
-        deadline = Math.min(deadline, this.#host.now() + Math.max(TICK_DELAY_MS_MIN, due - this.time));
+        deadline = Math.min(deadline, now + Math.max(TICK_DELAY_MS_MIN, due - this.raft.clusterTimeAt(now)));
     }
-    if (this.#proposalQueue.length > 0)
-      deadline = Math.min(deadline, this.#batcher.waitUntil, this.#host.now() + TICK_DELAY_MS_MIN);
-    return this.#pausedUntil > this.#host.now() ? Math.min(deadline, this.#pausedUntil) : deadline;
+    if (this.#proposalQueue.length > 0) deadline = Math.min(deadline, this.#batcher.waitUntil, now + TICK_DELAY_MS_MIN);
+    return this.#pausedUntil > now ? Math.min(deadline, this.#pausedUntil) : deadline;
   }
 
   /** Stops sending outcomes and recalls to a closed connection. */
@@ -411,7 +413,7 @@ export class Replica {
       return false;
     }
     let budget = APPLY_ENTRIES_MAX;
-    const now = this.#applied < this.#applyLimit ? this.#host.now() : 0;
+    const now = this.#applied < this.#applyLimit() ? this.#host.now() : 0;
     if (now >= this.#pausedUntil) this.#pausedUntil = 0;
     while (this.#canApply() && budget > 0 && this.#host.now() < until) {
       const batch = this.raft.log.batchAt(this.#applied + 1);
@@ -421,7 +423,7 @@ export class Replica {
         break;
       }
       const from = this.#applied + 1;
-      const to = Math.min(this.#applyLimit, lastIndexOf(batch), from + Math.min(budget, ENTRIES_PER_CLOCK_CHECK) - 1);
+      const to = Math.min(this.#applyLimit(), lastIndexOf(batch), from + Math.min(budget, ENTRIES_PER_CLOCK_CHECK) - 1);
       const { term } = batch;
       forEachEntry(batch.bytes, from, to, (index, entry, time, version) => {
         // The previous entry may have stopped or paused the replica.
@@ -441,7 +443,7 @@ export class Replica {
 
   #canApply(): boolean {
     return (
-      this.#applied < this.#applyLimit &&
+      this.#applied < this.#applyLimit() &&
       this.#loadingBatches.size === 0 &&
       !this.#isLoadingState &&
       this.#pausedUntil === 0
@@ -564,11 +566,22 @@ export class Replica {
     return { kind: 'reply', correlation, group: this.raft.id, term, index, ok, result };
   }
 
-  /** On the leader: returns the cluster time in ms at which the next tick is needed, or Infinity. */
+  /**
+   * On the leader: returns the cluster time in ms at which the next tick is needed, or Infinity. The result also
+   * depends on the members' clocks, so only a loop iteration with queued proposals reuses an earlier iteration's
+   * result: applying those proposals refreshes it.
+   */
   #nextTickAt(): number {
-    const { time } = this;
+    if (this.#nextTickIndex !== this.#applied) {
+      this.#nextTickIndex = this.#applied;
+      this.#nextTickTime = this.#computeNextTick();
+    }
+    return this.#nextTickTime;
+  }
+
+  #computeNextTick(): number {
     const machine = this.#machine;
-    const { wall, uncertainty_ms } = this.#sampleClock();
+    const { wall, uncertainty_ms, time } = this.#sampleClock();
     // A timestamp entry is needed immediately in two cases. Until the first one, deadlines do not count outages. After
     // the clocks were set, deadlines follow the jump until an entry records it.
     const needsTimestamp = machine.timeline.hasTimestamp
@@ -584,9 +597,15 @@ export class Replica {
 
   /** Returns true if a deadline has passed and no proposed entry will process it. */
   #isTickDue(): boolean {
-    if (!this.raft.isEstablishedLeader || this.#isTickInFlight || !this.#isRunning || this.#applied < this.raft.commit)
+    if (
+      !this.raft.isEstablishedLeader ||
+      this.#isTickInFlight ||
+      !this.#isRunning() ||
+      this.#applied < this.raft.commit
+    )
       return false;
-    return this.#nextTickAt() <= this.time;
+    const due = this.#nextTickAt();
+    return due < Number.POSITIVE_INFINITY && due <= this.time;
   }
 
   /** On the leader: the wall-clock time of a majority of the members' clocks in ms since 1970, or 0 if unknown. */
@@ -595,13 +614,14 @@ export class Replica {
   }
 
   #sampleClock(): ClockReading {
-    const { raft, time } = this;
+    const { raft } = this;
+    const now = this.#host.now();
     const clocks = {
       wall: this.#host.majorityWallTime(raft) ?? 0,
       uncertainty_ms: this.#host.uncertainty_ms?.(raft) ?? 0,
-      time,
+      time: raft.clusterTimeAt(now),
     };
-    return this.#timestamps.sample(raft.term, clocks, this.#host.now());
+    return this.#timestamps.sample(raft.term, clocks, now);
   }
 
   /** Returns true while a new leader delays its first proposal to learn how long the cluster was down. */

@@ -1,17 +1,23 @@
 /**
  * The main loop of a node. Input is processed as it arrives. When no more is waiting, the iteration ends by sending all
- * messages and writing all entries together. If there are only responses to send (typical of a busy cache), a shorter
- * ending suffices. When a timer fires, the node reads its sockets first: after an event loop stall, expired timers
- * would otherwise run before heartbeats that have already arrived.
+ * messages and writing all entries together. The input determines how much of that ending is needed (`IterationScope`).
+ * When a timer fires, the node reads its sockets first: after an event loop stall, expired timers would otherwise run
+ * before heartbeats that have already arrived.
  */
 import type { Scheduler, Timer } from '../../protocol/platform/env.js';
 import { DurationHistogram } from '../../protocol/util/histogram.js';
 
+/**
+ * The work that the end of a loop iteration must do. `responses`: only send responses, which is typical of a busy
+ * cache. `replication`: also advance the Raft groups. `all`: also do the node's maintenance, such as shard placement.
+ */
+export type IterationScope = 'responses' | 'replication' | 'all';
+
 export interface MainLoopHandlers {
   /** Called when a deadline has passed and no input is waiting. */
   tick(now: number): void;
-  /** Sends responses and, unless `responsesOnly`, all other output. Returns the next deadline in monotonic ms. */
-  endIteration(now: number, responsesOnly: boolean): number;
+  /** Produces the output of the iteration. Returns the next deadline in monotonic ms. */
+  endIteration(now: number, scope: IterationScope): number;
 }
 
 const TIMER_DUE_SOON_MS = 10;
@@ -22,7 +28,7 @@ export class MainLoop {
   readonly #scheduler: Scheduler;
   readonly #handlers: MainLoopHandlers;
   #isIterationEndScheduled = false;
-  #hasOnlyResponses = true;
+  #scope: IterationScope = 'responses';
   #iterationStartedAt = 0;
   #isStopped = false;
   #timer: Timer | null = null;
@@ -37,7 +43,12 @@ export class MainLoop {
 
   /** Schedules the end of the loop iteration. Called after each input; repeated calls are coalesced. */
   wake(): void {
-    this.#hasOnlyResponses = false;
+    this.#scope = 'all';
+    this.wakeForResponses();
+  }
+
+  wakeForReplication(): void {
+    if (this.#scope === 'responses') this.#scope = 'replication';
     this.wakeForResponses();
   }
 
@@ -57,9 +68,9 @@ export class MainLoop {
     this.#isIterationEndScheduled = false;
     if (this.#isStopped) return;
     const startedAt = this.#iterationStartedAt;
-    const responsesOnly = this.#hasOnlyResponses;
-    this.#hasOnlyResponses = true;
-    this.#armTimer(this.#handlers.endIteration(this.#scheduler.now(), responsesOnly));
+    const scope = this.#scope;
+    this.#scope = 'responses';
+    this.#armTimer(this.#handlers.endIteration(this.#scheduler.now(), scope));
     this.iterationDurations.recordMs(this.#scheduler.now() - startedAt);
   }
 

@@ -20,7 +20,7 @@ import { LostEntriesError, type PeerMessage } from '../raft/types.js';
 import { replicaStoppedError } from '../replicas/stop.js';
 import { type RequestHandlers, serveRequest } from '../requests/dispatch.js';
 import { OlderCopyError, StorageError } from '../storage/errors.js';
-import type { MainLoopHandlers } from './main-loop.js';
+import type { IterationScope, MainLoopHandlers } from './main-loop.js';
 import { Subsystems } from './subsystems.js';
 
 const LEADERSHIP_TRANSFER_MS_MAX = 2000;
@@ -31,6 +31,8 @@ const LEADERSHIP_TRANSFER_MS_MAX = 2000;
  */
 const CACHE_WRITE_IDLE_MS = 50;
 const CACHE_DRAIN_MS_MAX = 500;
+/** Loop iterations that only replicate commands skip the node's maintenance, and delay it by at most this long. */
+const MAINTENANCE_DELAY_MS_MAX = 50;
 
 export class Node {
   /** The Raft groups. Public for tests and the simulator, like `integrity`, `cache` and `files`. */
@@ -45,6 +47,9 @@ export class Node {
   /** True while the end of a loop iteration runs. Outgoing messages are then buffered and flushed together. */
   #isEndingIteration = false;
   #raftDeadline = Number.POSITIVE_INFINITY;
+  #maintainedAt = Number.NEGATIVE_INFINITY;
+  /** When the maintenance tasks next have timed work, in monotonic ms. */
+  #maintenanceDueAt = Number.POSITIVE_INFINITY;
   #isBootstrapped = false;
   #isStopping = false;
   #lastCacheWriteAt = Number.NEGATIVE_INFINITY;
@@ -52,7 +57,7 @@ export class Node {
   constructor(env: Environment, options: NodeOptions, recovered: RecoveredStorage, handlers: NodeHandlers) {
     const loopHandlers: MainLoopHandlers = {
       tick: (now) => this.#tick(now),
-      endIteration: (now, responsesOnly) => this.#endIterationOrFail(now, responsesOnly),
+      endIteration: (now, scope) => this.#endIterationOrFail(now, scope),
     };
     const subsystems = new Subsystems(env, options, recovered, handlers, loopHandlers, {
       onBootstrapped: () => this.#onBootstrapped(),
@@ -169,6 +174,7 @@ export class Node {
     else if (message.kind === 'settled') placement.onShardsSettled(message.shards);
     else this.#routeToReplicas(peer, message);
     if (message.kind === 'heartbeat_reply' || message.kind === 'append_reply') wakeIfBusy();
+    else if (message.kind === 'append') this.#subsystems.loop.wakeForReplication();
     else wake();
   }
 
@@ -194,6 +200,7 @@ export class Node {
     if (message.kind === 'cache_write') this.#lastCacheWriteAt = this.#subsystems.now();
     serveRequest(this.#requestContext, client, message);
     if (message.kind === 'cache_read') this.#subsystems.loop.wakeForResponses();
+    else if (message.kind === 'command' || message.kind === 'cache_write') this.#subsystems.loop.wakeForReplication();
     else this.#subsystems.loop.wake();
   }
 
@@ -234,9 +241,9 @@ export class Node {
   }
 
   // Applying entries reads the state store. A corrupt row stops the node, and the next start repairs the data.
-  #endIterationOrFail(now: number, responsesOnly: boolean): number {
+  #endIterationOrFail(now: number, scope: IterationScope): number {
     try {
-      return this.#endIteration(now, responsesOnly);
+      return this.#endIteration(now, scope);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
       this.#subsystems.fatal(error);
@@ -244,13 +251,13 @@ export class Node {
     }
   }
 
-  #endIteration(now: number, responsesOnly = false): number {
+  #endIteration(now: number, scope: IterationScope): number {
     const { status, diskGuard } = this.#subsystems;
     this.#isEndingIteration = true;
     if (this.cache.serveReads(now)) status.markChanged();
-    if (this.#isBootstrapped && !(responsesOnly && now < this.#raftDeadline)) {
+    if (this.#isBootstrapped && !(scope === 'responses' && now < this.#raftDeadline)) {
       diskGuard.poll(now);
-      this.#raftDeadline = this.#advanceGroups(now);
+      this.#raftDeadline = this.#advanceGroups(now, scope === 'all' || now >= this.#maintenanceDeadline());
     }
     status.onIterationEnd(now);
     this.#isEndingIteration = false;
@@ -259,12 +266,9 @@ export class Node {
   }
 
   // Send messages and write entries first, so that peers and the disk work while this node applies committed entries.
-  #advanceGroups(now: number): number {
-    const { network, placement, stateStorage, commands, admin, recallLimit, renewalGate } = this.#subsystems;
-    const { clocks, gossip } = network.members;
-    clocks.onIterationEnd(now);
-    const haveMembersChanged = placement.onIterationEnd(now);
-    const recallDeadline = Math.min(recallLimit.poll(now), renewalGate.expireReports(now));
+  #advanceGroups(now: number, isMaintenanceDue: boolean): number {
+    const { network, placement, stateStorage, commands } = this.#subsystems;
+    const haveMembersChanged = isMaintenanceDue && this.#maintainBeforeProposing(now);
     this.groups.propose(now);
     const output = this.groups.takeOutput();
     const { messages, changes, hasProgress } = output;
@@ -277,21 +281,46 @@ export class Node {
       this.#subsystems.handlers.event('role', { ...change });
       this.integrity.comparer.onLeaderChanged(change.group);
     }
+    const coordinationApplied = this.groups.coordination.applied;
     if (this.groups.apply()) this.#subsystems.loop.wake();
-    if (gossip.isBehind && this.notReadyReason() === null) gossip.setCaughtUp();
     const { raft, applied } = this.groups.coordination;
-    if (raft.leader !== '') {
+    if (raft.leader !== '' && (isMaintenanceDue || applied !== coordinationApplied)) {
       this.cache.onApplied(applied);
       this.files.poll();
       if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.onIterationEnd(now);
     }
     commands.retry();
-    admin.checkTransfers(now);
+    if (isMaintenanceDue) this.#maintainAfterApplying(now);
+    else if (changes.length > 0) this.#subsystems.loop.wake();
     if (changes.length > 0 || haveMembersChanged) this.#announceLeaders();
     if (hasProgress) this.#subsystems.status.markChanged();
-    const storageDeadline = Math.min(this.integrity.onIterationEnd(now), stateStorage.poll());
-    const requestDeadline = Math.min(commands.deadline(), admin.deadline(), recallDeadline);
-    return Math.min(storageDeadline, requestDeadline, this.groups.deadline(), placement.deadline(), clocks.deadline());
+    const maintenanceDeadline = isMaintenanceDue ? this.#maintenanceDueAt : this.#maintenanceDeadline();
+    return Math.min(maintenanceDeadline, stateStorage.poll(), commands.deadline(), this.groups.deadline());
+  }
+
+  /** Returns the monotonic time until which loop iterations can skip the maintenance tasks. */
+  #maintenanceDeadline(): number {
+    return Math.min(this.#maintenanceDueAt, this.#maintainedAt + MAINTENANCE_DELAY_MS_MAX);
+  }
+
+  /** Runs the maintenance tasks that can propose entries. Returns true if the cluster's members have changed. */
+  #maintainBeforeProposing(now: number): boolean {
+    const { network, placement, recallLimit, renewalGate } = this.#subsystems;
+    this.#maintainedAt = now;
+    network.members.clocks.onIterationEnd(now);
+    const haveMembersChanged = placement.onIterationEnd(now);
+    this.#maintenanceDueAt = Math.min(recallLimit.poll(now), renewalGate.expireReports(now));
+    return haveMembersChanged;
+  }
+
+  #maintainAfterApplying(now: number): void {
+    const { network, placement, admin } = this.#subsystems;
+    const { clocks, gossip } = network.members;
+    if (gossip.isBehind && this.notReadyReason() === null) gossip.setCaughtUp();
+    admin.checkTransfers(now);
+    const integrityDeadline = this.integrity.onIterationEnd(now);
+    const timerDeadline = Math.min(admin.deadline(), placement.deadline(), clocks.deadline());
+    this.#maintenanceDueAt = Math.min(this.#maintenanceDueAt, integrityDeadline, timerDeadline);
   }
 
   #announceLeaders(): void {
@@ -330,7 +359,7 @@ export class Node {
   // --- shutdown
 
   #close(done: () => void): void {
-    this.#endIteration(this.#subsystems.now());
+    this.#endIteration(this.#subsystems.now(), 'all');
     this.#subsystems.loop.stop();
     this.#subsystems.groupCommit.drain(() => {
       this.#flushConnections();

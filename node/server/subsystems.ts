@@ -127,9 +127,14 @@ export class Subsystems {
       this.groups,
       options.raft.election_ms,
       this.#isLowOnSpace,
-      () => this.#members.gossip,
+      () => this.network.members.gossip,
     );
-    this.groupCommit = new GroupCommit(log, this.now, this.wakeIfBusy, () => this.#members.identity.bootstrapped);
+    this.groupCommit = new GroupCommit(
+      log,
+      this.now,
+      this.wakeIfBusy,
+      () => this.network.members.identity.bootstrapped,
+    );
     this.audit = new AuditLog(env.scheduler, handlers.event);
     this.sessionAddresses = new SessionAddresses(this.groups);
     this.commands = this.#createCommands();
@@ -159,7 +164,7 @@ export class Subsystems {
 
   /** Most heartbeat responses and completed disk writes commit nothing, so they need no loop iteration. */
   readonly wakeIfBusy = (): void => {
-    if (this.groups.isBusy) this.loop.wake();
+    if (this.groups.isBusy) this.loop.wakeForReplication();
   };
 
   /** Schedules a loop iteration that also checks the node's status for changes. */
@@ -196,11 +201,11 @@ export class Subsystems {
     };
     return new Groups(groupsOptions, {
       now: this.now,
-      wake: this.wake,
-      majorityWallTime: ({ configuration }) => this.#members.clocks.majorityWallTime(configuration),
-      uncertainty_ms: ({ configuration }) => this.#members.clocks.uncertainty_ms(configuration),
+      wake: () => this.loop.wakeForReplication(),
+      majorityWallTime: ({ configuration }) => this.network.members.clocks.majorityWallTime(configuration),
+      uncertainty_ms: ({ configuration }) => this.network.members.clocks.uncertainty_ms(configuration),
       findOutdatedMember: (raft, version) =>
-        this.#members.features.findOutdatedMember(version, (id) => raft.hasVoter(id)),
+        this.network.members.features.findOutdatedMember(version, (id) => raft.hasVoter(id)),
       readBatch: (location, done) => this.#readEntryBatch(location, done),
       onFileVersionRemoved: (version) => this.files.onVersionRemoved(version),
       readRow: (group, key) => store.get(spaceOf(group), key),

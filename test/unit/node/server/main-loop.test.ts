@@ -60,12 +60,25 @@ describe('main loop', () => {
         deadline = nextDeadline;
         nextDeadline = Number.POSITIVE_INFINITY;
       },
-      endIteration: (now, responsesOnly) => {
-        events.push(`${responsesOnly ? 'answers' : 'end'} ${now}`);
+      endIteration: (now, scope) => {
+        events.push(`${{ responses: 'answers', replication: 'replicate', all: 'end' }[scope]} ${now}`);
         onEnd();
         return deadline;
       },
     });
+  });
+
+  it('ends an iteration with the widest scope that any of its inputs needs', () => {
+    const iterations = [
+      ['wakeForReplication', 'wakeForResponses'],
+      ['wake', 'wakeForReplication'],
+      ['wakeForResponses'],
+    ] as const;
+    for (const wakes of iterations) {
+      for (const wake of wakes) mainLoop[wake]();
+      time.advance(0);
+    }
+    expect(events).to.deep.equal(['replicate 0', 'end 0', 'answers 0']);
   });
 
   it('runs one asynchronous iteration for all input that has arrived', () => {
