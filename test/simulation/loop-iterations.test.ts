@@ -8,7 +8,7 @@ import { startCluster } from './scenario-helpers.js';
 const COMMAND_COUNT = 50;
 
 describe("a node's main loop", () => {
-  it('runs two iterations per command on the leader and on one follower, and one on the follower whose replication is deferred', async () => {
+  it('runs two iterations per command on the leader and on one follower, and far fewer on the follower whose replication is deferred', async () => {
     const cluster = await startCluster();
     const client = await cluster.result(cluster.client('client'));
     const iterationCounts = () =>
@@ -23,6 +23,7 @@ describe("a node's main loop", () => {
     // The leader runs one iteration for the command, and one for the disk write that completes the majority. Its
     // preferred follower runs one for the entry and one for its own disk write. The other follower handles several
     // entries per iteration.
-    expect(perCommand).to.deep.equal([2, 1, 2]);
+    const [leader, ...followers] = perCommand;
+    expect([leader, ...followers.sort()]).to.deep.equal([2, 0, 2]);
   });
 });

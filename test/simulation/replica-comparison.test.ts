@@ -69,6 +69,8 @@ describe('replica comparison', () => {
   it('reports a follower that differs, and rebuilds it without touching its log, term or vote', async () => {
     await startWithAlteredRow(['n3']);
     const { cluster } = faults;
+    // Leader balancing returns s0 to n2 a few seconds after the restart, which changes the term.
+    await cluster.until(() => cluster.replica('n3', 's0')?.raft.leader === 'n2');
     const durableState = () => {
       const { term, vote, log } = cluster.replica('n3', 's0')?.raft ?? {};
       return [term, vote, log?.first];

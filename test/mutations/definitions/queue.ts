@@ -87,14 +87,24 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     ],
   },
   {
+    name: 'deferred-entries-sent-per-group',
+    description: 'Each Raft group sends its deferred entries separately, so they do not share a disk sync.',
+    source: 'Analysis of Concord: all Raft groups of a node share its links and disk syncs',
+    edits: [{ file: 'node/groups/groups.ts', before: 'this.multiRaft.sendDeferredEntriesIfDue(now);', after: '' }],
+    test: {
+      file: 'test/unit/node/raft/raft-thrift-schedule.test.ts',
+      title: 'defers all groups to the same follower, and sends their deferred entries in one loop iteration',
+    },
+  },
+  {
     name: 'dequeue-never-times-out',
     description: 'The leader proposes no entry when only time passes, so a dequeue from an idle queue never times out.',
     source: "Concord's checklist: cluster time advances even without writes",
     edits: [
       {
         file: 'node/replicas/replica.ts',
-        before: 'if (!this.raft.isEstablishedLeader || this.#isTickInFlight',
-        after: 'if (this.#applied >= 0 || this.#isTickInFlight',
+        before: '!this.raft.isEstablishedLeader ||',
+        after: 'this.#applied >= 0 ||',
       },
     ],
   },
