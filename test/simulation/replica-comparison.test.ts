@@ -70,7 +70,7 @@ describe('replica comparison', () => {
     await startWithAlteredRow(['n3']);
     const { cluster } = faults;
     // Leader balancing returns s0 to n2 a few seconds after the restart, which changes the term.
-    await cluster.until(() => cluster.replica('n3', 's0')?.raft.leader === 'n2');
+    await cluster.until(() => cluster.replica('n3', 's0')?.raft.leader === 'n2', STEP_TIMEOUT_MS);
     const durableState = () => {
       const { term, vote, log } = cluster.replica('n3', 's0')?.raft ?? {};
       return [term, vote, log?.first];
