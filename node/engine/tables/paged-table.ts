@@ -150,7 +150,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   get dirtyBytes(): number {
     // A derived table's rows count as dirty only if the next checkpoint is allowed to store them.
     const isWaiting =
-      this.#recentBytes > 0 && this.#isAwaitingRowCounts && this.#rowCodec.rowCount?.isAllowed() !== true;
+      this.#recentBytes > 0 && this.#isAwaitingRowCounts() && this.#rowCodec.rowCount?.isAllowed() !== true;
     return isWaiting ? 0 : this.#recentBytes;
   }
 
@@ -170,7 +170,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
 
   beginCheckpoint(): void {
     if (this.#unwrittenRows !== undefined) throw new Error('a checkpoint view began while another was in progress');
-    if (!this.#isAwaitingRowCounts) {
+    if (!this.#isAwaitingRowCounts()) {
       this.#frozen = this.#recent;
       this.#recent = createIndex(this.#keyCodec.compare);
       this.#recentBytes = 0;
@@ -232,7 +232,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   }
 
   /** True while this derived table cannot be stored yet, and so is rebuilt from other tables at each startup. */
-  get #isAwaitingRowCounts(): boolean {
+  #isAwaitingRowCounts(): boolean {
     return this.isDerived && !this.#isCountEnabled;
   }
 

@@ -165,13 +165,13 @@ export class KeyStore {
   }
 
   #appendBody(body: Buffer): number {
-    const position = this.#lastPosition + 1;
+    const position = this.#lastPosition() + 1;
     this.#positionCounter.put('last', position);
     this.#values.getOrCreate('').append(position, body);
     return position;
   }
 
-  get #lastPosition(): number {
+  #lastPosition(): number {
     return this.#positionCounter.get('last') ?? 0;
   }
 
@@ -193,7 +193,7 @@ export class KeyStore {
     for (let i = 0; i < COMPACTION_MOVES_PER_WRITE; i++) {
       const first = backlog?.firstReady();
       if (backlog === undefined || first === undefined) return;
-      if (this.#lastPosition - first.id < Math.max(COMPACTION_SPAN_MIN, COMPACTION_SPAN_RATIO * backlog.size)) return;
+      if (this.#lastPosition() - first.id < Math.max(COMPACTION_SPAN_MIN, COMPACTION_SPAN_RATIO * backlog.size)) return;
       const body = Buffer.from(first.body);
       const key = body.toString('utf8', 2, 2 + body.readUInt16BE());
       const entry = this.#table.get(key);

@@ -325,7 +325,7 @@ export class MessagePage implements PageSource {
     const emptyStatesChange = this.#hasStatesRow ? 'delete' : 'none';
     if (this.liveCount === 0 && this.#storedSlotCount > 0) {
       this.#pendingChanges = new PageChanges(this, 0, 0, 'delete', emptyStatesChange);
-    } else if (this.#unstoredMessageCount > 0 || this.#isSparse) {
+    } else if (this.#unstoredMessageCount > 0 || this.#isSparse()) {
       this.index.compact();
       this.#firstLiveSlot = 0;
       this.#readyCursor = this.readyCount === 0 ? this.index.slotCount : this.nextReadySlot(-1);
@@ -408,7 +408,7 @@ export class MessagePage implements PageSource {
       this.#readyCursor = this.readyCount === 0 ? this.index.slotCount : this.nextReadySlot(slot);
   }
 
-  get #isSparse(): boolean {
+  #isSparse(): boolean {
     return this.#hasChangedStates && !this.isEvicted && this.liveCount < this.#storedSlotCount * SPARSE_PAGE_RATIO;
   }
 

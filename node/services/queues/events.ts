@@ -166,7 +166,7 @@ export class JobEvents {
     if (firstEventNumber === lastEventNumber) this.#updateExpiry(queue, undefined, expiryOf(date, keep_ms));
     if (rulesVersion >= RULES_V4) this.#evict();
     // Release 0.2.0 evicted from the queue that records the event.
-    else while (this.#isOverLimit && this.#removeOldest(queue));
+    else while (this.#isOverLimit() && this.#removeOldest(queue));
     this.#listeners.onEventRecorded(queue);
     this.changes.report(queue, hasIdBitmap(JOB_EVENTS[kind], value) ? undefined : jobId);
   }
@@ -250,7 +250,7 @@ export class JobEvents {
   }
 
   deadline(): number {
-    return this.#isOverLimit ? 0 : this.#listeners.deadline();
+    return this.#isOverLimit() ? 0 : this.#listeners.deadline();
   }
 
   dateDeadline(): number {
@@ -286,7 +286,7 @@ export class JobEvents {
     }
   }
 
-  get #isOverLimit(): boolean {
+  #isOverLimit(): boolean {
     return (
       this.#log.size > this.#limits.job_events_max || this.#log.totalValueBytes > this.#limits.job_events_bytes_max
     );

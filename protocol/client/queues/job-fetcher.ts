@@ -74,7 +74,7 @@ export class JobFetcher<Job> {
 
   /** Queues a job's ack for the next `send`. */
   acknowledge(job: FinishedJob<Job>): void {
-    if (this.isStopped || this.#isLegacy) this.#host.ackSeparately(job);
+    if (this.isStopped || this.#isLegacy()) this.#host.ackSeparately(job);
     else {
       job.task.beginCombinedAck();
       this.#unsentJobs.push(job);
@@ -84,7 +84,7 @@ export class JobFetcher<Job> {
   /** Sends the queued acks and a request for more jobs, if there is either. */
   send(): void {
     if (this.isStopped || this.#jobsInFlight !== undefined) return;
-    const isLegacy = this.#isLegacy;
+    const isLegacy = this.#isLegacy();
     const prefetches = this.#prefetches && !isLegacy;
     const limit = this.#isFetching ? 0 : Math.min(this.#host.freeCapacity(prefetches), JOBS_PER_COMMAND_MAX);
     if (limit > 0 || this.#unsentJobs.length > 0) void this.#run(Math.max(limit, 0), isLegacy, prefetches);
@@ -97,7 +97,7 @@ export class JobFetcher<Job> {
     this.#ackSeparately(this.#unsentJobs);
   }
 
-  get #isLegacy(): boolean {
+  #isLegacy(): boolean {
     return this.#legacyUntil_ms > 0 && this.#context.connection.timers.now() < this.#legacyUntil_ms;
   }
 

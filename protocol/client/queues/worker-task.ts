@@ -115,7 +115,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   }
 
   progress(value: unknown, options?: CallOptions): Promise<void> {
-    if (this.#isSettled) return Promise.resolve();
+    if (this.#isSettled()) return Promise.resolve();
     this.#progressReporter ??= new ProgressReporter(this.#context.retentionCheck, (bytes, sendOptions) =>
       this.#sendProgress(bytes, sendOptions),
     );
@@ -137,12 +137,12 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     try {
       await connection.runAt(target, 'queue.progress', argument, options, () => {});
     } catch (error) {
-      if (!this.#isSettled) throw error;
+      if (!this.#isSettled()) throw error;
     }
   }
 
   /** True once this worker has acked, nacked or rejected the job, so that its progress no longer matters. */
-  get #isSettled(): boolean {
+  #isSettled(): boolean {
     return this.isSettleRequested || this.finalState === 'done' || this.finalState === 'returned';
   }
 
@@ -186,14 +186,14 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
 
   /** Sets the timer for the next visibility extension or the job timeout. Does nothing if the message is settled. */
   scheduleExtension(): void {
-    if (!this.#shouldExtend) return;
+    if (!this.#shouldExtend()) return;
     const left_ms = this.#jobDeadline_ms - this.#context.connection.timers.now();
     this.#setTimer(Math.min(left_ms, VISIBILITY_MS_MAX * EXTEND_AFTER_FRACTION));
   }
 
   /** Asks the cluster immediately if this worker still has the job, which is redelivered if the session has ended. */
   onSessionLost(): void {
-    if (!this.#shouldExtend) return;
+    if (!this.#shouldExtend()) return;
     this.#reservedUntil_ms = Math.min(
       this.#reservedUntil_ms,
       this.#context.connection.timers.now() + DELIVERY_CHECK_TIMEOUT_MS,
@@ -206,7 +206,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     this.#context.connection.timers.clear(this.#timer);
   }
 
-  get #shouldExtend(): boolean {
+  #shouldExtend(): boolean {
     return (
       this.finalState === undefined && !this.isSettleRequested && this.#reservedUntil_ms !== Number.NEGATIVE_INFINITY
     );
@@ -217,7 +217,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   }
 
   async #onTimer(): Promise<void> {
-    if (!this.#shouldExtend) return;
+    if (!this.#shouldExtend()) return;
     const now_ms = this.#context.connection.timers.now();
     if (now_ms >= this.#jobDeadline_ms) {
       const error = new ConcordError(
@@ -235,7 +235,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
       await this.extendVisibility(left_ms, { timeout_ms: Math.max(this.#reservedUntil_ms - now_ms, EXTEND_RETRY_MS) });
     } catch (error) {
       if (this.finalState === 'lost') this.abort(error);
-      if (!this.#shouldExtend) return;
+      if (!this.#shouldExtend()) return;
       const isSessionExpired = error instanceof ConcordError && error.code === 'SESSION_EXPIRED';
       if (this.#context.connection.timers.now() < this.#reservedUntil_ms)
         this.#setTimer(isSessionExpired ? 0 : EXTEND_RETRY_MS);

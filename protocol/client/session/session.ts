@@ -85,12 +85,12 @@ export class Session {
   }
 
   get info(): SessionInfo {
-    return { id: this.#id, state: this.#isLeaseOverdue ? 'suspended' : this.#state };
+    return { id: this.#id, state: this.#isLeaseOverdue() ? 'suspended' : this.#state };
   }
 
   /** Time during which the cluster cannot expire the session. Negative once the lease has run out. */
   get leaseRemaining_ms(): number {
-    return Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms) - this.#timers.now();
+    return Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms()) - this.#timers.now();
   }
 
   /** True while the cluster cannot have expired the session. Suspends the session if the lease has run out. */
@@ -145,16 +145,16 @@ export class Session {
   }
 
   /** True if the lease has run out but its timer has not fired yet, for example because the process was asleep. */
-  get #isLeaseOverdue(): boolean {
-    return this.#state === 'open' && this.#timers.now() >= Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms);
+  #isLeaseOverdue(): boolean {
+    return this.#state === 'open' && this.#timers.now() >= Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms());
   }
 
-  get #threadLeaseEnd_ms(): number {
-    return this.keepaliveBridge.threadRenewed_ms + this.#leaseDuration_ms;
+  #threadLeaseEnd_ms(): number {
+    return this.keepaliveBridge.threadRenewed_ms + this.#leaseDuration_ms();
   }
 
   /** The lease's duration from when a keepalive is sent: safe, because the leader counts the TTL from arrival. */
-  get #leaseDuration_ms(): number {
+  #leaseDuration_ms(): number {
     return discountClockDrift(this.#settings.ttl_ms);
   }
 
@@ -258,7 +258,7 @@ export class Session {
   #extendLease(sent_ms: number): void {
     if (this.#state !== 'open' && this.#state !== 'suspended') return;
     const now_ms = this.#timers.now();
-    this.#leaseEnd_ms = Math.max(this.#leaseEnd_ms, sent_ms + this.#leaseDuration_ms);
+    this.#leaseEnd_ms = Math.max(this.#leaseEnd_ms, sent_ms + this.#leaseDuration_ms());
     if (this.#leaseEnd_ms <= now_ms) return;
     const wasSuspended = this.#state === 'suspended';
     this.#state = 'open';
@@ -277,7 +277,7 @@ export class Session {
 
   /** The event loop did not renew the session in time. Suspends the session unless the keepalive thread renewed it. */
   #onLeaseEnd(now_ms: number): void {
-    this.#leaseEnd_ms = Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms);
+    this.#leaseEnd_ms = Math.max(this.#leaseEnd_ms, this.#threadLeaseEnd_ms());
     if (this.#leaseEnd_ms > now_ms) this.#setLeaseTimer(now_ms);
     else this.#suspend();
   }
