@@ -202,4 +202,55 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       title: "counts the downtime of all nodes towards a job's delay",
     },
   },
+  {
+    name: 'confirmation-not-resent',
+    description:
+      'A worker does not resend a confirmation that was lost with its leader, so a running job is redelivered.',
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: 'protocol/client/session/unsequenced-commands.ts',
+        before: 'onLost: () => this.#resendLater(command),',
+        after: 'onLost: () => this.#uncommitted.delete(command),',
+      },
+    ],
+    test: {
+      file: 'test/simulation/worker-commands.test.ts',
+      title: 'is sent again if the leader dies before logging it',
+    },
+  },
+  {
+    name: 'prefetched-job-confirmed-on-arrival',
+    description:
+      'A prefetched job counts as received before its handler starts, so a blocked worker keeps it for hours.',
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: 'node/services/queues/queues.ts',
+        before: 'if (mode === CONSUME_MODES.prefetch) return;',
+        after: 'if (mode === CONSUME_MODES.prefetch && session < 0) return;',
+      },
+    ],
+    test: {
+      file: 'test/simulation/worker-commands.test.ts',
+      title: 'does not start a job that the shard requeued while a handler blocked the event loop',
+    },
+  },
+  {
+    name: 'empty-poll-not-confirmed',
+    description:
+      'A worker does not confirm the outcome of an empty long poll, so it reaches its limit of waiting commands.',
+    source: 'a past Concord bug',
+    edits: [
+      {
+        file: 'protocol/client/session/lane.ts',
+        before: 'call.isInDoubt) && !confirmsNow)',
+        after: 'call.isInDoubt) && !confirmsNow && !call.confirmsEagerly)',
+      },
+    ],
+    test: {
+      file: 'test/simulation/worker-commands.test.ts',
+      title: 'leaves no record of its empty long polls in the shard',
+    },
+  },
 ];
