@@ -4,6 +4,9 @@ import type { EntryBatch } from '../raft/entry-batch.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { LogLocation, WriteAheadLog, WriteBatch } from '../storage/write-ahead-log.js';
 
+/** A disk counts as slow once this many consecutive syncs have each taken this long. */
+const SLOW_DISK = { syncs: 8, sync_ms: 1.5 };
+
 export class GroupCommit {
   readonly appendLatency = new DurationHistogram();
   readonly batchBytes = new Histogram();
@@ -12,6 +15,7 @@ export class GroupCommit {
   readonly #wake: () => void;
   readonly #canAcknowledge: () => boolean;
   #isWriting = false;
+  #consecutiveSlowSyncs = 0;
   #onDrained: (() => void) | null = null;
   /** Reports a durable write batch to its Raft groups. Deferred until `canAcknowledge` returns true. */
   #deferredReport: (() => void) | null = null;
@@ -22,6 +26,10 @@ export class GroupCommit {
     this.#now = now;
     this.#wake = wake;
     this.#canAcknowledge = canAcknowledge;
+  }
+
+  get isDiskSlow(): boolean {
+    return this.#consecutiveSlowSyncs >= SLOW_DISK.syncs;
   }
 
   /** Writes the groups' pending writes as one batch. If a batch is in flight, they wait for the next one. */
@@ -45,7 +53,9 @@ export class GroupCommit {
     this.batchBytes.record(entryBatches.reduce((sum, { size }) => sum + size, 0));
     const onDurable = (locations: readonly LogLocation[]) => {
       this.#isWriting = false;
-      this.appendLatency.recordMs(this.#now() - now);
+      const sync_ms = this.#now() - now;
+      this.appendLatency.recordMs(sync_ms);
+      this.#consecutiveSlowSyncs = sync_ms < SLOW_DISK.sync_ms ? 0 : this.#consecutiveSlowSyncs + 1;
       locations.forEach((location, i) => {
         const batch = entryBatches[i];
         if (batch !== undefined) batch.location = location;

@@ -47,7 +47,14 @@ export interface GroupsOptions extends SharedRaftOptions {
 export interface GroupsHost
   extends Pick<
       ReplicaHost,
-      'now' | 'wake' | 'readBatch' | 'majorityWallTime' | 'uncertainty_ms' | 'findOutdatedMember' | 'integrity'
+      | 'now'
+      | 'wake'
+      | 'readBatch'
+      | 'majorityWallTime'
+      | 'uncertainty_ms'
+      | 'findOutdatedMember'
+      | 'integrity'
+      | 'isDiskSlow'
     >,
     StateMachinesHost,
     LeaderTasksHost {}

@@ -1,5 +1,5 @@
 /**
- * Decides how long a leader waits to fill a batch of commands. Clients that get their responses together tend to send
+ * Decides how long a leader with a slow disk waits to fill a batch. Clients that get responses together tend to send
  * their next commands together. Two alternating batches cost the leader, followers and disks nearly twice as much as
  * one, and each waits for the other's sync. A batch therefore waits until it has as many commands as were recently in
  * flight concurrently: while the disk is busy anyway, and briefly after the last sync or response.

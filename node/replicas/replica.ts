@@ -85,6 +85,8 @@ export interface ReplicaHost extends PendingReadsHost {
   majorityWallTime(raft: RaftGroup): number | undefined;
   /** Returns how much later than `wall` the true time can be, in ms. Default: 0. */
   uncertainty_ms?(raft: RaftGroup): number;
+  /** True if this node's disk syncs take so long that it pays to delay a batch of commands. Default: false. */
+  isDiskSlow?(): boolean;
   /** Returns a member that is not known to support log entries of `version`, or '' if there is none. */
   findOutdatedMember(raft: RaftGroup, version: number): string;
   onApplied(replica: Replica, applied: ApplyResult): void;
@@ -334,7 +336,7 @@ export class Replica {
     if (this.holdsProposals || this.#isWaitingForClocks()) return;
     const isTickDue = this.#isTickDue();
     if (this.#proposalQueue.length === 0 && !isTickDue) return;
-    if (!isTickDue && this.#batcher.shouldWait(this.#leaderLoad(), now)) return;
+    if (!isTickDue && this.#host.isDiskSlow?.() && this.#batcher.shouldWait(this.#leaderLoad(), now)) return;
     this.#batcher.onProposed(now);
     const queue = this.#proposalQueue;
     this.#proposalQueue = [];

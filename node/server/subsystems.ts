@@ -207,6 +207,7 @@ export class Subsystems {
       now: this.now,
       wake: () => this.loop.wakeForReplication(),
       majorityWallTime: ({ configuration }) => this.network.members.clocks.majorityWallTime(configuration),
+      isDiskSlow: () => this.groupCommit.isDiskSlow,
       uncertainty_ms: ({ configuration }) => this.network.members.clocks.uncertainty_ms(configuration),
       findOutdatedMember: (raft, version) =>
         this.network.members.features.findOutdatedMember(version, (id) => raft.hasVoter(id)),
