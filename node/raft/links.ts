@@ -37,5 +37,8 @@ export function onLinkDown(s: RaftState, peer: NodeId): void {
   if (peer === s.firstCandidate && s.term === 0) resetElectionTimer(s);
   if (s.leader !== peer) return;
   clearLeader(s);
-  if (s.role === 'follower') scheduleFailover(s);
+  if (s.role !== 'follower') return;
+  // An expired timer means that this node was paused, and the leader may only have replaced the silent link.
+  if (s.electionAt <= s.now) resetElectionTimer(s);
+  scheduleFailover(s);
 }
