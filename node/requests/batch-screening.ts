@@ -12,6 +12,7 @@ import {
   encodeBatch,
   encodeBatchResult,
   findBatchable,
+  SCREENING_CODES,
   VOID_COMMAND,
 } from '../../protocol/schema/services/queue-batches.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
@@ -67,7 +68,8 @@ export function screenBatch(
     const error = name === undefined ? NO_SUCH_QUEUE_ERROR : check(command);
     if (error === undefined) return command;
     errorByPosition.set(position, error);
-    return VOID_COMMAND;
+    const index = (SCREENING_CODES as readonly string[]).indexOf(error.code);
+    return index < 0 ? VOID_COMMAND : { ...VOID_COMMAND, body: encode([index]) };
   });
   if (errorByPosition.size === 0) return undefined;
   return {
@@ -87,8 +89,8 @@ function findDenial(command: Envelope, { checkPermissions, replica }: BatchCheck
 }
 
 /**
- * Only `VOID` errors are replaced. If an earlier leader has accepted the batch, the response is the cached one, in
- * which a command that is rejected now can have succeeded.
+ * Adds the leader's messages to the errors of rejected commands. The response can be the cached one of an earlier
+ * attempt, in which a command that is rejected now can have succeeded.
  */
 function replaceVoidErrors(result: Buffer, errorByPosition: ReadonlyMap<number, ConcordError>): Buffer {
   let decoded: ReturnType<typeof BATCH_OPERATION.result.check>;
@@ -101,8 +103,8 @@ function replaceVoidErrors(result: Buffer, errorByPosition: ReadonlyMap<number, 
   const [results, failures] = decoded;
   const replaced = failures.map((failure): BatchFailure => {
     const [position, failureCode] = failure;
-    const error = failureCode === 'VOID' ? errorByPosition.get(position) : undefined;
-    if (error === undefined) return failure;
+    const error = errorByPosition.get(position);
+    if (error === undefined || (failureCode !== 'VOID' && failureCode !== error.code)) return failure;
     const { code, message, details } = toFailureFields(error);
     return [position, code, message, details];
   });

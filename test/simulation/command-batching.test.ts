@@ -146,6 +146,26 @@ describe('client batching of queue commands', () => {
     expect(queueEntries().at(-1)).to.equal('queue.batch');
   });
 
+  it('fails a call with NO_SPACE, not VOID, if the response is lost and the disk has space for the retry', async () => {
+    await start(undefined, { segment_bytes: 64 << 10 });
+    for (const id of cluster.ids) cluster.disk(id).faults.setFreeSpace(0);
+    while ((await outcomesOf(produce('x'.repeat(1000))))[0] !== 'NO_SPACE');
+    await cluster.advance(100);
+    const lastIndex = () => cluster.replica('n1', 's0')?.raft.log.last ?? 0;
+    const before = lastIndex();
+    const calls = Promise.allSettled([produce(1, { timeout_ms: 20_000 }), produce(2, { timeout_ms: 20_000 })]);
+    await cluster.until(() => lastIndex() > before, STEP_TIMEOUT_MS);
+    cluster.network.block('n1', 'a');
+    cluster.processOf('a').pause();
+    for (const id of cluster.ids) cluster.disk(id).faults.setFreeSpace(2 ** 40);
+    await cluster.advance(5000);
+    cluster.cutPower('n1');
+    cluster.processOf('a').resume();
+    const codes = (await cluster.result(calls)).map((call) => call.status === 'rejected' && call.reason.code);
+    expect(codes).to.deep.equal(['NO_SPACE', 'NO_SPACE']);
+    expect(queueEntries().slice(-2)).to.deep.equal(['queue.batch', 'queue.batch']);
+  });
+
   it('rejects only the forbidden calls of a batch', async () => {
     await start(() => Object.assign(cluster.network, { hasCertificates: true }));
     const secret = `ann@sim/${'x'.repeat(43)}`;

@@ -1,4 +1,5 @@
 /** Handles `queue.batch`: passes each command to the queue service, and combines their outcomes into one result. */
+import { encode } from '../../../protocol/encoding/codec.js';
 import {
   type BatchArgument,
   type BatchFailure,
@@ -6,6 +7,7 @@ import {
   encodeBatchResult,
   findBatchable,
   QUEUE_BATCH_SERVICE,
+  SCREENING_CODES,
   VOID_COMMAND,
 } from '../../../protocol/schema/services/queue-batches.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
@@ -29,6 +31,8 @@ const { value: BATCH_BYTES_MAX } = QUEUE_BATCH_SERVICE.limits.batch_bytes_max;
 const BATCH_TOO_BIG = rejection('TOO_BIG', `the batch has more than ${BATCH_BYTES_MAX} bytes: split it`);
 export const NOT_BATCHABLE = rejection('UNKNOWN_COMMAND', 'this command cannot be part of a batch: send it alone');
 export const NO_SUCH_QUEUE = rejection('INVALID', "the position of the command's queue is beyond the batch's queues");
+
+const VOID_OUTCOMES = SCREENING_CODES.map((code, index) => ({ argument: encode([index]), outcome: rejection(code) }));
 
 export class QueueBatchService implements GroupService<typeof QUEUE_BATCH_SERVICE> {
   readonly declaration = QUEUE_BATCH_SERVICE;
@@ -56,7 +60,8 @@ export class QueueBatchService implements GroupService<typeof QUEUE_BATCH_SERVIC
     // Checking the limit on queues can scan all of them, so a queue that could not be created is not checked again.
     const queueLimitErrors = new Map<string, Outcome>();
     const run = (name: string | undefined, operation: number, body: Buffer): Outcome => {
-      if (operation === VOID_COMMAND.operation) return CANCELLED;
+      if (operation === VOID_COMMAND.operation)
+        return VOID_OUTCOMES.find(({ argument }) => argument.equals(body))?.outcome ?? CANCELLED;
       const declared = findBatchable(operation, body);
       if (declared === undefined || declared.since > at.rulesVersion) return NOT_BATCHABLE;
       if (name === undefined) return NO_SUCH_QUEUE;

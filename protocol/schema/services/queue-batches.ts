@@ -45,7 +45,13 @@ export interface BatchedCommand {
   readonly body: Buffer;
 }
 
-/** Takes the place of a command that the leader has rejected or the client has abandoned. It names no queue, and fails with `VOID`. */
+/**
+ * The errors with which the leader can reject one command of a batch. A `lane.void` whose argument is an index into
+ * this list fails with that code, so that a retry at another leader gets the same error. Only append to the list.
+ */
+export const SCREENING_CODES = ['NO_SPACE', 'FORBIDDEN', 'INVALID', 'TOO_BIG', 'UNKNOWN_COMMAND'] as const;
+
+/** Takes the place of a command that the client has abandoned. It names no queue, and fails with `VOID`. */
 export const VOID_COMMAND: BatchedCommand = {
   operation: LANE_SERVICE.operations['lane.void'].number,
   name: '',
@@ -90,7 +96,7 @@ const BATCH_OPERATION = command(195, {
     true,
   argument: BATCH_ARGUMENT,
   result: tuple(list(named('result', any), batch_commands_max.value), list(BATCH_FAILURE, batch_commands_max.value)),
-  description: `Runs several commands for the queues of one shard, in order. Each command succeeds or fails as if it had been sent alone, also if it is invalid or forbidden, or needs disk space. Waiting consumers are served after the last command. Argument: \`[[queue...], [[position of its queue, operation number, encoded argument]...]]\`, with positions from 0. The operations are ${BATCHABLE_NAMES.map((name) => `\`${name}\``).join(', ')}; an ack must have no follow-up messages. \`lane.void\` is a placeholder that fails with \`VOID\`. Any other command fails with \`UNKNOWN_COMMAND\`. Result: \`[[result of each command, or nil if it failed...], [[position of a failed command, code, message, details]...]]\`. Every such error is definite. Its message can be empty, for example in the response to a retry.`,
+  description: `Runs several commands for the queues of one shard, in order. Each command succeeds or fails as if it had been sent alone, also if it is invalid or forbidden, or needs disk space. Waiting consumers are served after the last command. Argument: \`[[queue...], [[position of its queue, operation number, encoded argument]...]]\`, with positions from 0. The operations are ${BATCHABLE_NAMES.map((name) => `\`${name}\``).join(', ')}; an ack must have no follow-up messages. \`lane.void\` with the argument \`[]\` is a placeholder that fails with \`VOID\`. Any other command fails with \`UNKNOWN_COMMAND\`. Result: \`[[result of each command, or nil if it failed...], [[position of a failed command, code, message, details]...]]\`. Every such error is definite. Its message can be empty, for example in the response to a retry.`,
   text: formatBatch,
 });
 
