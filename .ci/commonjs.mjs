@@ -29,6 +29,19 @@ const MODULE_URLS = {
   },
 };
 
+/** The descriptions of operations, limits and metrics only generate the reference pages, and would add 50 kB. */
+const NO_DESCRIPTIONS = {
+  name: 'no descriptions',
+  setup({ onLoad }) {
+    onLoad({ filter: /\/protocol\/schema\/services\/[\w-]+\.js$/ }, ({ path }) => ({
+      contents: readFileSync(path, 'utf8')
+        .replace(/^ +description: (['"`]).*\1,\n/gm, '')
+        .replace(/( limit\([^'"`\n]+), (['"`]).*\2\),$/gm, '$1),')
+        .replace(/( (?:counter|gauge|limitedGauge|histogram)\(.*\]), (['"`]).*\2\),$/gm, '$1),'),
+    }));
+  },
+};
+
 /** The result is not minified: Node.js prints the source line of an uncaught error, and users step through it. */
 async function bundle(entry, plugins) {
   const { outputFiles } = await build({
@@ -57,7 +70,7 @@ function write(path, text) {
 
 rmSync(OUT, { recursive: true, force: true });
 write('package.json', '{ "type": "commonjs" }\n');
-write('index.js', withPortableBuiltins(await bundle(CLIENT, [])));
+write('index.js', withPortableBuiltins(await bundle(CLIENT, [NO_DESCRIPTIONS])));
 write('testing.js', await bundle(TESTING, [SHARED_CLIENT, MODULE_URLS]));
 // TypeScript treats a declaration file as CommonJS only below a package.json of that type.
 for (const path of findDeclarations(`${TESTING}.d.ts`))
