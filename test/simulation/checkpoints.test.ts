@@ -46,6 +46,8 @@ describe('checkpoints with small log budgets', () => {
     await load.waitForAcks(600);
     await load.stop();
     expect(await waitForConvergence(cluster)).to.equal(true);
+    // Wait for the checkpoint in progress, which survives a kill although `checkpointIndex` does not show it yet.
+    await cluster.advance(500);
     cluster.kill('n3');
     const entryCount = (cluster.replica('n1', 's0')?.applied ?? 0) - checkpointIndex('n3');
     expect(checkpointIndex('n3')).to.be.above(300);

@@ -2,6 +2,7 @@
  * Helpers for scripted simulator tests: starting a cluster, placing leaders, generating load and sending raw messages.
  */
 import type { Cluster, Queue } from '../../protocol/client/types.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Connection, dial } from '../../protocol/wire/connection.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
@@ -107,14 +108,14 @@ export class EnqueueLoad {
   readonly acknowledged: number[] = [];
   readonly failures: ConcordError[] = [];
   readonly #cluster: SimulatedCluster;
-  readonly #queue: Queue;
+  readonly #client: Cluster;
   #nextNumber = 0;
   #activeWriters = 0;
   #stopped = false;
 
   constructor(cluster: SimulatedCluster, client: Cluster, options: { depth?: number; pause_ms?: number } = {}) {
     this.#cluster = cluster;
-    this.#queue = client.queue();
+    this.#client = client;
     const { depth = 4, pause_ms = 5 } = options;
     for (let i = 0; i < depth; i++) void this.#enqueueUntilStopped(pause_ms);
   }
@@ -140,7 +141,8 @@ export class EnqueueLoad {
     while (!this.#stopped) {
       const number = this.#nextNumber++;
       try {
-        await this.#queue.enqueue(number);
+        // Unlike `enqueue()`, `command()` is never batched, so each number gets its own log entry.
+        await this.#client.command('queue.enqueue', [encode(number)]);
         this.acknowledged.push(number);
       } catch (error) {
         if (!(error instanceof ConcordError)) throw error;

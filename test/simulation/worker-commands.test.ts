@@ -71,6 +71,23 @@ describe("a worker's commands", () => {
       ]);
     });
 
+    it('needs two entries, and two commits in sequence, for a job whose result is awaited', async () => {
+      const sync_ms = 10;
+      await cluster.result(jobs().settings({ keep_ms: 60_000 }));
+      await startWorker((job) => job + 1, { concurrency: 64 });
+      // For its first result, the worker reads whether the queue retains results.
+      await produce(1);
+      await cluster.advance(200);
+      for (const id of cluster.ids) cluster.disk(id).faults.slow({ operation: 'sync', ms: sync_ms });
+      const [before, startedAt_ms] = [committed(), cluster.time.now()];
+      const call = async () => jobs().result((await jobs().produce(1)).id, { wait_ms: 5000 });
+      expect(await cluster.result(call())).to.include({ kind: 'completed', value: 2 });
+      // Time is simulated, so the latency shows how many syncs the call waited for.
+      expect(Math.floor((cluster.time.now() - startedAt_ms) / sync_ms)).to.equal(2);
+      await cluster.advance(200);
+      expect(commandsSince(before)).to.have.lengthOf(2);
+    });
+
     it('leaves no record of its empty long polls in the shard', async () => {
       const { client } = await startWorker(() => {});
       await cluster.advance(95_000);
@@ -108,24 +125,27 @@ describe("a worker's commands", () => {
       expect(await failureCounts()).to.deep.equal([1]);
     });
 
-    for (const prefetch of [0, 5])
-      it(`is sent again if the leader dies before logging it (prefetch: ${prefetch})`, async () => {
-        await makeLeader(cluster, 'n2', 'c');
-        await produce(1);
-        let starts = 0;
-        await startWorker(
-          () => {
-            if (++starts === 1) cluster.kill('n1');
-            return NEVER;
-          },
-          { prefetch },
-        );
-        await waitForLeader(cluster, 's0', 'n1');
-        // An unconfirmed job would be requeued after 30 s.
-        await cluster.advance(35_000);
-        expect(await cluster.result(jobs().counts())).to.include({ taken: 1, ready: 0 });
-        expect(starts).to.equal(1);
-      });
+    it('is sent again if the leader dies before logging it', () => killLeaderInHandler(0));
+
+    it('of a prefetched job is sent again if the leader dies before logging it', () => killLeaderInHandler(5));
+
+    async function killLeaderInHandler(prefetch: number): Promise<void> {
+      await makeLeader(cluster, 'n2', 'c');
+      await produce(1);
+      let starts = 0;
+      await startWorker(
+        () => {
+          if (++starts === 1) cluster.kill('n1');
+          return NEVER;
+        },
+        { prefetch },
+      );
+      await waitForLeader(cluster, 's0', 'n1');
+      // An unconfirmed job would be requeued after 30 s.
+      await cluster.advance(35_000);
+      expect(await cluster.result(jobs().counts())).to.include({ taken: 1, ready: 0 });
+      expect(starts).to.equal(1);
+    }
   });
 
   describe('acks', () => {

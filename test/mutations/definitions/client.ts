@@ -201,7 +201,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       'A handler starts before the delivery confirmation is sent, so it can block the event loop until the unconfirmed delivery times out.',
     source:
       'a message that was delivered to two processes, one of which blocked its event loop immediately on receiving it',
-    edits: [{ file: LANE_FILE, before: '      this.#pipeline.route.leader?.flush();\n', after: '' }],
+    edits: [{ file: LANE_FILE, before: '      this.flush();\n', after: '' }],
     test: {
       file: 'test/simulation/unconfirmed-deliveries.test.ts',
       title: 'does not redeliver a consumed message if the worker blocks its event loop right after receiving it',

@@ -43,8 +43,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LANES_FILE,
-        before: 'this.#dropConfirmed(lane, confirmed);',
-        after: 'this.#dropConfirmed(lane, confirmed + 1);',
+        before: 'this.dropConfirmed(lane, confirmed);',
+        after: 'this.dropConfirmed(lane, confirmed + 1);',
       },
     ],
   },

@@ -26,6 +26,8 @@ const MESSAGE_BODY = Buffer.alloc(490);
 /** Operations whose declared result can exceed a frame, and whose handlers therefore limit it. */
 const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'queue.consume',
+  'queue.work',
+  'queue.batch',
   'queue.look',
   'queue.stacks',
   'queue.listen',
