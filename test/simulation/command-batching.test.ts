@@ -6,7 +6,7 @@ import type { Cluster, Message } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { hashSecret } from '../../protocol/secrets/secret.js';
 import { SimulatedCluster } from './cluster.js';
-import { drainQueue, expectFailure, makeLeader, STEP_TIMEOUT_MS } from './scenario-helpers.js';
+import { drainQueue, expectFailure, leaderOf, makeLeader, STEP_TIMEOUT_MS } from './scenario-helpers.js';
 
 describe('client batching of queue commands', () => {
   let cluster: SimulatedCluster;
@@ -151,15 +151,15 @@ describe('client batching of queue commands', () => {
     for (const id of cluster.ids) cluster.disk(id).faults.setFreeSpace(0);
     while ((await outcomesOf(produce('x'.repeat(1000))))[0] !== 'NO_SPACE');
     await cluster.advance(100);
-    const lastIndex = () => cluster.replica('n1', 's0')?.raft.log.last ?? 0;
+    for (const id of cluster.ids) cluster.disk(id).faults.slow({ operation: 'sync', ms: 50 });
+    const lastIndex = () => Math.min(...cluster.ids.map((id) => cluster.replica(id, 's0')?.raft.log.last ?? 0));
     const before = lastIndex();
     const calls = Promise.allSettled([produce(1, { timeout_ms: 20_000 }), produce(2, { timeout_ms: 20_000 })]);
     await cluster.until(() => lastIndex() > before, STEP_TIMEOUT_MS);
-    cluster.network.block('n1', 'a');
+    cluster.kill(leaderOf(cluster));
     cluster.processOf('a').pause();
     for (const id of cluster.ids) cluster.disk(id).faults.setFreeSpace(2 ** 40);
     await cluster.advance(5000);
-    cluster.cutPower('n1');
     cluster.processOf('a').resume();
     const codes = (await cluster.result(calls)).map((call) => call.status === 'rejected' && call.reason.code);
     expect(codes).to.deep.equal(['NO_SPACE', 'NO_SPACE']);

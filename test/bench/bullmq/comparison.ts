@@ -10,7 +10,7 @@ import { formatLatencyTable, formatThroughputTable, type LoadResults } from './r
  * Each system's warm-up, which all selected loads share, lasts as long as this many measurements. Three nodes that share
  * two cores need several seconds of load to compile their code.
  */
-const WARM_UP_MEASUREMENTS = 12;
+const WARM_UP_MEASUREMENTS = 30;
 /** A measurement that takes this long has stalled, for example because a job was lost. */
 const MEASUREMENT_TIMEOUT_MS = 120_000;
 
