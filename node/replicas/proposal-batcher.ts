@@ -1,5 +1,5 @@
 /**
- * Decides how long a leader with a slow disk waits to fill a batch. Clients that get responses together tend to send
+ * Decides how long a leader waits to fill a batch of commands. Clients that get their responses together tend to send
  * their next commands together. Two alternating batches cost the leader, followers and disks nearly twice as much as
  * one, and each waits for the other's sync. A batch therefore waits until it has as many commands as were recently in
  * flight concurrently: while the disk is busy anyway, and briefly after the last sync or response.
@@ -14,6 +14,8 @@ const WAIT_MS_MIN = 1;
 const WAIT_MS_MAX = 4;
 /** A batch of this size does not wait, because the sync is then the smaller part of its cost. */
 const BATCH_BYTES_MAX = 256 << 10;
+/** On a fast disk, a few concurrent commands gain less from sharing a sync than random arrivals lose by waiting. */
+const FAST_DISK_COMMANDS_MIN = 6;
 /** Waiting to fill a batch was wasted if late commands exceed this fraction of its size while it is in flight. */
 const LATE_COMMANDS_FRACTION = 1 / 8;
 /** Maximum number of batches that are proposed without waiting after a wasted wait. */
@@ -26,6 +28,7 @@ export interface LeaderLoad {
   readonly inFlight: number;
   /** True if some in-flight commands are waiting for this node's disk. */
   readonly isSyncing: boolean;
+  readonly isDiskFast?: boolean;
 }
 
 export class ProposalBatcher {
@@ -44,14 +47,14 @@ export class ProposalBatcher {
   #skipsPerWastedWait = 0;
   #skipsLeft = 0;
 
-  shouldWait({ commands, bytes, inFlight, isSyncing }: LeaderLoad, now: number): boolean {
+  shouldWait({ commands, bytes, inFlight, isSyncing, isDiskFast }: LeaderLoad, now: number): boolean {
     this.#targetSize = Math.max(this.#targetSize, commands + inFlight);
     if (this.#filledBatchSize > 0 && commands > this.#filledBatchSize * LATE_COMMANDS_FRACTION) this.#onWastedWait();
     if (commands >= this.#targetSize) {
       if (this.#hasWaited) this.#filledBatchSize = commands;
       return false;
     }
-    if (bytes >= BATCH_BYTES_MAX) return false;
+    if (bytes >= BATCH_BYTES_MAX || (isDiskFast && this.#targetSize < FAST_DISK_COMMANDS_MIN)) return false;
     this.#lastProgressAt = isSyncing ? Number.POSITIVE_INFINITY : Math.min(this.#lastProgressAt, now);
     this.waitUntil = this.#lastProgressAt + Math.min(WAIT_MS_MIN + this.#lastLatency_ms, WAIT_MS_MAX);
     if (now >= this.waitUntil) {

@@ -85,7 +85,7 @@ export interface ReplicaHost extends PendingReadsHost {
   majorityWallTime(raft: RaftGroup): number | undefined;
   /** Returns how much later than `wall` the true time can be, in ms. Default: 0. */
   uncertainty_ms?(raft: RaftGroup): number;
-  /** True if this node's disk syncs take so long that it pays to delay a batch of commands. Default: false. */
+  /** True if this node's disk syncs take so long that it pays to delay even a small batch. Default: false. */
   isDiskSlow?(): boolean;
   /** Returns a member that is not known to support log entries of `version`, or '' if there is none. */
   findOutdatedMember(raft: RaftGroup, version: number): string;
@@ -336,7 +336,7 @@ export class Replica {
     if (this.holdsProposals || this.#isWaitingForClocks()) return;
     const isTickDue = this.#isTickDue();
     if (this.#proposalQueue.length === 0 && !isTickDue) return;
-    if (!isTickDue && this.#host.isDiskSlow?.() && this.#batcher.shouldWait(this.#leaderLoad(), now)) return;
+    if (!isTickDue && this.#batcher.shouldWait(this.#leaderLoad(), now)) return;
     this.#batcher.onProposed(now);
     const queue = this.#proposalQueue;
     this.#proposalQueue = [];
@@ -379,7 +379,13 @@ export class Replica {
     const { log } = this.raft;
     const inFlight = this.#waiters.size;
     const isSyncing = inFlight > 0 && log.durable < log.last;
-    return { commands: this.#proposalQueue.length, bytes: this.#queuedBytes, inFlight, isSyncing };
+    return {
+      commands: this.#proposalQueue.length,
+      bytes: this.#queuedBytes,
+      inFlight,
+      isSyncing,
+      isDiskFast: !this.#host.isDiskSlow?.(),
+    };
   }
 
   /** Handles a change of role, term or leader. If this node has lost leadership, waiting commands fail immediately. */

@@ -113,4 +113,14 @@ describe('proposal batching', () => {
       expect(runRounds(3, noMoreCommands)).to.deep.equal([1, 0, 1]);
     });
   });
+
+  it('waits on a fast disk only if at least six commands are concurrent', () => {
+    const waitsWith = (concurrent: number, isDiskFast: boolean) => {
+      const fresh = new ProposalBatcher();
+      fresh.shouldWait({ commands: concurrent, bytes: 1, inFlight: 0, isSyncing: false, isDiskFast }, 0);
+      fresh.onProposed(0);
+      return fresh.shouldWait({ commands: 1, bytes: 1, inFlight: 0, isSyncing: false, isDiskFast }, 1);
+    };
+    expect([waitsWith(5, true), waitsWith(6, true), waitsWith(5, false)]).to.deep.equal([false, true, true]);
+  });
 });
