@@ -178,6 +178,17 @@ describe('client batching of queue commands', () => {
     expect(queueEntries()).to.deep.equal(['queue.batch']);
   });
 
+  it('delivers consumed messages if a first batch follows the consume while a node is unreachable', async () => {
+    await start();
+    await outcomesOf(produce('a'));
+    cluster.kill('n3');
+    client = await cluster.result(cluster.client('b'));
+    await outcomesOf(produce('b'));
+    const consumed = client.queue('jobs').consume();
+    expect(await outcomesOf(produce(1), produce(2))).to.deep.equal([3, 4]);
+    expect(await cluster.result(consumed)).to.have.lengthOf(1);
+  });
+
   it('sends each call alone while a member runs release 0.2.0', async () => {
     await start(() => Object.assign(cluster.machine('n3'), { entriesVersion: 3 }));
     // The simulated member reports its old version only to its peers, so it still offers batches to the client.

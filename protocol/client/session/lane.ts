@@ -395,7 +395,11 @@ export class Lane implements BatchingLane {
   #onMessagesReserved(call: Call, response: CallResponse): void {
     if (call.confirmsEagerly) {
       if (this.#pipeline.canSendNow) this.#deliver(call, response);
-      else this.#pipeline.scheduleResend(call);
+      else {
+        this.#pipeline.scheduleResend(call);
+        // Resending at once would also resend later commands and discard their responses, which may unblock the lane.
+        this.#pipeline.route.backOff();
+      }
       return;
     }
     if (this.#session.hasValidLease()) {
