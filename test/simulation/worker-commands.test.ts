@@ -178,9 +178,12 @@ describe("a worker's commands", () => {
     it('splits results that do not fit one command', async () => {
       await cluster.result(jobs().settings({ keep_ms: 60_000 }));
       const produced = await produce(20);
+      const before = committed();
       const { ended, stop } = await startWorker(() => 'x'.repeat(60_000), { concurrency: 20 });
       const last = await cluster.result(jobs().result(produced.at(-1)?.id ?? 0, { wait_ms: 5000 }));
       expect(last).to.include({ kind: 'completed', value: 'x'.repeat(60_000) });
+      // An oversized command would also complete the jobs, by falling back to separate acks.
+      expect(commandsSince(before).filter((command) => command.includes('ack 5 messages'))).to.have.lengthOf(4);
       stop();
       expect(await cluster.result(ended)).to.include({ done: 20, failed: 0 });
     });
