@@ -72,6 +72,9 @@ function checkEncoded(name: string, decoded_max: number, value: Buffer): FieldEr
 }
 
 function passesCheck(field: Field<unknown>, value: unknown): boolean {
+  // Exceptions are slow, so rule out a `[name, value]` pair of another name without one.
+  const tag = field.shape?.kind === 'tuple' ? field.shape.items[0]?.shape : undefined;
+  if (tag?.kind === 'oneOf' && Array.isArray(value) && !tag.choices.includes(value[0])) return false;
   try {
     field.check(value);
     return true;

@@ -3,7 +3,8 @@ import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation } from '../../protocol/schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../protocol/schema/routing.js';
-import { hasFollowUps, QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
+import { JOB_SERVICE } from '../../protocol/schema/services/jobs.js';
+import { hasFollowUps, QUEUE_NAMING, QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 
 const ENQUEUE_OPERATIONS: ReadonlySet<number> = new Set([
   QUEUE_SERVICE.operations['queue.enqueue'].number,
@@ -15,6 +16,7 @@ const QUEUE_LIST_OPERATIONS: ReadonlySet<number> = new Set([
   QUEUE_SERVICE.operations['queue.list_scoped'].number,
 ]);
 const ACK_OPERATION = QUEUE_SERVICE.operations['queue.ack'];
+const COMMIT_OPERATION = JOB_SERVICE.operations['queue.commit'];
 
 interface RoutedRequest {
   readonly group: string;
@@ -32,9 +34,9 @@ export function checkShard(
   shardCount: number,
   messageCountOf: (queue: string) => number,
 ): ConcordError | undefined {
-  const service = findOperation(operation)?.service;
+  const { service, operation: declared } = findOperation(operation) ?? {};
   if (QUEUE_LIST_OPERATIONS.has(operation)) return undefined;
-  if (service !== QUEUE_SERVICE) {
+  if (service !== QUEUE_SERVICE && declared?.nameRule !== QUEUE_NAMING) {
     // A request without a name refers to the shard itself.
     if (name === '' || service?.home !== 'shard') return undefined;
     const homeShard = routeQueue(name, shardCount).group;
@@ -44,9 +46,8 @@ export function checkShard(
       : new ConcordError('INVALID', `key ${name} belongs to shard ${homeShard}, not ${group}`, { details });
   }
   const destination = routeQueue(name, shardCount);
-  if (destination.group === group && operation === ACK_OPERATION.number && body !== undefined)
-    return checkFollowUps(destination, body, shardCount);
-  if (destination.group === group || (!ENQUEUE_OPERATIONS.has(operation) && messageCountOf(destination.name) > 0))
+  if (destination.group === group) return body && checkFollowUps(destination, operation, body, shardCount);
+  if (service === QUEUE_SERVICE && !ENQUEUE_OPERATIONS.has(operation) && messageCountOf(destination.name) > 0)
     return undefined;
   const details = { queue: destination.name, group: destination.group };
   return new ConcordError('INVALID', `queue ${destination.name} belongs to shard ${destination.group}, not ${group}`, {
@@ -54,10 +55,14 @@ export function checkShard(
   });
 }
 
-/** Returns an error if an ack produces a follow-up message for a queue in another shard. */
-function checkFollowUps({ group, name }: RequestDestination, body: Buffer, shards: number): ConcordError | undefined {
-  if (!hasFollowUps(body)) return undefined;
-  for (const [queue] of decodeFollowUps(body)) {
+/** Returns an error if a command adds a job to a queue in another shard. */
+function checkFollowUps(
+  { group, name }: RequestDestination,
+  operation: number,
+  body: Buffer,
+  shards: number,
+): ConcordError | undefined {
+  for (const [queue] of decodeFollowUps(operation, body)) {
     const destination = routeQueue(queue, shards);
     if (destination.group === group) continue;
     const message = `queue ${destination.name} is in shard ${destination.group}, but ${name} is in ${group}: put the same {tag} in both names to keep them in one shard`;
@@ -66,11 +71,12 @@ function checkFollowUps({ group, name }: RequestDestination, body: Buffer, shard
   return undefined;
 }
 
-/** Returns an ack's follow-up messages, or none if the argument is malformed, which the shard rejects itself. */
-function decodeFollowUps(body: Buffer) {
+/** Returns the jobs that name their own queue, or none if the argument is malformed, which the shard rejects itself. */
+function decodeFollowUps(operation: number, body: Buffer) {
   try {
-    const [, followUps] = ACK_OPERATION.argument.check(decode(body));
-    return followUps;
+    if (operation === COMMIT_OPERATION.number) return COMMIT_OPERATION.argument.check(decode(body))[1];
+    if (operation === ACK_OPERATION.number && hasFollowUps(body)) return ACK_OPERATION.argument.check(decode(body))[1];
+    return [];
   } catch {
     return [];
   }

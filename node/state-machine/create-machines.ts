@@ -15,6 +15,7 @@ import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
 import { QueueBatchService } from '../services/queues/batches.js';
 import { ShardQueueCounts } from '../services/queues/counts.js';
+import { JobService } from '../services/queues/jobs.js';
 import type { QueueLimits } from '../services/queues/limits.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
@@ -87,11 +88,12 @@ export function createShardMachine(
 ): GroupMachine {
   const fences = new FencingTokens(tables, limits.fence_marks_max);
   const queues = new ShardQueueService(tables, messages, limits.queue, counts.queues);
+  const jobs = new JobService(queues);
   const lines = new CoherenceService(tables, values, limits.cacheLines, counts.cacheLines);
   return new GroupMachine(
     group,
     tables,
-    [queues, new QueueBatchService(queues), lines],
+    [queues, jobs, new QueueBatchService(queues, jobs), lines],
     undefined,
     limits.lanes,
     fences,

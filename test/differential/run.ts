@@ -10,7 +10,7 @@ import { declarationOf } from './clients.js';
 import { pickLowLimits } from './limits.js';
 import { RandomChoices } from './random-choices.js';
 import { ReplicaPair } from './replica-pair.js';
-import { DifferentialWorkload, type WorkloadMix } from './workload.js';
+import { areRelated, DifferentialWorkload, type WorkloadMix } from './workload.js';
 
 export const ALL_OPERATIONS: readonly DeclaredOperation[] = Object.keys(OPERATIONS).map((name) =>
   declarationOf(name as OperationName),
@@ -70,7 +70,7 @@ export function runSequence(seed: number): Iterable<string> {
     if (random.chance(0.9)) workload.proposeHousekeeping('found');
     if (random.chance(0.8)) workload.proposeHousekeeping('date');
     // Send some commands before the random steps, because a settings change is only exercised if it comes early.
-    for (const declared of random.subset(sameServiceCommands(focus), 0.5)) workload.findAcceptedRequest(declared, 3);
+    for (const declared of random.subset(relatedCommands(focus), 0.5)) workload.findAcceptedRequest(declared, 3);
     pair.restartRebuiltReplica(true);
     for (let step = 0; step < STEPS_PER_RUN; step++) {
       if (step === upgradeStep) pair.rulesVersion = NEWEST_ENTRY_VERSION;
@@ -109,7 +109,7 @@ export function runBulk(seed: number): boolean {
   const declared = focusCommandOf(seed);
   const targetLimit = TARGET_LIMITS[Math.floor(seed / FOCUS_COMMANDS.length) % TARGET_LIMITS.length] as LimitToExceed;
   const pair = new ReplicaPair(groupOf(declared), {});
-  const operations = ALL_OPERATIONS.filter(({ service }) => service === declared.service);
+  const operations = ALL_OPERATIONS.filter((other) => areRelated(other, declared));
   const workload = new DifferentialWorkload(random, pair, typicalMix(declared));
   const bulk = new BulkLoader(random, pair, workload, targetLimit);
   return withFailureReport(`--seed ${seed} --mode bulk`, pair, () => {
@@ -127,8 +127,8 @@ export function runBulk(seed: number): boolean {
   });
 }
 
-function sameServiceCommands({ service }: DeclaredOperation): DeclaredOperation[] {
-  return FOCUS_COMMANDS.filter((command) => command.service === service);
+function relatedCommands(focus: DeclaredOperation): DeclaredOperation[] {
+  return FOCUS_COMMANDS.filter((command) => areRelated(command, focus));
 }
 
 function groupOf({ service }: DeclaredOperation): string {
@@ -142,7 +142,7 @@ function groupOf({ service }: DeclaredOperation): string {
 function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix {
   const groupOperations = ALL_OPERATIONS.filter(({ service }) => service.home === focus.service.home);
   const serviceOperations = groupOperations.filter(({ service }) => service === focus.service);
-  const commands = sameServiceCommands(focus);
+  const commands = relatedCommands(focus);
   const favorites = [focus, ...random.subset(commands, 0.3)];
   return {
     operations: [
@@ -175,7 +175,7 @@ function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix
  */
 function typicalMix(focus: DeclaredOperation): WorkloadMix {
   return {
-    operations: [...sameServiceCommands(focus), ...sameServiceCommands(focus).filter(canGrowState)],
+    operations: [...relatedCommands(focus), ...sameServiceCommands(focus).filter(canGrowState)],
     names: ['a'],
     sessionCount: 2,
     boundaryChance: 0,

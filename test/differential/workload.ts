@@ -1,8 +1,9 @@
 /** Generates the steps of a run: requests, retries, housekeeping entries, clock steps, checkpoints and restarts. */
 import { decodeEntry, type InternalEntry } from '../../node/engine/log-entries.js';
-import type { DeclaredOperation } from '../../protocol/schema/operations.js';
+import { type DeclaredOperation, findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { BATCHABLE_NAMES } from '../../protocol/schema/services/queue-batches.js';
+import { QUEUE_NAMING } from '../../protocol/schema/services/queues.js';
 import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';
 import { formatValue } from './checks.js';
 import {
@@ -169,8 +170,8 @@ export class DifferentialWorkload {
     const random = this.#random;
     const predecessor = this.#predecessorByOperation.get(declared);
     if (predecessor !== undefined && random.chance(0.4)) return this.#lastSuccessByOperation.get(predecessor);
-    const candidates = [...this.#lastSuccessByOperation.values()].filter(
-      (exchange) => exchange.declared.service === declared.service,
+    const candidates = [...this.#lastSuccessByOperation.values()].filter((exchange) =>
+      areRelated(exchange.declared, declared),
     );
     const suppliers = candidates.filter((exchange) => idSuppliersOf(declared).has(exchange.declared.operation));
     if (suppliers.length > 0 && random.chance(0.6)) return random.pick(suppliers);
@@ -289,13 +290,21 @@ function idSuppliersOf(declared: DeclaredOperation): ReadonlySet<unknown> {
   const cached = ID_SUPPLIERS_BY_OPERATION.get(declared);
   if (cached !== undefined) return cached;
   const wanted = numberLabelsOf(declared.operation.argument);
-  const operations = Object.values(declared.service.operations);
+  const operations = Object.values(OPERATIONS)
+    .map(({ number }) => findOperation(number) as DeclaredOperation)
+    .filter((other) => areRelated(other, declared))
+    .map(({ operation }) => operation);
   const scores = operations.map(
     ({ result }) => new Set(numberLabelsOf(result).filter((label) => wanted.includes(label))).size,
   );
   const suppliers = new Set(operations.filter((_, i) => scores[i] === Math.max(1, ...scores)));
   ID_SUPPLIERS_BY_OPERATION.set(declared, suppliers);
   return suppliers;
+}
+
+/** True if both operations act on the same kind of resource. Queue operations belong to several services. */
+export function areRelated(a: DeclaredOperation, b: DeclaredOperation): boolean {
+  return a.service === b.service || (a.operation.nameRule === QUEUE_NAMING && b.operation.nameRule === QUEUE_NAMING);
 }
 
 function isBatchable({ name }: DeclaredOperation): boolean {

@@ -21,6 +21,7 @@ import {
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
+  type OperationProvider,
   type Outcome,
   type Position,
   rejection,
@@ -46,9 +47,10 @@ export class QueueBatchService implements GroupService<typeof QUEUE_BATCH_SERVIC
   readonly #queues: ShardQueueService;
   readonly #operations: OperationDispatcher;
 
-  constructor(queues: ShardQueueService) {
+  /** `extensions`: the other services that have batchable operations. */
+  constructor(queues: ShardQueueService, ...extensions: readonly OperationProvider[]) {
     this.#queues = queues;
-    this.#operations = new OperationDispatcher([queues]);
+    this.#operations = new OperationDispatcher([queues, ...extensions]);
   }
 
   resourceUsage(): GroupResourceUsage {

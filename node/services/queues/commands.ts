@@ -96,11 +96,11 @@ export class QueueCommands {
     { queue, at, serveWaiters }: QueueCommandContext,
   ): Outcome {
     if (followUps.length > 0) {
-      const rejection = this.#validateReceipts(queue, receipts) ?? this.#checkFollowUps(followUps, at);
+      const rejection = checkAckedJobsExist(this.#lifecycle, queue, receipts) ?? this.#checkFollowUps(followUps, at);
       if (rejection !== undefined) return rejection;
     }
     const results = receipts.map(([id, delivery]): [number, number] => {
-      const { code, delivery: currentDelivery, location } = this.#checkAndCountReceipt(queue, id, delivery);
+      const { code, delivery: currentDelivery, location } = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
       if (location !== undefined) completeJob(this.#lifecycle, queue, location, at);
       else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
       return [code, currentDelivery];
@@ -118,7 +118,7 @@ export class QueueCommands {
     [id, delivery, value]: ArgumentOf<'queue.finish'>,
     { queue, at, serveWaiters }: QueueCommandContext,
   ): Outcome {
-    const { code, delivery: currentDelivery, location } = this.#checkAndCountReceipt(queue, id, delivery);
+    const { code, delivery: currentDelivery, location } = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
     if (location !== undefined) completeJob(this.#lifecycle, queue, location, at, value);
     else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     serveWaiters(queue);
@@ -293,34 +293,17 @@ export class QueueCommands {
     return encodeResult([state, state === 'delayed' ? due - at.date : 0]);
   }
 
-  #checkAndCountReceipt(queue: string, id: number, delivery: number): ReceiptStatus {
-    const status = checkReceipt(this.#lifecycle, queue, id, delivery);
-    if (status.code === ACK_STATUS.stale) this.#lifecycle.counts.staleReceipts++;
-    return status;
-  }
-
   /** Returns the location of a receipt's message, or an error response if the receipt is no longer valid. */
   #resolveReceipt(
     queue: string,
     id: number,
     delivery: number,
   ): (ReceiptStatus & { readonly location: MessageLocation }) | Outcome {
-    const status = this.#checkAndCountReceipt(queue, id, delivery);
+    const status = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
     const { location } = status;
     return location === undefined
       ? (receiptError(queue, id, status) ?? messageNotFound(queue, id))
       : { ...status, location };
-  }
-
-  #validateReceipts(queue: string, receipts: readonly (readonly [number, number])[]): Outcome | undefined {
-    for (const [id, delivery] of receipts) {
-      const status = this.#checkAndCountReceipt(queue, id, delivery);
-      const rejection = receiptError(queue, id, status);
-      if (rejection !== undefined) return rejection;
-      // A missing message was acknowledged before, so its follow-up messages have already been produced.
-      if (status.location === undefined) return messageNotFound(queue, id);
-    }
-    return undefined;
   }
 
   #checkFollowUps(followUps: readonly (readonly [string, Buffer, number, number])[], at: Instant): Outcome | undefined {
@@ -335,6 +318,28 @@ export class QueueCommands {
     }
     return this.#lifecycle.capacity.checkAddAll(volumes, at);
   }
+}
+
+/** Returns an error response unless all receipts can be acknowledged, and none of them has been acknowledged before. */
+export function checkAckedJobsExist(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  receipts: readonly (readonly [id: number, delivery: number, ...unknown[]])[],
+): Outcome | undefined {
+  for (const [id, delivery] of receipts) {
+    const status = checkAndCountReceipt(lifecycle, queue, id, delivery);
+    const rejection = receiptError(queue, id, status);
+    if (rejection !== undefined) return rejection;
+    // A missing message was acknowledged before, so its follow-up messages have already been produced.
+    if (status.location === undefined) return messageNotFound(queue, id);
+  }
+  return undefined;
+}
+
+function checkAndCountReceipt(lifecycle: MessageLifecycle, queue: string, id: number, delivery: number): ReceiptStatus {
+  const status = checkReceipt(lifecycle, queue, id, delivery);
+  if (status.code === ACK_STATUS.stale) lifecycle.counts.staleReceipts++;
+  return status;
 }
 
 function encodeResult(value: unknown): Outcome {

@@ -64,6 +64,7 @@ export function deliverAndDelete(
   const unblockedId = lifecycle.clearDeliveryState(queue.name, message.id);
   queue.removeAt(message);
   lifecycle.unblock(queue.name, unblockedId);
+  lifecycle.features.onCompleted(queue.name, message.id, null, at);
 }
 
 /** Marks a message as delivered. Without a `worker`, the message is deleted when the session confirms its arrival. */
@@ -108,6 +109,7 @@ export function confirmAndDelete(lifecycle: MessageLifecycle, queue: string, id:
   lifecycle.events.recordSinceV4(queue, id, 'completed', at);
   lifecycle.unblock(queue, lifecycle.clearDeliveryState(queue, id));
   lifecycle.counts.acknowledged++;
+  lifecycle.features.onCompleted(queue, id, null, at);
 }
 
 /** True if the worker of `delivery` holds the message, or will hold it once it confirms the delivery. */

@@ -2,6 +2,9 @@
 
 import { RULES_V4 } from '../../engine/rules.js';
 import type { Instant } from '../../engine/service.js';
+import { numberRow } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { MessageLocation } from '../messages/backlog.js';
 import { MessageIds } from '../messages/message-ids.js';
@@ -25,6 +28,8 @@ import { DedupWindow } from './dedup-window.js';
 import { DeliveryNumbers } from './delivery-numbers.js';
 import { JobEvents } from './events.js';
 import { GroupHolds } from './group-holds.js';
+import { JobFeatures } from './job-feature.js';
+import { JobTables } from './job-table.js';
 import type { QueueLimits } from './limits.js';
 import { MessageGroups } from './message-groups.js';
 import { PoisonQuarantine } from './poison-quarantine.js';
@@ -59,6 +64,10 @@ export class MessageLifecycle {
   readonly groupHolds: GroupHolds;
   readonly ids: MessageIds;
   readonly deliveryNumbers: DeliveryNumbers;
+  readonly jobTables: JobTables;
+  readonly features: JobFeatures;
+  /** The queues whose waiters must be served. They are stored, because some entries cannot serve waiters. */
+  readonly wokenQueues: Table<string, number>;
 
   constructor(
     tables: Tables,
@@ -81,6 +90,14 @@ export class MessageLifecycle {
     this.groups = new MessageGroups(tables);
     this.groupHolds = new GroupHolds(tables, limits.group_holds_max);
     this.settings = new QueueSettingsStore(tables, limits.queues_max, this);
+    this.jobTables = new JobTables(tables, limits.job_data_bytes_max);
+    this.features = new JobFeatures(this.jobTables);
+    this.wokenQueues = tables.open('queues.woken', stringKey, { ...numberRow, since: 5 });
+  }
+
+  /** Has the queue's waiting consumers served at the end of this command, or else by the next log entry. */
+  wake(queue: string): void {
+    this.wokenQueues.put(queue, 0);
   }
 
   /** A deduplication window of 0 discards all deduplication IDs of the queue. */
@@ -201,12 +218,14 @@ export class MessageLifecycle {
   }
 
   /** Deletes a job that was not completed. Under `RULES_V4`, also frees its deduplication ID for immediate reuse. */
-  cancel(queue: string, location: MessageLocation, { rulesVersion }: Instant): void {
+  cancel(queue: string, location: MessageLocation, at: Instant): void {
+    const { rulesVersion } = at;
     if (rulesVersion >= RULES_V4) {
       this.dedupWindow.removeForMessage(queue, location.id);
       this.recurringDedupIds.removeForMessage(queue, location.id);
     }
     this.deleteMessage(queue, location, rulesVersion >= RULES_V4 && this.#holdGroup(queue, location));
+    this.features.onDeleted(queue, location.id, at);
   }
 
   /** If the job is in flight and has a message group, keeps the group blocked for its delivery and returns true. */

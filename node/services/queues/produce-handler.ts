@@ -49,7 +49,7 @@ export class ProduceHandler {
     }
     const rejection =
       (volume.messages === 0 ? undefined : this.#lifecycle.capacity.checkAdd(queue, volume, at)) ??
-      this.#checkDedupCapacity(queue, [...newDedupIds], every_ms, at);
+      checkDedupCapacity(this.#lifecycle, this.#limits, queue, [...newDedupIds], every_ms, at);
     if (rejection !== undefined) return rejection;
     const results = newMessages.map((newMessage): [number, boolean] => {
       const [, , , dedupId] = newMessage;
@@ -97,41 +97,41 @@ export class ProduceHandler {
     else recurringDedupIds.add(queue, dedupId, id, at.time + settings.get(queue).dedup_window_ms);
     return id;
   }
+}
 
-  /** Removes expired deduplication IDs, then returns an error response if the new IDs would exceed a limit. */
-  #checkDedupCapacity(
-    queue: string,
-    ids: readonly string[],
-    every_ms: number,
-    { time, hasTimestamp }: Instant,
-  ): Outcome | undefined {
-    const { recurringDedupIds, dedupWindow } = this.#lifecycle;
-    const { dedup_ids_max, dedup_bytes_max, full_queues_max } = this.#limits;
-    recurringDedupIds.removeExpired(time, ids.length);
-    if (ids.length === 0) return undefined;
-    if (!hasTimestamp || every_ms > 0) {
-      if (recurringDedupIds.size + ids.length <= dedup_ids_max) return undefined;
-      return hasTimestamp
-        ? queueFullError(
-            queue,
-            `limit reached: at most ${dedup_ids_max} recurring messages per shard can have a deduplication ID`,
-          )
-        : TOO_MANY_DEDUP_IDS;
-    }
-    const bytes = ids.reduce((total, id) => total + DEDUP_ID_OVERHEAD_BYTES + Buffer.byteLength(id), 0);
-    dedupWindow.removeExpired(queue, time, ids.length, dedup_bytes_max - bytes);
-    if (dedupWindow.bytesOf(queue) + bytes > dedup_bytes_max)
-      return queueFullError(
-        queue,
-        `queue ${queue} has reached its limit of deduplication IDs (${dedup_bytes_max >>> 20} MiB): set a shorter dedup-window, which drops older IDs immediately`,
-      );
-    if (dedupWindow.bytesOf() + bytes > full_queues_max * dedup_bytes_max)
-      return queueFullError(
-        queue,
-        'the queues of this shard have reached their combined limit of deduplication IDs: set a shorter dedup-window',
-      );
-    return undefined;
+/** Removes expired deduplication IDs, then returns an error response if the new IDs would exceed a limit. */
+export function checkDedupCapacity(
+  { recurringDedupIds, dedupWindow }: MessageLifecycle,
+  { dedup_ids_max, dedup_bytes_max, full_queues_max }: QueueLimits,
+  queue: string,
+  ids: readonly string[],
+  every_ms: number,
+  { time, hasTimestamp }: Instant,
+): Outcome | undefined {
+  recurringDedupIds.removeExpired(time, ids.length);
+  if (ids.length === 0) return undefined;
+  if (!hasTimestamp || every_ms > 0) {
+    if (recurringDedupIds.size + ids.length <= dedup_ids_max) return undefined;
+    return hasTimestamp
+      ? queueFullError(
+          queue,
+          `limit reached: at most ${dedup_ids_max} recurring messages per shard can have a deduplication ID`,
+        )
+      : TOO_MANY_DEDUP_IDS;
   }
+  const bytes = ids.reduce((total, id) => total + DEDUP_ID_OVERHEAD_BYTES + Buffer.byteLength(id), 0);
+  dedupWindow.removeExpired(queue, time, ids.length, dedup_bytes_max - bytes);
+  if (dedupWindow.bytesOf(queue) + bytes > dedup_bytes_max)
+    return queueFullError(
+      queue,
+      `queue ${queue} has reached its limit of deduplication IDs (${dedup_bytes_max >>> 20} MiB): set a shorter dedup-window, which drops older IDs immediately`,
+    );
+  if (dedupWindow.bytesOf() + bytes > full_queues_max * dedup_bytes_max)
+    return queueFullError(
+      queue,
+      'the queues of this shard have reached their combined limit of deduplication IDs: set a shorter dedup-window',
+    );
+  return undefined;
 }
 
 export function volumeOf({ length }: Buffer): MessageVolume {

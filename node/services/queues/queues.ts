@@ -125,9 +125,9 @@ export function openQueueWaiters(tables: Tables): WaitQueues {
 export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Reservations {
   readonly declaration = QUEUE_SERVICE;
   readonly reservations = this;
-  readonly #limits: QueueLimits;
+  readonly limits: QueueLimits;
   readonly #messages: MessageStore;
-  readonly #lifecycle: MessageLifecycle;
+  readonly lifecycle: MessageLifecycle;
   readonly #capacity: QueueCapacity;
   readonly #commands: QueueCommands;
   readonly schedules: Schedules;
@@ -137,7 +137,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   readonly #recentQueues = new RecentNames();
   /** During `deliverAfter`: the queues whose waiters must be served at its end. */
   #unservedQueues: Set<string> | undefined;
-  readonly #configure = this.#wrapHandler((argument: ArgumentOf<'queue.configure'>, context) =>
+  readonly #configure = this.wrapHandler((argument: ArgumentOf<'queue.configure'>, context) =>
     this.#commands.configure(argument, context),
   );
   readonly readers: ArgumentReaders<typeof QUEUE_SERVICE> = {
@@ -166,74 +166,74 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     'queue.start': ([receipts, requested_ms], command, at) => {
       if (requested_ms > declaredLimits.visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
       const queue = this.#prepareQueue(command, at);
-      const visibility_ms = requested_ms || this.#lifecycle.settings.get(queue).visibility_ms;
+      const visibility_ms = requested_ms || this.lifecycle.settings.get(queue).visibility_ms;
       const worker = { session: command.session, visibility_ms };
-      for (const [id, delivery] of receipts) confirmDelivery(this.#lifecycle, queue, id, delivery, worker, at);
+      for (const [id, delivery] of receipts) confirmDelivery(this.lifecycle, queue, id, delivery, worker, at);
       return result(NULL_VALUE);
     },
-    'queue.produce': this.#wrapHandler((argument, context) => this.#commands.produce(argument, context)),
-    'queue.ack': this.#wrapHandler((argument, context) => this.#commands.acknowledge(argument, context)),
-    'queue.nack': this.#wrapHandler((argument, context) => this.#commands.nack(argument, context)),
-    'queue.fail': this.#wrapHandler((argument, context) => this.#commands.fail(argument, context)),
-    'queue.extend': this.#wrapHandler((argument, context) => this.#commands.extend(argument, context)),
-    'queue.reject': this.#wrapHandler((argument, context) => this.#commands.reject(argument, context)),
-    'queue.redrive': this.#wrapHandler((argument, context) => this.#commands.redrive(argument, context)),
-    'queue.purge': this.#wrapHandler((argument, context) => this.#commands.purge(argument, context)),
-    'queue.remove': this.#wrapHandler((argument, context) => this.#commands.remove(argument, context, false)),
-    'queue.discard': this.#wrapHandler((argument, context) => this.#commands.remove(argument, context, true)),
-    'queue.clear': this.#wrapHandler((argument, context) => this.#commands.clear(argument, context)),
-    'queue.set': this.#wrapHandler((argument, context) => this.#commands.setPositionalSettings(argument, context)),
+    'queue.produce': this.wrapHandler((argument, context) => this.#commands.produce(argument, context)),
+    'queue.ack': this.wrapHandler((argument, context) => this.#commands.acknowledge(argument, context)),
+    'queue.nack': this.wrapHandler((argument, context) => this.#commands.nack(argument, context)),
+    'queue.fail': this.wrapHandler((argument, context) => this.#commands.fail(argument, context)),
+    'queue.extend': this.wrapHandler((argument, context) => this.#commands.extend(argument, context)),
+    'queue.reject': this.wrapHandler((argument, context) => this.#commands.reject(argument, context)),
+    'queue.redrive': this.wrapHandler((argument, context) => this.#commands.redrive(argument, context)),
+    'queue.purge': this.wrapHandler((argument, context) => this.#commands.purge(argument, context)),
+    'queue.remove': this.wrapHandler((argument, context) => this.#commands.remove(argument, context, false)),
+    'queue.discard': this.wrapHandler((argument, context) => this.#commands.remove(argument, context, true)),
+    'queue.clear': this.wrapHandler((argument, context) => this.#commands.clear(argument, context)),
+    'queue.set': this.wrapHandler((argument, context) => this.#commands.setPositionalSettings(argument, context)),
     // Reject a newer setting before any side effect, as a replica of an earlier release would reject it as malformed.
     'queue.configure': (argument, command, at, effects) => {
       const [changes] = argument;
       const isKnown = changes.every(([name]) => QUEUE_SETTINGS[name].since <= at.rulesVersion);
       return isKnown ? this.#configure(argument, command, at, effects) : SETTING_NOT_AVAILABLE;
     },
-    'queue.settings': withQueueName((_, queue, now) => result(encode(this.#lifecycle.settings.list(queue, now)))),
+    'queue.settings': withQueueName((_, queue, now) => result(encode(this.lifecycle.settings.list(queue, now)))),
     'queue.size': withQueueName((_, queue) => result(writeInteger(this.#messages.find(queue)?.readyCount ?? 0))),
     'queue.look': withQueueName((argument, queue, now) =>
-      result(encode(peekMessages(this.#lifecycle, queue, argument, false, now))),
+      result(encode(peekMessages(this.lifecycle, queue, argument, false, now))),
     ),
     // Before `RULES_V4`, `delayed` includes blocked messages. This error makes the client fall back to `queue.look`.
     'queue.peek': withQueueName((argument, queue, now) =>
       now.rulesVersion < RULES_V4
         ? rejection('UNKNOWN_COMMAND')
-        : result(encode(peekMessages(this.#lifecycle, queue, argument, true, now))),
+        : result(encode(peekMessages(this.lifecycle, queue, argument, true, now))),
     ),
     'queue.missing': withQueueName(([ids], queue) => {
       const messages = this.#messages.find(queue);
       return result(encode(ids.filter((id) => messages?.find(id) === undefined)));
     }),
     'queue.list': (argument, _query, now) =>
-      result(encode(listQueues(this.#lifecycle, this.#waiters, this.schedules, argument, now))),
+      result(encode(listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now))),
     'queue.list_scoped': ([patterns, argument], _query, now) =>
       result(
-        encode(listQueues(this.#lifecycle, this.#waiters, this.schedules, argument, now, new PermittedNames(patterns))),
+        encode(listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now, new PermittedNames(patterns))),
       ),
     'queue.find': withQueueName((_, queue, now) => {
-      const { events, rates } = this.#lifecycle;
-      const row = queueStatsRow(this.#lifecycle, this.#waiters, queue, now);
+      const { events, rates } = this.lifecycle;
+      const row = queueStatsRow(this.lifecycle, this.#waiters, queue, now);
       return result(
         encode([
           ...row,
           events.retentionOf(queue),
           rates.rateOf(queue),
-          ...blockedCountField(this.#lifecycle, queue, now),
+          ...blockedCountField(this.lifecycle, queue, now),
         ]),
       );
     }),
     'queue.recall': withQueueName(([id], queue, now) => {
-      const [, lastEvent] = getJobStatus(this.#lifecycle, queue, id, now);
+      const [, lastEvent] = getJobStatus(this.lifecycle, queue, id, now);
       const [event] = lastEvent ?? [];
       return result(encode(event !== undefined && isLegacyEvent(event) ? lastEvent : null));
     }),
-    'queue.report': withQueueName(([id], queue, now) => result(encode(getJobStatus(this.#lifecycle, queue, id, now)))),
-    'queue.keep': this.#wrapHandler((argument, context) => this.#commands.setRetention(argument, context)),
-    'queue.enqueue_many': this.#wrapHandler((argument, context) => this.#commands.enqueueMany(argument, context)),
-    'queue.line': this.#wrapHandler((argument, context) => this.#commands.produceToGroup(argument, context)),
-    'queue.rate': this.#wrapHandler((argument, context) => this.#commands.setRate(argument, context)),
-    'queue.finish': this.#wrapHandler((argument, context) => this.#commands.acknowledgeWithResult(argument, context)),
-    'queue.progress': this.#wrapHandler((argument, context) => this.#commands.reportProgress(argument, context)),
+    'queue.report': withQueueName(([id], queue, now) => result(encode(getJobStatus(this.lifecycle, queue, id, now)))),
+    'queue.keep': this.wrapHandler((argument, context) => this.#commands.setRetention(argument, context)),
+    'queue.enqueue_many': this.wrapHandler((argument, context) => this.#commands.enqueueMany(argument, context)),
+    'queue.line': this.wrapHandler((argument, context) => this.#commands.produceToGroup(argument, context)),
+    'queue.rate': this.wrapHandler((argument, context) => this.#commands.setRate(argument, context)),
+    'queue.finish': this.wrapHandler((argument, context) => this.#commands.acknowledgeWithResult(argument, context)),
+    'queue.progress': this.wrapHandler((argument, context) => this.#commands.reportProgress(argument, context)),
     'queue.schedule': (argument, command, at) => this.#setSchedule(command.name || DEFAULT_QUEUE, argument, at),
     'queue.unschedule': withQueueName(([name], queue) =>
       result(this.schedules.remove(queue, name) ? TRUE_VALUE : FALSE_VALUE),
@@ -242,10 +242,10 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       result(encode(listSchedules(this.schedules, queue, argument, now))),
     ),
     'queue.listen': (argument, command, at, effects) =>
-      this.#lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
-    'queue.events': withQueueName(([after], queue, now) => this.#lifecycle.events.readAfter(queue, after, now)),
-    'queue.result': withQueueName((argument, queue, now) => getJobResult(this.#lifecycle, queue, argument, now)),
-    'queue.stacks': withQueueName((argument, queue) => getStackTraces(this.#lifecycle, queue, argument)),
+      this.lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
+    'queue.events': withQueueName(([after], queue, now) => this.lifecycle.events.readAfter(queue, after, now)),
+    'queue.result': withQueueName((argument, queue, now) => getJobResult(this.lifecycle, queue, argument, now)),
+    'queue.stacks': withQueueName((argument, queue) => getStackTraces(this.lifecycle, queue, argument)),
   };
 
   /** `messages` must be an empty message store. */
@@ -256,18 +256,18 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     counts = new ShardQueueCounts(),
   ) {
     tables.add(MESSAGES_TABLE, messages);
-    this.#limits = limits;
+    this.limits = limits;
     this.#messages = messages;
     this.#waiters = openQueueWaiters(tables);
     this.#unconfirmed = new UnconfirmedDeliveries(tables);
     this.#capacity = new QueueCapacity(messages, this.#waiters, limits);
-    this.#lifecycle = new MessageLifecycle(tables, messages, this.#capacity, limits, counts);
-    this.#commands = new QueueCommands(this.#lifecycle, limits);
+    this.lifecycle = new MessageLifecycle(tables, messages, this.#capacity, limits, counts);
+    this.#commands = new QueueCommands(this.lifecycle, limits);
     this.schedules = new Schedules(tables, limits.schedules_max);
   }
 
   get changes(): ChangeFeed {
-    return this.#lifecycle.events.changes;
+    return this.lifecycle.events.changes;
   }
 
   onRestored(time: number): void {
@@ -275,12 +275,13 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     this.#messages.setTime(time);
     this.#waiters.onRestored();
     this.#unconfirmed.onRestored();
-    this.#lifecycle.recurringDedupIds.onRestored();
-    this.#lifecycle.dedupWindow.onRestored();
-    this.#lifecycle.quarantine.onRestored();
-    this.#lifecycle.events.onRestored();
-    this.#lifecycle.groupHolds.onRestored();
-    this.#lifecycle.rates.onRestored(time);
+    this.lifecycle.recurringDedupIds.onRestored();
+    this.lifecycle.dedupWindow.onRestored();
+    this.lifecycle.quarantine.onRestored();
+    this.lifecycle.events.onRestored();
+    this.lifecycle.groupHolds.onRestored();
+    this.lifecycle.jobTables.onRestored();
+    this.lifecycle.rates.onRestored(time);
     let count = 0;
     for (const { name } of this.#messages.nonEmptyQueues())
       if (count++ < INITIAL_RECENT_QUEUES_MAX) this.#recentQueues.touch(name);
@@ -289,13 +290,13 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   /** Returns the most recently active queues that still have messages or workers. */
   recentQueues(): QueueView[] {
     return [...this.#recentQueues.all()]
-      .map((name) => toQueueView(this.#lifecycle, this.#waiters, name))
+      .map((name) => toQueueView(this.lifecycle, this.#waiters, name))
       .filter(({ ready, delayed, taken, dead, sessions }) => ready + delayed + taken + dead + sessions.length > 0);
   }
 
   /** True if this delivery of the message is in flight, and was made to `session`. */
   isHeldBy(session: number, queue: string, id: number, delivery: number): boolean {
-    const { code, location } = checkReceipt(this.#lifecycle, queue, id, delivery);
+    const { code, location } = checkReceipt(this.lifecycle, queue, id, delivery);
     return code === ACK_STATUS.done && location?.page.recordAt(location.slot).holder === session;
   }
 
@@ -314,16 +315,16 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     for (const { session, lane } of commands) {
       this.#waiters.cancel(session, lane);
       this.#unconfirmed.delete(session, lane);
-      this.#lifecycle.events.cancelListener(session, lane);
+      this.lifecycle.events.cancelListener(session, lane);
     }
   }
 
   waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
-    return queueWaitClaims(sessions, this.#waiters, this.#lifecycle);
+    return queueWaitClaims(sessions, this.#waiters, this.lifecycle);
   }
 
   holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
-    return queueHoldClaims(sessions, this.#messages, this.#lifecycle, (queue, at, effects) => {
+    return queueHoldClaims(sessions, this.#messages, this.lifecycle, (queue, at, effects) => {
       this.#serveWaiters(queue, at, effects);
       this.#serveUnblockedSessions(at, effects);
     });
@@ -331,7 +332,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
 
   /** Removes the waiters of all ending sessions first, so that none of them receives a message that another frees. */
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
-    const lifecycle = this.#lifecycle;
+    const lifecycle = this.lifecycle;
     for (const session of sessions) {
       this.#waiters.removeSession(session);
       lifecycle.events.endSession(session);
@@ -362,11 +363,11 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   /** Fires due message timers and wait timeouts in chronological order. */
   advance(at: Position, effects: Effects): void {
     this.#messages.setTime(at.time);
-    this.#lifecycle.quarantine.expireIsolations(at.time);
+    this.lifecycle.quarantine.expireIsolations(at.time);
     for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX; fired++) {
       const due = this.#messages.firstDue(at);
       if (due !== undefined && due.overdue_ms >= at.time - this.#waiters.deadline()) {
-        fireTimer(this.#lifecycle, due, at);
+        fireTimer(this.lifecycle, due, at);
         this.#recentQueues.touch(due.queue);
         this.#serveWaiters(due.queue, at, effects);
         continue;
@@ -377,12 +378,12 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       this.#unconfirmed.delete(waiter.session, waiter.lane);
       effects.settle(waiter.session, waiter.lane, emptyResponse(request));
     }
-    const { events, rates, groupHolds } = this.#lifecycle;
+    const { events, rates, groupHolds } = this.lifecycle;
     for (let ended = 0; ended < TIMERS_PER_ENTRY_MAX; ended++) {
       const job = groupHolds.firstExpired(at.time);
       if (job === undefined) break;
       const [queue, id] = job;
-      this.#lifecycle.endGroupHold(queue, id);
+      this.lifecycle.endGroupHold(queue, id);
       this.#serveWaiters(queue, at, effects);
     }
     for (let queue = rates.shiftUnthrottled(at.time); queue !== undefined; queue = rates.shiftUnthrottled(at.time))
@@ -402,7 +403,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       // When a response is rebuilt for a retry, omit the messages that this worker no longer holds and cannot regain.
       if (
         location === undefined ||
-        (needsAck(request) && !isCurrentDelivery(this.#lifecycle, queue, location, delivery))
+        (needsAck(request) && !isCurrentDelivery(this.lifecycle, queue, location, delivery))
       )
         continue;
       const { bits } = location.page.recordAt(location.slot);
@@ -430,13 +431,14 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     if (pending === undefined || pending.messages.length === 0) return;
     const { queue, messages } = pending;
     this.#unconfirmed.delete(session, lane);
-    for (const [id, delivery] of toPairs(messages)) cancelDelivery(this.#lifecycle, queue, id, delivery, at);
+    for (const [id, delivery] of toPairs(messages)) cancelDelivery(this.lifecycle, queue, id, delivery, at);
     this.#serveWaiters(queue, at, effects);
     this.#serveUnblockedSessions(at, effects);
   }
 
   deadline(): number {
-    const { quarantine, events, rates, groupHolds } = this.#lifecycle;
+    const { quarantine, events, rates, groupHolds, wokenQueues } = this.lifecycle;
+    if (wokenQueues.size > 0) return 0;
     const messageDeadline = Math.min(
       this.#messages.nextTimerTime(TIMER_CLOCKS.cluster),
       quarantine.deadline(),
@@ -448,7 +450,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   dateDeadline(): number {
     return Math.min(
       this.#messages.nextTimerTime(TIMER_CLOCKS.wall),
-      this.#lifecycle.events.dateDeadline(),
+      this.lifecycle.events.dateDeadline(),
       this.schedules.deadline(),
     );
   }
@@ -458,9 +460,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   }
 
   resourceUsage(): GroupResourceUsage {
-    const { recurringDedupIds, dedupWindow } = this.#lifecycle;
+    const { recurringDedupIds, dedupWindow } = this.lifecycle;
     const { messages_max, bytes_max, waiters_max, queues_max, full_queues_max, dedup_ids_max, dedup_bytes_max } =
-      this.#limits;
+      this.limits;
     return {
       queues: { held: this.#capacity.queueCount, limit: queues_max },
       queue_messages: {
@@ -486,13 +488,13 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   #prepareQueue({ name }: Command, at: Position): string {
     const queue = name || DEFAULT_QUEUE;
     this.#messages.setTime(at.time);
-    repairPriorities(this.#lifecycle, this.#messages.find(queue), at);
+    repairPriorities(this.lifecycle, this.#messages.find(queue), at);
     this.#recentQueues.touch(queue);
     return queue;
   }
 
   /** Wraps a command handler so that unblocked workers and job event listeners are served after it runs. */
-  #wrapHandler<A>(handle: (argument: A, context: QueueCommandContext) => Outcome) {
+  wrapHandler<A>(handle: (argument: A, context: QueueCommandContext) => Outcome) {
     return (argument: A, command: Command, at: Position, effects: Effects): Outcome => {
       const queue = this.#prepareQueue(command, at);
       const serveWaiters = (name: string) => this.#serveWaiters(name, at, effects);
@@ -523,7 +525,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       // Release 0.2.0 stored schedules without validating their priority.
       const priority = at.rulesVersion >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
       if (this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
-      this.#lifecycle.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
+      this.lifecycle.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
       this.#recentQueues.touch(queue);
       this.#serveWaiters(queue, at, effects);
     }
@@ -533,7 +535,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     const rejection =
       this.#capacity.checkBodySize(body) ?? this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at);
     if (rejection !== undefined) return rejection;
-    const id = this.#lifecycle.add(queue, body);
+    const id = this.lifecycle.add(queue, body);
     this.#serveWaiters(queue, at, effects);
     return result(writeInteger(id));
   }
@@ -547,7 +549,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   ): Outcome {
     if (visibility_ms > declaredLimits.visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
     const queue = this.#prepareQueue(command, at);
-    const stale = completeJobs(this.#lifecycle, queue, acks, at);
+    const stale = completeJobs(this.lifecycle, queue, acks, at);
     if (stale !== undefined) return stale;
     // Consumers that are already waiting come first, if the acks have made messages deliverable.
     this.#serveWaiters(queue, at, effects);
@@ -565,7 +567,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       mode: requested.mode,
       messages_max: Math.min(requested.messages_max, declaredLimits.messages_per_command_max.value),
       visibility_ms:
-        requested.visibility_ms || this.#lifecycle.settings.get(command.name || DEFAULT_QUEUE).visibility_ms,
+        requested.visibility_ms || this.lifecycle.settings.get(command.name || DEFAULT_QUEUE).visibility_ms,
     };
     return this.#deliverOrWait(command, request, wait_ms, at, effects);
   }
@@ -584,7 +586,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     if (wait_ms === 0) return emptyResponse(request);
     const { session, lane } = command;
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
-    const { waiters_max, full_queues_max } = this.#limits;
+    const { waiters_max, full_queues_max } = this.limits;
     if (waiterCount >= waiters_max || this.#waiters.size >= full_queues_max * waiters_max)
       return rejection('WAIT_LIMIT', 'too many consumers are waiting for messages');
     if (waiterCount === 0 && (this.#messages.find(queue)?.size ?? 0) === 0) {
@@ -599,7 +601,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
 
   /** Chooses what a consumer can receive. Only workers are affected by the poison message quarantine. */
   #chooseDelivery(queue: string, session: number, request: ConsumeRequest, waitersAhead: number): DeliveryChoice {
-    const { quarantine } = this.#lifecycle;
+    const { quarantine } = this.lifecycle;
     if (quarantine.isEmpty || !needsAck(request)) return 'next';
     return quarantine.chooseDelivery(queue, session, this.#messages.inFlight.countOf(session), waitersAhead, () => {
       const messageQueue = this.#messages.find(queue);
@@ -618,16 +620,16 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     at: Position,
   ): Outcome | undefined {
     const queue = this.#messages.find(name);
-    repairPriorities(this.#lifecycle, queue, at);
+    repairPriorities(this.lifecycle, queue, at);
     let next = choice === 'next' ? queue?.firstReady() : choice === 'later' ? undefined : queue?.findMessage(choice);
     if (queue === undefined || next === undefined) return undefined;
-    const limit = Math.min(choice === 'next' ? request.messages_max : 1, allowedDeliveries(this.#lifecycle, name, at));
+    const limit = Math.min(choice === 'next' ? request.messages_max : 1, allowedDeliveries(this.lifecycle, name, at));
     if (limit <= 0) return undefined;
     if (request.mode === CONSUME_MODES.dequeue) {
-      deliverAndDelete(this.#lifecycle, queue, next, at);
+      deliverAndDelete(this.lifecycle, queue, next, at);
       return result(writeMessage(next.id, next.body));
     }
-    if (choice !== 'next') this.#lifecycle.quarantine.startIsolation(name, next.id, session, at.time);
+    if (choice !== 'next') this.lifecycle.quarantine.startIsolation(name, next.id, session, at.time);
     const worker = needsAck(request) ? { session, visibility_ms: request.visibility_ms } : undefined;
     const deliveries: DeliveryTuple[] = [];
     const messages: number[] = [];
@@ -635,7 +637,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       bytes += next.body.length;
       if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
       const { id, body } = next;
-      const [delivery, failures] = deliver(this.#lifecycle, queue, next, worker, at);
+      const [delivery, failures] = deliver(this.lifecycle, queue, next, worker, at);
       deliveries.push([id, body, delivery, failures]);
       messages.push(id, delivery);
     }
@@ -647,8 +649,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     const { mode, visibility_ms } = request;
     if (mode === CONSUME_MODES.prefetch) return;
     for (const [id, delivery] of toPairs(messages))
-      if (mode !== CONSUME_MODES.work) confirmAndDelete(this.#lifecycle, queue, id, at);
-      else if (at.hasTimestamp) confirmDelivery(this.#lifecycle, queue, id, delivery, { session, visibility_ms }, at);
+      if (mode !== CONSUME_MODES.work) confirmAndDelete(this.lifecycle, queue, id, at);
+      else if (at.hasTimestamp) confirmDelivery(this.lifecycle, queue, id, delivery, { session, visibility_ms }, at);
   }
 
   /** Delivers messages to waiting consumers. Call this whenever a queue may have more deliverable messages. */
@@ -656,8 +658,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     if (this.#unservedQueues?.add(queue)) return;
     while (
       this.#waiters.lengthOf(queue) > 0 &&
-      hasDeliverable(this.#lifecycle, queue) &&
-      allowedDeliveries(this.#lifecycle, queue, at) > 0
+      hasDeliverable(this.lifecycle, queue) &&
+      allowedDeliveries(this.lifecycle, queue, at) > 0
     ) {
       const next = this.#takeEligibleWaiter(queue, effects);
       if (next === undefined) return;
@@ -693,12 +695,19 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     return undefined;
   }
 
-  /** Notifies job event listeners, and serves the workers that a quarantine had held back, on all queues. */
+  /** Notifies job event listeners, and serves woken queues and the workers that a quarantine had held back. */
   #serveUnblockedSessions(at: Position, effects: Effects): void {
     if (this.#unservedQueues !== undefined) return;
-    this.#lifecycle.events.notifyListeners(at, effects);
+    const { wokenQueues } = this.lifecycle;
+    while (wokenQueues.size > 0) {
+      const [queue = ''] = wokenQueues.first() ?? [];
+      wokenQueues.delete(queue);
+      this.#recentQueues.touch(queue);
+      this.#serveWaiters(queue, at, effects);
+    }
+    this.lifecycle.events.notifyListeners(at, effects);
     const { decreasedSessions } = this.#messages.inFlight;
-    const { isolationEndedSessions, isEmpty } = this.#lifecycle.quarantine;
+    const { isolationEndedSessions, isEmpty } = this.lifecycle.quarantine;
     if (isEmpty && isolationEndedSessions.size === 0) {
       decreasedSessions.clear();
       return;
@@ -735,7 +744,7 @@ function* toPairs(numbers: readonly number[]): IterableIterator<readonly [number
 }
 
 /** Wraps a handler so that it receives the queue name, or the default queue's name if the command has none. */
-function withQueueName<A>(handle: (argument: A, queue: string, now: Instant) => Outcome) {
+export function withQueueName<A>(handle: (argument: A, queue: string, now: Instant) => Outcome) {
   return (argument: A, { name }: Pick<Command, 'name'>, now: Instant): Outcome =>
     handle(argument, name || DEFAULT_QUEUE, now);
 }

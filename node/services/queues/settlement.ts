@@ -72,6 +72,7 @@ export function completeJob(
     latencies.stopTiming(queue, location.id, lifecycle.messages.time, latencies.processingTimes);
   lifecycle.deleteMessage(queue, location);
   lifecycle.counts.acknowledged++;
+  lifecycle.features.onCompleted(queue, location.id, jobResult, at);
 }
 
 /** Completes all the jobs. If one is not in flight with that delivery number, completes none and returns an error. */
@@ -122,6 +123,7 @@ export function failJob(
   if (isDead) {
     lifecycle.moveToDeadLetters(messageQueue, location, bits);
     if (at.hasTimestamp) lifecycle.deadLetterReasons.record(queue, location.id, details);
+    lifecycle.features.onDead(queue, location.id, at);
   } else lifecycle.requeue(messageQueue, location, bits, at, delay_ms ?? backoffDelay(queue, location.id, failures));
 }
 
@@ -182,12 +184,14 @@ export function rejectJob(
   at: Instant,
 ): void {
   const { bits } = location.page.recordAt(location.slot);
-  if (stateOf(bits) !== STATES.dead) {
+  const wasDead = stateOf(bits) === STATES.dead;
+  if (!wasDead) {
     if (lifecycle.events.retentionOf(queue) > 0)
       lifecycle.events.record(queue, location.id, 'dead', encode(reason), at);
     lifecycle.moveToDeadLetters(lifecycle.messages.getOrCreate(queue), location, bits);
   }
   lifecycle.deadLetterReasons.record(queue, location.id, { reason, stack: '' });
+  if (!wasDead) lifecycle.features.onDead(queue, location.id, at);
 }
 
 /** Handles the end of a message's visibility timeout, delay or expiry period. */

@@ -7,15 +7,17 @@ import { ConcordError } from '../../errors.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { formatReceipt } from '../../schema/receipt.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { checkDuration, checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
+import type { AddressedJob } from '../../schema/services/jobs.js';
+import { ACK_STATUS, PRIORITY, QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { checkDuration, checkName, checkOptions, tryAsync } from '../session/arguments.js';
 import { ACK_POLICY, type CommandPolicy } from '../session/call.js';
 import { emitErrorWarning } from '../session/callbacks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { type AckBatcher, type AckResults, isLateAck, toAckError } from './ack-batcher.js';
-import { checkPriority, checkVisibility } from './arguments.js';
+import { checkVisibility } from './arguments.js';
 import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
+import { encodeJob, hasOnlyOptions, optionOf } from './job-options.js';
 import { OptionalPromise } from './optional-promise.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { withLegacyFallback } from './queue-admin.js';
@@ -78,13 +80,10 @@ export class Delivery<Job> implements Message<Job> {
     return this.#settleOrWarn('ack', 'done', () => {
       const { produce, result, ...options } = checkOptions(QUEUE_OPTION_NAMES.ack.check(rawOptions));
       const followUps = (produce ?? []).map(encodeFollowUp);
-      if (result !== undefined) {
-        if (followUps.length > 0) throwInvalid('ack() accepts either `result` or `produce`, not both');
-        return this.#sendResult(checkJobValueSize('result', encodeValue(result)), options);
-      }
-      // The cluster can reject the follow-up messages. The application must then settle the message again.
-      const policy = followUps.length === 0 ? ACK_POLICY : {};
-      return this.#runCommand('queue.ack', [[[...this.#deliveryKey]], followUps], options, policy, (value) =>
+      const encodedResult = result === undefined ? null : checkJobValueSize('result', encodeValue(result));
+      if (followUps.length > 0) return this.#ackAndProduce(encodedResult, followUps, options);
+      if (encodedResult !== null) return this.#sendResult(encodedResult, options);
+      return this.#runCommand('queue.ack', [[[...this.#deliveryKey]], []], options, ACK_POLICY, (value) =>
         this.#checkAckResult((value as AckResults)[0]),
       );
     });
@@ -207,6 +206,28 @@ export class Delivery<Job> implements Message<Job> {
     return settling;
   }
 
+  /** The cluster can reject the follow-up messages. The application must then settle the message again. */
+  #ackAndProduce(
+    result: Buffer | null,
+    jobs: AddressedJob[],
+    options: CallOptions,
+  ): Promise<{ readonly late: boolean }> {
+    if (result !== null || !jobs.every(([, , entries]) => hasOnlyOptions(entries, ['delay_ms', 'priority'])))
+      return this.#runCommand('queue.commit', [[[...this.#deliveryKey, result]], jobs], options, {}, (value) => ({
+        late: (value as [number[]])[0][0] === ACK_STATUS.late,
+      }));
+    // Release 0.2.0 supports this form too.
+    const followUps = jobs.map(([queue, body, entries]): [string, Buffer, number, number] => [
+      queue,
+      body,
+      optionOf(entries, 'delay_ms') ?? 0,
+      optionOf(entries, 'priority') ?? PRIORITY.normal,
+    ]);
+    return this.#runCommand('queue.ack', [[[...this.#deliveryKey]], followUps], options, {}, (value) =>
+      this.#checkAckResult((value as AckResults)[0]),
+    );
+  }
+
   #sendResult(result: Buffer, options: CallOptions): Promise<{ readonly late: boolean }> {
     const argument: ArgumentOf<'queue.finish'> = [...this.#deliveryKey, result];
     return this.#runCommand('queue.finish', argument, options, ACK_POLICY, (value) =>
@@ -258,7 +279,14 @@ export class Delivery<Job> implements Message<Job> {
 
   #runCommand<
     T,
-    N extends 'queue.ack' | 'queue.finish' | 'queue.nack' | 'queue.fail' | 'queue.extend' | 'queue.reject',
+    N extends
+      | 'queue.ack'
+      | 'queue.commit'
+      | 'queue.finish'
+      | 'queue.nack'
+      | 'queue.fail'
+      | 'queue.extend'
+      | 'queue.reject',
   >(
     name: N,
     argument: ArgumentOf<N>,
@@ -279,14 +307,9 @@ export class Delivery<Job> implements Message<Job> {
   }
 }
 
-function encodeFollowUp(followUp: FollowUpMessage): [string, Buffer, number, number] {
-  const { queue, body, delay_ms, priority } = QUEUE_OPTION_NAMES.followUp.check(followUp);
-  return [
-    checkName('the queue name', queue),
-    encodeValue(body),
-    checkDuration('delay_ms', delay_ms),
-    checkPriority(priority),
-  ];
+function encodeFollowUp(followUp: FollowUpMessage): AddressedJob {
+  const { queue, body } = QUEUE_OPTION_NAMES.followUp.check(followUp);
+  return [checkName('the queue name', queue), ...encodeJob(body, followUp)];
 }
 
 /** Returns the message and stack trace of any thrown value, truncated to their limits. */

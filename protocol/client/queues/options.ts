@@ -1,6 +1,7 @@
 /** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
 import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import { JOB_OPTION_KEYS } from './job-options.js';
 import type {
   AckOptions,
   ConsumeOptions,
@@ -13,14 +14,7 @@ import type {
   WorkOptions,
 } from './types.js';
 
-const PRODUCE_ONLY_KEYS = {
-  delay_ms: true,
-  priority: true,
-  expire_ms: true,
-  group: true,
-  every_ms: true,
-  dedup: true,
-} as const;
+const PRODUCE_ONLY_KEYS = { ...JOB_OPTION_KEYS, every_ms: true } as const;
 const PRODUCE_KEYS: KeysOf<ProduceOptions & { dedup: unknown }> = { ...PRODUCE_ONLY_KEYS, ...CALL_KEYS };
 const PRODUCE_ALIASES = {
   jobId: 'dedup',
@@ -119,7 +113,7 @@ const REDRIVE_ALIASES = {
 
 const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS };
 const NACK_KEYS: KeysOf<NackOptions> = { delay_ms: true, release: true, error: true, ...CALL_KEYS };
-const FOLLOW_UP_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, delay_ms: true, priority: true };
+const FOLLOW_UP_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, ...JOB_OPTION_KEYS };
 
 export const QUEUE_OPTION_NAMES = {
   enqueue: callOptionNames('queue.enqueue', ENQUEUE_ALIASES),

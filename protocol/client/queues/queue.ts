@@ -6,7 +6,6 @@ import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../schema/routing.js';
 import {
-  checkDuration,
   checkFunction,
   checkName,
   checkOptions,
@@ -19,13 +18,15 @@ import type { ClusterConnection } from '../session/connection.js';
 import { responseNumber, responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { AckBatcher } from './ack-batcher.js';
-import { checkDedupId, checkMessageCount, checkMessageId, checkPriority, checkVisibility } from './arguments.js';
+import { checkMessageCount, checkMessageId, checkVisibility } from './arguments.js';
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { InFlightMessages } from './in-flight-messages.js';
 import { JobEventSubscription } from './job-events.js';
+import { encodeJob, resolveJobOptions } from './job-options.js';
 import { getJobResult } from './job-results.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
+import { produceJobs } from './produce.js';
 import { RemoteQueueAdmin } from './queue-admin.js';
 import { RetentionCheck } from './retention-check.js';
 import { listSchedules, setSchedule } from './schedules.js';
@@ -35,6 +36,7 @@ import type {
   JobEvent,
   JobStatus,
   Message,
+  ProduceManyOptions,
   ProduceOptions,
   ProduceResult,
   Queue,
@@ -175,8 +177,8 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       throwInvalid(
         'queue.produce() takes (body, options): jobs have no name argument, so put the job type in the body',
       );
-    const { dedup = '' } = checkOptions(QUEUE_OPTION_NAMES.produce.check(options));
-    const [produced] = await this.#produce([[body, dedup]], options);
+    const job = encodeJob(body, checkOptions(QUEUE_OPTION_NAMES.produce.check(options)));
+    const [produced] = await produceJobs(this.#connection, this.#destination(), [job], options);
     if (produced === undefined)
       throw new ConcordError('INTERNAL', 'the cluster accepted the message but returned no id');
     return produced;
@@ -184,14 +186,15 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   readonly produceMany = async (
     bodies: Iterable<Job>,
-    options?: ProduceOptions & { readonly dedup?: (body: Job) => string },
+    rawOptions?: ProduceManyOptions<Job>,
   ): Promise<ProduceResult[]> => {
-    const { dedup = () => '' } = checkOptions(QUEUE_OPTION_NAMES.produceMany.check(options));
-    checkFunction('`dedup` of produceMany()', dedup);
-    return await this.#produce(
-      Array.from(bodies, (body) => [body, dedup(body)] as const),
-      options,
-    );
+    const options = checkOptions(QUEUE_OPTION_NAMES.produceMany.check(rawOptions));
+    if (options.dedup !== undefined) checkFunction('`dedup` of produceMany()', options.dedup);
+    const all = Array.from(bodies);
+    if (all.length === 0) return [];
+    checkMessageCount('the number of messages in one produceMany() call', all.length);
+    const jobs = all.map((body, index) => encodeJob(body, resolveJobOptions(options, body, index)));
+    return await produceJobs(this.#connection, this.#destination(), jobs, rawOptions);
   };
 
   readonly consume = async (rawOptions?: ConsumeOptions): Promise<Message<Job>[]> => {
@@ -259,39 +262,6 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       { ...options, timeout_ms: timeoutWithWait(options.timeout_ms, this.#connection.settings.timeout_ms, wait_ms) },
       wait_ms,
     ];
-  }
-
-  /** @throws ConcordError INVALID */
-  #produce(
-    messages: readonly (readonly [body: Job, dedup: string])[],
-    options: ProduceOptions | undefined,
-  ): Promise<ProduceResult[]> {
-    if (messages.length === 0) return Promise.resolve([]);
-    checkMessageCount('the number of messages in one produceMany() call', messages.length);
-    const { delay_ms, priority, expire_ms, every_ms, group } = checkOptions(options);
-    const [delay, checkedPriority, expire] = [
-      checkDuration('delay_ms', delay_ms),
-      checkPriority(priority),
-      checkDuration('expire_ms', expire_ms),
-    ];
-    const every = checkDuration('every_ms', every_ms);
-    const encoded = messages.map(([body, dedup]): ArgumentOf<'queue.produce'>[0][number] => [
-      encodeValue(body),
-      delay,
-      checkedPriority,
-      checkDedupId(dedup),
-      expire,
-    ]);
-    const decode = ({ value }: CallResponse) =>
-      (value as [number, boolean][]).map(([id, duplicate]) => ({ id, duplicate }));
-    if (group === undefined || group === null)
-      return this.#connection.runAt(this.#destination(), 'queue.produce', [encoded, every], options, decode);
-    if (delay + every > 0)
-      throwInvalid(
-        '`group` cannot be combined with `delay_ms` or `every_ms`, because a message group is delivered in order',
-      );
-    const argument: ArgumentOf<'queue.line'> = [checkName('`group`', group), encoded];
-    return this.#connection.runAt(this.#destination(), 'queue.line', argument, options, decode);
   }
 }
 

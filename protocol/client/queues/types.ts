@@ -3,8 +3,8 @@ import type { ConcordError } from '../../errors.js';
 import type { MessageState } from '../../schema/services/queues.js';
 import type { CallOptions } from '../session/types.js';
 
-/** Options of `queue.produce()` and `queue.produceMany()`. */
-export interface ProduceOptions extends CallOptions {
+/** The options of one job, wherever it is added. */
+export interface JobOptions {
   /** The delay before the message can be delivered, in milliseconds. Default: 0. */
   readonly delay_ms?: number;
   /** The message's priority, from 0 to 9. Higher priorities are delivered first. Default: 4. */
@@ -17,6 +17,18 @@ export interface ProduceOptions extends CallOptions {
    * `delay_ms` or `every_ms`. Default: none.
    */
   readonly group?: string;
+}
+
+/** Options of `queue.produceMany()`. Each job option is either one value for all jobs, or a function of the job. */
+export type ProduceManyOptions<Job = unknown> = Omit<ProduceOptions, keyof JobOptions> & {
+  readonly [Name in keyof JobOptions]?: JobOptions[Name] | ((body: Job, index: number) => JobOptions[Name]);
+} & {
+  /** Returns the deduplication id of a body, or `''` for none. Default: no deduplication. */
+  readonly dedup?: (body: Job, index: number) => string;
+};
+
+/** Options of `queue.produce()`. */
+export interface ProduceOptions extends JobOptions, CallOptions {
   /**
    * Makes the message recur at this interval, in milliseconds, until `queue.remove()` removes it by its id. Default: 0
    * (does not recur).
@@ -46,7 +58,7 @@ export interface ProduceResult {
 }
 
 /** A message that `message.ack({ produce })` produces atomically with the acknowledgement. */
-export interface FollowUpMessage {
+export interface FollowUpMessage extends JobOptions {
   /**
    * The destination queue. It must be in the same shard as the acknowledged message, which holds if both queue names
    * have the same part in braces, such as `jobs{a}` and `done{a}`.
@@ -54,10 +66,8 @@ export interface FollowUpMessage {
   readonly queue: string;
   /** The body of the new message. */
   readonly body: unknown;
-  /** The delay before the new message can be delivered, in milliseconds. Default: 0. */
-  readonly delay_ms?: number;
-  /** The new message's priority, from 0 to 9. Higher priorities are delivered first. Default: 4. */
-  readonly priority?: number;
+  /** The new message's deduplication id. Default: none. */
+  readonly dedup?: string;
 }
 
 /** The state of a message after it was returned to its queue, for example by `message.nack()`. */
@@ -70,12 +80,9 @@ export interface NackResult {
 
 /** Options of `message.ack()`. */
 export interface AckOptions extends CallOptions {
-  /** Messages to produce atomically with the acknowledgement. Cannot be combined with `result`. Default: none. */
+  /** Messages to produce atomically with the acknowledgement. Default: none. */
   readonly produce?: readonly FollowUpMessage[];
-  /**
-   * The job's result, of up to 64 KiB. It is stored only if the queue has a `keep_ms` setting. Cannot be combined with
-   * `produce`. Default: none.
-   */
+  /** The job's result, of up to 64 KiB. It is stored only if the queue has a `keep_ms` setting. Default: none. */
   readonly result?: unknown;
 }
 
@@ -532,13 +539,7 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
    * Adds up to 1,000 messages, of 1 MB in total, atomically: all of them or none. Resolves with one result per body.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
-  produceMany(
-    bodies: Iterable<Job>,
-    options?: ProduceOptions & {
-      /** Returns the deduplication id of a body, or `''` for none. Default: no deduplication. */
-      readonly dedup?: (body: Job) => string;
-    },
-  ): Promise<ProduceResult[]>;
+  produceMany(bodies: Iterable<Job>, options?: ProduceManyOptions<Job>): Promise<ProduceResult[]>;
   /**
    * Receives up to `n` messages. The caller must settle each with `ack()`, `nack()` or `reject()` before its visibility
    * timeout expires. Resolves with an empty array if no message is ready within `wait_ms`.

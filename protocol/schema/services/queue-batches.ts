@@ -7,9 +7,12 @@ import { createScratchBuffer, MsgpackWriter } from '../../encoding/writer.js';
 import { LIMITS } from '../../limits.js';
 import { identifier, opaqueBytes } from '../primitives/bounds.js';
 import { NO_PERMISSION, writeAccess } from '../primitives/permissions.js';
+import { JOB_SERVICE } from './jobs.js';
 import { LANE_SERVICE } from './lanes.js';
 import { DEFAULT_QUEUE, hasFollowUps, QUEUE_SERVICE } from './queues.js';
 import { command, limit, type Operation } from './service.js';
+
+const QUEUE_OPERATIONS = { ...QUEUE_SERVICE.operations, ...JOB_SERVICE.operations };
 
 /**
  * The commands that a batch can contain. Each must respond immediately, must not be audited, and must need no
@@ -21,6 +24,7 @@ export const BATCHABLE_NAMES = [
   'queue.enqueue_many',
   'queue.produce',
   'queue.line',
+  'queue.add',
   'queue.ack',
   'queue.finish',
   'queue.nack',
@@ -28,13 +32,10 @@ export const BATCHABLE_NAMES = [
   'queue.reject',
   'queue.extend',
   'queue.progress',
-] as const satisfies readonly (keyof typeof QUEUE_SERVICE.operations)[];
+] as const satisfies readonly (keyof typeof QUEUE_OPERATIONS)[];
 
 const BATCHABLE_BY_NUMBER = new Map<number, { readonly name: string; readonly operation: Operation<unknown, unknown> }>(
-  BATCHABLE_NAMES.map((name) => [
-    QUEUE_SERVICE.operations[name].number,
-    { name, operation: QUEUE_SERVICE.operations[name] },
-  ]),
+  BATCHABLE_NAMES.map((name) => [QUEUE_OPERATIONS[name].number, { name, operation: QUEUE_OPERATIONS[name] }]),
 );
 const ACK_OPERATION = QUEUE_SERVICE.operations['queue.ack'].number;
 

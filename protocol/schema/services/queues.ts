@@ -49,8 +49,8 @@ export const QUEUE_NAMING: NamingRule = {
 };
 
 const queueOrDefault = (name: string) => (name === '' ? DEFAULT_QUEUE : name);
-const QUEUE_READ_ACCESS = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
-const QUEUE_WRITE_ACCESS = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
+export const QUEUE_READ_ACCESS = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
+export const QUEUE_WRITE_ACCESS = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
 
 const limits = {
   queue_messages_max: limit(
@@ -790,7 +790,7 @@ export function hasFollowUps(argument: Buffer): boolean {
 }
 
 /** The queue name that precedes a formatted command, or '' for the default queue. */
-function queuePrefix(queue: string): string {
+export function queuePrefix(queue: string): string {
   return queue === '' || queue === DEFAULT_QUEUE ? '' : `${queue}: `;
 }
 

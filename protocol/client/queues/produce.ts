@@ -1,0 +1,55 @@
+/** Sends new jobs to one queue. Jobs that need nothing newer use the commands that release 0.2.0 also supports. */
+
+import type { ArgumentOf } from '../../schema/operations.js';
+import type { RequestDestination } from '../../schema/routing.js';
+import type { AddResult } from '../../schema/services/jobs.js';
+import { PRIORITY } from '../../schema/services/queues.js';
+import { checkDuration, throwInvalid } from '../session/arguments.js';
+import type { ClusterConnection } from '../session/connection.js';
+import type { CallResponse } from '../session/types.js';
+import { type EncodedJob, GROUP_WITH_DELAY, hasOnlyOptions, optionOf, toProduceResult } from './job-options.js';
+import type { JobOptions, ProduceOptions, ProduceResult } from './types.js';
+
+const POSITIONAL_OPTIONS = ['delay_ms', 'priority', 'expire_ms', 'dedup', 'group'] as const;
+
+/** `jobs` must not be empty. @throws ConcordError INVALID */
+export function produceJobs(
+  connection: ClusterConnection,
+  target: RequestDestination,
+  jobs: EncodedJob[],
+  options: Omit<ProduceOptions, keyof JobOptions> | undefined,
+): Promise<ProduceResult[]> {
+  const every_ms = checkDuration('every_ms', options?.every_ms);
+  const group = optionOf(jobs[0]?.[1] ?? [], 'group');
+  if (every_ms > 0 && jobs.some(([, entries]) => optionOf(entries, 'group') !== undefined))
+    throwInvalid(GROUP_WITH_DELAY);
+  if (
+    !jobs.every(([, entries]) => hasOnlyOptions(entries, POSITIONAL_OPTIONS) && optionOf(entries, 'group') === group)
+  ) {
+    if (every_ms > 0)
+      throwInvalid('`every_ms` can be combined only with `delay_ms`, `priority`, `expire_ms` and `dedup`');
+    return connection.runAt(target, 'queue.add', [jobs], options, decodeAddResults);
+  }
+  const messages = jobs.map(toPositionalMessage);
+  return group === undefined
+    ? connection.runAt(target, 'queue.produce', [messages, every_ms], options, decodeProduceResults)
+    : connection.runAt(target, 'queue.line', [group, messages], options, decodeProduceResults);
+}
+
+function toPositionalMessage([body, options]: EncodedJob): ArgumentOf<'queue.produce'>[0][number] {
+  return [
+    body,
+    optionOf(options, 'delay_ms') ?? 0,
+    optionOf(options, 'priority') ?? PRIORITY.normal,
+    optionOf(options, 'dedup') ?? '',
+    optionOf(options, 'expire_ms') ?? 0,
+  ];
+}
+
+function decodeAddResults({ value }: CallResponse): ProduceResult[] {
+  return (value as AddResult[]).map(toProduceResult);
+}
+
+function decodeProduceResults({ value }: CallResponse): ProduceResult[] {
+  return (value as [number, boolean][]).map(([id, duplicate]) => ({ id, duplicate }));
+}

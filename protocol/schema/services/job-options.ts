@@ -1,0 +1,48 @@
+/**
+ * Declares the options that a producer can set on one job. An option's name identifies it on the wire, so a released
+ * name never changes. The state machine checks the bounds, so changing them needs a new log entry version.
+ */
+
+import { type Field, type FieldValue, text, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { quantity, ranged } from '../primitives/bounds.js';
+import { type NamedValue, namedValues } from '../primitives/named-values.js';
+import { formatExactMs } from './command-format.js';
+import { cliNameOf } from './queue-settings.js';
+import { PRIORITY } from './queues.js';
+
+const option = <T>(field: Field<T>, help: string) => ({ ...field, help });
+const nameField = (name: string) => ranged(name, text(LIMITS.name_length_max), 1, LIMITS.name_length_max);
+
+export const JOB_OPTIONS = {
+  delay_ms: option(quantity('delay_ms', u53), 'the time before the job can be delivered'),
+  priority: option(ranged('priority', u32, PRIORITY.lowest, PRIORITY.highest), '0 to 9 (default: 4)'),
+  expire_ms: option(quantity('expire_ms', u53), 'how long after its delay the undelivered job expires'),
+  dedup: option(nameField('dedup'), 'the deduplication ID'),
+  group: option(nameField('group'), 'the message group'),
+} as const;
+
+export type JobOptionName = keyof typeof JOB_OPTIONS;
+export type JobOptionEntry = NamedValue<typeof JOB_OPTIONS>;
+export type JobOptionValues = { readonly [N in JobOptionName]?: FieldValue<(typeof JOB_OPTIONS)[N]> };
+
+/** The maximum length of a list of options. It is fixed, so that all releases accept the same lists. */
+const OPTIONS_PER_JOB_MAX = 32;
+
+export const JOB_OPTION_LIST = namedValues(JOB_OPTIONS, OPTIONS_PER_JOB_MAX);
+
+export function describeJobOptions(): string {
+  return Object.entries(JOB_OPTIONS)
+    .map(([name, { typeName, help }]) => `\`${name}\` (${typeName}): ${help}.`)
+    .join(' ');
+}
+
+/** Formats options as flags for the log view. Lists and binary values are left out. */
+export function formatJobOptions(options: readonly JobOptionEntry[]): string {
+  return options
+    .map(([name, value]) => {
+      if (typeof value === 'object') return ` --${cliNameOf(name)}`;
+      return ` --${cliNameOf(name)} ${name.endsWith('_ms') ? formatExactMs(Number(value)) : value}`;
+    })
+    .join('');
+}

@@ -1,0 +1,74 @@
+/** Declares the commands that add jobs with named options (see `JOB_OPTIONS`). */
+
+import { type FieldValue, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { identifier, opaqueBytes } from '../primitives/bounds.js';
+import { limitedGauge } from '../primitives/metric.js';
+import { writeAccess } from '../primitives/permissions.js';
+import { formatMsgpack } from './command-format.js';
+import { describeJobOptions, formatJobOptions, JOB_OPTION_LIST } from './job-options.js';
+import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_SERVICE, QUEUE_WRITE_ACCESS, queuePrefix } from './queues.js';
+import { command, limit } from './service.js';
+
+const { messages_per_command_max: batchLimit, job_value_bytes_max } = QUEUE_SERVICE.limits;
+const body = opaqueBytes('body', LIMITS.body_bytes_max);
+const id = named('id', identifier('id', u53));
+const delivery = named('delivery', identifier('delivery', u32));
+
+/** `[[id, delivery number, job result or nil]...]`. */
+const ACKS = list(tuple(id, delivery, orNull(opaqueBytes('result', job_value_bytes_max.value))), batchLimit.value);
+/** `[[queue, body, options]...]`. */
+const ADDRESSED_JOBS = list(tuple(text(LIMITS.name_length_max), body, JOB_OPTION_LIST), batchLimit.value);
+const ADD_RESULTS = list(tuple(id, named('status', oneOf('added', 'duplicate'))), batchLimit.value);
+
+export type AddressedJob = FieldValue<typeof ADDRESSED_JOBS>[number];
+export type AddResult = FieldValue<typeof ADD_RESULTS>[number];
+
+export const JOB_SERVICE = {
+  home: 'shard',
+  limits: {
+    job_data_bytes_max: limit(
+      1 << 30,
+      'Total size of the data that a shard stores next to the bodies of its jobs, such as options. At the limit, adding a job that needs such data fails with `QUEUE_FULL`.',
+    ),
+  },
+  metrics: {
+    queue_job_data_bytes: limitedGauge(
+      'bytes',
+      ['group'],
+      'Total size of the data that the shard stores next to the bodies of its jobs, such as per-job options.',
+    ),
+  },
+  operations: {
+    'queue.add': command(200, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      grows: true,
+      argument: tuple(list(tuple(body, JOB_OPTION_LIST), batchLimit.value)),
+      result: ADD_RESULTS,
+      description: `Adds jobs to a queue atomically, each with its own options. Argument: \`[[[body, [[option name, value]...]]...]]\`. Result: \`[id, status]\` for each job. For a duplicate, the ID is that of the existing job. Options: ${describeJobOptions()}`,
+      text: ([jobs], queue) => {
+        const [first] = jobs;
+        if (first === undefined || jobs.length > 1) return `${queuePrefix(queue)}produce ${jobs.length} messages`;
+        const [value, options] = first;
+        return `${queuePrefix(queue)}produce ${formatMsgpack(value)}${formatJobOptions(options)}`;
+      },
+    }),
+    'queue.commit': command(199, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: ([, jobs], name) =>
+        [...new Set([name, ...jobs.map(([queue]) => queue)])].map((queue) =>
+          writeAccess('queue', queue || DEFAULT_QUEUE),
+        ),
+      grows: true,
+      argument: tuple(ACKS, ADDRESSED_JOBS),
+      result: tuple(list(u32, batchLimit.value), ADD_RESULTS),
+      description:
+        'Acknowledges messages of a queue and adds jobs to any queues of the same shard, all or nothing. Argument: `[[[id, delivery number, job result or nil]...], [[queue, body, options]...]]`, with the options of `queue.add`. Result: `[[status of each ack, as in queue.ack...], [[id, status] of each job...]]`. Fails with `STALE_RECEIPT` if a message was redelivered, with `NOT_FOUND` if it is gone, and with `INVALID` if a queue is in another shard.',
+      text: ([acks, jobs], queue) =>
+        `${queuePrefix(queue)}${acks.length === 0 ? '' : `ack ${acks.length}, `}produce ${jobs.length} messages`,
+    }),
+  },
+} as const;
