@@ -141,7 +141,7 @@ function groupOf({ service }: DeclaredOperation): string {
  */
 function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix {
   const groupOperations = ALL_OPERATIONS.filter(({ service }) => service.home === focus.service.home);
-  const serviceOperations = groupOperations.filter(({ service }) => service === focus.service);
+  const serviceOperations = groupOperations.filter((other) => areRelated(other, focus));
   const commands = relatedCommands(focus);
   const favorites = [focus, ...random.subset(commands, 0.3)];
   return {
@@ -175,7 +175,7 @@ function randomMix(random: RandomChoices, focus: DeclaredOperation): WorkloadMix
  */
 function typicalMix(focus: DeclaredOperation): WorkloadMix {
   return {
-    operations: [...relatedCommands(focus), ...sameServiceCommands(focus).filter(canGrowState)],
+    operations: [...relatedCommands(focus), ...relatedCommands(focus).filter(canGrowState)],
     names: ['a'],
     sessionCount: 2,
     boundaryChance: 0,
