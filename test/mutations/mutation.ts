@@ -1,4 +1,5 @@
 /** Defines a mutation: a known bug, expressed as text replacements in a copy of the source. */
+import type { WorkloadName } from '../simulation/seed-config.js';
 
 /** A text replacement in one source file. `before` must occur exactly once in the file. */
 export interface SourceEdit {
@@ -26,7 +27,7 @@ export interface Mutation {
   readonly source: string;
   readonly edits: readonly SourceEdit[];
   /** The simulator workload to run, if no other workload can expose the bug. */
-  readonly workload?: 'caches' | 'workers' | 'files';
+  readonly workload?: WorkloadName;
   /** If set, this test must fail for the mutation, and no simulator seeds are run. */
   readonly test?: DirectedTest;
 }

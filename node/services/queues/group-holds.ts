@@ -1,6 +1,6 @@
 /**
- * The delivery of a removed job whose handler may still be running. It blocks the job's message group until the worker
- * settles the delivery, the visibility timeout expires or the session ends, so that a group's jobs never overlap.
+ * The delivery of a removed job whose handler may still be running. It blocks the job's message group or unique key
+ * until the worker settles the delivery, the visibility timeout expires or the session ends, so that jobs never overlap.
  */
 
 import { tuple, u53 } from '../../../protocol/encoding/fields.js';
@@ -57,6 +57,10 @@ export class GroupHolds {
   /** True if this delivery of a removed job still blocks its message group. */
   has(queue: string, id: number, delivery: number): boolean {
     return this.#table.size > 0 && this.#table.get([queue, id])?.delivery === delivery;
+  }
+
+  hasJob(queue: string, id: number): boolean {
+    return this.#table.size > 0 && this.#table.get([queue, id]) !== undefined;
   }
 
   /** Makes a message group hold expire at `expiresAt`, unless it already expires earlier. */

@@ -31,6 +31,7 @@ export class JobTables {
   bytes = 0;
   readonly #tables: Tables;
   readonly #opened: JobTable<unknown>[] = [];
+  readonly #deletedWithJob: JobTable<unknown>[] = [];
   readonly #rowCountByQueue = new Map<string, number>();
 
   constructor(tables: Tables, bytes_max: number) {
@@ -38,10 +39,11 @@ export class JobTables {
     this.bytes_max = bytes_max;
   }
 
-  /** Opens a table whose row of a job is deleted together with the job. */
-  open<V>(name: string, codec: JobRowCodec<V>): JobTable<V> {
+  /** Opens a table whose row of a job is deleted together with the job. With `outlivesJob`, the caller deletes it. */
+  open<V>(name: string, codec: JobRowCodec<V>, { outlivesJob = false } = {}): JobTable<V> {
     const table = new JobTable(this.#tables, name, codec, (queue, rows, bytes) => this.#account(queue, rows, bytes));
     this.#opened.push(table);
+    if (!outlivesJob) this.#deletedWithJob.push(table);
     return table;
   }
 
@@ -59,7 +61,7 @@ export class JobTables {
   }
 
   deleteJob(queue: string, id: number): void {
-    for (const table of this.#opened) table.delete(queue, id);
+    for (const table of this.#deletedWithJob) table.delete(queue, id);
   }
 
   #account(queue: string, rows: number, bytes: number): void {

@@ -47,7 +47,8 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     const lifecycle = this.#lifecycle;
     const jobs = parseJobs(newJobs);
     if ('form' in jobs) return jobs;
-    const rejection = checkAckedJobsExist(lifecycle, queue, acks) ?? this.#adder.check(jobs, at);
+    const acked = { queue, ids: new Set(acks.map(([id]) => id)) };
+    const rejection = checkAckedJobsExist(lifecycle, queue, acks) ?? this.#adder.check(jobs, at, acked);
     if (rejection !== undefined) return rejection;
     const statuses = acks.map(([id, delivery, jobResult]) => {
       const { code, location } = checkReceipt(lifecycle, queue, id, delivery);

@@ -36,6 +36,7 @@ import { PoisonQuarantine } from './poison-quarantine.js';
 import { RateLimiter } from './rate-limiter.js';
 import { RecurringDedupIds } from './recurring-dedup-ids.js';
 import { QueueSettingsStore } from './settings.js';
+import { UniqueJobs } from './unique-jobs.js';
 
 export interface NewMessage {
   readonly body: Buffer;
@@ -62,6 +63,7 @@ export class MessageLifecycle {
   readonly rates: RateLimiter;
   readonly groups: MessageGroups;
   readonly groupHolds: GroupHolds;
+  readonly uniqueJobs: UniqueJobs;
   readonly ids: MessageIds;
   readonly deliveryNumbers: DeliveryNumbers;
   readonly jobTables: JobTables;
@@ -92,6 +94,7 @@ export class MessageLifecycle {
     this.settings = new QueueSettingsStore(tables, limits.queues_max, this);
     this.jobTables = new JobTables(tables, limits.job_data_bytes_max);
     this.features = new JobFeatures(this.jobTables);
+    this.uniqueJobs = this.features.add(new UniqueJobs(tables, this));
     this.wokenQueues = tables.open('queues.woken', stringKey, { ...numberRow, since: 5 });
   }
 
@@ -160,9 +163,10 @@ export class MessageLifecycle {
     return true;
   }
 
-  /** Ends a removed job's hold on its message group, and unblocks the group's next message. */
+  /** Ends a removed job's hold on its message group or unique key, and unblocks the next message. */
   endGroupHold(queue: string, id: number): void {
     this.groupHolds.delete(queue, id);
+    this.uniqueJobs.release(queue, id);
     this.unblock(queue, this.groups.leave(queue, id, true));
   }
 
@@ -228,9 +232,10 @@ export class MessageLifecycle {
     this.features.onDeleted(queue, location.id, at);
   }
 
-  /** If the job is in flight and has a message group, keeps the group blocked for its delivery and returns true. */
+  /** If the job is in flight, keeps its message group or unique key blocked for its delivery and returns true. */
   #holdGroup(queue: string, { id, page, slot }: MessageLocation): boolean {
-    if (page.stateAt(slot) !== STATES.taken || this.groups.groupOf(queue, id) === '') return false;
+    if (page.stateAt(slot) !== STATES.taken) return false;
+    if (this.groups.groupOf(queue, id) === '' && !this.uniqueJobs.canBlockOthers(queue, id)) return false;
     const { bits, holder, due } = page.recordAt(slot);
     return this.groupHolds.add(queue, id, {
       session: holder,

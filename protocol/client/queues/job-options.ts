@@ -8,6 +8,7 @@ import { checkDuration, checkName, throwInvalid } from '../session/arguments.js'
 import type { KeysOf } from '../session/option-names.js';
 import { checkDedupId, checkPriority } from './arguments.js';
 import type { JobOptions, ProduceResult } from './types.js';
+import { encodeUniqueOptions } from './unique-options.js';
 
 export type SingleJobOptions = JobOptions & { readonly dedup?: string };
 export type EncodedJob = [body: Buffer, options: JobOptionEntry[]];
@@ -18,6 +19,8 @@ export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
   expire_ms: true,
   group: true,
   dedup: true,
+  unique: true,
+  onDuplicate: true,
 };
 
 export const GROUP_WITH_DELAY =
@@ -40,6 +43,7 @@ export function encodeJobOptions(options: SingleJobOptions): JobOptionEntry[] {
   if (expire_ms > 0) entries.push(['expire_ms', expire_ms]);
   const { dedup = '', group } = options;
   if (checkDedupId(dedup) !== '') entries.push(['dedup', dedup]);
+  entries.push(...encodeUniqueOptions(options));
   if (group !== undefined && group !== null) {
     if (delay_ms > 0) throwInvalid(GROUP_WITH_DELAY);
     entries.push(['group', checkName('`group`', group)]);
@@ -67,6 +71,6 @@ export function optionOf<N extends JobOptionName>(options: readonly JobOptionEnt
     | undefined;
 }
 
-export function toProduceResult([id, status]: AddResult): ProduceResult {
-  return { id, duplicate: status === 'duplicate' };
+export function toProduceResult([id, status, replaced = 0, blockedBy = 0]: AddResult): ProduceResult {
+  return { id, duplicate: status === 'duplicate', ...(replaced > 0 && { replaced }), ...(blockedBy > 0 && { blockedBy }) };
 }

@@ -17,6 +17,8 @@ export function decodeJobStatus([id, kind, ago_ms, value]: ResultOf<'queue.event
   if (kind === 'completed') return { kind, id, ago_ms, ...decodeResult(value) };
   const decoded = value === null ? undefined : decodeBody(value);
   if (kind === 'progress') return { kind, id, ago_ms, value: decoded };
+  if (kind === 'replaced')
+    return { kind, id, ago_ms, reason: `the job was replaced by job ${decoded}`, replacedBy: Number(decoded) };
   if (kind === 'failed' || kind === 'dead')
     return { kind, id, ago_ms, reason: typeof decoded === 'string' ? decoded : '' };
   return { kind, id, ago_ms, reason: REASON_BY_EVENT_KIND[kind] };

@@ -18,8 +18,11 @@ const PRODUCE_ONLY_KEYS = { ...JOB_OPTION_KEYS, every_ms: true } as const;
 const PRODUCE_KEYS: KeysOf<ProduceOptions & { dedup: unknown }> = { ...PRODUCE_ONLY_KEYS, ...CALL_KEYS };
 const PRODUCE_ALIASES = {
   jobId: 'dedup',
-  deduplication: 'dedup',
-  debounce: 'dedup',
+  deduplication: 'unique',
+  debounce: 'onDuplicate',
+  singletonKey: 'unique',
+  uniqueKey: 'unique',
+  replace: 'onDuplicate',
   dedupe: 'dedup',
   dedupId: 'dedup',
   groupId: 'group',

@@ -17,6 +17,17 @@ export interface JobOptions {
    * `delay_ms` or `every_ms`. Default: none.
    */
   readonly group?: string;
+  /**
+   * A key of up to 255 characters that the job holds until it completes, is dead, expires or is removed. Another job
+   * with this key in the same queue and message group is a duplicate. Cannot be combined with `dedup`. Default: none.
+   */
+  readonly unique?: string | undefined;
+  /**
+   * What happens if the `unique` key is held. `ignore`: nothing is added. `replace`: the job replaces the waiting job,
+   * and is due when that job was due. `debounce`: the job replaces the waiting job, and is due after its own
+   * `delay_ms`. A job in flight is never replaced: the new job runs after it. Default: `ignore`.
+   */
+  readonly onDuplicate?: 'ignore' | 'replace' | 'debounce';
 }
 
 /** Options of `queue.produceMany()`. Each job option is either one value for all jobs, or a function of the job. */
@@ -53,8 +64,12 @@ export interface ConsumeOptions extends CallOptions {
 export interface ProduceResult {
   /** The message id. For a duplicate, this is the id of the original message. */
   readonly id: number;
-  /** True if nothing was added, because the same `dedup` id was used within the queue's deduplication window. */
+  /** True if nothing was added, because the `unique` key is held or the `dedup` id is within its window. */
   readonly duplicate: boolean;
+  /** The id of the waiting job with the same `unique` key that this job replaced. Absent if it replaced none. */
+  readonly replaced?: number;
+  /** The id of the job with the same `unique` key that must end before this job can run. Absent if there is none. */
+  readonly blockedBy?: number;
 }
 
 /** A message that `message.ack({ produce })` produces atomically with the acknowledgement. */
@@ -460,6 +475,14 @@ export type JobStatus = {
       readonly kind: 'removed' | 'purged' | 'expired';
       /** A fixed description of the event, such as `the job was removed`. */
       readonly reason: string;
+    }
+  | {
+      /** The job ended without a result, because a job with the same `unique` key replaced it. */
+      readonly kind: 'replaced';
+      /** A description of the event, such as `the job was replaced by job 8`. */
+      readonly reason: string;
+      /** The id of the job that replaced this job. */
+      readonly replacedBy: number;
     }
   | {
       /** The job will be delivered again: it was redriven from the dead-letter queue, or released without a failure. */

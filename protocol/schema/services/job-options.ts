@@ -3,7 +3,7 @@
  * name never changes. The state machine checks the bounds, so changing them needs a new log entry version.
  */
 
-import { type Field, type FieldValue, text, u32, u53 } from '../../encoding/fields.js';
+import { type Field, type FieldValue, oneOf, text, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { quantity, ranged } from '../primitives/bounds.js';
 import { type NamedValue, namedValues } from '../primitives/named-values.js';
@@ -14,11 +14,19 @@ import { PRIORITY } from './queues.js';
 const option = <T>(field: Field<T>, help: string) => ({ ...field, help });
 const nameField = (name: string) => ranged(name, text(LIMITS.name_length_max), 1, LIMITS.name_length_max);
 
+/** What happens to a job whose unique key is held. */
+export const DUPLICATE_POLICIES = ['ignore', 'replace', 'debounce'] as const;
+
 export const JOB_OPTIONS = {
   delay_ms: option(quantity('delay_ms', u53), 'the time before the job can be delivered'),
   priority: option(ranged('priority', u32, PRIORITY.lowest, PRIORITY.highest), '0 to 9 (default: 4)'),
   expire_ms: option(quantity('expire_ms', u53), 'how long after its delay the undelivered job expires'),
   dedup: option(nameField('dedup'), 'the deduplication ID'),
+  unique: option(nameField('unique'), 'a key that the job holds within its queue and message group until it ends'),
+  on_duplicate: option(
+    oneOf(...DUPLICATE_POLICIES),
+    'if the unique key is held, add nothing (the default), replace the waiting job, or replace it and restart the delay',
+  ),
   group: option(nameField('group'), 'the message group'),
 } as const;
 

@@ -1,6 +1,6 @@
 /** Declares the commands that add jobs with named options (see `JOB_OPTIONS`). */
 
-import { type FieldValue, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { either, type FieldValue, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { identifier, opaqueBytes } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
@@ -19,7 +19,9 @@ const delivery = named('delivery', identifier('delivery', u32));
 const ACKS = list(tuple(id, delivery, orNull(opaqueBytes('result', job_value_bytes_max.value))), batchLimit.value);
 /** `[[queue, body, options]...]`. */
 const ADDRESSED_JOBS = list(tuple(text(LIMITS.name_length_max), body, JOB_OPTION_LIST), batchLimit.value);
-const ADD_RESULTS = list(tuple(id, named('status', oneOf('added', 'duplicate'))), batchLimit.value);
+const status = named('status', oneOf('added', 'duplicate'));
+/** `[[id, status]...]`. A unique job can have two more fields: the job that it replaced, and the job that it waits for. */
+const ADD_RESULTS = list(either(tuple(id, status), tuple(id, status, u53, u53)), batchLimit.value);
 
 export type AddressedJob = FieldValue<typeof ADDRESSED_JOBS>[number];
 export type AddResult = FieldValue<typeof ADD_RESULTS>[number];
@@ -47,7 +49,7 @@ export const JOB_SERVICE = {
       grows: true,
       argument: tuple(list(tuple(body, JOB_OPTION_LIST), batchLimit.value)),
       result: ADD_RESULTS,
-      description: `Adds jobs to a queue atomically, each with its own options. Argument: \`[[[body, [[option name, value]...]]...]]\`. Result: \`[id, status]\` for each job. For a duplicate, the ID is that of the existing job. Options: ${describeJobOptions()}`,
+      description: `Adds jobs to a queue atomically, each with its own options. Argument: \`[[[body, [[option name, value]...]]...]]\`. Result: \`[id, status]\` for each job. For a duplicate, the ID is that of the existing job. If a unique job replaced a job or waits for one, its result is \`[id, status, ID of the replaced job or 0, ID of the job that it waits for or 0]\`. Options: ${describeJobOptions()}`,
       text: ([jobs], queue) => {
         const [first] = jobs;
         if (first === undefined || jobs.length > 1) return `${queuePrefix(queue)}produce ${jobs.length} messages`;

@@ -101,7 +101,7 @@ const limits = {
   ),
   group_holds_max: limit(
     10_000,
-    'Message groups of a shard that wait for the handler of a removed job. At the limit, a removal unblocks its message group immediately.',
+    'Message groups and unique keys of a shard that wait for the handler of a removed job. At the limit, a removal unblocks the next job immediately.',
   ),
   rate_max: limit(QUEUE_SETTINGS.rate.max, 'Highest rate limit of a queue, in messages per second.'),
   schedules_max: limit(10_000, 'Schedules of all queues in a shard.'),
@@ -127,10 +127,10 @@ export type MessageState = (typeof MESSAGE_STATES)[number];
 export const LEGACY_EVENTS = ['progress', 'completed', 'failed', 'dead'] as const;
 
 /** The kinds of job events. Stored rows contain the index, so new kinds must be appended. */
-export const JOB_EVENTS = [...LEGACY_EVENTS, 'removed', 'purged', 'expired', 'redriven', 'released'] as const;
+export const JOB_EVENTS = [...LEGACY_EVENTS, 'removed', 'purged', 'expired', 'redriven', 'released', 'replaced'] as const;
 export type JobEventKind = (typeof JOB_EVENTS)[number];
 
-const FINAL_EVENTS: ReadonlySet<JobEventKind> = new Set(['completed', 'dead', 'removed', 'purged', 'expired']);
+const FINAL_EVENTS: ReadonlySet<JobEventKind> = new Set(['completed', 'dead', 'removed', 'purged', 'expired', 'replaced']);
 
 /** True for the job events that end a wait for the job's result. */
 export function isFinalEvent(event: JobEventKind | undefined): boolean {

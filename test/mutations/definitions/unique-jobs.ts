@@ -1,0 +1,43 @@
+/** Unique job mutations: jobs of one key that overlap, and latest values that are lost. */
+import type { Mutation } from '../mutation.js';
+
+const UNIQUE_JOBS_FILE = 'node/services/queues/unique-jobs.ts';
+
+export const UNIQUE_JOB_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'unique-successor-not-blocked',
+    description: 'The successor of a running unique job is ready immediately, so two jobs of one key run concurrently.',
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: UNIQUE_JOBS_FILE,
+        before: "const due = previousId !== 0 && group === '' ? this.#block(queue, id) : 0;",
+        after: "const due = previousId !== 0 && group === '' && !isNew ? this.#block(queue, id) : 0;",
+      },
+    ],
+  },
+  {
+    name: 'debounce-dropped-while-running',
+    description: 'A replacement is ignored while the job with its key is in flight, so the latest value never runs.',
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: 'node/services/queues/unique-growth.ts',
+        before: "return holder.isInFlight ? 'add' : 'replace';",
+        after: "return holder.isInFlight ? 'ignore' : 'replace';",
+      },
+    ],
+  },
+  {
+    name: 'removed-unique-job-unblocks-early',
+    description: 'Removing a running unique job unblocks the next job of its key while the handler still runs.',
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: UNIQUE_JOBS_FILE,
+        before: 'if (!isStillRunning) this.release(queue, id);',
+        after: 'if (!isStillRunning || id > 0) this.release(queue, id);',
+      },
+    ],
+  },
+];
