@@ -19,13 +19,17 @@ export interface JobOptions {
   readonly group?: string;
 }
 
-/** Options of `queue.produceMany()`. Each job option is either one value for all jobs, or a function of the job. */
-export type ProduceManyOptions<Job = unknown> = Omit<ProduceOptions, keyof JobOptions> & {
-  readonly [Name in keyof JobOptions]?: JobOptions[Name] | ((body: Job, index: number) => JobOptions[Name]);
-} & {
+/** A job option of `queue.produceMany()`: one value for all jobs, or a function of a job's body and index. */
+export type PerJob<Job, Value> = Value | ((body: Job, index: number) => Value);
+
+/** The job options of `queue.produceMany()`. */
+export type PerJobOptions<Job> = { readonly [Name in keyof JobOptions]?: PerJob<Job, JobOptions[Name]> };
+
+/** Options of `queue.produceMany()`. */
+export interface ProduceManyOptions<Job = unknown> extends Omit<ProduceOptions, keyof JobOptions>, PerJobOptions<Job> {
   /** Returns the deduplication id of a body, or `''` for none. Default: no deduplication. */
   readonly dedup?: (body: Job, index: number) => string;
-};
+}
 
 /** Options of `queue.produce()`. */
 export interface ProduceOptions extends JobOptions, CallOptions {

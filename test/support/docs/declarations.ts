@@ -24,6 +24,8 @@ export interface ExportedDeclaration extends Declaration {
 const INDENT = '    ';
 const TOP_LEVEL_NAME_PATTERN = /^export (?:declare )?(?:interface|type|class|function|const) (\w+)/;
 const MEMBER_NAME_PATTERN = /^(?:readonly |get |static )*([\w$]+|\[[\w.]+\])[?:(< ]/;
+/** The body of a mapped type, whose members are documented in the type that it maps. */
+const MAPPED_MEMBER_PATTERN = /^(?:readonly )?\[\w+ in /;
 const REEXPORT_PATTERN = /^export (?:type )?(?:\*|\{(.*)\}) from '(.*)\.js';$/;
 
 /**
@@ -76,7 +78,8 @@ function parseBlock({ doc, lines }: DeclarationBlock, namePattern: RegExp): Decl
   const signature = collapseWhitespace(lines.join(' ').replace(/\/\*\*.*?\*\//g, ''))
     .replace(/^export (declare )?|readonly (?=\w+\??:)|;(?= \}|$)/g, '')
     .replaceAll('"', "'");
-  return { name, signature, doc, members: splitBlocks(nested).map((block) => parseBlock(block, MEMBER_NAME_PATTERN)) };
+  const members = splitBlocks(nested).filter(({ lines: [line = ''] }) => !MAPPED_MEMBER_PATTERN.test(line));
+  return { name, signature, doc, members: members.map((block) => parseBlock(block, MEMBER_NAME_PATTERN)) };
 }
 
 function collapseWhitespace(text: string): string {

@@ -68,7 +68,7 @@ describe('the API reference page', () => {
       'AcquireOptions.wait_ms': library.WAIT_MS,
       'Lock.convert.wait_ms': library.WAIT_MS,
       'Semaphore.acquire.wait_ms': library.WAIT_MS,
-      'ProduceOptions.priority': PRIORITY.normal,
+      'JobOptions.priority': PRIORITY.normal,
       'ScheduleOptions.priority': PRIORITY.normal,
       'QueueSettings.max_deliver': QUEUE_DEFAULTS.max_deliver,
       'QueueSettings.visibility_ms': QUEUE_DEFAULTS.visibility_ms,
