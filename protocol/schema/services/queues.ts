@@ -264,7 +264,7 @@ export const QUEUE_SERVICE = {
     queue_duplicates_total: counter(
       'messages',
       [],
-      'Messages not added because their deduplication ID was already in use. Counted by every replica of a shard.',
+      'Messages not added because their deduplication ID or unique key was already in use. Counted by every replica of a shard.',
     ),
     queue_deliveries_total: counter(
       'deliveries',

@@ -18,7 +18,7 @@ const IDLE_TIMER_CHECK_NAMES = [
 
 /** Fast three-node seeds for each workload, and the checks that they must exercise. */
 const SEEDS_BY_WORKLOAD: Readonly<
-  Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[] }>
+  Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[]; readonly isLong?: true }>
 > = {
   jobs: {
     seeds: [8, 289],
@@ -42,6 +42,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
   batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
   unique: {
     seeds: [189],
+    isLong: true,
     checks: [
       'ignored duplicate',
       'replaced job',
@@ -71,7 +72,7 @@ describe('feature workloads under faults', function () {
   });
 
   for (const workload of FEATURE_NAMES)
-    it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster`, async () => {
+    it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster${SEEDS_BY_WORKLOAD[workload].isLong ? ' @long' : ''}`, async () => {
       const { seeds, checks } = SEEDS_BY_WORKLOAD[workload];
       const counted = new Set<string>();
       for (const seed of seeds) {
