@@ -61,6 +61,7 @@ export function deliverAndDelete(
   counts.acknowledged++;
   counts.latencies.stopTiming(queue.name, message.id, lifecycle.messages.time, counts.latencies.waitTimes);
   lifecycle.events.recordSinceV4(queue.name, message.id, 'completed', at);
+  lifecycle.deadLetterReasons.onJobDeleted(queue.name, message.id, message.page.recordAt(message.slot).bits);
   const unblockedId = lifecycle.clearDeliveryState(queue.name, message.id);
   queue.removeAt(message);
   lifecycle.unblock(queue.name, unblockedId);
@@ -104,7 +105,11 @@ export function deliver(
 
 /** Deletes a message that needs no acknowledgement, because its session has confirmed its arrival. */
 export function confirmAndDelete(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): void {
-  if (!lifecycle.messages.find(queue)?.remove(id)) return;
+  const messageQueue = lifecycle.messages.find(queue);
+  const location = messageQueue?.find(id);
+  if (messageQueue === undefined || location === undefined) return;
+  lifecycle.deadLetterReasons.onJobDeleted(queue, id, location.page.recordAt(location.slot).bits);
+  messageQueue.removeAt(location);
   lifecycle.events.recordSinceV4(queue, id, 'completed', at);
   lifecycle.unblock(queue, lifecycle.clearDeliveryState(queue, id));
   lifecycle.counts.acknowledged++;

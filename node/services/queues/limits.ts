@@ -19,9 +19,9 @@ export interface QueueLimits {
   readonly dedup_bytes_max: number;
   /** Maximum deduplication IDs of recurring messages (of all messages, until the shard uses wall-clock time). */
   readonly dedup_ids_max: number;
-  /** Maximum number of stored failure reasons of dead letters. Further reasons are dropped. */
+  /** Maximum number of stored errors of dead letters, and separately of retried jobs. Further errors are dropped. */
   readonly reasons_max: number;
-  /** Maximum number of stored stack traces of dead letters. Further stack traces are dropped. */
+  /** Number of stored errors of dead letters, and separately of retried jobs, from which stack traces are dropped. */
   readonly stacks_max: number;
   readonly schedules_max: number;
   readonly job_events_max: number;

@@ -223,7 +223,7 @@ export class MessageLifecycle {
   /** Deletes a message and its rows in other tables. `holdsGroup`: the message keeps blocking its message group. */
   deleteMessage(queue: string, location: MessageLocation, holdsGroup = false): void {
     const { bits, holder } = location.page.recordAt(location.slot);
-    if (stateOf(bits) === STATES.dead) this.deadLetterReasons.remove(queue, location.id);
+    this.deadLetterReasons.onJobDeleted(queue, location.id, bits);
     if (stateOf(bits) === STATES.delayed && holder > 0) this.recurringDedupIds.removeForMessage(queue, location.id);
     this.counts.latencies.stopTiming(queue, location.id, this.messages.time);
     const unblockedId = this.clearDeliveryState(queue, location.id, holdsGroup);

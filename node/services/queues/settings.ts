@@ -112,7 +112,7 @@ function nonDefaultEntries(settings: RowSettings): [string, unknown][] {
 function checkBounds(change: QueueSettingsChange): Outcome | undefined {
   for (const [name, setting] of SETTING_ENTRIES) {
     const value = change[name];
-    if (setting.type !== 'flag' && typeof value === 'number' && (value < setting.min || value > setting.max))
+    if ('min' in setting && typeof value === 'number' && (value < setting.min || value > setting.max))
       return rejection('INVALID', `${name} must be ${setting.min} to ${setting.max}, got ${value}`);
   }
   return undefined;

@@ -4,7 +4,6 @@ import { ACK_STATUS } from '../../../protocol/schema/services/queues.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../engine/service.js';
 import type { MessageLocation } from '../messages/backlog.js';
-import { counterIndexOf } from '../messages/message-ids.js';
 import type { StateRecord } from '../messages/message-page.js';
 import type { MessageQueue } from '../messages/message-queue.js';
 import type { DueMessage } from '../messages/message-store.js';
@@ -16,6 +15,7 @@ import {
   stateOf,
   withExpiryFlag,
 } from '../messages/state-bits.js';
+import { backoffDelay, jitterDelay } from './backoff.js';
 import type { DeliveryFailureCause } from './counts.js';
 import type { FailureDetails } from './dead-letter-reasons.js';
 import { dueTimeAfter, type MessageLifecycle } from './message-lifecycle.js';
@@ -29,10 +29,7 @@ export interface ReceiptStatus {
   readonly location?: MessageLocation;
 }
 
-const BACKOFF_MIN_MS = 1000;
-const BACKOFF_MAX_MS = 300_000;
-
-/** The failure reasons that a dead letter gets if its worker did not report one. */
+/** The failure reasons that a job gets if its worker did not report one. */
 const DEFAULT_REASONS: Readonly<Record<DeliveryFailureCause, FailureDetails>> = {
   nack: { reason: '', stack: '' },
   timeout: { reason: 'the visibility timeout expired before the worker acknowledged the message', stack: '' },
@@ -96,7 +93,7 @@ export function completeJobs(
   return undefined;
 }
 
-/** Retries the message after `delay_ms` (null: exponential backoff), or moves it to the dead-letter queue. */
+/** Retries the message after `delay_ms` (null: its retry policy's backoff), or moves it to the dead-letter queue. */
 export function failJob(
   lifecycle: MessageLifecycle,
   queue: string,
@@ -111,18 +108,21 @@ export function failJob(
   lifecycle.counts.failures[cause]++;
   // A worker that reports a failure has survived the message, so it is not a poison message.
   if (cause === 'nack') lifecycle.quarantine.remove(queue, location.id);
-  const { max_deliver } = lifecycle.settings.get(queue);
+  const policy = lifecycle.settings.get(queue);
   const failures = failuresOf(bits);
   // While the dead-letter queue is full, the message is retried instead.
   const canDeadLetter =
     !at.hasTimestamp || lifecycle.capacity.canAddDeadLetter(queue, location.page.lengthAt(location.slot));
-  const isDead = max_deliver > 0 && failures >= max_deliver && canDeadLetter;
+  const isDead = policy.max_deliver > 0 && failures >= policy.max_deliver && canDeadLetter;
   if (lifecycle.events.retentionOf(queue) > 0)
     lifecycle.events.record(queue, location.id, isDead ? 'dead' : 'failed', encode(details.reason), at);
   if (isDead) {
     lifecycle.moveToDeadLetters(messageQueue, location, bits);
-    if (at.hasTimestamp) lifecycle.deadLetterReasons.record(queue, location.id, details);
-  } else lifecycle.requeue(messageQueue, location, bits, at, delay_ms ?? backoffDelay(queue, location.id, failures));
+    if (at.hasTimestamp) lifecycle.deadLetterReasons.record(queue, location.id, details, at);
+  } else {
+    lifecycle.deadLetterReasons.recordRetry(queue, location.id, details, at);
+    lifecycle.requeue(messageQueue, location, bits, at, delay_ms ?? backoffDelay(policy, queue, location.id, failures));
+  }
 }
 
 /**
@@ -187,7 +187,7 @@ export function rejectJob(
       lifecycle.events.record(queue, location.id, 'dead', encode(reason), at);
     lifecycle.moveToDeadLetters(lifecycle.messages.getOrCreate(queue), location, bits);
   }
-  lifecycle.deadLetterReasons.record(queue, location.id, { reason, stack: '' });
+  lifecycle.deadLetterReasons.record(queue, location.id, { reason, stack: '' }, at);
 }
 
 /** Handles the end of a message's visibility timeout, delay or expiry period. */
@@ -240,23 +240,4 @@ function produceRecurrence(
 /** Clears the expiry flag, because a message that a worker has received in time no longer expires. */
 function withoutExpiry(bits: number): number {
   return withExpiryFlag(bits, false);
-}
-
-/** The retry delay in ms: exponential in `failures`, and up to half shorter so that retries do not arrive together. */
-export function backoffDelay(queue: string, id: number, failures: number): number {
-  const ceiling_ms = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.min(failures - 1, 30));
-  return Math.ceil(ceiling_ms * (1 - jitterFraction(queue, id, failures) / 2));
-}
-
-/** Returns a deterministic pseudo-random delay of 1 to 1,000 ms. */
-export function jitterDelay(queue: string, id: number, delivery: number): number {
-  return 1 + Math.floor(BACKOFF_MIN_MS * jitterFraction(queue, id, delivery));
-}
-
-/** Returns a number in [0, 1). It is a hash of the arguments, so that all replicas compute the same value. */
-function jitterFraction(queue: string, id: number, attempt: number): number {
-  let hash = Math.imul(id ^ counterIndexOf(queue), 0x9e3779b1) ^ Math.imul(attempt, 0x85ebca6b);
-  hash = Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d);
-  hash = Math.imul(hash ^ (hash >>> 12), 0x297a2d39);
-  return ((hash ^ (hash >>> 15)) >>> 0) / 2 ** 32;
 }

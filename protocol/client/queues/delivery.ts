@@ -15,6 +15,7 @@ import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { type AckBatcher, type AckResults, isLateAck, toAckError } from './ack-batcher.js';
 import { checkPriority, checkVisibility } from './arguments.js';
+import { describeError } from './error-description.js';
 import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
 import { OptionalPromise } from './optional-promise.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
@@ -287,18 +288,4 @@ function encodeFollowUp(followUp: FollowUpMessage): [string, Buffer, number, num
     checkDuration('delay_ms', delay_ms),
     checkPriority(priority),
   ];
-}
-
-/** Returns the message and stack trace of any thrown value, truncated to their limits. */
-export function describeError(error: unknown): [reason: string, stack: string] {
-  // An application can throw an object whose properties are not strings, or whose getters throw.
-  try {
-    const { message, stack } = Object(error) as { readonly message?: unknown; readonly stack?: unknown };
-    return [
-      clipText(typeof message === 'string' && message !== '' ? message : String(error), REASON_LENGTH_MAX),
-      clipText(typeof stack === 'string' ? stack : '', QUEUE_SERVICE.limits.stack_length_max.value),
-    ];
-  } catch {
-    return ['the thrown value cannot be converted to a string', ''];
-  }
 }

@@ -1,6 +1,7 @@
 /** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
 import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import { RETRY_ALIASES } from './retry-policy.js';
 import type {
   AckOptions,
   ConsumeOptions,
@@ -89,9 +90,7 @@ const SCHEDULE_ALIASES = {
 
 const SETTINGS_KEYS: KeysOf<QueueSettings> = mapSettings(() => true as const);
 const SETTINGS_ALIASES = {
-  attempts: 'max_deliver',
-  maxAttempts: 'max_deliver',
-  maxDeliveries: 'max_deliver',
+  ...RETRY_ALIASES,
   limiter: 'rate',
   rateLimit: 'rate',
   globalConcurrency: 'concurrency',

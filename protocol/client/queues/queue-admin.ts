@@ -9,20 +9,19 @@ import {
   isSettingDisabled,
   mapSettings,
   QUEUE_DEFAULTS,
-  type QueueSettingDeclaration,
   type QueueSettingsChange,
-  type QueueSettingValue,
   type QueueSettingValues,
   SETTING_ENTRIES,
   toPositional,
 } from '../../schema/services/queue-settings.js';
 import { MESSAGE_STATES, type MessageState, PRIORITY, QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { checkInteger, checkMessageId } from './arguments.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
+import { encodeSetting } from './setting-values.js';
 import type { DeadLetter, PeekOptions, QueueAdmin, QueueCounts, QueuedMessage, QueueSettings } from './types.js';
 
 type QueueListRow = ResultOf<'queue.list'>[number];
@@ -281,17 +280,6 @@ function toQueuedMessage<Job>([
   priority,
 ]: PeekedRow): QueuedMessage<Job> {
   return { id, state, body: decodeBody(body) as Job, deliveries, failures, priority, until_ms, reason };
-}
-
-/** Converts a setting from the caller's value to the value that a shard stores. @throws ConcordError INVALID */
-function encodeSetting(name: string, setting: QueueSettingDeclaration, value: QueueSettingValue): QueueSettingValue {
-  if (setting.type === 'flag')
-    return typeof value === 'boolean'
-      ? value
-      : throwInvalid(`\`${name}\` must be a boolean, got ${describeValue(value)}`);
-  const { type, min, max, off } = setting;
-  const number = type === 'duration' ? checkDuration(name, value as number, max) : (value as number);
-  return number === 0 && off !== undefined ? off.value : checkInteger(`\`${name}\``, number, min, max);
 }
 
 function checkState(state: MessageState | null | undefined): MessageState | '' {

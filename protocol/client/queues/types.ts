@@ -2,6 +2,7 @@
 import type { ConcordError } from '../../errors.js';
 import type { MessageState } from '../../schema/services/queues.js';
 import type { CallOptions } from '../session/types.js';
+import type { RetryPolicy } from './retry-policy.js';
 
 /** Options of `queue.produce()` and `queue.produceMany()`. */
 export interface ProduceOptions extends CallOptions {
@@ -81,13 +82,13 @@ export interface AckOptions extends CallOptions {
 
 /** Options of `message.nack()`. */
 export interface NackOptions extends CallOptions {
-  /** The delay before redelivery, in milliseconds. Default: exponential backoff, or no delay with `release`. */
+  /** The delay before redelivery, in milliseconds. Default: the retry policy's backoff, or none with `release`. */
   readonly delay_ms?: number;
   /** If true, the message is requeued without counting a failure. Default: false. */
   readonly release?: boolean;
   /**
-   * The cause of the failure: an Error or any other value. If the message moves to the dead-letter queue,
-   * `queue.dead()` returns the error's message and stack. Ignored with `release`. Default: none.
+   * The cause of the failure: an Error or any other value. The queue stores its message and stack trace, with
+   * those of its `cause` chain, as the job's last error. Ignored with `release`. Default: none.
    */
   readonly error?: unknown;
 }
@@ -122,9 +123,9 @@ export interface Message<Job = unknown> {
     readonly late: boolean;
   }>;
   /**
-   * Reports a failed attempt. The message is retried after `delay_ms`, or by default with exponential backoff: about 1
-   * s, 2 s, 4 s and so on, up to 5 minutes. After `max_deliver` failures it moves to the dead-letter queue. With
-   * `release`, the message is requeued and no failure is counted.
+   * Reports a failed attempt. The message is retried after `delay_ms`, or by default after the backoff of its retry
+   * policy. After `max_deliver` failures it moves to the dead-letter queue. With `release`, the message is requeued and
+   * no failure is counted.
    * @throws ConcordError STALE_RECEIPT if the message has been redelivered
    */
   nack(options?: NackOptions): Promise<NackResult>;
@@ -259,14 +260,9 @@ export interface QueueCounts {
 }
 
 /** The settings of a queue. They are stored in the cluster and apply to all clients. */
-export interface QueueSettings {
+export interface QueueSettings extends RetryPolicy {
   /** The maximum number of messages in flight, over all workers. Default: 0 (no limit). */
   readonly concurrency: number;
-  /**
-   * The number of failures after which a message moves to the dead-letter queue, up to 255. With 0, messages are
-   * retried without limit. Default: 5.
-   */
-  readonly max_deliver: number;
   /** The visibility timeout of `consume()` calls that set none, in milliseconds, up to 12 hours. Default: 30,000. */
   readonly visibility_ms: number;
   /** How long the queue remembers a `dedup` id, in milliseconds. Default: 300,000 (5 minutes). */
@@ -302,15 +298,15 @@ export interface QueuedMessage<Job = unknown> {
    */
   readonly until_ms: number;
   /**
-   * Why the message is in the dead-letter queue: the message of its last error, or the reason passed to `reject()`, up
-   * to 255 characters. `''` if there is none.
+   * Why the last attempt failed: the message of the error and of its causes, or the reason passed to `reject()`, up to
+   * 255 characters. `''` if there is none.
    */
   readonly reason: string;
 }
 
 /** A message in the dead-letter queue. It is not delivered again until it is redriven. */
 export interface DeadLetter<Job = unknown> extends QueuedMessage<Job> {
-  /** The stack trace of the last error, up to 2,000 characters. `''` if there is none. */
+  /** The stack trace of the last error and of its causes, up to 2,000 characters. `''` if there is none. */
   readonly stack: string;
 }
 

@@ -7,7 +7,7 @@ import { either, type Field, flag, list, named, oneOf, text, tuple, u32, u53 } f
 import { ranged } from '../primitives/bounds.js';
 import { formatExactMs } from './command-format.js';
 
-export type QueueSettingValue = number | boolean;
+export type QueueSettingValue = number | boolean | string;
 
 export type QueueSettingDeclaration = {
   /** The log entry version that introduced the setting. A shard rejects the setting until it uses that version. */
@@ -15,12 +15,20 @@ export type QueueSettingDeclaration = {
   readonly help: string;
   /** An example value for the CLI's help. `queue <name> set` accepts only settings that have an example. */
   readonly example?: string;
+  /** The setting's name in the CLI, if it is not the library's name with hyphens and without `_ms`. */
+  readonly cliName?: string;
   /** The value that disables the setting. The library represents it as 0, and the CLI prints it as null. */
   readonly off?: { readonly value: number; readonly meaning: string };
 } & (
   | { readonly type: 'flag'; readonly default: boolean }
+  | { readonly type: 'choice'; readonly default: string; readonly choices: readonly string[] }
   /** Durations are in ms. The state machine checks the bounds, so changing them needs a new log entry version. */
-  | { readonly type: 'count' | 'duration'; readonly default: number; readonly min: number; readonly max: number }
+  | {
+      readonly type: 'count' | 'duration' | 'percent';
+      readonly default: number;
+      readonly min: number;
+      readonly max: number;
+    }
 );
 
 const U32_MAX = 2 ** 32 - 1;
@@ -47,6 +55,43 @@ export const QUEUE_SETTINGS = {
     off: { value: 0, meaning: 'no limit' },
     help: 'the number of failures after which a message moves to the dead-letter queue',
     example: '5',
+  },
+  backoff: {
+    since: 4,
+    type: 'choice',
+    default: 'exponential',
+    choices: ['exponential', 'fixed'],
+    help: 'whether the retry delay doubles with each failure (exponential) or stays the same (fixed)',
+    example: 'fixed',
+  },
+  backoff_ms: {
+    since: 4,
+    type: 'duration',
+    default: 1000,
+    min: 0,
+    max: U32_MAX,
+    cliName: 'backoff-delay',
+    help: 'the delay before the first retry',
+    example: '5s',
+  },
+  backoff_max_ms: {
+    since: 4,
+    type: 'duration',
+    default: 300_000,
+    min: 0,
+    max: U32_MAX,
+    help: 'the retry delay at which exponential backoff stops growing',
+    example: '1h',
+  },
+  jitter_percent: {
+    since: 4,
+    type: 'percent',
+    default: 50,
+    min: 0,
+    max: 100,
+    cliName: 'jitter',
+    help: 'the maximum percentage by which each retry delay is randomly shortened',
+    example: '20%',
   },
   visibility_ms: {
     since: 2,
@@ -90,9 +135,12 @@ export const QUEUE_SETTINGS = {
 } as const satisfies Record<string, QueueSettingDeclaration>;
 
 export type QueueSettingName = keyof typeof QUEUE_SETTINGS;
-export type QueueSettingValues = {
-  readonly [N in QueueSettingName]: (typeof QUEUE_SETTINGS)[N]['type'] extends 'flag' ? boolean : number;
-};
+type SettingValueOf<S> = S extends { choices: readonly (infer C)[] }
+  ? C
+  : S extends { type: 'flag' }
+    ? boolean
+    : number;
+export type QueueSettingValues = { readonly [N in QueueSettingName]: SettingValueOf<(typeof QUEUE_SETTINGS)[N]> };
 export type QueueSettingsChange = Partial<QueueSettingValues>;
 
 export const SETTING_ENTRIES = Object.entries(QUEUE_SETTINGS) as readonly (readonly [
@@ -116,10 +164,12 @@ export function isSettingDisabled({ off }: QueueSettingDeclaration, value: Queue
 
 /** The name of a setting in the CLI, such as `dedup-window` for `dedup_window_ms`. */
 export function cliNameOf(name: string): string {
-  return name.replace(/_ms$/, '').replaceAll('_', '-');
+  const [, setting] = SETTING_ENTRIES.find(([settingName]) => settingName === name) ?? [];
+  return setting?.cliName ?? name.replace(/_ms$/, '').replaceAll('_', '-');
 }
 
 export function formatSetting({ type }: QueueSettingDeclaration, value: QueueSettingValue): string {
+  if (type === 'percent') return `${value}%`;
   return type === 'duration' ? formatExactMs(Number(value)) : String(value);
 }
 
@@ -127,17 +177,21 @@ export function formatSetting({ type }: QueueSettingDeclaration, value: QueueSet
 const SETTINGS_PER_LIST_MAX = 64;
 
 /** `[[name, value]...]` in a response or a stored row, where a later release can add names. */
-export const NAMED_SETTINGS = list(tuple(text(64), either(u53, flag)), SETTINGS_PER_LIST_MAX);
+export const NAMED_SETTINGS = list(tuple(text(64), either(either(u53, flag), text(64))), SETTINGS_PER_LIST_MAX);
 
 /** `[[name, value]...]` in a request: only declared settings, each with its type and bounds. */
 export const SETTING_CHANGES = list(
-  anyOf(
-    SETTING_ENTRIES.map(([name, setting]) =>
-      tuple(oneOf(name), setting.type === 'flag' ? flag : ranged(name, u53, setting.min, setting.max)),
-    ),
-  ),
+  anyOf(SETTING_ENTRIES.map(([name]) => tuple(oneOf(name), settingField(name) as Field<QueueSettingValue>))),
   SETTINGS_PER_LIST_MAX,
 );
+
+/** The type and bounds of a setting's value in a request. */
+export function settingField<N extends QueueSettingName>(name: N): Field<QueueSettingValues[N]>;
+export function settingField(name: QueueSettingName): Field<QueueSettingValue> {
+  const setting: QueueSettingDeclaration = QUEUE_SETTINGS[name];
+  if (setting.type === 'choice') return oneOf(...setting.choices);
+  return setting.type === 'flag' ? flag : ranged(name, u53, setting.min, setting.max);
+}
 
 function anyOf<T>(items: readonly Field<T>[]): Field<T> {
   return { ...named('[name, value]', items.reduce(either)), shape: { kind: 'either', items } };

@@ -87,8 +87,11 @@ const limits = {
     'Longest visibility timeout: 12 hours. A worker that needs longer must extend it.',
   ),
   max_deliver_max: limit(QUEUE_SETTINGS.max_deliver.max, 'Highest `max_deliver` setting of a queue.'),
-  reason_length_max: limit(255, 'Length of the failure reason of a dead letter.'),
-  reasons_max: limit(10_000, 'Failure reasons that a shard stores. Further dead letters have no reason.'),
+  reason_length_max: limit(255, 'Length of the failure reason of a job.'),
+  reasons_max: limit(
+    1_000_000,
+    'Dead letters of a shard whose last error is stored. Further dead letters have no reason. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 10,000, and only dead letters have a reason.',
+  ),
   stack_length_max: limit(2000, 'Length of the stack trace that a worker reports with a failure.'),
   job_value_bytes_max: limit(65_536, 'Size of a job result or a progress value.'),
   job_events_max: limit(
@@ -105,7 +108,10 @@ const limits = {
   ),
   rate_max: limit(QUEUE_SETTINGS.rate.max, 'Highest rate limit of a queue, in messages per second.'),
   schedules_max: limit(10_000, 'Schedules of all queues in a shard.'),
-  stacks_max: limit(2000, 'Stack traces that a shard stores. Further dead letters have no stack trace.'),
+  stacks_max: limit(
+    100_000,
+    'Stored errors of dead letters in a shard, beyond which further errors are stored without their stack trace. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 2,000.',
+  ),
 };
 
 /** Message priorities. Higher priorities are delivered first. */
@@ -181,7 +187,10 @@ const BLOCKED_COUNT_NOTE =
   'Once all members run 0.3.0, one more number follows: how many of the delayed messages are blocked by their message group.';
 
 const SETTINGS_HELP_TEXT = SETTING_ENTRIES.map(([name, setting]) => {
-  const values = setting.type === 'flag' ? 'true or false' : `${setting.min} to ${setting.max}`;
+  const values =
+    'min' in setting
+      ? `${setting.min} to ${setting.max}`
+      : (setting.type === 'choice' ? setting.choices : [true, false]).join(' or ');
   const off = setting.off ? `; ${setting.off.value}: ${setting.off.meaning}` : '';
   return `\`${name}\`: ${setting.help} (${values}${off}; default: ${setting.default}).`;
 }).join(' ');
@@ -441,7 +450,7 @@ export const QUEUE_SERVICE = {
       argument: tuple(id, delivery, orNull(delay_ms), flag),
       result: tuple(legacyState, u53),
       description:
-        'Reports that a worker failed to process a message, so that the message is retried after a delay. Argument: `[id, delivery number, delay_ms or nil, release]`. Result: `[new state of the message, ms until it is ready]`. A nil delay selects exponential backoff: 1 s, doubling with each failure up to 5 minutes, reduced by a random jitter of up to 50 %. After `max_deliver` failures (a setting of the queue), the message becomes a dead letter. If `release` is true, no failure is counted, and a nil delay requeues the message immediately.',
+        'Reports that a worker failed to process a message, so that the message is retried after a delay. Argument: `[id, delivery number, delay_ms or nil, release]`. Result: `[new state of the message, ms until it is ready]`. A nil delay selects the backoff of the retry policy, which consists of the job options or queue settings `max_deliver`, `backoff`, `backoff_ms`, `backoff_max_ms` and `jitter_percent`. After `max_deliver` failures, the message becomes a dead letter. If `release` is true, no failure is counted, and a nil delay requeues the message immediately.',
       text: ([messageId, delivery, delay_ms, release], queue) =>
         `${queuePrefix(queue)}nack ${messageId}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`}${release ? ' --release' : ''}`,
     }),
@@ -552,7 +561,7 @@ export const QUEUE_SERVICE = {
       argument: tuple(id, delivery, orNull(delay_ms), reason, stackTrace),
       result: tuple(legacyState, u53),
       description:
-        'Reports that a worker failed to process a message, as `queue.nack` does, and adds a reason and a stack trace. Both are stored if the message becomes a dead letter. Argument: `[id, delivery number, retry delay in ms or nil, reason, stack trace]`. Result: `[new state of the message, ms until it is ready]`.',
+        'Reports that a worker failed to process a message, as `queue.nack` does, and adds a reason and a stack trace. Both are stored until the message fails again, is redriven or is deleted. Argument: `[id, delivery number, retry delay in ms or nil, reason, stack trace]`. Result: `[new state of the message, ms until it is ready]`.',
       text: ([messageId, delivery, delay_ms, reason], queue) =>
         `${queuePrefix(queue)}nack ${messageId}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`} ${JSON.stringify(reason)}`,
     }),
@@ -563,7 +572,7 @@ export const QUEUE_SERVICE = {
       argument: tuple(list(id, batchLimit.value)),
       result: list(stackTrace, batchLimit.value),
       description:
-        'Returns the stack traces that workers reported for dead letters. Argument: `[[message ID...]]`. Result: one stack trace per ID, or `""` where none is stored. Fails with `TOO_BIG` if the traces do not fit one response; those of 170 messages always fit.',
+        'Returns the stack traces that workers reported with the last failures of messages. Argument: `[[message ID...]]`. Result: one stack trace per ID, or `""` where none is stored. Fails with `TOO_BIG` if the traces do not fit one response; those of 170 messages always fit.',
       text: (_, queue) => `${queuePrefix(queue)}queue.stacks`,
     }),
     'queue.find': read(98, {

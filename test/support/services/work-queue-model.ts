@@ -2,7 +2,8 @@
  * A naive reference model of work queues that searches one list of messages. The real queues must give the same
  * responses.
  */
-import { backoffDelay, jitterDelay } from '../../../node/services/queues/settlement.js';
+import { backoffDelay, jitterDelay } from '../../../node/services/queues/backoff.js';
+import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queue-settings.js';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const MINUTE = 60_000;
@@ -225,7 +226,7 @@ export class WorkQueueModel {
   fail(job: ModelMessage, delay: number | null): void {
     job.failures++;
     if (job.failures >= (this.limitsByQueue.get(job.queue)?.failures ?? 0)) this.deadLetter(job);
-    else this.requeueWithoutExpiry(job, delay ?? backoffDelay(job.queue, job.id, job.failures));
+    else this.requeueWithoutExpiry(job, delay ?? backoffDelay(QUEUE_DEFAULTS, job.queue, job.id, job.failures));
   }
 
   /**

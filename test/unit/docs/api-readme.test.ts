@@ -70,7 +70,10 @@ describe('the API reference page', () => {
       'Semaphore.acquire.wait_ms': library.WAIT_MS,
       'ProduceOptions.priority': PRIORITY.normal,
       'ScheduleOptions.priority': PRIORITY.normal,
-      'QueueSettings.max_deliver': QUEUE_DEFAULTS.max_deliver,
+      'RetryPolicy.max_deliver': QUEUE_DEFAULTS.max_deliver,
+      'RetryPolicy.backoff_ms': QUEUE_DEFAULTS.backoff_ms,
+      'RetryPolicy.backoff_max_ms': QUEUE_DEFAULTS.backoff_max_ms,
+      'RetryPolicy.jitter_percent': QUEUE_DEFAULTS.jitter_percent,
       'QueueSettings.visibility_ms': QUEUE_DEFAULTS.visibility_ms,
       'QueueSettings.dedup_window_ms': QUEUE_DEFAULTS.dedup_window_ms,
     };

@@ -156,6 +156,8 @@ function parseSettings(args: readonly string[]): Partial<QueueSettings> {
 }
 
 function parseSetting({ type }: QueueSettingDeclaration, text: string): QueueSettingValue | undefined {
+  if (type === 'choice') return text;
+  if (type === 'percent') return /^\d{1,3}%$/.test(text) ? Number.parseInt(text, 10) : undefined;
   if (type === 'duration') return parseDuration(text);
   if (type === 'count') return /^\d{1,9}$/.test(text) ? Number(text) : undefined;
   return /^(true|false)$/.test(text) ? text === 'true' : undefined;

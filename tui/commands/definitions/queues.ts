@@ -264,7 +264,11 @@ export const QUEUE_COMMANDS = {
     synonyms: ['retry', 'requeue', 'fail'],
     arguments: [RECEIPT_ARGUMENT],
     flags: [
-      { name: 'delay', kind: 'span', help: 'retry the message after this time (default: exponential backoff)' },
+      {
+        name: 'delay',
+        kind: 'span',
+        help: 'retry the message after this time (default: the backoff of its retry policy)',
+      },
       { name: 'release', kind: 'switch', help: 'requeue the message without counting a failure' },
     ],
     supportsFence: true,
@@ -272,7 +276,7 @@ export const QUEUE_COMMANDS = {
     returns: '{id, state, until}',
     help: 'report that a message failed, so that it is retried',
     details:
-      'After max-deliver failures (a queue setting, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
+      'After max-deliver failures (a queue setting or job option, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
     examples: ['nack s7.jobs.1042.1', 'nack s7.jobs.1042.1 --delay 1m', 'nack s7.jobs.1042.1 --release'],
     format: 'record',
     run: ({ arguments: { receipt }, flags: { delay = null, release = false } }, call) =>

@@ -5,10 +5,11 @@
 import { expect } from 'chai';
 import { writeDeliveries } from '../../../../../node/engine/fast-codec.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
-import { backoffDelay } from '../../../../../node/services/queues/settlement.js';
+import { backoffDelay } from '../../../../../node/services/queues/backoff.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
+import { QUEUE_DEFAULTS } from '../../../../../protocol/schema/services/queue-settings.js';
 import {
   createQueueShard,
   decodeDeliveries,
@@ -89,7 +90,7 @@ describe('a work queue', () => {
       expect(consume(WORKER_A)).to.deep.equal([[1, 'poison', failures, failures - 1]]);
       const [state, ms] = nack(WORKER_A, 1, failures) as [string, number];
       expect(state).to.equal('delayed');
-      expect(ms).to.equal(backoffDelay('jobs', 1, failures));
+      expect(ms).to.equal(backoffDelay(QUEUE_DEFAULTS, 'jobs', 1, failures));
       expect(ms).to.be.within(2 ** (failures - 1) * 500, 2 ** (failures - 1) * 1000);
       replica.advance(ms - 1);
       expect(consume(WORKER_A)).to.deep.equal([]);
@@ -478,7 +479,7 @@ describe('a work queue', () => {
     consume(WORKER_A, 1, 1500);
     consume(WORKER_B);
     replica.advance(2000);
-    expect(nack(WORKER_A, 1, 1)).to.deep.equal(['delayed', backoffDelay('jobs', 1, 1)]);
+    expect(nack(WORKER_A, 1, 1)).to.deep.equal(['delayed', backoffDelay(QUEUE_DEFAULTS, 'jobs', 1, 1)]);
     expect(nack(WORKER_A, 2, 1, null, true)).to.deep.equal(['ready', 0]);
     end(WORKER_B);
     replica.advance(2000);
