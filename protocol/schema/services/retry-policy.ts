@@ -1,7 +1,22 @@
 /** Declares the retry policy. Each of its fields is both a queue setting and a job option with the same name. */
 
-import type { QueueSettingValues } from './queue-settings.js';
+import { type QueueSettingName, type QueueSettingValues, settingField } from './queue-settings.js';
 
-export const RETRY_POLICY_NAMES = ['max_deliver', 'backoff', 'backoff_ms', 'backoff_max_ms', 'jitter_percent'] as const;
-export type RetryPolicyName = (typeof RETRY_POLICY_NAMES)[number];
+const override = <N extends QueueSettingName>(name: N) => ({
+  ...settingField(name),
+  help: "overrides the queue's setting of this name",
+});
+
+export const RETRY_OPTIONS = {
+  max_deliver: override('max_deliver'),
+  backoff: override('backoff'),
+  backoff_ms: override('backoff_ms'),
+  backoff_max_ms: override('backoff_max_ms'),
+  jitter_percent: override('jitter_percent'),
+} as const;
+
+export type RetryPolicyName = keyof typeof RETRY_OPTIONS;
 export type RetryPolicyValues = Pick<QueueSettingValues, RetryPolicyName>;
+
+/** Stored rows identify the fields by their position in this list, so a new field must be appended. */
+export const RETRY_POLICY_NAMES = Object.keys(RETRY_OPTIONS) as readonly RetryPolicyName[];
