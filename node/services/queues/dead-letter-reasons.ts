@@ -76,7 +76,6 @@ export class DeadLetterReasons {
       return;
     }
     this.remove(queue, id);
-    deleteRow(this.#retried, queue, id);
     this.#add(this.#dead, [queue, id], details, at);
   }
 
@@ -104,8 +103,9 @@ export class DeadLetterReasons {
     return this.failureOf(queue, id)?.stack ?? '';
   }
 
-  /** Deletes the failure of a dead letter. */
+  /** Call when a job's failure count is reset, or `onJobDeleted` would leave its failure behind. */
   remove(queue: string, id: number): void {
+    deleteRow(this.#retried, queue, id);
     deleteRow(this.#dead, queue, id);
     deleteRow(this.#reasonsV3, queue, id);
     deleteRow(this.#stacksV3, queue, id);
@@ -113,8 +113,7 @@ export class DeadLetterReasons {
 
   /** Call when a job with the state bits `bits` is deleted. A job that has never failed costs no lookup. */
   onJobDeleted(queue: string, id: number, bits: number): void {
-    if (stateOf(bits) === STATES.dead) this.remove(queue, id);
-    else if (failuresOf(bits) > 0) deleteRow(this.#retried, queue, id);
+    if (stateOf(bits) === STATES.dead || failuresOf(bits) > 0) this.remove(queue, id);
   }
 
   /** Omits the stack trace, or the whole failure, if the table has reached the limit for it. */

@@ -69,6 +69,7 @@ export function completeJob(
     latencies.stopTiming(queue, location.id, lifecycle.messages.time, latencies.processingTimes);
   lifecycle.deleteMessage(queue, location);
   lifecycle.counts.acknowledged++;
+  lifecycle.features.onCompleted(queue, location.id, jobResult, at);
 }
 
 /** Completes all the jobs. If one is not in flight with that delivery number, completes none and returns an error. */
@@ -108,7 +109,7 @@ export function failJob(
   lifecycle.counts.failures[cause]++;
   // A worker that reports a failure has survived the message, so it is not a poison message.
   if (cause === 'nack') lifecycle.quarantine.remove(queue, location.id);
-  const policy = lifecycle.settings.get(queue);
+  const policy = lifecycle.retryPolicies.policyOf(queue, location.id);
   const failures = failuresOf(bits);
   // While the dead-letter queue is full, the message is retried instead.
   const canDeadLetter =
@@ -119,6 +120,7 @@ export function failJob(
   if (isDead) {
     lifecycle.moveToDeadLetters(messageQueue, location, bits);
     if (at.hasTimestamp) lifecycle.deadLetterReasons.record(queue, location.id, details, at);
+    lifecycle.features.onDead(queue, location.id, at);
   } else {
     lifecycle.deadLetterReasons.recordRetry(queue, location.id, details, at);
     lifecycle.requeue(messageQueue, location, bits, at, delay_ms ?? backoffDelay(policy, queue, location.id, failures));
@@ -182,12 +184,14 @@ export function rejectJob(
   at: Instant,
 ): void {
   const { bits } = location.page.recordAt(location.slot);
-  if (stateOf(bits) !== STATES.dead) {
+  const wasDead = stateOf(bits) === STATES.dead;
+  if (!wasDead) {
     if (lifecycle.events.retentionOf(queue) > 0)
       lifecycle.events.record(queue, location.id, 'dead', encode(reason), at);
     lifecycle.moveToDeadLetters(lifecycle.messages.getOrCreate(queue), location, bits);
   }
   lifecycle.deadLetterReasons.record(queue, location.id, { reason, stack: '' }, at);
+  if (!wasDead) lifecycle.features.onDead(queue, location.id, at);
 }
 
 /** Handles the end of a message's visibility timeout, delay or expiry period. */

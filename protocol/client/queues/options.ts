@@ -1,6 +1,7 @@
 /** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
 import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import { JOB_OPTION_KEYS } from './job-options.js';
 import { RETRY_ALIASES } from './retry-policy.js';
 import type {
   AckOptions,
@@ -14,14 +15,7 @@ import type {
   WorkOptions,
 } from './types.js';
 
-const PRODUCE_ONLY_KEYS = {
-  delay_ms: true,
-  priority: true,
-  expire_ms: true,
-  group: true,
-  every_ms: true,
-  dedup: true,
-} as const;
+const PRODUCE_ONLY_KEYS = { ...JOB_OPTION_KEYS, every_ms: true } as const;
 const PRODUCE_KEYS: KeysOf<ProduceOptions & { dedup: unknown }> = { ...PRODUCE_ONLY_KEYS, ...CALL_KEYS };
 const PRODUCE_ALIASES = {
   jobId: 'dedup',
@@ -34,8 +28,7 @@ const PRODUCE_ALIASES = {
   expiry: 'expire_ms',
   repeat: 'schedule() or every_ms',
   cron: 'schedule()',
-  max_deliver: 'settings({ max_deliver })',
-  attempts: 'settings({ max_deliver })',
+  ...RETRY_ALIASES,
 };
 /** `enqueue` accepts none of the options of `produce`, so each of them maps to a hint to call `produce`. */
 const ENQUEUE_ALIASES = Object.fromEntries([
@@ -118,7 +111,7 @@ const REDRIVE_ALIASES = {
 
 const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS };
 const NACK_KEYS: KeysOf<NackOptions> = { delay_ms: true, release: true, error: true, ...CALL_KEYS };
-const FOLLOW_UP_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, delay_ms: true, priority: true };
+const FOLLOW_UP_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, ...JOB_OPTION_KEYS };
 
 export const QUEUE_OPTION_NAMES = {
   enqueue: callOptionNames('queue.enqueue', ENQUEUE_ALIASES),
@@ -144,7 +137,7 @@ export const QUEUE_OPTION_NAMES = {
   settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES),
   settings: callOptionNames('the second argument of queue.settings'),
   ack: new OptionNames('message.ack', ACK_KEYS, { returnValue: 'result' }),
-  followUp: new OptionNames('a message produced by ack', FOLLOW_UP_KEYS, { data: 'body' }),
+  followUp: new OptionNames('a message produced by ack', FOLLOW_UP_KEYS, { data: 'body', ...RETRY_ALIASES }),
   nack: new OptionNames('message.nack', NACK_KEYS, { reason: 'error' }),
   extend: callOptionNames('message.extend'),
   reject: callOptionNames('message.reject'),

@@ -1,4 +1,5 @@
 /** The retry policy as applications give it: in the settings of a queue, or in the options of one job. */
+import type { KeysOf } from '../session/option-names.js';
 
 /**
  * How often and when a failed job is retried. The fields are both queue settings and job options. A job uses the
@@ -31,6 +32,14 @@ export interface RetryPolicy {
    */
   readonly jitter_percent: number;
 }
+
+export const RETRY_KEYS: KeysOf<RetryPolicy> = {
+  max_deliver: true,
+  backoff: true,
+  backoff_ms: true,
+  backoff_max_ms: true,
+  jitter_percent: true,
+};
 
 /** The names that BullMQ and pg-boss use for the fields of a retry policy. */
 export const RETRY_ALIASES = {

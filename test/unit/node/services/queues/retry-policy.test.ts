@@ -1,5 +1,6 @@
 /** Tests retry policies of queues and jobs, and the stored errors of failed jobs, in the state machine. */
 import { expect } from 'chai';
+import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V3, RULES_V4 } from '../../../../../node/engine/rules.js';
 import type { Instant } from '../../../../../node/engine/service.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
@@ -20,8 +21,9 @@ const FIXED_MINUTE = { backoff: 'fixed', backoff_ms: 60_000, jitter_percent: 0 }
 function setUp(settings: Partial<RetryPolicy> = {}, limits: Partial<QueueLimits> = {}) {
   const shard = createQueueShard(limits);
   const { ask, consume, replica } = shard;
+  replica.machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: replica.time, version: RULES_V4 });
   const configure = (change: object) => ask(PRODUCER, 'queue.configure', [Object.entries(change)] as never);
-  configure(settings);
+  expect(configure(settings)).to.be.an('array');
   /** Consumes the next job and fails it. Returns the job's state and its retry delay. */
   const failNext = (reason = 'failed') => {
     const [[id, , delivery]] = consume(WORKER_A) as [[number, unknown, number]];
