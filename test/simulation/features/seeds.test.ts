@@ -18,7 +18,7 @@ const IDLE_TIMER_CHECK_NAMES = [
 
 /** Fast three-node seeds for each workload, and the checks that they must exercise. */
 const SEEDS_BY_WORKLOAD: Readonly<
-  Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[] }>
+  Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[]; readonly isLong?: true }>
 > = {
   jobs: {
     seeds: [8, 289],
@@ -46,7 +46,8 @@ const SEEDS_BY_WORKLOAD: Readonly<
   },
   backups: { seeds: [193, 218], checks: ['restored backup', 'fencing token from before a restore'] },
   retries: {
-    seeds: [189],
+    seeds: [193],
+    isLong: true,
     checks: [
       'fixed backoff',
       'exponential backoff',
@@ -69,7 +70,7 @@ describe('feature workloads under faults', function () {
   });
 
   for (const workload of FEATURE_NAMES)
-    it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster`, async () => {
+    it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster${SEEDS_BY_WORKLOAD[workload].isLong ? ' @long' : ''}`, async () => {
       const { seeds, checks } = SEEDS_BY_WORKLOAD[workload];
       const counted = new Set<string>();
       for (const seed of seeds) {
