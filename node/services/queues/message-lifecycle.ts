@@ -35,6 +35,7 @@ import { MessageGroups } from './message-groups.js';
 import { PoisonQuarantine } from './poison-quarantine.js';
 import { RateLimiter } from './rate-limiter.js';
 import { RecurringDedupIds } from './recurring-dedup-ids.js';
+import { RetryPolicies } from './retry-policies.js';
 import { QueueSettingsStore } from './settings.js';
 import { UniqueJobs } from './unique-jobs.js';
 
@@ -68,6 +69,7 @@ export class MessageLifecycle {
   readonly deliveryNumbers: DeliveryNumbers;
   readonly jobTables: JobTables;
   readonly features: JobFeatures;
+  readonly retryPolicies: RetryPolicies;
   /** The queues whose waiters must be served. They are stored, because some entries cannot serve waiters. */
   readonly wokenQueues: Table<string, number>;
 
@@ -94,6 +96,7 @@ export class MessageLifecycle {
     this.settings = new QueueSettingsStore(tables, limits.queues_max, this);
     this.jobTables = new JobTables(tables, limits.job_data_bytes_max);
     this.features = new JobFeatures(this.jobTables);
+    this.retryPolicies = this.features.add(new RetryPolicies(this.jobTables, this.settings));
     this.uniqueJobs = this.features.add(new UniqueJobs(tables, this));
     this.wokenQueues = tables.open('queues.woken', stringKey, { ...numberRow, since: 5 });
   }
@@ -247,7 +250,7 @@ export class MessageLifecycle {
   /** Deletes a message and its rows in other tables. `holdsGroup`: the message keeps blocking its message group. */
   deleteMessage(queue: string, location: MessageLocation, holdsGroup = false): void {
     const { bits, holder } = location.page.recordAt(location.slot);
-    if (stateOf(bits) === STATES.dead) this.deadLetterReasons.remove(queue, location.id);
+    this.deadLetterReasons.onJobDeleted(queue, location.id, bits);
     if (stateOf(bits) === STATES.delayed && holder > 0) this.recurringDedupIds.removeForMessage(queue, location.id);
     this.counts.latencies.stopTiming(queue, location.id, this.messages.time);
     const unblockedId = this.clearDeliveryState(queue, location.id, holdsGroup);

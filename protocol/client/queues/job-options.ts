@@ -7,6 +7,8 @@ import { PRIORITY } from '../../schema/services/queues.js';
 import { checkDuration, checkName, throwInvalid } from '../session/arguments.js';
 import type { KeysOf } from '../session/option-names.js';
 import { checkDedupId, checkPriority } from './arguments.js';
+import { RETRY_KEYS } from './retry-policy.js';
+import { encodeRetryOptions } from './setting-values.js';
 import type { JobOptions, ProduceResult } from './types.js';
 import { encodeUniqueOptions } from './unique-options.js';
 
@@ -19,6 +21,7 @@ export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
   expire_ms: true,
   group: true,
   dedup: true,
+  ...RETRY_KEYS,
   unique: true,
   onDuplicate: true,
 };
@@ -48,6 +51,7 @@ export function encodeJobOptions(options: SingleJobOptions): JobOptionEntry[] {
     if (delay_ms > 0) throwInvalid(GROUP_WITH_DELAY);
     entries.push(['group', checkName('`group`', group)]);
   }
+  entries.push(...encodeRetryOptions(options));
   return entries;
 }
 

@@ -58,6 +58,17 @@ const SEEDS_BY_WORKLOAD: Readonly<
     checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],
   },
   backups: { seeds: [193, 218], checks: ['restored backup', 'fencing token from before a restore'] },
+  retries: {
+    seeds: [193],
+    isLong: true,
+    checks: [
+      'fixed backoff',
+      'exponential backoff',
+      'retry after its backoff',
+      'dead letter after the attempts of its job',
+      'redrive of a job with a retry policy',
+    ],
+  },
 };
 
 describe('feature workloads under faults', function () {
