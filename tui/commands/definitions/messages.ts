@@ -47,7 +47,8 @@ export async function produceMessage(queue: string, job: EncodedJob, every_ms: n
   if (!isPositional) {
     const receipt = await cluster.command('queue.add', [[job]], options);
     const [added] = receipt.value as [AddResult];
-    return outcomeOf(receipt, { queue, ...toProduceResult(added) });
+    const { id, duplicate, replaced = null, blockedBy = null } = toProduceResult(added);
+    return outcomeOf(receipt, { queue, id, duplicate, replaced, blockedBy });
   }
   const group = optionOf(jobOptions, 'group');
   const messages = [toPositionalMessage(job)];
@@ -56,7 +57,7 @@ export async function produceMessage(queue: string, job: EncodedJob, every_ms: n
       ? await cluster.command('queue.produce', [messages, every_ms], options)
       : await cluster.command('queue.line', [group, messages], options);
   const [[id, duplicate]] = receipt.value as [[number, boolean]];
-  return outcomeOf(receipt, { queue, id, duplicate });
+  return outcomeOf(receipt, { queue, id, duplicate, replaced: null, blockedBy: null });
 }
 
 export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {

@@ -24,6 +24,7 @@ import {
 import { PARTIAL_HELP } from './partial-results.js';
 import { changeQueue, listQueues, SETTINGS_HELP } from './queue-rows.js';
 import { RETRY_FLAGS, toRetryOptions } from './retry-flags.js';
+import { describeProduced, toUniqueOptions, UNIQUE_FLAGS } from './unique-flags.js';
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const RECEIPT_ARGUMENT = {
@@ -152,20 +153,22 @@ export const QUEUE_COMMANDS = {
         kind: 'text',
         help: 'add the message to a message group, whose messages are delivered one at a time, in order',
       },
+      ...UNIQUE_FLAGS,
       ...RETRY_FLAGS,
       BODY_FILE_FLAG,
     ],
     supportsFence: true,
     effect: 'changes',
-    returns: '{queue, id, duplicate}',
+    returns: '{queue, id, duplicate, replaced, blockedBy}',
     help: 'add a message to a queue',
     details:
-      'Returns when a majority of the replicas has the message on disk. The queue is created if it does not exist.\n`duplicate`: true if --dedup matched an earlier message. `id` is then the ID of that message.',
+      'Returns when a majority of the replicas has the message on disk. The queue is created if it does not exist.\n`duplicate`: true if nothing was added, because --dedup or --unique matched an earlier message. `id` is then the ID of that message.\n`replaced`: the ID of the message with the same --unique key that this message replaced, or null.\n`blockedBy`: the ID of the message with the same --unique key that must end before this message is delivered, or null.',
     examples: [
       'produce jobs {resize: "a.png"}',
       'produce jobs 5 --delay 10s --priority 9',
       'publish mail hi --dedup 7',
       'produce jobs {pay: 7} --group "customer 7"',
+      'produce jobs {save: 7} --unique draft-7 --on-duplicate debounce --delay 5s',
       'produce jobs 5 --max-deliver 10 --backoff fixed --backoff-delay 30s --jitter 0%',
     ],
     format: 'record',
@@ -176,14 +179,11 @@ export const QUEUE_COMMANDS = {
           'USAGE',
           '--group cannot be combined with --delay or --every, because a message group is delivered in order',
         );
-      const jobOptions = { delay_ms: delay, priority, dedup, expire_ms: expire, ...toRetryOptions(flags) };
+      const jobOptions = { delay_ms: delay, priority, dedup, expire_ms: expire, ...toUniqueOptions(flags), ...toRetryOptions(flags) };
       const entries = encodeJobOptions(group === undefined ? jobOptions : { ...jobOptions, group });
       return await produceMessage(queue, [await encodeBody(body, flags.file), entries], every, call);
     },
-    successText: ({ queue, id, duplicate }) =>
-      duplicate
-        ? `duplicate of message ${id} in queue ${queue}: nothing was added`
-        : `added message ${id} to queue ${queue}`,
+    successText: describeProduced,
   }),
   consume: defineCommand({
     section: 'queue',

@@ -38,6 +38,8 @@ describe('CLI queue commands', () => {
       queue: 'jobs',
       id: 12,
       duplicate: false,
+      replaced: null,
+      blockedBy: null,
     });
     expect(
       await sentRequests('publish(mail, hi) --delay 5s --priority 9 --dedup a --expire 1m --every 1h', responses),
@@ -56,6 +58,31 @@ describe('CLI queue commands', () => {
       await runForErrorCode(createCommandContext(new FakeCluster(responses)), 'produce jobs 5 --group a --delay 1s'),
     ).to.equal('USAGE');
   });
+
+  it('reports which message a unique message replaced, and which it waits for', async () => {
+    const responses = { 'queue.add': [[12, 'added', 11, 9]] };
+    const line = 'produce jobs 5 --unique k --on-duplicate debounce --delay 1s';
+    const options = Object.entries({ delay_ms: 1000, unique: 'k', on_duplicate: 'debounce' });
+    expect(await sentRequests(line, responses)).to.deep.equal([['queue.add', [[[encode(5), options]]], 'jobs']]);
+    expect(await runForResult(createCommandContext(new FakeCluster(responses)), line)).to.deep.equal({
+      queue: 'jobs',
+      id: 12,
+      duplicate: false,
+      replaced: 11,
+      blockedBy: 9,
+    });
+  });
+
+  for (const flags of [
+    '--on-duplicate replace',
+    '--unique k --on-duplicate update',
+    '--unique k --on-duplicate debounce',
+    '--unique k --dedup d',
+    '--unique k --every 1s',
+  ])
+    it(`rejects \`produce ${flags}\``, async () => {
+      expect(await runForErrorCode(createCommandContext(new FakeCluster()), `produce jobs 5 ${flags}`)).to.equal('USAGE');
+    });
 
   it('returns a receipt from `consume` that `ack` accepts', async () => {
     const cluster = new FakeCluster({ 'queue.consume': [[3, encode('a'), 2, 1]], 'queue.ack': [[1, 2]] });
