@@ -14,6 +14,7 @@ export type * from './cache/types.js';
 export type * from './files/types.js';
 export type { Member } from './links/member.js';
 export type * from './locks/types.js';
+export type * from './queues/throttle-types.js';
 export type * from './queues/types.js';
 export type * from './session/types.js';
 

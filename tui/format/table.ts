@@ -15,6 +15,8 @@ const DURATION_MS_COLUMNS: ReadonlySet<string> = new Set([
   'oldest',
   'until',
   'every',
+  'pausedFor',
+  'limitedFor',
 ]);
 
 export type TableRow = object;

@@ -1,5 +1,6 @@
 /** Delivers messages within a queue's limits, and tracks each delivery until its session confirms or cancels it. */
 
+import { RATE_PERIOD_MS } from '../../../protocol/schema/services/queue-settings.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import type { Instant } from '../../engine/service.js';
 import type { LocatedMessage, MessageLocation } from '../messages/backlog.js';
@@ -28,12 +29,24 @@ export function hasDeliverable({ messages, quarantine }: MessageLifecycle, queue
   return (messages.find(queue)?.readyCount ?? 0) > 0 || quarantine.waitingCountOf(queue) > 0;
 }
 
-/** Returns how many deliveries the queue's concurrency limit and rate limit currently allow. */
+/** Returns how many deliveries the queue's concurrency limit, rate limit and pauses currently allow. */
 export function allowedDeliveries(lifecycle: MessageLifecycle, queue: string, at: Instant): number {
+  const { settings, rates, queueThrottles } = lifecycle;
+  if (queueThrottles.isClosed(queue)) return 0;
   return Math.min(
     availableConcurrency(lifecycle, queue),
-    lifecycle.rates.allowedDeliveries(queue, rateLimiterTime(lifecycle, at)),
+    settings.get(queue).rate_period_ms === RATE_PERIOD_MS.default
+      ? rates.allowedDeliveries(queue, rateLimiterTime(lifecycle, at))
+      : queueThrottles.allowedDeliveries(queue, at.date),
   );
+}
+
+/** Counts a delivery against the rate limits of its queue and message group. `time` is for the limit per second. */
+function recordDelivery(lifecycle: MessageLifecycle, queue: string, id: number, time: number, at: Instant): void {
+  const { rate_period_ms, group_rate } = lifecycle.settings.get(queue);
+  if (rate_period_ms === RATE_PERIOD_MS.default) lifecycle.rates.recordDelivery(queue, time, at.rulesVersion);
+  else lifecycle.queueThrottles.recordDelivery(queue, at.date);
+  if (group_rate > 0) lifecycle.groupThrottles.recordDelivery(queue, id, at.date);
 }
 
 export function availableConcurrency({ settings, messages }: MessageLifecycle, queue: string): number {
@@ -56,7 +69,7 @@ export function deliverAndDelete(
   at: Instant,
 ): void {
   const { counts } = lifecycle;
-  lifecycle.rates.recordDelivery(queue.name, rateLimiterTime(lifecycle, at), at.rulesVersion);
+  recordDelivery(lifecycle, queue.name, message.id, rateLimiterTime(lifecycle, at), at);
   counts.deliveries++;
   counts.acknowledged++;
   counts.latencies.stopTiming(queue.name, message.id, lifecycle.messages.time, counts.latencies.waitTimes);
@@ -77,7 +90,7 @@ export function deliver(
   const { counts, deliveryNumbers } = lifecycle;
   const { name } = queue;
   const { id } = message;
-  lifecycle.rates.recordDelivery(name, at.time, at.rulesVersion);
+  recordDelivery(lifecycle, name, id, at.time, at);
   const record = message.page.recordAt(message.slot);
   const previousBits = at.hasTimestamp ? deliveryNumbers.wrapCounterIfFull(name, id, record.bits) : record.bits;
   const bits = markDelivered(previousBits, worker === undefined ? STATES.reserved : STATES.taken);

@@ -1,5 +1,6 @@
 /** The resource limits of a shard's queues. */
 import { LIMITS } from '../../../protocol/limits.js';
+import { QUEUE_THROTTLE_SERVICE } from '../../../protocol/schema/services/queue-throttles.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 
 export interface QueueLimits {
@@ -28,6 +29,8 @@ export interface QueueLimits {
   readonly job_events_bytes_max: number;
   /** Maximum number of message groups that wait for the handler of a removed job. */
   readonly group_holds_max: number;
+  /** Maximum number of paused or rate-limited message groups. Further groups are not rate-limited. */
+  readonly throttled_groups_max: number;
 }
 
 const { limits } = QUEUE_SERVICE;
@@ -47,4 +50,5 @@ export const QUEUE_LIMITS: QueueLimits = {
   job_events_max: limits.job_events_max.value,
   job_events_bytes_max: limits.job_events_bytes_max.value,
   group_holds_max: limits.group_holds_max.value,
+  throttled_groups_max: QUEUE_THROTTLE_SERVICE.limits.throttled_groups_max.value,
 };

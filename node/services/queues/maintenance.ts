@@ -35,6 +35,7 @@ export function redriveDeadLetters(lifecycle: MessageLifecycle, queue: string, l
       due: isBlocked ? BLOCKED_DUE_TIME : 0,
     });
     lifecycle.counts.latencies.startTiming(queue, id, lifecycle.messages.time);
+    lifecycle.groupThrottles.holdBack(queue, id, at.date);
   }
   lifecycle.events.recordMany(queue, ids, 'redriven', at);
   lifecycle.counts.redriven += ids.length;

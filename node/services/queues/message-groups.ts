@@ -18,6 +18,7 @@ interface GroupMember {
 
 /** The blocked messages of a message group that has an active message. */
 interface BlockedList {
+  readonly activeId: number;
   /** The lowest IDs of the blocked messages, ascending. Never empty while any message is blocked. */
   readonly nextIds: readonly number[];
   /** Number of further blocked messages, which are in the overflow table. */
@@ -26,7 +27,7 @@ interface BlockedList {
 
 /** Maximum length of `nextIds`. A range scan of the state store is slow, so one scan fetches this many IDs. */
 const NEXT_BLOCKED_IDS_MAX = 32;
-const EMPTY_BLOCKED_LIST: BlockedList = { nextIds: [], overflowCount: 0 };
+const EMPTY_BLOCKED_LIST: BlockedList = { activeId: 0, nextIds: [], overflowCount: 0 };
 
 const MESSAGE_KEY = tupleKey('string', 'number');
 type GroupMemberKey = TupleKey<readonly ['string', 'number']>;
@@ -45,13 +46,13 @@ const MEMBER_ROW: PagedRowCodec<GroupMemberKey, GroupMember> = {
     return { group, state };
   },
 };
-const BLOCKED_LIST_FIELDS = tuple(list(u53, NEXT_BLOCKED_IDS_MAX), u53);
+const BLOCKED_LIST_FIELDS = tuple(list(u53, NEXT_BLOCKED_IDS_MAX), u53, u53);
 const BLOCKED_LIST_ROW: PagedRowCodec<GroupKey, BlockedList> = {
   bytesOf: ([queue, group], { nextIds }) => 120 + queue.length + group.length + 8 * nextIds.length,
-  pack: ({ nextIds, overflowCount }) => [nextIds, overflowCount],
+  pack: ({ nextIds, overflowCount, activeId }) => [nextIds, overflowCount, activeId],
   unpack(packed) {
-    const [nextIds, overflowCount] = BLOCKED_LIST_FIELDS.check(packed);
-    return { nextIds, overflowCount };
+    const [nextIds, overflowCount, activeId] = BLOCKED_LIST_FIELDS.check(packed);
+    return { activeId, nextIds, overflowCount };
   },
 };
 const OVERFLOW_ROW: PagedRowCodec<OverflowKey, number> = {
@@ -76,7 +77,7 @@ export class MessageGroups {
         const blockedList = this.#blockedLists.get([queue, group]) ?? EMPTY_BLOCKED_LIST;
         this.#blockedLists.put(
           [queue, group],
-          state === MEMBER_STATE.blocked ? this.#addBlocked(queue, group, blockedList, id) : blockedList,
+          state === MEMBER_STATE.blocked ? this.#addBlocked(queue, group, blockedList, id) : { ...blockedList, activeId: id },
         );
       },
     });
@@ -87,6 +88,11 @@ export class MessageGroups {
 
   hasActiveMessage(queue: string, group: string): boolean {
     return this.#blockedLists.get([queue, group]) !== undefined;
+  }
+
+  /** Returns the ID of the message group's first message, which is the only one that can be delivered. */
+  activeIdOf(queue: string, group: string): number | undefined {
+    return this.#blockedLists.get([queue, group])?.activeId;
   }
 
   /** Adds a new message or a redriven dead letter to its message group. */
@@ -100,7 +106,7 @@ export class MessageGroups {
     if (isNew) this.#adjustMemberCount(queue, 1);
     this.#blockedLists.put(
       [queue, group],
-      blockedList === undefined ? EMPTY_BLOCKED_LIST : this.#addBlocked(queue, group, blockedList, id),
+      blockedList === undefined ? { ...EMPTY_BLOCKED_LIST, activeId: id } : this.#addBlocked(queue, group, blockedList, id),
     );
   }
 
@@ -127,7 +133,7 @@ export class MessageGroups {
     const [nextId] = blockedList.nextIds;
     if (nextId === undefined) this.#blockedLists.delete([queue, group]);
     else {
-      this.#blockedLists.put([queue, group], this.#removeBlocked(queue, group, blockedList, nextId));
+      this.#blockedLists.put([queue, group], this.#removeBlocked(queue, group, { ...blockedList, activeId: nextId }, nextId));
       this.#members.put([queue, nextId], { group, state: MEMBER_STATE.active });
     }
     return nextId;
@@ -145,30 +151,30 @@ export class MessageGroups {
   }
 
   /** Returns the list with `id` added. A redriven message can have a lower ID than the blocked messages. */
-  #addBlocked(queue: string, group: string, { nextIds, overflowCount }: BlockedList, id: number): BlockedList {
+  #addBlocked(queue: string, group: string, { activeId, nextIds, overflowCount }: BlockedList, id: number): BlockedList {
     const isLast = id > (nextIds.at(-1) ?? 0);
     if (isLast && (overflowCount > 0 || nextIds.length === NEXT_BLOCKED_IDS_MAX)) {
       this.#overflowBlockedIds.put([queue, group, id], 0, true);
-      return { nextIds, overflowCount: overflowCount + 1 };
+      return { activeId, nextIds, overflowCount: overflowCount + 1 };
     }
     const ids = [...nextIds, id];
     if (!isLast) ids.sort((a, b) => a - b);
-    if (ids.length <= NEXT_BLOCKED_IDS_MAX) return { nextIds: ids, overflowCount };
+    if (ids.length <= NEXT_BLOCKED_IDS_MAX) return { activeId, nextIds: ids, overflowCount };
     this.#overflowBlockedIds.put([queue, group, ids.pop() as number], 0, true);
-    return { nextIds: ids, overflowCount: overflowCount + 1 };
+    return { activeId, nextIds: ids, overflowCount: overflowCount + 1 };
   }
 
-  #removeBlocked(queue: string, group: string, { nextIds, overflowCount }: BlockedList, id: number): BlockedList {
+  #removeBlocked(queue: string, group: string, { activeId, nextIds, overflowCount }: BlockedList, id: number): BlockedList {
     if (!nextIds.includes(id)) {
       this.#overflowBlockedIds.delete([queue, group, id]);
-      return { nextIds, overflowCount: overflowCount - 1 };
+      return { activeId, nextIds, overflowCount: overflowCount - 1 };
     }
     const ids = nextIds.filter((otherId) => otherId !== id);
-    if (ids.length > 0 || overflowCount === 0) return { nextIds: ids, overflowCount };
+    if (ids.length > 0 || overflowCount === 0) return { activeId, nextIds: ids, overflowCount };
     // Starting the scan at `id` skips the deleted rows of earlier messages.
     for (const [[, , blockedId]] of this.#overflowBlockedIds.scan([queue, group, id]))
       if (ids.push(blockedId) === Math.min(overflowCount, NEXT_BLOCKED_IDS_MAX)) break;
     for (const otherId of ids) this.#overflowBlockedIds.delete([queue, group, otherId]);
-    return { nextIds: ids, overflowCount: overflowCount - ids.length };
+    return { activeId, nextIds: ids, overflowCount: overflowCount - ids.length };
   }
 }

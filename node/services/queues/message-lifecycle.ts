@@ -25,9 +25,11 @@ import { DedupWindow } from './dedup-window.js';
 import { DeliveryNumbers } from './delivery-numbers.js';
 import { JobEvents } from './events.js';
 import { GroupHolds } from './group-holds.js';
+import { GroupThrottles } from './group-throttles.js';
 import type { QueueLimits } from './limits.js';
 import { MessageGroups } from './message-groups.js';
 import { PoisonQuarantine } from './poison-quarantine.js';
+import { QueueThrottles } from './queue-throttles.js';
 import { RateLimiter } from './rate-limiter.js';
 import { RecurringDedupIds } from './recurring-dedup-ids.js';
 import { QueueSettingsStore } from './settings.js';
@@ -55,6 +57,8 @@ export class MessageLifecycle {
   readonly deadLetterReasons: DeadLetterReasons;
   readonly events: JobEvents;
   readonly rates: RateLimiter;
+  readonly queueThrottles: QueueThrottles;
+  readonly groupThrottles: GroupThrottles;
   readonly groups: MessageGroups;
   readonly groupHolds: GroupHolds;
   readonly ids: MessageIds;
@@ -78,6 +82,14 @@ export class MessageLifecycle {
     this.deadLetterReasons = new DeadLetterReasons(tables, limits);
     this.events = new JobEvents(tables, limits);
     this.rates = new RateLimiter(tables);
+    this.queueThrottles = new QueueThrottles(tables, limits.queues_max, (queue) => ({
+      rate: this.rates.rateOf(queue),
+      period_ms: this.settings.get(queue).rate_period_ms,
+    }));
+    this.groupThrottles = new GroupThrottles(tables, limits.throttled_groups_max, this, (queue) => {
+      const { group_rate, group_rate_period_ms } = this.settings.get(queue);
+      return { rate: group_rate, period_ms: group_rate_period_ms };
+    });
     this.groups = new MessageGroups(tables);
     this.groupHolds = new GroupHolds(tables, limits.group_holds_max);
     this.settings = new QueueSettingsStore(tables, limits.queues_max, this);
@@ -122,6 +134,7 @@ export class MessageLifecycle {
     const bits = withExpiryFlag(isBlocked ? withState(NEW_MESSAGE_BITS, STATES.delayed) : NEW_MESSAGE_BITS, expiry > 0);
     const id = this.add(queue, body, priority, { bits, due: isBlocked ? BLOCKED_DUE_TIME : expiry, holder: 0, expiry });
     this.groups.join(queue, group, id, true);
+    if (!isBlocked) this.groupThrottles.holdBack(queue, id, date);
     return id;
   }
 
@@ -134,6 +147,7 @@ export class MessageLifecycle {
     const { bits, expiry } = location.page.recordAt(location.slot);
     messageQueue.setState(location, { bits: withState(bits, STATES.ready), due: expiry, holder: 0, expiry });
     this.counts.latencies.startTiming(queue, location.id, this.messages.time);
+    this.groupThrottles.holdBack(queue, id);
   }
 
   /** Call when a worker settles the delivery of a removed job. Returns true if that unblocks a message group. */
@@ -184,6 +198,7 @@ export class MessageLifecycle {
       });
       latencies.startTiming(messageQueue.name, location.id, at.time);
     }
+    this.groupThrottles.holdBack(messageQueue.name, location.id, at.date);
   }
 
   moveToDeadLetters(messageQueue: MessageQueue, location: MessageLocation, bits: number): void {

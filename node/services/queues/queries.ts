@@ -147,6 +147,7 @@ export function listQueues(
       ...schedules.queueNames(),
       ...lifecycle.events.retainingQueues(),
       ...lifecycle.rates.limitedQueues(),
+      ...lifecycle.queueThrottles.queueNames(),
     ])
       names.add(name);
   const matching = [...names]
@@ -156,7 +157,7 @@ export function listQueues(
   for (const name of matching)
     if (
       page.isFull ||
-      !page.add([name, ...queueStatsRow(lifecycle, waiters, name, now), ...blockedCountField(lifecycle, name, now)])
+      !page.add([name, ...queueStatsRow(lifecycle, waiters, name, now), ...blockedCountField(lifecycle, name, now), ...rateLimitsField(lifecycle, name, now)])
     )
       break;
   return page.rows;
@@ -183,6 +184,15 @@ export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, 
 /** The blocked count of `queue.list` and `queue.find`. Omitted before `RULES_V4`, as responses can be replicated. */
 export function blockedCountField(lifecycle: MessageLifecycle, name: string, { rulesVersion }: Instant): number[] {
   return rulesVersion >= RULES_V4 ? [lifecycle.countInStates(name, STATE_MASKS.blocked)] : [];
+}
+
+/** The rate limits and the timed pause in a row of `queue.list`. Omitted if the queue has neither. */
+function rateLimitsField({ settings, rates, queueThrottles }: MessageLifecycle, name: string, now: Instant): number[][] {
+  const { rate_period_ms, group_rate, group_rate_period_ms } = settings.get(name);
+  const rate = rates.rateOf(name);
+  const { paused_ms } = queueThrottles.remaining(name, now.date);
+  if (now.rulesVersion < RULES_V4 || rate + group_rate + paused_ms === 0) return [];
+  return [[rate, rate_period_ms, group_rate, group_rate_period_ms, paused_ms]];
 }
 
 /** Returns rows of [name, body, priority, cron, time zone, every_ms, skips, ms until the next run or null]. */

@@ -363,6 +363,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   advance(at: Position, effects: Effects): void {
     this.#messages.setTime(at.time);
     this.#lifecycle.quarantine.expireIsolations(at.time);
+    this.#lifecycle.groupThrottles.advance(at.date);
     for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX; fired++) {
       const due = this.#messages.firstDue(at);
       if (due !== undefined && due.overdue_ms >= at.time - this.#waiters.deadline()) {
@@ -387,6 +388,11 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     }
     for (let queue = rates.shiftUnthrottled(at.time); queue !== undefined; queue = rates.shiftUnthrottled(at.time))
       this.#serveWaiters(queue, at, effects);
+    for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX; fired++) {
+      const queue = this.#lifecycle.queueThrottles.shiftDue(at.date);
+      if (queue === undefined) break;
+      this.#serveWaiters(queue, at, effects);
+    }
     events.advance(at, effects);
     this.#runDueSchedules(at, effects);
     this.#serveUnblockedSessions(at, effects);
@@ -449,6 +455,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     return Math.min(
       this.#messages.nextTimerTime(TIMER_CLOCKS.wall),
       this.#lifecycle.events.dateDeadline(),
+      this.#lifecycle.queueThrottles.dateDeadline(),
+      this.#lifecycle.groupThrottles.dateDeadline(),
       this.schedules.deadline(),
     );
   }

@@ -1,7 +1,8 @@
 /**
- * Enforces the rate limits of queues, in cluster time. Pacing spreads deliveries evenly, and allows a burst of a tenth
- * of the rate so that a worker with a long round trip can keep up. Pacing alone would allow 110 % of the rate in one
- * second, so under `RULES_V4` a sliding window also caps the deliveries in any second.
+ * Stores the `rate` of each queue, and enforces those whose period is one second, in cluster time. `QueueThrottles`
+ * enforces other periods. Pacing spreads deliveries evenly, and allows a burst of a tenth of the rate so that a worker
+ * with a long round trip can keep up. Pacing alone would allow 110 % of the rate in one second, so under `RULES_V4` a
+ * sliding window also caps the deliveries in any second.
  */
 
 import { list, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
@@ -17,7 +18,7 @@ const SECOND_US = 1_000_000;
 const BURST_ALLOWANCE_US = SECOND_US / 10;
 
 interface RateState {
-  /** The rate limit in messages per second. */
+  /** The rate limit in deliveries per period. */
   readonly rate: number;
   /** The paced time of the next delivery, in µs of cluster time. A full sliding window postpones it. */
   readonly next_us: number;
@@ -60,7 +61,7 @@ export class RateLimiter {
     return this.#table.size;
   }
 
-  /** Returns the queue's rate limit in messages per second, or 0 if it has none. */
+  /** Returns the queue's rate limit in deliveries per period, or 0 if it has none. */
   rateOf(queue: string): number {
     return this.#table.size === 0 ? 0 : (this.#table.get(queue)?.rate ?? 0);
   }
@@ -69,7 +70,7 @@ export class RateLimiter {
     for (const [queue] of this.#table.scan()) yield queue;
   }
 
-  /** Sets the queue's rate limit in messages per second. 0 removes the limit. */
+  /** Sets the queue's rate limit in deliveries per period. 0 removes the limit. */
   set(queue: string, rate: number, time: number, rules: number): void {
     const previous = this.#table.get(queue);
     if (previous !== undefined) this.#throttledQueues.delete([earliestDeliveryTime(previous.next_us), queue]);
@@ -94,6 +95,11 @@ export class RateLimiter {
     const paced = Math.floor(allowance_us / (SECOND_US / state.rate)) + 1;
     const window = this.#windowByQueue.get(queue);
     return window === undefined ? paced : Math.min(paced, state.rate - countDeliveriesAt(window, time));
+  }
+
+  /** Returns the time in ms until the queue's limit per second allows a delivery. */
+  delayOf(queue: string, time: number): number {
+    return Math.max(0, earliestDeliveryTime(this.#table.get(queue)?.next_us ?? 0) - time);
   }
 
   recordDelivery(queue: string, time: number, rules: number): void {

@@ -20,6 +20,8 @@ import type { Table } from '../../engine/tables/table.js';
 import { compareStrings, stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { JobEvents } from './events.js';
+import type { GroupThrottles } from './group-throttles.js';
+import type { QueueThrottles } from './queue-throttles.js';
 import type { RateLimiter } from './rate-limiter.js';
 
 type RowSettings = Omit<QueueSettingValues, 'keep_ms' | 'rate'>;
@@ -45,6 +47,8 @@ const SETTINGS_ROW: RowCodec<unknown, RowSettings> = {
 interface SettingsDependents {
   readonly events: JobEvents;
   readonly rates: RateLimiter;
+  readonly queueThrottles: QueueThrottles;
+  readonly groupThrottles: GroupThrottles;
   onDedupWindowChanged(queue: string): void;
 }
 
@@ -96,6 +100,8 @@ export class QueueSettingsStore {
     if (change.dedup_window_ms !== undefined) this.#dependents.onDedupWindowChanged(queue);
     if (keep_ms !== undefined) events.setRetention(queue, keep_ms, at);
     if (rate !== undefined) rates.set(queue, rate, at.time, at.rulesVersion);
+    this.#dependents.queueThrottles.onSettingsChanged(queue, change, at.date);
+    this.#dependents.groupThrottles.onSettingsChanged(queue, change, at.date);
     return undefined;
   }
 

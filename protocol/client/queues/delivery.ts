@@ -4,7 +4,7 @@ import { decodeBody } from '../../encoding/body-value.js';
 import { clipText, type FieldValue } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
-import type { ArgumentOf } from '../../schema/operations.js';
+import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { formatReceipt } from '../../schema/receipt.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
@@ -21,6 +21,8 @@ import { QUEUE_OPTION_NAMES } from './options.js';
 import { withLegacyFallback } from './queue-admin.js';
 import { checkJobValueSize } from './results.js';
 import type { RetentionCheck } from './retention-check.js';
+import type { ThrottleOptions } from './throttle-types.js';
+import { checkPauseDuration, isGroupScope, withUpgradeHint } from './throttling.js';
 import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } from './types.js';
 
 type QueueOperations = (typeof QUEUE_SERVICE)['operations'];
@@ -46,6 +48,8 @@ export class Delivery<Job> implements Message<Job> {
   /** `done`: acked. `back`: nacked or rejected. `lost`: redelivered or removed. Unset until the cluster responds. */
   finalState: 'done' | 'returned' | 'lost' | undefined;
   nackResult: NackResult | undefined;
+  /** True once `throttle()` has requeued the message, which is not a failure. */
+  isThrottled = false;
   /** True once the application has acked, nacked or rejected. The command is sent even if no caller awaits it. */
   isSettleRequested = false;
   /** The pending ack, nack or reject. An ignored failure stays, so that a worker never acks after a failed nack. */
@@ -111,6 +115,23 @@ export class Delivery<Job> implements Message<Job> {
       const argument: ArgumentOf<'queue.fail'> = [this.id, this.deliveries, delay, ...describeError(error)];
       // Fall back to a plain nack on release 0.1.0, which stores no failure reason.
       return await withLegacyFallback(this.#runCommand('queue.fail', argument, options, ACK_POLICY, decode), nack);
+    });
+  }
+
+  throttle(rawOptions: ThrottleOptions): Promise<NackResult> {
+    return this.#settleOrWarn('throttle', 'returned', () => {
+      const { pause_ms, scope, ...options } = checkOptions(QUEUE_OPTION_NAMES.throttle.check(rawOptions));
+      const isGroupOnly = isGroupScope(scope);
+      const ms = checkPauseDuration('pause_ms', pause_ms);
+      const argument: ArgumentOf<'queue.throttle'> = [...this.#deliveryKey, ms, isGroupOnly];
+      const reply = this.#runCommand('queue.throttle', argument, options, ACK_POLICY, (value) => {
+        const [state, again_ms] = value as ResultOf<'queue.throttle'>;
+        this.isThrottled = true;
+        this.nackResult = { state, again_ms };
+        return this.nackResult;
+      });
+      if (!isGroupOnly) for (const worker of this.#context.inFlight.workers) worker.onThrottle(this.target.name, reply);
+      return withUpgradeHint(reply);
     });
   }
 
@@ -258,7 +279,7 @@ export class Delivery<Job> implements Message<Job> {
 
   #runCommand<
     T,
-    N extends 'queue.ack' | 'queue.finish' | 'queue.nack' | 'queue.fail' | 'queue.extend' | 'queue.reject',
+    N extends 'queue.ack' | 'queue.finish' | 'queue.nack' | 'queue.fail' | 'queue.extend' | 'queue.reject' | 'queue.throttle',
   >(
     name: N,
     argument: ArgumentOf<N>,

@@ -17,6 +17,8 @@ export interface WorkerHooks {
   onSessionLost(): void;
   /** Aborts the running handlers, because the cluster has revoked their messages. */
   abortHandlers(error: ConcordError): void;
+  /** Called when this client has sent a command that pauses `queue`. `reply` is the response to that command. */
+  onThrottle(queue: string, reply: Promise<unknown>): void;
   /** Called when the client closes. The worker requeues its messages in flight. */
   close(): void;
 }

@@ -1,6 +1,7 @@
 /** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
 import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import type { MessageGroupOptions, PauseOptions, ThrottleOptions } from './throttle-types.js';
 import type {
   AckOptions,
   ConsumeOptions,
@@ -62,7 +63,7 @@ const WORK_KEYS: KeysOf<WorkOptions> = {
   onFailure: true,
 };
 const WORK_ALIASES = {
-  limiter: 'settings({ rate })',
+  limiter: 'settings({ rate, rate_period_ms })',
   rate: 'settings({ rate })',
   attempts: 'settings({ max_deliver })',
   onFailed: 'onFailure',
@@ -94,6 +95,10 @@ const SETTINGS_ALIASES = {
   maxDeliveries: 'max_deliver',
   limiter: 'rate',
   rateLimit: 'rate',
+  max: 'rate',
+  duration: 'rate_period_ms',
+  period: 'rate_period_ms',
+  groupLimit: 'group_rate',
   globalConcurrency: 'concurrency',
   removeOnComplete: 'keep_ms',
   ...VISIBILITY_ALIASES,
@@ -121,6 +126,13 @@ const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS
 const NACK_KEYS: KeysOf<NackOptions> = { delay_ms: true, release: true, error: true, ...CALL_KEYS };
 const FOLLOW_UP_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, delay_ms: true, priority: true };
 
+const GROUP_KEYS: KeysOf<MessageGroupOptions> = { group: true, ...CALL_KEYS };
+const GROUP_ALIASES = { groupId: 'group' };
+const PAUSE_KEYS: KeysOf<PauseOptions> = { for_ms: true, ...GROUP_KEYS };
+const THROTTLE_KEYS: KeysOf<ThrottleOptions> = { pause_ms: true, scope: true, ...CALL_KEYS };
+const pauseAliases = (option: string) =>
+  Object.fromEntries(['pause', 'for', 'delay', 'duration', 'retryAfter', 'expireTime'].map((name) => [name, option]));
+
 export const QUEUE_OPTION_NAMES = {
   enqueue: callOptionNames('queue.enqueue', ENQUEUE_ALIASES),
   dequeue: new OptionNames('queue.dequeue', WAIT_KEYS),
@@ -140,8 +152,10 @@ export const QUEUE_OPTION_NAMES = {
   redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, REDRIVE_ALIASES),
   purge: new OptionNames('queue.purge', { state: true, ...CALL_KEYS }, PURGE_ALIASES),
   remove: callOptionNames('queue.remove'),
-  pause: callOptionNames('queue.pause'),
-  resume: callOptionNames('queue.resume'),
+  pause: new OptionNames('queue.pause', PAUSE_KEYS, { ...pauseAliases('for_ms'), ...GROUP_ALIASES }),
+  resume: new OptionNames('queue.resume', GROUP_KEYS, GROUP_ALIASES),
+  throttling: new OptionNames('queue.throttling', GROUP_KEYS, GROUP_ALIASES),
+  throttle: new OptionNames('message.throttle', THROTTLE_KEYS, { ...pauseAliases('pause_ms'), group: "scope: 'group'" }),
   settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES),
   settings: callOptionNames('the second argument of queue.settings'),
   ack: new OptionNames('message.ack', ACK_KEYS, { returnValue: 'result' }),

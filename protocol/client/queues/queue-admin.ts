@@ -23,6 +23,8 @@ import { responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { checkInteger, checkMessageId } from './arguments.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
+import type { MessageGroupOptions, PauseOptions, Throttling } from './throttle-types.js';
+import { checkOptionalGroup, checkPauseDuration, withUpgradeHint } from './throttling.js';
 import type { DeadLetter, PeekOptions, QueueAdmin, QueueCounts, QueuedMessage, QueueSettings } from './types.js';
 
 type QueueListRow = ResultOf<'queue.list'>[number];
@@ -97,21 +99,29 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
       () => this.#runCommand('queue.remove', [id], options, responseValue<MessageState>),
     );
 
-  readonly pause = async (options?: CallOptions): Promise<void> =>
-    await this.#runCommand(
-      'queue.set',
-      toPositional({ paused: true }),
-      QUEUE_OPTION_NAMES.pause.check(options),
-      () => {},
-    );
+  readonly pause = async (rawOptions?: PauseOptions): Promise<void> => {
+    const { for_ms, group, ...options } = checkOptions(QUEUE_OPTION_NAMES.pause.check(rawOptions));
+    if ((for_ms ?? group ?? null) === null)
+      return await this.#runCommand('queue.set', toPositional({ paused: true }), options, () => {});
+    const argument: ArgumentOf<'queue.pause'> = [checkOptionalGroup(group), checkPauseDuration('for_ms', for_ms)];
+    await withUpgradeHint(this.#runCommand('queue.pause', argument, options, () => {}));
+  };
 
-  readonly resume = async (options?: CallOptions): Promise<void> =>
-    await this.#runCommand(
-      'queue.set',
-      toPositional({ paused: false }),
-      QUEUE_OPTION_NAMES.resume.check(options),
-      () => {},
+  readonly resume = async (rawOptions?: MessageGroupOptions): Promise<void> => {
+    const { group: rawGroup, ...options } = checkOptions(QUEUE_OPTION_NAMES.resume.check(rawOptions));
+    const group = checkOptionalGroup(rawGroup);
+    if (group === '') await this.#runCommand('queue.set', toPositional({ paused: false }), options, () => {});
+    else await withUpgradeHint(this.#runCommand('queue.resume_group', [group], options, () => {}));
+  };
+
+  readonly throttling = async (rawOptions?: MessageGroupOptions): Promise<Throttling> => {
+    const { group, ...options } = checkOptions(QUEUE_OPTION_NAMES.throttling.check(rawOptions));
+    const decode = responseValue<ResultOf<'queue.throttling'>>;
+    const [paused_ms, rate_limited_ms] = await withUpgradeHint(
+      this.#connection.readAt(this.#destination(), 'queue.throttling', [checkOptionalGroup(group)], options, decode),
     );
+    return { paused_ms, rate_limited_ms };
+  };
 
   readonly settings = async (rawOptions?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {
     const requested = checkOptions(QUEUE_OPTION_NAMES.settingsChange.check(rawOptions));

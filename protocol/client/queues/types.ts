@@ -2,6 +2,7 @@
 import type { ConcordError } from '../../errors.js';
 import type { MessageState } from '../../schema/services/queues.js';
 import type { CallOptions } from '../session/types.js';
+import type { MessageGroupOptions, PauseOptions, ThrottleOptions, Throttling } from './throttle-types.js';
 
 /** Options of `queue.produce()` and `queue.produceMany()`. */
 export interface ProduceOptions extends CallOptions {
@@ -128,6 +129,12 @@ export interface Message<Job = unknown> {
    * @throws ConcordError STALE_RECEIPT if the message has been redelivered
    */
   nack(options?: NackOptions): Promise<NackResult>;
+  /**
+   * Atomically requeues the message at its position, without counting a failure, and stops the queue's deliveries to
+   * all workers for `pause_ms`. Use it if a service responds with HTTP status 429. A handler should then return.
+   * @throws ConcordError STALE_RECEIPT if the message has been redelivered, in which case nothing is paused
+   */
+  throttle(options: ThrottleOptions): Promise<NackResult>;
   /**
    * Restarts the visibility timeout, so that it expires `visibility_ms` milliseconds from now. The default is the
    * queue's `visibility_ms` setting. Resolves with the new timeout in milliseconds.
@@ -275,8 +282,22 @@ export interface QueueSettings {
   readonly paused: boolean;
   /** The retention period of job results and events, in milliseconds. Default: 0 (not retained). */
   readonly keep_ms: number;
-  /** The rate limit: maximum deliveries in any one second over all workers, up to 100,000. Default: 0 (no limit). */
+  /**
+   * The rate limit: maximum deliveries in any `rate_period_ms` over all workers, up to 100,000. Default: 0 (no limit).
+   */
   readonly rate: number;
+  /**
+   * The period of `rate`, in milliseconds, from 100 to 31 days. Only the default period spreads deliveries evenly. With
+   * any other period, all of `rate` can be delivered at once. Default: 1,000.
+   */
+  readonly rate_period_ms: number;
+  /**
+   * The rate limit of each message group: maximum deliveries in any `group_rate_period_ms`, up to 100,000. Default: 0
+   * (no limit).
+   */
+  readonly group_rate: number;
+  /** The period of `group_rate`, in milliseconds, from 100 to 31 days. Default: 1,000. */
+  readonly group_rate_period_ms: number;
 }
 
 /** A message as `queue.peek()` returns it, without delivering it. */
@@ -362,10 +383,15 @@ export interface QueueAdmin<Job = unknown> {
    * @throws ConcordError NOT_FOUND if the queue has no message with this id
    */
   remove(id: number, options?: CallOptions): Promise<MessageState>;
-  /** Stops deliveries for all clients. Messages in flight can still complete, and producers can still add messages. */
-  pause(options?: CallOptions): Promise<void>;
-  /** Resumes deliveries from a paused queue. */
-  resume(options?: CallOptions): Promise<void>;
+  /**
+   * Stops deliveries for all clients, until `resume()` or for `for_ms`. Messages in flight can still complete, and
+   * producers can still add messages.
+   */
+  pause(options?: PauseOptions): Promise<void>;
+  /** Ends every pause of the queue and its message groups, or only the pause of `group`. Rate limits still apply. */
+  resume(options?: MessageGroupOptions): Promise<void>;
+  /** Returns for how long a timed pause or the rate limit stops the queue, or one message group, from delivering. */
+  throttling(options?: MessageGroupOptions): Promise<Throttling>;
   /**
    * Changes the settings in `change`, such as `{ concurrency: 3 }`, and resolves with all settings of the queue.
    * Without `change`, it only reads them. The change is atomic once all nodes run 0.3.0.

@@ -60,6 +60,8 @@ export class QueueWorker<Job> {
   #burstEndsAt_ms = 0;
   /** True from when prefetched jobs have expired until a handler ends, so that other workers can take those jobs. */
   #isPrefetchPaused = false;
+  /** The `throttle()` calls without a response. Jobs that arrive meanwhile were delivered before the pause. */
+  #pendingThrottleCount = 0;
   #doneCount = 0;
   #failedCount = 0;
   #cleanups: (() => void)[] = [];
@@ -137,6 +139,14 @@ export class QueueWorker<Job> {
     this.#requeueUnstarted(this.#prefetched.clear());
   }
 
+  /** Returns the prefetched jobs, which would call the same overloaded service. */
+  onThrottle(queue: string, reply: Promise<unknown>): void {
+    if (queue !== this.#context.target.name) return;
+    this.#pendingThrottleCount++;
+    void Promise.allSettled([reply]).then(() => this.#pendingThrottleCount--);
+    this.#requeueUnstarted(this.#prefetched.clear());
+  }
+
   onSessionLost(): void {
     for (const task of this.#inFlightTasks) task.onSessionLost();
     // Other workers can have these jobs by now.
@@ -205,7 +215,7 @@ export class QueueWorker<Job> {
 
   #onPrefetched(tasks: readonly WorkerTask<Job>[], requestedAt_ms: number): void {
     this.#backoff.reset();
-    if (this.#fetcher.isStopped) this.#requeueUnstarted(tasks);
+    if (this.#fetcher.isStopped || this.#pendingThrottleCount > 0) this.#requeueUnstarted(tasks);
     else {
       this.#prefetched.add(tasks, requestedAt_ms);
       this.#burstEndsAt_ms = this.#context.connection.timers.now() + PREFETCH_BURST_MS;
@@ -326,7 +336,7 @@ export class QueueWorker<Job> {
   /** Records the outcome of a job whose handler has returned, once the cluster has responded. */
   #onSettled(task: WorkerTask<Job>): void {
     if (task.finalState === 'done') this.#doneCount++;
-    else this.#failedCount++;
+    else if (!task.isThrottled) this.#failedCount++;
     // The handler continued after its signal was aborted, and another worker may run the same job again.
     if (task.finalState === 'lost')
       this.#reportFailure({ error: task.signal.reason ?? new ConcordError('STALE_RECEIPT'), task });

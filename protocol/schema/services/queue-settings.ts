@@ -27,6 +27,9 @@ const U32_MAX = 2 ** 32 - 1;
 /** No queue holds more messages than this, so this concurrency or a higher one means unlimited. */
 const UNLIMITED_CONCURRENCY = 1_000_000;
 
+/** The periods of rate limits. The minimum also rejects most periods that were meant as seconds. */
+export const RATE_PERIOD_MS = { default: 1000, min: 100, max: 31 * 86_400_000 } as const;
+
 export const QUEUE_SETTINGS = {
   concurrency: {
     since: 2,
@@ -84,8 +87,32 @@ export const QUEUE_SETTINGS = {
     min: 0,
     max: 100_000,
     off: { value: 0, meaning: 'no limit' },
-    help: 'the rate limit in deliveries per second',
+    help: 'the maximum number of deliveries per rate period',
     example: '10',
+  },
+  rate_period_ms: {
+    since: 4,
+    type: 'duration',
+    ...RATE_PERIOD_MS,
+    help: "the period of the queue's rate limit",
+    example: '1m',
+  },
+  group_rate: {
+    since: 4,
+    type: 'count',
+    default: 0,
+    min: 0,
+    max: 100_000,
+    off: { value: 0, meaning: 'no limit' },
+    help: 'the maximum number of deliveries from each message group per group rate period',
+    example: '5',
+  },
+  group_rate_period_ms: {
+    since: 4,
+    type: 'duration',
+    ...RATE_PERIOD_MS,
+    help: "the period of each message group's rate limit",
+    example: '1m',
   },
 } as const satisfies Record<string, QueueSettingDeclaration>;
 

@@ -49,8 +49,8 @@ export const QUEUE_NAMING: NamingRule = {
 };
 
 const queueOrDefault = (name: string) => (name === '' ? DEFAULT_QUEUE : name);
-const QUEUE_READ_ACCESS = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
-const QUEUE_WRITE_ACCESS = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
+export const QUEUE_READ_ACCESS = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
+export const QUEUE_WRITE_ACCESS = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
 
 const limits = {
   queue_messages_max: limit(
@@ -103,7 +103,7 @@ const limits = {
     10_000,
     'Message groups of a shard that wait for the handler of a removed job. At the limit, a removal unblocks its message group immediately.',
   ),
-  rate_max: limit(QUEUE_SETTINGS.rate.max, 'Highest rate limit of a queue, in messages per second.'),
+  rate_max: limit(QUEUE_SETTINGS.rate.max, 'Highest rate limit of a queue, in deliveries per rate period.'),
   schedules_max: limit(10_000, 'Schedules of all queues in a shard.'),
   stacks_max: limit(2000, 'Stack traces that a shard stores. Further dead letters have no stack trace.'),
 };
@@ -192,10 +192,13 @@ const LIST_QUEUES = read(31, {
   needs: READ_ALL_ACCESS,
   argument: tuple(name, name, maxCount),
   result: list(
-    either(tuple(name, ...QUEUE_SUMMARY_FIELDS), tuple(name, ...QUEUE_SUMMARY_FIELDS, u32)),
+    either(
+      either(tuple(name, ...QUEUE_SUMMARY_FIELDS), tuple(name, ...QUEUE_SUMMARY_FIELDS, u32)),
+      tuple(name, ...QUEUE_SUMMARY_FIELDS, u32, tuple(u32, u32, u32, u32, u53)),
+    ),
     batchLimit.value,
   ),
-  description: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_COUNT_NOTE}`,
+  description: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_COUNT_NOTE} If the queue has a rate limit or a timed pause, that number is followed by \`[rate, rate_period_ms, group_rate, group_rate_period_ms, ms until the pause ends]\`.`,
   text: ([glob]) => `queues ${glob}`,
 });
 
@@ -662,7 +665,7 @@ export const QUEUE_SERVICE = {
       argument: tuple(quantity('rate', between(0, limits.rate_max.value))),
       result: u32,
       description:
-        'Sets the rate limit of a queue. Argument: `[deliveries per second across all workers]`. Result: the new limit. Default: 0 (unlimited). Deliveries are paced evenly, with bursts of at most a tenth of the rate.',
+        'Sets the rate limit of a queue. Argument: `[deliveries per rate period across all workers]`. Result: the new limit. Default: 0 (unlimited). With the default period of one second, deliveries are paced evenly, with bursts of at most a tenth of the rate.',
       text: ([rate], queue) => formatSettings({ rate }, queue),
     }),
     'queue.line': command(108, {
@@ -790,7 +793,7 @@ export function hasFollowUps(argument: Buffer): boolean {
 }
 
 /** The queue name that precedes a formatted command, or '' for the default queue. */
-function queuePrefix(queue: string): string {
+export function queuePrefix(queue: string): string {
   return queue === '' || queue === DEFAULT_QUEUE ? '' : `${queue}: `;
 }
 

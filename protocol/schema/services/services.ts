@@ -6,6 +6,7 @@ import { FILE_SERVICE } from './files.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOCK_SERVICE } from './locks.js';
 import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
+import { QUEUE_THROTTLE_SERVICE } from './queue-throttles.js';
 import { QUEUE_SERVICE } from './queues.js';
 import { SEMAPHORE_SERVICE } from './semaphores.js';
 import { SESSION_SERVICE } from './sessions.js';
@@ -16,6 +17,7 @@ export const SERVICES = [
   LANE_SERVICE,
   QUEUE_SERVICE,
   QUEUE_BATCH_SERVICE,
+  QUEUE_THROTTLE_SERVICE,
   LOCK_SERVICE,
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,

@@ -14,6 +14,7 @@ import { QUEUE_COMMANDS } from './queues.js';
 import { REPLICAS_COMMANDS } from './replicas.js';
 import { SCHEDULE_COMMANDS } from './schedules.js';
 import { SEMAPHORE_COMMANDS } from './semaphores.js';
+import { THROTTLE_COMMANDS } from './throttles.js';
 import { TRACE_COMMANDS } from './trace.js';
 import { USER_COMMANDS } from './users.js';
 
@@ -21,6 +22,7 @@ export type { AnyCommandDefinition } from './define-command.js';
 
 export const CLI_COMMANDS = {
   ...QUEUE_COMMANDS,
+  ...THROTTLE_COMMANDS,
   ...SCHEDULE_COMMANDS,
   ...LOCK_COMMANDS,
   ...SEMAPHORE_COMMANDS,

@@ -91,8 +91,8 @@ function toFollowUpMessage({ queue, body }: MessageArgument): [string, Buffer, n
   return [queue, encode(body), 0, PRIORITY.normal];
 }
 
-/** Nacks, extends or rejects one message. `toFields` converts the cluster's response to result fields. */
-export async function changeDelivery<N extends 'queue.nack' | 'queue.extend' | 'queue.reject', S extends object>(
+/** Nacks, extends, rejects or throttles one message. `toFields` converts the cluster's response to result fields. */
+export async function changeDelivery<N extends 'queue.nack' | 'queue.extend' | 'queue.reject' | 'queue.throttle', S extends object>(
   operation: N,
   delivery: DeliveryReceipt,
   argument: ArgumentOf<N>,

@@ -20,6 +20,7 @@ import { DURATION_MS_MAX } from '../../syntax/limits.js';
 import { parseDuration } from '../../syntax/value.js';
 import { ShardListing } from './partial-results.js';
 import { deleteSchedules } from './schedules.js';
+import { expandRateSetting, formatRateLimits, parsePause, readThrottling } from './throttles.js';
 
 type ListedQueue = ResultOf<'queue.list'>[number];
 
@@ -53,14 +54,24 @@ async function listShardQueues(group: string, glob: string, cluster: Cluster, op
 }
 
 type QueueListingRow = ReturnType<typeof toQueueRow>;
+type QueueRow = QueueListingRow & { readonly limitedFor: number | null };
 
 function toQueueRow(
-  [queue, ready, delayed, taken, dead, oldest, workers, positionalSettings, blocked = 0]: ListedQueue,
+  [queue, ready, delayed, taken, dead, oldest, workers, positionalSettings, blocked = 0, limits]: ListedQueue,
   group: string,
 ) {
   const counts = { ready, delayed: delayed - blocked, blocked, taken, dead };
   const settings = settingsToJson(fromPositional(positionalSettings), isSettingDisabled);
-  return { queue, ...counts, oldest, workers, group, settings };
+  const [rate = 0, rate_period_ms = 0, group_rate = 0, group_rate_period_ms = 0, paused_ms = 0] = limits ?? [];
+  const rates = formatRateLimits({ rate, rate_period_ms, group_rate, group_rate_period_ms });
+  return { queue, ...counts, oldest, workers, group, settings, ...rates, pausedFor: paused_ms || null };
+}
+
+/** Omits the settings, which `queue <name>` shows, and the columns of rate limits and pauses that no queue has. */
+export function toScreenRows(rows: readonly QueueListingRow[]): object[] {
+  const unused = (['rate', 'groupRate', 'pausedFor'] as const).filter((key) => rows.every((row) => row[key] === null));
+  const omitted = new Set<string>(['settings', ...unused]);
+  return rows.map((row) => Object.fromEntries(Object.entries(row).filter(([key]) => !omitted.has(key))));
 }
 
 /** Converts settings to their JSON keys, such as `dedupWindow`. Durations are in ms, and null means off. */
@@ -78,19 +89,25 @@ export async function changeQueue(
   queue: string,
   action: string | undefined,
   args: readonly string[],
+  messageGroup: string | undefined,
   call: CommandCall,
-): Promise<CommandOutcome<QueueListingRow & { readonly deletedSchedules?: number }>> {
+): Promise<CommandOutcome<QueueRow & { readonly deletedSchedules?: number }>> {
   const cluster = await call.cluster();
   const options = call.callOptions(call.node);
   const handle = cluster.queue(queue);
-  if (action !== 'set' && action !== 'remove' && args.length > 0)
+  if (messageGroup !== undefined && action !== undefined && action !== 'pause' && action !== 'resume')
+    throw new ConcordError('USAGE', `--group does not apply to \`${action}\`: use it with \`pause\` or \`resume\``);
+  const groupOptions = messageGroup === undefined ? options : { ...options, group: messageGroup };
+  if (action !== 'set' && action !== 'remove' && action !== 'pause' && args.length > 0)
     throw new ConcordError('USAGE', `too many arguments: \`queue ${queue} ${action}\` takes no further arguments`);
   switch (action) {
-    case 'pause':
-      await handle.pause(options);
+    case 'pause': {
+      const for_ms = parsePause(args, messageGroup);
+      await handle.pause(for_ms === undefined ? options : { ...groupOptions, for_ms });
       break;
+    }
     case 'resume':
-      await handle.resume(options);
+      await handle.resume(groupOptions);
       break;
     case 'set':
       await handle.settings(parseSettings(args), options);
@@ -103,8 +120,8 @@ export async function changeQueue(
       const deletedSchedules = await deleteSchedules(handle, options);
       await handle.purge(options);
       await handle.purge({ ...options, state: 'taken' });
-      // Setting the deduplication window to 0 discards the queue's stored deduplication IDs.
-      const current = await handle.settings({ dedup_window_ms: 0 }, options);
+      // Setting the deduplication window to 0 discards the queue's stored deduplication IDs. Resuming ends timed pauses.
+      const current = await handle.settings({ dedup_window_ms: 0, paused: false }, options);
       // Reset only changed settings: older nodes reject an unknown setting, even with its default value.
       const custom = SETTING_ENTRIES.filter(([name]) => current[name] !== QUEUE_DEFAULTS[name]);
       await handle.settings(Object.fromEntries(custom.map(([name]) => [name, QUEUE_DEFAULTS[name]])), options);
@@ -113,7 +130,7 @@ export async function changeQueue(
     }
     default:
   }
-  return await readQueueRow(queue, cluster, call.callOptions(call.node));
+  return await readQueueRow(queue, cluster, call.callOptions(call.node), messageGroup);
 }
 
 /** Reads the current state of one queue, including the details that the queue listing omits. */
@@ -121,14 +138,16 @@ async function readQueueRow(
   queue: string,
   cluster: Cluster,
   options: CallOptions,
-): Promise<CommandOutcome<QueueListingRow>> {
+  messageGroup?: string,
+): Promise<CommandOutcome<QueueRow>> {
   const queueHandle = cluster.queue(queue);
   const group = cluster.groupOf(queue);
   return await runAsOutcome(group, options, async (callOptions) => {
     const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await queueHandle.counts(callOptions);
     const values = await queueHandle.settings(undefined, callOptions);
     const settings = settingsToJson(values, ({ off }, value) => off !== undefined && value === 0);
-    return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings };
+    const limits = { ...formatRateLimits(values), ...(await readThrottling(queueHandle, messageGroup, callOptions)) };
+    return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, ...limits };
   });
 }
 
@@ -140,7 +159,7 @@ function parseMessageId(args: readonly string[]): number {
 
 function parseSettings(args: readonly string[]): Partial<QueueSettings> {
   const settings: Record<string, QueueSettingValue> = {};
-  for (const arg of args) {
+  for (const arg of args.flatMap(expandRateSetting)) {
     const [, cliName, text = ''] = /^([a-z-]+)=(.*)$/.exec(arg) ?? [];
     const [name, setting] = CLI_QUEUE_SETTINGS.find(([name]) => cliNameOf(name) === cliName) ?? [];
     const value = setting && parseSetting(setting, text);

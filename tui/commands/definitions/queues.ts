@@ -20,7 +20,7 @@ import {
   runBulkOperation,
 } from './messages.js';
 import { PARTIAL_HELP } from './partial-results.js';
-import { changeQueue, listQueues, SETTINGS_HELP } from './queue-rows.js';
+import { changeQueue, listQueues, SETTINGS_HELP, toScreenRows } from './queue-rows.js';
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const RECEIPT_ARGUMENT = {
@@ -439,16 +439,15 @@ export const QUEUE_COMMANDS = {
       },
     ],
     effect: 'reads',
-    returns: '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}]',
+    returns: '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor}]',
     help: 'list queues with their message counts',
     details:
-      '`blocked`: messages that wait for an earlier message of their message group.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.\n`ready`, `delayed`, `dead`: the numbers of messages that are available for delivery, waiting for a delay or retry, and in the dead-letter queue.',
+      '`blocked`: messages that wait for an earlier message of their message group.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.\n`ready`, `delayed`, `dead`: the numbers of messages that are available for delivery, waiting for a delay or retry, and in the dead-letter queue.\n`rate`, `groupRate`: the rate limits of the queue and of each message group, such as 30/1m, or null.\n`pausedFor`: milliseconds until a timed pause ends, or null.',
     failsIf: PARTIAL_HELP,
     examples: ['queues', 'queues mail*'],
     format: 'rows',
     run: ({ arguments: { glob = '*' } }, call) => listQueues(glob, call),
-    // Omit the settings on the screen; `queue <name>` shows them.
-    screenResult: (rows) => rows.map(({ settings: _, ...row }) => row),
+    screenResult: toScreenRows,
   }),
   queue: defineCommand({
     section: 'queue',
@@ -460,8 +459,8 @@ export const QUEUE_COMMANDS = {
         help: 'the action to apply (default: only show the queue)',
         optional: true,
         choices: {
-          pause: { help: 'stop delivering messages; producers can still add messages', effect: 'changes' },
-          resume: { help: 'resume delivering messages', effect: 'changes' },
+          pause: { help: 'stop delivering messages, until `resume` or for a given time', effect: 'changes' },
+          resume: { help: 'end all pauses of the queue and its message groups', effect: 'changes' },
           set: {
             help: "change the queue's settings, given as name=value",
             effect: 'changes',
@@ -477,27 +476,38 @@ export const QUEUE_COMMANDS = {
       {
         name: 'what',
         kind: 'texts',
-        help: 'for `set`, queue settings as name=value; for `remove`, the ID of the message to delete',
+        help: 'for `set`, queue settings as name=value; for `remove`, the ID of the message to delete; for `pause`, a duration',
         optional: true,
         placeholder: 'argument...',
       },
     ],
+    flags: [
+      {
+        name: 'group',
+        kind: 'text',
+        help: 'pause or resume only this message group, and show its pausedFor and limitedFor (default: the whole queue)',
+      },
+    ],
     effect: 'reads',
-    returns: '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings}',
+    returns: '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor, limitedFor}',
     help: 'show, configure, pause, resume or delete a queue',
-    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules, the number of schedules that it deleted. \`set\` accepts these settings:\n${SETTINGS_HELP}`,
+    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules, the number of schedules that it deleted.\n\`pausedFor\`, \`limitedFor\`: milliseconds until a timed pause ends, and until the rate limit allows a delivery, or null.\n\`set\` accepts these settings:\n${SETTINGS_HELP}\n\`rate=30/1m\` and \`group-rate=5/1h\` set a rate limit together with its period.`,
     examples: [
       'queue jobs',
       'queue jobs pause',
+      'queue jobs pause 30s',
       'queue jobs set concurrency=3 visibility=2m',
+      'queue jobs set rate=30/1m group-rate=5/1m',
       'queue jobs remove 17 --yes',
     ],
     format: 'record',
-    run: ({ arguments: { queue, action, what = [] } }, call) => changeQueue(queue, action, what, call),
-    successText({ queue, deletedSchedules }, { arguments: { action, what = [] } }) {
+    run: ({ arguments: { queue, action, what = [] }, flags }, call) => changeQueue(queue, action, what, flags.group, call),
+    successText({ queue, deletedSchedules, pausedFor }, { arguments: { action, what = [] }, flags: { group } }) {
+      const subject = `${group === undefined ? '' : `message group ${group} of `}queue ${queue}`;
+      if (action === 'pause' && what.length > 0) return `paused ${subject}: ${formatDuration(pausedFor ?? 0)} left`;
       if (action === 'pause')
         return `paused queue ${queue}: no messages are delivered until \`queue ${formatValue(queue)} resume\``;
-      if (action === 'resume') return `resumed queue ${queue}`;
+      if (action === 'resume') return `resumed ${subject}`;
       if (action === 'set') return `set ${formatList(what)} on queue ${queue}`;
       if (action === 'remove') return `deleted message ${what[0]} from queue ${queue}`;
       if (deletedSchedules)

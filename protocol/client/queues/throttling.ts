@@ -1,0 +1,30 @@
+/** Validates the options of timed pauses, and explains their failure on a cluster of an earlier release. */
+import { ConcordError, isUnknownCommand } from '../../errors.js';
+import { QUEUE_THROTTLE_SERVICE } from '../../schema/services/queue-throttles.js';
+import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
+
+/** Validates the required duration of a pause. @throws ConcordError INVALID */
+export function checkPauseDuration(name: string, value: number | null | undefined): number {
+  if (value === undefined || value === null) throwInvalid(`\`${name}\` is required: the pause in milliseconds`);
+  return checkDuration(name, value, QUEUE_THROTTLE_SERVICE.limits.pause_ms_max.value);
+}
+
+/** Returns the name of a message group, or '' for the whole queue. @throws ConcordError INVALID */
+export function checkOptionalGroup(group: unknown): string {
+  return group === undefined || group === null ? '' : checkName('`group`', group);
+}
+
+/** Returns true if `scope` selects the job's message group. @throws ConcordError INVALID */
+export function isGroupScope(scope: unknown): boolean {
+  if (scope === 'group' || (scope ?? 'queue') === 'queue') return scope === 'group';
+  return throwInvalid(`\`scope\` must be 'queue' or 'group', got ${describeValue(scope)}`);
+}
+
+export async function withUpgradeHint<T>(request: Promise<T>): Promise<T> {
+  try {
+    return await request;
+  } catch (error) {
+    if (!isUnknownCommand(error)) throw error;
+    throw new ConcordError('UNKNOWN_COMMAND', 'cannot use a timed pause until all nodes are upgraded to 0.3.0');
+  }
+}

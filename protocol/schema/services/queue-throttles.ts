@@ -1,0 +1,82 @@
+/** Declares the operations that pause a queue or a message group for a limited time. */
+
+import { any, flag, named, oneOf, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { identifier, ranged } from '../primitives/bounds.js';
+import { limitedGauge } from '../primitives/metric.js';
+import { formatExactMs } from './command-format.js';
+import { RATE_PERIOD_MS } from './queue-settings.js';
+import { LEGACY_STATES, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queues.js';
+import { command, limit, read } from './service.js';
+
+const limits = {
+  pause_ms_max: limit(RATE_PERIOD_MS.max, 'Longest timed pause of a queue or message group: 31 days.'),
+  throttled_groups_max: limit(
+    1_000_000,
+    'Message groups of a shard that have a timed pause, or a delivery that still counts against `group_rate`. At the limit, further message groups are not rate-limited, and pausing one fails with `QUEUE_LIMIT`.',
+  ),
+};
+
+const group = text(LIMITS.name_length_max);
+const pause_ms = ranged('pause_ms', u32, 0, limits.pause_ms_max.value);
+const formatGroupFlag = (name: string) => (name === '' ? '' : ` --group ${name}`);
+
+export const QUEUE_THROTTLE_SERVICE = {
+  home: 'shard',
+  limits,
+  metrics: {
+    queue_throttled_groups: limitedGauge(
+      'groups',
+      ['group'],
+      'Message groups in the shard that have a timed pause, or a delivery that still counts against group_rate.',
+    ),
+  },
+  operations: {
+    'queue.throttle': command(216, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      argument: tuple(
+        named('id', identifier('id', u53)),
+        named('delivery', identifier('delivery', u32)),
+        pause_ms,
+        flag,
+      ),
+      result: tuple(named('state', oneOf(...LEGACY_STATES)), u53),
+      description:
+        "Atomically requeues a message at its position without counting a failure, and pauses its queue as `queue.pause` does. Argument: `[id, delivery number, pause_ms, only the message group]`. If the flag is true, only the message's group is paused, and a message without a group is delayed alone. Result: `[new state of the message, ms until it can be delivered]`. If the visibility timeout has already requeued the message, only the pause takes effect.",
+      text: ([id, delivery, ms, isGroupOnly], queue) =>
+        `${queuePrefix(queue)}throttle ${id}.${delivery} ${formatExactMs(ms)}${isGroupOnly ? ' --only-group' : ''}`,
+    }),
+    'queue.pause': command(217, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      argument: tuple(group, pause_ms),
+      result: u53,
+      description:
+        'Stops deliveries for a time, which includes cluster downtime. Argument: `[message group, or "" for the whole queue, pause_ms]`. Result: ms until the pause ends. An existing timed pause is never shortened. The setting `paused` does not change, but setting it to false ends the timed pauses of the queue and its message groups. Fails with `QUEUE_LIMIT` if `queues_max` other queues of the shard have a timed pause or use a `rate_period_ms`.',
+      text: ([name, ms], queue) => `${queuePrefix(queue)}pause ${formatExactMs(ms)}${formatGroupFlag(name)}`,
+    }),
+    'queue.resume_group': command(218, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      argument: tuple(group),
+      result: named('nil', any),
+      description:
+        'Ends the timed pause of one message group, if it has one. Argument: `[message group]`. Result: nil. Rate limits still apply.',
+      text: ([name], queue) => `${queuePrefix(queue)}resume${formatGroupFlag(name)}`,
+    }),
+    'queue.throttling': read(219, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_READ_ACCESS,
+      argument: tuple(group),
+      result: tuple(u53, u53),
+      description:
+        'Returns for how long a queue or one message group is throttled. Argument: `[message group, or "" for the whole queue]`. Result: `[ms until its timed pause ends, ms until its rate limit allows a delivery]`.',
+      text: ([name], queue) => `${queuePrefix(queue)}queue.throttling${formatGroupFlag(name)}`,
+    }),
+  },
+} as const;

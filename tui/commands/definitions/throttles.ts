@@ -1,0 +1,89 @@
+/** The `throttle` command, and the rate limits and timed pauses of the `queue` and `queues` commands. */
+import type { CallOptions, Queue, QueueSettings } from '../../../protocol/client/types.js';
+import { ConcordError, isUnknownCommand } from '../../../protocol/errors.js';
+import { formatExactMs } from '../../../protocol/schema/services/command-format.js';
+import { QUEUE_THROTTLE_SERVICE } from '../../../protocol/schema/services/queue-throttles.js';
+import { formatDuration } from '../../format/format.js';
+import { parseDuration } from '../../syntax/value.js';
+import { defineCommand } from './define-command.js';
+import { changeDelivery } from './messages.js';
+
+export const THROTTLE_COMMANDS = {
+  throttle: defineCommand({
+    section: 'queue',
+    synonyms: ['ratelimit'],
+    arguments: [
+      {
+        name: 'receipt',
+        kind: 'receipt',
+        help: 'the receipt that `consume` returned with the message; it identifies the delivery',
+      },
+      { name: 'time', kind: 'span', help: 'how long to stop deliveries (maximum: 31d)' },
+    ],
+    flags: [
+      {
+        name: 'only-group',
+        kind: 'switch',
+        help: "pause only the message's group, or only the message if it has no group (default: the whole queue)",
+      },
+    ],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{id, state, until}',
+    help: 'requeue a message and pause its queue for a time',
+    details:
+      'Use it if a service rejects a request because of its own rate limit. The message keeps its position, and no failure is counted. `queue <queue> resume` ends the pause early.\n`until`: milliseconds until the message can be redelivered.',
+    examples: ['throttle s7.jobs.1042.1 30s', 'throttle s7.jobs.1042.1 1m --only-group'],
+    format: 'record',
+    run: ({ arguments: { receipt, time }, flags }, call) =>
+      changeDelivery(
+        'queue.throttle',
+        receipt,
+        [receipt.id, receipt.delivery, checkPause(time), flags['only-group'] === true],
+        call,
+        ([state, until]) => ({ state, until }),
+      ),
+    successText: ({ id, until }) => `requeued message ${id}: it can be redelivered in ${formatDuration(until)}`,
+    settledDeliveries: ({ arguments: { receipt } }) => [receipt],
+  }),
+} as const;
+
+/** Parses the arguments of `queue <name> pause`. Returns undefined for a pause without a time. */
+export function parsePause(args: readonly string[], group: string | undefined): number | undefined {
+  const [text] = args;
+  if (text === undefined && group === undefined) return undefined;
+  const ms = text === undefined || args.length > 1 ? undefined : parseDuration(text);
+  if (ms === undefined) throw new ConcordError('USAGE', 'expected one duration, as in `queue jobs pause 30s`');
+  return checkPause(ms);
+}
+
+function checkPause(ms: number): number {
+  if (ms <= QUEUE_THROTTLE_SERVICE.limits.pause_ms_max.value) return ms;
+  throw new ConcordError('USAGE', 'the pause is too long (maximum: 31d)');
+}
+
+/** Expands `rate=30/1m` to `rate=30` and `rate-period=1m`. A period of one unit can omit its number: `30/m`. */
+export function expandRateSetting(arg: string): string[] {
+  const [, name, rate, period = ''] = /^(rate|group-rate)=(\d+)\/(.+)$/.exec(arg) ?? [];
+  if (name === undefined) return [arg];
+  return [`${name}=${rate}`, `${name}-period=${/^[a-z]+$/.test(period) ? 1 : ''}${period}`];
+}
+
+type RateSettings = Pick<QueueSettings, 'rate' | 'rate_period_ms' | 'group_rate' | 'group_rate_period_ms'>;
+
+/** Returns a queue's rate limits in the syntax of `queue <name> set`, such as `30/1m`. Null means no limit. */
+export function formatRateLimits({ rate, rate_period_ms, group_rate, group_rate_period_ms }: RateSettings) {
+  const format = (count: number, period_ms: number) => (count === 0 ? null : `${count}/${formatExactMs(period_ms)}`);
+  return { rate: format(rate, rate_period_ms), groupRate: format(group_rate, group_rate_period_ms) };
+}
+
+/** Reads for how long a queue or message group is throttled. A cluster of an earlier release has no timed pauses. */
+export async function readThrottling(queue: Queue, group: string | undefined, options: CallOptions) {
+  try {
+    const { paused_ms, rate_limited_ms } = await queue.throttling({ ...options, ...(group !== undefined && { group }) });
+    return { pausedFor: paused_ms || null, limitedFor: rate_limited_ms || null };
+  } catch (error) {
+    if (!isUnknownCommand(error)) throw error;
+    return { pausedFor: null, limitedFor: null };
+  }
+}
