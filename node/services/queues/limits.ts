@@ -1,6 +1,7 @@
 /** The resource limits of a shard's queues. */
 import { LIMITS } from '../../../protocol/limits.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../../protocol/schema/services/queue-throttles.js';
+import { JOB_SERVICE } from '../../../protocol/schema/services/jobs.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 
 export interface QueueLimits {
@@ -31,6 +32,8 @@ export interface QueueLimits {
   readonly group_holds_max: number;
   /** Maximum number of paused or rate-limited message groups. Further groups are not rate-limited. */
   readonly throttled_groups_max: number;
+  /** Maximum total size of the rows of all job tables. Error: `QUEUE_FULL`. */
+  readonly job_data_bytes_max: number;
 }
 
 const { limits } = QUEUE_SERVICE;
@@ -51,4 +54,5 @@ export const QUEUE_LIMITS: QueueLimits = {
   job_events_bytes_max: limits.job_events_bytes_max.value,
   group_holds_max: limits.group_holds_max.value,
   throttled_groups_max: QUEUE_THROTTLE_SERVICE.limits.throttled_groups_max.value,
+  job_data_bytes_max: JOB_SERVICE.limits.job_data_bytes_max.value,
 };

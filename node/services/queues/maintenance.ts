@@ -36,6 +36,7 @@ export function redriveDeadLetters(lifecycle: MessageLifecycle, queue: string, l
     });
     lifecycle.counts.latencies.startTiming(queue, id, lifecycle.messages.time);
     lifecycle.groupThrottles.holdBack(queue, id, at.date);
+    lifecycle.features.onRedriven(queue, id, at);
   }
   lifecycle.events.recordMany(queue, ids, 'redriven', at);
   lifecycle.counts.redriven += ids.length;
