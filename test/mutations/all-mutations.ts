@@ -36,6 +36,7 @@ import { REPLICATION_MUTATIONS } from './definitions/replication.js';
 import { SESSION_MUTATIONS } from './definitions/sessions.js';
 import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
+import { THROTTLE_MUTATIONS } from './definitions/throttles.js';
 import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
 import type { Mutation } from './mutation.js';
 
@@ -54,5 +55,6 @@ export const MUTATIONS: readonly Mutation[] = [
   ...DETERMINISM_MUTATIONS,
   ...CACHE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'caches' as const })),
   ...JOB_QUEUE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'workers' as const })),
+  ...THROTTLE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'throttles' as const })),
   ...FILE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'files' as const })),
 ];

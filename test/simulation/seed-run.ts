@@ -24,6 +24,7 @@ import { drawFeatureConfig, isFeatureWorkload, pickFeatureWorkload } from './fea
 import { checkIdleTimers } from './features/idle-check.js';
 import { JobFeatureWorkload } from './features/job-workload.js';
 import { ScheduleWorkload } from './features/schedule-workload.js';
+import { ThrottleWorkload } from './features/throttle-workload.js';
 import { UserWorkload } from './features/user-workload.js';
 import { FileWorkload } from './file-workload.js';
 import { InvariantViolation } from './invariant-violation.js';
@@ -109,6 +110,7 @@ const FEATURE_WORKLOADS = {
   batches: BatchWorkload,
   users: UserWorkload,
   backups: BackupWorkload,
+  throttles: ThrottleWorkload,
 };
 
 /** The result of a seed that violated no invariant. */

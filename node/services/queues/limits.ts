@@ -1,7 +1,7 @@
 /** The resource limits of a shard's queues. */
 import { LIMITS } from '../../../protocol/limits.js';
-import { QUEUE_THROTTLE_SERVICE } from '../../../protocol/schema/services/queue-throttles.js';
 import { JOB_SERVICE } from '../../../protocol/schema/services/jobs.js';
+import { QUEUE_THROTTLE_SERVICE } from '../../../protocol/schema/services/queue-throttles.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 
 export interface QueueLimits {

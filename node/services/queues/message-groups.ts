@@ -77,7 +77,9 @@ export class MessageGroups {
         const blockedList = this.#blockedLists.get([queue, group]) ?? EMPTY_BLOCKED_LIST;
         this.#blockedLists.put(
           [queue, group],
-          state === MEMBER_STATE.blocked ? this.#addBlocked(queue, group, blockedList, id) : { ...blockedList, activeId: id },
+          state === MEMBER_STATE.blocked
+            ? this.#addBlocked(queue, group, blockedList, id)
+            : { ...blockedList, activeId: id },
         );
       },
     });
@@ -106,7 +108,9 @@ export class MessageGroups {
     if (isNew) this.#adjustMemberCount(queue, 1);
     this.#blockedLists.put(
       [queue, group],
-      blockedList === undefined ? { ...EMPTY_BLOCKED_LIST, activeId: id } : this.#addBlocked(queue, group, blockedList, id),
+      blockedList === undefined
+        ? { ...EMPTY_BLOCKED_LIST, activeId: id }
+        : this.#addBlocked(queue, group, blockedList, id),
     );
   }
 
@@ -133,7 +137,10 @@ export class MessageGroups {
     const [nextId] = blockedList.nextIds;
     if (nextId === undefined) this.#blockedLists.delete([queue, group]);
     else {
-      this.#blockedLists.put([queue, group], this.#removeBlocked(queue, group, { ...blockedList, activeId: nextId }, nextId));
+      this.#blockedLists.put(
+        [queue, group],
+        this.#removeBlocked(queue, group, { ...blockedList, activeId: nextId }, nextId),
+      );
       this.#members.put([queue, nextId], { group, state: MEMBER_STATE.active });
     }
     return nextId;
@@ -151,7 +158,12 @@ export class MessageGroups {
   }
 
   /** Returns the list with `id` added. A redriven message can have a lower ID than the blocked messages. */
-  #addBlocked(queue: string, group: string, { activeId, nextIds, overflowCount }: BlockedList, id: number): BlockedList {
+  #addBlocked(
+    queue: string,
+    group: string,
+    { activeId, nextIds, overflowCount }: BlockedList,
+    id: number,
+  ): BlockedList {
     const isLast = id > (nextIds.at(-1) ?? 0);
     if (isLast && (overflowCount > 0 || nextIds.length === NEXT_BLOCKED_IDS_MAX)) {
       this.#overflowBlockedIds.put([queue, group, id], 0, true);
@@ -164,7 +176,12 @@ export class MessageGroups {
     return { activeId, nextIds: ids, overflowCount: overflowCount + 1 };
   }
 
-  #removeBlocked(queue: string, group: string, { activeId, nextIds, overflowCount }: BlockedList, id: number): BlockedList {
+  #removeBlocked(
+    queue: string,
+    group: string,
+    { activeId, nextIds, overflowCount }: BlockedList,
+    id: number,
+  ): BlockedList {
     if (!nextIds.includes(id)) {
       this.#overflowBlockedIds.delete([queue, group, id]);
       return { activeId, nextIds, overflowCount: overflowCount - 1 };

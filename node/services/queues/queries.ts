@@ -157,7 +157,12 @@ export function listQueues(
   for (const name of matching)
     if (
       page.isFull ||
-      !page.add([name, ...queueStatsRow(lifecycle, waiters, name, now), ...blockedCountField(lifecycle, name, now), ...rateLimitsField(lifecycle, name, now)])
+      !page.add([
+        name,
+        ...queueStatsRow(lifecycle, waiters, name, now),
+        ...blockedCountField(lifecycle, name, now),
+        ...rateLimitsField(lifecycle, name, now),
+      ])
     )
       break;
   return page.rows;
@@ -187,7 +192,11 @@ export function blockedCountField(lifecycle: MessageLifecycle, name: string, { r
 }
 
 /** The rate limits and the timed pause in a row of `queue.list`. Omitted if the queue has neither. */
-function rateLimitsField({ settings, rates, queueThrottles }: MessageLifecycle, name: string, now: Instant): number[][] {
+function rateLimitsField(
+  { settings, rates, queueThrottles }: MessageLifecycle,
+  name: string,
+  now: Instant,
+): number[][] {
   const { rate_period_ms, group_rate, group_rate_period_ms } = settings.get(name);
   const rate = rates.rateOf(name);
   const { paused_ms } = queueThrottles.remaining(name, now.date);

@@ -1,8 +1,8 @@
 /** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
 import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
-import type { MessageGroupOptions, PauseOptions, ThrottleOptions } from './throttle-types.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
+import type { MessageGroupOptions, PauseOptions, ThrottleOptions } from './throttle-types.js';
 import type {
   AckOptions,
   ConsumeOptions,
@@ -149,7 +149,10 @@ export const QUEUE_OPTION_NAMES = {
   pause: new OptionNames('queue.pause', PAUSE_KEYS, { ...pauseAliases('for_ms'), ...GROUP_ALIASES }),
   resume: new OptionNames('queue.resume', GROUP_KEYS, GROUP_ALIASES),
   throttling: new OptionNames('queue.throttling', GROUP_KEYS, GROUP_ALIASES),
-  throttle: new OptionNames('message.throttle', THROTTLE_KEYS, { ...pauseAliases('pause_ms'), group: "scope: 'group'" }),
+  throttle: new OptionNames('message.throttle', THROTTLE_KEYS, {
+    ...pauseAliases('pause_ms'),
+    group: "scope: 'group'",
+  }),
   settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES),
   settings: callOptionNames('the second argument of queue.settings'),
   ack: new OptionNames('message.ack', ACK_KEYS, { returnValue: 'result' }),

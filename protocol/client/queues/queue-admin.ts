@@ -27,7 +27,8 @@ import type { MessageGroupOptions, PauseOptions, Throttling } from './throttle-t
 import { checkOptionalGroup, checkPauseDuration, withUpgradeHint } from './throttling.js';
 import type { DeadLetter, PeekOptions, QueueAdmin, QueueCounts, QueuedMessage, QueueSettings } from './types.js';
 
-type QueueListRow = ResultOf<'queue.list'>[number];
+/** A row of `queue.list` in release 0.1.0, which has no `queue.find`. */
+type QueueListRow = Extract<ResultOf<'queue.list'>[number], { length: 8 }>;
 type WireQueueSummary = ResultOf<'queue.find'>;
 type PeekedRow = ResultOf<'queue.peek'>[number];
 type NamedSettings = ResultOf<'queue.settings'>;

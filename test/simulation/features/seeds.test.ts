@@ -16,7 +16,7 @@ const IDLE_TIMER_CHECK_NAMES = [
   'rate-limited waiter',
 ].map((timer) => `${timer} in an idle cluster`);
 
-/** Fast three-node seeds that select each workload, and the checks that they must exercise. */
+/** Fast three-node seeds for each workload, and the checks that they must exercise. */
 const SEEDS_BY_WORKLOAD: Readonly<
   Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[] }>
 > = {
@@ -38,6 +38,15 @@ const SEEDS_BY_WORKLOAD: Readonly<
   schedules: {
     seeds: [56, 239],
     checks: ['run of an interval schedule', 'run of a cron schedule', 'delayed job', 'expired key'],
+  },
+  throttles: {
+    seeds: [189],
+    checks: [
+      'delivery at the rate limit of a period',
+      'delivery at the rate limit of a message group',
+      'delivery after the pause of a queue',
+      'delivery after the pause of a message group',
+    ],
   },
   batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
   users: {
@@ -63,8 +72,7 @@ describe('feature workloads under faults', function () {
       const { seeds, checks } = SEEDS_BY_WORKLOAD[workload];
       const counted = new Set<string>();
       for (const seed of seeds) {
-        expect(generateSeedConfig(seed).workload).to.equal(workload);
-        const run = await runSeed(seed);
+        const run = await runSeed(seed, workload);
         expect(run.isInconclusive, `seed ${seed} is inconclusive`).to.equal(false);
         for (const name of run.faults.keys()) counted.add(name);
       }
@@ -73,8 +81,8 @@ describe('feature workloads under faults', function () {
     });
 
   it('includes seeds with a slow clock, with a fast clock, and with and without replica comparison', () => {
-    const configs = Object.values(SEEDS_BY_WORKLOAD).flatMap(({ seeds }) =>
-      seeds.map((seed) => generateSeedConfig(seed)),
+    const configs = FEATURE_NAMES.flatMap((workload) =>
+      SEEDS_BY_WORKLOAD[workload].seeds.map((seed) => generateSeedConfig(seed, workload)),
     );
     expect(configs.map(({ wrongClockError_ms = 0 }) => Math.sign(wrongClockError_ms))).to.include.members([-1, 1]);
     expect(configs.map(({ compare_ms = 0 }) => compare_ms > 0)).to.include.members([false, true]);

@@ -77,7 +77,8 @@ class ThrottleChecker {
 
   #pause(group: string, pause_ms: number, requeuedId: number, { index, wallTime }: LogPoint): void {
     const until = wallTime + pause_ms;
-    if (until > (this.#pauseByGroup.get(group)?.until ?? 0)) this.#pauseByGroup.set(group, { until, index, requeuedId });
+    if (until > (this.#pauseByGroup.get(group)?.until ?? 0))
+      this.#pauseByGroup.set(group, { until, index, requeuedId });
   }
 
   #checkPause(group: string, id: number, { index, wallTime }: LogPoint): void {

@@ -56,8 +56,9 @@ export class ThrottleWorkload implements ClientWorkload {
     const { time } = this.#context.cluster;
     const deadline = time.now() + timeout_ms;
     const queue = client.queue(QUEUE_NAME);
-    await queue.settings({ rate: 0, group_rate: 0, paused: false });
     for (;;) {
+      // Repeated, because a call that has timed out can still pause or limit the queue.
+      await queue.settings({ rate: 0, group_rate: 0, paused: false });
       const messages = await queue.consume({ n: 100, wait_ms: POLL_INTERVAL_MS });
       await Promise.all(messages.map((message) => message.ack()));
       const { ready, delayed, blocked, taken } = await queue.counts();

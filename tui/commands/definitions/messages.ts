@@ -92,7 +92,10 @@ function toFollowUpMessage({ queue, body }: MessageArgument): [string, Buffer, n
 }
 
 /** Nacks, extends, rejects or throttles one message. `toFields` converts the cluster's response to result fields. */
-export async function changeDelivery<N extends 'queue.nack' | 'queue.extend' | 'queue.reject' | 'queue.throttle', S extends object>(
+export async function changeDelivery<
+  N extends 'queue.nack' | 'queue.extend' | 'queue.reject' | 'queue.throttle',
+  S extends object,
+>(
   operation: N,
   delivery: DeliveryReceipt,
   argument: ArgumentOf<N>,

@@ -439,7 +439,8 @@ export const QUEUE_COMMANDS = {
       },
     ],
     effect: 'reads',
-    returns: '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor}]',
+    returns:
+      '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor}]',
     help: 'list queues with their message counts',
     details:
       '`blocked`: messages that wait for an earlier message of their message group.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.\n`ready`, `delayed`, `dead`: the numbers of messages that are available for delivery, waiting for a delay or retry, and in the dead-letter queue.\n`rate`, `groupRate`: the rate limits of the queue and of each message group, such as 30/1m, or null.\n`pausedFor`: milliseconds until a timed pause ends, or null.',
@@ -489,7 +490,8 @@ export const QUEUE_COMMANDS = {
       },
     ],
     effect: 'reads',
-    returns: '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor, limitedFor}',
+    returns:
+      '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor, limitedFor}',
     help: 'show, configure, pause, resume or delete a queue',
     details: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules, the number of schedules that it deleted.\n\`pausedFor\`, \`limitedFor\`: milliseconds until a timed pause ends, and until the rate limit allows a delivery, or null.\n\`set\` accepts these settings:\n${SETTINGS_HELP}\n\`rate=30/1m\` and \`group-rate=5/1h\` set a rate limit together with its period.`,
     examples: [
@@ -501,7 +503,8 @@ export const QUEUE_COMMANDS = {
       'queue jobs remove 17 --yes',
     ],
     format: 'record',
-    run: ({ arguments: { queue, action, what = [] }, flags }, call) => changeQueue(queue, action, what, flags.group, call),
+    run: ({ arguments: { queue, action, what = [] }, flags }, call) =>
+      changeQueue(queue, action, what, flags.group, call),
     successText({ queue, deletedSchedules, pausedFor }, { arguments: { action, what = [] }, flags: { group } }) {
       const subject = `${group === undefined ? '' : `message group ${group} of `}queue ${queue}`;
       if (action === 'pause' && what.length > 0) return `paused ${subject}: ${formatDuration(pausedFor ?? 0)} left`;

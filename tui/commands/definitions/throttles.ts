@@ -80,7 +80,10 @@ export function formatRateLimits({ rate, rate_period_ms, group_rate, group_rate_
 /** Reads for how long a queue or message group is throttled. A cluster of an earlier release has no timed pauses. */
 export async function readThrottling(queue: Queue, group: string | undefined, options: CallOptions) {
   try {
-    const { paused_ms, rate_limited_ms } = await queue.throttling({ ...options, ...(group !== undefined && { group }) });
+    const { paused_ms, rate_limited_ms } = await queue.throttling({
+      ...options,
+      ...(group !== undefined && { group }),
+    });
     return { pausedFor: paused_ms || null, limitedFor: rate_limited_ms || null };
   } catch (error) {
     if (!isUnknownCommand(error)) throw error;
