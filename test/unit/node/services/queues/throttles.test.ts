@@ -1,5 +1,7 @@
 /** Tests rate limits per period and per message group, and timed pauses, in a shard's state machine. */
 import { expect } from 'chai';
+import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V4 } from '../../../../../node/engine/rules.js';
 import type { QueueLimits } from '../../../../../node/services/queues/limits.js';
 import { WINDOW_SLOTS_MAX, windowShapeOf, withDelivery } from '../../../../../node/services/queues/rate-window.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
@@ -26,6 +28,7 @@ function setUpQueue(settings: QueueSettingsChange = {}, limits: Partial<QueueLim
   const configure = (change: QueueSettingsChange) =>
     ask(PRODUCER, 'queue.configure', [Object.entries(change)] as never);
   const take = (count = 1, visibility_ms = 0) => shard.consume(WORKER_A, count, visibility_ms) as Delivered[];
+  replica.machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: replica.time, version: RULES_V4 });
   configure(settings);
   return {
     ...shard,

@@ -130,6 +130,7 @@ describe('client: queue administration', () => {
       ...{ concurrency: 3, max_deliver: 5, visibility_ms: 5000, dedup_window_ms: 300_000, paused: true },
       keep_ms: 0,
       rate: 0,
+      ...{ rate_period_ms: 1000, group_rate: 0, group_rate_period_ms: 1000 },
     });
     await queue.resume();
     expect(consume(WORKER_A)).to.have.length(1);

@@ -21,6 +21,7 @@ const SETTINGS_RESPONSES = {
   'queue.find': QUEUE_FIND_RESPONSE,
   'queue.configure': [],
   'queue.settings': [],
+  'queue.throttling': [0, 0],
 };
 const configureRequest = (change: object) => ['queue.configure', [Object.entries(change)]];
 
@@ -101,7 +102,7 @@ describe('CLI queue commands', () => {
       ['queue.schedules', ['', 1000]],
       ['queue.clear', ['', 0]],
       ['queue.clear', ['taken', 0]],
-      configureRequest({ dedup_window_ms: 0 }),
+      configureRequest({ dedup_window_ms: 0, paused: false }),
       configureRequest({
         concurrency: 1_000_000,
         max_deliver: 5,
@@ -114,6 +115,7 @@ describe('CLI queue commands', () => {
       // Finally, the command reads the queue's resulting counts and settings.
       ['queue.find', []],
       ['queue.settings', []],
+      ['queue.throttling', ['']],
     ]);
   });
 
@@ -240,7 +242,7 @@ describe('CLI queue commands', () => {
     const settings = { concurrency: null, maxDeliver: 5, visibility: 30_000, dedupWindow: 300_000, paused: false };
     const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
     const response = await runLine(createCommandContext(cluster), 'queues jo*');
-    expect(response.result).to.deep.equal([{ queue: 'jobs', ...counts, group: 's0', settings }]);
+    expect(response.result).to.deep.equal([{ queue: 'jobs', ...counts, group: 's0', settings, rate: null, groupRate: null, pausedFor: null }]);
     expect(renderText(response, 'queues')).to.match(/^queue +ready.*\njobs +5 +1 +7 +2 +0 +1s +3 +s0/);
     expect(cluster.requests[0]).to.deep.include({ name: 'queue.list', argument: ['jo*', '', 1000] });
     expect(cluster.requests[0]?.options?.group).to.equal('s0');
@@ -249,6 +251,7 @@ describe('CLI queue commands', () => {
   it('shows all counts and settings of one queue with `queue`', async () => {
     const cluster = new FakeCluster({
       'queue.find': [5, 8, 2, 0, 1200, 3, [3, 0, 30_000, 0, true], 3_600_000, 10, 7],
+      'queue.throttling': [4000, 0],
       'queue.settings': Object.entries({
         concurrency: 3,
         max_deliver: 0,
@@ -260,12 +263,13 @@ describe('CLI queue commands', () => {
     });
     const limits = { concurrency: 3, maxDeliver: null, visibility: 30_000, dedupWindow: 0, paused: true };
     const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
-    const settings = { ...limits, keep: 3_600_000, rate: 10 };
+    const settings = { ...limits, keep: 3_600_000, rate: 10, ratePeriod: 1000, groupRate: null, groupRatePeriod: 1000 };
     expect(await runForResult(createCommandContext(cluster), 'queue jobs')).to.deep.equal({
       queue: 'jobs',
       ...counts,
       group: 's0',
       settings,
+      ...{ rate: '10/1s', groupRate: null, pausedFor: 4000, limitedFor: null },
     });
   });
 
