@@ -28,7 +28,12 @@ function setUpQueue(settings: QueueSettingsChange = {}, limits: Partial<QueueLim
   const configure = (change: QueueSettingsChange) =>
     ask(PRODUCER, 'queue.configure', [Object.entries(change)] as never);
   const take = (count = 1, visibility_ms = 0) => shard.consume(WORKER_A, count, visibility_ms) as Delivered[];
-  replica.machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: replica.time, version: RULES_V4 });
+  replica.machine.applyEntry(encodeTickEntry(), {
+    index: ++replica.index,
+    term: 1,
+    time: replica.time,
+    version: RULES_V4,
+  });
   configure(settings);
   return {
     ...shard,

@@ -242,7 +242,9 @@ describe('CLI queue commands', () => {
     const settings = { concurrency: null, maxDeliver: 5, visibility: 30_000, dedupWindow: 300_000, paused: false };
     const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
     const response = await runLine(createCommandContext(cluster), 'queues jo*');
-    expect(response.result).to.deep.equal([{ queue: 'jobs', ...counts, group: 's0', settings, rate: null, groupRate: null, pausedFor: null }]);
+    expect(response.result).to.deep.equal([
+      { queue: 'jobs', ...counts, group: 's0', settings, rate: null, groupRate: null, pausedFor: null },
+    ]);
     expect(renderText(response, 'queues')).to.match(/^queue +ready.*\njobs +5 +1 +7 +2 +0 +1s +3 +s0/);
     expect(cluster.requests[0]).to.deep.include({ name: 'queue.list', argument: ['jo*', '', 1000] });
     expect(cluster.requests[0]?.options?.group).to.equal('s0');
