@@ -18,6 +18,7 @@ import { ShardQueueCounts } from '../services/queues/counts.js';
 import { JobService } from '../services/queues/jobs.js';
 import type { QueueLimits } from '../services/queues/limits.js';
 import { ShardQueueService } from '../services/queues/queues.js';
+import { QueueThrottleService } from '../services/queues/throttle-service.js';
 import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
 import { SessionService } from '../services/sessions/sessions.js';
 import { type OnUserChange, type UserLimits, UserService } from '../services/users/users.js';
@@ -93,7 +94,7 @@ export function createShardMachine(
   return new GroupMachine(
     group,
     tables,
-    [queues, jobs, new QueueBatchService(queues, jobs), lines],
+    [queues, jobs, new QueueBatchService(queues, jobs), new QueueThrottleService(queues), lines],
     undefined,
     limits.lanes,
     fences,

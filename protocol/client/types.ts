@@ -15,6 +15,7 @@ export type * from './files/types.js';
 export type { Member } from './links/member.js';
 export type * from './locks/types.js';
 export type { RetryPolicy } from './queues/retry-policy.js';
+export type * from './queues/throttle-types.js';
 export type * from './queues/types.js';
 export type * from './session/types.js';
 

@@ -37,6 +37,7 @@ import { RETRY_MUTATIONS } from './definitions/retries.js';
 import { SESSION_MUTATIONS } from './definitions/sessions.js';
 import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
+import { THROTTLE_MUTATIONS } from './definitions/throttles.js';
 import { UNIQUE_JOB_MUTATIONS } from './definitions/unique-jobs.js';
 import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
 import type { Mutation } from './mutation.js';
@@ -56,6 +57,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...DETERMINISM_MUTATIONS,
   ...CACHE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'caches' as const })),
   ...JOB_QUEUE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'workers' as const })),
+  ...THROTTLE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'throttles' as const })),
   ...RETRY_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'retries' as const })),
   ...UNIQUE_JOB_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'unique' as const })),
   ...FILE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'files' as const })),

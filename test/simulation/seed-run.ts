@@ -25,6 +25,7 @@ import { checkIdleTimers } from './features/idle-check.js';
 import { JobFeatureWorkload } from './features/job-workload.js';
 import { RetryWorkload } from './features/retry-workload.js';
 import { ScheduleWorkload } from './features/schedule-workload.js';
+import { ThrottleWorkload } from './features/throttle-workload.js';
 import { UniqueJobWorkload } from './features/unique-workload.js';
 import { UserWorkload } from './features/user-workload.js';
 import { FileWorkload } from './file-workload.js';
@@ -111,6 +112,7 @@ const FEATURE_WORKLOADS = {
   batches: BatchWorkload,
   users: UserWorkload,
   backups: BackupWorkload,
+  throttles: ThrottleWorkload,
   retries: RetryWorkload,
   unique: UniqueJobWorkload,
 };

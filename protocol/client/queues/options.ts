@@ -3,6 +3,7 @@ import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
 import { RETRY_ALIASES } from './retry-policy.js';
+import type { MessageGroupOptions, PauseOptions, ThrottleOptions } from './throttle-types.js';
 import type {
   AckOptions,
   ConsumeOptions,
@@ -59,7 +60,7 @@ const WORK_KEYS: KeysOf<WorkOptions> = {
   onFailure: true,
 };
 const WORK_ALIASES = {
-  limiter: 'settings({ rate })',
+  limiter: 'settings({ rate, rate_period_ms })',
   rate: 'settings({ rate })',
   attempts: 'settings({ max_deliver })',
   onFailed: 'onFailure',
@@ -89,6 +90,10 @@ const SETTINGS_ALIASES = {
   ...RETRY_ALIASES,
   limiter: 'rate',
   rateLimit: 'rate',
+  max: 'rate',
+  duration: 'rate_period_ms',
+  period: 'rate_period_ms',
+  groupLimit: 'group_rate',
   globalConcurrency: 'concurrency',
   removeOnComplete: 'keep_ms',
   ...VISIBILITY_ALIASES,
@@ -116,6 +121,13 @@ const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS
 const NACK_KEYS: KeysOf<NackOptions> = { delay_ms: true, release: true, error: true, ...CALL_KEYS };
 const FOLLOW_UP_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, ...JOB_OPTION_KEYS };
 
+const GROUP_KEYS: KeysOf<MessageGroupOptions> = { group: true, ...CALL_KEYS };
+const GROUP_ALIASES = { groupId: 'group' };
+const PAUSE_KEYS: KeysOf<PauseOptions> = { for_ms: true, ...GROUP_KEYS };
+const THROTTLE_KEYS: KeysOf<ThrottleOptions> = { pause_ms: true, scope: true, ...CALL_KEYS };
+const pauseAliases = (option: string) =>
+  Object.fromEntries(['pause', 'for', 'delay', 'duration', 'retryAfter', 'expireTime'].map((name) => [name, option]));
+
 export const QUEUE_OPTION_NAMES = {
   enqueue: callOptionNames('queue.enqueue', ENQUEUE_ALIASES),
   dequeue: new OptionNames('queue.dequeue', WAIT_KEYS),
@@ -135,8 +147,13 @@ export const QUEUE_OPTION_NAMES = {
   redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, REDRIVE_ALIASES),
   purge: new OptionNames('queue.purge', { state: true, ...CALL_KEYS }, PURGE_ALIASES),
   remove: callOptionNames('queue.remove'),
-  pause: callOptionNames('queue.pause'),
-  resume: callOptionNames('queue.resume'),
+  pause: new OptionNames('queue.pause', PAUSE_KEYS, { ...pauseAliases('for_ms'), ...GROUP_ALIASES }),
+  resume: new OptionNames('queue.resume', GROUP_KEYS, GROUP_ALIASES),
+  throttling: new OptionNames('queue.throttling', GROUP_KEYS, GROUP_ALIASES),
+  throttle: new OptionNames('message.throttle', THROTTLE_KEYS, {
+    ...pauseAliases('pause_ms'),
+    group: "scope: 'group'",
+  }),
   settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES),
   settings: callOptionNames('the second argument of queue.settings'),
   ack: new OptionNames('message.ack', ACK_KEYS, { returnValue: 'result' }),

@@ -7,6 +7,7 @@ import { JOB_SERVICE } from './jobs.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOCK_SERVICE } from './locks.js';
 import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
+import { QUEUE_THROTTLE_SERVICE } from './queue-throttles.js';
 import { QUEUE_SERVICE } from './queues.js';
 import { SEMAPHORE_SERVICE } from './semaphores.js';
 import { SESSION_SERVICE } from './sessions.js';
@@ -17,6 +18,7 @@ export const SERVICES = [
   LANE_SERVICE,
   QUEUE_SERVICE,
   QUEUE_BATCH_SERVICE,
+  QUEUE_THROTTLE_SERVICE,
   JOB_SERVICE,
   LOCK_SERVICE,
   SEMAPHORE_SERVICE,

@@ -39,6 +39,15 @@ const SEEDS_BY_WORKLOAD: Readonly<
     seeds: [56, 239],
     checks: ['run of an interval schedule', 'run of a cron schedule', 'delayed job', 'expired key'],
   },
+  throttles: {
+    seeds: [189],
+    checks: [
+      'delivery at the rate limit of a period',
+      'delivery at the rate limit of a message group',
+      'delivery after the pause of a queue',
+      'delivery after the pause of a message group',
+    ],
+  },
   batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
   unique: {
     seeds: [189],

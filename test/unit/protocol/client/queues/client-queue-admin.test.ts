@@ -131,6 +131,7 @@ describe('client: queue administration', () => {
       ...{ backoff: 'exponential', backoff_ms: 1000, backoff_max_ms: 300_000, jitter_percent: 50 },
       keep_ms: 0,
       rate: 0,
+      ...{ rate_period_ms: 1000, group_rate: 0, group_rate_period_ms: 1000 },
     });
     await queue.resume();
     expect(consume(WORKER_A)).to.have.length(1);
