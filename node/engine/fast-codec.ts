@@ -42,14 +42,30 @@ export function writeMessage(id: number, body: Buffer): Buffer {
   return out.array(2).uint(id).bytes(body).view();
 }
 
-export type DeliveryTuple = readonly [id: number, body: Buffer, delivery: number, failures: number];
+export type DeliveryTuple = readonly [
+  id: number,
+  body: Buffer,
+  delivery: number,
+  failures: number,
+  needsResult?: boolean,
+];
 
 /** Encodes a list of at most 65,535 deliveries as MessagePack. */
 export function writeDeliveries(list: readonly DeliveryTuple[]): Buffer {
   let size = list.length < 16 ? 1 : 3;
-  for (const [id, body, delivery, failures] of list)
+  for (const [id, body, delivery, failures, needsResult] of list) {
     size += 1 + encodedUintSize(id) + encodedBinarySize(body) + encodedUintSize(delivery) + encodedUintSize(failures);
+    if (needsResult) size++;
+  }
   const out = new MsgpackWriter(Buffer.allocUnsafe(size)).array(list.length);
-  for (const [id, body, delivery, failures] of list) out.array(4).uint(id).bytes(body).uint(delivery).uint(failures);
+  for (const [id, body, delivery, failures, needsResult] of list) {
+    out
+      .array(needsResult ? 5 : 4)
+      .uint(id)
+      .bytes(body)
+      .uint(delivery)
+      .uint(failures);
+    if (needsResult) out.flag(true);
+  }
   return out.view();
 }

@@ -14,6 +14,8 @@ import type { Member } from './links/member.js';
 import { LockService } from './locks/locks.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import { CLUSTER_OPTIONS } from './options.js';
+import type { FlowJob, FlowResult } from './queues/flow-types.js';
+import { addFlow } from './queues/flows.js';
 import { QueueService } from './queues/queue.js';
 import type { Queue } from './queues/types.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
@@ -139,6 +141,10 @@ export class Client implements Cluster {
   queue<Job = unknown>(name = DEFAULT_QUEUE, unused?: unknown): Queue<Job> {
     CLUSTER_OPTIONS.queue.checkSurplusArgument(unused);
     return this.#queues.handleFor<Job>(name);
+  }
+
+  flow(root: FlowJob, options?: CallOptions): Promise<FlowResult> {
+    return addFlow(this.#connection, root, options);
   }
 
   lock(name: string, unused?: unknown): NamedLock {

@@ -6,6 +6,7 @@ import type { Files } from './files/types.js';
 import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
+import type { FlowJob, FlowResult } from './queues/flow-types.js';
 import type { Queue } from './queues/types.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 
@@ -14,6 +15,8 @@ export type * from './cache/types.js';
 export type * from './files/types.js';
 export type { Member } from './links/member.js';
 export type * from './locks/types.js';
+export type * from './queues/child-job.js';
+export type * from './queues/flow-types.js';
 export type * from './queues/types.js';
 export type * from './session/types.js';
 
@@ -119,6 +122,12 @@ export interface Cluster extends AsyncDisposable {
    * also holds across queues whose names have the same part in braces, such as `jobs{a}` and `done{a}`.
    */
   queue<Job = unknown>(name?: string): Queue<Job>;
+  /**
+   * Adds a flow atomically: a tree of up to 1,000 jobs, in which each parent is delivered only after its children have
+   * ended. Resolves with the ids of the jobs, in the shape of the flow.
+   * @throws ConcordError INVALID if the queues do not share a `{tag}`; QUEUE_FULL or TOO_BIG
+   */
+  flow(root: FlowJob, options?: CallOptions): Promise<FlowResult>;
   /** Returns a handle for the lock with this name, of up to 255 characters. It does not acquire the lock. */
   lock(name: string): NamedLock;
   /**

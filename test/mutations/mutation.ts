@@ -26,7 +26,7 @@ export interface Mutation {
   readonly source: string;
   readonly edits: readonly SourceEdit[];
   /** The simulator workload to run, if no other workload can expose the bug. */
-  readonly workload?: 'caches' | 'workers' | 'files';
+  readonly workload?: 'caches' | 'workers' | 'files' | 'flows';
   /** If set, this test must fail for the mutation, and no simulator seeds are run. */
   readonly test?: DirectedTest;
 }

@@ -21,6 +21,7 @@ import { BackupWorkload } from './features/backup-workload.js';
 import { BatchWorkload } from './features/batch-workload.js';
 import { FeatureContext } from './features/context.js';
 import { drawFeatureConfig, isFeatureWorkload, pickFeatureWorkload } from './features/feature-config.js';
+import { FlowWorkload } from './features/flow-workload.js';
 import { checkIdleTimers } from './features/idle-check.js';
 import { JobFeatureWorkload } from './features/job-workload.js';
 import { ScheduleWorkload } from './features/schedule-workload.js';
@@ -109,6 +110,7 @@ const FEATURE_WORKLOADS = {
   batches: BatchWorkload,
   users: UserWorkload,
   backups: BackupWorkload,
+  flows: FlowWorkload,
 };
 
 /** The result of a seed that violated no invariant. */
@@ -175,7 +177,7 @@ export async function runSeed(
   const { stackTraceLimit } = Error;
   // Workers send the stack traces of failed jobs. Those depend on the caller and on file paths, which would make the
   // run nondeterministic.
-  if (config.workload === 'jobs' || config.workload === 'workers') Error.stackTraceLimit = 0;
+  if (['jobs', 'workers', 'flows'].includes(config.workload)) Error.stackTraceLimit = 0;
   try {
     return await new SeedRun(seed, cluster, config).run();
   } catch (error) {

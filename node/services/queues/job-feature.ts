@@ -34,6 +34,8 @@ export interface JobFeature {
   onDeleted?(queue: string, id: number, at: Instant): void;
   onDead?(queue: string, id: number, at: Instant): void;
   onRedriven?(queue: string, id: number, at: Instant): void;
+  /** True if the feature stores the job's result, which its worker must then send. */
+  needsResult?(queue: string, id: number): boolean;
   describe?(queue: string, id: number): readonly JobProperty[];
 }
 
@@ -70,6 +72,10 @@ export class JobFeatures {
 
   onRedriven(queue: string, id: number, at: Instant): void {
     if (this.#tables.hasRowsOf(queue)) for (const feature of this.all) feature.onRedriven?.(queue, id, at);
+  }
+
+  needsResult(queue: string, id: number): boolean {
+    return this.#tables.hasRowsOf(queue) && this.all.some((feature) => feature.needsResult?.(queue, id));
   }
 
   describe(queue: string, id: number): JobProperty[] {

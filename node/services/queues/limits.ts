@@ -1,9 +1,11 @@
 /** The resource limits of a shard's queues. */
 import { LIMITS } from '../../../protocol/limits.js';
+import { FLOW_SERVICE } from '../../../protocol/schema/services/flows.js';
 import { JOB_SERVICE } from '../../../protocol/schema/services/jobs.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 
-export interface QueueLimits {
+export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
   /** Maximum size of one message body. Error: `TOO_BIG`. */
   readonly body_bytes_max: number;
   /** Maximum number of messages per queue. Error: `QUEUE_FULL`. */
@@ -36,6 +38,7 @@ export interface QueueLimits {
 const { limits } = QUEUE_SERVICE;
 
 export const QUEUE_LIMITS: QueueLimits = {
+  ...toLimitValues(FLOW_SERVICE.limits),
   body_bytes_max: LIMITS.body_bytes_max,
   messages_max: limits.queue_messages_max.value,
   bytes_max: limits.queue_bytes_max.value,

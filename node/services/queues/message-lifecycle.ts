@@ -142,7 +142,7 @@ export class MessageLifecycle {
     return id;
   }
 
-  /** Makes the next message of a message group ready. If it has expired while blocked, its timer fires immediately. */
+  /** Makes a blocked message ready. If it has expired while blocked, its timer fires immediately. */
   unblock(queue: string, id: number | undefined): void {
     if (id === undefined) return;
     const messageQueue = this.messages.find(queue);

@@ -407,7 +407,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       )
         continue;
       const { bits } = location.page.recordAt(location.slot);
-      deliveries.push([id, location.backlog.bodyOf(location.page, location.slot), delivery, failuresOf(bits)]);
+      const body = location.backlog.bodyOf(location.page, location.slot);
+      deliveries.push([id, body, delivery, failuresOf(bits), this.lifecycle.features.needsResult(queue, id)]);
     }
     const isForgotten = messages.length === 0 || (deliveries.length === 0 && request.mode === CONSUME_MODES.take);
     return isForgotten ? RESPONSE_FORGOTTEN : deliveryResponse(request, deliveries);
@@ -638,7 +639,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
       const { id, body } = next;
       const [delivery, failures] = deliver(this.lifecycle, queue, next, worker, at);
-      deliveries.push([id, body, delivery, failures]);
+      deliveries.push([id, body, delivery, failures, this.lifecycle.features.needsResult(name, id)]);
       messages.push(id, delivery);
     }
     this.#unconfirmed.put(session, lane, { queue: name, request, messages, didCommandWait });

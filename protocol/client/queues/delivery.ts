@@ -16,6 +16,8 @@ import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { type AckBatcher, type AckResults, isLateAck, toAckError } from './ack-batcher.js';
 import { checkVisibility } from './arguments.js';
+import type { ChildJob } from './child-job.js';
+import { listChildren } from './flows.js';
 import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
 import { encodeJob, hasOnlyOptions, optionOf } from './job-options.js';
 import { OptionalPromise } from './optional-promise.js';
@@ -45,6 +47,8 @@ export class Delivery<Job> implements Message<Job> {
   readonly body: Job;
   readonly deliveries: number;
   readonly failures: number;
+  /** True for the child of a flow, whose result is stored even if its queue retains no events. */
+  readonly needsResult: boolean;
   /** `done`: acked. `back`: nacked or rejected. `lost`: redelivered or removed. Unset until the cluster responds. */
   finalState: 'done' | 'returned' | 'lost' | undefined;
   nackResult: NackResult | undefined;
@@ -56,12 +60,13 @@ export class Delivery<Job> implements Message<Job> {
   readonly #deliveryKey: DeliveryKey;
   #hasWarned = false;
 
-  constructor(context: QueueContext, [id, body, delivery, failures]: DeliveryFields) {
+  constructor(context: QueueContext, [id, body, delivery, failures, needsResult = false]: DeliveryFields) {
     this.#context = context;
     this.id = id;
     this.body = decodeBody(body) as Job;
     this.deliveries = delivery;
     this.failures = failures;
+    this.needsResult = needsResult;
     this.#deliveryKey = [id, delivery];
     context.inFlight.add(this.#deliveryKey, context.target);
   }
@@ -127,6 +132,10 @@ export class Delivery<Job> implements Message<Job> {
         this.nackResult = { state: 'dead', again_ms: 0 };
       });
     });
+  }
+
+  children<Result>(options?: CallOptions): Promise<ChildJob<Result>[]> {
+    return listChildren(this.#context.connection, this.target, this.id, options);
   }
 
   protected extendVisibility(visibility_ms: number | undefined, options: CallOptions | undefined): Promise<number> {

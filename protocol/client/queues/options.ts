@@ -1,6 +1,7 @@
 /** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
 import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import type { FlowChild } from './flow-types.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
 import type {
   AckOptions,
@@ -115,12 +116,29 @@ const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS
 const NACK_KEYS: KeysOf<NackOptions> = { delay_ms: true, release: true, error: true, ...CALL_KEYS };
 const FOLLOW_UP_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, ...JOB_OPTION_KEYS };
 
+const FLOW_JOB_KEYS: KeysOf<FlowChild> = { queue: true, body: true, children: true, onDead: true, ...JOB_OPTION_KEYS };
+const FLOW_JOB_ALIASES = {
+  ...PRODUCE_ALIASES,
+  queueName: 'queue',
+  data: 'body',
+  opts: 'the job options directly, such as { queue, body, priority }',
+  parent: '`children` of the parent',
+  every_ms: 'a schedule whose handler creates the flow',
+  failParentOnFailure: "onDead: 'fail'",
+  ignoreDependencyOnFailure: "onDead: 'ignore'",
+  removeDependencyOnFailure: "onDead: 'ignore'",
+  continueParentOnFailure: "onDead: 'ignore'",
+};
+
 export const QUEUE_OPTION_NAMES = {
   enqueue: callOptionNames('queue.enqueue', ENQUEUE_ALIASES),
   dequeue: new OptionNames('queue.dequeue', WAIT_KEYS),
   size: callOptionNames('queue.size'),
   produce: new OptionNames('queue.produce', PRODUCE_KEYS, PRODUCE_ALIASES),
   produceMany: new OptionNames('queue.produceMany', PRODUCE_KEYS, PRODUCE_ALIASES),
+  flow: callOptionNames('cluster.flow'),
+  flowJob: new OptionNames('a job of a flow', FLOW_JOB_KEYS, FLOW_JOB_ALIASES),
+  children: callOptionNames('children'),
   consume: new OptionNames('queue.consume', CONSUME_KEYS, { ...COUNT_ALIASES, ...VISIBILITY_ALIASES }),
   work: new OptionNames('queue.work', WORK_KEYS, WORK_ALIASES),
   schedule: new OptionNames('queue.schedule', SCHEDULE_KEYS, SCHEDULE_ALIASES),

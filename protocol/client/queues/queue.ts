@@ -19,8 +19,10 @@ import { responseNumber, responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { AckBatcher } from './ack-batcher.js';
 import { checkMessageCount, checkMessageId, checkVisibility } from './arguments.js';
+import type { ChildJob } from './child-job.js';
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { EnqueueBatcher } from './enqueue-batcher.js';
+import { listChildren } from './flows.js';
 import { InFlightMessages } from './in-flight-messages.js';
 import { JobEventSubscription } from './job-events.js';
 import { encodeJob, resolveJobOptions } from './job-options.js';
@@ -196,6 +198,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     const jobs = all.map((body, index) => encodeJob(body, resolveJobOptions(options, body, index)));
     return await produceJobs(this.#connection, this.#destination(), jobs, rawOptions);
   };
+
+  readonly children = async <Result>(id: number, options?: CallOptions): Promise<ChildJob<Result>[]> =>
+    await listChildren(this.#connection, this.#destination(), checkMessageId(id), options);
 
   readonly consume = async (rawOptions?: ConsumeOptions): Promise<Message<Job>[]> => {
     const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.consume.check(rawOptions));

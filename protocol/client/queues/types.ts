@@ -2,6 +2,7 @@
 import type { ConcordError } from '../../errors.js';
 import type { MessageState } from '../../schema/services/queues.js';
 import type { CallOptions } from '../session/types.js';
+import type { ChildJob } from './child-job.js';
 
 /** The options of one job, wherever it is added. */
 export interface JobOptions {
@@ -147,6 +148,12 @@ export interface Message<Job = unknown> {
    * @throws ConcordError STALE_RECEIPT if the message has been redelivered
    */
   reject(reason?: string, options?: CallOptions): Promise<void>;
+  /**
+   * Returns the job's children with their results, in the order in which `cluster.flow()` declared them. The array is
+   * empty if the job has no children.
+   * @throws ConcordError NOT_FOUND if the job has completed or was removed
+   */
+  children<Result = unknown>(options?: CallOptions): Promise<ChildJob<Result>[]>;
 }
 
 /**
@@ -251,8 +258,8 @@ export interface QueueCounts {
   /** The number of messages that are waiting for a delay or a retry. */
   readonly delayed: number;
   /**
-   * The number of messages that are waiting for an earlier message of their message group. Until all nodes run 0.3.0,
-   * these count as `delayed`.
+   * The number of messages that are waiting for an earlier message of their message group, or for their children.
+   * Until all nodes run 0.3.0, these count as `delayed`.
    */
   readonly blocked: number;
   /** The number of messages in flight: delivered, but not yet acknowledged. */
@@ -292,7 +299,7 @@ export interface QueuedMessage<Job = unknown> {
   readonly id: number;
   /**
    * `ready`: can be delivered now. `delayed`: waiting for a delay or a retry. `blocked`: waiting for an earlier message
-   * of its message group. `taken`: in flight. `dead`: in the dead-letter queue.
+   * of its message group, or for its children. `taken`: in flight. `dead`: in the dead-letter queue.
    */
   readonly state: MessageState;
   /** The value that was produced. */
@@ -540,6 +547,12 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
   produceMany(bodies: Iterable<Job>, options?: ProduceManyOptions<Job>): Promise<ProduceResult[]>;
+  /**
+   * Returns the children of the job `id` with their states and results, in the order in which `cluster.flow()` declared
+   * them. The array is empty if the job has no children.
+   * @throws ConcordError NOT_FOUND if the queue has no job with this id, for example because the job has completed
+   */
+  children<Result = unknown>(id: number, options?: CallOptions): Promise<ChildJob<Result>[]>;
   /**
    * Receives up to `n` messages. The caller must settle each with `ack()`, `nack()` or `reject()` before its visibility
    * timeout expires. Resolves with an empty array if no message is ready within `wait_ms`.

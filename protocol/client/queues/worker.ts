@@ -267,7 +267,10 @@ export class QueueWorker<Job> {
       if (task.finalState === undefined && task.mayHaveSeenAbort) throw task.signal.reason;
       // The handler may have called `nack()` or `reject()` without awaiting it. An ack now would remove the message.
       if (task.pendingSettlement !== undefined) await task.pendingSettlement;
-      const storesResult = result !== undefined && task.isUndecided && (await this.#context.retentionCheck.isEnabled());
+      const storesResult =
+        result !== undefined &&
+        task.isUndecided &&
+        (task.needsResult || (await this.#context.retentionCheck.isEnabled()));
       if (!task.isUndecided) this.#onSettled(task);
       else if (storesResult) this.#ackWithResult(task, result);
       else this.#fetcher.acknowledge({ task, result: null });

@@ -8,6 +8,7 @@ import { LIMITS } from '../../limits.js';
 import { quantity, ranged } from '../primitives/bounds.js';
 import { type NamedValue, namedValues } from '../primitives/named-values.js';
 import { formatExactMs } from './command-format.js';
+import { PARENT_OPTION } from './flows.js';
 import { cliNameOf } from './queue-settings.js';
 import { PRIORITY } from './queues.js';
 
@@ -20,6 +21,10 @@ export const JOB_OPTIONS = {
   expire_ms: option(quantity('expire_ms', u53), 'how long after its delay the undelivered job expires'),
   dedup: option(nameField('dedup'), 'the deduplication ID'),
   group: option(nameField('group'), 'the message group'),
+  parent: option(
+    PARENT_OPTION,
+    'makes the job a child in a flow; the position of its parent among the earlier jobs of the command, counted from 0, and what happens to the parent if the job dies',
+  ),
 } as const;
 
 export type JobOptionName = keyof typeof JOB_OPTIONS;

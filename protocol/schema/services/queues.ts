@@ -119,7 +119,8 @@ export const MESSAGE_STATES = [...LEGACY_STATES, 'blocked'] as const;
 
 /**
  * A message's state. `ready`: can be delivered. `delayed`: waits for its delay or retry backoff to end. `taken`: in
- * flight. `dead`: in the dead-letter queue. `blocked`: waits for an earlier message of its message group.
+ * flight. `dead`: in the dead-letter queue. `blocked`: waits for an earlier message of its message group, or for
+ * its children.
  */
 export type MessageState = (typeof MESSAGE_STATES)[number];
 
@@ -172,8 +173,8 @@ const bulkResult = tuple(u53, u53);
 /** The messages to produce: [[body, delay_ms, priority, deduplication ID, expire_ms]...]. */
 const NEW_MESSAGES = list(tuple(body, delay_ms, priority, name, quantity('expire_ms', u53)), batchLimit.value);
 
-/** Delivered messages: [[id, body, delivery number, failure count]...]. */
-const DELIVERIES = list(tuple(id, body, delivery, u32), batchLimit.value);
+/** Delivered messages: [[id, body, delivery number, failure count]...]. `true` follows for the child of a flow. */
+const DELIVERIES = list(either(tuple(id, body, delivery, u32), tuple(id, body, delivery, u32, flag)), batchLimit.value);
 
 /** A queue's summary: [ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]. */
 const QUEUE_SUMMARY_FIELDS = [u32, u32, u32, u32, u53, u32, POSITIONAL_SETTINGS] as const;
@@ -382,7 +383,7 @@ export const QUEUE_SERVICE = {
       argument: tuple(clamped('most', u32, batchLimit.value, 1), wait_ms, visibility_ms, flag),
       result: DELIVERIES,
       description:
-        "Delivers ready messages to a worker, which must then acknowledge them. Argument: `[most, wait_ms, visibility_ms, auto_ack]`. Result: `[id, body, delivery number, failure count]` for up to `most` messages, as many as fit one response. If no message is ready and `wait_ms` is above 0, the leader responds with `pending` and sends the result later: `[]` if `wait_ms` passes first. The worker must confirm that it has received the result, which starts the visibility timeout `visibility_ms` (0: the queue's setting). A message that is not acknowledged within that timeout counts as failed and becomes ready again. The messages are requeued without a failure if the worker cancels the command, or does not confirm it before the session ends or within `visibility_ms` (at most 30 s). If `auto_ack` is true, the confirmation itself removes the messages, as with `queue.take`.",
+        "Delivers ready messages to a worker, which must then acknowledge them. Argument: `[most, wait_ms, visibility_ms, auto_ack]`. Result: `[id, body, delivery number, failure count]` for up to `most` messages, as many as fit one response. The child of a flow has a fifth field, `true`: its worker must send its result even if the queue retains no events. If no message is ready and `wait_ms` is above 0, the leader responds with `pending` and sends the result later: `[]` if `wait_ms` passes first. The worker must confirm that it has received the result, which starts the visibility timeout `visibility_ms` (0: the queue's setting). A message that is not acknowledged within that timeout counts as failed and becomes ready again. The messages are requeued without a failure if the worker cancels the command, or does not confirm it before the session ends or within `visibility_ms` (at most 30 s). If `auto_ack` is true, the confirmation itself removes the messages, as with `queue.take`.",
       text: ([maxCount, wait_ms, visibility_ms, auto_ack], queue) =>
         `${queuePrefix(queue)}consume${maxCount === 1 ? '' : ` --n ${maxCount}`}${formatMsFlag('wait', wait_ms)}${formatMsFlag('visibility', visibility_ms)}${auto_ack ? ' --auto-ack' : ''}`,
     }),

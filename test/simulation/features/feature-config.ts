@@ -9,6 +9,8 @@ import { type Dice, FEATURE_NAMES, type FeatureName, type SeedConfig, type Workl
 
 /** Fraction of seeds that run a feature workload. */
 const FEATURE_SEED_SHARE = 0.2;
+/** Fraction of the other seeds that run the flow workload. */
+const FLOW_SEED_SHARE = 0.04;
 /** Among seeds in which one clock can be wrong, the fraction in which it is off by seconds from the start. */
 const SKEWED_SEED_SHARE = 0.7;
 /** Ratio of clock skew faults to other faults in a seed with a skewed clock. */
@@ -20,7 +22,9 @@ export function isFeatureWorkload(workload: WorkloadName): workload is FeatureNa
 
 /** Picks a random feature workload. Returns undefined if the seed uses another kind of workload. */
 export function pickFeatureWorkload(dice: Dice): FeatureName | undefined {
-  return dice.happens(FEATURE_SEED_SHARE) ? dice.pick(FEATURE_NAMES) : undefined;
+  if (dice.happens(FEATURE_SEED_SHARE)) return dice.pick(['jobs', 'schedules', 'batches', 'users', 'backups']);
+  // A separate draw leaves the workload of nearly all other seeds unchanged.
+  return dice.happens(FLOW_SEED_SHARE) ? 'flows' : undefined;
 }
 
 /** Extends a seed's configuration with what a feature workload needs: several shards, a small queue, a skewed clock. */

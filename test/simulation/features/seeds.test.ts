@@ -40,6 +40,17 @@ const SEEDS_BY_WORKLOAD: Readonly<
     checks: ['run of an interval schedule', 'run of a cron schedule', 'delayed job', 'expired key'],
   },
   batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
+  flows: {
+    seeds: [0],
+    checks: [
+      'completed child of a delivered parent',
+      'dead child of a delivered parent',
+      'removed child of a delivered parent',
+      'root of a nested flow',
+      'parent that a child has failed',
+      'job of a flow in a worker',
+    ],
+  },
   users: {
     seeds: [207, 248],
     checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],

@@ -11,6 +11,7 @@ const MODULES_BY_SECTION: Readonly<Record<string, readonly string[]>> = {
   Connection: ['protocol/client/index', 'protocol/client/types', 'protocol/client/links/member'],
   'Calls, sessions and tracing': ['protocol/client/session/types', 'protocol/schema/operations'],
   Queues: ['protocol/client/queues/types'],
+  Flows: ['protocol/client/queues/flow-types', 'protocol/client/queues/child-job'],
   'Locks and semaphores': [
     'protocol/client/locks/types',
     'protocol/schema/services/locks',

@@ -3,6 +3,8 @@
  * requests.
  */
 import { expect } from 'chai';
+import type { FlowJob, FlowResult } from '../../../protocol/client/queues/flow-types.js';
+import { addFlow } from '../../../protocol/client/queues/flows.js';
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import { listSchedules, setSchedule } from '../../../protocol/client/queues/schedules.js';
 import type {
@@ -122,6 +124,13 @@ export class FakeCluster implements Cluster {
         sendRequest(destination, 'queue.unschedule', [name], options, ({ value }) => value) as Promise<boolean>,
     };
     return Object.assign(queueAdmin, schedules, { consume }) as Partial<Queue<Job>> as Queue<Job>;
+  }
+
+  /** Runs the real library code on the preset response to `queue.commit`. */
+  flow(root: FlowJob, options?: CallOptions): Promise<FlowResult> {
+    const runAt = async ({ name: queue }: RequestDestination, name: string, argument: unknown) =>
+      (await this.command(name, argument, { ...options, queue })).value;
+    return addFlow({ runAt, links: { shards: this.groups.length - 1 } } as never, root, options);
   }
 
   lock(name: string): NamedLock {

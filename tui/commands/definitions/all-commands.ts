@@ -5,6 +5,7 @@ import { CLUSTER_COMMANDS } from './cluster.js';
 import { FAULT_COMMANDS } from './faults.js';
 import { FILE_REPAIR_COMMANDS } from './file-repair.js';
 import { FILE_COMMANDS } from './files.js';
+import { FLOW_COMMANDS } from './flows.js';
 import { INTEGRITY_COMMANDS } from './integrity.js';
 import { INTERACTIVE_COMMANDS } from './interactive.js';
 import { KEY_COMMANDS } from './keys.js';
@@ -22,6 +23,7 @@ export type { AnyCommandDefinition } from './define-command.js';
 export const CLI_COMMANDS = {
   ...QUEUE_COMMANDS,
   ...SCHEDULE_COMMANDS,
+  ...FLOW_COMMANDS,
   ...LOCK_COMMANDS,
   ...SEMAPHORE_COMMANDS,
   ...CACHE_COMMANDS,

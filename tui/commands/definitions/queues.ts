@@ -44,7 +44,7 @@ const BODY_FILE_FLAG = {
 const MESSAGE_STATES = {
   ready: { help: 'messages that are available for delivery', effect: 'reads' },
   delayed: { help: 'messages that wait for their delay or retry backoff to end', effect: 'reads' },
-  blocked: { help: 'messages that wait for an earlier message of their message group', effect: 'reads' },
+  blocked: { help: 'messages that wait for their message group, or for their children', effect: 'reads' },
   taken: { help: 'messages in flight: delivered, but not yet acknowledged', effect: 'reads' },
   dead: { help: 'messages in the dead-letter queue, which failed too often or were rejected', effect: 'reads' },
 } as const;

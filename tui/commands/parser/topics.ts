@@ -38,6 +38,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
   ],
   'Dead-letter queue': ['reject', 'dead', 'redrive'],
   Schedules: ['schedule', 'schedules', 'unschedule'],
+  Flows: ['flow', 'children'],
   'Locks and semaphores': [
     'acquire',
     'try',

@@ -1,0 +1,111 @@
+/** Creates flows, and reads the children of a job. */
+import { ConcordError } from '../../errors.js';
+import { describeTagMismatch, findForbiddenOption } from '../../schema/flow-rules.js';
+import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import { type RequestDestination, routeQueue } from '../../schema/routing.js';
+import { DEAD_CHILD_POLICIES, FLOW_SERVICE } from '../../schema/services/flows.js';
+import type { AddressedJob } from '../../schema/services/jobs.js';
+import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
+import type { ClusterConnection } from '../session/connection.js';
+import { responseValue } from '../session/results.js';
+import type { CallOptions } from '../session/types.js';
+import type { ChildJob } from './child-job.js';
+import type { FlowChild, FlowJob, FlowResult } from './flow-types.js';
+import { encodeJob } from './job-options.js';
+import { QUEUE_OPTION_NAMES } from './options.js';
+import { decodeResult } from './results.js';
+
+const { flow_jobs_max, flow_depth_max } = FLOW_SERVICE.limits;
+
+type ChildPage = ResultOf<'queue.children'>;
+type ChildRow = NonNullable<ChildPage>[1][number];
+
+export async function addFlow(
+  connection: ClusterConnection,
+  root: FlowJob,
+  options?: CallOptions,
+): Promise<FlowResult> {
+  QUEUE_OPTION_NAMES.flow.check(options);
+  const jobs: AddressedJob[] = [];
+  const parentIndexes: (number | undefined)[] = [];
+  const visit = (job: FlowChild, parentIndex: number | undefined, level: number) => {
+    if (level > flow_depth_max.value) throwInvalid(`a flow can have up to ${flow_depth_max.value} levels`);
+    if (jobs.length === flow_jobs_max.value)
+      throwInvalid(`a flow can have up to ${flow_jobs_max.value} jobs: give each child a batch of work`);
+    const index = jobs.push(encodeFlowJob(job, parentIndex, jobs)) - 1;
+    parentIndexes.push(parentIndex);
+    for (const child of job.children ?? []) visit(child, index, level + 1);
+  };
+  visit(root, undefined, 1);
+  const target = routeQueue(root.queue, connection.links.shards);
+  const decode = responseValue<ResultOf<'queue.commit'>>;
+  const [, added] = await connection.runAt(target, 'queue.commit', [[], jobs], options, decode);
+  const results = jobs.map(([queue], i) => ({ queue, id: added[i]?.[0] ?? 0, children: [] as FlowResult[] }));
+  for (const [i, result] of results.entries()) results[parentIndexes[i] ?? -1]?.children.push(result);
+  return results[0] as FlowResult;
+}
+
+/** `parentIndex` is a position in `earlierJobs`, or undefined for the root. @throws ConcordError INVALID */
+function encodeFlowJob(
+  job: FlowChild,
+  parentIndex: number | undefined,
+  earlierJobs: readonly AddressedJob[],
+): AddressedJob {
+  if (typeof job !== 'object' || job === null || Array.isArray(job))
+    throwInvalid(`a job of a flow must be an object such as { queue, body, children }, got ${describeValue(job)}`);
+  const { queue, body, children, onDead } = QUEUE_OPTION_NAMES.flowJob.check(job);
+  checkName('`queue` of a job of a flow', queue);
+  if (!Array.isArray(children ?? [])) throwInvalid(`\`children\` must be an array, got ${describeValue(children)}`);
+  const policy = onDead ?? 'fail';
+  if (!DEAD_CHILD_POLICIES.includes(policy))
+    throwInvalid(`\`onDead\` must be 'fail', 'ignore' or 'wait', got ${describeValue(onDead)}`);
+  if (parentIndex === undefined && policy === onDead)
+    throwInvalid('the root of a flow has no parent: set `onDead` on each of its children');
+  const [encoded, entries] = encodeJob(body, job);
+  const [parentQueue] = earlierJobs[parentIndex ?? -1] ?? [queue];
+  const names = entries.map(([name]) => name);
+  const problem = findForbiddenOption(names, (children?.length ?? 0) > 0) ?? describeTagMismatch(parentQueue, queue);
+  if (problem !== undefined) throwInvalid(problem);
+  if (parentIndex !== undefined) entries.push(['parent', [parentIndex, policy]]);
+  return [queue, encoded, entries];
+}
+
+/** @throws ConcordError NOT_FOUND */
+export async function listChildren<Result>(
+  connection: ClusterConnection,
+  target: RequestDestination,
+  id: number,
+  options?: CallOptions,
+): Promise<ChildJob<Result>[]> {
+  QUEUE_OPTION_NAMES.children.check(options);
+  const rows = await fetchChildRows(target.name, id, (argument) =>
+    connection.readAt(target, 'queue.children', argument, options, responseValue<ChildPage>),
+  );
+  return rows.map(decodeChild<Result>);
+}
+
+/** Reads all children of a job, in as many pages as their results need. @throws ConcordError NOT_FOUND */
+export async function fetchChildRows(
+  queue: string,
+  id: number,
+  readPage: (argument: ArgumentOf<'queue.children'>) => Promise<ChildPage>,
+): Promise<ChildRow[]> {
+  for (const rows: ChildRow[] = []; ; ) {
+    const page = await readPage([id, rows.length, flow_jobs_max.value]);
+    if (page === null)
+      throw new ConcordError(
+        'NOT_FOUND',
+        `queue ${queue} has no job ${id}: the children of a job can be read only until it completes or is removed`,
+        { details: { queue, id } },
+      );
+    const [childCount, pageRows] = page;
+    if (rows.push(...pageRows) >= childCount) return rows;
+  }
+}
+
+function decodeChild<Result>([queue, id, state, result, error]: ChildRow): ChildJob<Result> {
+  if (state === 'dead') return { queue, id, state, reason: error };
+  const { value, resultError = error } = decodeResult(result);
+  if (resultError !== '') return { queue, id, state, resultError };
+  return result === null ? { queue, id, state } : { queue, id, state, value: value as Result };
+}

@@ -1,0 +1,80 @@
+/**
+ * Declares flows: trees of jobs in which a parent is blocked until its children have ended. `queue.commit` creates a flow,
+ * with the job option `parent` on each child.
+ */
+
+import { list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { clamped, identifier, opaqueBytes } from '../primitives/bounds.js';
+import { limitedGauge } from '../primitives/metric.js';
+import { readAccess } from '../primitives/permissions.js';
+import { DEFAULT_QUEUE, MESSAGE_STATES, QUEUE_NAMING, QUEUE_SERVICE } from './queues.js';
+import { limit, read } from './service.js';
+
+const { messages_per_command_max, job_value_bytes_max, reason_length_max } = QUEUE_SERVICE.limits;
+
+const limits = {
+  flow_jobs_max: limit(messages_per_command_max.value, 'Jobs in one flow, including its root.'),
+  flow_depth_max: limit(16, 'Levels of one flow, including its root.'),
+  flow_children_max: limit(
+    1_000_000,
+    'Children of all the parent jobs that exist in a shard, including children that have ended. At the limit, a new flow fails with `QUEUE_FULL`.',
+  ),
+  parent_result_bytes_max: limit(
+    16 << 20,
+    'Total size of the results of the children of one parent job. A child whose result does not fit completes with an error text instead of its result.',
+  ),
+  flow_result_bytes_max: limit(
+    1 << 30,
+    'Total size of the results that a shard stores for parent jobs. A child whose result does not fit completes with an error text instead of its result.',
+  ),
+};
+
+/** What the death of a child means for its parent. Stored rows contain the name. */
+export const DEAD_CHILD_POLICIES = ['fail', 'ignore', 'wait'] as const;
+export type DeadChildPolicy = (typeof DEAD_CHILD_POLICIES)[number];
+
+/** The value of the job option `parent`: [position of the parent among the command's jobs, policy]. */
+export const PARENT_OPTION = tuple(identifier('parent', u32), oneOf(...DEAD_CHILD_POLICIES));
+
+/** The states of a child as its parent sees them. */
+export const CHILD_STATES = [...MESSAGE_STATES, 'completed', 'removed'] as const;
+
+const id = named('id', identifier('id', u53));
+const PAGE_ROWS_MAX = messages_per_command_max.value;
+const CHILD_ROW = tuple(
+  text(LIMITS.name_length_max),
+  id,
+  named('state', oneOf(...CHILD_STATES)),
+  orNull(opaqueBytes('result', job_value_bytes_max.value)),
+  text(reason_length_max.value),
+);
+
+export const FLOW_SERVICE = {
+  home: 'shard',
+  limits,
+  metrics: {
+    queue_flow_children: limitedGauge(
+      'jobs',
+      ['group'],
+      'Children of all the parent jobs that exist in the shard, including children that have ended.',
+    ),
+    queue_flow_result_bytes: limitedGauge(
+      'bytes',
+      ['group'],
+      'Total size of the results of children that the shard stores for their parent jobs.',
+    ),
+  },
+  operations: {
+    'queue.children': read(225, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: { fromName: (name: string) => readAccess('queue', name || DEFAULT_QUEUE) },
+      argument: tuple(id, identifier('from', u32), clamped('most', u32, PAGE_ROWS_MAX)),
+      result: orNull(tuple(u32, list(CHILD_ROW, PAGE_ROWS_MAX))),
+      description:
+        'Lists the children of a job in the order in which its flow declared them. Argument: `[id, from, most]`, which selects up to `most` children from the position `from`, counted from 0. Result: nil if the queue has no such job, and otherwise `[number of children, [[queue, id, state, job result or nil, error]...]]`, with as many rows as fit one response. `error` is the reason of a `dead` child, or the reason why the result of a `completed` child was not stored, and otherwise `""`. A `removed` child was removed, purged or expired. Once the parent is no longer waiting, the rows do not change.',
+      text: ([parentId], queue) => `children ${queue || DEFAULT_QUEUE} ${parentId}`,
+    }),
+  },
+} as const;

@@ -1,0 +1,30 @@
+/** Flow mutations: parents that run too early, never run, or read wrong results. */
+import type { Mutation } from '../mutation.js';
+
+const FLOWS_FILE = 'node/services/queues/flows.ts';
+
+export const FLOW_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'redriven-parent-not-blocked',
+    description: 'A failed parent that is redriven before its dead child is delivered without waiting for that child.',
+    source: 'analysis of Concord',
+    edits: [{ file: FLOWS_FILE, before: '?.pendingCount ?? 0) > 0)', after: '?.pendingCount ?? 0) < 0)' }],
+    workload: 'flows',
+  },
+  {
+    name: 'child-result-not-sent',
+    description: "A worker sends a child's result only if the queue retains events, so the parent reads no result.",
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: FLOWS_FILE,
+        before: 'return this.#links.get(queue, id) !== undefined;',
+        after: 'return this.#links.get(queue, id) !== undefined && id < 0;',
+      },
+    ],
+    test: {
+      file: 'test/simulation/flows.test.ts',
+      title: "passes each child's result or error to the parent, although no queue has keep_ms",
+    },
+  },
+];

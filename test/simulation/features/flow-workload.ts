@@ -1,0 +1,239 @@
+/** Workload of nested flows whose jobs complete, fail, expire, and are removed, purged and redriven. */
+import type { Cluster, FlowChild, Message } from '../../../protocol/client/types.js';
+import { MESSAGE_STATES } from '../../../protocol/schema/services/queues.js';
+import type { CallChecker } from '../call-checker.js';
+import { InvariantViolation } from '../invariant-violation.js';
+import type { ClientWorkload } from '../workload-runner.js';
+import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
+import {
+  checkChildren,
+  checkDelivery,
+  checkStillBlocked,
+  DEQUEUED_QUEUE,
+  expectedResultOf,
+  type TrackedJob,
+} from './flow-check.js';
+
+/** These queues have no `keep_ms`, so a worker sends a result only because its job is a child. */
+const WORKED_QUEUES = ['first{flows}', 'second{flows}'] as const;
+const ALL_QUEUES = [...WORKED_QUEUES, DEQUEUED_QUEUE] as const;
+const ALLOW_STALE_RECEIPT = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
+const LEVELS_MAX = 3;
+const WORKER_LIFETIME_MS_MAX = 8000;
+const POLL_INTERVAL_MS = 100;
+
+export class FlowWorkload implements ClientWorkload {
+  readonly calls: CallChecker;
+  readonly concurrency_max = 8;
+  readonly #context: FeatureContext;
+  /** All jobs, by key. */
+  readonly #jobs: TrackedJob[] = [];
+  readonly #workers = new Set<Cluster>();
+  /** A violation in a handler must not be taken for an ordinary failure of its job. */
+  #handlerViolation: unknown;
+  #lastAdded = { queue: DEQUEUED_QUEUE, id: 1 };
+
+  constructor(context: FeatureContext) {
+    this.#context = context;
+    this.calls = context.calls;
+  }
+
+  async prepare(client: Cluster): Promise<void> {
+    for (const queue of WORKED_QUEUES) await client.queue(queue).settings({ max_deliver: 2 });
+  }
+
+  runRandomAction(client: Cluster): Promise<unknown> {
+    const context = this.#context;
+    const { dice } = context;
+    const name = dice.pick(WORKED_QUEUES);
+    const queue = client.queue(name);
+    const roll = dice.fraction();
+    if (roll < 0.15) return this.#addFlow(client);
+    if (roll < 0.18 && !this.#workers.has(client)) return this.#runWorker(client, name);
+    if (roll < 0.22) return context.call(client, `redrive ${name}`, (options) => queue.redrive(options));
+    if (roll < 0.25) return this.#removeJob(client);
+    if (roll < 0.255) return this.#purge(client, name);
+    if (roll < 0.3) return this.#checkDeadLetters(client, name);
+    if (roll < 0.45) return context.call(client, 'dequeue', (options) => client.queue(DEQUEUED_QUEUE).dequeue(options));
+    return this.#consume(client, name);
+  }
+
+  runWithLongTimeout(client: Cluster): Promise<string> {
+    return this.#addFlow(client, LONG_TIMEOUT_MS);
+  }
+
+  probe(client: Cluster, timeout_ms: number): Promise<string> {
+    return this.#addFlow(client, timeout_ms);
+  }
+
+  /** Completes every job that can run. Only the parents of removed children may remain. */
+  async drain(client: Cluster, timeout_ms: number): Promise<void> {
+    const { time } = this.#context.cluster;
+    const deadline = time.now() + timeout_ms;
+    // A round can look idle while a job moves from one queue's children to another queue's parents.
+    for (let idleRounds = 0; idleRounds < 2; ) {
+      let active = 0;
+      for (const name of ALL_QUEUES) active += await this.#drainOnce(client, name);
+      idleRounds = active === 0 ? idleRounds + 1 : 0;
+      if (time.now() > deadline) throw new InvariantViolation(`Flows: ${active} jobs have not ended`);
+    }
+    for (const name of WORKED_QUEUES) {
+      const queue = client.queue<number>(name);
+      for (const { id, body } of await queue.peek({ state: 'blocked', n: 1000 }))
+        checkStillBlocked(this.#jobOf(body), await queue.children(id));
+    }
+  }
+
+  check(): void {
+    if (this.#handlerViolation !== undefined) throw this.#handlerViolation;
+  }
+
+  /** Returns the number of the queue's jobs that were not blocked. */
+  async #drainOnce(client: Cluster, name: string): Promise<number> {
+    const queue = client.queue<number>(name);
+    const { ready, delayed, taken, dead } = await queue.counts();
+    await queue.redrive();
+    const messages = await queue.consume({ n: 1000, wait_ms: POLL_INTERVAL_MS });
+    await Promise.all(
+      messages.map(async (message) => {
+        const job = await this.#receive(client, message);
+        job.mayBeCompleted = true;
+        await message.ack(name === DEQUEUED_QUEUE ? undefined : { result: expectedResultOf(job) });
+      }),
+    );
+    return ready + delayed + taken + dead + messages.length;
+  }
+
+  #jobOf(key: number): TrackedJob {
+    return this.#jobs[key] as TrackedJob;
+  }
+
+  #createJob(level: number): TrackedJob {
+    const { dice } = this.#context;
+    const childCount = level === 1 || (level < LEVELS_MAX && dice.happens(0.25)) ? 1 + dice.below(3) : 0;
+    const children = Array.from({ length: childCount }, () => this.#createJob(level + 1));
+    const job: TrackedJob = {
+      key: this.#jobs.length,
+      queue: dice.pick(childCount === 0 ? ALL_QUEUES : WORKED_QUEUES),
+      onDead: dice.pick(['fail', 'ignore', 'wait']),
+      children,
+      mayBeCompleted: false,
+      isRejected: false,
+    };
+    this.#jobs.push(job);
+    return job;
+  }
+
+  #declare({ key, queue, onDead, children }: TrackedJob): FlowChild {
+    const job = { queue, body: key, onDead };
+    if (children.length > 0) return { ...job, children: children.map((child) => this.#declare(child)) };
+    return { ...job, ...this.#context.dice.pick([{}, {}, {}, {}, { delay_ms: 300 }, { expire_ms: 300 }]) };
+  }
+
+  async #addFlow(client: Cluster, timeout_ms?: number): Promise<string> {
+    const firstKey = this.#jobs.length;
+    const { onDead: _, ...root } = this.#declare(this.#createJob(1));
+    const jobs = this.#jobs.slice(firstKey);
+    const add = (options: { readonly timeout_ms: number }) => client.flow(root, options);
+    const { code, isRejected, value } = await this.#context.call(client, `flow ${root.body}`, add, { timeout_ms });
+    for (const job of jobs) job.isRejected = isRejected;
+    if (value !== undefined) this.#lastAdded = this.#context.dice.pick([value, ...value.children]);
+    return code;
+  }
+
+  #removeJob(client: Cluster): Promise<unknown> {
+    const { queue, id } = this.#lastAdded;
+    return this.#context.call(
+      client,
+      `remove ${id} of ${queue}`,
+      (options) => client.command('queue.discard', [id], { ...options, queue }),
+      { allowed: ['NOT_FOUND'] },
+    );
+  }
+
+  #purge(client: Cluster, queue: string): Promise<unknown> {
+    const state = this.#context.dice.pick(MESSAGE_STATES);
+    return this.#context.call(client, `purge ${state} of ${queue}`, (options) =>
+      client.command('queue.clear', [state, 0], { ...options, queue }),
+    );
+  }
+
+  async #checkDeadLetters(client: Cluster, queue: string): Promise<void> {
+    const { value: letters = [] } = await this.#context.call(
+      client,
+      `dead letters of ${queue}`,
+      (options) => client.queue<number>(queue).peek({ ...options, state: 'dead', n: 5 }),
+      // A listing can take several requests, each with its own timeout.
+      { timeout_ms: 3000, wait_ms: 6000 },
+    );
+    for (const { body, reason } of letters.filter((letter) => letter.reason.startsWith('child '))) {
+      const policies = reason.includes(' is dead') ? ['fail'] : ['fail', 'wait'];
+      if (!this.#jobOf(body).children.some((child) => policies.includes(child.onDead) && reason.includes(child.queue)))
+        throw new InvariantViolation(`Flows: job ${body} has no child that can fail it with "${reason}"`);
+      this.#context.recordCoverage('parent that a child has failed');
+    }
+  }
+
+  /** Checks a delivered job and its children. */
+  async #receive(client: Cluster, message: Message<number>): Promise<TrackedJob> {
+    const context = this.#context;
+    const job = this.#jobOf(message.body);
+    checkDelivery(job);
+    if (job.children.length === 0) return job;
+    const read = (options: { readonly timeout_ms: number }) => message.children(options);
+    const { value: children } = await context.call(client, `children of ${job.key}`, read, { allowed: ['NOT_FOUND'] });
+    if (children === undefined) return job;
+    checkChildren(job, children);
+    for (const { state } of children) context.recordCoverage(`${state} child of a delivered parent`);
+    if (job.children.some((child) => child.children.length > 0)) context.recordCoverage('root of a nested flow');
+    return job;
+  }
+
+  async #consume(client: Cluster, queue: string): Promise<void> {
+    const context = this.#context;
+    const { dice } = context;
+    const request = { n: dice.pick([1, 5]), wait_ms: dice.pick([0, 0, 800]), visibility_ms: dice.pick([300, 3000]) };
+    const { value: messages = [] } = await context.call(
+      client,
+      `consume from ${queue}`,
+      (options) => client.queue<number>(queue).consume({ ...options, ...request }),
+      { wait_ms: request.wait_ms },
+    );
+    await Promise.all(messages.map((message) => this.#process(client, message)));
+  }
+
+  async #process(client: Cluster, message: Message<number>): Promise<void> {
+    const context = this.#context;
+    const job = await this.#receive(client, message);
+    const call = (action: string, run: (options: { readonly timeout_ms: number }) => Promise<unknown>) =>
+      context.call(client, `${action} ${job.key}`, run, ALLOW_STALE_RECEIPT);
+    await context.sleep(context.dice.between(0, 400), client);
+    const roll = context.dice.fraction();
+    // In the remaining cases, the message is left until its visibility timeout expires.
+    if (roll < 0.7) {
+      job.mayBeCompleted = true;
+      await call('ack', (options) => message.ack({ ...options, result: expectedResultOf(job) }));
+    } else if (roll < 0.8) await call('nack', (options) => message.nack({ ...options, delay_ms: 50 }));
+    else if (roll < 0.95) await call('reject', (options) => message.reject('rejected', options));
+  }
+
+  async #runWorker(client: Cluster, queue: string): Promise<void> {
+    const { cluster, dice } = this.#context;
+    const stop = new AbortController();
+    const handler = async (_: number, task: Message<number>) => {
+      const job = await this.#receive(client, task).catch((error) => {
+        this.#handlerViolation ??= error;
+        throw error;
+      });
+      if (dice.happens(0.1)) throw new Error('failed');
+      job.mayBeCompleted = true;
+      this.#context.recordCoverage('job of a flow in a worker');
+      return expectedResultOf(job);
+    };
+    this.#workers.add(client);
+    cluster.processOf(client.clientId).after(dice.fraction() * WORKER_LIFETIME_MS_MAX, () => stop.abort());
+    const options = { concurrency: dice.pick([1, 4]), prefetch: dice.pick([0, 3]), signal: stop.signal };
+    await client.queue<number>(queue).work(handler, { ...options, limit_ms: 5000, signals: false, onFailure() {} });
+    this.#workers.delete(client);
+  }
+}

@@ -1,0 +1,94 @@
+/** The `flow` and `children` commands. */
+
+import { fetchChildRows } from '../../../protocol/client/queues/flows.js';
+import { decodeResult } from '../../../protocol/client/queues/results.js';
+import type { FlowJob, FlowResult } from '../../../protocol/client/types.js';
+import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { runWithReceipt } from '../../connection/command-call.js';
+import { pluralize } from '../../format/format.js';
+import { readBodyFile } from './body-file.js';
+import { defineCommand } from './define-command.js';
+
+interface FlowRow {
+  readonly queue: string;
+  readonly id: number;
+  readonly parent: string | null;
+}
+
+export const FLOW_COMMANDS = {
+  flow: defineCommand({
+    section: 'queue',
+    synonyms: ['workflow'],
+    arguments: [
+      {
+        name: 'flow',
+        kind: 'value',
+        help: 'the root job of the flow, as JSON: {queue, body, children: [{queue, body, onDead, children}, ...]}',
+        replacedByFlag: 'file',
+      },
+    ],
+    flags: [{ name: 'file', kind: 'path', help: 'read the flow from this local JSON file' }],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '[{queue, id, parent}]',
+    help: 'add a tree of jobs in which each parent waits for its children',
+    details:
+      'Adds all jobs or none. Their queues must share a {tag}, unless all jobs are in one queue. A job can have the job options of the library, such as `priority`.\n`onDead` sets what a dead child does to its parent: `fail` (default) makes the parent a dead letter, `ignore` lets the parent run, and `wait` keeps the parent blocked until the child is redriven and completes.\n`parent`: the queue and ID of the parent of a job, or null for the root.',
+    examples: ['flow {queue: "ship{shop}", body: 7, children: [{queue: "charge{shop}", body: 7}]}'],
+    format: 'rows',
+    async run({ arguments: { flow }, flags: { file } }, call) {
+      // The library validates the flow.
+      const root = (file === undefined ? flow : await readJsonFile(file)) as FlowJob;
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) => cluster.flow(root, options));
+      return toOutcome(toFlowRows(entry, null));
+    },
+    successText: (rows) => `added a flow of ${pluralize(rows.length, 'job')}`,
+    showsResultRows: true,
+  }),
+  children: defineCommand({
+    section: 'queue',
+    synonyms: ['dependencies'],
+    arguments: [
+      { name: 'queue', kind: 'queue', help: 'the queue of the parent job' },
+      { name: 'id', kind: 'index', help: 'the message ID of the parent job' },
+    ],
+    supportsFence: true,
+    effect: 'reads',
+    returns: '[{queue, id, state, result, error}]',
+    help: 'list the children of a job of a flow, with their results',
+    details:
+      'Works until the parent job completes or is removed.\n`state`: completed, dead, removed (also if purged or expired), or the state of an unfinished child.\n`error`: the reason of a dead child, or why the result of a completed child was not stored; otherwise null.',
+    examples: ['children "ship{shop}" 1'],
+    format: 'rows',
+    async run({ arguments: { queue, id } }, call) {
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        fetchChildRows(queue, id, async (argument) => {
+          const { value } = await cluster.read('queue.children', argument, { ...options, queue });
+          return value as ResultOf<'queue.children'>;
+        }),
+      );
+      return toOutcome(
+        entry.map(([queue, id, state, bytes, error]) => {
+          const { resultError } = decodeResult(bytes);
+          const result = bytes === null || resultError !== undefined ? null : decodePlainBody(bytes);
+          return { queue, id, state, result, error: resultError ?? (error || null) };
+        }),
+      );
+    },
+  }),
+} as const;
+
+async function readJsonFile(path: string): Promise<unknown> {
+  const text = (await readBodyFile(path)).toString().replace(/^\uFEFF/, '');
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    throw new ConcordError('INVALID', `${path} is not valid JSON: ${(error as Error).message}`);
+  }
+}
+
+function toFlowRows({ queue, id, children }: FlowResult, parent: string | null): FlowRow[] {
+  return [{ queue, id, parent }, ...children.flatMap((child) => toFlowRows(child, `${queue} ${id}`))];
+}
