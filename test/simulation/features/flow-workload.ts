@@ -54,7 +54,7 @@ export class FlowWorkload implements ClientWorkload {
     if (roll < 0.25) return this.#removeJob(client);
     if (roll < 0.255) return this.#purge(client, name);
     if (roll < 0.3) return this.#checkDeadLetters(client, name);
-    if (roll < 0.45) return context.call(client, 'dequeue', (options) => client.queue(DEQUEUED_QUEUE).dequeue(options));
+    if (roll < 0.45) return this.#dequeue(client);
     return this.#consume(client, name);
   }
 
@@ -148,6 +148,12 @@ export class FlowWorkload implements ClientWorkload {
       `remove ${id} of ${queue}`,
       (options) => client.command('queue.discard', [id], { ...options, queue }),
       { allowed: ['NOT_FOUND'] },
+    );
+  }
+
+  #dequeue(client: Cluster): Promise<unknown> {
+    return this.#context.call(client, 'consume with auto-ack', (options) =>
+      client.command('queue.consume', [2, 0, 0, true], { ...options, queue: DEQUEUED_QUEUE }),
     );
   }
 

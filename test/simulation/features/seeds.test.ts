@@ -41,7 +41,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
   },
   batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
   flows: {
-    seeds: [0],
+    seeds: [35],
     checks: [
       'completed child of a delivered parent',
       'dead child of a delivered parent',

@@ -1,5 +1,7 @@
 /** Tests flows in a shard's state machine. */
 import { expect } from 'chai';
+import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V4 } from '../../../../../node/engine/rules.js';
 import type { QueueLimits } from '../../../../../node/services/queues/limits.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
@@ -23,6 +25,7 @@ const child = (onDead: DeadChildPolicy = 'fail', parent = 0, queue = CHILDREN, .
 function createFlowShard(limits: Partial<QueueLimits> = {}) {
   const shard = createQueueShard(limits);
   const { ask, run, replica } = shard;
+  replica.machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: replica.time, version: RULES_V4 });
   const peek = (queue: string) => replica.query('queue.peek', ['', 9, 0, 1000], queue) as ResultOf<'queue.peek'>;
   /** Delivers the next message of a queue, and returns its receipt. */
   const take = (queue: string): [number, number] => {
