@@ -8,6 +8,7 @@ import { LIMITS } from '../../limits.js';
 import { quantity, ranged } from '../primitives/bounds.js';
 import { type NamedValue, namedValues } from '../primitives/named-values.js';
 import { formatExactMs } from './command-format.js';
+import { PARENT_OPTION } from './flows.js';
 import { cliNameOf } from './queue-settings.js';
 import { PRIORITY } from './queues.js';
 import { RETRY_OPTIONS } from './retry-policy.js';
@@ -29,6 +30,10 @@ export const JOB_OPTIONS = {
     'if the unique key is held, add nothing (the default), replace the waiting job, or replace it and restart the delay',
   ),
   group: option(nameField('group'), 'the message group'),
+  parent: option(
+    PARENT_OPTION,
+    'makes the job a child in a flow; the position of its parent among the earlier jobs of the command, counted from 0, and what happens to the parent if the job dies',
+  ),
   ...RETRY_OPTIONS,
 } as const;
 

@@ -49,6 +49,17 @@ const SEEDS_BY_WORKLOAD: Readonly<
     ],
   },
   batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
+  flows: {
+    seeds: [35],
+    checks: [
+      'completed child of a delivered parent',
+      'dead child of a delivered parent',
+      'removed child of a delivered parent',
+      'root of a nested flow',
+      'parent that a child has failed',
+      'job of a flow in a worker',
+    ],
+  },
   unique: {
     seeds: [189],
     isLong: true,
