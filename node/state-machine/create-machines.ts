@@ -95,7 +95,14 @@ export function createShardMachine(
   return new GroupMachine(
     group,
     tables,
-    [new FlowService(tables, queues), queues, jobs, new QueueBatchService(queues, jobs), new QueueThrottleService(queues), lines],
+    [
+      new FlowService(tables, queues),
+      queues,
+      jobs,
+      new QueueBatchService(queues, jobs),
+      new QueueThrottleService(queues),
+      lines,
+    ],
     undefined,
     limits.lanes,
     fences,

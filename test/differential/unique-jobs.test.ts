@@ -50,7 +50,7 @@ describe('a replica that is rebuilt while unique jobs are ignored, replaced, blo
         seen.add(replaced ? 'replaced' : blockedBy ? 'blocked' : status);
       const [[id = 0, , delivery = 0] = []] = (send('queue.consume', [2, 0, 500, false]) ?? []) as number[][];
       if (random.chance(0.3)) seen.add(`rejected ${send('queue.reject', [id, delivery, ''])}`);
-      else if (random.chance(0.3)) seen.add(`removed ${send('queue.discard', [id])}`);
+      else if (random.chance(0.4)) seen.add(`removed ${send('queue.discard', [id])}`);
       if (random.chance(0.2) && (send('queue.redrive', [0]) as number[] | undefined)?.[0]) seen.add('redriven');
       pair.restartRebuiltReplica(true);
       for (let step = 0; step < 3; step++) workload.step();

@@ -26,7 +26,17 @@ const ENTRY_BATCHES_PER_S_MIN = 150;
 const FRAME_FAULT_PROBABILITY_MAX = 0.3;
 
 /** Names of the feature workloads, which are defined in `features/`. */
-export const FEATURE_NAMES = ['jobs', 'schedules', 'batches', 'users', 'backups', 'flows', 'throttles', 'retries', 'unique'] as const;
+export const FEATURE_NAMES = [
+  'jobs',
+  'schedules',
+  'batches',
+  'users',
+  'backups',
+  'flows',
+  'throttles',
+  'retries',
+  'unique',
+] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 
 export const WORKLOAD_NAMES = ['queue', 'locks', 'caches', 'workers', 'files', ...FEATURE_NAMES] as const;

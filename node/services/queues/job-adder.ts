@@ -74,7 +74,8 @@ export class JobAdder {
       }
       const { queue, body, options } = job;
       const replaced = action === 'replace' ? holder : undefined;
-      const id = replaced === undefined ? this.#produce(job, options.delay_ms ?? 0, at) : this.#replace(replaced, job, at);
+      const id =
+        replaced === undefined ? this.#produce(job, options.delay_ms ?? 0, at) : this.#replace(replaced, job, at);
       added.push({ queue, body, options, id });
       const { unique, group = '' } = options;
       const blockedBy = unique === undefined ? 0 : lifecycle.uniqueJobs.join(queue, id, group, unique, true);
@@ -82,7 +83,8 @@ export class JobAdder {
     });
     // A later job of the command can have replaced an earlier one.
     const remaining = added.filter(
-      ({ queue, id, options }) => options.unique === undefined || lifecycle.messages.find(queue)?.find(id) !== undefined,
+      ({ queue, id, options }) =>
+        options.unique === undefined || lifecycle.messages.find(queue)?.find(id) !== undefined,
     );
     for (const feature of lifecycle.features.all) feature.onAdded?.(remaining, at);
     for (const queue of new Set(added.map((job) => job.queue))) lifecycle.wake(queue);

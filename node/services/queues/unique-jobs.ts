@@ -15,11 +15,23 @@ import { numberRow } from '../../engine/tables/stored-table.js';
 import { type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { MessageLocation } from '../messages/backlog.js';
+import type { MessageStore } from '../messages/message-store.js';
 import { BLOCKED_DUE_TIME, STATES, withState } from '../messages/state-bits.js';
+import type { ShardQueueCounts } from './counts.js';
+import type { GroupHolds } from './group-holds.js';
 import type { JobFeature, JobProperty, NewJob } from './job-feature.js';
-import { type JobRowCodec, type JobTable, jobRowBytes } from './job-table.js';
-import type { MessageLifecycle } from './message-lifecycle.js';
+import { type JobRowCodec, type JobTable, type JobTables, jobRowBytes } from './job-table.js';
 import { stateNameAt } from './state-names.js';
+
+/** The part of `MessageLifecycle` that unique jobs use. */
+interface UniqueJobHost {
+  readonly messages: MessageStore;
+  readonly jobTables: JobTables;
+  readonly groupHolds: GroupHolds;
+  readonly counts: ShardQueueCounts;
+  unblock(queue: string, id: number): void;
+  wake(queue: string): void;
+}
 
 interface UniqueJob {
   readonly group: string;
@@ -59,13 +71,13 @@ const JOB_ROW: JobRowCodec<UniqueJob> = {
 };
 
 export class UniqueJobs implements JobFeature {
-  readonly #lifecycle: MessageLifecycle;
+  readonly #lifecycle: UniqueJobHost;
   /** The row of a job that was removed in flight stays until its delivery ends (see `GroupHolds`). */
   readonly #jobs: JobTable<UniqueJob>;
   /** The ID of the last job in each list, by queue, message group and key. */
   readonly #lastIds: PagedIndex<ScopedKey, number>;
 
-  constructor(tables: Tables, lifecycle: MessageLifecycle) {
+  constructor(tables: Tables, lifecycle: UniqueJobHost) {
     this.#lifecycle = lifecycle;
     this.#jobs = lifecycle.jobTables.open('queues.unique', JOB_ROW, { outlivesJob: true });
     this.#lastIds = openPagedV5(tables, 'queues.unique.keys', SCOPED_KEY, {
@@ -208,7 +220,8 @@ function sizeOfRows(group: string, key: string): number {
 }
 
 function describeOptionConflict({ unique, on_duplicate, dedup, group, delay_ms }: JobOptionValues): string | undefined {
-  if (unique === undefined) return on_duplicate && `'${on_duplicate}' for duplicates needs a unique key: set \`unique\``;
+  if (unique === undefined)
+    return on_duplicate && `'${on_duplicate}' for duplicates needs a unique key: set \`unique\``;
   if (dedup !== undefined)
     return 'a job cannot have both `unique` and `dedup`: use `unique` to hold a key until the job ends, or `dedup` to hold it for a fixed time';
   if (on_duplicate !== 'debounce' || delay_ms) return undefined;

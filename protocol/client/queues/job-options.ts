@@ -76,5 +76,10 @@ export function optionOf<N extends JobOptionName>(options: readonly JobOptionEnt
 }
 
 export function toProduceResult([id, status, replaced = 0, blockedBy = 0]: AddResult): ProduceResult {
-  return { id, duplicate: status === 'duplicate', ...(replaced > 0 && { replaced }), ...(blockedBy > 0 && { blockedBy }) };
+  return {
+    id,
+    duplicate: status === 'duplicate',
+    ...(replaced > 0 && { replaced }),
+    ...(blockedBy > 0 && { blockedBy }),
+  };
 }

@@ -134,10 +134,25 @@ export type MessageState = (typeof MESSAGE_STATES)[number];
 export const LEGACY_EVENTS = ['progress', 'completed', 'failed', 'dead'] as const;
 
 /** The kinds of job events. Stored rows contain the index, so new kinds must be appended. */
-export const JOB_EVENTS = [...LEGACY_EVENTS, 'removed', 'purged', 'expired', 'redriven', 'released', 'replaced'] as const;
+export const JOB_EVENTS = [
+  ...LEGACY_EVENTS,
+  'removed',
+  'purged',
+  'expired',
+  'redriven',
+  'released',
+  'replaced',
+] as const;
 export type JobEventKind = (typeof JOB_EVENTS)[number];
 
-const FINAL_EVENTS: ReadonlySet<JobEventKind> = new Set(['completed', 'dead', 'removed', 'purged', 'expired', 'replaced']);
+const FINAL_EVENTS: ReadonlySet<JobEventKind> = new Set([
+  'completed',
+  'dead',
+  'removed',
+  'purged',
+  'expired',
+  'replaced',
+]);
 
 /** True for the job events that end a wait for the job's result. */
 export function isFinalEvent(event: JobEventKind | undefined): boolean {

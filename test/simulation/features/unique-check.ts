@@ -71,7 +71,8 @@ export class UniqueJobChecker {
       }
       this.#end(job.id, 'gone', at);
     }
-    if (operation === 'queue.redrive') for (const job of this.#jobs.values()) if (job.state === 'dead') this.#redrive(job);
+    if (operation === 'queue.redrive')
+      for (const job of this.#jobs.values()) if (job.state === 'dead') this.#redrive(job);
     if (operation === 'queue.consume')
       for (const [id, body, number] of result) {
         const job = this.#jobs.get(id) as TrackedJob;

@@ -25,7 +25,12 @@ const child = (onDead: DeadChildPolicy = 'fail', parent = 0, queue = CHILDREN, .
 function createFlowShard(limits: Partial<QueueLimits> = {}) {
   const shard = createQueueShard(limits);
   const { ask, run, replica } = shard;
-  replica.machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: replica.time, version: RULES_V4 });
+  replica.machine.applyEntry(encodeTickEntry(), {
+    index: ++replica.index,
+    term: 1,
+    time: replica.time,
+    version: RULES_V4,
+  });
   const peek = (queue: string) => replica.query('queue.peek', ['', 9, 0, 1000], queue) as ResultOf<'queue.peek'>;
   /** Delivers the next message of a queue, and returns its receipt. */
   const take = (queue: string): [number, number] => {
