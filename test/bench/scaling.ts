@@ -168,13 +168,20 @@ function usedBytes(): number {
   return heapUsed + arrayBuffers;
 }
 
-/**
- * Memory is measured before the first checkpoint, when no row has been paged out. Draining then reads the rows from the
- * state store. CPU time excludes the checkpoint and other load on the machine.
- */
-function measure({ jobsPerItem, fill, drain }: Scenario, size: number): { cpu_us: number; bytes: number } {
+/** Returns the bytes per job before the first checkpoint, when no row has been paged out. */
+function measureMemory({ jobsPerItem, fill }: Scenario, size: number): number {
   const shard = new BenchShard();
-  const jobCount = jobsPerItem * size;
+  const bytesBefore = usedBytes();
+  fill(shard, size);
+  const bytes = usedBytes() - bytesBefore;
+  // Using the shard here keeps it alive during the measurement.
+  shard.advance(0);
+  return bytes / (jobsPerItem * size);
+}
+
+/** Returns the CPU time per job in µs. An untimed checkpoint makes `drain` read its rows from the state store. */
+function measureCpu({ jobsPerItem, fill, drain }: Scenario, size: number): number {
+  const shard = new BenchShard();
   let cpu_us = 0;
   const timed = (phase: Scenario['fill']) => {
     const before = process.cpuUsage();
@@ -183,12 +190,9 @@ function measure({ jobsPerItem, fill, drain }: Scenario, size: number): { cpu_us
     cpu_us += user + system;
     return completed;
   };
-  const bytesBefore = usedBytes();
   const completedEarly = timed(fill);
-  const bytes = usedBytes() - bytesBefore;
   shard.checkpoint();
-  expectCount('completed jobs', completedEarly + timed(drain), jobCount);
-  return { cpu_us: cpu_us / jobCount, bytes: bytes / jobCount };
+  return cpu_us / expectCount('completed jobs', completedEarly + timed(drain), jobsPerItem * size);
 }
 
 const median = (samples: number[]) => samples.sort((a, b) => a - b)[samples.length >> 1] ?? 0;
@@ -196,12 +200,13 @@ const printRow = (cells: readonly string[]) => process.stdout.write(`| ${cells.j
 
 printRow(['Per job', ...['CPU', 'Memory'].flatMap((cost) => SIZES.map((n) => `${cost} at ${n.toLocaleString('en')}`))]);
 for (const [name, scenario] of Object.entries(SCENARIOS)) {
-  // Warm up, so that JIT compilation does not make the smaller size look more expensive.
-  for (let round = 0; round < ROUNDS; round++) measure(scenario, SIZES[0]);
-  const samples = SIZES.map((size) => Array.from({ length: ROUNDS }, () => measure(scenario, size)));
+  // JIT compilation would make the smaller size look more expensive. So warm up, alternate the sizes, and measure memory
+  // last, because a forced garbage collection discards compiled code.
+  for (let round = 0; round < ROUNDS; round++) measureCpu(scenario, SIZES[0]);
+  const rounds = Array.from({ length: ROUNDS }, () => SIZES.map((size) => measureCpu(scenario, size)));
   printRow([
     name,
-    ...samples.map((runs) => `${median(runs.map(({ cpu_us }) => cpu_us)).toFixed(1)} µs`),
-    ...samples.map((runs) => `${median(runs.map(({ bytes }) => bytes)).toFixed(0)} bytes`),
+    ...SIZES.map((_, i) => `${median(rounds.map((round) => round[i] ?? 0)).toFixed(1)} µs`),
+    ...SIZES.map((size) => `${measureMemory(scenario, size).toFixed(0)} bytes`),
   ]);
 }
