@@ -10,7 +10,7 @@ const LINE_WIDTH = 120;
 const MODULES_BY_SECTION: Readonly<Record<string, readonly string[]>> = {
   Connection: ['protocol/client/index', 'protocol/client/types', 'protocol/client/links/member'],
   'Calls, sessions and tracing': ['protocol/client/session/types', 'protocol/schema/operations'],
-  Queues: ['protocol/client/queues/types'],
+  Queues: ['protocol/client/queues/types', 'protocol/client/queues/retry-policy'],
   'Locks and semaphores': [
     'protocol/client/locks/types',
     'protocol/schema/services/locks',
