@@ -71,8 +71,8 @@ describe('queue rate limit per period', () => {
     expect(workAll()).to.have.length(30);
     expect(throttling()).to.deep.equal([0, MINUTE_MS + MARGIN_MS]);
     run(WORKER_B, 'queue.consume', [5, DAY_MS, 0, false]);
-    expect(replica.machine.deadline()).to.equal(replica.time + MINUTE_MS + MARGIN_MS);
     expect(servedWaiters(replica.advance(MINUTE_MS + MARGIN_MS - 1))).to.deep.equal([]);
+    expect(replica.machine.deadline()).to.equal(replica.time + 1);
     expect(servedWaiters(replica.advance(1))).to.deep.equal([[WORKER_B, [[31, '', 1, 0]]]]);
   });
 
