@@ -28,6 +28,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
     'ack',
     'nack',
     'extend',
+    'throttle',
     'peek',
     'size',
     'queues',

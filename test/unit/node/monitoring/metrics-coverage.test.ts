@@ -147,10 +147,12 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       await consume();
       await ack(1, 5);
       await produce('', 50);
+      await cluster.result(client.command('queue.pause', ['tenant', 60_000]));
       await cluster.advance(200);
     },
     increasedMetrics: [
       'queue_dedup_ids',
+      'queue_throttled_groups',
       'queue_states',
       'queue_oldest_seconds',
       'queue_depth',

@@ -187,7 +187,7 @@ describe('unknown options in client calls', () => {
     ['schedule', callsByName.schedule, { pattern: '@daily' }, 'cron'],
     ['schedule', callsByName.schedule, { every: 1000 }, 'every_ms'],
     ['settings', settings, { maxDeliver: 1 }, 'max_deliver'],
-    ['work', work, { limiter: { max: 1, duration: 1000 } }, 'settings({ rate })'],
+    ['work', work, { limiter: { max: 1, duration: 1000 } }, 'settings({ rate, rate_period_ms })'],
     ['set', set, { EX: 60 }, 'expire_ms'],
     ['set', set, { ttl_ms: 60 }, 'expire_ms'],
     ['set', set, { NX: true }, 'ifVersion: 0'],
