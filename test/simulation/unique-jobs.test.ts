@@ -57,6 +57,20 @@ describe('unique jobs in the library', () => {
     expect(await states()).to.deep.equal(['c delayed']);
   });
 
+  it('gives a replacement its own retry policy, in produceMany() and in an ack', async () => {
+    const failOnce = async () => {
+      const [message] = await cluster.result(jobs.consume());
+      return (await cluster.result(Promise.resolve(message?.nack())))?.state;
+    };
+    await cluster.result(jobs.produceMany(['a', 'b'], { ...REPLACE, max_deliver: (body) => (body === 'a' ? 9 : 1) }));
+    expect(await failOnce()).to.equal('dead');
+    await cluster.result(jobs.produce('c'));
+    const [message] = await cluster.result(jobs.consume());
+    const produce = [1, 9].map((max_deliver) => ({ queue: name, body: 'd', ...REPLACE, max_deliver }));
+    await cluster.result(Promise.resolve(message?.ack({ produce })));
+    expect(await failOnce()).to.equal('delayed');
+  });
+
   it('starts the next job of a key only after the handler of the removed job has ended', async () => {
     const steps: string[] = [];
     const stop = new AbortController();
