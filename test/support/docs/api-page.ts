@@ -10,7 +10,11 @@ const LINE_WIDTH = 120;
 const MODULES_BY_SECTION: Readonly<Record<string, readonly string[]>> = {
   Connection: ['protocol/client/index', 'protocol/client/types', 'protocol/client/links/member'],
   'Calls, sessions and tracing': ['protocol/client/session/types', 'protocol/schema/operations'],
-  Queues: ['protocol/client/queues/types', 'protocol/client/queues/retry-policy', 'protocol/client/queues/throttle-types'],
+  Queues: [
+    'protocol/client/queues/types',
+    'protocol/client/queues/retry-policy',
+    'protocol/client/queues/throttle-types',
+  ],
   Flows: ['protocol/client/queues/flow-types', 'protocol/client/queues/child-job'],
   'Locks and semaphores': [
     'protocol/client/locks/types',
