@@ -181,6 +181,10 @@ export interface UnplannedSchedule {
   readonly timezone: string;
   /** Unix time in ms of the schedule's last run, or 0 if it has not run yet. */
   readonly lastRunAt: number;
+  /** Unix time in ms before which the schedule has no runs, or 0. */
+  readonly startAt: number;
+  /** Unix time in ms after which the schedule has no runs, or 0. */
+  readonly endAt: number;
 }
 
 /** A service of a Raft group, such as queues or locks. Lasting state must be in tables, or derivable from them. */

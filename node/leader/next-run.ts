@@ -26,15 +26,16 @@ interface CachedSearch {
 const searchCache = new Map<string, CachedSearch>();
 
 /** Plans the next run of a schedule that is new or has just run. The result can already be overdue. */
-export function planRun({ cron, timezone, lastRunAt }: UnplannedSchedule, wall: number): NextRun {
+export function planRun({ cron, timezone, lastRunAt, startAt, endAt }: UnplannedSchedule, wall: number): NextRun {
   try {
     const search = getCachedSearch(cron, timezone);
-    const timeAfter = (after: number) => {
+    const timeAfter = (time: number) => {
+      const after = Math.max(time, startAt - 1);
       if (after < search.after || after >= search.next) {
         search.next = nextCronTime(cron, timezone, after) ?? 0;
         search.after = after;
       }
-      return search.next;
+      return endAt > 0 && search.next > endAt ? 0 : search.next;
     };
     return { next: chooseRun(timeAfter, lastRunAt, wall), problem: search.warning, isBlocked: false };
   } catch (error) {
@@ -45,7 +46,9 @@ export function planRun({ cron, timezone, lastRunAt }: UnplannedSchedule, wall: 
 
 /** Returns the run that must replace the planned one after a leader change or clock correction, or undefined. */
 export function reviewRun(state: PlannedCron, wall: number): NextRun | undefined {
-  const { next, problem, isOnTimeline } = state;
+  const { cron, next, problem, isOnTimeline } = state;
+  // An interval schedule that waits for its start needs no plan.
+  if (cron === '') return undefined;
   // A plan from a legacy `plan` entry does not record the last run, and a slow clock must not repeat that run.
   const plan = planRun(state, isOnTimeline && next !== 0 ? wall + SMALL_CLOCK_SET_BACK_MS : wall);
   const shouldKeep =

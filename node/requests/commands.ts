@@ -15,7 +15,7 @@ import { type CommandWaiter, type Replica, toProposal } from '../replicas/replic
 import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/sessions.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import { screenBatch } from './batch-screening.js';
-import { findCronProblem } from './cron-check.js';
+import { findCronProblem, readCronSchedule } from './cron-check.js';
 import { HeldCommands } from './held-commands.js';
 import { canReleaseHold, isReleasingOwnHold } from './hold-release.js';
 import { withLeaderHint } from './redirects.js';
@@ -28,7 +28,6 @@ const LINE_TAKE = OPERATIONS['line.take'].number;
 const LINE_GIVE = OPERATIONS['line.give'].number;
 const LANE_CONFIRM = OPERATIONS['lane.confirm'].number;
 const QUEUE_BATCH = OPERATIONS['queue.batch'].number;
-const QUEUE_SCHEDULE = OPERATIONS['queue.schedule'].number;
 
 /** How long a `lane.confirm`, which no caller awaits, is delayed to share a disk sync with the next command. */
 const CONFIRM_DELAY_MS = 10;
@@ -275,10 +274,8 @@ export class CommandHandler {
 
   /** Only the leader checks a cron expression, never a state machine, because time zone data differs between nodes. */
   #checkSchedule({ operation, name, body }: Envelope, replica: Replica): ConcordError | undefined {
-    if (operation !== QUEUE_SCHEDULE || !replica.raft.isLeader) return undefined;
-    const argument = readArgument('queue.schedule', body);
-    const [, , , cron] = argument ?? [];
-    if (argument === undefined || cron === '') return undefined;
+    const argument = replica.raft.isLeader ? readCronSchedule(operation, body) : undefined;
+    if (argument === undefined) return undefined;
     if (this.#cronBudget.isExhausted)
       return new ConcordError('OVERLOADED', 'too many cron expressions are being validated: retry shortly');
     const reason = this.#cronBudget.spend(() => findCronProblem(replica, name, argument));

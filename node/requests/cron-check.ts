@@ -1,10 +1,23 @@
 /** Checks cron expressions on the leader. A state machine cannot, because time zone data differs between nodes. */
 import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
-import type { ArgumentOf } from '../../protocol/schema/operations.js';
+import { type ArgumentOf, OPERATIONS } from '../../protocol/schema/operations.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues.js';
+import { readArgument } from '../engine/fast-codec.js';
 import { RULES_V4 } from '../engine/rules.js';
 import type { Replica } from '../replicas/replica.js';
 import { ShardQueueService } from '../services/queues/queues.js';
+
+const QUEUE_SCHEDULE = OPERATIONS['queue.schedule'].number;
+const SCHEDULE_SET = OPERATIONS['schedule.set'].number;
+
+/** Returns the cron schedule that a command sets, or undefined for any other command. */
+export function readCronSchedule(operation: number, body: Buffer): ArgumentOf<'queue.schedule'> | undefined {
+  if (operation !== QUEUE_SCHEDULE && operation !== SCHEDULE_SET) return undefined;
+  const schedule =
+    operation === SCHEDULE_SET ? readArgument('schedule.set', body)?.[0] : readArgument('queue.schedule', body);
+  const [, , , cron = ''] = schedule ?? [];
+  return cron === '' ? undefined : schedule;
+}
 
 /** Returns the reason to reject the command, or undefined if it can be proposed. */
 export function findCronProblem(shard: Replica, queue: string, args: ArgumentOf<'queue.schedule'>): string | undefined {

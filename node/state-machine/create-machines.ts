@@ -17,6 +17,7 @@ import { QueueBatchService } from '../services/queues/batches.js';
 import { ShardQueueCounts } from '../services/queues/counts.js';
 import type { QueueLimits } from '../services/queues/limits.js';
 import { ShardQueueService } from '../services/queues/queues.js';
+import { ScheduleService } from '../services/queues/schedule-service.js';
 import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
 import { SessionService } from '../services/sessions/sessions.js';
 import { type OnUserChange, type UserLimits, UserService } from '../services/users/users.js';
@@ -91,7 +92,7 @@ export function createShardMachine(
   return new GroupMachine(
     group,
     tables,
-    [queues, new QueueBatchService(queues), lines],
+    [queues, new QueueBatchService(queues), new ScheduleService(queues), lines],
     undefined,
     limits.lanes,
     fences,

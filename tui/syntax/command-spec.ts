@@ -49,6 +49,8 @@ export interface ArgumentKinds {
   duration: number;
   /** A duration in ms that can last years, such as a retention period. */
   span: number;
+  /** A point in time in ms since 1970, typed as ISO 8601 text such as 2030-01-31T08:00Z. */
+  time: number;
   /** How long a command waits, in ms. */
   wait: number;
   /** A percentage from 0 to 100, written as in `10%`. */

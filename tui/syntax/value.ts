@@ -24,6 +24,7 @@ import { readLockMode, readLockModes, readLockNames } from './locks.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from './names.js';
 import { parseBareNumber, parseJsonNumber } from './number.js';
 import { readPartitionSides } from './partition-sides.js';
+import { readTime } from './time.js';
 import { quoteTruncated, usageError } from './usage-error.js';
 
 export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unknown {
@@ -92,6 +93,8 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
       return readDuration(token, parameter.name, DURATION_MS_MAX);
     case 'span':
       return readDuration(token, parameter.name, LONG_DURATION_MS_MAX);
+    case 'time':
+      return readTime(token, parameter.name);
     case 'wait':
       return Math.min(readDuration(token, parameter.name, LONG_DURATION_MS_MAX), WAIT_MS_MAX);
     case 'percent':

@@ -185,37 +185,6 @@ export function blockedCountField(lifecycle: MessageLifecycle, name: string, { r
   return rulesVersion >= RULES_V4 ? [lifecycle.countInStates(name, STATE_MASKS.blocked)] : [];
 }
 
-/** Returns rows of [name, body, priority, cron, time zone, every_ms, skips, ms until the next run or null]. */
-export function listSchedules(
-  schedules: Schedules,
-  queue: string,
-  [after, limit]: ArgumentOf<'queue.schedules'>,
-  now: Instant,
-): unknown[] {
-  const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
-  let bytes = 0;
-  for (const [
-    name,
-    { body, priority, cron, timezone, every_ms, skipsMissed, wallPlan },
-    left_ms,
-  ] of schedules.listForQueue(queue, after, now)) {
-    bytes += body.length;
-    if (page.isFull || (page.rows.length > 0 && bytes > RESPONSE_BYTES_MAX)) break;
-    page.add([
-      name,
-      body,
-      priority,
-      cron,
-      timezone,
-      every_ms,
-      skipsMissed,
-      left_ms,
-      ...(wallPlan?.problem ? [wallPlan.problem] : []),
-    ]);
-  }
-  return page.rows;
-}
-
 /** True for a fenced read, which runs as a log entry, so its response must not depend on replica-local data. */
 function isFencedRead(now: Instant): boolean {
   return 'index' in now;

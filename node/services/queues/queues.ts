@@ -74,13 +74,13 @@ import {
   getJobStatus,
   getStackTraces,
   listQueues,
-  listSchedules,
   peekMessages,
   type QueueView,
   queueStatsRow,
   RESPONSE_BYTES_MAX,
   toQueueView,
 } from './queries.js';
+import { listSchedules } from './schedule-listing.js';
 import { Schedules } from './schedules.js';
 import { checkReceipt, completeJobs, failJob, fireTimer, recoverJob } from './settlement.js';
 import {
@@ -234,12 +234,13 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     'queue.rate': this.#wrapHandler((argument, context) => this.#commands.setRate(argument, context)),
     'queue.finish': this.#wrapHandler((argument, context) => this.#commands.acknowledgeWithResult(argument, context)),
     'queue.progress': this.#wrapHandler((argument, context) => this.#commands.reportProgress(argument, context)),
-    'queue.schedule': (argument, command, at) => this.#setSchedule(command.name || DEFAULT_QUEUE, argument, at),
+    'queue.schedule': (argument, command, at) =>
+      this.setSchedule(command.name || DEFAULT_QUEUE, [argument, false, 0, 0], at),
     'queue.unschedule': withQueueName(([name], queue) =>
       result(this.schedules.remove(queue, name) ? TRUE_VALUE : FALSE_VALUE),
     ),
     'queue.schedules': withQueueName((argument, queue, now) =>
-      result(encode(listSchedules(this.schedules, queue, argument, now))),
+      result(encode(listSchedules(this.schedules, queue, argument, false, now))),
     ),
     'queue.listen': (argument, command, at, effects) =>
       this.#lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
@@ -263,7 +264,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     this.#capacity = new QueueCapacity(messages, this.#waiters, limits);
     this.#lifecycle = new MessageLifecycle(tables, messages, this.#capacity, limits, counts);
     this.#commands = new QueueCommands(this.#lifecycle, limits);
-    this.schedules = new Schedules(tables, limits.schedules_max);
+    this.schedules = new Schedules(tables, messages, limits.schedules_max);
   }
 
   get changes(): ChangeFeed {
@@ -510,23 +511,24 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     return this.schedules.applyPlanEntry(entry, at);
   }
 
-  #setSchedule(queue: string, argument: ArgumentOf<'queue.schedule'>, at: Position): Outcome {
-    const [, body] = argument;
+  setSchedule(queue: string, argument: ArgumentOf<'schedule.set'>, at: Position): Outcome {
+    const [[, body]] = argument;
     const rejection = this.#capacity.checkBodySize(body) ?? this.schedules.set(queue, argument, at);
     return rejection ?? result(TRUE_VALUE);
   }
 
   /** Produces a message for each due schedule. If the queue is full, that run is skipped. */
   #runDueSchedules(at: Position, effects: Effects): void {
-    for (const { queue, schedule } of this.schedules.takeDue(at)) {
+    this.schedules.runDue(at, (queue, schedule) => {
       const { body } = schedule;
       // Release 0.2.0 stored schedules without validating their priority.
       const priority = at.rulesVersion >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
-      if (this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
-      this.#lifecycle.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
+      if (this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at) !== undefined) return undefined;
+      const id = this.#lifecycle.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
       this.#recentQueues.touch(queue);
       this.#serveWaiters(queue, at, effects);
-    }
+      return id;
+    });
   }
 
   #enqueue(queue: string, body: Buffer, at: Position, effects: Effects): Outcome {

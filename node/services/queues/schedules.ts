@@ -4,10 +4,11 @@
  *
  * An interval schedule is due on the Raft group's timeline, which ignores clock jumps. A cron expression names a time
  * of day, so it is due by the wall clock. A `plan` entry of release 0.2.0 converts that time to the timeline, and the
- * schedule then stays on the timeline until it runs or a `wallPlan` entry replaces the plan.
+ * schedule then stays on the timeline until it runs or a `wallPlan` entry replaces the plan. A start time is also a
+ * time of day, so an interval schedule that has one is due by the wall clock until its first run.
  */
 
-import { bytes, flag, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+import { flag, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import type { InternalEntry, PlannedCronRun, PlannedRun } from '../../engine/log-entries.js';
@@ -19,40 +20,29 @@ import { numberRow } from '../../engine/tables/stored-table.js';
 import { lowestKeyElement, type SortedIndex } from '../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
+import type { MessageStore } from '../messages/message-store.js';
+import { STATES } from '../messages/state-bits.js';
+import { SCHEDULE_ROW, type ScheduleKey, type StoredSchedule } from './schedule-row.js';
+import {
+  addClamped,
+  cursorAfterRun,
+  cursorAfterSet,
+  DUE_UNPLANNED,
+  dueWallTimeOf,
+  isNextRunAfterEnd,
+  lastRunOf,
+  NEVER_DUE,
+  stoppedCursor,
+  timeUntilNextRun,
+} from './schedule-timing.js';
 
 /** A run that is more overdue than this counts as missed: the cluster was down, or the shard had no leader. */
 const RUN_MISSED_AFTER_MS = 60_000;
-/** Runs that are at most this overdue are all produced, so a leader change loses none. Older runs merge into one. */
-export const CATCH_UP_OVERDUE_MS_MAX = 5000;
-/** Schedules with a shorter interval never catch up on overdue runs, because that would delay other schedules. */
-export const CATCH_UP_INTERVAL_MS_MIN = 1000;
-const NEVER_DUE = Number.MAX_SAFE_INTEGER;
-/** The due time of a cron schedule whose next run the leader has not computed yet. */
-const DUE_UNPLANNED = 0;
 /** Limits on the schedules that one log entry runs, by count and body bytes. The next entry continues. */
 const RUNS_PER_ENTRY_MAX = 1000;
 const RUN_BYTES_PER_ENTRY_MAX = 4 << 20;
 /** Maximum message body bytes that one log entry rewrites to store next run times. The leader replans the rest. */
 const PLAN_BYTES_PER_ENTRY_MAX = 16 << 20;
-
-export interface StoredSchedule {
-  readonly body: Buffer;
-  readonly priority: number;
-  /** A cron expression, or '' for an interval schedule. */
-  readonly cron: string;
-  readonly timezone: string;
-  readonly every_ms: number;
-  /** If true, missed runs are skipped. Otherwise one message is produced for all of them. */
-  readonly skipsMissed: boolean;
-  /** Index of the log entry that last changed the schedule's timing. */
-  readonly changedAtIndex: number;
-  /** Time of the next run on the Raft group's timeline, in ms, or `DUE_UNPLANNED` or `NEVER_DUE`. */
-  readonly due: number;
-  /** For a cron schedule, the time of the next run by the wall clock, in ms since 1970. */
-  readonly nextRunWallTime: number;
-  /** Set if the schedule is due by the wall clock at `nextRunWallTime` (0: never). `due` is then `NEVER_DUE`. */
-  readonly wallPlan?: Pick<PlannedCron, 'lastRunAt' | 'problem'> | undefined;
-}
 
 /** A cron schedule whose next run has been computed, without its message body. */
 export interface PlannedCron extends UnplannedSchedule {
@@ -66,68 +56,36 @@ export interface PlannedCron extends UnplannedSchedule {
 
 const NAME_FIELD = text(LIMITS.name_length_max);
 const CRON_PROBLEM_FIELD = text(LIMITS.message_length_max);
-const BASE_FIELDS = [bytes(LIMITS.body_bytes_max), u32, NAME_FIELD, NAME_FIELD, u53, flag, u53, u53, u53] as const;
-const SCHEDULE_FIELDS = tuple(...BASE_FIELDS);
-/** The row format with a wall-clock plan. Written only under `RULES_V4`. */
-const WALL_SCHEDULE_FIELDS = tuple(...BASE_FIELDS, tuple(u53, CRON_PROBLEM_FIELD));
-const SCHEDULE_ROW: PagedRowCodec<ScheduleKey, StoredSchedule> = {
-  since: 4,
-  bytesOf: ([queue, name], { body, cron }) => 250 + queue.length + name.length + cron.length + body.length,
-  pack: ({ body, priority, cron, timezone, every_ms, skipsMissed, changedAtIndex, due, nextRunWallTime, wallPlan }) => [
-    body,
-    priority,
-    cron,
-    timezone,
-    every_ms,
-    skipsMissed,
-    changedAtIndex,
-    due,
-    nextRunWallTime,
-    ...(wallPlan === undefined ? [] : [[wallPlan.lastRunAt, wallPlan.problem]]),
-  ],
-  unpack(packed) {
-    const format = Array.isArray(packed) && packed.length > BASE_FIELDS.length ? WALL_SCHEDULE_FIELDS : SCHEDULE_FIELDS;
-    const [
-      body,
-      priority,
-      cron,
-      timezone,
-      every_ms,
-      skipsMissed,
-      changedAtIndex,
-      due,
-      nextRunWallTime,
-      packedWallPlan,
-    ] = format.check(packed);
-    const [lastRunAt = 0, problem = ''] = packedWallPlan ?? [];
-    const wallPlan = packedWallPlan && { lastRunAt, problem };
-    return { body, priority, cron, timezone, every_ms, skipsMissed, changedAtIndex, due, nextRunWallTime, wallPlan };
-  },
-};
 
 const SCHEDULE_KEY = tupleKey('string', 'string');
-type ScheduleKey = TupleKey<readonly ['string', 'string']>;
 const DUE_KEY = tupleKey('number', 'string', 'string');
 export type ScheduleDueKey = TupleKey<readonly ['number', 'string', 'string']>;
 const DUE_INDEX_ROW: PagedRowCodec<ScheduleDueKey, number> = {
   ...numberRow,
   bytesOf: ([, queue, name]) => queue.length + name.length,
 };
-const UNPLANNED_CRON_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53);
+const UNPLANNED_CRON_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53, u53, u53);
 /** The fields that the leader needs to compute a schedule's next run without reading its message body. */
 const UNPLANNED_ROW: PagedRowCodec<ScheduleKey, UnplannedSchedule> = {
   bytesOf: ([queue, name], { cron }) => 120 + queue.length + name.length + cron.length,
-  pack: ({ timingIndex, cron, timezone, lastRunAt }) => [timingIndex, cron, timezone, lastRunAt],
+  pack: ({ timingIndex, cron, timezone, lastRunAt, startAt, endAt }) => [
+    timingIndex,
+    cron,
+    timezone,
+    lastRunAt,
+    startAt,
+    endAt,
+  ],
   unpack(packed, [queue, name]) {
-    const [timingIndex, cron, timezone, lastRunAt] = UNPLANNED_CRON_FIELDS.check(packed);
-    return { queue, name, timingIndex, cron, timezone, lastRunAt };
+    const [timingIndex, cron, timezone, lastRunAt, startAt, endAt] = UNPLANNED_CRON_FIELDS.check(packed);
+    return { queue, name, timingIndex, cron, timezone, lastRunAt, startAt, endAt };
   },
 };
 
-const CRON_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53, u53, CRON_PROBLEM_FIELD, flag);
+const CRON_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53, u53, CRON_PROBLEM_FIELD, flag, u53, u53);
 const CRON_ROW: PagedRowCodec<ScheduleDueKey, PlannedCron> = {
   bytesOf: ([, queue, name], { cron, problem }) => 150 + queue.length + name.length + cron.length + problem.length,
-  pack: ({ timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline }) => [
+  pack: ({ timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline, startAt, endAt }) => [
     timingIndex,
     cron,
     timezone,
@@ -135,12 +93,18 @@ const CRON_ROW: PagedRowCodec<ScheduleDueKey, PlannedCron> = {
     next,
     problem,
     isOnTimeline,
+    startAt,
+    endAt,
   ],
   unpack(packed, [, queue, name]) {
-    const [timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline] = CRON_FIELDS.check(packed);
-    return { queue, name, timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline };
+    const [timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline, startAt, endAt] =
+      CRON_FIELDS.check(packed);
+    return { queue, name, timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline, startAt, endAt };
   },
 };
+
+/** Adds a schedule's job to its queue. Returns the job's ID, or undefined if the queue is full. */
+type JobProducer = (queue: string, schedule: StoredSchedule) => number | undefined;
 
 interface DueSchedule {
   readonly queue: string;
@@ -157,13 +121,17 @@ export class Schedules {
   /** Derived index of the schedules that are due on the timeline, by (due time, queue, name). */
   readonly #byDueTime: PagedIndex<ScheduleDueKey, number>;
   readonly #unplanned: PagedIndex<ScheduleKey, UnplannedSchedule>;
-  /** Derived index of the planned cron schedules, by the wall-clock time of their next run, or `NEVER_DUE`. */
+  /**
+   * Derived index of the planned cron schedules and of the interval schedules that wait for their start, by the
+   * wall-clock time of their next run, or `NEVER_DUE`.
+   */
   readonly #byWallTime: PagedIndex<ScheduleDueKey, PlannedCron>;
   /** Derived count of schedules per queue, so that listing queues reads no message bodies. */
   readonly #countsByQueue: SortedIndex<string, number>;
+  readonly #messages: MessageStore;
   readonly #schedules_max: number;
 
-  constructor(tables: Tables, schedules_max: number) {
+  constructor(tables: Tables, messages: MessageStore, schedules_max: number) {
     this.#table = openPagedV5(tables, 'queues.schedules', SCHEDULE_KEY, {
       ...SCHEDULE_ROW,
       rebuildDerivedRows: ([queue, name], schedule) => {
@@ -175,32 +143,29 @@ export class Schedules {
     this.#unplanned = openPagedV5(tables, 'queues.schedules.unplanned', SCHEDULE_KEY, UNPLANNED_ROW, true);
     this.#byWallTime = openPagedV5(tables, 'queues.schedules.wall', DUE_KEY, CRON_ROW, true);
     this.#countsByQueue = openPagedV5(tables, 'queues.schedules.counts', stringKey, numberRow, true);
+    this.#messages = messages;
     this.#schedules_max = schedules_max;
   }
 
-  /** Creates or updates a schedule. If its timing is unchanged, its next run stays the same. */
-  set(queue: string, argument: ArgumentOf<'queue.schedule'>, { index, date }: Position): Outcome | undefined {
-    const [name, body, priority, cron, timezone, every_ms, skipsMissed] = argument;
+  /** Creates or updates a schedule. It keeps its previous job, and its next run if its times are unchanged. */
+  set(queue: string, argument: ArgumentOf<'schedule.set'>, at: Position): Outcome | undefined {
+    const [[name, body, priority, cron, timezone, every_ms, skipsMissed], skipsOverlap, startAt, endAt] = argument;
     if ((cron === '') === (every_ms === 0))
       return rejection('INVALID', 'a schedule needs either a cron expression or an interval, but not both');
+    if (endAt > 0 && endAt < startAt) return rejection('INVALID', "a schedule's end must not be before its start");
     const previous = this.#table.get([queue, name]);
     if (previous === undefined && this.#table.size >= this.#schedules_max)
       return rejection(
         'QUEUE_LIMIT',
         `schedule limit reached (${this.#schedules_max} per shard): remove one with \`unschedule\``,
       );
-    const hasSameTiming = previous?.cron === cron && previous.timezone === timezone && previous.every_ms === every_ms;
-    const timing = hasSameTiming
-      ? previous
-      : { changedAtIndex: index, due: cron === '' ? addClamped(date, every_ms) : DUE_UNPLANNED, nextRunWallTime: 0 };
+    const times = { cron, timezone, every_ms, startAt, endAt };
+    const { changedAtIndex, due, nextRunWallTime, wallPlan } = cursorAfterSet(times, previous, at);
+    const { lastJobId = 0, skippedCount = 0 } = (skipsOverlap && previous) || {};
     this.#put(queue, name, previous, {
-      ...timing,
-      body: Buffer.from(body),
-      priority,
-      cron,
-      timezone,
-      every_ms,
-      skipsMissed,
+      ...times,
+      ...{ changedAtIndex, due, nextRunWallTime, wallPlan },
+      ...{ body: Buffer.from(body), priority, skipsMissed, skipsOverlap, lastJobId, skippedCount },
     });
     if (previous === undefined) this.#adjustCount(queue, 1);
     return undefined;
@@ -303,8 +268,8 @@ export class Schedules {
     }
   }
 
-  /** Advances all due schedules and yields them, except those that skip a missed run. */
-  *takeDue(at: Instant): IterableIterator<{ readonly queue: string; readonly schedule: StoredSchedule }> {
+  /** Advances the due schedules, and calls `produce` for each run that is not skipped. */
+  runDue(at: Instant, produce: JobProducer): void {
     let [runCount, bytes] = [0, 0];
     // Loop, because an interval schedule that is catching up becomes due again immediately.
     for (
@@ -315,13 +280,35 @@ export class Schedules {
       for (const { queue, name, overdue_ms } of due) {
         const schedule = this.#table.get([queue, name]);
         if (schedule === undefined) throw new Error(`schedule ${name} of queue ${queue} is due, but does not exist`);
-        const isSkipped = schedule.skipsMissed && overdue_ms > RUN_MISSED_AFTER_MS;
-        this.#put(queue, name, schedule, advanceSchedule(schedule, overdue_ms, isSkipped, at));
-        if (!isSkipped) yield { queue, schedule };
+        const changes = this.#run(queue, schedule, overdue_ms, at, produce);
+        this.#put(queue, name, schedule, { ...schedule, wallPlan: undefined, ...changes });
         bytes += schedule.body.length;
         if (++runCount === RUNS_PER_ENTRY_MAX || (bytes >= RUN_BYTES_PER_ENTRY_MAX && at.rulesVersion >= RULES_V4))
           return;
       }
+  }
+
+  /** Produces or skips one due run, and returns the changes to its schedule. */
+  #run(
+    queue: string,
+    schedule: StoredSchedule,
+    overdue_ms: number,
+    at: Instant,
+    produce: JobProducer,
+  ): Partial<StoredSchedule> {
+    if (isNextRunAfterEnd(schedule, at)) return stoppedCursor(schedule);
+    const { skipsMissed, skipsOverlap, lastJobId, skippedCount } = schedule;
+    const isMissed = skipsMissed && overdue_ms > RUN_MISSED_AFTER_MS;
+    const cursor = cursorAfterRun(schedule, overdue_ms, isMissed, at);
+    if (isMissed) return cursor;
+    if (skipsOverlap && this.#isUnfinished(queue, lastJobId)) return { ...cursor, skippedCount: skippedCount + 1 };
+    const id = produce(queue, schedule);
+    return skipsOverlap ? { ...cursor, lastJobId: id ?? lastJobId } : cursor;
+  }
+
+  #isUnfinished(queue: string, id: number): boolean {
+    const location = this.#messages.find(queue)?.find(id);
+    return location !== undefined && location.page.stateAt(location.slot) !== STATES.dead;
   }
 
   /** Returns the due schedules, most overdue first. One scan is far cheaper than a state store search for each. */
@@ -346,26 +333,16 @@ export class Schedules {
   }
 
   #addToIndexes(queue: string, name: string, schedule: StoredSchedule): void {
-    const { due, changedAtIndex, cron, timezone, nextRunWallTime, wallPlan } = schedule;
-    const lastRunAt = lastRunOf(schedule);
+    const { due, changedAtIndex: timingIndex, cron, timezone, startAt, endAt, nextRunWallTime, wallPlan } = schedule;
+    const unplanned = { queue, name, timingIndex, cron, timezone, lastRunAt: lastRunOf(schedule), startAt, endAt };
     if (due === DUE_UNPLANNED) {
-      this.#unplanned.put([queue, name], { queue, name, timingIndex: changedAtIndex, cron, timezone, lastRunAt }, true);
+      this.#unplanned.put([queue, name], unplanned, true);
       return;
     }
     const isOnTimeline = wallPlan === undefined;
     if (isOnTimeline) this.#byDueTime.put([due, queue, name], 0, true);
-    if (cron === '') return;
-    const state = {
-      queue,
-      name,
-      timingIndex: changedAtIndex,
-      cron,
-      timezone,
-      lastRunAt,
-      next: nextRunWallTime,
-      problem: wallPlan?.problem ?? '',
-      isOnTimeline,
-    };
+    if (cron === '' && isOnTimeline) return;
+    const state = { ...unplanned, next: nextRunWallTime, problem: wallPlan?.problem ?? '', isOnTimeline };
     this.#byWallTime.put([dueWallTimeOf(schedule), queue, name], state, true);
   }
 
@@ -376,7 +353,7 @@ export class Schedules {
       return;
     }
     if (wallPlan === undefined) this.#byDueTime.delete([due, queue, name]);
-    if (cron !== '') this.#byWallTime.delete([dueWallTimeOf(schedule), queue, name]);
+    if (cron !== '' || wallPlan !== undefined) this.#byWallTime.delete([dueWallTimeOf(schedule), queue, name]);
   }
 
   #adjustCount(queue: string, delta: 1 | -1): void {
@@ -384,38 +361,6 @@ export class Schedules {
     if (count > 0) this.#countsByQueue.put(queue, count);
     else this.#countsByQueue.delete(queue);
   }
-}
-
-function advanceSchedule(
-  schedule: StoredSchedule,
-  overdue_ms: number,
-  isSkipped: boolean,
-  { date, wall = 0, rulesVersion }: Instant,
-): StoredSchedule {
-  const { every_ms } = schedule;
-  if (every_ms > 0) {
-    const catchesUp =
-      rulesVersion >= RULES_V4 && overdue_ms <= CATCH_UP_OVERDUE_MS_MAX && every_ms >= CATCH_UP_INTERVAL_MS_MIN;
-    return { ...schedule, due: addClamped(date, every_ms - (catchesUp ? overdue_ms : overdue_ms % every_ms)) };
-  }
-  // The leader plans the first run after `last`, or after the current time if `last` is 0.
-  const isCoalesced = rulesVersion >= RULES_V4 && overdue_ms > CATCH_UP_OVERDUE_MS_MAX;
-  const last = !isCoalesced ? schedule.nextRunWallTime : isSkipped ? 0 : Math.min(wall, NEVER_DUE);
-  return { ...schedule, due: DUE_UNPLANNED, nextRunWallTime: last, wallPlan: undefined };
-}
-
-/** The wall-clock time up to which a cron schedule's runs have been produced, or 0 if unknown. */
-function lastRunOf({ due, nextRunWallTime, wallPlan }: StoredSchedule): number {
-  return due === DUE_UNPLANNED ? nextRunWallTime : (wallPlan?.lastRunAt ?? 0);
-}
-
-function dueWallTimeOf({ nextRunWallTime, wallPlan }: StoredSchedule): number {
-  return wallPlan === undefined || nextRunWallTime === 0 ? NEVER_DUE : nextRunWallTime;
-}
-
-function timeUntilNextRun(schedule: StoredSchedule, { date, wall = 0 }: Instant): number | null {
-  const [due, now] = schedule.wallPlan === undefined ? [schedule.due, date] : [dueWallTimeOf(schedule), wall];
-  return due === DUE_UNPLANNED || due === NEVER_DUE ? null : Math.max(0, due - now);
 }
 
 function scanDue(index: SortedIndex<ScheduleDueKey, unknown>, now: number, limit: number): DueSchedule[] {
@@ -431,8 +376,4 @@ function scanDue(index: SortedIndex<ScheduleDueKey, unknown>, now: number, limit
 function earliestDueIn(index: SortedIndex<ScheduleDueKey, unknown>): number {
   const due = lowestKeyElement(index);
   return due === NEVER_DUE ? Number.POSITIVE_INFINITY : due;
-}
-
-function addClamped(date: number, ms: number): number {
-  return Math.min(date + ms, NEVER_DUE - 1);
 }

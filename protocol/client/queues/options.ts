@@ -74,6 +74,9 @@ const SCHEDULE_KEYS: KeysOf<ScheduleOptions> = {
   timezone: true,
   every_ms: true,
   missed: true,
+  overlap: true,
+  start_at: true,
+  end_at: true,
   priority: true,
   ...CALL_KEYS,
 };
@@ -85,6 +88,15 @@ const SCHEDULE_ALIASES = {
   zone: 'timezone',
   interval: 'every_ms',
   recoverMissedExecutions: 'missed',
+  noOverlap: 'overlap',
+  protect: 'overlap',
+  start: 'start_at',
+  startDate: 'start_at',
+  immediately: 'start_at',
+  end: 'end_at',
+  endDate: 'end_at',
+  stopAt: 'end_at',
+  limit: 'end_at',
 };
 
 const SETTINGS_KEYS: KeysOf<QueueSettings> = mapSettings(() => true as const);

@@ -1,20 +1,26 @@
 /** Sets and lists a queue's named schedules. The cluster stores them and produces their jobs without any client. */
+import { types } from 'node:util';
 import { decodeBody } from '../../encoding/body-value.js';
 import { encodeValue } from '../../encoding/user-value.js';
-import type { ResultOf } from '../../schema/operations.js';
+import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { SCHEDULE_TIME_MAX } from '../../schema/services/schedules.js';
 import { checkDuration, checkName, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
 import type { CallOptions } from '../session/types.js';
 import { checkPriority } from './arguments.js';
+import { withLegacyFallback } from './queue-admin.js';
 import type { Schedule, ScheduleOptions } from './types.js';
 
-type SchedulePage = ResultOf<'queue.schedules'>;
+type SchedulePage = ResultOf<'schedule.list'>;
+type LegacySchedulePage = ResultOf<'queue.schedules'>;
 type ScheduleConnection = Pick<ClusterConnection, 'runAt' | 'readAt'>;
 
 const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
+/** An earlier start or end time is probably a duration, or a timestamp in seconds. */
+const SCHEDULE_TIME_MIN = Date.UTC(2000, 0);
 
 /** Creates a schedule, or replaces the one with the same name. @throws ConcordError INVALID */
 export async function setSchedule(
@@ -24,7 +30,8 @@ export async function setSchedule(
   body: unknown,
   rawOptions: ScheduleOptions,
 ): Promise<void> {
-  const { cron, timezone, every_ms, missed, priority, ...options } = checkOptions(rawOptions);
+  const { cron, timezone, every_ms, missed, overlap, start_at, end_at, priority, ...options } =
+    checkOptions(rawOptions);
   const every = checkDuration('every_ms', every_ms);
   if (typeof (cron ?? '') !== 'string')
     throwInvalid(`\`cron\` must be a string such as '0 3 * * *', got ${describeValue(cron)}`);
@@ -33,20 +40,32 @@ export async function setSchedule(
     throwInvalid(`\`missed\` must be "once" or "skip", got ${describeValue(missed)}`);
   const expression = cron ? checkName('`cron`', cron) : '';
   const zone = timezone ? checkName('`timezone`', timezone) : '';
-  await connection.runAt(
-    target,
-    'queue.schedule',
-    [
-      checkName('the schedule name', name),
-      encodeValue(body),
-      checkPriority(priority),
-      expression,
-      zone,
-      every,
-      missed === 'skip',
-    ],
-    options,
-    () => {},
+  if (![undefined, null, 'allow', 'skip'].includes(overlap))
+    throwInvalid(`\`overlap\` must be "allow" or "skip", got ${describeValue(overlap)}`);
+  const [startAt, endAt] = [checkTime('start_at', start_at), checkTime('end_at', end_at)];
+  const schedule: ArgumentOf<'queue.schedule'> = [
+    checkName('the schedule name', name),
+    encodeValue(body),
+    checkPriority(priority),
+    expression,
+    zone,
+    every,
+    missed === 'skip',
+  ];
+  // Release 0.2.0 supports only `queue.schedule`.
+  if (overlap !== 'skip' && startAt + endAt === 0)
+    await connection.runAt(target, 'queue.schedule', schedule, options, () => {});
+  else
+    await connection.runAt(target, 'schedule.set', [schedule, overlap === 'skip', startAt, endAt], options, () => {});
+}
+
+/** Returns a time in ms since 1970, or 0 if it is omitted. @throws ConcordError INVALID */
+function checkTime(name: string, value: unknown): number {
+  if (value === undefined || value === null) return 0;
+  const time = types.isDate(value) ? value.getTime() : value;
+  if (typeof time === 'number' && time >= SCHEDULE_TIME_MIN && time <= SCHEDULE_TIME_MAX) return Math.floor(time);
+  return throwInvalid(
+    `\`${name}\` must be a Date or milliseconds since 1970, in the years 2000 to 9999, got ${describeValue(time)}`,
   );
 }
 
@@ -60,16 +79,22 @@ export async function listSchedules<Job>(
   for (;;) {
     // Release 0.2.0 accepted a schedule with an empty name, and '' as a cursor would restart the listing.
     const after = schedules.length === 0 ? '' : schedules.at(-1)?.name || '\0';
-    const page = await connection.readAt(
-      target,
-      'queue.schedules',
-      [after, PAGE_SIZE],
-      options,
-      responseValue<SchedulePage>,
+    const argument = [after, PAGE_SIZE] as const;
+    const page = await withLegacyFallback(
+      connection.readAt(target, 'schedule.list', argument, options, responseValue<SchedulePage>),
+      async () =>
+        (await connection.readAt(target, 'queue.schedules', argument, options, responseValue<LegacySchedulePage>)).map(
+          fromLegacyRow,
+        ),
     );
     if (page.length === 0) return schedules;
     schedules.push(...page.map(decodeSchedule<Job>));
   }
+}
+
+function fromLegacyRow(row: LegacySchedulePage[number]): SchedulePage[number] {
+  const [name, body, priority, cron, timezone, every_ms, skipsMissed, next_ms, problem = ''] = row;
+  return [name, body, priority, cron, timezone, every_ms, skipsMissed, next_ms, problem, 'active', false, 0, 0, 0, 0];
 }
 
 function decodeSchedule<Job>([
@@ -82,6 +107,12 @@ function decodeSchedule<Job>([
   skipsMissed,
   next_ms,
   problem,
+  state,
+  skipsOverlap,
+  startAt,
+  endAt,
+  lastJobId,
+  skipped,
 ]: SchedulePage[number]): Schedule<Job> {
   const timing = cron === '' ? { every_ms } : { cron, timezone: timezone || 'UTC' };
   return {
@@ -90,6 +121,12 @@ function decodeSchedule<Job>([
     priority,
     ...timing,
     missed: skipsMissed ? 'skip' : 'once',
+    overlap: skipsOverlap ? 'skip' : 'allow',
+    ...(skipsOverlap && { skipped }),
+    ...(lastJobId > 0 && { lastJobId }),
+    ...(startAt > 0 && { start_at: new Date(startAt) }),
+    ...(endAt > 0 && { end_at: new Date(endAt) }),
+    state,
     next_ms,
     ...(problem && { problem }),
   };

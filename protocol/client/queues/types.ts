@@ -389,6 +389,18 @@ export interface ScheduleOptions extends CallOptions {
    * replaces all of them. `skip`: no job is produced for them. Default: `once`.
    */
   readonly missed?: 'once' | 'skip';
+  /**
+   * What happens to a run while the schedule's previous job is waiting, running or waiting for a retry. `allow`: the
+   * run adds another job. `skip`: the run adds no job. Default: `allow`.
+   */
+  readonly overlap?: 'allow' | 'skip';
+  /**
+   * The schedule has no runs before this time: a Date, or milliseconds since 1970. With `every_ms`, the runs are at
+   * this time plus multiples of the interval. Default: none.
+   */
+  readonly start_at?: Date | number;
+  /** The schedule has no runs after this time: a Date, or milliseconds since 1970. Default: none. */
+  readonly end_at?: Date | number;
   /** The priority of the produced jobs, from 0 to 9. Higher priorities are delivered first. Default: 4. */
   readonly priority?: number;
 }
@@ -403,7 +415,22 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
   readonly missed: 'once' | 'skip';
   /** The priority of the produced jobs, from 0 to 9. Higher priorities are delivered first. */
   readonly priority: number;
-  /** Milliseconds until the next run. For a cron schedule, it is briefly null after the schedule is set or has run. */
+  /** The policy for a run while the previous job is unfinished. `allow`: add another job. `skip`: add none. */
+  readonly overlap: 'allow' | 'skip';
+  /** With `overlap: 'skip'`, the number of runs that were skipped because the previous job was unfinished. */
+  readonly skipped?: number;
+  /** With `overlap: 'skip'`, the id of the last job that the schedule produced. Missing before its first job. */
+  readonly lastJobId?: number;
+  /** The time before which the schedule has no runs, if it has one. */
+  readonly start_at?: Date;
+  /** The time after which the schedule has no runs, if it has one. */
+  readonly end_at?: Date;
+  /** `pending`: `start_at` is in the future. `ended`: the schedule has no further runs. Otherwise `active`. */
+  readonly state: 'pending' | 'active' | 'ended';
+  /**
+   * Milliseconds until the next run, or null if the schedule has ended. For a cron schedule, it is also briefly null
+   * after the schedule is set or has run.
+   */
   readonly next_ms: number | null;
   /**
    * Present if the schedule cannot run, for example because the leader does not know its time zone, or if it may run at

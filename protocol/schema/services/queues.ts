@@ -161,7 +161,9 @@ const maxCount = clamped('most', u32, batchLimit.value);
 const wait_ms = quantity('wait_ms', u32);
 const delay_ms = quantity('delay_ms', u53);
 const every_ms = quantity('every_ms', u53);
-const SCHEDULE_ROW = [name, body, u32, name, name, u53, flag, orNull(u53)] as const;
+const scheduleName = ranged('name', name, 1, LIMITS.name_length_max);
+export const SCHEDULE_ARGUMENT = [scheduleName, body, priority, name, name, every_ms, flag] as const;
+export const SCHEDULE_ROW = [name, body, u32, name, name, u53, flag, orNull(u53)] as const;
 /** A visibility timeout of 0 selects the queue's setting. */
 const visibility_ms = ranged('visibility_ms', u32, 0, limits.visibility_ms_max.value);
 const legacyState: Field<LegacyMessageState> = named('state', oneOf(...LEGACY_STATES));
@@ -625,7 +627,7 @@ export const QUEUE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       grows: true,
-      argument: tuple(ranged('name', name, 1, LIMITS.name_length_max), body, priority, name, name, every_ms, flag),
+      argument: tuple(...SCHEDULE_ARGUMENT),
       result: flag,
       description:
         'Creates or updates a schedule, which adds a message to a queue at recurring times. Argument: `[schedule name, body, priority, cron expression or "", time zone, every_ms, skips]`. Result: true. The schedule runs at the times of the cron expression in the time zone (`""` for UTC), or else every `every_ms`. Runs that are missed by more than a minute are made up by a single run, or skipped if `skips` is true.',

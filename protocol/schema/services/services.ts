@@ -7,6 +7,7 @@ import { LANE_SERVICE } from './lanes.js';
 import { LOCK_SERVICE } from './locks.js';
 import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
 import { QUEUE_SERVICE } from './queues.js';
+import { SCHEDULE_SERVICE } from './schedules.js';
 import { SEMAPHORE_SERVICE } from './semaphores.js';
 import { SESSION_SERVICE } from './sessions.js';
 import { USER_SERVICE } from './users.js';
@@ -16,6 +17,7 @@ export const SERVICES = [
   LANE_SERVICE,
   QUEUE_SERVICE,
   QUEUE_BATCH_SERVICE,
+  SCHEDULE_SERVICE,
   LOCK_SERVICE,
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,

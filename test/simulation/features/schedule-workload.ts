@@ -14,6 +14,7 @@ import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 import { CronRunChecker } from './cron-run-check.js';
 import { ScheduleChecker, type ScheduleTiming } from './schedule-check.js';
+import { ScheduleOptionWorkload } from './schedule-option-workload.js';
 
 /** Queues with one schedule each and no consumer, so that a queue's size is its number of runs. */
 const SCHEDULED_QUEUES = ['hourglass', 'calendar', 'pulse'] as const;
@@ -30,6 +31,7 @@ export class ScheduleWorkload implements ClientWorkload {
   readonly concurrency_max = 16;
   readonly #context: FeatureContext;
   readonly #clockLag_ms: number;
+  readonly #withOptions: ScheduleOptionWorkload;
   /** The schedule timing that a client most recently requested for each queue. */
   readonly #timingByQueue = new Map<string, ScheduleTiming>();
   /** Acknowledged keys, each with the true wall-clock time before which it must not expire. */
@@ -39,12 +41,14 @@ export class ScheduleWorkload implements ClientWorkload {
   constructor(context: FeatureContext, { astray }: SeedConfig) {
     this.#context = context;
     this.calls = context.calls;
+    this.#withOptions = new ScheduleOptionWorkload(context);
     // Allow for a skewed clock: if one node's clock reading is unknown and another node's clock is slow, the leader
     // uses the slow clock.
     this.#clockLag_ms = TIMER_EARLY_MS_MAX + (astray === '' ? 0 : SKEW_MS_MAX);
   }
 
   async prepare(client: Cluster): Promise<void> {
+    await this.#withOptions.prepare(client);
     for (const [i, queue] of SCHEDULED_QUEUES.entries())
       await this.#schedule(client, queue, this.#drawTiming(i % 2 === 1));
     await Promise.all(
@@ -73,6 +77,7 @@ export class ScheduleWorkload implements ClientWorkload {
     if (roll < 0.35) return this.#produce(client);
     if (roll < 0.6) return this.#consume(client);
     if (roll < 0.7) return this.#setExpiringKey(client);
+    if (roll < 0.75) return this.#withOptions.runRandomAction(client);
     return this.#checkKeyExpiry(client);
   }
 
@@ -101,11 +106,13 @@ export class ScheduleWorkload implements ClientWorkload {
       await queue.unschedule('s');
     }
     await Promise.all(MANY_SCHEDULES.map(([name]) => client.queue(MANY_SCHEDULES_QUEUE).unschedule(name)));
+    await this.#withOptions.drain(client);
     await client.queue(DELAYED_QUEUE).purge();
   }
 
   check(): void {
     const context = this.#context;
+    this.#withOptions.check();
     for (const queue of [...SCHEDULED_QUEUES, MANY_SCHEDULES_QUEUE]) {
       const check = new ScheduleChecker(queue, this.#clockLag_ms);
       const cronRuns = new CronRunChecker(queue);

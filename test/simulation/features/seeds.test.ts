@@ -37,7 +37,15 @@ const SEEDS_BY_WORKLOAD: Readonly<
   },
   schedules: {
     seeds: [56, 239],
-    checks: ['run of an interval schedule', 'run of a cron schedule', 'delayed job', 'expired key'],
+    checks: [
+      'run of an interval schedule',
+      'run of a cron schedule',
+      'run skipped for an unfinished job',
+      'run between a start and an end',
+      'ended schedule',
+      'delayed job',
+      'expired key',
+    ],
   },
   batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
   users: {

@@ -4,19 +4,18 @@ import { nextCronTime } from '../../../protocol/cron/search.js';
 import { TimeZone } from '../../../protocol/cron/time-zone.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { SCHEDULE_TIME_MAX } from '../../../protocol/schema/services/schedules.js';
 
 const PREVIEW_RUN_COUNT = 3;
 const SCHEDULES_PER_PAGE = 1000;
-/** The end of the year 9999, in ms since the Unix epoch. */
-const TIMESTAMP_MAX = 253_402_300_799_000;
 
 /** Returns the next runs of a cron expression in its time zone, or none if this machine does not know the zone. */
-export function previewCronRuns(cron: string, timezone: string, now = Date.now()): string[] {
+export function previewCronRuns(cron: string, timezone: string, from = Date.now(), end = SCHEDULE_TIME_MAX): string[] {
   const runs: string[] = [];
   try {
-    for (let after: number | null = now; runs.length < PREVIEW_RUN_COUNT; ) {
+    for (let after: number | null = from; runs.length < PREVIEW_RUN_COUNT; ) {
       after = nextCronTime(cron, timezone, after);
-      if (after === null) break;
+      if (after === null || after > end) break;
       runs.push(formatIsoTime(after, TimeZone.fromName(timezone).offsetAt(after)));
     }
     return runs;
@@ -30,6 +29,7 @@ export async function previewIntervalRuns(
   cluster: Cluster,
   options: CallOptions & { readonly queue: string },
   name: string,
+  end = SCHEDULE_TIME_MAX,
 ): Promise<string[]> {
   try {
     // Start listing at the name minus its last character, which skips most of the schedules that sort before it.
@@ -42,7 +42,8 @@ export async function previewIntervalRuns(
         if (next_ms === null) return [];
         const first = Date.now() + next_ms;
         const runs = Array.from({ length: PREVIEW_RUN_COUNT }, (_, i) => first + i * every_ms);
-        return runs.filter((run) => run <= TIMESTAMP_MAX).map((run) => formatIsoTime(run, 0));
+        // The estimate is late by the time that the response took, which must not hide a run exactly at the end.
+        return runs.filter((run) => Math.floor(run / 1000) * 1000 <= end).map((run) => formatIsoTime(run, 0));
       }
       const [last] = rows.at(-1) ?? [];
       if (last === undefined || last === after) return [];

@@ -22,10 +22,11 @@ export const SCHEDULE_COMMANDS = {
     synonyms: ['crontab'],
     arguments: [QUEUE_ARGUMENT],
     effect: 'reads',
-    returns: '[{schedule, until, cron, timezone, every, missed, priority, body, problem}]',
+    returns:
+      '[{schedule, until, cron, timezone, every, missed, priority, body, problem, state, overlap, skipped, start, end}]',
     help: 'list the schedules of a queue',
     details:
-      '`until`: milliseconds until the next run; briefly null after the schedule is created or has run.\n`problem`: why the schedule cannot run, or may run at unintended times; otherwise null.',
+      '`until`: milliseconds until the next run; null if the schedule has ended, and briefly after it is created or has run.\n`problem`: why the schedule cannot run, or may run at unintended times; otherwise null.\n`state`: pending (before its start), active or ended.\n`skipped`: with --overlap skip, the number of runs that were skipped because the previous job was unfinished.',
     examples: ['schedules jobs'],
     format: 'rows',
     async run({ arguments: { queue } }, call) {
@@ -33,7 +34,7 @@ export const SCHEDULE_COMMANDS = {
       const { entry, toOutcome } = await runWithReceipt(call, (options) => cluster.queue(queue).schedules(options));
       return toOutcome(entry.map(toScheduleRow));
     },
-    screenResult: (rows) => (rows.some(({ problem }) => problem) ? rows : rows.map(({ problem: _, ...row }) => row)),
+    screenResult: omitUnusedColumns,
     rawValues: (schedules) => schedules.map(({ body }) => body),
   }),
   schedule: defineCommand({
@@ -70,6 +71,25 @@ export const SCHEDULE_COMMANDS = {
         },
       },
       {
+        name: 'overlap',
+        kind: 'choice',
+        help: "if the schedule's previous job is unfinished: `allow` adds another job, `skip` drops the run (default: allow)",
+        choices: {
+          allow: { help: 'add a job at every run', effect: 'none' },
+          skip: { help: 'skip a run while the previous job is unfinished', effect: 'none' },
+        },
+      },
+      {
+        name: 'start',
+        kind: 'time',
+        help: 'do not run before this ISO 8601 time, such as 2030-01-31T08:00Z (default: no limit)',
+      },
+      {
+        name: 'end',
+        kind: 'time',
+        help: 'do not run after this ISO 8601 time, such as 2030-12-31T18:00+01:00 (default: no limit)',
+      },
+      {
         name: 'priority',
         kind: 'priority',
         help: 'set the message priority, from 0 (lowest) to 9 (highest) (default: 4)',
@@ -85,10 +105,11 @@ export const SCHEDULE_COMMANDS = {
     examples: [
       'schedule jobs nightly {clean: true} --cron "0 3 * * *" --timezone Europe/Berlin',
       'schedule jobs pulse 1 --every 1m --missed skip',
+      'schedule jobs sync 1 --every 5m --overlap skip --end 2040-01-01T00:00Z',
     ],
     format: 'record',
     async run({ arguments: { queue, schedule, body }, flags }, call) {
-      const { cron, timezone, every, missed, priority, file } = flags;
+      const { cron, timezone, every, missed, overlap, start, end, priority, file } = flags;
       if (!cron === !every)
         throw new ConcordError(
           'INVALID',
@@ -100,6 +121,9 @@ export const SCHEDULE_COMMANDS = {
         ...(timezone === undefined ? {} : { timezone }),
         ...(every === undefined ? {} : { every_ms: every }),
         ...(missed === undefined ? {} : { missed: missed as Schedule['missed'] }),
+        ...(overlap === undefined ? {} : { overlap: overlap as Schedule['overlap'] }),
+        ...(start === undefined ? {} : { start_at: start }),
+        ...(end === undefined ? {} : { end_at: end }),
         ...(priority === undefined ? {} : { priority }),
       };
       const cluster = await call.cluster();
@@ -110,12 +134,12 @@ export const SCHEDULE_COMMANDS = {
       const { previewCronRuns, previewIntervalRuns } = await import('./next-runs.js');
       const next =
         cron === undefined
-          ? await previewIntervalRuns(cluster, { ...call.callOptions(call.node), queue }, schedule)
-          : previewCronRuns(cron, timezone ?? '');
+          ? await previewIntervalRuns(cluster, { ...call.callOptions(call.node), queue }, schedule, end)
+          : previewCronRuns(cron, timezone ?? '', Math.max(Date.now(), (start ?? 0) - 1), end);
       return toOutcome({ queue, schedule, next });
     },
-    successText: ({ queue, schedule, next }, { flags: { cron, every = 0 } }) =>
-      `scheduled ${schedule} in queue ${queue} ${cron === undefined ? `every ${formatDuration(every)}` : `with cron ${cron}`}${next.length === 0 ? '' : `; next: ${next.join(', ')}`}`,
+    successText: ({ queue, schedule, next }, { flags: { cron, every = 0, end = Number.POSITIVE_INFINITY } }) =>
+      `scheduled ${schedule} in queue ${queue} ${cron === undefined ? `every ${formatDuration(every)}` : `with cron ${cron}`}${next.length > 0 ? `; next: ${next.join(', ')}` : end < Date.now() ? '; it has already ended' : ''}`,
   }),
   unschedule: defineCommand({
     section: 'queue',
@@ -151,7 +175,19 @@ export async function deleteSchedules(queue: Queue, options: CallOptions): Promi
   return count;
 }
 
-function toScheduleRow({ name, next_ms, cron, timezone, every_ms, missed, priority, body, problem }: Schedule) {
+/** The columns that the screen shows only if a schedule has a value other than this one. */
+const USUAL_VALUES = { problem: null, state: 'active', overlap: 'allow', skipped: null, start: null, end: null };
+
+function omitUnusedColumns(rows: readonly Readonly<Record<string, unknown>>[]): Record<string, unknown>[] {
+  const unused = Object.entries(USUAL_VALUES).flatMap(([key, usual]) =>
+    rows.every((row) => row[key] === usual) ? key : [],
+  );
+  return rows.map((row) => Object.fromEntries(Object.entries(row).filter(([key]) => !unused.includes(key))));
+}
+
+function toScheduleRow(schedule: Schedule) {
+  const { name, next_ms, cron, timezone, every_ms, missed, priority, body, problem } = schedule;
+  const { state, overlap, skipped, start_at, end_at } = schedule;
   return {
     schedule: name,
     until: next_ms,
@@ -162,5 +198,10 @@ function toScheduleRow({ name, next_ms, cron, timezone, every_ms, missed, priori
     priority,
     body,
     problem: problem ?? null,
+    state,
+    overlap,
+    skipped: skipped ?? null,
+    start: start_at?.toISOString() ?? null,
+    end: end_at?.toISOString() ?? null,
   };
 }

@@ -2,98 +2,17 @@
  * Tests schedules under the rules of release 0.3.0: late runs, clock corrections, and leaders that lack a time zone.
  */
 import { expect } from 'chai';
-import { decodeEntry, encodePlanEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
-import { CronPlanner } from '../../../../node/leader/cron-planner.js';
-import { findCronProblem } from '../../../../node/requests/cron-check.js';
+import { encodePlanEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
 import { ShardQueueService } from '../../../../node/services/queues/queues.js';
 import { TimeZone, UnknownTimeZoneError } from '../../../../protocol/cron/time-zone.js';
-import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf, ResultOf } from '../../../../protocol/schema/operations.js';
-import { createQueueShard, PRODUCER } from '../../../support/services/queue-shard-fixture.js';
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
+import { PRODUCER } from '../../../support/services/queue-shard-fixture.js';
+import { createShardWithLeader, MIDNIGHT_MS } from '../../../support/services/schedule-fixture.js';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
-const MIDNIGHT_MS = Date.parse('2027-01-05T00:00:00Z');
 const NIGHTLY_CRON = '0 3 * * *';
-
-/** Creates a shard and its leader, with the wall clock at `start` ms after `MIDNIGHT_MS`. */
-function createShardWithLeader(start: number, version = 4) {
-  const { replica, ask } = createQueueShard({}, true);
-  const { machine } = replica;
-  const proposals: Buffer[] = [];
-  const problems: string[] = [];
-  const leader = {
-    raft: { isEstablishedLeader: true, term: 1, id: 's0' },
-    get applied() {
-      return replica.index;
-    },
-    wall: MIDNIGHT_MS + start,
-    time: 0,
-    stopped: null,
-    machine,
-    findOutdatedMember: () => (version < 4 ? 'n3' : ''),
-    propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
-      proposals.push(Buffer.concat([Buffer.of(kind), payload])),
-  };
-  const planner = new CronPlanner(leader as never, ({ problem }) => problems.push(problem));
-  const apply = (entry: Buffer) =>
-    machine.applyEntry(entry, { index: ++replica.index, term: 1, time: replica.time, version });
-  /** Runs the leader until no schedule is due and every schedule has its next run time. */
-  const settle = () => {
-    for (let iteration = 0; iteration < 30; iteration++) {
-      planner.onIterationEnd(replica.time + iteration);
-      for (const entry of proposals.splice(0)) apply(entry);
-      if (machine.deadline(replica.time, leader.wall) <= replica.time) apply(encodeTimestampEntry(leader.wall, false));
-    }
-  };
-  const advanceClocks = (cluster_ms: number, wall: number, isSet: boolean) => {
-    replica.time += cluster_ms;
-    leader.wall += wall;
-    apply(encodeTimestampEntry(leader.wall, isSet));
-    settle();
-  };
-  const argumentOf = (
-    when: string | number,
-    timezone = '',
-    skipMissed = false,
-    name = 's',
-  ): ArgumentOf<'queue.schedule'> =>
-    typeof when === 'string'
-      ? [name, encode(0), 4, when, timezone, 0, skipMissed]
-      : [name, encode(0), 4, '', '', when, skipMissed];
-  const listed = () => (replica.query('queue.schedules', ['', 1], 'jobs') as ResultOf<'queue.schedules'>)[0];
-  advanceClocks(0, 0, false);
-  return {
-    replica,
-    ask,
-    apply,
-    problems,
-    /** Lets the leader propose one entry, and returns the names of the schedules in it. */
-    planOnce() {
-      planner.onIterationEnd(replica.time);
-      const entry = decodeEntry(proposals.pop() ?? Buffer.of());
-      return entry?.kind === 'wallPlan' ? entry.plans.map(([, name]) => name) : [];
-    },
-    store: (...args: Parameters<typeof argumentOf>) => ask(PRODUCER, 'queue.schedule', argumentOf(...args)),
-    set(...args: Parameters<typeof argumentOf>) {
-      ask(PRODUCER, 'queue.schedule', argumentOf(...args));
-      settle();
-    },
-    check: (...args: Parameters<typeof argumentOf>) => findCronProblem(leader as never, 'jobs', argumentOf(...args)),
-    pass: (ms: number) => advanceClocks(ms, ms, false),
-    /** Sets the clocks forward, or back if `ms` is negative. */
-    jump: (ms: number) => advanceClocks(0, ms, true),
-    elect(newVersion = version) {
-      version = newVersion;
-      leader.raft.term++;
-      advanceClocks(0, 0, false);
-    },
-    jobs: () => replica.query('queue.size', [], 'jobs'),
-    next: () => listed()?.[7],
-    problem: () => listed()?.[8],
-  };
-}
 
 describe('late runs of a schedule', () => {
   for (const when of ['* * * * * *', 1000]) {

@@ -34,6 +34,7 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'queue.events',
   'queue.peek',
   'queue.schedules',
+  'schedule.list',
   'lock.find',
   'member.list',
   'member.page',
@@ -166,7 +167,8 @@ describe('size of list responses', () => {
     const group = new SingleSessionGroup(createShardMachine('s0'));
     for (let i = 0; i < 600; i++)
       group.runCommand('queue.schedule', [`${LONG_NAME}${i}`, MESSAGE_BODY, 4, LONG_NAME, LONG_NAME, 0, false]);
-    expect((await group.asCluster().read('queue.schedules', ['', 1000])).value).to.have.length.within(300, 599);
+    for (const operation of ['queue.schedules', 'schedule.list'] as const)
+      expect((await group.asCluster().read(operation, ['', 1000])).value).to.have.length.within(300, 599);
   });
 
   it('returns the correct page of `lock.waits` for every skip offset', () => {

@@ -94,11 +94,12 @@ describe('CLI queue commands', () => {
       'queue.configure': Object.entries({ ...custom, keep_ms: 1, rate: 1 }),
     };
     expect(
-      (await sentRequests('queue jobs delete --yes', { ...responses, 'queue.schedules': [] })).map(
-        ([name, argument]) => [name, argument],
-      ),
+      (await sentRequests('queue jobs delete --yes', { ...responses, 'schedule.list': [] })).map(([name, argument]) => [
+        name,
+        argument,
+      ]),
     ).to.deep.equal([
-      ['queue.schedules', ['', 1000]],
+      ['schedule.list', ['', 1000]],
       ['queue.clear', ['', 0]],
       ['queue.clear', ['taken', 0]],
       configureRequest({ dedup_window_ms: 0 }),
@@ -279,9 +280,25 @@ describe('CLI queue commands', () => {
   });
 
   it('removes the schedules first in `queue delete`, and reports their number', async () => {
-    const rows = ['a', 'b'].map((name) => [name, encode(1), 4, '', '', 1000, false, 5]);
+    const rows = ['a', 'b'].map((name) => [
+      name,
+      encode(1),
+      4,
+      '',
+      '',
+      1000,
+      false,
+      5,
+      '',
+      'active',
+      false,
+      0,
+      0,
+      0,
+      0,
+    ]);
     const cluster = new FakeCluster({
-      'queue.schedules': ({ argument }: RecordedRequest) => ((argument as [string])[0] === '' ? rows : []),
+      'schedule.list': ({ argument }: RecordedRequest) => ((argument as [string])[0] === '' ? rows : []),
       'queue.unschedule': true,
       'queue.clear': [0, 0],
       ...SETTINGS_RESPONSES,
@@ -298,6 +315,7 @@ describe('CLI queue commands', () => {
     const pulse = ['pulse', encode(1), 9, '', '', 60_000, true, null];
     const cluster = new FakeCluster({
       'queue.schedule': true,
+      'schedule.list': new ConcordError('UNKNOWN_COMMAND'),
       'queue.schedules': ({ argument }: RecordedRequest) => ((argument as [string])[0] === '' ? [nightly, pulse] : []),
       'queue.unschedule': ({ argument }: RecordedRequest) => (argument as [string])[0] === 'pulse',
     });
@@ -315,7 +333,7 @@ describe('CLI queue commands', () => {
     expect(await runForErrorCode(createCommandContext(cluster), 'schedule jobs never 1')).to.equal('INVALID');
     const text = renderText(await runLine(createCommandContext(cluster), 'schedules jobs'), 'schedules');
     expect(text).to.match(
-      /\nnightly +2h +0 3 \* \* \* +UTC +- +once +4 +{"clean":true} +-\npulse +- +- +- +60s +skip +9 +1/,
+      /\nnightly +2h +0 3 \* \* \* +UTC +- +once +4 +{"clean":true} +- +active +allow +- +- +-\npulse +- +- +- +60s +skip +9 +1/,
     );
     expect(await messageOf('unschedule jobs pulse')).to.equal('deleted schedule pulse from queue jobs');
     expect(await messageOf('unschedule jobs plus')).to.equal('queue jobs has no schedule plus');
