@@ -85,7 +85,7 @@ describe('queue scheduling', () => {
     expect(bodies()).to.deep.equal(['b']);
     await set('tick', 'c', { every_ms: 2 * HOUR_MS, priority: 9 });
     expect(await all()).to.deep.equal([
-      { name: 'tick', body: 'c', priority: 9, every_ms: 2 * HOUR_MS, missed: 'once', next_ms: 2 * HOUR_MS },
+      { name: 'tick', body: 'c', priority: 9, every_ms: 2 * HOUR_MS, missed: 'once', overlap: 'allow', state: 'active', next_ms: 2 * HOUR_MS },
     ]);
     pass(HOUR_MS);
     expect(bodies()).to.deep.equal([]);
