@@ -42,14 +42,30 @@ export function writeMessage(id: number, body: Buffer): Buffer {
   return out.array(2).uint(id).bytes(body).view();
 }
 
-export type DeliveryTuple = readonly [id: number, body: Buffer, delivery: number, failures: number];
+export type DeliveryTuple = readonly [
+  id: number,
+  body: Buffer,
+  delivery: number,
+  failures: number,
+  encodedProperties?: Buffer | undefined,
+];
 
 /** Encodes a list of at most 65,535 deliveries as MessagePack. */
 export function writeDeliveries(list: readonly DeliveryTuple[]): Buffer {
   let size = list.length < 16 ? 1 : 3;
-  for (const [id, body, delivery, failures] of list)
+  for (const [id, body, delivery, failures, properties] of list) {
     size += 1 + encodedUintSize(id) + encodedBinarySize(body) + encodedUintSize(delivery) + encodedUintSize(failures);
+    if (properties !== undefined) size += properties.length;
+  }
   const out = new MsgpackWriter(Buffer.allocUnsafe(size)).array(list.length);
-  for (const [id, body, delivery, failures] of list) out.array(4).uint(id).bytes(body).uint(delivery).uint(failures);
+  for (const [id, body, delivery, failures, properties] of list) {
+    out
+      .array(properties === undefined ? 4 : 5)
+      .uint(id)
+      .bytes(body)
+      .uint(delivery)
+      .uint(failures);
+    if (properties !== undefined) out.encoded(properties);
+  }
   return out.view();
 }

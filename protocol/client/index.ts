@@ -11,6 +11,7 @@ import { createKeepaliveHandle } from './keepalive/thread.js';
 import { CLUSTER_OPTIONS } from './options.js';
 import { checkName, checkTimeout, describeValue, throwInvalid } from './session/arguments.js';
 import type { ClientSettings } from './session/connection.js';
+import { checkTelemetry } from './session/telemetry.js';
 import type { Cluster, ConnectOptions } from './types.js';
 
 export { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../errors.js';
@@ -43,6 +44,7 @@ export async function connect(options: ConnectOptions): Promise<Cluster> {
     follow: options.follow ?? true,
     ttl_ms: options.ttl_ms ?? DEFAULT_TTL_MS,
     timeout_ms: checkTimeout(options.timeout_ms, DEFAULT_TIMEOUT_MS),
+    telemetry: checkTelemetry(options.telemetry),
   };
   checkSettings(settings);
   if (options.env === undefined && secret !== undefined) {

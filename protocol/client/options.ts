@@ -11,6 +11,7 @@ const CONNECT_KEYS: KeysOf<ConnectOptions> = {
   ca: true,
   ttl_ms: true,
   timeout_ms: true,
+  telemetry: true,
   env: true,
 };
 const CONNECT_ALIASES = {
@@ -23,6 +24,10 @@ const CONNECT_ALIASES = {
   password: 'secret',
   connectionName: 'clientId',
   connectTimeout: 'timeout_ms',
+  tracer: 'telemetry',
+  tracing: 'telemetry',
+  otel: 'telemetry',
+  opentelemetry: 'telemetry',
 };
 const OPERATION_KEYS: KeysOf<OperationOptions> = { queue: true, key: true, group: true, ...CALL_KEYS };
 

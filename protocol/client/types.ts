@@ -7,6 +7,7 @@ import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import type { Queue } from './queues/types.js';
+import type { TelemetryApi } from './session/telemetry.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 
 export type { LockMode } from '../schema/services/locks.js';
@@ -57,6 +58,11 @@ export interface ConnectOptions {
    * 5,000.
    */
   readonly timeout_ms?: number;
+  /**
+   * The application's `@opentelemetry/api` module. The client then creates spans for producing and processing jobs, and
+   * passes the trace context from producer to handler in the job's headers. Default: none (no spans).
+   */
+  readonly telemetry?: TelemetryApi;
   /**
    * Replaces the client's timers, network and random numbers, for simulation tests. With this option, the client does
    * not use `secret` or `ca`. Default: the real environment.

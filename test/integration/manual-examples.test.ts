@@ -57,6 +57,7 @@ describe('the JavaScript examples of the manual @long', function () {
     directory = mkdtempSync(join(tmpdir(), 'concord-examples-'));
     mkdirSync(join(directory, 'node_modules'));
     symlinkSync(projectRoot(), join(directory, 'node_modules', 'concord'));
+    symlinkSync(join(projectRoot(), 'node_modules/@opentelemetry'), join(directory, 'node_modules/@opentelemetry'));
     cluster = await startTestCluster();
   });
 

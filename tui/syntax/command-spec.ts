@@ -23,6 +23,8 @@ export interface ArgumentKinds {
   receipts: readonly DeliveryReceipt[];
   /** Two tokens on the command line: a queue name and a message body. */
   message: MessageArgument;
+  /** A `name=value` pair. The flag can be repeated. */
+  pairs: readonly (readonly [name: string, value: string])[];
   /** All remaining tokens, unparsed. */
   texts: readonly string[];
   key: string;

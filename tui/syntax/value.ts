@@ -55,6 +55,8 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
       return readReceipt(token);
     case 'receipts':
       return [readReceipt(token)];
+    case 'pairs':
+      return [readPair(token, parameter.name)];
     case 'texts':
       return [token.text];
     case 'message':
@@ -106,6 +108,13 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
     case 'switch':
       return true satisfies ArgumentKinds['switch'];
   }
+}
+
+function readPair(token: Token, name: string): ArgumentKinds['pairs'][number] {
+  const text = readText(token, name);
+  const separator = text.indexOf('=');
+  if (separator > 0) return [text.slice(0, separator), text.slice(separator + 1)];
+  throw usageError(`${name} must have the form name=value, got ${quoteTruncated(text)}`, token.start);
 }
 
 function readReceipt(token: Token): DeliveryReceipt {

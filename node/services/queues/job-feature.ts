@@ -1,4 +1,5 @@
 /** The extension point for optional features of jobs, which keep their per-job state in a `JobTable`. */
+import { encode } from '../../../protocol/encoding/codec.js';
 import type { JobOptionValues } from '../../../protocol/schema/services/job-options.js';
 import type { Instant, Outcome } from '../../engine/service.js';
 import type { JobTables } from './job-table.js';
@@ -35,6 +36,8 @@ export interface JobFeature {
   onDead?(queue: string, id: number, at: Instant): void;
   onRedriven?(queue: string, id: number, at: Instant): void;
   describe?(queue: string, id: number): readonly JobProperty[];
+  /** The properties that `queue.work` delivers with the job. Their total size must stay below 16 KiB. */
+  deliveryPropertiesOf?(queue: string, id: number): readonly JobProperty[];
 }
 
 /** Passes the events of a job's life to all registered features. */
@@ -70,6 +73,13 @@ export class JobFeatures {
 
   onRedriven(queue: string, id: number, at: Instant): void {
     if (this.#tables.hasRowsOf(queue)) for (const feature of this.all) feature.onRedriven?.(queue, id, at);
+  }
+
+  /** Returns the encoded list of the properties that are delivered with a job, or undefined if it has none. */
+  encodeDeliveryProperties(queue: string, id: number): Buffer | undefined {
+    if (!this.#tables.hasRowsOf(queue)) return undefined;
+    const properties = this.all.flatMap((feature) => feature.deliveryPropertiesOf?.(queue, id) ?? []);
+    return properties.length === 0 ? undefined : encode(properties);
   }
 
   describe(queue: string, id: number): JobProperty[] {

@@ -12,6 +12,7 @@ import {
 } from '../../engine/service.js';
 import { checkAckedJobsExist, type QueueCommandContext } from './commands.js';
 import { JobAdder, parseJobs } from './job-adder.js';
+import { JobHeaders } from './job-headers.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import type { ShardQueueService } from './queues.js';
 import { checkReceipt, completeJob } from './settlement.js';
@@ -24,6 +25,7 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
 
   constructor(queues: ShardQueueService) {
     this.#lifecycle = queues.lifecycle;
+    queues.lifecycle.features.add(new JobHeaders(queues.lifecycle.jobTables));
     this.#adder = new JobAdder(queues.lifecycle, queues.limits);
     this.handlers = {
       'queue.add': queues.wrapHandler((argument, context) => this.#add(argument, context)),

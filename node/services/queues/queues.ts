@@ -86,6 +86,7 @@ import { checkReceipt, completeJobs, failJob, fireTimer, recoverJob } from './se
 import {
   CONSUME_MODES,
   type ConsumeRequest,
+  includesProperties,
   needsAck,
   UnconfirmedDeliveries,
   type UnconfirmedDelivery,
@@ -159,7 +160,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     'queue.consume': ([messages_max, wait_ms, visibility_ms, auto_ack], command, at, effects) => {
       if (messages_max === 0) return rejectMalformed('queue.consume');
       if (visibility_ms > declaredLimits.visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
-      const mode = auto_ack ? CONSUME_MODES.takeAll : CONSUME_MODES.work;
+      const mode = auto_ack ? CONSUME_MODES.takeAll : CONSUME_MODES.consume;
       return this.#consume({ mode, messages_max, visibility_ms }, wait_ms, command, at, effects);
     },
     'queue.work': (argument, command, at, effects) => this.#work(argument, command, at, effects),
@@ -408,7 +409,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       )
         continue;
       const { bits } = location.page.recordAt(location.slot);
-      deliveries.push([id, location.backlog.bodyOf(location.page, location.slot), delivery, failuresOf(bits)]);
+      const body = location.backlog.bodyOf(location.page, location.slot);
+      deliveries.push([id, body, delivery, failuresOf(bits), this.#propertiesOf(queue, id, request)]);
     }
     const isForgotten = messages.length === 0 || (deliveries.length === 0 && request.mode === CONSUME_MODES.take);
     return isForgotten ? RESPONSE_FORGOTTEN : deliveryResponse(request, deliveries);
@@ -636,22 +638,27 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     const deliveries: DeliveryTuple[] = [];
     const messages: number[] = [];
     for (let bytes = 0; next !== undefined && deliveries.length < limit; next = queue.firstReady()) {
-      bytes += next.body.length;
+      const properties = this.#propertiesOf(name, next.id, request);
+      bytes += next.body.length + (properties?.length ?? 0);
       if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
       const { id, body } = next;
       const [delivery, failures] = deliver(this.lifecycle, queue, next, worker, at);
-      deliveries.push([id, body, delivery, failures]);
+      deliveries.push([id, body, delivery, failures, properties]);
       messages.push(id, delivery);
     }
     this.#unconfirmed.put(session, lane, { queue: name, request, messages, didCommandWait });
     return deliveryResponse(request, deliveries);
   }
 
+  #propertiesOf(queue: string, id: number, request: ConsumeRequest): Buffer | undefined {
+    return includesProperties(request) ? this.lifecycle.features.encodeDeliveryProperties(queue, id) : undefined;
+  }
+
   #confirmArrival(session: number, { queue, request, messages }: UnconfirmedDelivery, at: Position): void {
     const { mode, visibility_ms } = request;
     if (mode === CONSUME_MODES.prefetch) return;
     for (const [id, delivery] of toPairs(messages))
-      if (mode !== CONSUME_MODES.work) confirmAndDelete(this.lifecycle, queue, id, at);
+      if (!needsAck(request)) confirmAndDelete(this.lifecycle, queue, id, at);
       else if (at.hasTimestamp) confirmDelivery(this.lifecycle, queue, id, delivery, { session, visibility_ms }, at);
   }
 

@@ -17,7 +17,9 @@ import type { CallOptions, CallResponse } from '../session/types.js';
 import { type AckBatcher, type AckResults, isLateAck, toAckError } from './ack-batcher.js';
 import { checkVisibility } from './arguments.js';
 import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
+import { decodeHeaders, type JobHeaders } from './job-headers.js';
 import { encodeJob, hasOnlyOptions, optionOf } from './job-options.js';
+import { traceSend } from './job-spans.js';
 import { OptionalPromise } from './optional-promise.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { withLegacyFallback } from './queue-admin.js';
@@ -28,8 +30,8 @@ import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } fr
 type QueueOperations = (typeof QUEUE_SERVICE)['operations'];
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
 
-/** A delivered message in wire format: [id, body, delivery, failures]. */
-export type DeliveryFields = FieldValue<QueueOperations['queue.consume']['result']>[number];
+/** A delivered message in wire format: [id, body, delivery, failures, properties if it has any]. */
+export type DeliveryFields = FieldValue<QueueOperations['queue.work']['result']>[number];
 
 /** The queue that delivered a message, with the connection and helpers that are needed to settle the message. */
 export interface QueueContext {
@@ -45,9 +47,12 @@ export class Delivery<Job> implements Message<Job> {
   readonly body: Job;
   readonly deliveries: number;
   readonly failures: number;
+  readonly headers: JobHeaders;
   /** `done`: acked. `back`: nacked or rejected. `lost`: redelivered or removed. Unset until the cluster responds. */
   finalState: 'done' | 'returned' | 'lost' | undefined;
   nackResult: NackResult | undefined;
+  /** The error or reason with which the application has nacked or rejected the message, for the handler's span. */
+  reportedFailure: unknown;
   /** True once the application has acked, nacked or rejected. The command is sent even if no caller awaits it. */
   isSettleRequested = false;
   /** The pending ack, nack or reject. An ignored failure stays, so that a worker never acks after a failed nack. */
@@ -56,12 +61,13 @@ export class Delivery<Job> implements Message<Job> {
   readonly #deliveryKey: DeliveryKey;
   #hasWarned = false;
 
-  constructor(context: QueueContext, [id, body, delivery, failures]: DeliveryFields) {
+  constructor(context: QueueContext, [id, body, delivery, failures, properties]: DeliveryFields) {
     this.#context = context;
     this.id = id;
     this.body = decodeBody(body) as Job;
     this.deliveries = delivery;
     this.failures = failures;
+    this.headers = decodeHeaders(properties);
     this.#deliveryKey = [id, delivery];
     context.inFlight.add(this.#deliveryKey, context.target);
   }
@@ -81,7 +87,10 @@ export class Delivery<Job> implements Message<Job> {
       const { produce, result, ...options } = checkOptions(QUEUE_OPTION_NAMES.ack.check(rawOptions));
       const followUps = (produce ?? []).map(encodeFollowUp);
       const encodedResult = result === undefined ? null : checkJobValueSize('result', encodeValue(result));
-      if (followUps.length > 0) return this.#ackAndProduce(encodedResult, followUps, options);
+      if (followUps.length > 0)
+        return traceSend(this.#context.connection, followUps, options, (jobs, callOptions) =>
+          this.#ackAndProduce(encodedResult, jobs, callOptions),
+        );
       if (encodedResult !== null) return this.#sendResult(encodedResult, options);
       return this.#runCommand('queue.ack', [[[...this.#deliveryKey]], []], options, ACK_POLICY, (value) =>
         this.#checkAckResult((value as AckResults)[0]),
@@ -93,6 +102,7 @@ export class Delivery<Job> implements Message<Job> {
     return this.#settleOrWarn('nack', 'returned', async () => {
       const { delay_ms, release, error, ...options } = checkOptions(QUEUE_OPTION_NAMES.nack.check(rawOptions));
       const delay = delay_ms === undefined || delay_ms === null ? null : checkDuration('delay_ms', delay_ms);
+      if (release !== true) this.reportedFailure = error ?? 'the job was nacked';
       const decode = (value: unknown) => {
         const [state, again_ms] = value as FieldValue<QueueOperations['queue.nack']['result']>;
         this.nackResult = { state, again_ms };
@@ -122,6 +132,7 @@ export class Delivery<Job> implements Message<Job> {
 
   reject(reason = '', options?: CallOptions): Promise<void> {
     return this.#settleOrWarn('reject', 'returned', () => {
+      this.reportedFailure = reason || 'the job was rejected';
       const args: ArgumentOf<'queue.reject'> = [this.id, this.deliveries, clipText(String(reason), REASON_LENGTH_MAX)];
       return this.#runCommand('queue.reject', args, QUEUE_OPTION_NAMES.reject.check(options), ACK_POLICY, () => {
         this.nackResult = { state: 'dead', again_ms: 0 };

@@ -7,6 +7,7 @@ import { PRIORITY } from '../../schema/services/queues.js';
 import { checkDuration, checkName, throwInvalid } from '../session/arguments.js';
 import type { KeysOf } from '../session/option-names.js';
 import { checkDedupId, checkPriority } from './arguments.js';
+import { encodeHeaders } from './job-headers.js';
 import type { JobOptions, ProduceResult } from './types.js';
 
 export type SingleJobOptions = JobOptions & { readonly dedup?: string };
@@ -18,6 +19,7 @@ export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
   expire_ms: true,
   group: true,
   dedup: true,
+  headers: true,
 };
 
 export const GROUP_WITH_DELAY =
@@ -44,6 +46,8 @@ export function encodeJobOptions(options: SingleJobOptions): JobOptionEntry[] {
     if (delay_ms > 0) throwInvalid(GROUP_WITH_DELAY);
     entries.push(['group', checkName('`group`', group)]);
   }
+  const headers = options.headers === undefined || options.headers === null ? [] : encodeHeaders(options.headers);
+  if (headers.length > 0) entries.push(['headers', headers]);
   return entries;
 }
 

@@ -23,6 +23,8 @@ const PRODUCE_ALIASES = {
   dedupe: 'dedup',
   dedupId: 'dedup',
   groupId: 'group',
+  metadata: 'headers',
+  telemetry: 'connect({ telemetry })',
   ttl: 'expire_ms',
   expiry: 'expire_ms',
   repeat: 'schedule() or every_ms',
@@ -59,6 +61,7 @@ const WORK_ALIASES = {
   limiter: 'settings({ rate })',
   rate: 'settings({ rate })',
   attempts: 'settings({ max_deliver })',
+  telemetry: 'connect({ telemetry })',
   onFailed: 'onFailure',
   onError: 'onFailure',
 };

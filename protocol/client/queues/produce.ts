@@ -8,16 +8,42 @@ import { checkDuration, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';
 import { type EncodedJob, GROUP_WITH_DELAY, hasOnlyOptions, optionOf, toProduceResult } from './job-options.js';
+import { traceSend } from './job-spans.js';
 import type { JobOptions, ProduceOptions, ProduceResult } from './types.js';
 
-const POSITIONAL_OPTIONS = ['delay_ms', 'priority', 'expire_ms', 'dedup', 'group'] as const;
+export const POSITIONAL_OPTIONS = ['delay_ms', 'priority', 'expire_ms', 'dedup', 'group'] as const;
 
-/** `jobs` must not be empty. @throws ConcordError INVALID */
+type CommandOptions = Omit<ProduceOptions, keyof JobOptions> | undefined;
+
+/** `jobs` must not be empty. `isBatch`: the application's call can add several jobs. @throws ConcordError INVALID */
 export function produceJobs(
   connection: ClusterConnection,
   target: RequestDestination,
   jobs: EncodedJob[],
-  options: Omit<ProduceOptions, keyof JobOptions> | undefined,
+  options: CommandOptions,
+  isBatch = false,
+): Promise<ProduceResult[]> {
+  if (connection.settings.telemetry === undefined) return sendJobs(connection, target, jobs, options);
+  return traceSend<ProduceResult[], CommandOptions>(
+    connection,
+    jobs.map((job) => [target.name, ...job]),
+    options,
+    (traced, callOptions) =>
+      sendJobs(
+        connection,
+        target,
+        traced.map(([, body, entries]) => [body, entries]),
+        callOptions,
+      ),
+    { isBatch, hasHeaders: !options?.every_ms, idOf: ([first]) => first?.id },
+  );
+}
+
+function sendJobs(
+  connection: ClusterConnection,
+  target: RequestDestination,
+  jobs: EncodedJob[],
+  options: CommandOptions,
 ): Promise<ProduceResult[]> {
   const every_ms = checkDuration('every_ms', options?.every_ms);
   const group = optionOf(jobs[0]?.[1] ?? [], 'group');
@@ -36,7 +62,7 @@ export function produceJobs(
     : connection.runAt(target, 'queue.line', [group, messages], options, decodeProduceResults);
 }
 
-function toPositionalMessage([body, options]: EncodedJob): ArgumentOf<'queue.produce'>[0][number] {
+export function toPositionalMessage([body, options]: EncodedJob): ArgumentOf<'queue.produce'>[0][number] {
   return [
     body,
     optionOf(options, 'delay_ms') ?? 0,

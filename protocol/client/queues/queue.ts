@@ -25,6 +25,7 @@ import { InFlightMessages } from './in-flight-messages.js';
 import { JobEventSubscription } from './job-events.js';
 import { encodeJob, resolveJobOptions } from './job-options.js';
 import { getJobResult } from './job-results.js';
+import { traceReceive } from './job-spans.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { produceJobs } from './produce.js';
 import { RemoteQueueAdmin } from './queue-admin.js';
@@ -45,6 +46,7 @@ import type {
   WorkOptions,
   WorkProgress,
 } from './types.js';
+import { withUpgradeFallback } from './upgrade-fallback.js';
 import { QueueWorker } from './worker.js';
 
 /** If the cluster does not support `queue.take`, try again after this time, because it may have been upgraded. */
@@ -141,13 +143,13 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   }
 
   readonly enqueue = (value: Job, options?: CallOptions): Promise<number> =>
-    tryAsync(() =>
-      this.#queues.enqueueBatcher.add(
-        this.#destination(),
-        encodeValue(value),
-        QUEUE_OPTION_NAMES.enqueue.check(options),
-      ),
-    );
+    tryAsync(() => {
+      const [target, body] = [this.#destination(), encodeValue(value)];
+      QUEUE_OPTION_NAMES.enqueue.check(options);
+      if (this.#connection.settings.telemetry === undefined)
+        return this.#queues.enqueueBatcher.add(target, body, options);
+      return produceJobs(this.#connection, target, [[body, []]], options).then(([produced]) => produced?.id ?? 0);
+    });
 
   readonly dequeue = (
     rawOptions?: CallOptions & { readonly wait_ms?: number },
@@ -194,23 +196,26 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     if (all.length === 0) return [];
     checkMessageCount('the number of messages in one produceMany() call', all.length);
     const jobs = all.map((body, index) => encodeJob(body, resolveJobOptions(options, body, index)));
-    return await produceJobs(this.#connection, this.#destination(), jobs, rawOptions);
+    return await produceJobs(this.#connection, this.#destination(), jobs, rawOptions, true);
   };
 
   readonly consume = async (rawOptions?: ConsumeOptions): Promise<Message<Job>[]> => {
     const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.consume.check(rawOptions));
-    const argument: ArgumentOf<'queue.consume'> = [
-      checkMessageCount('`n`', rawOptions?.n),
-      wait_ms,
-      checkVisibility(rawOptions?.visibility_ms),
-      false,
-    ];
+    const n = checkMessageCount('`n`', rawOptions?.n);
+    const visibility_ms = checkVisibility(rawOptions?.visibility_ms);
     const context = this.#context();
+    const { connection, target } = context;
     const decode = ({ value }: CallResponse) =>
       (value as DeliveryFields[]).map((fields) => new Delivery<Job>(context, fields));
-    return await this.#connection.runAt(context.target, 'queue.consume', argument, options, decode, {
-      confirmsEagerly: true,
-    });
+    const policy = { confirmsEagerly: true };
+    // Only `queue.work` delivers headers.
+    const receiving = withUpgradeFallback(
+      connection,
+      options,
+      (o) => connection.runAt(target, 'queue.work', [[], n, wait_ms, visibility_ms, false], o, decode, policy),
+      (o) => connection.runAt(target, 'queue.consume', [n, wait_ms, visibility_ms, false], o, decode, policy),
+    );
+    return await traceReceive(connection, target.name, receiving);
   };
 
   readonly work = async (handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress> => {

@@ -17,6 +17,11 @@ export interface JobOptions {
    * `delay_ms` or `every_ms`. Default: none.
    */
   readonly group?: string;
+  /**
+   * String metadata that is delivered with the job as `task.headers`, such as a tenant or a request id: up to 32
+   * headers, with 8 KiB of names and values in total. An undefined value is left out. Default: none.
+   */
+  readonly headers?: Readonly<Record<string, string | undefined>>;
 }
 
 /** Options of `queue.produceMany()`. Each job option is either one value for all jobs, or a function of the job. */
@@ -113,6 +118,8 @@ export interface Message<Job = unknown> {
   readonly deliveries: number;
   /** The number of failed attempts so far. */
   readonly failures: number;
+  /** The job's headers, including the trace context if its producer uses `telemetry`. Empty if it has none. */
+  readonly headers: Readonly<Record<string, string>>;
   /** Identifies this delivery, so that it can be acknowledged elsewhere, for example with `concord ack`. */
   readonly receipt: string;
   /**

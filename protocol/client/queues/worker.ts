@@ -12,6 +12,7 @@ import { AckBatcher } from './ack-batcher.js';
 import { checkInteger, checkMessageCount } from './arguments.js';
 import type { QueueContext } from './delivery.js';
 import { type FinishedJob, JobFetcher, type JobFetcherHost } from './job-fetcher.js';
+import { traceProcess } from './job-spans.js';
 import { PrefetchedJobs } from './prefetched-jobs.js';
 import { RemovalPoller } from './removal-poller.js';
 import { checkJobValueSize } from './results.js';
@@ -260,7 +261,7 @@ export class QueueWorker<Job> {
     this.#inFlightTasks.add(task);
     this.#running.add(task);
     try {
-      const result = await task.withTimeout(this.#handler(task.body, task));
+      const result = await this.#callHandler(task);
       // The client has closed and requeued the message, which may be why the handler returned.
       if (!this.#running.has(task)) return;
       // A handler that saw its signal aborted may have returned without finishing the job.
@@ -280,6 +281,13 @@ export class QueueWorker<Job> {
     this.#scheduleAdvance();
     // A handler that throws synchronously gets here before the other handlers of its batch have started.
     if (this.#prefetched.size > 0) queueMicrotask(() => this.#startPrefetched());
+  }
+
+  #callHandler(task: WorkerTask<Job>): unknown {
+    const { connection } = this.#context;
+    const { telemetry } = connection.settings;
+    const call = () => task.withTimeout(this.#handler(task.body, task));
+    return telemetry === undefined ? call() : traceProcess(telemetry, connection, task, call);
   }
 
   #ackWithResult(task: WorkerTask<Job>, value: unknown): void {

@@ -24,6 +24,7 @@ import { fullResponse, withOnReceipt } from './results.js';
 import { type QueryKind, runQuery } from './run-query.js';
 import { Session, type SessionSettings, type SessionWatcher } from './session.js';
 import { Subscriptions } from './subscriptions.js';
+import type { TelemetryApi } from './telemetry.js';
 import type { CallOptions, CallResponse } from './types.js';
 
 /** How long `close` waits for requests in flight. This is long enough for a Raft group to elect a new leader. */
@@ -56,6 +57,7 @@ export interface ClientSettings extends SessionSettings {
   readonly cluster: string;
   /** The timeout of calls that do not set their own. */
   readonly timeout_ms: number;
+  readonly telemetry?: TelemetryApi | undefined;
 }
 
 export interface ClientService extends LinksWatcher, SessionWatcher {

@@ -8,6 +8,7 @@ import { LIMITS } from '../../limits.js';
 import { quantity, ranged } from '../primitives/bounds.js';
 import { type NamedValue, namedValues } from '../primitives/named-values.js';
 import { formatExactMs } from './command-format.js';
+import { HEADER_LIST } from './job-headers.js';
 import { cliNameOf } from './queue-settings.js';
 import { PRIORITY } from './queues.js';
 
@@ -20,6 +21,7 @@ export const JOB_OPTIONS = {
   expire_ms: option(quantity('expire_ms', u53), 'how long after its delay the undelivered job expires'),
   dedup: option(nameField('dedup'), 'the deduplication ID'),
   group: option(nameField('group'), 'the message group'),
+  headers: option(HEADER_LIST, 'string metadata that `queue.work` delivers with the job'),
 } as const;
 
 export type JobOptionName = keyof typeof JOB_OPTIONS;

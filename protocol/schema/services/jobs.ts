@@ -6,6 +6,7 @@ import { identifier, opaqueBytes } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { writeAccess } from '../primitives/permissions.js';
 import { formatMsgpack } from './command-format.js';
+import { HEADER_LIMITS } from './job-headers.js';
 import { describeJobOptions, formatJobOptions, JOB_OPTION_LIST } from './job-options.js';
 import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_SERVICE, QUEUE_WRITE_ACCESS, queuePrefix } from './queues.js';
 import { command, limit } from './service.js';
@@ -27,6 +28,7 @@ export type AddResult = FieldValue<typeof ADD_RESULTS>[number];
 export const JOB_SERVICE = {
   home: 'shard',
   limits: {
+    ...HEADER_LIMITS,
     job_data_bytes_max: limit(
       1 << 30,
       'Total size of the data that a shard stores next to the bodies of its jobs, such as options. At the limit, adding a job that needs such data fails with `QUEUE_FULL`.',

@@ -176,6 +176,11 @@ const NEW_MESSAGES = list(tuple(body, delay_ms, priority, name, quantity('expire
 
 /** Delivered messages: [[id, body, delivery number, failure count]...]. */
 const DELIVERIES = list(tuple(id, body, delivery, u32), batchLimit.value);
+/** As `DELIVERIES`, but a job that has properties such as headers has a fifth value: [[name, value]...]. */
+const JOB_DELIVERIES = list(
+  either(tuple(id, body, delivery, u32), tuple(id, body, delivery, u32, list(tuple(name, any), 8))),
+  batchLimit.value,
+);
 
 /** A queue's summary: [ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]. */
 const QUEUE_SUMMARY_FIELDS = [u32, u32, u32, u32, u53, u32, POSITIONAL_SETTINGS] as const;
@@ -396,9 +401,9 @@ export const QUEUE_SERVICE = {
       // As with `queue.finish`, a few acks and short results are accepted even if disks are nearly full.
       grows: (argument) => argument.length > 1024,
       argument: tuple(list(tuple(id, delivery, jobValue), batchLimit.value), maxCount, wait_ms, visibility_ms, flag),
-      result: DELIVERIES,
+      result: JOB_DELIVERIES,
       description:
-        "Acknowledges a worker's finished jobs with their results, and then delivers its next jobs as `queue.consume` does. Argument: `[[[id, delivery number, job result or nil]...], most, wait_ms, visibility_ms, prefetch]`, where `most` can be 0. Result: that of `queue.consume`. If any of the finished jobs is no longer in flight with that delivery number, the command fails with `STALE_RECEIPT` and has no effect: send `queue.ack` or `queue.finish` to get the status of each job. A result or a `pending` response means that all the finished jobs are acknowledged, even if the wait later fails or is cancelled. If `prefetch` is true, confirming the result does not confirm its messages: the worker must send `queue.start` for each message within `visibility_ms` (at most 30 s), or the message is requeued without a failure.",
+        "Acknowledges a worker's finished jobs with their results, and then delivers its next jobs as `queue.consume` does. Argument: `[[[id, delivery number, job result or nil]...], most, wait_ms, visibility_ms, prefetch]`, where `most` can be 0. Result: that of `queue.consume`, except that a job with properties has a fifth value, `[[name, value]...]`. The property `headers` is the job's option `headers`, encoded as bytes. A client must ignore properties that it does not know. If any of the finished jobs is no longer in flight with that delivery number, the command fails with `STALE_RECEIPT` and has no effect: send `queue.ack` or `queue.finish` to get the status of each job. A result or a `pending` response means that all the finished jobs are acknowledged, even if the wait later fails or is cancelled. If `prefetch` is true, confirming the result does not confirm its messages: the worker must send `queue.start` for each message within `visibility_ms` (at most 30 s), or the message is requeued without a failure.",
       text: ([acks, maxCount, wait_ms, , prefetch], queue) => {
         const ack = `ack ${formatReceipts(acks)}`;
         const consume = `${prefetch ? 'prefetch' : 'consume'}${maxCount === 1 ? '' : ` --n ${maxCount}`}${formatMsFlag('wait', wait_ms)}`;

@@ -3,8 +3,14 @@
 import { flag, list, named, oneOf, text, tuple, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { ranged } from '../primitives/bounds.js';
-import { readAccess, writeAccess } from '../primitives/permissions.js';
-import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_SERVICE, SCHEDULE_ARGUMENT, SCHEDULE_ROW } from './queues.js';
+import {
+  QUEUE_NAMING,
+  QUEUE_READ_ACCESS,
+  QUEUE_SERVICE,
+  QUEUE_WRITE_ACCESS,
+  SCHEDULE_ARGUMENT,
+  SCHEDULE_ROW,
+} from './queues.js';
 import { command, read } from './service.js';
 
 /** The latest start or end time of a schedule: the end of the year 9999, in ms since 1970. */
@@ -25,7 +31,7 @@ export const SCHEDULE_SERVICE = {
     'schedule.set': command(220, {
       since: 4,
       nameRule: QUEUE_NAMING,
-      needs: { fromName: (name) => writeAccess('queue', name || DEFAULT_QUEUE) },
+      needs: QUEUE_WRITE_ACCESS,
       grows: true,
       argument: tuple(
         tuple(...SCHEDULE_ARGUMENT),
@@ -42,7 +48,7 @@ export const SCHEDULE_SERVICE = {
     'schedule.list': read(221, {
       since: 4,
       nameRule: QUEUE_NAMING,
-      needs: { fromName: (name) => readAccess('queue', name || DEFAULT_QUEUE) },
+      needs: QUEUE_READ_ACCESS,
       argument: basicListing.argument,
       result: list(
         tuple(

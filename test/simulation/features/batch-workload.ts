@@ -5,6 +5,7 @@ import type { CallChecker } from '../call-checker.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { checkEnqueues, type EnqueueCall } from './batch-check.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
+import { HeaderWorkload } from './header-workload.js';
 
 const QUEUE_NAME = 'batched';
 const BURST_CALLS_MAX = 12;
@@ -18,15 +19,18 @@ export class BatchWorkload implements ClientWorkload {
   readonly calls: CallChecker;
   readonly concurrency_max = 4;
   readonly #context: FeatureContext;
+  readonly #headers: HeaderWorkload;
   readonly #enqueues: EnqueueCall[] = [];
 
   constructor(context: FeatureContext) {
     this.#context = context;
     this.calls = context.calls;
+    this.#headers = new HeaderWorkload(context);
   }
 
   runRandomAction(client: Cluster): Promise<unknown> {
     const { dice } = this.#context;
+    if (dice.happens(0.1)) return this.#headers.runRandomAction(client);
     return dice.happens(0.4)
       ? this.#enqueueBurst(client)
       : this.#consumeMessages(client, 1 + dice.below(BURST_CALLS_MAX / 2));
@@ -43,6 +47,7 @@ export class BatchWorkload implements ClientWorkload {
 
   async drain(client: Cluster): Promise<void> {
     await client.queue(QUEUE_NAME).purge();
+    await this.#headers.drain(client);
   }
 
   check(): void {

@@ -47,7 +47,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'expired key',
     ],
   },
-  batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
+  batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue', 'headers of a retried job'] },
   users: {
     seeds: [207, 248],
     checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],

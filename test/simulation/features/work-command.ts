@@ -18,5 +18,6 @@ export function acksOfWork({ operation, name, session, body }: Envelope, at: Log
 export function workAsConsume(command: CompletedCommand): CompletedCommand {
   if (command.operation !== 'queue.work') return command;
   const [, limit, wait_ms, visibility_ms] = command.argument;
-  return { ...command, operation: 'queue.consume', argument: [limit, wait_ms, visibility_ms, false] };
+  const result = command.result.map(([id, body, delivery, failures]) => [id, body, delivery, failures] as const);
+  return { ...command, operation: 'queue.consume', argument: [limit, wait_ms, visibility_ms, false], result };
 }

@@ -1,6 +1,13 @@
 /** Implements the CLI commands that consume, settle and inspect queue messages. */
 
 import { type AckResults, isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
+import {
+  type EncodedJob,
+  hasOnlyOptions,
+  optionOf,
+  toProduceResult,
+} from '../../../protocol/client/queues/job-options.js';
+import { POSITIONAL_OPTIONS, toPositionalMessage } from '../../../protocol/client/queues/produce.js';
 import { fetchStackTraces, peekPage } from '../../../protocol/client/queues/queue-admin.js';
 import type { CallOptions, Cluster, Queue, Receipt } from '../../../protocol/client/types.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
@@ -8,6 +15,7 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../protocol/schema/receipt.js';
+import type { AddResult } from '../../../protocol/schema/services/jobs.js';
 import { PRIORITY } from '../../../protocol/schema/services/queues.js';
 import {
   type CommandCall,
@@ -26,6 +34,29 @@ interface ConsumeFlags {
   readonly wait?: number;
   readonly visibility?: number;
   readonly 'auto-ack'?: true;
+}
+
+/** Adds one message. If it needs no newer option, this uses a command that release 0.2.0 also supports. */
+export async function produceMessage(queue: string, job: EncodedJob, every_ms: number, call: CommandCall) {
+  const [, jobOptions] = job;
+  const isPositional = hasOnlyOptions(jobOptions, POSITIONAL_OPTIONS);
+  if (every_ms > 0 && !isPositional)
+    throw new ConcordError('USAGE', '--every can be combined only with --delay, --priority, --expire and --dedup');
+  const cluster = await call.cluster();
+  const options = { ...call.callOptions(call.node), queue };
+  if (!isPositional) {
+    const receipt = await cluster.command('queue.add', [[job]], options);
+    const [added] = receipt.value as [AddResult];
+    return outcomeOf(receipt, { queue, ...toProduceResult(added) });
+  }
+  const group = optionOf(jobOptions, 'group');
+  const messages = [toPositionalMessage(job)];
+  const receipt =
+    group === undefined
+      ? await cluster.command('queue.produce', [messages, every_ms], options)
+      : await cluster.command('queue.line', [group, messages], options);
+  const [[id, duplicate]] = receipt.value as [[number, boolean]];
+  return outcomeOf(receipt, { queue, id, duplicate });
 }
 
 export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {

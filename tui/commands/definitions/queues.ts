@@ -1,9 +1,10 @@
 /** CLI commands for queues and their messages. */
+import { encodeJobOptions } from '../../../protocol/client/queues/job-options.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { type ArgumentOf, DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
+import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
 import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queues.js';
 import { outcomeOf } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
@@ -17,6 +18,7 @@ import {
   consumeMessages,
   peekDeadLetters,
   peekMessages,
+  produceMessage,
   runBulkOperation,
 } from './messages.js';
 import { PARTIAL_HELP } from './partial-results.js';
@@ -129,6 +131,7 @@ export const QUEUE_COMMANDS = {
         kind: 'priority',
         help: 'set the message priority, from 0 (lowest) to 9 (highest) (default: 4)',
       },
+      { name: 'header', kind: 'pairs', help: 'set a header, which is delivered with the message; can be repeated' },
       {
         name: 'dedup',
         kind: 'text',
@@ -160,6 +163,7 @@ export const QUEUE_COMMANDS = {
     examples: [
       'produce jobs {resize: "a.png"}',
       'produce jobs 5 --delay 10s --priority 9',
+      'produce jobs 5 --header tenant=acme --header source=cli',
       'publish mail hi --dedup 7',
       'produce jobs {pay: 7} --group "customer 7"',
     ],
@@ -171,17 +175,10 @@ export const QUEUE_COMMANDS = {
           'USAGE',
           '--group cannot be combined with --delay or --every, because a message group is delivered in order',
         );
-      const messages: ArgumentOf<'queue.line'>[1] = [
-        [await encodeBody(body, flags.file), delay, priority, dedup, expire],
-      ];
-      const cluster = await call.cluster();
-      const options = { ...call.callOptions(call.node), queue };
-      const receipt =
-        group === undefined
-          ? await cluster.command('queue.produce', [messages, every], options)
-          : await cluster.command('queue.line', [group, messages], options);
-      const [[id, duplicate]] = receipt.value as [[number, boolean]];
-      return outcomeOf(receipt, { queue, id, duplicate });
+      const headers = Object.fromEntries(flags.header ?? []);
+      const jobOptions = { delay_ms: delay, priority, dedup, expire_ms: expire, headers };
+      const entries = encodeJobOptions(group === undefined ? jobOptions : { ...jobOptions, group });
+      return await produceMessage(queue, [await encodeBody(body, flags.file), entries], every, call);
     },
     successText: ({ queue, id, duplicate }) =>
       duplicate

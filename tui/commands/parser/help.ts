@@ -62,6 +62,7 @@ const FLAG_PLACEHOLDERS: { readonly [K in ArgumentKind]?: string } = {
   modes: 'mode',
   fence: 'lock:token',
   message: 'queue value',
+  pairs: 'name=value',
 };
 
 /** Width of help text: an 80-column screen, minus its frame and the indentation of a reply. */

@@ -174,7 +174,8 @@ function readFlag(
       suggestion: suggestion === undefined ? undefined : `--${suggestion}`,
     });
   }
-  if (Object.hasOwn(flags, name)) throw usageError(`--${name} is specified twice`, token.start);
+  if (Object.hasOwn(flags, name) && flag.kind !== 'pairs')
+    throw usageError(`--${name} is specified twice`, token.start);
   if (flag.kind === 'switch') {
     if (rest.length > 0) throw usageError(`--${name} takes no value`, token.start);
     flags[name] = true;
@@ -191,7 +192,8 @@ function readFlag(
   }
   const value = isInline ? sliceToken(token, name.length + 3) : next;
   if (value === undefined || (!isInline && isFlag(value))) throw usageError(`--${name} needs a value`, token.end);
-  flags[name] = readValue(value, flag);
+  const [earlier, parsed] = [flags[name], readValue(value, flag)];
+  flags[name] = Array.isArray(earlier) ? earlier.concat(parsed) : parsed;
   return isInline ? 0 : 1;
 }
 

@@ -1,0 +1,24 @@
+/** Runs a call that release 0.3.0 improves, and that must also work while a node runs an earlier release. */
+
+import { isUnknownCommand } from '../../errors.js';
+import type { ClusterConnection } from '../session/connection.js';
+import type { CallOptions } from '../session/types.js';
+
+/** Calls `legacy` if a connected node is outdated, or if `current` fails with an error for which `canFallBack` holds. */
+export async function withUpgradeFallback<T, O extends CallOptions | undefined>(
+  { links, timers, settings }: ClusterConnection,
+  options: O,
+  current: (options: O) => Promise<T>,
+  legacy: (options: O) => Promise<T>,
+  canFallBack: (error: unknown) => boolean = isUnknownCommand,
+): Promise<T> {
+  if (links.all.some((link) => link.isUp && !link.hasFeature('batches'))) return await legacy(options);
+  const start_ms = timers.now();
+  try {
+    return await current(options);
+  } catch (error) {
+    if (!canFallBack(error)) throw error;
+    const timeout_ms = Math.max(1, (options?.timeout_ms ?? settings.timeout_ms) - (timers.now() - start_ms));
+    return await legacy({ ...options, timeout_ms });
+  }
+}
