@@ -19,6 +19,7 @@ import { FlowService } from '../services/queues/flow-service.js';
 import { JobService } from '../services/queues/jobs.js';
 import type { QueueLimits } from '../services/queues/limits.js';
 import { ShardQueueService } from '../services/queues/queues.js';
+import { ScheduleService } from '../services/queues/schedule-service.js';
 import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
 import { SessionService } from '../services/sessions/sessions.js';
 import { type OnUserChange, type UserLimits, UserService } from '../services/users/users.js';
@@ -94,7 +95,14 @@ export function createShardMachine(
   return new GroupMachine(
     group,
     tables,
-    [new FlowService(tables, queues), queues, jobs, new QueueBatchService(queues, jobs), lines],
+    [
+      new FlowService(tables, queues),
+      queues,
+      jobs,
+      new QueueBatchService(queues, jobs),
+      new ScheduleService(queues),
+      lines,
+    ],
     undefined,
     limits.lanes,
     fences,

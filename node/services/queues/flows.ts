@@ -140,8 +140,8 @@ export class Flows implements JobFeature {
     return properties;
   }
 
-  needsResult(queue: string, id: number): boolean {
-    return this.#links.get(queue, id) !== undefined;
+  deliveryPropertiesOf(queue: string, id: number): JobProperty[] {
+    return this.#links.get(queue, id) === undefined ? [] : [['needs_result', true]];
   }
 
   #updateChild(queue: string, id: number, change: ChildStatus, at: Instant): void {

@@ -12,6 +12,7 @@ import type { CallOptions } from '../session/types.js';
 import type { ChildJob } from './child-job.js';
 import type { FlowChild, FlowJob, FlowResult } from './flow-types.js';
 import { encodeJob } from './job-options.js';
+import { traceSend } from './job-spans.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { decodeResult } from './results.js';
 
@@ -39,7 +40,9 @@ export async function addFlow(
   visit(root, undefined, 1);
   const target = routeQueue(root.queue, connection.links.shards);
   const decode = responseValue<ResultOf<'queue.commit'>>;
-  const [, added] = await connection.runAt(target, 'queue.commit', [[], jobs], options, decode);
+  const [, added] = await traceSend(connection, jobs, options, (traced, callOptions) =>
+    connection.runAt(target, 'queue.commit', [[], traced], callOptions, decode),
+  );
   const results = jobs.map(([queue], i) => ({ queue, id: added[i]?.[0] ?? 0, children: [] as FlowResult[] }));
   for (const [i, result] of results.entries()) results[parentIndexes[i] ?? -1]?.children.push(result);
   return results[0] as FlowResult;

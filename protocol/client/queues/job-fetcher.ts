@@ -12,6 +12,7 @@ import { responseValue } from '../session/results.js';
 import type { CallResponse } from '../session/types.js';
 import type { DeliveryFields, QueueContext } from './delivery.js';
 import { PREFETCH_TIMES_MS } from './prefetched-jobs.js';
+import { hasOutdatedNode } from './upgrade-fallback.js';
 import type { WorkerTask } from './worker-task.js';
 
 const LONG_POLL_MS = 30_000;
@@ -131,7 +132,12 @@ export class JobFetcher<Job> {
     const timeout_ms = timeoutWithWait(undefined, connection.settings.timeout_ms, wait_ms);
     const options = { timeout_ms, signal: this.#abort.signal };
     const decode = (response: CallResponse) =>
-      responseValue<DeliveryFields[]>(response).map((message) => this.#host.createTask(message));
+      responseValue<DeliveryFields[]>(response).map((message) => {
+        const task = this.#host.createTask(message);
+        // `queue.consume` does not mark the children of flows, which can exist unless a node is outdated.
+        if (isLegacy) task.needsResult = !hasOutdatedNode(connection.links);
+        return task;
+      });
     // Confirm the arrival of jobs before their handlers run, because a handler can block the event loop or crash.
     const policy = { confirmsEagerly: true, onPending: () => this.#onPending(jobs) };
     if (isLegacy)

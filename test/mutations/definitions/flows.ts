@@ -18,8 +18,8 @@ export const FLOW_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: FLOWS_FILE,
-        before: 'return this.#links.get(queue, id) !== undefined;',
-        after: 'return this.#links.get(queue, id) !== undefined && id < 0;',
+        before: "[['needs_result', true]]",
+        after: '[]',
       },
     ],
     test: {
