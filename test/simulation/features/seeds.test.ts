@@ -52,7 +52,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     checks: ['batch of enqueues', 'batch at a nearly full queue', 'headers of a retried job'],
   },
   flows: {
-    seeds: [35],
+    seeds: [154],
     checks: [
       'completed child of a delivered parent',
       'dead child of a delivered parent',
