@@ -21,7 +21,12 @@ const FIXED_MINUTE = { backoff: 'fixed', backoff_ms: 60_000, jitter_percent: 0 }
 function setUp(settings: Partial<RetryPolicy> = {}, limits: Partial<QueueLimits> = {}) {
   const shard = createQueueShard(limits);
   const { ask, consume, replica } = shard;
-  replica.machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: replica.time, version: RULES_V4 });
+  replica.machine.applyEntry(encodeTickEntry(), {
+    index: ++replica.index,
+    term: 1,
+    time: replica.time,
+    version: RULES_V4,
+  });
   const configure = (change: object) => ask(PRODUCER, 'queue.configure', [Object.entries(change)] as never);
   expect(configure(settings)).to.be.an('array');
   /** Consumes the next job and fails it. Returns the job's state and its retry delay. */
@@ -45,7 +50,8 @@ function setUp(settings: Partial<RetryPolicy> = {}, limits: Partial<QueueLimits>
       return delays;
     },
     /** Returns `[reason, stack]` of each job. */
-    errors: () => peek().map(([id, , , , , , reason]) => [reason, ...(replica.query('queue.stacks', [[id]], 'jobs') as [])]),
+    errors: () =>
+      peek().map(([id, , , , , , reason]) => [reason, ...(replica.query('queue.stacks', [[id]], 'jobs') as [])]),
     rowCount: (table: string) => [...shard.tables.rows()].filter(([key]) => key.toString().startsWith(table)).length,
   };
 }
@@ -78,7 +84,12 @@ describe('the retry policy of a queue', () => {
 
   it('rejects a value that is out of bounds, as a setting and as a job option', () => {
     const { configure, add, states, rowCount } = setUp();
-    for (const invalid of [{ backoff: 'linear' }, { jitter_percent: 101 }, { backoff_ms: 2 ** 32 }, { max_deliver: 256 }])
+    for (const invalid of [
+      { backoff: 'linear' },
+      { jitter_percent: 101 },
+      { backoff_ms: 2 ** 32 },
+      { max_deliver: 256 },
+    ])
       expect([configure(invalid), add(invalid)]).to.deep.equal(['INVALID', 'INVALID']);
     expect([states(), rowCount('queues.settings')]).to.deep.equal([[0, 0, 0, 0], 0]);
   });
@@ -135,7 +146,9 @@ describe('the retry options of a job', () => {
 
   it("are the job's properties in its details", () => {
     const policies = new RetryPolicies(new JobTables(new Tables(), 1000), undefined as never);
-    policies.onAdded([{ queue: 'jobs', id: 1, body: encode(0), options: { priority: 1, max_deliver: 0, ...FIXED_MINUTE } }]);
+    policies.onAdded([
+      { queue: 'jobs', id: 1, body: encode(0), options: { priority: 1, max_deliver: 0, ...FIXED_MINUTE } },
+    ]);
     expect(policies.describe('jobs', 1)).to.deep.equal(Object.entries({ max_deliver: 0, ...FIXED_MINUTE }));
     expect(policies.describe('jobs', 2)).to.deep.equal([]);
   });
@@ -178,7 +191,11 @@ describe('the last error of a job', () => {
       add({ max_deliver });
       failNext('x');
     }
-    const upToLimits = [['x', 'stack of x'], ['x', ''], ['', '']];
+    const upToLimits = [
+      ['x', 'stack of x'],
+      ['x', ''],
+      ['', ''],
+    ];
     expect(errors()).to.deep.equal([...upToLimits, ...upToLimits]);
   });
 
@@ -201,9 +218,15 @@ describe('the last error of a job', () => {
         const reasons = new DeadLetterReasons(new Tables(), QUEUE_LIMITS);
         const ids = Array.from({ length: 10_001 }, (_, id) => id);
         for (const id of ids) reasons.record('jobs', id, error, at(version));
-        return [ids.filter((id) => reasons.reasonOf('jobs', id)).length, ids.filter((id) => reasons.stackOf('jobs', id)).length];
+        return [
+          ids.filter((id) => reasons.reasonOf('jobs', id)).length,
+          ids.filter((id) => reasons.stackOf('jobs', id)).length,
+        ];
       });
-      expect(counts).to.deep.equal([[10_000, 2000], [10_001, 10_001]]);
+      expect(counts).to.deep.equal([
+        [10_000, 2000],
+        [10_001, 10_001],
+      ]);
     });
   });
 });
