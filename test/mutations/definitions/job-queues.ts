@@ -82,7 +82,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COMMANDS_FILE,
-        before: 'this.#validateReceipts(queue, receipts) ?? this.#checkFollowUps(followUps, at)',
+        before: 'checkAckedJobsExist(this.#lifecycle, queue, receipts) ?? this.#checkFollowUps(followUps, at)',
         after: 'this.#checkFollowUps(followUps, at)',
       },
     ],
@@ -94,7 +94,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COMMANDS_FILE,
-        before: '      if (status.location === undefined) return messageNotFound(queue, id);\n',
+        before: '    if (status.location === undefined) return messageNotFound(queue, id);\n',
         after: '',
       },
     ],

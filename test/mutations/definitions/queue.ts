@@ -115,8 +115,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/shards/shard-check.ts',
-        before: 'if (destination.group === group ||',
-        after: 'if (shardCount > 0 ||',
+        before: 'if (destination.group === group) return body',
+        after: 'if (shardCount > 0) return body',
       },
     ],
   },
@@ -127,8 +127,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: QUEUES_FILE,
-        before: 'of toPairs(messages)) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
-        after: 'of toPairs(messages)) if (id < 0) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
+        before: 'of toPairs(messages)) cancelDelivery(this.lifecycle, queue, id, delivery, at);',
+        after: 'of toPairs(messages)) if (id < 0) cancelDelivery(this.lifecycle, queue, id, delivery, at);',
       },
     ],
   },
@@ -152,8 +152,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: QUEUES_FILE,
-        before: 'confirmAndDelete(this.#lifecycle, queue, id, at);',
-        after: 'cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
+        before: 'confirmAndDelete(this.lifecycle, queue, id, at);',
+        after: 'cancelDelivery(this.lifecycle, queue, id, delivery, at);',
       },
     ],
   },
