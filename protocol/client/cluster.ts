@@ -136,9 +136,9 @@ export class Client implements Cluster {
     return new CallTrace(this.#connection);
   }
 
-  queue<Job = unknown>(name = DEFAULT_QUEUE, unused?: unknown): Queue<Job> {
+  queue<Job = unknown, Result = unknown>(name = DEFAULT_QUEUE, unused?: unknown): Queue<Job, Result> {
     CLUSTER_OPTIONS.queue.checkSurplusArgument(unused);
-    return this.#queues.handleFor<Job>(name);
+    return this.#queues.handleFor<Job, Result>(name);
   }
 
   lock(name: string, unused?: unknown): NamedLock {

@@ -118,7 +118,7 @@ export interface Cluster extends AsyncDisposable {
    * need not be created: a queue exists while it has messages. A client's commands to one queue run in call order. That
    * also holds across queues whose names have the same part in braces, such as `jobs{a}` and `done{a}`.
    */
-  queue<Job = unknown>(name?: string): Queue<Job>;
+  queue<Job = unknown, Result = unknown>(name?: string): Queue<Job, Result>;
   /** Returns a handle for the lock with this name, of up to 255 characters. It does not acquire the lock. */
   lock(name: string): NamedLock;
   /**

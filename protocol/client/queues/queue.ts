@@ -76,11 +76,11 @@ export class QueueService {
   }
 
   /** Returns a queue's handle. If the name is invalid, the handle's methods fail instead of this call. */
-  handleFor<Job>(name: string): Queue<Job> {
-    // The cast is unchecked, because the application declares the type of the message bodies.
-    return name === DEFAULT_QUEUE
-      ? (this.#ensureDefaultQueue().queue as Queue<never>)
-      : new QueueHandle(() => this.targetOf(name), this);
+  handleFor<Job, Result>(name: string): Queue<Job, Result> {
+    const handle: Queue =
+      name === DEFAULT_QUEUE ? this.#ensureDefaultQueue().queue : new QueueHandle(() => this.targetOf(name), this);
+    // The cast is unchecked, because the application declares the types of the message bodies and the results.
+    return handle as Queue<Job, Result>;
   }
 
   /** Returns the shard and name of a queue. '' selects the default queue. @throws ConcordError INVALID */

@@ -69,14 +69,14 @@ export interface NackResult {
 }
 
 /** Options of `message.ack()`. */
-export interface AckOptions extends CallOptions {
+export interface AckOptions<Result = unknown> extends CallOptions {
   /** Messages to produce atomically with the acknowledgement. Cannot be combined with `result`. Default: none. */
   readonly produce?: readonly FollowUpMessage[];
   /**
    * The job's result, of up to 64 KiB. It is stored only if the queue has a `keep_ms` setting. Cannot be combined with
    * `produce`. Default: none.
    */
-  readonly result?: unknown;
+  readonly result?: Result;
 }
 
 /** Options of `message.nack()`. */
@@ -97,7 +97,7 @@ export interface NackOptions extends CallOptions {
  * (30 s, unless the queue or `consume()` sets another) or the session ends. If it has not been acknowledged by then, it
  * is redelivered.
  */
-export interface Message<Job = unknown> {
+export interface Message<Job = unknown, Result = unknown> {
   /** The message id, as returned when the message was produced. */
   readonly id: number;
   /** The value that was produced. */
@@ -114,7 +114,7 @@ export interface Message<Job = unknown> {
    * @throws ConcordError STALE_RECEIPT if the message has been redelivered; with `produce`, NOT_FOUND if the message
    * was already acknowledged
    */
-  ack(options?: AckOptions): Promise<{
+  ack(options?: AckOptions<Result>): Promise<{
     /**
      * True if the acknowledgement was late: the visibility timeout had expired but the message had not been redelivered
      * yet, or the message was already acknowledged.
@@ -147,7 +147,7 @@ export interface Message<Job = unknown> {
  * until the worker's `limit_ms` expires. `extend()` postpones that limit, by default to `limit_ms` from now, and never
  * shortens it.
  */
-export interface Task<Job = unknown> extends Message<Job> {
+export interface Task<Job = unknown, Result = unknown> extends Message<Job, Result> {
   /**
    * Aborted if the job was removed or purged (within about 2 s), if it may have been redelivered to another worker, if
    * `limit_ms` or `drain_ms` has expired, or if the client is closed.
@@ -235,7 +235,10 @@ export interface WorkOptions<Job = unknown> {
  * the handler has accessed `task.signal` and that signal was aborted, returning does not acknowledge the message.
  * Delivery is at least once, so a handler must be idempotent.
  */
-export type Handler<Job = unknown> = (job: Job, task: Task<Job>) => unknown;
+export type Handler<Job = unknown, Result = unknown> = (
+  job: Job,
+  task: Task<Job, Result>,
+) => Result | PromiseLike<Result>;
 
 /** The number of messages in a queue by state, and other statistics. */
 export interface QueueCounts {
@@ -416,7 +419,7 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
  * The status of one job, as an event. `queue.result()` returns the latest one. A queue records events only if it has a
  * `keep_ms` setting.
  */
-export type JobStatus = {
+export type JobStatus<Result = unknown> = {
   /** The job's message id. */
   readonly id: number;
   /** The age of the event, in milliseconds. */
@@ -432,7 +435,7 @@ export type JobStatus = {
       /** The job was acknowledged or dequeued. */
       readonly kind: 'completed';
       /** The handler's return value; undefined if it returned nothing, or if `resultError` is set. */
-      readonly value: unknown;
+      readonly value: Result;
       /** Why the handler's return value was not stored, for example because it exceeds 64 KiB. Absent otherwise. */
       readonly resultError?: string;
     }
@@ -466,8 +469,8 @@ export type JobStatus = {
  * An event that is passed to the listener of `queue.listen()`: a `JobStatus`, or a notice about the subscription
  * itself. The listener receives each event once and in order.
  */
-export type JobEvent =
-  | JobStatus
+export type JobEvent<Result = unknown> =
+  | JobStatus<Result>
   | {
       /** The queue discarded events before this client could read them. */
       readonly kind: 'missed';
@@ -482,10 +485,10 @@ export type JobEvent =
     };
 
 /**
- * A durable job queue, returned by `cluster.queue()`. `Job` is the type of its message bodies. Bodies follow the rules
- * of `JSON.stringify`, and can also contain `Date` and `Buffer` values.
+ * A durable job queue, returned by `cluster.queue()`. `Job` is the type of its message bodies, and `Result` is the type
+ * of its job results. Both follow the rules of `JSON.stringify`, and can also contain `Date` and `Buffer` values.
  */
-export interface Queue<Job = unknown> extends QueueAdmin<Job> {
+export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job> {
   /**
    * Adds a message. Resolves with its id once the message is durable on a majority of replicas. Calls that are made in
    * the same event loop iteration are sent as one batch.
@@ -543,7 +546,7 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
    * Receives up to `n` messages. The caller must settle each with `ack()`, `nack()` or `reject()` before its visibility
    * timeout expires. Resolves with an empty array if no message is ready within `wait_ms`.
    */
-  consume(options?: ConsumeOptions): Promise<Message<Job>[]>;
+  consume(options?: ConsumeOptions): Promise<Message<Job, Result>[]>;
   /**
    * Starts a worker, which calls `handler` for each job. A job is acknowledged when the handler returns, and is retried
    * if the handler throws or the process dies. The worker runs until SIGTERM, SIGINT, `signal` or `cluster.close()`
@@ -551,7 +554,7 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
    * @throws ConcordError if fetching messages fails permanently, for example with FORBIDDEN; after any other failure
    * the worker continues
    */
-  work(handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress>;
+  work(handler: Handler<Job, Result>, options?: WorkOptions<Job>): Promise<WorkProgress>;
   /**
    * Creates or updates a schedule, which produces `body` periodically even while no client is connected. Setting the
    * same schedule again changes nothing, so an application can set its schedules at each start.
@@ -567,7 +570,7 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
    * resolves, also across reconnects. Resolves with a function that removes the listener.
    * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
    */
-  listen(listener: (event: JobEvent) => void): Promise<() => void>;
+  listen(listener: (event: JobEvent<Result>) => void): Promise<() => void>;
   /**
    * Returns the latest retained event of a job, or undefined if there is none.
    * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
@@ -581,7 +584,7 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
        */
       readonly wait_ms?: number;
     },
-  ): Promise<JobStatus | undefined>;
+  ): Promise<JobStatus<Result> | undefined>;
 }
 
 /** @deprecated Use `JobEvent`. */
