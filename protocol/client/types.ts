@@ -117,8 +117,11 @@ export interface Cluster extends AsyncDisposable {
    * Returns a handle for the queue with this name, of up to 255 characters. The default name is `'default'`. Queues
    * need not be created: a queue exists while it has messages. A client's commands to one queue run in call order. That
    * also holds across queues whose names have the same part in braces, such as `jobs{a}` and `done{a}`.
+   * `Job` is the type of the message bodies, and `Result` is the type of the job results.
    */
   queue<Job = unknown, Result = unknown>(name?: string): Queue<Job, Result>;
+  /** Returns a handle for a queue whose results have no type. A wrapper of `Cluster` can implement this form alone. */
+  queue<Job = unknown>(name?: string): Queue<Job>;
   /** Returns a handle for the lock with this name, of up to 255 characters. It does not acquire the lock. */
   lock(name: string): NamedLock;
   /**
