@@ -284,7 +284,7 @@ export const CODES = {
   NO_SUCH_SEMAPHORE: defineCode(
     true,
     'The semaphore does not exist.',
-    "Create it first: cluster.command('sem.set', [name, permits]).",
+    'Create it first: cluster.semaphore(name).setLimit(permits).',
   ),
   // Cache key errors.
   CONFLICT: defineCode(

@@ -145,7 +145,7 @@ export interface Cluster extends AsyncDisposable {
   ): Promise<T>;
   /**
    * Returns a handle for the semaphore with this name, of up to 255 characters. Create the semaphore first, with
-   * `cluster.command('sem.set', [name, permits])`.
+   * its `setLimit()`.
    */
   semaphore(name: string): Semaphore;
   /**

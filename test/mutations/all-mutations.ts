@@ -37,6 +37,7 @@ import { SESSION_MUTATIONS } from './definitions/sessions.js';
 import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
 import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
+import { WORKER_HANDLE_MUTATIONS } from './definitions/worker-handle.js';
 import type { Mutation } from './mutation.js';
 
 export const MUTATIONS: readonly Mutation[] = [
@@ -50,6 +51,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...QUEUE_MUTATIONS,
   ...LOCK_MUTATIONS,
   ...CLIENT_MUTATIONS,
+  ...WORKER_HANDLE_MUTATIONS,
   ...WALL_CLOCK_MUTATIONS,
   ...DETERMINISM_MUTATIONS,
   ...CACHE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'caches' as const })),

@@ -7,6 +7,7 @@ import type { CallOptions, Cluster, Message, Task } from '../../protocol/client/
 import type { DeliveryRecord, ProduceRecord, RequestOutcome, WorkerAction } from './job-checker.js';
 import type { JobJournalLine } from './job-journal.js';
 import type { Dice } from './seed-config.js';
+import { WorkerController } from './worker-controller.js';
 
 /** The job queues. Each has a follow-up queue in the same shard, listed in `FOLLOW_UP_QUEUES`. */
 export const JOB_QUEUES = ['jobs{a}', 'mail{b}'] as const;
@@ -46,6 +47,8 @@ export interface JobClientEnvironment {
   /** Returns the current time in ms. No two calls return the same value. */
   now(): number;
   write(line: JobJournalLine): void;
+  /** Counts an event for the statistics of a run. */
+  count?(event: string): void;
   sleep(ms: number): Promise<void>;
   /** Runs a call, and passes its outcome to `onOutcome` as soon as it ends. Returns 'ok' or the error code. */
   call(
@@ -209,7 +212,7 @@ export class JobClient {
     return deliveries;
   }
 
-  /** Runs the client library's queue worker for a random duration. */
+  /** Runs the client library's queue worker for a random duration, and controls it through its handle. */
   async #runWorker(queue: string): Promise<void> {
     const { dice, now, sleep } = this.#env;
     const limit_ms = dice.pick([0, 0, 1000, 3000]);
@@ -243,7 +246,8 @@ export class JobClient {
       drain_ms: 1000,
       onFailure: () => {},
     };
-    await this.#client.queue<string>(queue).work(handle, limit_ms === 0 ? options : { ...options, limit_ms });
+    const controller = new WorkerController(this.#env, options.concurrency);
+    await controller.run(this.#client.queue<string>(queue).work(controller.observe(handle), { ...options, limit_ms }));
   }
 
   /** Kills the client's process after a short delay. The returned promise never settles. */

@@ -62,6 +62,7 @@ export class WorkerWorkload implements ClientWorkload {
         this.killClient(client);
       },
       body_bytes,
+      count: (event) => cluster.count(event),
       now: () => this.#nextTimestamp(),
       write: (line) => this.#journal.add(line),
       sleep: (ms) => this.#sleep(ms),

@@ -28,6 +28,8 @@ export interface CommandContext {
   readonly onProgress?: (text: string) => void;
   /** Receives a live progress line. Each text replaces the previous one, and '' clears the display. */
   readonly onMeter?: (text: string) => void;
+  /** Prints one line of a result that arrives over time. Resolves with false if the output is closed. */
+  readonly printLine?: (text: string) => Promise<boolean>;
   /** Returns the Raft groups of a recorded cluster. Absent if the cluster is live. */
   readonly groups?: () => GroupDirectory;
   /** Returns the TUI's history as a recording file. Absent outside the TUI. */
@@ -186,6 +188,11 @@ export class CommandCall {
   /** Returns standard input to the first caller; null if it is not available to commands. */
   takeInput(): Readable | null {
     return this.#context.streams?.input() ?? null;
+  }
+
+  /** Prints a line before the command ends. Undefined if the result must be one reply, as in the TUI or with `--json`. */
+  get printLine(): CommandContext['printLine'] {
+    return this.#command.flags.json === true ? undefined : this.#context.printLine;
   }
 
   /** Standard output for raw bytes; null if only replies may be written to it. */

@@ -55,13 +55,18 @@ export async function runLines(options: LineModeOptions): Promise<number> {
       `${isAtPrompt ? '\n' : ''}! ${escapeHidden(describeLockEvent(event))}\n${isAtPrompt ? PROMPT : ''}`,
     );
   });
+  let replyOutput = options.out;
+  const printLine = async (text: string) => {
+    await replyOutput.writeLine(escapeHidden(text));
+    return !replyOutput.closed;
+  };
   const context: CommandContext = {
     ...options.context,
     onProgress: (text) => void options.messageWriter.writeLine(escapeHidden(text)),
+    ...(options.json ? {} : { printLine }),
     ...(options.showsMetadata ? { onMeter: createProgressLine(options.messageWriter) } : {}),
   };
   const lines = toAsyncIterator(options.lines);
-  let replyOutput = options.out;
   try {
     for (;;) {
       if (options.interactive) await options.messageWriter.write(PROMPT);

@@ -18,6 +18,7 @@ const LISTENERS_MAX = 1024;
 type LockRequestOptions = AcquireOptions & { readonly context?: LockContext };
 
 export class LockService implements ClientService {
+  readonly #connection: ClusterConnection;
   readonly #sessionHolds: SessionHolds;
   readonly #eventPoller: LockEventPoller;
   /** The owners that hold or are requesting a lock, by owner id. */
@@ -30,6 +31,7 @@ export class LockService implements ClientService {
 
   constructor(connection: ClusterConnection) {
     connection.watch(this);
+    this.#connection = connection;
     this.#sessionHolds = new SessionHolds(connection, {
       onHeld: () => this.#eventPoller.start(),
       onLost: (handles) => this.#onHoldsLost(handles),
@@ -67,7 +69,7 @@ export class LockService implements ClientService {
   }
 
   semaphore(name: string): Semaphore {
-    return createSemaphore(name, this.#sessionHolds, this.#permitsByOwner, () => ++this.#lastOwnerId);
+    return createSemaphore(name, this.#connection, this.#sessionHolds, this.#permitsByOwner, () => ++this.#lastOwnerId);
   }
 
   /** @throws RangeError if the client already has `LISTENERS_MAX` listeners */

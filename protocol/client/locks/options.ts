@@ -18,5 +18,6 @@ export const LOCK_OPTIONS = {
   acquire: new OptionNames('lock.acquire', ACQUIRE_KEYS, ACQUIRE_ALIASES),
   convert: new OptionNames('lock.convert', WAIT_KEYS),
   release: callOptionNames('release'),
+  setLimit: callOptionNames('semaphore.setLimit'),
   acquirePermits: new OptionNames('semaphore.acquire', WAIT_KEYS, { permits: 'the first argument' }),
 };

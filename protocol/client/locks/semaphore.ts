@@ -1,5 +1,8 @@
 /** Implements `Semaphore` and `Permits`: acquires a number of permits atomically, and releases them together. */
+
+import type { ResultOf } from '../../schema/operations.js';
 import { checkName, checkOptions, checkWaitMs, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
+import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import { WAIT_MS } from './defaults.js';
 import { HoldState } from './hold-state.js';
@@ -12,6 +15,7 @@ const PERMITS_MAX = 2 ** 32 - 1;
 
 export function createSemaphore(
   name: string,
+  connection: ClusterConnection,
   sessionHolds: SessionHolds,
   permitsByOwner: Map<number, HoldHandle>,
   nextOwnerId: () => number,
@@ -31,6 +35,18 @@ export function createSemaphore(
           return handle;
         },
         discard: () => handle.sendRelease(),
+      });
+    },
+    async setLimit(newLimit, rawOptions) {
+      const options = LOCK_OPTIONS.setLimit.check(rawOptions);
+      checkName('the semaphore name', name);
+      if (!Number.isInteger(newLimit) || newLimit < 0 || newLimit > PERMITS_MAX)
+        throwInvalid(
+          `the limit of a semaphore must be an integer from 0 to ${PERMITS_MAX}, got ${describeValue(newLimit)}`,
+        );
+      return await connection.runAtCoordination('sem.set', [name, newLimit], options, ({ value }) => {
+        const [limit, free, held] = value as ResultOf<'sem.set'>;
+        return { limit, free, held };
       });
     },
   };

@@ -131,6 +131,22 @@ export interface Semaphore {
       readonly wait_ms?: number;
     },
   ): Promise<Permits>;
+  /**
+   * Creates the semaphore with `limit` permits, or changes its limit. Holders keep their permits if the limit is lowered,
+   * but waiting requests for more than `limit` permits fail. A limit of 0 deletes the semaphore once it has no holders.
+   * @throws ConcordError LOCK_LIMIT if the cluster already has 10,000 semaphores
+   */
+  setLimit(
+    limit: number,
+    options?: CallOptions,
+  ): Promise<{
+    /** The semaphore's new limit. */
+    readonly limit: number;
+    /** The number of permits that are available. */
+    readonly free: number;
+    /** The number of permits that all clients hold. It can exceed a limit that was lowered. */
+    readonly held: number;
+  }>;
 }
 
 /**

@@ -18,7 +18,7 @@ export interface WorkerHooks {
   /** Aborts the running handlers, because the cluster has revoked their messages. */
   abortHandlers(error: ConcordError): void;
   /** Called when the client closes. The worker requeues its messages in flight. */
-  close(): void;
+  onClientClosing(): void;
 }
 
 export class InFlightMessages implements ClientService {
@@ -56,7 +56,7 @@ export class InFlightMessages implements ClientService {
   }
 
   onClosing(): void {
-    for (const worker of [...this.workers]) worker.close();
+    for (const worker of [...this.workers]) worker.onClientClosing();
   }
 
   /** Requeues the unacked messages before the session ends, which would count as a failed attempt for each message. */

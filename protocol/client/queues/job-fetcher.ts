@@ -35,6 +35,8 @@ export interface JobFetcherHost<Job> {
   onDelivered(tasks: readonly WorkerTask<Job>[]): void;
   /** `requestedAt_ms` is the monotonic time of the request, before which none of the jobs was delivered. */
   onPrefetched(tasks: readonly WorkerTask<Job>[], requestedAt_ms: number): void;
+  /** Called when the cluster has accepted a command that was not withdrawn. */
+  onAccepted(): void;
   onAcked(task: WorkerTask<Job>): void;
   /** Acks a job with a command of its own, which is retried until the cluster responds. */
   ackSeparately(job: FinishedJob<Job>): void;
@@ -48,7 +50,8 @@ export class JobFetcher<Job> {
   readonly #host: JobFetcherHost<Job>;
   readonly #visibility_ms: number;
   readonly #prefetches: boolean;
-  readonly #abort = new AbortController();
+  /** Cancels the commands in flight. All commands share it, because creating one for each is slow. */
+  #abort = new AbortController();
   #unsentJobs: FinishedJob<Job>[] = [];
   /** The jobs in the one command that has no response yet, or undefined. Later jobs wait for the next command. */
   #jobsInFlight: FinishedJob<Job>[] | undefined;
@@ -81,13 +84,20 @@ export class JobFetcher<Job> {
     }
   }
 
-  /** Sends the queued acks and a request for more jobs, if there is either. */
-  send(): void {
+  /** Sends the queued acks and a request for more jobs, if there is either. With `probes`, sends even an empty command. */
+  send(probes: boolean): void {
     if (this.isStopped || this.#jobsInFlight !== undefined) return;
     const isLegacy = this.#isLegacy();
     const prefetches = this.#prefetches && !isLegacy;
     const limit = this.#isFetching ? 0 : Math.min(this.#host.freeCapacity(prefetches), JOBS_PER_COMMAND_MAX);
-    if (limit > 0 || this.#unsentJobs.length > 0) void this.#run(Math.max(limit, 0), isLegacy, prefetches);
+    if (limit > 0 || this.#unsentJobs.length > 0 || probes) void this.#run(Math.max(limit, 0), isLegacy, prefetches);
+  }
+
+  /** Cancels the commands in flight. Their acks are sent separately, and the shard requeues the jobs that they got. */
+  withdraw(): void {
+    if (this.isStopped) return;
+    this.#abort.abort();
+    this.#abort = new AbortController();
   }
 
   /** Cancels the request for jobs. Acks are sent separately from now on, including those without a response. */
@@ -103,11 +113,13 @@ export class JobFetcher<Job> {
 
   async #run(limit: number, isLegacy: boolean, prefetches: boolean): Promise<void> {
     const requestedAt_ms = this.#context.connection.timers.now();
+    const { signal } = this.#abort;
     const jobs = this.#takeUnsentJobs();
     this.#jobsInFlight = jobs;
     this.#isFetching ||= limit > 0;
     try {
       const tasks = await this.#submit(jobs, limit, isLegacy, prefetches);
+      if (!signal.aborted) this.#host.onAccepted();
       this.#onAcked(jobs);
       if (prefetches) this.#host.onPrefetched(tasks, requestedAt_ms);
       else this.#host.onDelivered(tasks);
@@ -117,7 +129,7 @@ export class JobFetcher<Job> {
         this.#ackSeparately(this.#unsentJobs);
       }
       // The acks can be the cause. If they are not, the next command gets the error again.
-      else if (jobs.length === 0 && !this.isStopped) this.#host.onFetchError(error);
+      else if (jobs.length === 0 && !signal.aborted) this.#host.onFetchError(error);
       this.#ackSeparately(jobs);
     }
     if (this.#jobsInFlight === jobs) this.#jobsInFlight = undefined;
@@ -134,6 +146,8 @@ export class JobFetcher<Job> {
       responseValue<DeliveryFields[]>(response).map((message) => this.#host.createTask(message));
     // Confirm the arrival of jobs before their handlers run, because a handler can block the event loop or crash.
     const policy = { confirmsEagerly: true, onPending: () => this.#onPending(jobs) };
+    // `queue.consume` cannot request 0 jobs.
+    if (isLegacy && limit === 0) return connection.runAt(target, 'queue.ack', [[], []], options, () => []);
     if (isLegacy)
       return connection.runAt(
         target,
@@ -168,6 +182,7 @@ export class JobFetcher<Job> {
   #onPending(jobs: FinishedJob<Job>[]): void {
     if (this.#jobsInFlight !== jobs) return;
     this.#jobsInFlight = undefined;
+    this.#host.onAccepted();
     this.#onAcked(jobs);
     this.#host.onResponse();
   }

@@ -7,12 +7,13 @@ export class OptionalPromise<T> extends Promise<T> {
     return Promise;
   }
 
-  /** Settles as `source` does. Calls `onIgnored` if `source` rejects and the caller has attached no handler. */
-  static of<T>(source: Promise<T>, onIgnored: (error: unknown) => void): OptionalPromise<T> {
+  /** Settles as `source` does. If it rejects, calls `onReceived` if the caller has a handler, and else `onIgnored`. */
+  static of<T>(source: Promise<T>, onIgnored: (error: unknown) => void, onReceived?: () => void): OptionalPromise<T> {
     const promise = new OptionalPromise<T>((resolve) => resolve(source));
     // This handler runs at least two microtasks from now, and the caller's `await` attaches its own after one.
     Promise.prototype.then.call(promise, undefined, (error: unknown) => {
-      if (!promise.#isObserved) onIgnored(error);
+      if (promise.#isObserved) onReceived?.();
+      else onIgnored(error);
     });
     return promise;
   }

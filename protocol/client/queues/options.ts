@@ -5,11 +5,13 @@ import type {
   AckOptions,
   ConsumeOptions,
   FollowUpMessage,
+  JobEventsOptions,
   NackOptions,
   PeekOptions,
   ProduceOptions,
   QueueSettings,
   ScheduleOptions,
+  WorkerCloseOptions,
   WorkOptions,
 } from './types.js';
 
@@ -67,7 +69,10 @@ const WORK_ALIASES = {
   attempts: 'settings({ max_deliver })',
   onFailed: 'onFailure',
   onError: 'onFailure',
+  autorun: 'pause() and resume() of the handle that work() returns',
 };
+const CLOSE_WORKER_KEYS: KeysOf<WorkerCloseOptions> = { drain_ms: true };
+const EVENTS_KEYS: KeysOf<JobEventsOptions> = { signal: true };
 
 const SCHEDULE_KEYS: KeysOf<ScheduleOptions> = {
   cron: true,
@@ -129,6 +134,14 @@ export const QUEUE_OPTION_NAMES = {
   produceMany: new OptionNames('queue.produceMany', PRODUCE_KEYS, PRODUCE_ALIASES),
   consume: new OptionNames('queue.consume', CONSUME_KEYS, { ...COUNT_ALIASES, ...VISIBILITY_ALIASES }),
   work: new OptionNames('queue.work', WORK_KEYS, WORK_ALIASES),
+  closeWorker: new OptionNames('worker.close', CLOSE_WORKER_KEYS, {
+    force: '{ drain_ms: 0 }',
+    timeout: 'drain_ms',
+    timeout_ms: 'drain_ms',
+  }),
+  events: new OptionNames('queue.events', EVENTS_KEYS, {
+    lastEventId: 'result(id) for events before the subscription',
+  }),
   schedule: new OptionNames('queue.schedule', SCHEDULE_KEYS, SCHEDULE_ALIASES),
   schedules: callOptionNames('queue.schedules'),
   unschedule: callOptionNames('queue.unschedule'),

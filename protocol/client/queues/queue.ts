@@ -23,6 +23,7 @@ import { checkDedupId, checkMessageCount, checkMessageId, checkPriority, checkVi
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { InFlightMessages } from './in-flight-messages.js';
+import { BufferedJobEvents } from './job-event-iterator.js';
 import { JobEventSubscription } from './job-events.js';
 import { getJobResult } from './job-results.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
@@ -33,6 +34,8 @@ import type {
   ConsumeOptions,
   Handler,
   JobEvent,
+  JobEventIterator,
+  JobEventsOptions,
   JobStatus,
   Message,
   ProduceOptions,
@@ -40,10 +43,11 @@ import type {
   Queue,
   Schedule,
   ScheduleOptions,
+  WorkerHandle,
   WorkOptions,
-  WorkProgress,
 } from './types.js';
 import { QueueWorker } from './worker.js';
+import { startWorker } from './worker-handle.js';
 
 /** If the cluster does not support `queue.take`, try again after this time, because it may have been upgraded. */
 const LEGACY_DEQUEUE_PERIOD_MS = 10_000;
@@ -210,10 +214,11 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     });
   };
 
-  readonly work = async (handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress> => {
-    this.#connection.checkCall(undefined);
-    return await new QueueWorker(this.#context(), handler, checkOptions(QUEUE_OPTION_NAMES.work.check(options))).run();
-  };
+  readonly work = (handler: Handler<Job>, options?: WorkOptions<Job>): WorkerHandle =>
+    startWorker(() => {
+      this.#connection.checkCall(undefined);
+      return new QueueWorker(this.#context(), handler, checkOptions(QUEUE_OPTION_NAMES.work.check(options)));
+    });
 
   readonly schedule = async (name: string, body: Job, options: ScheduleOptions): Promise<void> =>
     await setSchedule(this.#connection, this.#destination(), name, body, QUEUE_OPTION_NAMES.schedule.check(options));
@@ -234,6 +239,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     QUEUE_OPTION_NAMES.listen.checkSurplusArgument(unused);
     return await this.#queues.subscriptionFor(this.#destination()).listen(listener);
   };
+
+  readonly events = (options?: JobEventsOptions): JobEventIterator =>
+    new BufferedJobEvents(this.#connection, this.#destination, options);
 
   readonly result = async (
     id: number,

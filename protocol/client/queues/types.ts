@@ -205,7 +205,7 @@ export interface WorkOptions<Job = unknown> {
   readonly signal?: AbortSignal;
   /**
    * If true, SIGTERM and SIGINT start a graceful shutdown of the worker. If false, the application must stop the worker
-   * with `signal` or `cluster.close()`. Default: true.
+   * with its `close()`, `signal` or `cluster.close()`. Default: true.
    */
   readonly signals?: boolean;
   /**
@@ -239,6 +239,58 @@ export type Handler<Job = unknown, Result = unknown> = (
   job: Job,
   task: Task<Job, Result>,
 ) => Result | PromiseLike<Result>;
+
+/**
+ * The state of a worker. `starting`: the cluster has not accepted a request yet. `running`: the worker takes jobs.
+ * `pausing` and `closing`: the worker takes no jobs, and finishes those that it has started. `paused`: the worker is
+ * idle until `resume()`. `closed`: the worker has shut down or failed, and cannot be restarted.
+ */
+export type WorkerState = 'starting' | 'running' | 'pausing' | 'paused' | 'closing' | 'closed';
+
+/** Options of `worker.close()`. */
+export interface WorkerCloseOptions {
+  /**
+   * How long running handlers can continue, in milliseconds. Their messages are then requeued without counting a
+   * failure. It can shorten a shutdown that has started, but not prolong it. Default: the worker's `drain_ms` option.
+   */
+  readonly drain_ms?: number;
+}
+
+/**
+ * Controls a worker. It is returned by `queue.work()`, and is also a promise that resolves with the worker's counters
+ * once the worker has shut down. An async function that returns the handle therefore waits for the shutdown.
+ */
+export interface WorkerHandle extends Promise<WorkProgress> {
+  /**
+   * Resolves once the cluster has accepted the worker's first request, so the worker is connected and permitted to take
+   * jobs. If the worker ends before that, it rejects with the worker's error, or with CANCELLED. Awaiting it is optional.
+   */
+  readonly ready: Promise<void>;
+  /** The worker's current state. */
+  readonly state: WorkerState;
+  /** The worker's current counters. */
+  readonly progress: WorkProgress;
+  /**
+   * The maximum number of handlers that the worker runs concurrently. Assign an integer from 1 to 1,000 to change it;
+   * any other value throws INVALID. A lower value does not interrupt running handlers.
+   */
+  concurrency: number;
+  /**
+   * Stops this worker from starting handlers, and returns its prefetched jobs to the queue without a failure. Other
+   * workers continue. Resolves when the running handlers have finished, or when `resume()` is called. If a handler
+   * awaits the call, the call does not wait for that handler.
+   */
+  pause(): Promise<void>;
+  /** Lets a paused worker take jobs again. It does nothing if the worker is not paused, or is closing or closed. */
+  resume(): void;
+  /**
+   * Starts a graceful shutdown, and resolves with the worker's counters once the worker has shut down. It can be called
+   * repeatedly and in any state. If a handler awaits the call, the call does not wait for that handler.
+   */
+  close(options?: WorkerCloseOptions): Promise<WorkProgress>;
+  /** Calls `close()` at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void>;
+}
 
 /** The number of messages in a queue by state, and other statistics. */
 export interface QueueCounts {
@@ -484,6 +536,29 @@ export type JobEvent<Result = unknown> =
       readonly error: ConcordError;
     };
 
+/** Options of `queue.events()`. */
+export interface JobEventsOptions {
+  /** Ends the iteration without an error when aborted, and discards unread events. Default: none. */
+  readonly signal?: AbortSignal;
+}
+
+/**
+ * The events of a queue, in order, as returned by `queue.events()`. The iteration ends when its `signal` is aborted or
+ * the client closes. It throws if the subscription fails, for example because the user loses permission.
+ */
+export interface JobEventIterator<Result = unknown>
+  extends AsyncIterableIterator<Exclude<JobEvent<Result>, { kind: 'over' }>> {
+  /**
+   * Resolves once the subscription is active: the iterator then yields every later event. Rejects if the subscription
+   * fails or is ended before that. Awaiting it is optional.
+   */
+  readonly ready: Promise<void>;
+  /** Unsubscribes and ends the iteration. Leaving a `for await` loop calls it. */
+  return(): Promise<IteratorReturnResult<undefined>>;
+  /** Unsubscribes at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
 /**
  * A durable job queue, returned by `cluster.queue()`. `Job` is the type of its message bodies, and `Result` is the type
  * of its job results. Both follow the rules of `JSON.stringify`, and can also contain `Date` and `Buffer` values.
@@ -549,12 +624,13 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job> 
   consume(options?: ConsumeOptions): Promise<Message<Job, Result>[]>;
   /**
    * Starts a worker, which calls `handler` for each job. A job is acknowledged when the handler returns, and is retried
-   * if the handler throws or the process dies. The worker runs until SIGTERM, SIGINT, `signal` or `cluster.close()`
-   * stops it. Resolves with the worker's counters once it has shut down.
+   * if the handler throws or the process dies. The worker runs until its `close()`, SIGTERM, SIGINT, `signal` or
+   * `cluster.close()` stops it. Returns the worker's handle, which is also a promise that resolves with the worker's
+   * counters once it has shut down.
    * @throws ConcordError if fetching messages fails permanently, for example with FORBIDDEN; after any other failure
    * the worker continues
    */
-  work(handler: Handler<Job, Result>, options?: WorkOptions<Job>): Promise<WorkProgress>;
+  work(handler: Handler<Job, Result>, options?: WorkOptions<Job>): WorkerHandle;
   /**
    * Creates or updates a schedule, which produces `body` periodically even while no client is connected. Setting the
    * same schedule again changes nothing, so an application can set its schedules at each start.
@@ -571,6 +647,13 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job> 
    * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
    */
   listen(listener: (event: JobEvent<Result>) => void): Promise<() => void>;
+  /**
+   * Subscribes to the events of all jobs in the queue, and returns them as an async iterator. If the consumer is slow,
+   * the iterator buffers about 1,000 events or 1 MiB, and reads the later events from the queue when the buffer is empty.
+   * @throws ConcordError INVALID from `ready` and the iteration if the queue retains no events; enable that with
+   * `settings({ keep_ms })`
+   */
+  events(options?: JobEventsOptions): JobEventIterator<Result>;
   /**
    * Returns the latest retained event of a job, or undefined if there is none.
    * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`

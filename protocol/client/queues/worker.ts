@@ -5,20 +5,24 @@ import { ConcordError, type ErrorCode } from '../../errors.js';
 import { CallbackTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { Backoff } from '../links/backoff.js';
-import { onAbort } from '../session/abort.js';
+import { cancelledError, onAbort } from '../session/abort.js';
 import { checkDuration, checkFunction, describeValue, resolveOptions, throwInvalid } from '../session/arguments.js';
 import { callListener } from '../session/callbacks.js';
+import { Latch } from '../session/latch.js';
 import { AckBatcher } from './ack-batcher.js';
 import { checkInteger, checkMessageCount } from './arguments.js';
 import type { QueueContext } from './delivery.js';
 import { type FinishedJob, JobFetcher, type JobFetcherHost } from './job-fetcher.js';
+import { QUEUE_OPTION_NAMES } from './options.js';
 import { PrefetchedJobs } from './prefetched-jobs.js';
 import { RemovalPoller } from './removal-poller.js';
 import { checkJobValueSize } from './results.js';
 import { shutdownSignals } from './shutdown-signals.js';
-import type { Handler, WorkFailure, WorkOptions, WorkProgress } from './types.js';
+import type { Handler, WorkerCloseOptions, WorkerState, WorkFailure, WorkOptions, WorkProgress } from './types.js';
 import { warnOfFailure } from './work-failures.js';
+import type { ControlledWorker } from './worker-handle.js';
 import { visibilityForJobTimeout, WorkerTask } from './worker-task.js';
+import { WaitingHandlers, WorkerPause } from './worker-waits.js';
 
 // Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
@@ -30,14 +34,14 @@ const JOB_TIMEOUT_MS_MIN = 1000;
 const ACK_TIMEOUT_MS = 2 ** 31 - 1;
 /** Prefetched jobs run back to back for at most this long. The worker then yields to the event loop and sends acks. */
 const PREFETCH_BURST_MS = 1;
-const PREFETCH_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+/** The maximum of `concurrency` and of `prefetch`. */
+const JOBS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** Errors that a retry cannot fix. UNKNOWN_COMMAND is not included, because an upgrade may be in progress. */
 const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
 
-export class QueueWorker<Job> {
+export class QueueWorker<Job> implements ControlledWorker {
   readonly #context: QueueContext;
   readonly #handler: Handler<Job>;
-  readonly #concurrency: number;
   readonly #prefetch: number;
   readonly #fetcher: JobFetcher<Job>;
   readonly #prefetched: PrefetchedJobs<Job>;
@@ -54,8 +58,19 @@ export class QueueWorker<Job> {
   readonly #removalPoller: RemovalPoller<Job>;
   readonly #backoffTimer = new CallbackTimer(() => this.#advance());
   readonly #drainTimer = new CallbackTimer(() => this.#onDrainTimeout());
+  readonly #waitingHandlers: WaitingHandlers;
+  readonly #ready = new Latch();
+  readonly #ended = new Latch();
+  #concurrency: number;
+  #isReady = false;
+  #hasEnded = false;
+  /** Set from `pause()` until `resume()`. */
+  #pause: WorkerPause | undefined;
+  /** False while the worker is paused, and once it is stopped. */
+  #takesJobs = true;
+  /** The monotonic time at which a graceful shutdown requeues the running jobs. */
+  #drainEndsAt_ms = Number.POSITIVE_INFINITY;
   #fatalFetchError: ConcordError | undefined;
-  #resolveRun: (() => void) | undefined;
   #isAdvanceScheduled = false;
   #burstEndsAt_ms = 0;
   /** True from when prefetched jobs have expired until a handler ends, so that other workers can take those jobs. */
@@ -72,7 +87,7 @@ export class QueueWorker<Job> {
     this.#context = context;
     this.#handler = handler;
     this.#concurrency = checkMessageCount('`concurrency`', options.concurrency);
-    this.#prefetch = checkInteger('`prefetch`', options.prefetch ?? 0, 0, PREFETCH_MAX);
+    this.#prefetch = checkInteger('`prefetch`', options.prefetch ?? 0, 0, JOBS_MAX);
     const jobTimeout_ms = checkDuration('limit_ms', options.limit_ms, QUEUE_SERVICE.limits.visibility_ms_max.value);
     if (jobTimeout_ms > 0 && jobTimeout_ms < JOB_TIMEOUT_MS_MIN)
       throwInvalid(
@@ -85,6 +100,7 @@ export class QueueWorker<Job> {
       createTask: (message) => new WorkerTask<Job>(context, acks, message, jobTimeout_ms),
       onDelivered: (tasks) => this.#onDelivered(tasks),
       onPrefetched: (tasks, requestedAt_ms) => this.#onPrefetched(tasks, requestedAt_ms),
+      onAccepted: () => this.#onAccepted(),
       onAcked: (task) => this.#onSettled(task),
       ackSeparately: (job) => this.#ackSeparately(job),
       onFetchError: (error) => this.#onFetchError(error),
@@ -103,6 +119,7 @@ export class QueueWorker<Job> {
     this.#onProgress = options.onProgress ?? undefined;
     this.#onFailure = options.onFailure ?? ((failure) => warnOfFailure(context.target.name, failure));
     this.#removalPoller = new RemovalPoller(context, this.#running);
+    this.#waitingHandlers = new WaitingHandlers(context.connection.timers, this.#runHandler, this.#running);
     this.#backoff = new Backoff(context.connection.random, FETCH_BACKOFF_MS.first, FETCH_BACKOFF_MS.last);
     const { signal } = resolveOptions(options.signal === undefined ? {} : { signal: options.signal }, 1);
     this.#cleanups.push(onAbort(signal, () => this.stop()));
@@ -115,20 +132,74 @@ export class QueueWorker<Job> {
     workers.add(this);
     this.#cleanups.push(() => workers.delete(this));
     if (this.#handlesSignals) this.#cleanups.push(shutdownSignals.listen(() => this.stop()));
-    await new Promise<void>((resolve) => {
-      this.#resolveRun = resolve;
-      this.#advance();
-    });
+    this.#advance();
+    await this.#ended.promise;
     if (this.#fatalFetchError !== undefined) throw this.#fatalFetchError;
-    return this.#progress;
+    return this.progress;
   }
 
-  /** Stops fetching messages, and ends the worker once all messages in flight are settled. */
-  stop(): void {
-    if (this.#fetcher.isStopped) return;
+  get ready(): Promise<void> {
+    return this.#ready.promise;
+  }
+
+  get state(): WorkerState {
+    if (this.#hasEnded) return 'closed';
+    if (this.#fetcher.isStopped) return 'closing';
+    if (this.#pause !== undefined) return this.#pause.isComplete ? 'paused' : 'pausing';
+    return this.#isReady ? 'running' : 'starting';
+  }
+
+  get progress(): WorkProgress {
+    return { running: this.#running.size, done: this.#doneCount, failed: this.#failedCount };
+  }
+
+  get concurrency(): number {
+    return this.#concurrency;
+  }
+
+  /** @throws ConcordError INVALID */
+  set concurrency(value: number) {
+    const previous = this.#concurrency;
+    this.#concurrency = checkInteger('`concurrency`', value, 1, JOBS_MAX);
+    // The waiting request could get more jobs than the worker can now start.
+    if (value < previous && this.#fetcher.isFetching) this.#fetcher.withdraw();
+    this.#scheduleAdvance();
+  }
+
+  async pause(): Promise<void> {
+    if (this.#takesJobs) {
+      this.#takesJobs = false;
+      this.#pause = new WorkerPause(this.#context.connection);
+      this.#fetcher.withdraw();
+      this.#requeueUnstarted(this.#prefetched.clear());
+      this.#scheduleAdvance();
+    }
+    await this.#waitingHandlers.waitFor(this.#pause?.completed ?? this.#ended.promise);
+  }
+
+  resume(): void {
+    if (this.#pause === undefined || this.#fetcher.isStopped) return;
+    this.#pause.complete();
+    this.#pause = undefined;
+    this.#takesJobs = true;
+    this.#scheduleAdvance();
+  }
+
+  async close(options?: WorkerCloseOptions): Promise<WorkProgress> {
+    this.stop(checkDuration('drain_ms', QUEUE_OPTION_NAMES.closeWorker.check(options)?.drain_ms ?? this.#drain_ms));
+    await this.#waitingHandlers.waitFor(this.#ended.promise);
+    return this.progress;
+  }
+
+  /** Stops fetching messages, and ends the worker once all messages in flight are settled. The earliest deadline applies. */
+  stop(drain_ms = this.#drain_ms): void {
+    const { timers } = this.#context.connection;
+    const drainEndsAt_ms = timers.now() + drain_ms;
+    if (this.#hasEnded || drainEndsAt_ms >= this.#drainEndsAt_ms) return;
+    this.#drainEndsAt_ms = drainEndsAt_ms;
     this.#stopFetching();
-    this.#context.connection.timers.clear(this.#backoffTimer);
-    this.#context.connection.timers.set(this.#drainTimer, this.#drain_ms);
+    timers.clear(this.#backoffTimer);
+    timers.set(this.#drainTimer, drain_ms);
     this.#advance();
   }
 
@@ -144,7 +215,7 @@ export class QueueWorker<Job> {
   }
 
   /** Called when the client closes and requeues the running jobs. The worker ends once its finished jobs are acked. */
-  close(): void {
+  onClientClosing(): void {
     this.#stopFetching();
     const running = [...this.#running];
     this.#running.clear();
@@ -157,12 +228,9 @@ export class QueueWorker<Job> {
   }
 
   #stopFetching(): void {
+    this.#takesJobs = false;
     this.#fetcher.stop();
     this.#requeueUnstarted(this.#prefetched.clear());
-  }
-
-  get #progress(): WorkProgress {
-    return { running: this.#running.size, done: this.#doneCount, failed: this.#failedCount };
   }
 
   /** Sends the acks and the request for more jobs, and starts prefetched jobs. Ends a stopped worker once it is idle. */
@@ -174,7 +242,9 @@ export class QueueWorker<Job> {
     // The timers are set only now, because many handlers finish immediately and their messages need no extension.
     for (const task of this.#newTasks.splice(0)) task.scheduleExtension();
     this.#removalPoller.ensurePolling();
-    this.#fetcher.send();
+    this.#waitingHandlers.update();
+    this.#pause?.update(this.#running.size, this.#inFlightTasks.size);
+    this.#fetcher.send(this.#needsProbe());
     if (this.#prefetched.size === 0) return;
     this.#burstEndsAt_ms = this.#context.connection.timers.now() + PREFETCH_BURST_MS;
     this.#startPrefetched();
@@ -190,8 +260,21 @@ export class QueueWorker<Job> {
     });
   }
 
+  /** A paused worker requests no jobs, but needs one response to be ready and to know that its request is withdrawn. */
+  #needsProbe(): boolean {
+    if (this.#pause === undefined || this.#backoffTimer.slot !== UNSET_SLOT) return false;
+    return !this.#isReady || !(this.#pause.isWithdrawn || this.#pause.isComplete);
+  }
+
+  #onAccepted(): void {
+    if (this.#pause !== undefined) this.#pause.isWithdrawn = true;
+    if (this.#isReady) return;
+    this.#isReady = true;
+    this.#ready.resolve();
+  }
+
   #freeCapacity(canPrefetch: boolean): number {
-    if (this.#backoffTimer.slot !== UNSET_SLOT) return 0;
+    if (!this.#takesJobs || this.#backoffTimer.slot !== UNSET_SLOT) return 0;
     const jobs_max = this.#concurrency + (canPrefetch && !this.#isPrefetchPaused ? this.#prefetch : 0);
     // New jobs can arrive while acks are pending, but at most twice as many messages as jobs can be in flight.
     return Math.min(jobs_max - this.#running.size, 2 * jobs_max - this.#inFlightTasks.size) - this.#prefetched.size;
@@ -199,13 +282,12 @@ export class QueueWorker<Job> {
 
   #onDelivered(tasks: readonly WorkerTask<Job>[]): void {
     this.#backoff.reset();
-    if (this.#fetcher.isStopped) this.#requeueUnstarted(tasks);
-    else if (tasks.length > 0) this.#startHandlers(tasks, this.#context.connection.timers.now());
+    if (tasks.length > 0) this.#startHandlers(tasks, this.#context.connection.timers.now());
   }
 
   #onPrefetched(tasks: readonly WorkerTask<Job>[], requestedAt_ms: number): void {
     this.#backoff.reset();
-    if (this.#fetcher.isStopped) this.#requeueUnstarted(tasks);
+    if (!this.#takesJobs) this.#requeueUnstarted(tasks);
     else {
       this.#prefetched.add(tasks, requestedAt_ms);
       this.#burstEndsAt_ms = this.#context.connection.timers.now() + PREFETCH_BURST_MS;
@@ -250,13 +332,19 @@ export class QueueWorker<Job> {
     if (tasks.length === 0) return;
     this.#scheduleAdvance();
     for (const task of tasks) {
+      // Since the jobs were requested, the application or an earlier handler of this loop may have changed the worker.
+      if (!this.#takesJobs || this.#running.size >= this.#concurrency) {
+        this.#requeueUnstarted([task]);
+        continue;
+      }
       task.start(now_ms);
       this.#newTasks.push(task);
       void this.#runHandler(task);
     }
   }
 
-  async #runHandler(task: WorkerTask<Job>): Promise<void> {
+  /** Each worker has its own closure, by which `WaitingHandlers` recognizes the worker's handlers. */
+  readonly #runHandler = async (task: WorkerTask<Job>): Promise<void> => {
     this.#inFlightTasks.add(task);
     this.#running.add(task);
     try {
@@ -280,7 +368,7 @@ export class QueueWorker<Job> {
     this.#scheduleAdvance();
     // A handler that throws synchronously gets here before the other handlers of its batch have started.
     if (this.#prefetched.size > 0) queueMicrotask(() => this.#startPrefetched());
-  }
+  };
 
   #ackWithResult(task: WorkerTask<Job>, value: unknown): void {
     let result: Buffer;
@@ -338,7 +426,7 @@ export class QueueWorker<Job> {
     if (task.finalState === 'lost' && !task.isSettleRequested) task.nack({ release: true }).catch(() => undefined);
     task.stopExtending();
     this.#inFlightTasks.delete(task);
-    if (this.#onProgress !== undefined) this.#notify('onProgress', this.#onProgress, this.#progress);
+    if (this.#onProgress !== undefined) this.#notify('onProgress', this.#onProgress, this.progress);
     this.#scheduleAdvance();
   }
 
@@ -369,7 +457,11 @@ export class QueueWorker<Job> {
     this.#context.connection.timers.clear(this.#drainTimer);
     this.#context.connection.timers.clear(this.#backoffTimer);
     this.#removeListeners();
-    this.#resolveRun?.();
+    this.#hasEnded = true;
+    this.#pause?.complete();
+    if (!this.#isReady)
+      this.#ready.reject(this.#fatalFetchError ?? cancelledError('the worker was closed before it was ready'));
+    this.#ended.resolve();
   }
 
   #removeListeners(): void {

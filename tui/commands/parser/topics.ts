@@ -37,6 +37,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
     'dequeue',
   ],
   'Dead-letter queue': ['reject', 'dead', 'redrive'],
+  'Job results and events': ['result', 'events'],
   Schedules: ['schedule', 'schedules', 'unschedule'],
   'Locks and semaphores': [
     'acquire',
