@@ -24,6 +24,42 @@ import { ChildProgram } from '../support/processes/program.js';
 /** Makes `require` reject ES modules, as Jest and Node.js 22.2 do. */
 const WITHOUT_REQUIRE_OF_MODULES = process.features.require_module ? ['--no-experimental-require-module'] : [];
 
+/** Uses result types and the worker's handle, and the forms with one type parameter that release 0.2.0 accepted. */
+const TYPED_RESULTS = `
+  import type { AckOptions, Cluster, Handler, JobNews, JobReport, Message, Task, WorkOptions, WorkProgress } from 'concord-client';
+  export async function released(cluster: Cluster, handler: Handler<string>, options: WorkOptions<string>, ack: AckOptions) {
+    const jobs = cluster.queue<string>('jobs');
+    const working: Promise<WorkProgress>[] = [jobs.work(handler, options), jobs.work((job, task: Task<string>) => (job ? 1 : task.nack()))];
+    const [message]: Message<string>[] = await jobs.consume();
+    await message.ack(ack);
+    await jobs.listen((event: JobNews) => event.kind);
+    const report: JobReport | undefined = await jobs.result(1);
+    const wrapper: Pick<Cluster, 'queue'> = { queue: <Job>(name?: string): Queue<Job> => cluster.queue<Job>('test-' + name) };
+    return [(await Promise.all(working))[0].done, report, wrapper];
+  }
+  export async function typed(cluster: Cluster, options: WorkOptions<string>) {
+    const jobs = cluster.queue<string, number>('jobs');
+    const inferred: Queue<string, number> = cluster.queue('jobs');
+    const untyped: Queue<string> = jobs;
+    const worker = jobs.work(async (job) => job.length, options);
+    worker.concurrency = (await worker.close({ drain_ms: 0 })).done;
+    // @ts-expect-error: a result is a number
+    jobs.work(async (job) => job);
+    // @ts-expect-error: a handler must return a result
+    jobs.work(() => {});
+    // @ts-expect-error: a result is a number
+    jobs.work((job, task) => task.ack({ result: job }).then(() => 1));
+    // @ts-expect-error: a result is a number
+    await (await jobs.consume())[0].ack({ result: 'one' });
+    const status = await jobs.result(1);
+    if (status?.kind === 'completed') status.value.toFixed();
+    // @ts-expect-error: progress is not a result
+    if (status?.kind === 'progress') status.value.toFixed();
+    await jobs.listen((event) => event.kind === 'completed' && event.value.toFixed());
+    for await (const event of jobs.events()) if (event.kind === 'completed') event.value.toFixed();
+    return [inferred, untyped];
+  }`;
+
 describe('the concord-client package', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
@@ -152,7 +188,8 @@ describe('the concord-client package', function () {
          for (const { body, reason, stack } of await jobs.dead()) console.log(body.file, reason, stack);
          // @ts-expect-error: a job has a file
          await jobs.enqueue({ name: 'a' });
-       }`,
+       }
+       ${TYPED_RESULTS}`,
     );
     cpSync(join(directory, 'typed.ts'), join(directory, 'typed.cts'));
     const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');

@@ -23,7 +23,7 @@ describe('the iterator of job events', () => {
   afterEach(() => cluster.result(client.close()));
 
   const subscriptionCount = () => cluster.ids.reduce((sum, id) => sum + subscriptionsOn(id), 0);
-  const subscriptionsOn = (id: string) => SUBS;
+  const subscriptionsOn = (id: string) => Number(cluster.node(id).metrics.rows('concord_subscriptions')[0]?.[2]);
   const subscribe = async (signal?: AbortSignal) => {
     const events = jobs.events(signal && { signal });
     await cluster.result(events.ready);
@@ -99,13 +99,17 @@ describe('the iterator of job events', () => {
     await cluster.result(jobs.settings({ keep_ms: 0 }));
     await cluster.advance(50);
     expect((await events.next()).value).to.include({ id });
-    expect((await expectFailure(events.next())).code).to.equal('INVALID');
+    expect((await expectFailure(cluster, events.next())).code).to.equal('INVALID');
   });
 
   it('fails `ready` and the loop for a queue without retention and for invalid arguments', async () => {
-    for (const events of [client.queue('plain').events(), client.queue(7 as never).events(), jobs.events({ signal: 1 as never })])
+    for (const events of [
+      client.queue('plain').events(),
+      client.queue(7 as never).events(),
+      jobs.events({ signal: 1 as never }),
+    ])
       for (const call of [() => events.ready, () => read(events)])
-        expect((await cluster.result(expectFailure<unknown>(call()))).code).to.equal('INVALID');
+        expect((await expectFailure(cluster, call())).code).to.equal('INVALID');
   });
 
   it('yields each event once across a failover', async () => {

@@ -211,6 +211,16 @@ describe('a client whose permission was revoked', () => {
     expect((await expectFailure(cluster, pending)).code).to.equal('LOCK_LOST');
   });
 
+  it("rejects a worker's `ready` with FORBIDDEN, even if the worker is paused", async () => {
+    const jobs = (await login('write queue=own')).queue('jobs');
+    for (const isPaused of [false, true]) {
+      const worker = jobs.work(() => {}, { signals: false });
+      if (isPaused) void worker.pause();
+      expect((await expectFailure(cluster, worker.ready)).code).to.equal('FORBIDDEN');
+      expect(worker.state).to.equal('closed');
+    }
+  });
+
   it('stops a running worker with FORBIDDEN', async () => {
     const client = await login('write queue=*');
     const working = client.queue('jobs').work(() => {}, { signals: false });

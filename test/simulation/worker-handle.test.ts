@@ -73,7 +73,8 @@ describe("a worker's handle", () => {
 
     it('rejects for an invalid option, and is then closed', async () => {
       start(blockingHandler, { concurrency: 0 });
-      for (const promise of [worker, worker.ready]) expect((await expectFailure(promise)).code).to.equal('INVALID');
+      for (const promise of [worker, worker.ready])
+        expect((await expectFailure(cluster, promise)).code).to.equal('INVALID');
       await Promise.all([worker.pause(), worker.close()]);
       expect(worker.state).to.equal('closed');
     });
@@ -86,7 +87,7 @@ describe("a worker's handle", () => {
     it('causes no unhandled rejection if either the handle or `ready` is caught', async () => {
       const promises = await unhandledRejectionsOf(async () => {
         await start(blockingHandler, { concurrency: 0 }).catch(() => {});
-        await expectFailure(start(blockingHandler, { concurrency: 0 }).ready);
+        await start(blockingHandler, { concurrency: 0 }).ready.catch(() => {});
       });
       expect(promises).to.deep.equal([]);
     });
@@ -108,7 +109,7 @@ describe("a worker's handle", () => {
 
     it('rejects with CANCELLED if the worker is closed first', async () => {
       await cluster.result(start().close());
-      expect((await expectFailure(worker.ready)).code).to.equal('CANCELLED');
+      expect((await expectFailure(cluster, worker.ready)).code).to.equal('CANCELLED');
     });
   });
 
@@ -205,7 +206,9 @@ describe("a worker's handle", () => {
       const closing = worker.close({ drain_ms: 3_600_000 });
       await cluster.advance(100);
       expect(worker.state).to.equal('closing');
-      await cluster.result(Promise.all([closing, worker.close({ drain_ms: 0 }), worker.close({ drain_ms: 3_600_000 })]));
+      await cluster.result(
+        Promise.all([closing, worker.close({ drain_ms: 0 }), worker.close({ drain_ms: 3_600_000 })]),
+      );
       expect([worker.state, ...(await attempts())]).to.deep.equal(['closed', 'ready,1,0']);
     });
 
@@ -220,7 +223,7 @@ describe("a worker's handle", () => {
     it('rejects an invalid option and leaves the worker running', async () => {
       await cluster.result(start().ready);
       for (const options of [{ drain_ms: -1 }, { force: true }, true])
-        expect((await expectFailure(worker.close(options as never))).code).to.equal('INVALID');
+        expect((await expectFailure(cluster, worker.close(options as never))).code).to.equal('INVALID');
       expect(worker.state).to.equal('running');
     });
   });

@@ -657,7 +657,8 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job> 
   events(options?: JobEventsOptions): JobEventIterator<Result>;
   /**
    * Returns the latest retained event of a job, or undefined if there is none.
-   * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
+   * @throws ConcordError INVALID with `wait_ms` if the queue retains no events; enable that with
+   * `settings({ keep_ms })`
    */
   result(
     id: number,

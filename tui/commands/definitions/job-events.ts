@@ -1,5 +1,6 @@
 /** The CLI commands that follow a queue's job events and wait for a job's result. */
-import type { JobEvent, JobEventIterator } from '../../../protocol/client/types.js';
+import type { JobEvent, JobEventIterator, Queue } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
 import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
 import { formatTableOrNone } from '../../format/table.js';
 import { formatValue } from '../../syntax/format-value.js';
@@ -35,7 +36,7 @@ export const JOB_EVENT_COMMANDS = {
     async run({ arguments: { queue }, flags }, call): Promise<CommandOutcome<EventRow[] | null>> {
       const cluster = await call.cluster();
       const { signal } = call.callOptions(undefined);
-      await using events = cluster.queue(queue).events(signal === undefined ? {} : { signal });
+      await using events = (await requireRetention(queue, call)).events(signal === undefined ? {} : { signal });
       await events.ready;
       call.reportProgress(`following the events of queue ${queue}`);
       return { result: await followEvents(events, flags, call), group: cluster.groupOf(queue) };
@@ -57,7 +58,10 @@ export const JOB_EVENT_COMMANDS = {
     async run({ arguments: { queue, id }, flags: { wait = 0 } }, call): Promise<CommandOutcome<EventRow | null>> {
       const cluster = await call.cluster();
       const group = cluster.groupOf(queue);
-      const waiting = cluster.queue(queue).result(id, { ...call.callOptions(call.node), wait_ms: wait });
+      const waiting = (await requireRetention(queue, call)).result(id, {
+        ...call.callOptions(call.node),
+        wait_ms: wait,
+      });
       const status = await call.withWaitNotice(`waiting for job ${id} of queue ${queue}`, wait, waiting);
       if (status === undefined) return { result: null, group, found: false, unwell: true };
       return { result: toEventRow(status), group, ...(status.kind !== 'completed' && { unwell: true }) };
@@ -67,6 +71,17 @@ export const JOB_EVENT_COMMANDS = {
     canBlock: true,
   }),
 } as const;
+
+/** Returns the queue's handle. @throws ConcordError INVALID if the queue retains no events */
+async function requireRetention(name: string, call: CommandCall): Promise<Queue> {
+  const queue = (await call.cluster()).queue(name);
+  const { keep_ms } = await queue.settings(undefined, call.callOptions(call.node));
+  if (keep_ms > 0) return queue;
+  throw new ConcordError(
+    'INVALID',
+    `queue ${name} retains no job events: enable that with \`queue ${name} set keep=1h\``,
+  );
+}
 
 /** Prints the events as they arrive and returns null. If the caller needs one reply, returns the events instead. */
 async function followEvents(

@@ -138,6 +138,7 @@ describe('unknown options in client calls', () => {
     withLock: (options) => cluster.withLock('l', () => {}, options),
     'lockContext.acquire': (options) => cluster.lockContext().acquire('l', options),
     'semaphore.acquire': (options) => cluster.semaphore('s').acquire(1, options),
+    'semaphore.setLimit': (options) => cluster.semaphore('s').setLimit(1, options),
     ...cacheCalls('cache'),
     ...cacheCalls('nearCache'),
     'files.put': (options) => cluster.files.put('a', bytes, options),
