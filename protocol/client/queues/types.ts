@@ -554,7 +554,7 @@ export interface JobEventsOptions {
  * the client closes. It throws if the subscription fails, for example because the user loses permission.
  */
 export interface JobEventIterator<Result = unknown>
-  extends AsyncIterableIterator<Exclude<JobEvent<Result>, { kind: 'over' }>> {
+  extends AsyncIterableIterator<Exclude<JobEvent<Result>, Record<'kind', 'over'>>> {
   /**
    * Resolves once the subscription is active: the iterator then yields every later event. Rejects if the subscription
    * fails or is ended before that. Awaiting it is optional.
