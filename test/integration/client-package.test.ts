@@ -34,7 +34,7 @@ const TYPED_RESULTS = `
     await message.ack(ack);
     await jobs.listen((event: JobNews) => event.kind);
     const report: JobReport | undefined = await jobs.result(1);
-    const wrapper: Pick<Cluster, 'queue'> = { queue: <Job>(name?: string): Queue<Job> => cluster.queue<Job>('test-' + name) };
+    const wrapper: Pick<Cluster, 'queue'> = { queue: <Job,>(name?: string): Queue<Job> => cluster.queue<Job>('test-' + name) };
     return [(await Promise.all(working))[0].done, report, wrapper];
   }
   export async function typed(cluster: Cluster, options: WorkOptions<string>) {
