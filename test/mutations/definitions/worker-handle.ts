@@ -6,7 +6,7 @@ const WORKER_FILE = 'protocol/client/queues/worker.ts';
 export const WORKER_HANDLE_MUTATIONS: readonly Mutation[] = [
   {
     name: 'pause-ignores-running-handlers',
-    description: '`pause()` resolves while a handler is running, so the application closes resources that it uses.',
+    description: 'A pause resolves while a handler is running, so the application closes resources that are in use.',
     source: 'analysis of Concord',
     workload: 'workers',
     edits: [
