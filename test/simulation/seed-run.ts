@@ -24,6 +24,7 @@ import { drawFeatureConfig, isFeatureWorkload, pickFeatureWorkload } from './fea
 import { FlowWorkload } from './features/flow-workload.js';
 import { checkIdleTimers } from './features/idle-check.js';
 import { JobFeatureWorkload } from './features/job-workload.js';
+import { RetryWorkload } from './features/retry-workload.js';
 import { ScheduleWorkload } from './features/schedule-workload.js';
 import { UserWorkload } from './features/user-workload.js';
 import { FileWorkload } from './file-workload.js';
@@ -111,6 +112,7 @@ const FEATURE_WORKLOADS = {
   users: UserWorkload,
   backups: BackupWorkload,
   flows: FlowWorkload,
+  retries: RetryWorkload,
 };
 
 /** The result of a seed that violated no invariant. */

@@ -8,6 +8,8 @@ import { checkDuration, checkName, throwInvalid } from '../session/arguments.js'
 import type { KeysOf } from '../session/option-names.js';
 import { checkDedupId, checkPriority } from './arguments.js';
 import { encodeHeaders } from './job-headers.js';
+import { RETRY_KEYS } from './retry-policy.js';
+import { encodeRetryOptions } from './setting-values.js';
 import type { JobOptions, ProduceResult } from './types.js';
 
 export type SingleJobOptions = JobOptions & { readonly dedup?: string };
@@ -20,6 +22,7 @@ export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
   group: true,
   dedup: true,
   headers: true,
+  ...RETRY_KEYS,
 };
 
 export const GROUP_WITH_DELAY =
@@ -48,6 +51,7 @@ export function encodeJobOptions(options: SingleJobOptions): JobOptionEntry[] {
   }
   const headers = options.headers === undefined || options.headers === null ? [] : encodeHeaders(options.headers);
   if (headers.length > 0) entries.push(['headers', headers]);
+  entries.push(...encodeRetryOptions(options));
   return entries;
 }
 

@@ -12,6 +12,7 @@ import { PARENT_OPTION } from './flows.js';
 import { HEADER_LIST } from './job-headers.js';
 import { cliNameOf } from './queue-settings.js';
 import { PRIORITY } from './queues.js';
+import { RETRY_OPTIONS } from './retry-policy.js';
 
 const option = <T>(field: Field<T>, help: string) => ({ ...field, help });
 const nameField = (name: string) => ranged(name, text(LIMITS.name_length_max), 1, LIMITS.name_length_max);
@@ -27,6 +28,7 @@ export const JOB_OPTIONS = {
     'makes the job a child in a flow; the position of its parent among the earlier jobs of the command, counted from 0, and what happens to the parent if the job dies',
   ),
   headers: option(HEADER_LIST, 'string metadata that `queue.work` delivers with the job'),
+  ...RETRY_OPTIONS,
 } as const;
 
 export type JobOptionName = keyof typeof JOB_OPTIONS;
@@ -49,6 +51,7 @@ export function formatJobOptions(options: readonly JobOptionEntry[]): string {
   return options
     .map(([name, value]) => {
       if (typeof value === 'object') return ` --${cliNameOf(name)}`;
+      if (name.endsWith('_percent')) return ` --${cliNameOf(name)} ${value}%`;
       return ` --${cliNameOf(name)} ${name.endsWith('_ms') ? formatExactMs(Number(value)) : value}`;
     })
     .join('');

@@ -22,7 +22,8 @@ export function isFeatureWorkload(workload: WorkloadName): workload is FeatureNa
 
 /** Picks a random feature workload. Returns undefined if the seed uses another kind of workload. */
 export function pickFeatureWorkload(dice: Dice): FeatureName | undefined {
-  if (dice.happens(FEATURE_SEED_SHARE)) return dice.pick(['jobs', 'schedules', 'batches', 'users', 'backups']);
+  if (dice.happens(FEATURE_SEED_SHARE))
+    return dice.pick(FEATURE_NAMES.filter((name) => name !== 'flows') as [FeatureName]);
   // A separate draw leaves the workload of nearly all other seeds unchanged.
   return dice.happens(FLOW_SEED_SHARE) ? 'flows' : undefined;
 }

@@ -16,9 +16,9 @@ const IDLE_TIMER_CHECK_NAMES = [
   'rate-limited waiter',
 ].map((timer) => `${timer} in an idle cluster`);
 
-/** Fast three-node seeds that select each workload, and the checks that they must exercise. */
+/** Fast three-node seeds for each workload, and the checks that they must exercise. */
 const SEEDS_BY_WORKLOAD: Readonly<
-  Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[] }>
+  Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[]; readonly isLong?: true }>
 > = {
   jobs: {
     seeds: [8, 289],
@@ -67,6 +67,17 @@ const SEEDS_BY_WORKLOAD: Readonly<
     checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],
   },
   backups: { seeds: [193, 218], checks: ['restored backup', 'fencing token from before a restore'] },
+  retries: {
+    seeds: [193],
+    isLong: true,
+    checks: [
+      'fixed backoff',
+      'exponential backoff',
+      'retry after its backoff',
+      'dead letter after the attempts of its job',
+      'redrive of a job with a retry policy',
+    ],
+  },
 };
 
 describe('feature workloads under faults', function () {
@@ -81,12 +92,11 @@ describe('feature workloads under faults', function () {
   });
 
   for (const workload of FEATURE_NAMES)
-    it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster`, async () => {
+    it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster${SEEDS_BY_WORKLOAD[workload].isLong ? ' @long' : ''}`, async () => {
       const { seeds, checks } = SEEDS_BY_WORKLOAD[workload];
       const counted = new Set<string>();
       for (const seed of seeds) {
-        expect(generateSeedConfig(seed).workload).to.equal(workload);
-        const run = await runSeed(seed);
+        const run = await runSeed(seed, workload);
         expect(run.isInconclusive, `seed ${seed} is inconclusive`).to.equal(false);
         for (const name of run.faults.keys()) counted.add(name);
       }
@@ -95,8 +105,8 @@ describe('feature workloads under faults', function () {
     });
 
   it('includes seeds with a slow clock, with a fast clock, and with and without replica comparison', () => {
-    const configs = Object.values(SEEDS_BY_WORKLOAD).flatMap(({ seeds }) =>
-      seeds.map((seed) => generateSeedConfig(seed)),
+    const configs = FEATURE_NAMES.flatMap((workload) =>
+      SEEDS_BY_WORKLOAD[workload].seeds.map((seed) => generateSeedConfig(seed, workload)),
     );
     expect(configs.map(({ wrongClockError_ms = 0 }) => Math.sign(wrongClockError_ms))).to.include.members([-1, 1]);
     expect(configs.map(({ compare_ms = 0 }) => compare_ms > 0)).to.include.members([false, true]);

@@ -148,9 +148,15 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       await ack(1, 5);
       await produce('', 50);
       await cluster.advance(200);
+      await cluster.result(client.flow({ queue: 'flow', body: 1, children: [{ queue: 'flow', body: 2 }] }));
+      for (const child of await cluster.result(client.queue('flow').consume()))
+        await cluster.result(child.ack({ result: 3 }));
     },
     increasedMetrics: [
       'queue_dedup_ids',
+      'queue_flow_children',
+      'queue_flow_result_bytes',
+      'queue_job_data_bytes',
       'queue_states',
       'queue_oldest_seconds',
       'queue_depth',

@@ -34,6 +34,7 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'queue.events',
   'queue.peek',
   'queue.schedules',
+  'queue.children',
   'schedule.list',
   'lock.find',
   'member.list',
