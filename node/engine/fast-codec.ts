@@ -47,25 +47,25 @@ export type DeliveryTuple = readonly [
   body: Buffer,
   delivery: number,
   failures: number,
-  needsResult?: boolean,
+  encodedProperties?: Buffer | undefined,
 ];
 
 /** Encodes a list of at most 65,535 deliveries as MessagePack. */
 export function writeDeliveries(list: readonly DeliveryTuple[]): Buffer {
   let size = list.length < 16 ? 1 : 3;
-  for (const [id, body, delivery, failures, needsResult] of list) {
+  for (const [id, body, delivery, failures, properties] of list) {
     size += 1 + encodedUintSize(id) + encodedBinarySize(body) + encodedUintSize(delivery) + encodedUintSize(failures);
-    if (needsResult) size++;
+    if (properties !== undefined) size += properties.length;
   }
   const out = new MsgpackWriter(Buffer.allocUnsafe(size)).array(list.length);
-  for (const [id, body, delivery, failures, needsResult] of list) {
+  for (const [id, body, delivery, failures, properties] of list) {
     out
-      .array(needsResult ? 5 : 4)
+      .array(properties === undefined ? 4 : 5)
       .uint(id)
       .bytes(body)
       .uint(delivery)
       .uint(failures);
-    if (needsResult) out.flag(true);
+    if (properties !== undefined) out.encoded(properties);
   }
   return out.view();
 }

@@ -19,6 +19,7 @@ import { FlowService } from '../services/queues/flow-service.js';
 import { JobService } from '../services/queues/jobs.js';
 import type { QueueLimits } from '../services/queues/limits.js';
 import { ShardQueueService } from '../services/queues/queues.js';
+import { ScheduleService } from '../services/queues/schedule-service.js';
 import { QueueThrottleService } from '../services/queues/throttle-service.js';
 import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
 import { SessionService } from '../services/sessions/sessions.js';
@@ -100,6 +101,7 @@ export function createShardMachine(
       queues,
       jobs,
       new QueueBatchService(queues, jobs),
+      new ScheduleService(queues),
       new QueueThrottleService(queues),
       lines,
     ],

@@ -8,6 +8,7 @@ import type { Member } from './links/member.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import type { FlowJob, FlowResult } from './queues/flow-types.js';
 import type { Queue } from './queues/types.js';
+import type { TelemetryApi } from './session/telemetry.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 
 export type { LockMode } from '../schema/services/locks.js';
@@ -62,6 +63,11 @@ export interface ConnectOptions {
    * 5,000.
    */
   readonly timeout_ms?: number;
+  /**
+   * The application's `@opentelemetry/api` module. The client then creates spans for producing and processing jobs, and
+   * passes the trace context from producer to handler in the job's headers. Default: none (no spans).
+   */
+  readonly telemetry?: TelemetryApi;
   /**
    * Replaces the client's timers, network and random numbers, for simulation tests. With this option, the client does
    * not use `secret` or `ca`. Default: the real environment.
@@ -122,7 +128,10 @@ export interface Cluster extends AsyncDisposable {
    * Returns a handle for the queue with this name, of up to 255 characters. The default name is `'default'`. Queues
    * need not be created: a queue exists while it has messages. A client's commands to one queue run in call order. That
    * also holds across queues whose names have the same part in braces, such as `jobs{a}` and `done{a}`.
+   * `Job` is the type of the message bodies, and `Result` is the type of the job results.
    */
+  queue<Job = unknown, Result = unknown>(name?: string): Queue<Job, Result>;
+  /** Returns a handle for a queue whose results have no type. A wrapper of `Cluster` can implement this form alone. */
   queue<Job = unknown>(name?: string): Queue<Job>;
   /**
    * Adds a flow atomically: a tree of up to 1,000 jobs, in which each parent is delivered only after its children have
@@ -153,7 +162,7 @@ export interface Cluster extends AsyncDisposable {
   ): Promise<T>;
   /**
    * Returns a handle for the semaphore with this name, of up to 255 characters. Create the semaphore first, with
-   * `cluster.command('sem.set', [name, permits])`.
+   * its `setLimit()`.
    */
   semaphore(name: string): Semaphore;
   /**

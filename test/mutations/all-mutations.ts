@@ -35,12 +35,14 @@ import { QUEUE_MUTATIONS } from './definitions/queue.js';
 import { READ_MUTATIONS } from './definitions/reads.js';
 import { REPLICATION_MUTATIONS } from './definitions/replication.js';
 import { RETRY_MUTATIONS } from './definitions/retries.js';
+import { SCHEDULE_MUTATIONS } from './definitions/schedules.js';
 import { SESSION_MUTATIONS } from './definitions/sessions.js';
 import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
 import { THROTTLE_MUTATIONS } from './definitions/throttles.js';
 import { UNIQUE_JOB_MUTATIONS } from './definitions/unique-jobs.js';
 import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
+import { WORKER_HANDLE_MUTATIONS } from './definitions/worker-handle.js';
 import type { Mutation } from './mutation.js';
 
 export const MUTATIONS: readonly Mutation[] = [
@@ -55,7 +57,9 @@ export const MUTATIONS: readonly Mutation[] = [
   ...FLOW_MUTATIONS,
   ...LOCK_MUTATIONS,
   ...CLIENT_MUTATIONS,
+  ...WORKER_HANDLE_MUTATIONS,
   ...WALL_CLOCK_MUTATIONS,
+  ...SCHEDULE_MUTATIONS,
   ...DETERMINISM_MUTATIONS,
   ...CACHE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'caches' as const })),
   ...JOB_QUEUE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'workers' as const })),

@@ -1,6 +1,8 @@
 /** Tests flows from the client library through simulated nodes. */
 import { expect } from 'chai';
+import { ClusterConnection } from '../../protocol/client/session/connection.js';
 import type { ChildJob, Cluster, FlowJob, Handler } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
 import type { SimulatedCluster } from './cluster.js';
 import { expectFailure, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
@@ -67,6 +69,18 @@ describe('flows in the client library', () => {
       { state: 'dead', reason: 'declined' },
     ]);
     expect(read.map(({ resultError }) => resultError?.includes('a Map') ?? '')).to.deep.equal(['', '', true, '', '']);
+  });
+
+  it("sends a child's result if the worker has fallen back to `queue.consume`, as it can after a failover", async () => {
+    const { runAt } = ClusterConnection.prototype;
+    ClusterConnection.prototype.runAt = function (this: ClusterConnection, ...args: Parameters<typeof runAt>) {
+      return args[1] === 'queue.work' ? Promise.reject(new ConcordError('UNKNOWN_COMMAND')) : runAt.apply(this, args);
+    } as typeof runAt;
+    try {
+      expect((await childrenAfter(() => 'paid', [job('child')])).map(({ value }) => value)).to.deep.equal(['paid']);
+    } finally {
+      ClusterConnection.prototype.runAt = runAt;
+    }
   });
 
   it('reads results that need several responses', async () => {

@@ -23,6 +23,8 @@ export interface ArgumentKinds {
   receipts: readonly DeliveryReceipt[];
   /** Two tokens on the command line: a queue name and a message body. */
   message: MessageArgument;
+  /** A `name=value` pair. The flag can be repeated. */
+  pairs: readonly (readonly [name: string, value: string])[];
   /** All remaining tokens, unparsed. */
   texts: readonly string[];
   key: string;
@@ -49,6 +51,8 @@ export interface ArgumentKinds {
   duration: number;
   /** A duration in ms that can last years, such as a retention period. */
   span: number;
+  /** A point in time in ms since 1970, typed as ISO 8601 text such as 2030-01-31T08:00Z. */
+  time: number;
   /** How long a command waits, in ms. */
   wait: number;
   /** A percentage from 0 to 100, written as in `10%`. */

@@ -74,18 +74,19 @@ import {
   getJobStatus,
   getStackTraces,
   listQueues,
-  listSchedules,
   peekMessages,
   type QueueView,
   queueStatsRow,
   RESPONSE_BYTES_MAX,
   toQueueView,
 } from './queries.js';
+import { listSchedules } from './schedule-listing.js';
 import { Schedules } from './schedules.js';
 import { checkReceipt, completeJobs, failJob, fireTimer, recoverJob } from './settlement.js';
 import {
   CONSUME_MODES,
   type ConsumeRequest,
+  includesProperties,
   needsAck,
   UnconfirmedDeliveries,
   type UnconfirmedDelivery,
@@ -159,7 +160,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     'queue.consume': ([messages_max, wait_ms, visibility_ms, auto_ack], command, at, effects) => {
       if (messages_max === 0) return rejectMalformed('queue.consume');
       if (visibility_ms > declaredLimits.visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
-      const mode = auto_ack ? CONSUME_MODES.takeAll : CONSUME_MODES.work;
+      const mode = auto_ack ? CONSUME_MODES.takeAll : CONSUME_MODES.consume;
       return this.#consume({ mode, messages_max, visibility_ms }, wait_ms, command, at, effects);
     },
     'queue.work': (argument, command, at, effects) => this.#work(argument, command, at, effects),
@@ -234,12 +235,13 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     'queue.rate': this.wrapHandler((argument, context) => this.#commands.setRate(argument, context)),
     'queue.finish': this.wrapHandler((argument, context) => this.#commands.acknowledgeWithResult(argument, context)),
     'queue.progress': this.wrapHandler((argument, context) => this.#commands.reportProgress(argument, context)),
-    'queue.schedule': (argument, command, at) => this.#setSchedule(command.name || DEFAULT_QUEUE, argument, at),
+    'queue.schedule': (argument, command, at) =>
+      this.setSchedule(command.name || DEFAULT_QUEUE, [argument, false, 0, 0], at),
     'queue.unschedule': withQueueName(([name], queue) =>
       result(this.schedules.remove(queue, name) ? TRUE_VALUE : FALSE_VALUE),
     ),
     'queue.schedules': withQueueName((argument, queue, now) =>
-      result(encode(listSchedules(this.schedules, queue, argument, now))),
+      result(encode(listSchedules(this.schedules, queue, argument, false, now))),
     ),
     'queue.listen': (argument, command, at, effects) =>
       this.lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
@@ -263,7 +265,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     this.#capacity = new QueueCapacity(messages, this.#waiters, limits);
     this.lifecycle = new MessageLifecycle(tables, messages, this.#capacity, limits, counts);
     this.#commands = new QueueCommands(this.lifecycle, limits);
-    this.schedules = new Schedules(tables, limits.schedules_max);
+    this.schedules = new Schedules(tables, messages, limits.schedules_max);
   }
 
   get changes(): ChangeFeed {
@@ -414,7 +416,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
         continue;
       const { bits } = location.page.recordAt(location.slot);
       const body = location.backlog.bodyOf(location.page, location.slot);
-      deliveries.push([id, body, delivery, failuresOf(bits), this.lifecycle.features.needsResult(queue, id)]);
+      deliveries.push([id, body, delivery, failuresOf(bits), this.#propertiesOf(queue, id, request)]);
     }
     const isForgotten = messages.length === 0 || (deliveries.length === 0 && request.mode === CONSUME_MODES.take);
     return isForgotten ? RESPONSE_FORGOTTEN : deliveryResponse(request, deliveries);
@@ -521,23 +523,24 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     return this.schedules.applyPlanEntry(entry, at);
   }
 
-  #setSchedule(queue: string, argument: ArgumentOf<'queue.schedule'>, at: Position): Outcome {
-    const [, body] = argument;
+  setSchedule(queue: string, argument: ArgumentOf<'schedule.set'>, at: Position): Outcome {
+    const [[, body]] = argument;
     const rejection = this.#capacity.checkBodySize(body) ?? this.schedules.set(queue, argument, at);
     return rejection ?? result(TRUE_VALUE);
   }
 
   /** Produces a message for each due schedule. If the queue is full, that run is skipped. */
   #runDueSchedules(at: Position, effects: Effects): void {
-    for (const { queue, schedule } of this.schedules.takeDue(at)) {
+    this.schedules.runDue(at, (queue, schedule) => {
       const { body } = schedule;
       // Release 0.2.0 stored schedules without validating their priority.
       const priority = at.rulesVersion >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
-      if (this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at) !== undefined) continue;
-      this.lifecycle.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
+      if (this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at) !== undefined) return undefined;
+      const id = this.lifecycle.produce(queue, { body, delay_ms: 0, priority, expire_ms: 0, every_ms: 0 }, at);
       this.#recentQueues.touch(queue);
       this.#serveWaiters(queue, at, effects);
-    }
+      return id;
+    });
   }
 
   #enqueue(queue: string, body: Buffer, at: Position, effects: Effects): Outcome {
@@ -643,22 +646,27 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     const deliveries: DeliveryTuple[] = [];
     const messages: number[] = [];
     for (let bytes = 0; next !== undefined && deliveries.length < limit; next = queue.firstReady()) {
-      bytes += next.body.length;
+      const properties = this.#propertiesOf(name, next.id, request);
+      bytes += next.body.length + (properties?.length ?? 0);
       if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
       const { id, body } = next;
       const [delivery, failures] = deliver(this.lifecycle, queue, next, worker, at);
-      deliveries.push([id, body, delivery, failures, this.lifecycle.features.needsResult(name, id)]);
+      deliveries.push([id, body, delivery, failures, properties]);
       messages.push(id, delivery);
     }
     this.#unconfirmed.put(session, lane, { queue: name, request, messages, didCommandWait });
     return deliveryResponse(request, deliveries);
   }
 
+  #propertiesOf(queue: string, id: number, request: ConsumeRequest): Buffer | undefined {
+    return includesProperties(request) ? this.lifecycle.features.encodeDeliveryProperties(queue, id) : undefined;
+  }
+
   #confirmArrival(session: number, { queue, request, messages }: UnconfirmedDelivery, at: Position): void {
     const { mode, visibility_ms } = request;
     if (mode === CONSUME_MODES.prefetch) return;
     for (const [id, delivery] of toPairs(messages))
-      if (mode !== CONSUME_MODES.work) confirmAndDelete(this.lifecycle, queue, id, at);
+      if (!needsAck(request)) confirmAndDelete(this.lifecycle, queue, id, at);
       else if (at.hasTimestamp) confirmDelivery(this.lifecycle, queue, id, delivery, { session, visibility_ms }, at);
   }
 

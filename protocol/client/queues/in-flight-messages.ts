@@ -20,7 +20,7 @@ export interface WorkerHooks {
   /** Called when this client has sent a command that pauses `queue`. `reply` is the response to that command. */
   onThrottle(queue: string, reply: Promise<unknown>): void;
   /** Called when the client closes. The worker requeues its messages in flight. */
-  close(): void;
+  onClientClosing(): void;
 }
 
 export class InFlightMessages implements ClientService {
@@ -58,7 +58,7 @@ export class InFlightMessages implements ClientService {
   }
 
   onClosing(): void {
-    for (const worker of [...this.workers]) worker.close();
+    for (const worker of [...this.workers]) worker.onClientClosing();
   }
 
   /** Requeues the unacked messages before the session ends, which would count as a failed attempt for each message. */

@@ -7,6 +7,7 @@ import { PRIORITY } from '../../schema/services/queues.js';
 import { checkDuration, checkName, throwInvalid } from '../session/arguments.js';
 import type { KeysOf } from '../session/option-names.js';
 import { checkDedupId, checkPriority } from './arguments.js';
+import { encodeHeaders } from './job-headers.js';
 import { RETRY_KEYS } from './retry-policy.js';
 import { encodeRetryOptions } from './setting-values.js';
 import type { JobOptions, ProduceResult } from './types.js';
@@ -21,6 +22,7 @@ export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
   expire_ms: true,
   group: true,
   dedup: true,
+  headers: true,
   ...RETRY_KEYS,
   unique: true,
   onDuplicate: true,
@@ -51,6 +53,8 @@ export function encodeJobOptions(options: SingleJobOptions): JobOptionEntry[] {
     if (delay_ms > 0) throwInvalid(GROUP_WITH_DELAY);
     entries.push(['group', checkName('`group`', group)]);
   }
+  const headers = options.headers === undefined || options.headers === null ? [] : encodeHeaders(options.headers);
+  if (headers.length > 0) entries.push(['headers', headers]);
   entries.push(...encodeRetryOptions(options));
   return entries;
 }

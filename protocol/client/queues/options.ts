@@ -9,11 +9,13 @@ import type {
   AckOptions,
   ConsumeOptions,
   FollowUpMessage,
+  JobEventsOptions,
   NackOptions,
   PeekOptions,
   ProduceOptions,
   QueueSettings,
   ScheduleOptions,
+  WorkerCloseOptions,
   WorkOptions,
 } from './types.js';
 
@@ -29,6 +31,8 @@ const PRODUCE_ALIASES = {
   dedupe: 'dedup',
   dedupId: 'dedup',
   groupId: 'group',
+  metadata: 'headers',
+  telemetry: 'connect({ telemetry })',
   ttl: 'expire_ms',
   expiry: 'expire_ms',
   repeat: 'schedule() or every_ms',
@@ -64,15 +68,22 @@ const WORK_ALIASES = {
   limiter: 'settings({ rate, rate_period_ms })',
   rate: 'settings({ rate })',
   attempts: 'settings({ max_deliver })',
+  telemetry: 'connect({ telemetry })',
   onFailed: 'onFailure',
   onError: 'onFailure',
+  autorun: 'pause() and resume() of the handle that work() returns',
 };
+const CLOSE_WORKER_KEYS: KeysOf<WorkerCloseOptions> = { drain_ms: true };
+const EVENTS_KEYS: KeysOf<JobEventsOptions> = { signal: true };
 
 const SCHEDULE_KEYS: KeysOf<ScheduleOptions> = {
   cron: true,
   timezone: true,
   every_ms: true,
   missed: true,
+  overlap: true,
+  start_at: true,
+  end_at: true,
   priority: true,
   ...CALL_KEYS,
 };
@@ -84,6 +95,15 @@ const SCHEDULE_ALIASES = {
   zone: 'timezone',
   interval: 'every_ms',
   recoverMissedExecutions: 'missed',
+  noOverlap: 'overlap',
+  protect: 'overlap',
+  start: 'start_at',
+  startDate: 'start_at',
+  immediately: 'start_at',
+  end: 'end_at',
+  endDate: 'end_at',
+  stopAt: 'end_at',
+  limit: 'end_at',
 };
 
 const SETTINGS_KEYS: KeysOf<QueueSettings> = mapSettings(() => true as const);
@@ -153,6 +173,14 @@ export const QUEUE_OPTION_NAMES = {
   children: callOptionNames('children'),
   consume: new OptionNames('queue.consume', CONSUME_KEYS, { ...COUNT_ALIASES, ...VISIBILITY_ALIASES }),
   work: new OptionNames('queue.work', WORK_KEYS, WORK_ALIASES),
+  closeWorker: new OptionNames('worker.close', CLOSE_WORKER_KEYS, {
+    force: '{ drain_ms: 0 }',
+    timeout: 'drain_ms',
+    timeout_ms: 'drain_ms',
+  }),
+  events: new OptionNames('queue.events', EVENTS_KEYS, {
+    lastEventId: 'result(id) for events before the subscription',
+  }),
   schedule: new OptionNames('queue.schedule', SCHEDULE_KEYS, SCHEDULE_ALIASES),
   schedules: callOptionNames('queue.schedules'),
   unschedule: callOptionNames('queue.unschedule'),

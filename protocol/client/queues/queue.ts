@@ -24,9 +24,11 @@ import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js'
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { listChildren } from './flows.js';
 import { InFlightMessages } from './in-flight-messages.js';
+import { BufferedJobEvents } from './job-event-iterator.js';
 import { JobEventSubscription } from './job-events.js';
 import { encodeJob, resolveJobOptions } from './job-options.js';
 import { getJobResult } from './job-results.js';
+import { traceReceive } from './job-spans.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { produceJobs } from './produce.js';
 import { RemoteQueueAdmin } from './queue-admin.js';
@@ -36,6 +38,8 @@ import type {
   ConsumeOptions,
   Handler,
   JobEvent,
+  JobEventIterator,
+  JobEventsOptions,
   JobStatus,
   Message,
   ProduceManyOptions,
@@ -44,10 +48,12 @@ import type {
   Queue,
   Schedule,
   ScheduleOptions,
+  WorkerHandle,
   WorkOptions,
-  WorkProgress,
 } from './types.js';
+import { withUpgradeFallback } from './upgrade-fallback.js';
 import { QueueWorker } from './worker.js';
+import { startWorker } from './worker-handle.js';
 
 /** If the cluster does not support `queue.take`, try again after this time, because it may have been upgraded. */
 const LEGACY_DEQUEUE_PERIOD_MS = 10_000;
@@ -80,11 +86,11 @@ export class QueueService {
   }
 
   /** Returns a queue's handle. If the name is invalid, the handle's methods fail instead of this call. */
-  handleFor<Job>(name: string): Queue<Job> {
-    // The cast is unchecked, because the application declares the type of the message bodies.
-    return name === DEFAULT_QUEUE
-      ? (this.#ensureDefaultQueue().queue as Queue<never>)
-      : new QueueHandle(() => this.targetOf(name), this);
+  handleFor<Job, Result>(name: string): Queue<Job, Result> {
+    const handle: Queue =
+      name === DEFAULT_QUEUE ? this.#ensureDefaultQueue().queue : new QueueHandle(() => this.targetOf(name), this);
+    // The cast is unchecked, because the application declares the types of the message bodies and the results.
+    return handle as Queue<Job, Result>;
   }
 
   /** Returns the shard and name of a queue. '' selects the default queue. @throws ConcordError INVALID */
@@ -143,13 +149,13 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   }
 
   readonly enqueue = (value: Job, options?: CallOptions): Promise<number> =>
-    tryAsync(() =>
-      this.#queues.enqueueBatcher.add(
-        this.#destination(),
-        encodeValue(value),
-        QUEUE_OPTION_NAMES.enqueue.check(options),
-      ),
-    );
+    tryAsync(() => {
+      const [target, body] = [this.#destination(), encodeValue(value)];
+      QUEUE_OPTION_NAMES.enqueue.check(options);
+      if (this.#connection.settings.telemetry === undefined)
+        return this.#queues.enqueueBatcher.add(target, body, options);
+      return produceJobs(this.#connection, target, [[body, []]], options).then(([produced]) => produced?.id ?? 0);
+    });
 
   readonly dequeue = (
     rawOptions?: CallOptions & { readonly wait_ms?: number },
@@ -196,7 +202,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     if (all.length === 0) return [];
     checkMessageCount('the number of messages in one produceMany() call', all.length);
     const jobs = all.map((body, index) => encodeJob(body, resolveJobOptions(options, body, index)));
-    return await produceJobs(this.#connection, this.#destination(), jobs, rawOptions);
+    return await produceJobs(this.#connection, this.#destination(), jobs, rawOptions, true);
   };
 
   readonly children = async <Result>(id: number, options?: CallOptions): Promise<ChildJob<Result>[]> =>
@@ -204,24 +210,28 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   readonly consume = async (rawOptions?: ConsumeOptions): Promise<Message<Job>[]> => {
     const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.consume.check(rawOptions));
-    const argument: ArgumentOf<'queue.consume'> = [
-      checkMessageCount('`n`', rawOptions?.n),
-      wait_ms,
-      checkVisibility(rawOptions?.visibility_ms),
-      false,
-    ];
+    const n = checkMessageCount('`n`', rawOptions?.n);
+    const visibility_ms = checkVisibility(rawOptions?.visibility_ms);
     const context = this.#context();
+    const { connection, target } = context;
     const decode = ({ value }: CallResponse) =>
       (value as DeliveryFields[]).map((fields) => new Delivery<Job>(context, fields));
-    return await this.#connection.runAt(context.target, 'queue.consume', argument, options, decode, {
-      confirmsEagerly: true,
-    });
+    const policy = { confirmsEagerly: true };
+    // Only `queue.work` delivers headers.
+    const receiving = withUpgradeFallback(
+      connection,
+      options,
+      (o) => connection.runAt(target, 'queue.work', [[], n, wait_ms, visibility_ms, false], o, decode, policy),
+      (o) => connection.runAt(target, 'queue.consume', [n, wait_ms, visibility_ms, false], o, decode, policy),
+    );
+    return await traceReceive(connection, target.name, receiving);
   };
 
-  readonly work = async (handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress> => {
-    this.#connection.checkCall(undefined);
-    return await new QueueWorker(this.#context(), handler, checkOptions(QUEUE_OPTION_NAMES.work.check(options))).run();
-  };
+  readonly work = (handler: Handler<Job>, options?: WorkOptions<Job>): WorkerHandle =>
+    startWorker(() => {
+      this.#connection.checkCall(undefined);
+      return new QueueWorker(this.#context(), handler, checkOptions(QUEUE_OPTION_NAMES.work.check(options)));
+    });
 
   readonly schedule = async (name: string, body: Job, options: ScheduleOptions): Promise<void> =>
     await setSchedule(this.#connection, this.#destination(), name, body, QUEUE_OPTION_NAMES.schedule.check(options));
@@ -242,6 +252,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     QUEUE_OPTION_NAMES.listen.checkSurplusArgument(unused);
     return await this.#queues.subscriptionFor(this.#destination()).listen(listener);
   };
+
+  readonly events = (options?: JobEventsOptions): JobEventIterator =>
+    new BufferedJobEvents(this.#connection, this.#destination, options);
 
   readonly result = async (
     id: number,

@@ -31,6 +31,11 @@ export interface JobOptions extends Partial<RetryPolicy> {
    * `delay_ms`. A job in flight is never replaced: the new job runs after it. Default: `ignore`.
    */
   readonly onDuplicate?: 'ignore' | 'replace' | 'debounce';
+  /**
+   * String metadata that is delivered with the job as `task.headers`, such as a tenant or a request id: up to 32
+   * headers, with 8 KiB of names and values in total. An undefined value is left out. Default: none.
+   */
+  readonly headers?: Readonly<Record<string, string | undefined>>;
 }
 
 /** A job option of `queue.produceMany()`: one value for all jobs, or a function of a job's body and index. */
@@ -101,11 +106,11 @@ export interface NackResult {
 }
 
 /** Options of `message.ack()`. */
-export interface AckOptions extends CallOptions {
+export interface AckOptions<Result = unknown> extends CallOptions {
   /** Messages to produce atomically with the acknowledgement. Default: none. */
   readonly produce?: readonly FollowUpMessage[];
   /** The job's result, of up to 64 KiB. It is stored only if the queue has a `keep_ms` setting. Default: none. */
-  readonly result?: unknown;
+  readonly result?: Result;
 }
 
 /** Options of `message.nack()`. */
@@ -126,7 +131,7 @@ export interface NackOptions extends CallOptions {
  * (30 s, unless the queue or `consume()` sets another) or the session ends. If it has not been acknowledged by then, it
  * is redelivered.
  */
-export interface Message<Job = unknown> {
+export interface Message<Job = unknown, Result = unknown> {
   /** The message id, as returned when the message was produced. */
   readonly id: number;
   /** The value that was produced. */
@@ -135,6 +140,8 @@ export interface Message<Job = unknown> {
   readonly deliveries: number;
   /** The number of failed attempts so far. */
   readonly failures: number;
+  /** The job's headers, including the trace context if its producer uses `telemetry`. Empty if it has none. */
+  readonly headers: Readonly<Record<string, string>>;
   /** Identifies this delivery, so that it can be acknowledged elsewhere, for example with `concord ack`. */
   readonly receipt: string;
   /**
@@ -143,7 +150,7 @@ export interface Message<Job = unknown> {
    * @throws ConcordError STALE_RECEIPT if the message has been redelivered; with `produce`, NOT_FOUND if the message
    * was already acknowledged
    */
-  ack(options?: AckOptions): Promise<{
+  ack(options?: AckOptions<Result>): Promise<{
     /**
      * True if the acknowledgement was late: the visibility timeout had expired but the message had not been redelivered
      * yet, or the message was already acknowledged.
@@ -188,7 +195,7 @@ export interface Message<Job = unknown> {
  * until the worker's `limit_ms` expires. `extend()` postpones that limit, by default to `limit_ms` from now, and never
  * shortens it.
  */
-export interface Task<Job = unknown> extends Message<Job> {
+export interface Task<Job = unknown, Result = unknown> extends Message<Job, Result> {
   /**
    * Aborted if the job was removed or purged (within about 2 s), if it may have been redelivered to another worker, if
    * `limit_ms` or `drain_ms` has expired, or if the client is closed.
@@ -246,7 +253,7 @@ export interface WorkOptions<Job = unknown> {
   readonly signal?: AbortSignal;
   /**
    * If true, SIGTERM and SIGINT start a graceful shutdown of the worker. If false, the application must stop the worker
-   * with `signal` or `cluster.close()`. Default: true.
+   * with its `close()`, `signal` or `cluster.close()`. Default: true.
    */
   readonly signals?: boolean;
   /**
@@ -276,7 +283,62 @@ export interface WorkOptions<Job = unknown> {
  * the handler has accessed `task.signal` and that signal was aborted, returning does not acknowledge the message.
  * Delivery is at least once, so a handler must be idempotent.
  */
-export type Handler<Job = unknown> = (job: Job, task: Task<Job>) => unknown;
+export type Handler<Job = unknown, Result = unknown> = (
+  job: Job,
+  task: Task<Job, Result>,
+) => Result | PromiseLike<Result>;
+
+/**
+ * The state of a worker. `starting`: the cluster has not accepted a request yet. `running`: the worker takes jobs.
+ * `pausing` and `closing`: the worker takes no jobs, and finishes those that it has started. `paused`: the worker is
+ * idle until `resume()`. `closed`: the worker has shut down or failed, and cannot be restarted.
+ */
+export type WorkerState = 'starting' | 'running' | 'pausing' | 'paused' | 'closing' | 'closed';
+
+/** Options of `worker.close()`. */
+export interface WorkerCloseOptions {
+  /**
+   * How long running handlers can continue, in milliseconds. Their messages are then requeued without counting a
+   * failure. It can shorten a shutdown that has started, but not prolong it. Default: the worker's `drain_ms` option.
+   */
+  readonly drain_ms?: number;
+}
+
+/**
+ * Controls a worker. It is returned by `queue.work()`, and is also a promise that resolves with the worker's counters
+ * once the worker has shut down. An async function that returns the handle therefore waits for the shutdown.
+ */
+export interface WorkerHandle extends Promise<WorkProgress> {
+  /**
+   * Resolves once the cluster has accepted the worker's first request, so the worker is connected and permitted to take
+   * jobs. If the worker ends before that, it rejects with the worker's error, or with CANCELLED. Awaiting it is optional.
+   */
+  readonly ready: Promise<void>;
+  /** The worker's current state. */
+  readonly state: WorkerState;
+  /** The worker's current counters. */
+  readonly progress: WorkProgress;
+  /**
+   * The maximum number of handlers that the worker runs concurrently. Assign an integer from 1 to 1,000 to change it;
+   * any other value throws INVALID. A lower value does not interrupt running handlers.
+   */
+  concurrency: number;
+  /**
+   * Stops this worker from starting handlers, and returns its prefetched jobs to the queue without a failure. Other
+   * workers continue. Resolves when the running handlers have finished, or when `resume()` is called. If a handler
+   * awaits the call, the call does not wait for that handler.
+   */
+  pause(): Promise<void>;
+  /** Lets a paused worker take jobs again. It does nothing if the worker is not paused, or is closing or closed. */
+  resume(): void;
+  /**
+   * Starts a graceful shutdown, and resolves with the worker's counters once the worker has shut down. It can be called
+   * repeatedly and in any state. If a handler awaits the call, the call does not wait for that handler.
+   */
+  close(options?: WorkerCloseOptions): Promise<WorkProgress>;
+  /** Calls `close()` at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void>;
+}
 
 /** The number of messages in a queue by state, and other statistics. */
 export interface QueueCounts {
@@ -444,6 +506,18 @@ export interface ScheduleOptions extends CallOptions {
    * replaces all of them. `skip`: no job is produced for them. Default: `once`.
    */
   readonly missed?: 'once' | 'skip';
+  /**
+   * What happens to a run while the schedule's previous job is waiting, running or waiting for a retry. `allow`: the
+   * run adds another job. `skip`: the run adds no job. Default: `allow`.
+   */
+  readonly overlap?: 'allow' | 'skip';
+  /**
+   * The schedule has no runs before this time: a Date, or milliseconds since 1970. With `every_ms`, the runs are at
+   * this time plus multiples of the interval. Default: none.
+   */
+  readonly start_at?: Date | number;
+  /** The schedule has no runs after this time: a Date, or milliseconds since 1970. Default: none. */
+  readonly end_at?: Date | number;
   /** The priority of the produced jobs, from 0 to 9. Higher priorities are delivered first. Default: 4. */
   readonly priority?: number;
 }
@@ -458,7 +532,22 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
   readonly missed: 'once' | 'skip';
   /** The priority of the produced jobs, from 0 to 9. Higher priorities are delivered first. */
   readonly priority: number;
-  /** Milliseconds until the next run. For a cron schedule, it is briefly null after the schedule is set or has run. */
+  /** The policy for a run while the previous job is unfinished. `allow`: add another job. `skip`: add none. */
+  readonly overlap: 'allow' | 'skip';
+  /** With `overlap: 'skip'`, the number of runs that were skipped because the previous job was unfinished. */
+  readonly skipped?: number;
+  /** With `overlap: 'skip'`, the id of the last job that the schedule produced. Missing before its first job. */
+  readonly lastJobId?: number;
+  /** The time before which the schedule has no runs, if it has one. */
+  readonly start_at?: Date;
+  /** The time after which the schedule has no runs, if it has one. */
+  readonly end_at?: Date;
+  /** `pending`: `start_at` is in the future. `ended`: the schedule has no further runs. Otherwise `active`. */
+  readonly state: 'pending' | 'active' | 'ended';
+  /**
+   * Milliseconds until the next run, or null if the schedule has ended. For a cron schedule, it is also briefly null
+   * after the schedule is set or has run.
+   */
   readonly next_ms: number | null;
   /**
    * Present if the schedule cannot run, for example because the leader does not know its time zone, or if it may run at
@@ -471,7 +560,7 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
  * The status of one job, as an event. `queue.result()` returns the latest one. A queue records events only if it has a
  * `keep_ms` setting.
  */
-export type JobStatus = {
+export type JobStatus<Result = unknown> = {
   /** The job's message id. */
   readonly id: number;
   /** The age of the event, in milliseconds. */
@@ -487,7 +576,7 @@ export type JobStatus = {
       /** The job was acknowledged or dequeued. */
       readonly kind: 'completed';
       /** The handler's return value; undefined if it returned nothing, or if `resultError` is set. */
-      readonly value: unknown;
+      readonly value: Result;
       /** Why the handler's return value was not stored, for example because it exceeds 64 KiB. Absent otherwise. */
       readonly resultError?: string;
     }
@@ -529,8 +618,8 @@ export type JobStatus = {
  * An event that is passed to the listener of `queue.listen()`: a `JobStatus`, or a notice about the subscription
  * itself. The listener receives each event once and in order.
  */
-export type JobEvent =
-  | JobStatus
+export type JobEvent<Result = unknown> =
+  | JobStatus<Result>
   | {
       /** The queue discarded events before this client could read them. */
       readonly kind: 'missed';
@@ -544,11 +633,34 @@ export type JobEvent =
       readonly error: ConcordError;
     };
 
+/** Options of `queue.events()`. */
+export interface JobEventsOptions {
+  /** Ends the iteration without an error when aborted, and discards unread events. Default: none. */
+  readonly signal?: AbortSignal;
+}
+
 /**
- * A durable job queue, returned by `cluster.queue()`. `Job` is the type of its message bodies. Bodies follow the rules
- * of `JSON.stringify`, and can also contain `Date` and `Buffer` values.
+ * The events of a queue, in order, as returned by `queue.events()`. The iteration ends when its `signal` is aborted or
+ * the client closes. It throws if the subscription fails, for example because the user loses permission.
  */
-export interface Queue<Job = unknown> extends QueueAdmin<Job> {
+export interface JobEventIterator<Result = unknown>
+  extends AsyncIterableIterator<Exclude<JobEvent<Result>, Record<'kind', 'over'>>> {
+  /**
+   * Resolves once the subscription is active: the iterator then yields every later event. Rejects if the subscription
+   * fails or is ended before that. Awaiting it is optional.
+   */
+  readonly ready: Promise<void>;
+  /** Unsubscribes and ends the iteration. Leaving a `for await` loop calls it. */
+  return(): Promise<IteratorReturnResult<undefined>>;
+  /** Unsubscribes at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+/**
+ * A durable job queue, returned by `cluster.queue()`. `Job` is the type of its message bodies, and `Result` is the type
+ * of its job results. Both follow the rules of `JSON.stringify`, and can also contain `Date` and `Buffer` values.
+ */
+export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job> {
   /**
    * Adds a message. Resolves with its id once the message is durable on a majority of replicas. Calls that are made in
    * the same event loop iteration are sent as one batch.
@@ -606,15 +718,16 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
    * Receives up to `n` messages. The caller must settle each with `ack()`, `nack()` or `reject()` before its visibility
    * timeout expires. Resolves with an empty array if no message is ready within `wait_ms`.
    */
-  consume(options?: ConsumeOptions): Promise<Message<Job>[]>;
+  consume(options?: ConsumeOptions): Promise<Message<Job, Result>[]>;
   /**
    * Starts a worker, which calls `handler` for each job. A job is acknowledged when the handler returns, and is retried
-   * if the handler throws or the process dies. The worker runs until SIGTERM, SIGINT, `signal` or `cluster.close()`
-   * stops it. Resolves with the worker's counters once it has shut down.
+   * if the handler throws or the process dies. The worker runs until its `close()`, SIGTERM, SIGINT, `signal` or
+   * `cluster.close()` stops it. Returns the worker's handle, which is also a promise that resolves with the worker's
+   * counters once it has shut down.
    * @throws ConcordError if fetching messages fails permanently, for example with FORBIDDEN; after any other failure
    * the worker continues
    */
-  work(handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress>;
+  work(handler: Handler<Job, Result>, options?: WorkOptions<Job>): WorkerHandle;
   /**
    * Creates or updates a schedule, which produces `body` periodically even while no client is connected. Setting the
    * same schedule again changes nothing, so an application can set its schedules at each start.
@@ -630,10 +743,18 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
    * resolves, also across reconnects. Resolves with a function that removes the listener.
    * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
    */
-  listen(listener: (event: JobEvent) => void): Promise<() => void>;
+  listen(listener: (event: JobEvent<Result>) => void): Promise<() => void>;
+  /**
+   * Subscribes to the events of all jobs in the queue, and returns them as an async iterator. If the consumer is slow,
+   * the iterator buffers about 1,000 events or 1 MiB, and reads the later events from the queue when the buffer is empty.
+   * @throws ConcordError INVALID from `ready` and the iteration if the queue retains no events; enable that with
+   * `settings({ keep_ms })`
+   */
+  events(options?: JobEventsOptions): JobEventIterator<Result>;
   /**
    * Returns the latest retained event of a job, or undefined if there is none.
-   * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
+   * @throws ConcordError INVALID with `wait_ms` if the queue retains no events; enable that with
+   * `settings({ keep_ms })`
    */
   result(
     id: number,
@@ -644,7 +765,7 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
        */
       readonly wait_ms?: number;
     },
-  ): Promise<JobStatus | undefined>;
+  ): Promise<JobStatus<Result> | undefined>;
 }
 
 /** @deprecated Use `JobEvent`. */

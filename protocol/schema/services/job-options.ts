@@ -9,6 +9,7 @@ import { quantity, ranged } from '../primitives/bounds.js';
 import { type NamedValue, namedValues } from '../primitives/named-values.js';
 import { formatExactMs } from './command-format.js';
 import { PARENT_OPTION } from './flows.js';
+import { HEADER_LIST } from './job-headers.js';
 import { cliNameOf } from './queue-settings.js';
 import { PRIORITY } from './queues.js';
 import { RETRY_OPTIONS } from './retry-policy.js';
@@ -34,6 +35,7 @@ export const JOB_OPTIONS = {
     PARENT_OPTION,
     'makes the job a child in a flow; the position of its parent among the earlier jobs of the command, counted from 0, and what happens to the parent if the job dies',
   ),
+  headers: option(HEADER_LIST, 'string metadata that `queue.work` delivers with the job'),
   ...RETRY_OPTIONS,
 } as const;
 

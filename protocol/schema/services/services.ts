@@ -10,6 +10,7 @@ import { LOCK_SERVICE } from './locks.js';
 import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
 import { QUEUE_THROTTLE_SERVICE } from './queue-throttles.js';
 import { QUEUE_SERVICE } from './queues.js';
+import { SCHEDULE_SERVICE } from './schedules.js';
 import { SEMAPHORE_SERVICE } from './semaphores.js';
 import { SESSION_SERVICE } from './sessions.js';
 import { USER_SERVICE } from './users.js';
@@ -22,6 +23,7 @@ export const SERVICES = [
   QUEUE_THROTTLE_SERVICE,
   JOB_SERVICE,
   FLOW_SERVICE,
+  SCHEDULE_SERVICE,
   LOCK_SERVICE,
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,

@@ -130,7 +130,7 @@ export class FakeCluster implements Cluster {
   flow(root: FlowJob, options?: CallOptions): Promise<FlowResult> {
     const runAt = async ({ name: queue }: RequestDestination, name: string, argument: unknown) =>
       (await this.command(name, argument, { ...options, queue })).value;
-    return addFlow({ runAt, links: { shards: this.groups.length - 1 } } as never, root, options);
+    return addFlow({ runAt, settings: {}, links: { shards: this.groups.length - 1 } } as never, root, options);
   }
 
   lock(name: string): NamedLock {

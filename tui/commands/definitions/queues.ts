@@ -133,6 +133,7 @@ export const QUEUE_COMMANDS = {
         kind: 'priority',
         help: 'set the message priority, from 0 (lowest) to 9 (highest) (default: 4)',
       },
+      { name: 'header', kind: 'pairs', help: 'set a header, which is delivered with the message; can be repeated' },
       {
         name: 'dedup',
         kind: 'text',
@@ -166,6 +167,7 @@ export const QUEUE_COMMANDS = {
     examples: [
       'produce jobs {resize: "a.png"}',
       'produce jobs 5 --delay 10s --priority 9',
+      'produce jobs 5 --header tenant=acme --header source=cli',
       'publish mail hi --dedup 7',
       'produce jobs {pay: 7} --group "customer 7"',
       'produce jobs {save: 7} --unique draft-7 --on-duplicate debounce --delay 5s',
@@ -179,11 +181,13 @@ export const QUEUE_COMMANDS = {
           'USAGE',
           '--group cannot be combined with --delay or --every, because a message group is delivered in order',
         );
+      const headers = Object.fromEntries(flags.header ?? []);
       const jobOptions = {
         delay_ms: delay,
         priority,
         dedup,
         expire_ms: expire,
+        headers,
         ...toUniqueOptions(flags),
         ...toRetryOptions(flags),
       };

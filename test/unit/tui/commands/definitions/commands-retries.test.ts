@@ -25,6 +25,8 @@ describe('retry policies in the CLI', () => {
       queue: 'jobs',
       id: 12,
       duplicate: false,
+      replaced: null,
+      blockedBy: null,
     });
     expect(cluster.requests.map(({ argument }) => argument)).to.deep.equal([
       [[[encode(5), [['group', 'a'], ...POLICY]]]],
