@@ -8,6 +8,8 @@ import { checkDuration, checkName, throwInvalid } from '../session/arguments.js'
 import type { KeysOf } from '../session/option-names.js';
 import { checkDedupId, checkPriority } from './arguments.js';
 import { encodeHeaders } from './job-headers.js';
+import { RETRY_KEYS } from './retry-policy.js';
+import { encodeRetryOptions } from './setting-values.js';
 import type { JobOptions, ProduceResult } from './types.js';
 
 export type SingleJobOptions = JobOptions & { readonly dedup?: string };
@@ -19,6 +21,7 @@ export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
   expire_ms: true,
   group: true,
   dedup: true,
+  ...RETRY_KEYS,
   headers: true,
 };
 
@@ -46,6 +49,7 @@ export function encodeJobOptions(options: SingleJobOptions): JobOptionEntry[] {
     if (delay_ms > 0) throwInvalid(GROUP_WITH_DELAY);
     entries.push(['group', checkName('`group`', group)]);
   }
+  entries.push(...encodeRetryOptions(options));
   const headers = options.headers === undefined || options.headers === null ? [] : encodeHeaders(options.headers);
   if (headers.length > 0) entries.push(['headers', headers]);
   return entries;

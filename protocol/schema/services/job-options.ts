@@ -11,6 +11,7 @@ import { formatExactMs } from './command-format.js';
 import { HEADER_LIST } from './job-headers.js';
 import { cliNameOf } from './queue-settings.js';
 import { PRIORITY } from './queues.js';
+import { RETRY_OPTIONS } from './retry-policy.js';
 
 const option = <T>(field: Field<T>, help: string) => ({ ...field, help });
 const nameField = (name: string) => ranged(name, text(LIMITS.name_length_max), 1, LIMITS.name_length_max);
@@ -21,6 +22,7 @@ export const JOB_OPTIONS = {
   expire_ms: option(quantity('expire_ms', u53), 'how long after its delay the undelivered job expires'),
   dedup: option(nameField('dedup'), 'the deduplication ID'),
   group: option(nameField('group'), 'the message group'),
+  ...RETRY_OPTIONS,
   headers: option(HEADER_LIST, 'string metadata that `queue.work` delivers with the job'),
 } as const;
 
@@ -44,6 +46,7 @@ export function formatJobOptions(options: readonly JobOptionEntry[]): string {
   return options
     .map(([name, value]) => {
       if (typeof value === 'object') return ` --${cliNameOf(name)}`;
+      if (name.endsWith('_percent')) return ` --${cliNameOf(name)} ${value}%`;
       return ` --${cliNameOf(name)} ${name.endsWith('_ms') ? formatExactMs(Number(value)) : value}`;
     })
     .join('');

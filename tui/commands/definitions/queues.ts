@@ -23,6 +23,7 @@ import {
 } from './messages.js';
 import { PARTIAL_HELP } from './partial-results.js';
 import { changeQueue, listQueues, SETTINGS_HELP } from './queue-rows.js';
+import { RETRY_FLAGS, toRetryOptions } from './retry-flags.js';
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const RECEIPT_ARGUMENT = {
@@ -152,6 +153,7 @@ export const QUEUE_COMMANDS = {
         kind: 'text',
         help: 'add the message to a message group, whose messages are delivered one at a time, in order',
       },
+      ...RETRY_FLAGS,
       BODY_FILE_FLAG,
     ],
     supportsFence: true,
@@ -166,6 +168,7 @@ export const QUEUE_COMMANDS = {
       'produce jobs 5 --header tenant=acme --header source=cli',
       'publish mail hi --dedup 7',
       'produce jobs {pay: 7} --group "customer 7"',
+      'produce jobs 5 --max-deliver 10 --backoff fixed --backoff-delay 30s --jitter 0%',
     ],
     format: 'record',
     async run({ arguments: { queue, body }, flags }, call) {
@@ -176,7 +179,7 @@ export const QUEUE_COMMANDS = {
           '--group cannot be combined with --delay or --every, because a message group is delivered in order',
         );
       const headers = Object.fromEntries(flags.header ?? []);
-      const jobOptions = { delay_ms: delay, priority, dedup, expire_ms: expire, headers };
+      const jobOptions = { delay_ms: delay, priority, dedup, expire_ms: expire, headers, ...toRetryOptions(flags) };
       const entries = encodeJobOptions(group === undefined ? jobOptions : { ...jobOptions, group });
       return await produceMessage(queue, [await encodeBody(body, flags.file), entries], every, call);
     },
@@ -261,7 +264,11 @@ export const QUEUE_COMMANDS = {
     synonyms: ['retry', 'requeue', 'fail'],
     arguments: [RECEIPT_ARGUMENT],
     flags: [
-      { name: 'delay', kind: 'span', help: 'retry the message after this time (default: exponential backoff)' },
+      {
+        name: 'delay',
+        kind: 'span',
+        help: 'retry the message after this time (default: the backoff of its retry policy)',
+      },
       { name: 'release', kind: 'switch', help: 'requeue the message without counting a failure' },
     ],
     supportsFence: true,
@@ -269,7 +276,7 @@ export const QUEUE_COMMANDS = {
     returns: '{id, state, until}',
     help: 'report that a message failed, so that it is retried',
     details:
-      'After max-deliver failures (a queue setting, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
+      'After max-deliver failures (a queue setting or job option, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
     examples: ['nack s7.jobs.1042.1', 'nack s7.jobs.1042.1 --delay 1m', 'nack s7.jobs.1042.1 --release'],
     format: 'record',
     run: ({ arguments: { receipt }, flags: { delay = null, release = false } }, call) =>
