@@ -7,6 +7,7 @@ import { PRIORITY } from '../../schema/services/queues.js';
 import { checkDuration, checkName, throwInvalid } from '../session/arguments.js';
 import type { KeysOf } from '../session/option-names.js';
 import { checkDedupId, checkPriority } from './arguments.js';
+import { encodeHeaders } from './job-headers.js';
 import { RETRY_KEYS } from './retry-policy.js';
 import { encodeRetryOptions } from './setting-values.js';
 import type { JobOptions, ProduceResult } from './types.js';
@@ -21,6 +22,7 @@ export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
   group: true,
   dedup: true,
   ...RETRY_KEYS,
+  headers: true,
 };
 
 export const GROUP_WITH_DELAY =
@@ -48,6 +50,8 @@ export function encodeJobOptions(options: SingleJobOptions): JobOptionEntry[] {
     entries.push(['group', checkName('`group`', group)]);
   }
   entries.push(...encodeRetryOptions(options));
+  const headers = options.headers === undefined || options.headers === null ? [] : encodeHeaders(options.headers);
+  if (headers.length > 0) entries.push(['headers', headers]);
   return entries;
 }
 

@@ -26,6 +26,8 @@ const PRODUCE_ALIASES = {
   dedupe: 'dedup',
   dedupId: 'dedup',
   groupId: 'group',
+  metadata: 'headers',
+  telemetry: 'connect({ telemetry })',
   ttl: 'expire_ms',
   expiry: 'expire_ms',
   repeat: 'schedule() or every_ms',
@@ -61,6 +63,7 @@ const WORK_ALIASES = {
   limiter: 'settings({ rate })',
   rate: 'settings({ rate })',
   attempts: 'settings({ max_deliver })',
+  telemetry: 'connect({ telemetry })',
   onFailed: 'onFailure',
   onError: 'onFailure',
   autorun: 'pause() and resume() of the handle that work() returns',
@@ -73,6 +76,9 @@ const SCHEDULE_KEYS: KeysOf<ScheduleOptions> = {
   timezone: true,
   every_ms: true,
   missed: true,
+  overlap: true,
+  start_at: true,
+  end_at: true,
   priority: true,
   ...CALL_KEYS,
 };
@@ -84,6 +90,15 @@ const SCHEDULE_ALIASES = {
   zone: 'timezone',
   interval: 'every_ms',
   recoverMissedExecutions: 'missed',
+  noOverlap: 'overlap',
+  protect: 'overlap',
+  start: 'start_at',
+  startDate: 'start_at',
+  immediately: 'start_at',
+  end: 'end_at',
+  endDate: 'end_at',
+  stopAt: 'end_at',
+  limit: 'end_at',
 };
 
 const SETTINGS_KEYS: KeysOf<QueueSettings> = mapSettings(() => true as const);

@@ -8,6 +8,7 @@ import { LANE_SERVICE } from './lanes.js';
 import { LOCK_SERVICE } from './locks.js';
 import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
 import { QUEUE_SERVICE } from './queues.js';
+import { SCHEDULE_SERVICE } from './schedules.js';
 import { SEMAPHORE_SERVICE } from './semaphores.js';
 import { SESSION_SERVICE } from './sessions.js';
 import { USER_SERVICE } from './users.js';
@@ -18,6 +19,7 @@ export const SERVICES = [
   QUEUE_SERVICE,
   QUEUE_BATCH_SERVICE,
   JOB_SERVICE,
+  SCHEDULE_SERVICE,
   LOCK_SERVICE,
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,
