@@ -235,6 +235,11 @@ export const CODES = {
     'The message does not exist in the queue.',
     'The message may have been acknowledged or removed. queue.peek() lists the remaining messages.',
   ),
+  WRONG_STATE: defineCode(
+    true,
+    'The job is not in the state that this operation requires. `details.state` is its current state.',
+    'Use retry() for a dead job, promote() or reschedule() for a delayed job, and cancel() for any unfinished job.',
+  ),
   // Lock and semaphore errors.
   WOULD_BLOCK: defineCode(
     true,

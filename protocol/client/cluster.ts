@@ -15,7 +15,9 @@ import { LockService } from './locks/locks.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import { CLUSTER_OPTIONS } from './options.js';
 import { QueueService } from './queues/queue.js';
-import type { Queue } from './queues/types.js';
+import type { QueuesOptions } from './queues/job-types.js';
+import { listQueues } from './queues/queue-listing.js';
+import type { Queue, QueueSummary } from './queues/types.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
@@ -139,6 +141,10 @@ export class Client implements Cluster {
   queue<Job = unknown>(name = DEFAULT_QUEUE, unused?: unknown): Queue<Job> {
     CLUSTER_OPTIONS.queue.checkSurplusArgument(unused);
     return this.#queues.handleFor<Job>(name);
+  }
+
+  queues(options?: QueuesOptions): Promise<QueueSummary[]> {
+    return listQueues(this.#connection, options);
   }
 
   lock(name: string, unused?: unknown): NamedLock {

@@ -6,7 +6,8 @@ import type { Files } from './files/types.js';
 import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
-import type { Queue } from './queues/types.js';
+import type { QueuesOptions } from './queues/job-types.js';
+import type { Queue, QueueSummary } from './queues/types.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 
 export type { LockMode } from '../schema/services/locks.js';
@@ -14,6 +15,7 @@ export type * from './cache/types.js';
 export type * from './files/types.js';
 export type { Member } from './links/member.js';
 export type * from './locks/types.js';
+export type * from './queues/job-types.js';
 export type * from './queues/types.js';
 export type * from './session/types.js';
 
@@ -119,6 +121,11 @@ export interface Cluster extends AsyncDisposable {
    * also holds across queues whose names have the same part in braces, such as `jobs{a}` and `done{a}`.
    */
   queue<Job = unknown>(name?: string): Queue<Job>;
+  /**
+   * Lists the queues that have messages, waiting workers, settings or schedules, with their counts, in name order. The
+   * list has only the queues that the user may read. Each shard is read separately, so the list is not a snapshot.
+   */
+  queues(options?: QueuesOptions): Promise<QueueSummary[]>;
   /** Returns a handle for the lock with this name, of up to 255 characters. It does not acquire the lock. */
   lock(name: string): NamedLock;
   /**

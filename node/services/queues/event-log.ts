@@ -1,6 +1,6 @@
 /** Stores the job events of a shard's queues in paged tables, with indexes that avoid reading the events. */
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
-import { any, bytes, list, orNull, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+import { any, bytes, either, list, orNull, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { bitmapHasId, hasIdBitmap } from '../../../protocol/schema/job-ids.js';
 import { JOB_EVENTS, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import type { PagedIndex, PagedRowCodec } from '../../engine/tables/paged-table.js';
@@ -9,6 +9,7 @@ import { numberRow, plainRow } from '../../engine/tables/stored-table.js';
 import type { SortedIndex } from '../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
+import { bytesOfCompletedJob, type CompletedJob, packCompletedJob, unpackCompletedJob } from './completed-jobs.js';
 
 const PROGRESS_KIND = JOB_EVENTS.indexOf('progress');
 const COMPLETED_KIND = JOB_EVENTS.indexOf('completed');
@@ -33,6 +34,8 @@ export interface StoredEvent {
   readonly jobId: number;
   /** Progress, result or error as a MessagePack value; the bitmap of a range event; or null. */
   readonly value: Buffer | null;
+  /** Set only in a `completed` event that was recorded under `RULES_V4`. */
+  readonly job?: CompletedJob | undefined;
 }
 
 type ProgressReport = readonly [eventNumber: number, id: number, percent: unknown];
@@ -54,14 +57,17 @@ const RANGE_KEY = tupleKey('string', 'number', 'number', 'number');
 type RangeKey = TupleKey<readonly ['string', 'number', 'number', 'number']>;
 const RANGE_EVENT_ROW: PagedRowCodec<RangeKey, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
 
-const EVENT_FIELDS = tuple(u53, u32, u53, orNull(bytes(QUEUE_SERVICE.limits.job_value_bytes_max.value)));
+const EVENT_VALUE = orNull(bytes(QUEUE_SERVICE.limits.job_value_bytes_max.value));
+const EVENT_FIELDS = either(tuple(u53, u32, u53, EVENT_VALUE, any), tuple(u53, u32, u53, EVENT_VALUE));
 const EVENT_ROW: PagedRowCodec<QueueNumberKey, StoredEvent> = {
   since: 4,
-  bytesOf: ([queue], { value }) => 100 + queue.length + (value === null ? 0 : 100 + value.length),
-  pack: ({ timestamp, kind, jobId, value }) => [timestamp, kind, jobId, value],
+  bytesOf: ([queue], { value, job }) =>
+    100 + queue.length + (value === null ? 0 : 100 + value.length) + (job === undefined ? 0 : bytesOfCompletedJob(job)),
+  pack: ({ timestamp, kind, jobId, value, job }) =>
+    job === undefined ? [timestamp, kind, jobId, value] : [timestamp, kind, jobId, value, packCompletedJob(job)],
   unpack(packed) {
-    const [timestamp, kind, jobId, value] = EVENT_FIELDS.check(packed);
-    return { timestamp, kind, jobId, value };
+    const [timestamp, kind, jobId, value, job] = EVENT_FIELDS.check(packed);
+    return { timestamp, kind, jobId, value, job: job === undefined ? undefined : unpackCompletedJob(job) };
   },
 };
 const LAST_EVENT_ROW: PagedRowCodec<QueueNumberKey, readonly number[]> = {
@@ -125,7 +131,7 @@ export class JobEventLog {
   }
 
   lastEventOf(queue: string, id: number): StoredEvent | undefined {
-    const eventNumber = this.#lastEventNumberOf(queue, id);
+    const eventNumber = this.lastEventNumberOf(queue, id);
     const ownEvent = eventNumber === 0 ? undefined : this.get(queue, eventNumber);
     if (this.#rangeEvents.size === 0 || ownEvent?.kind === COMPLETED_KIND) return ownEvent;
     // No event can follow a purge, and a redrive event can follow only a `dead` event.
@@ -157,16 +163,16 @@ export class JobEventLog {
     this.#indexEvent(queue, eventNumber, event);
   }
 
-  /** Removes the queue's oldest job event, whose number must be `eventNumber`. */
-  removeOldest(queue: string, eventNumber: number, isLast: boolean): void {
+  /** Removes and returns the queue's oldest job event, whose number must be `eventNumber`. */
+  removeOldest(queue: string, eventNumber: number, isLast: boolean): StoredEvent | undefined {
     const event = this.get(queue, eventNumber);
     const summary = this.#summaryByQueue.get(queue);
-    if (event === undefined || summary === undefined) return;
+    if (event === undefined || summary === undefined) return undefined;
     const bytes = event.value?.length ?? 0;
     this.#events.delete([queue, eventNumber]);
     this.#totalValueBytes -= bytes;
     if (isRangeEvent(event)) this.#rangeEvents.delete([queue, event.kind, rangeSpanOf(event.jobId), eventNumber]);
-    else if (this.#lastEventNumberOf(queue, event.jobId) === eventNumber)
+    else if (this.lastEventNumberOf(queue, event.jobId) === eventNumber)
       this.#setLastEventNumber(queue, event.jobId, 0);
     const next = isLast ? undefined : this.get(queue, eventNumber + 1);
     if (next === undefined) this.#summaryByQueue.delete(queue);
@@ -176,6 +182,7 @@ export class JobEventLog {
         oldestTimestamp: next.timestamp,
         progress: summary.progress,
       });
+    return event;
   }
 
   /** Finds a range event of `kind`, later than event `after`, that covers job `id`. The scan limit is never reached. */
@@ -193,7 +200,8 @@ export class JobEventLog {
     return undefined;
   }
 
-  #lastEventNumberOf(queue: string, id: number): number {
+  /** Returns the number of the job's last event other than a range event, or 0. */
+  lastEventNumberOf(queue: string, id: number): number {
     return (
       this.#lastEventByJob.get([queue, Math.floor(id / JOBS_PER_LAST_EVENT_ROW)])?.[id % JOBS_PER_LAST_EVENT_ROW] ?? 0
     );

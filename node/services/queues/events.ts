@@ -28,8 +28,10 @@ import type { RowCodec } from '../../engine/tables/stored-table.js';
 import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
+import { type CompletedJob, INLINE_BODY_BYTES_MAX, LargeBodies } from './completed-jobs.js';
 import { EventListeners, type JobEventListener } from './event-listeners.js';
-import { JobEventLog, rangeSpanOf } from './event-log.js';
+import { JobEventLog, rangeSpanOf, type StoredEvent } from './event-log.js';
+import { EMPTY_TIMELINE, type JobTimeline, JobTimes } from './job-times.js';
 import type { QueueLimits } from './limits.js';
 import { UsageRanking } from './usage-ranking.js';
 
@@ -46,17 +48,23 @@ const REMOVED_BYTES_PER_ENTRY_MAX = 4 << 20;
 const EVICTIONS_PER_EVENT_MAX = 8;
 /** The stored kind of a marker event that responses omit. It makes waiting listeners return and poll again. */
 const WAKE_UP_KIND = 255;
+const COMPLETED_KIND = JOB_EVENTS.indexOf('completed');
 
 export type LastJobEvent = readonly [event: JobEventKind, ago_ms: number, value: Buffer | null];
 
 type EventRow = readonly [id: number, event: JobEventKind | undefined, ago_ms: number, value: Buffer | null];
 
-/** A queue's retention period, and the numbers of its first and last job events. `first` > `last` if it has none. */
-interface EventRetention {
-  readonly keep_ms: number;
+/** The numbers of a queue's first and last job events. `first` > `last` if it has none. */
+interface EventRange {
   readonly firstEventNumber: number;
   readonly lastEventNumber: number;
 }
+
+interface EventRetention extends EventRange {
+  readonly keep_ms: number;
+}
+
+const NO_EVENTS: EventRange = { firstEventNumber: 1, lastEventNumber: 0 };
 
 const RETENTION_FIELDS = tuple(u53, u53, u53);
 const RETENTION_ROW: RowCodec<unknown, EventRetention> = {
@@ -74,16 +82,15 @@ export class JobEvents {
   readonly changes = new ChangeFeed();
   readonly #retentionByQueue: Table<string, EventRetention>;
   readonly #log: JobEventLog;
+  readonly #times: JobTimes;
+  readonly #largeBodies: LargeBodies;
   readonly #listeners: EventListeners;
   readonly #limits: QueueLimits;
   // The fields below are derived from the tables, and are not stored.
   /** The queues by the wall-clock time at which their oldest job event expires. */
   readonly #queuesByExpiry: SortedIndex<readonly [number, string], null> = createIndex(compareExpiryKeys);
   readonly #queuesByEventCount = new UsageRanking((queue) => {
-    const { firstEventNumber, lastEventNumber } = this.#retentionByQueue.get(queue) ?? {
-      firstEventNumber: 1,
-      lastEventNumber: 0,
-    };
+    const { firstEventNumber, lastEventNumber } = this.eventRangeOf(queue);
     return lastEventNumber - firstEventNumber + 1;
   });
   readonly #queuesByEventBytes = new UsageRanking((queue) => this.#log.valueBytesOf(queue));
@@ -91,6 +98,8 @@ export class JobEvents {
   constructor(tables: Tables, limits: QueueLimits) {
     this.#retentionByQueue = tables.open('queues.kept', stringKey, RETENTION_ROW);
     this.#log = new JobEventLog(tables);
+    this.#times = new JobTimes(tables, limits.job_time_rows_max);
+    this.#largeBodies = new LargeBodies(tables, limits.completed_bodies_bytes_max);
     this.#listeners = new EventListeners(tables, {
       lastEventNumber: (queue) => this.#retentionByQueue.get(queue)?.lastEventNumber ?? 0,
       readPage: (queue, after, limit, at) => this.#readPage(queue, after, limit, false, at),
@@ -128,7 +137,7 @@ export class JobEvents {
     if (keep_ms === 0) this.changes.report(queue);
     const previous = this.#retentionByQueue.get(queue);
     if (previous === undefined && keep_ms === 0) return;
-    const { firstEventNumber, lastEventNumber } = previous ?? { firstEventNumber: 1, lastEventNumber: 0 };
+    const { firstEventNumber, lastEventNumber } = previous ?? NO_EVENTS;
     this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
     const oldest = this.#log.oldestTimestamp(queue);
     this.#updateExpiry(queue, expiryOf(oldest, previous?.keep_ms ?? 0), expiryOf(oldest, keep_ms));
@@ -136,7 +145,77 @@ export class JobEvents {
 
   /** Records a job event if the queue retains events. Copies `value`. */
   record(queue: string, id: number, event: JobEventKind, value: Buffer | null, at: Instant): void {
-    if (this.#retentionByQueue.size > 0) this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
+    if (this.#retentionByQueue.size === 0) return;
+    this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
+    if (event === 'dead') this.recordTime(queue, id, 'finished', at);
+    else if (event === 'progress' && this.retainsJobs(queue, at))
+      this.#times.set(queue, id, 'progressEvent', this.eventRangeOf(queue).lastEventNumber);
+  }
+
+  /** True if the queue records the times of its jobs, and retains them when they complete. */
+  retainsJobs(queue: string, { rulesVersion }: Instant): boolean {
+    return this.retentionOf(queue) > 0 && rulesVersion >= RULES_V4;
+  }
+
+  recordTime(queue: string, id: number, field: 'created' | 'started' | 'finished', at: Instant): void {
+    if (this.retainsJobs(queue, at)) this.#times.set(queue, id, field, at.wall ?? 0);
+  }
+
+  /** Records a `completed` event with the job itself. `retainsJobs` must be true. Copies the body and the result. */
+  recordCompletedJob(
+    queue: string,
+    id: number,
+    { body, priority, group, deliveries, failures }: Omit<CompletedJob, keyof JobTimeline | 'bodyNumber'>,
+    jobResult: Buffer | null,
+    at: Instant,
+  ): void {
+    const { created, started, progressEvent } = this.#times.get(queue, id);
+    const isLarge = body !== null && body.length > INLINE_BODY_BYTES_MAX;
+    this.#append(queue, id, COMPLETED_KIND, jobResult, at, {
+      body: body === null || isLarge ? null : Buffer.from(body),
+      bodyNumber: isLarge ? this.#largeBodies.add(body) : 0,
+      priority,
+      group,
+      deliveries,
+      failures,
+      created,
+      started,
+      finished: at.wall ?? 0,
+      progressEvent,
+    });
+  }
+
+  /** Deletes the times of a job that leaves its queue. */
+  onJobDeleted(queue: string, id: number): void {
+    if (this.#mayHaveTimes(queue)) this.#times.delete(queue, id);
+  }
+
+  timelineOf(queue: string, id: number): JobTimeline {
+    return this.#mayHaveTimes(queue) ? this.#times.get(queue, id) : EMPTY_TIMELINE;
+  }
+
+  /** A queue keeps its retention row when `keep_ms` returns to 0, and its jobs keep their times. */
+  #mayHaveTimes(queue: string): boolean {
+    return !this.#times.isEmpty && this.#retentionByQueue.get(queue) !== undefined;
+  }
+
+  /** Returns the body of a completed job, or null if it was too large or has been dropped. */
+  bodyOf({ body, bodyNumber }: CompletedJob): Buffer | null {
+    return body ?? this.#largeBodies.get(bodyNumber) ?? null;
+  }
+
+  eventRangeOf(queue: string): EventRange {
+    return this.#retentionByQueue.get(queue) ?? NO_EVENTS;
+  }
+
+  /** Returns the event with this number, unless it has been removed or the queue no longer retains events. */
+  eventAt(queue: string, eventNumber: number): StoredEvent | undefined {
+    return eventNumber === 0 || this.retentionOf(queue) === 0 ? undefined : this.#log.get(queue, eventNumber);
+  }
+
+  /** Returns the number of the job's last event other than a purge or redrive of several jobs, or 0. */
+  lastEventNumberOf(queue: string, id: number): number {
+    return this.retentionOf(queue) === 0 ? 0 : this.#log.lastEventNumberOf(queue, id);
   }
 
   /** Records a job event only under `RULES_V4`, because release 0.2.0 did not record it. */
@@ -155,12 +234,12 @@ export class JobEvents {
     }
   }
 
-  #append(queue: string, jobId: number, kind: number, value: Buffer | null, { date, rulesVersion }: Instant): void {
+  #append(queue: string, jobId: number, kind: number, value: Buffer | null, { date, rulesVersion }: Instant, job?: CompletedJob): void {
     const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.keep_ms === 0) return;
     const { keep_ms, firstEventNumber } = retention;
     const lastEventNumber = retention.lastEventNumber + 1;
-    this.#log.append(queue, lastEventNumber, { timestamp: date, kind, jobId, value: value && Buffer.from(value) });
+    this.#log.append(queue, lastEventNumber, { timestamp: date, kind, jobId, value: value && Buffer.from(value), job });
     this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
     this.#onUsageChanged(queue);
     if (firstEventNumber === lastEventNumber) this.#updateExpiry(queue, undefined, expiryOf(date, keep_ms));
@@ -227,8 +306,8 @@ export class JobEvents {
 
   /** Removes expired job events and those over the shard's limits, and responds to listeners that have timed out. */
   advance(at: Position, effects: Effects): void {
-    const bytes_min = at.rulesVersion < RULES_V4 ? -1 : this.#log.totalValueBytes - REMOVED_BYTES_PER_ENTRY_MAX;
-    for (let i = 0; i < REMOVED_EVENTS_PER_ENTRY_MAX && this.#log.totalValueBytes > bytes_min; i++) {
+    const bytes_min = at.rulesVersion < RULES_V4 ? -1 : this.#storedBytes - REMOVED_BYTES_PER_ENTRY_MAX;
+    for (let i = 0; i < REMOVED_EVENTS_PER_ENTRY_MAX && this.#storedBytes > bytes_min; i++) {
       const [[expiresAt, oldestQueue]] = this.#queuesByExpiry.first() ?? [[Number.POSITIVE_INFINITY]];
       const queue = expiresAt <= at.date ? oldestQueue : this.#chooseEvictionQueue();
       if (queue === undefined) break;
@@ -259,10 +338,7 @@ export class JobEvents {
 
   /** Builds a page of job events: [last event number, missed events, [[id, event, ms ago, value]...]]. */
   #readPage(queue: string, after: number, limit: number, allKinds: boolean, { date, rulesVersion }: Instant): Outcome {
-    const { firstEventNumber, lastEventNumber } = this.#retentionByQueue.get(queue) ?? {
-      firstEventNumber: 1,
-      lastEventNumber: 0,
-    };
+    const { firstEventNumber, lastEventNumber } = this.eventRangeOf(queue);
     const lastSeen = Math.min(after, lastEventNumber);
     const start = Math.max(firstEventNumber, lastSeen + 1);
     const rowsUpTo = (count: number) =>
@@ -284,6 +360,10 @@ export class JobEvents {
       if (stored === undefined || (eventNumber > from && bytes > RESPONSE_BYTES_MAX)) return;
       yield [stored.jobId, JOB_EVENTS[stored.kind], Math.max(0, date - stored.timestamp), stored.value];
     }
+  }
+
+  get #storedBytes(): number {
+    return this.#log.totalValueBytes + this.#largeBodies.totalBytes;
   }
 
   #isOverLimit(): boolean {
@@ -319,7 +399,8 @@ export class JobEvents {
     if (retention === undefined || retention.firstEventNumber > retention.lastEventNumber) return false;
     const { keep_ms, firstEventNumber, lastEventNumber } = retention;
     const oldExpiry = expiryOf(this.#log.oldestTimestamp(queue), keep_ms);
-    this.#log.removeOldest(queue, firstEventNumber, firstEventNumber === lastEventNumber);
+    const removed = this.#log.removeOldest(queue, firstEventNumber, firstEventNumber === lastEventNumber);
+    if (removed?.job !== undefined) this.#largeBodies.delete(removed.job.bodyNumber);
     this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber: firstEventNumber + 1, lastEventNumber });
     this.#updateExpiry(queue, oldExpiry, expiryOf(this.#log.oldestTimestamp(queue), keep_ms));
     this.#onUsageChanged(queue);

@@ -97,6 +97,10 @@ export class PoisonQuarantine {
     return this.#table.size === 0;
   }
 
+  has(queue: string, id: number): boolean {
+    return this.#recordOf(queue, id).quarantine_ms > 0;
+  }
+
   waitingCountOf(queue: string): number {
     return this.#waitingCountByQueue.get(queue) ?? 0;
   }

@@ -3,7 +3,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { toPositional } from '../../../protocol/schema/services/queue-settings.js';
-import { LEGACY_STATES, MESSAGE_STATES, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { LEGACY_STATES, MESSAGE_STATES, type MessageState, QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { matchesGlob } from '../../engine/glob.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import { listAllOrReject, ResponsePage } from '../../engine/paging.js';
@@ -45,15 +45,18 @@ export function peekMessages(
     const body = location.backlog.bodyOf(page, location.slot);
     const { bits, due } = page.recordAt(location.slot);
     const stateName = allStates ? stateNameAt(location) : legacyStateName(bits);
-    const left_ms =
-      stateName === 'ready' || due === BLOCKED_DUE_TIME
-        ? 0
-        : Math.max(0, due - (stateName === 'taken' ? now.time : now.date));
+    const left_ms = timeUntilStateChange(stateName, due, now);
     const reason = lifecycle.deadLetterReasons.reasonOf(queue, location.id);
     const deliveries = lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits);
     responsePage.add([location.id, stateName, body, deliveries, failuresOf(bits), left_ms, reason, priority]);
   }
   return responsePage.rows;
+}
+
+/** Returns the ms until a delay or a visibility timeout ends, or 0 if the message has neither. */
+export function timeUntilStateChange(state: MessageState, due: number, now: Instant): number {
+  if (state === 'ready' || due === BLOCKED_DUE_TIME) return 0;
+  return Math.max(0, due - (state === 'taken' ? now.time : now.date));
 }
 
 /** Returns whether the job has ended (is a dead letter or is gone), and its last retained event. */

@@ -111,10 +111,13 @@ const PURGE_ALIASES = {
   ),
 };
 
+const RESCHEDULE_CALL = 'reschedule(id, { delay_ms })';
+const QUEUES_ALIASES = { glob: 'match', pattern: 'match', prefix: 'match', name: 'match' };
+
 const REDRIVE_ALIASES = {
   ...COUNT_ALIASES,
-  id: 'n, the number of dead jobs to retry from the front of the dead-letter queue',
-  ids: 'n, the number of dead jobs to retry from the front of the dead-letter queue',
+  id: 'retry(id)',
+  ids: 'retry(id)',
 };
 
 const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS };
@@ -140,6 +143,13 @@ export const QUEUE_OPTION_NAMES = {
   redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, REDRIVE_ALIASES),
   purge: new OptionNames('queue.purge', { state: true, ...CALL_KEYS }, PURGE_ALIASES),
   remove: callOptionNames('queue.remove'),
+  get: callOptionNames('queue.get'),
+  retry: callOptionNames('queue.retry'),
+  promote: callOptionNames('queue.promote', { delay: RESCHEDULE_CALL, delay_ms: RESCHEDULE_CALL }),
+  reschedule: new OptionNames('queue.reschedule', { delay_ms: true, ...CALL_KEYS }, { startAfter: 'delay_ms' }),
+  cancel: callOptionNames('queue.cancel'),
+  completed: new OptionNames('queue.completed', DEAD_OPTION_KEYS, { ...COUNT_ALIASES, start: 'after', end: 'n' }),
+  queues: new OptionNames('cluster.queues', { match: true, ...CALL_KEYS }, QUEUES_ALIASES),
   pause: callOptionNames('queue.pause'),
   resume: callOptionNames('queue.resume'),
   settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES),

@@ -22,6 +22,7 @@ import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { checkInteger, checkMessageId } from './arguments.js';
+import { RemoteJobAdmin } from './job-admin.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import type { DeadLetter, PeekOptions, QueueAdmin, QueueCounts, QueuedMessage, QueueSettings } from './types.js';
 
@@ -37,12 +38,13 @@ const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
 const LEGACY_ENTRY_VERSION = 3;
 const U32_MAX = 2 ** 32 - 1;
 
-export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
+export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueAdmin<Job> {
   readonly #connection: Pick<ClusterConnection, 'runAt' | 'readAt'>;
   readonly #destination: () => RequestDestination;
 
   /** `target` returns the queue's shard and name, or throws INVALID if the name is invalid. */
   constructor(connection: Pick<ClusterConnection, 'runAt' | 'readAt'>, target: () => RequestDestination) {
+    super(connection, target);
     this.#connection = connection;
     this.#destination = target;
   }
@@ -86,16 +88,11 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     );
   };
 
+  readonly cancel = async (id: number, options?: CallOptions): Promise<MessageState> =>
+    await this.#remove(checkMessageId(id), QUEUE_OPTION_NAMES.cancel.check(options));
+
   readonly remove = async (id: number, options?: CallOptions): Promise<MessageState> =>
-    await withLegacyFallback(
-      this.#runCommand(
-        'queue.discard',
-        [checkMessageId(id)],
-        QUEUE_OPTION_NAMES.remove.check(options),
-        responseValue<MessageState>,
-      ),
-      () => this.#runCommand('queue.remove', [id], options, responseValue<MessageState>),
-    );
+    await this.#remove(checkMessageId(id), QUEUE_OPTION_NAMES.remove.check(options));
 
   readonly pause = async (options?: CallOptions): Promise<void> =>
     await this.#runCommand(
@@ -143,6 +140,12 @@ export class RemoteQueueAdmin<Job> implements QueueAdmin<Job> {
     const argument = toPositional(patch);
     if (argument.some((value) => value !== null)) await this.#runCommand('queue.set', argument, options, () => {});
     return decodeSummary(await this.#fetchSummary(options)).settings;
+  }
+
+  #remove(id: number, options: CallOptions | undefined): Promise<MessageState> {
+    return withLegacyFallback(this.#runCommand('queue.discard', [id], options, responseValue<MessageState>), () =>
+      this.#runCommand('queue.remove', [id], options, responseValue<MessageState>),
+    );
   }
 
   async #purgeInBatches(state: MessageState | '', options: CallOptions): Promise<number> {

@@ -2,6 +2,7 @@
 import type { ConcordError } from '../../errors.js';
 import type { MessageState } from '../../schema/services/queues.js';
 import type { CallOptions } from '../session/types.js';
+import type { JobAdmin } from './job-types.js';
 
 /** Options of `queue.produce()` and `queue.produceMany()`. */
 export interface ProduceOptions extends CallOptions {
@@ -258,6 +259,14 @@ export interface QueueCounts {
   readonly workers: number;
 }
 
+/** A queue as `cluster.queues()` lists it. */
+export interface QueueSummary extends QueueCounts {
+  /** The queue's name. */
+  readonly name: string;
+  /** True if the queue is paused, so that it delivers no messages. */
+  readonly paused: boolean;
+}
+
 /** The settings of a queue. They are stored in the cluster and apply to all clients. */
 export interface QueueSettings {
   /** The maximum number of messages in flight, over all workers. Default: 0 (no limit). */
@@ -328,7 +337,7 @@ export interface PeekOptions extends CallOptions {
 }
 
 /** The methods of a queue that inspect and administer it. None of them consumes or produces a message. */
-export interface QueueAdmin<Job = unknown> {
+export interface QueueAdmin<Job = unknown> extends JobAdmin<Job> {
   /** Returns the number of messages in each state, the age of the oldest ready message and the number of workers. */
   counts(options?: CallOptions): Promise<QueueCounts>;
   /** Returns messages in delivery order, without delivering or changing them. */
@@ -357,8 +366,8 @@ export interface QueueAdmin<Job = unknown> {
     },
   ): Promise<number>;
   /**
-   * Removes one message and frees its deduplication id. If a handler is processing the message, its `task.signal` is
-   * aborted. Resolves with the state that the message had.
+   * Another name for `cancel()`: removes one message, and aborts the `task.signal` of a handler that is processing it.
+   * Resolves with the state that the message had.
    * @throws ConcordError NOT_FOUND if the queue has no message with this id
    */
   remove(id: number, options?: CallOptions): Promise<MessageState>;

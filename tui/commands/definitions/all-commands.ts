@@ -7,6 +7,7 @@ import { FILE_REPAIR_COMMANDS } from './file-repair.js';
 import { FILE_COMMANDS } from './files.js';
 import { INTEGRITY_COMMANDS } from './integrity.js';
 import { INTERACTIVE_COMMANDS } from './interactive.js';
+import { JOB_COMMANDS } from './jobs.js';
 import { KEY_COMMANDS } from './keys.js';
 import { LOCK_COMMANDS } from './locks.js';
 import { NODE_COMMANDS } from './nodes.js';
@@ -21,6 +22,7 @@ export type { AnyCommandDefinition } from './define-command.js';
 
 export const CLI_COMMANDS = {
   ...QUEUE_COMMANDS,
+  ...JOB_COMMANDS,
   ...SCHEDULE_COMMANDS,
   ...LOCK_COMMANDS,
   ...SEMAPHORE_COMMANDS,

@@ -371,7 +371,7 @@ export const QUEUE_COMMANDS = {
     returns: '[{id, state, body, deliveries, failures, until, reason, stack}]',
     help: "list the messages in a queue's dead-letter queue",
     details:
-      'Dead letters failed too often or were rejected, and are not delivered. Retry them with `redrive`, or delete one with `queue <queue> remove <id>`.\n`reason`, `stack`: the message and stack trace of the last error, or the reason given to `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
+      'Dead letters failed too often or were rejected, and are not delivered. Retry them with `redrive`, retry one with `job <queue> <id> retry`, or delete one with `job <queue> <id> cancel`.\n`reason`, `stack`: the message and stack trace of the last error, or the reason given to `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
     examples: ['dead jobs'],
     format: 'rows',
     run: ({ arguments: { queue, n } }, call) => peekDeadLetters(queue, n, call),

@@ -29,6 +29,8 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
     'nack',
     'extend',
     'peek',
+    'job',
+    'completed',
     'size',
     'queues',
     'queue',

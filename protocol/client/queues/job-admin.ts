@@ -1,0 +1,116 @@
+/** The methods that read and change the jobs of a queue by their ids. */
+
+import { decodeBody } from '../../encoding/body-value.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
+import type { RequestDestination } from '../../schema/routing.js';
+import type { MessageState } from '../../schema/services/queues.js';
+import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import type { ClusterConnection } from '../session/connection.js';
+import { responseValue } from '../session/results.js';
+import type { CallOptions } from '../session/types.js';
+import { checkInteger, checkMessageId } from './arguments.js';
+import type { CompletedJob, CompletedOptions, JobAdmin, JobInfo, RescheduleOptions } from './job-types.js';
+import { QUEUE_OPTION_NAMES } from './options.js';
+import { decodeResult } from './results.js';
+
+type JobRow = NonNullable<ResultOf<'queue.get'>>;
+
+const DEFAULT_COMPLETED_COUNT = 20;
+const U32_MAX = 2 ** 32 - 1;
+
+export class RemoteJobAdmin<Job, Result = unknown> implements Omit<JobAdmin<Job, Result>, 'cancel'> {
+  readonly #connection: Pick<ClusterConnection, 'runAt' | 'readAt'>;
+  readonly #destination: () => RequestDestination;
+
+  constructor(connection: Pick<ClusterConnection, 'runAt' | 'readAt'>, target: () => RequestDestination) {
+    this.#connection = connection;
+    this.#destination = target;
+  }
+
+  readonly get = async (id: number, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined> => {
+    checkMessageId(id);
+    QUEUE_OPTION_NAMES.get.check(options);
+    for (;;) {
+      const row = await this.#read('queue.get', [id], options);
+      if (row === null) return undefined;
+      const [, state, body, [priority]] = row;
+      if (body !== null || state === 'completed') return decodeJob(row, body);
+      // A large body needs a response of its own. If the job has left the queue in between, read the job again.
+      const [[foundId, , largeBody = null] = []] = await this.#read('queue.look', ['', priority, id - 1, 1], options);
+      if (foundId === id) return decodeJob(row, largeBody);
+    }
+  };
+
+  readonly retry = async (id: number, options?: CallOptions): Promise<MessageState> =>
+    (await this.#run('queue.retry', [checkMessageId(id)], QUEUE_OPTION_NAMES.retry.check(options))) as MessageState;
+
+  readonly promote = async (id: number, options?: CallOptions): Promise<void> => {
+    await this.#run('queue.reschedule', [checkMessageId(id), 0], QUEUE_OPTION_NAMES.promote.check(options));
+  };
+
+  readonly reschedule = async (id: number, rawOptions: RescheduleOptions): Promise<void> => {
+    const usage = 'queue.reschedule() takes (id, { delay_ms })';
+    if (typeof rawOptions !== 'object') throwInvalid(`${usage}, got ${describeValue(rawOptions)} as the options`);
+    const { delay_ms, ...options } = checkOptions(QUEUE_OPTION_NAMES.reschedule.check(rawOptions));
+    if (delay_ms === undefined || delay_ms === null) throwInvalid(`${usage}: \`delay_ms\` is missing`);
+    await this.#run('queue.reschedule', [checkMessageId(id), checkDuration('delay_ms', delay_ms)], options);
+  };
+
+  readonly completed = async (rawOptions?: CompletedOptions): Promise<CompletedJob<Job, Result>[]> => {
+    const { n, after, ...options } = checkOptions(QUEUE_OPTION_NAMES.completed.check(rawOptions));
+    const limit = checkInteger('`n`', n ?? DEFAULT_COMPLETED_COUNT, 1, U32_MAX);
+    const isFirstPage = after === undefined || after === null;
+    if (!isFirstPage && typeof after !== 'object')
+      throwInvalid(`\`after\` must be the last job of the previous page, got ${describeValue(after)}`);
+    const afterId = isFirstPage ? 0 : checkMessageId(after.id);
+    const jobs: CompletedJob<Job, Result>[] = [];
+    for (let cursor = 0; ; ) {
+      const [rows, next] = await this.#read('queue.completed', [afterId, cursor, limit - jobs.length], options);
+      for (const row of rows) {
+        const [, , body] = row;
+        jobs.push(decodeJob(row, body) as CompletedJob<Job, Result>);
+      }
+      if (next === 0 || jobs.length >= limit) return jobs;
+      cursor = next;
+    }
+  };
+
+  #read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: CallOptions): Promise<ResultOf<N>> {
+    return this.#connection.readAt(this.#destination(), name, argument, options, responseValue<ResultOf<N>>);
+  }
+
+  #run<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: CallOptions): Promise<ResultOf<N>> {
+    return this.#connection.runAt(this.#destination(), name, argument, options, responseValue<ResultOf<N>>);
+  }
+}
+
+function decodeJob<Job, Result>(row: JobRow, body: Buffer | null): JobInfo<Job, Result> {
+  const [id, state, , [priority, group, deliveries, failures, until_ms], error, progress, result, times, attributes] =
+    row;
+  const [reason = '', stack = '', failed = null] = error ?? [];
+  const [created, started, finished] = times;
+  const { value, ...resultError } = decodeResult(result);
+  // The cast is unchecked, because the application declares the types of bodies and results.
+  return {
+    id,
+    state,
+    body: body === null ? undefined : decodeBody(body),
+    priority,
+    group: group || null,
+    deliveries,
+    failures,
+    error: error && { reason, stack, failed_at: toDate(failed) },
+    progress: progress === null ? undefined : decodeBody(progress),
+    result: value,
+    ...resultError,
+    until_ms,
+    created_at: toDate(created),
+    started_at: toDate(started),
+    finished_at: toDate(finished),
+    attributes: Object.fromEntries(attributes),
+  } as JobInfo<Job, Result>;
+}
+
+function toDate(unix_ms: number | null): Date | null {
+  return unix_ms === null ? null : new Date(unix_ms);
+}

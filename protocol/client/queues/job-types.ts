@@ -1,0 +1,131 @@
+/** The public types for reading and changing single jobs, and for listing queues. */
+import type { JobState } from '../../schema/services/job-admin.js';
+import type { MessageState } from '../../schema/services/queues.js';
+import type { CallOptions } from '../session/types.js';
+
+export type { JobState };
+
+/** The last error of a job that is dead or is being retried. */
+export interface JobError {
+  /** The message of the error, or the reason passed to `reject()`, up to 255 characters. */
+  readonly reason: string;
+  /** The stack trace of the error, up to 2,000 characters. `''` if there is none. */
+  readonly stack: string;
+  /** When the attempt failed, or null if that is unknown. */
+  readonly failed_at: Date | null;
+}
+
+/** The fields that a job has in every state. */
+export interface JobFields {
+  /** The job id. */
+  readonly id: number;
+  /** The job's priority, from 0 to 9. Higher priorities are delivered first. */
+  readonly priority: number;
+  /** The job's message group, or null if it has none. */
+  readonly group: string | null;
+  /** The number of times that the job has been delivered. */
+  readonly deliveries: number;
+  /** The number of failed attempts since the job was produced, or since it last left the dead-letter queue. */
+  readonly failures: number;
+  /** The job's last error. Null if the job has not failed, has completed, or its error is not stored. */
+  readonly error: JobError | null;
+  /** The last value that a handler passed to `task.progress()`. Undefined unless the queue retains it (`keep_ms`). */
+  readonly progress: unknown;
+  /**
+   * The time until a delayed job becomes ready, or until the visibility timeout of a job in flight expires, in
+   * milliseconds. 0 in other states.
+   */
+  readonly until_ms: number;
+  /** When the job was produced. Null if the queue had no `keep_ms` at that time. */
+  readonly created_at: Date | null;
+  /** When the job was last delivered. Null if it was never delivered, or if the queue had no `keep_ms` at that time. */
+  readonly started_at: Date | null;
+  /** When the job completed or became dead. Null in other states, or if the queue had no `keep_ms` at that time. */
+  readonly finished_at: Date | null;
+  /** Further data that only some jobs have, such as `every_ms` for a recurring job. Empty for a completed job. */
+  readonly attributes: Readonly<Record<string, unknown>>;
+}
+
+/** A job that is in its queue or in the dead-letter queue. */
+export interface UnfinishedJob<Job = unknown> extends JobFields {
+  /** The job's state: `ready`, `delayed`, `blocked`, `taken` (in flight) or `dead`. */
+  readonly state: MessageState;
+  /** The value that was produced. */
+  readonly body: Job;
+  /** Always undefined, because only a completed job has a result. */
+  readonly result: undefined;
+}
+
+/** A completed job, which its queue retains for `keep_ms`. */
+export interface CompletedJob<Job = unknown, Result = unknown> extends JobFields {
+  /** Always `completed`. */
+  readonly state: 'completed';
+  /** The value that was produced. Undefined if it has more than 64 KiB, or was dropped at the shard's limit. */
+  readonly body: Job | undefined;
+  /** The value that the handler returned. Undefined if it returned nothing, or if the value could not be stored. */
+  readonly result: Result | undefined;
+  /** Why the handler's return value could not be stored. Absent if it was stored. */
+  readonly resultError?: string;
+}
+
+/** A job as `queue.get()` returns it. */
+export type JobInfo<Job = unknown, Result = unknown> = UnfinishedJob<Job> | CompletedJob<Job, Result>;
+
+/** Options of `queue.completed()`. */
+export interface CompletedOptions extends CallOptions {
+  /** The maximum number of jobs to return. Default: 20. */
+  readonly n?: number;
+  /**
+   * Returns only jobs that completed before this one. Pass the last job of a page to get the next page. Default: start
+   * at the most recently completed job.
+   */
+  readonly after?: Pick<JobFields, 'id'>;
+}
+
+/** Options of `queue.reschedule()`. */
+export interface RescheduleOptions extends CallOptions {
+  /** The job's new delay in milliseconds, counted from now. Required. */
+  readonly delay_ms: number;
+}
+
+/** Options of `cluster.queues()`. */
+export interface QueuesOptions extends CallOptions {
+  /** A glob for queue names, in which `*` matches any text and `?` one character. Default: all queues. */
+  readonly match?: string;
+}
+
+/** The methods of a queue that read and change jobs by their ids. */
+export interface JobAdmin<Job = unknown, Result = unknown> {
+  /**
+   * Returns a job without changing it. Resolves with undefined if the job never existed, was cancelled, has expired, or
+   * has completed and is not retained. Progress, results, times and completed jobs need the queue setting `keep_ms`.
+   */
+  get(id: number, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined>;
+  /**
+   * Moves one job from the dead-letter queue back to the queue, and resets its failure count. Resolves with its new
+   * state: `ready`, or `blocked` if it must wait for other jobs.
+   * @throws ConcordError WRONG_STATE if the job is not dead, NOT_FOUND or QUEUE_FULL
+   */
+  retry(id: number, options?: CallOptions): Promise<MessageState>;
+  /**
+   * Makes a delayed job ready now, also if it waits for a retry. A recurring job produces its next copy now.
+   * @throws ConcordError WRONG_STATE if the job is not delayed, or NOT_FOUND
+   */
+  promote(id: number, options?: CallOptions): Promise<void>;
+  /**
+   * Replaces the remaining delay of a delayed job. The job's `expire_ms` counts from the end of the new delay.
+   * @throws ConcordError WRONG_STATE if the job is not delayed, or NOT_FOUND
+   */
+  reschedule(id: number, options: RescheduleOptions): Promise<void>;
+  /**
+   * Removes a job in any state, and frees its deduplication id. If a handler is processing the job, its `task.signal`
+   * is aborted. Resolves with the state that the job had.
+   * @throws ConcordError NOT_FOUND if the job has completed or is no longer in the queue
+   */
+  cancel(id: number, options?: CallOptions): Promise<MessageState>;
+  /**
+   * Returns the completed jobs that the queue retains, most recently completed first.
+   * @throws ConcordError INVALID if the queue retains no jobs; enable that with `settings({ keep_ms })`
+   */
+  completed(options?: CompletedOptions): Promise<CompletedJob<Job, Result>[]>;
+}

@@ -1,0 +1,49 @@
+/** Lists a cluster's queues with their counts, by reading the paged listings of all shards. */
+
+import { LIMITS } from '../../limits.js';
+import type { ResultOf } from '../../schema/operations.js';
+import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import type { ClusterConnection } from '../session/connection.js';
+import { responseValue } from '../session/results.js';
+import type { CallOptions } from '../session/types.js';
+import type { QueuesOptions } from './job-types.js';
+import { QUEUE_OPTION_NAMES } from './options.js';
+import type { QueueSummary } from './types.js';
+
+const QUEUES_PER_PAGE = QUEUE_SERVICE.limits.messages_per_command_max.value;
+
+export async function listQueues(connection: ClusterConnection, rawOptions?: QueuesOptions): Promise<QueueSummary[]> {
+  const { match, ...options } = checkOptions(QUEUE_OPTION_NAMES.queues.check(rawOptions));
+  const glob = match ?? '*';
+  if (typeof glob !== 'string' || glob === '' || glob.length > LIMITS.name_length_max)
+    throwInvalid(
+      `\`match\` must be a glob of 1 to ${LIMITS.name_length_max} characters, such as 'mail*', got ${describeValue(match)}`,
+    );
+  connection.checkCall(options);
+  const shards = allGroupNames(connection.links.shards).filter((group) => group !== COORDINATION_GROUP);
+  const lists = await Promise.all(shards.map((group) => listShardQueues(connection, group, glob, options)));
+  return lists.flat().sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+async function listShardQueues(
+  connection: ClusterConnection,
+  group: string,
+  glob: string,
+  options: CallOptions,
+): Promise<QueueSummary[]> {
+  const queues: QueueSummary[] = [];
+  for (;;) {
+    const page = await connection.readAt(
+      { group, name: '' },
+      'queue.list',
+      [glob, queues.at(-1)?.name ?? '', QUEUES_PER_PAGE],
+      options,
+      responseValue<ResultOf<'queue.list'>>,
+    );
+    for (const [name, ready, delayed, taken, dead, oldest_ms, workers, [, , , , paused], blocked = 0] of page)
+      queues.push({ name, ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers, paused });
+    if (page.length < QUEUES_PER_PAGE) return queues;
+  }
+}

@@ -1,0 +1,120 @@
+/** Declares the operations that read and change one job by its ID, and the listing of completed jobs. */
+
+import { any, type Field, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { clamped, identifier, opaqueBytes, quantity } from '../primitives/bounds.js';
+import { formatExactMs } from './command-format.js';
+import {
+  MESSAGE_STATES,
+  QUEUE_NAMING,
+  QUEUE_READ_ACCESS,
+  QUEUE_SERVICE,
+  QUEUE_WRITE_ACCESS,
+  queueOrDefault,
+  queuePrefix,
+} from './queues.js';
+import { command, limit, read } from './service.js';
+
+export const JOB_STATES = [...MESSAGE_STATES, 'completed'] as const;
+
+/** A job's state: the state of its message, or `completed` while the queue retains the acknowledged job. */
+export type JobState = (typeof JOB_STATES)[number];
+
+/** The subscription topic item for removals of jobs in flight. No job has this ID. */
+export const REMOVALS_TOPIC_ITEM = 0;
+
+const limits = {
+  job_time_rows_max: limit(
+    500_000,
+    'Rows with the times of unfinished and dead jobs in a shard. One row covers 16 consecutive job IDs. At the limit, jobs that need another row have no times.',
+  ),
+  completed_body_bytes_max: limit(65_536, 'Size of a body that is retained after its job has completed.'),
+  completed_bodies_bytes_max: limit(
+    64 << 20,
+    'Total size of the retained bodies of completed jobs in a shard, counting only bodies over 512 bytes. At the limit, the oldest of these bodies are dropped.',
+  ),
+  job_attributes_max: limit(64, 'Named attributes of one job in a `queue.get` response.'),
+};
+
+const { messages_per_command_max, job_value_bytes_max, reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
+const id = named('id', identifier('id', u53));
+const name = text(LIMITS.name_length_max);
+const jobState: Field<JobState> = named('state', oneOf(...JOB_STATES));
+const jobValue = orNull(opaqueBytes('value', job_value_bytes_max.value));
+const unixTime = orNull(u53);
+
+const JOB = tuple(
+  id,
+  jobState,
+  orNull(opaqueBytes('body', LIMITS.body_bytes_max)),
+  tuple(u32, name, u32, u32, u53),
+  orNull(tuple(text(reason_length_max.value), text(stack_length_max.value), unixTime)),
+  jobValue,
+  jobValue,
+  tuple(unixTime, unixTime, unixTime),
+  list(tuple(name, named('value', any)), limits.job_attributes_max.value),
+);
+
+export const JOB_ADMIN_SERVICE = {
+  home: 'shard',
+  limits,
+  metrics: {},
+  operations: {
+    'queue.get': read(201, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_READ_ACCESS,
+      argument: tuple(id),
+      result: orNull(JOB),
+      description:
+        'Returns one job. Argument: `[job ID]`. Result: nil if the queue neither has nor retains the job, or else `[id, state, body, [priority, message group or "", deliveries, failures, ms until the state changes], [reason, stack trace, time] of the last error or nil, progress, job result, [time created, time last delivered, time finished], [[attribute name, value]...]]`. Times are Unix times in ms, or nil if they were not recorded. The body is nil if the job has completed and its body is not retained, or if the body has more than 500,000 bytes: read such a body with `queue.look`.',
+      text: ([jobId], queue) => `${queuePrefix(queue)}job ${jobId}`,
+    }),
+    'queue.retry': command(202, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      argument: tuple(id),
+      result: jobState,
+      description:
+        'Moves one dead letter back to its queue, and resets its failure count. Argument: `[job ID]`. Result: the new state of the job, `ready` or `blocked`. Fails with `WRONG_STATE` if the job is not a dead letter, with `NOT_FOUND` if it is unknown, and with `QUEUE_FULL` if the queue has no capacity.',
+      text: ([jobId], queue) => `${queuePrefix(queue)}job ${jobId} retry`,
+    }),
+    'queue.reschedule': command(203, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      argument: tuple(id, quantity('delay_ms', u53)),
+      result: named('nil', any),
+      description:
+        'Replaces the remaining delay of a delayed job. Argument: `[job ID, delay_ms]`, where a delay of 0 makes the job ready. Result: nil. The expiry period of the job moves with its delay. For a recurring message, the command sets the time of the next copy. Fails with `WRONG_STATE` if the job is not delayed, and with `NOT_FOUND` if it is unknown.',
+      text: ([jobId, delay_ms], queue) =>
+        `${queuePrefix(queue)}job ${jobId} ${delay_ms === 0 ? 'promote' : `reschedule ${formatExactMs(delay_ms)}`}`,
+    }),
+    'queue.completed': read(204, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_READ_ACCESS,
+      argument: tuple(id, identifier('cursor', u53), clamped('most', u32, messages_per_command_max.value, 1)),
+      result: tuple(list(JOB, messages_per_command_max.value), u53),
+      description:
+        'Lists the completed jobs that a queue retains, most recently completed first. Argument: `[job ID or 0, cursor or 0, most]`, which selects up to `most` jobs that completed before the job with that ID. Result: `[[job as from queue.get...], next cursor]`. A page can be short or empty: start with the cursor 0, and repeat with each returned cursor until it is 0. Fails with `INVALID` if the queue retains no events.',
+      text: (_, queue) => `${queuePrefix(queue)}completed`,
+    }),
+    'queue.removals': read(205, {
+      since: 4,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      argument: tuple(orNull(identifier('count', u53))),
+      result: u53,
+      subscription: {
+        topic: (_, queue) => ({ name: queueOrDefault(queue), item: REMOVALS_TOPIC_ITEM }),
+        next: (_, count): [number] => [count],
+        isEmpty: ([known], count) => count === known,
+      },
+      description:
+        'Counts the jobs of the whole shard that were removed while in flight. As a subscription, it sends the count after each such removal from the queue, so that a worker can send `queue.missing` immediately. Argument: `[last count received, or nil]`. Result: the count.',
+      text: (_, queue) => `${queuePrefix(queue)}queue.removals`,
+    }),
+  },
+} as const;

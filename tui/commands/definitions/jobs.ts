@@ -1,0 +1,151 @@
+/** CLI commands that show and change one job by its ID, and list completed jobs. */
+import type { CallOptions, JobInfo, Queue } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import { runWithReceipt } from '../../connection/command-call.js';
+import { formatDuration } from '../../format/format.js';
+import { escapeHidden, formatValue } from '../../syntax/format-value.js';
+import { defineCommand } from './define-command.js';
+
+const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
+
+export type JobRow = ReturnType<typeof toJobRow>;
+
+/** The result of an action. `state` is the job's new state, or the state that a cancelled job had. */
+interface ChangedJob {
+  readonly queue: string;
+  readonly id: number;
+  readonly state: string;
+}
+
+export const JOB_COMMANDS = {
+  job: defineCommand({
+    section: 'queue',
+    synonyms: ['promote', 'reschedule', 'cancel'],
+    arguments: [
+      QUEUE_ARGUMENT,
+      { name: 'id', kind: 'index', help: 'the job ID, as returned by `produce` or listed by `peek`' },
+      {
+        name: 'action',
+        kind: 'choice',
+        help: 'the action to apply (default: only show the job)',
+        optional: true,
+        choices: {
+          retry: { help: 'move the dead job back to its queue, and reset its failure count', effect: 'changes' },
+          promote: { help: 'make the delayed job ready now', effect: 'changes' },
+          reschedule: {
+            help: 'replace the remaining delay of the delayed job',
+            effect: 'changes',
+            needs: 'the new delay, such as 10m',
+          },
+          cancel: { help: 'delete the job in any state, and abort its handler if it is running', effect: 'destroys' },
+        },
+      },
+      { name: 'delay', kind: 'span', help: 'for `reschedule`, the new delay, counted from now', optional: true },
+    ],
+    supportsFence: true,
+    effect: 'reads',
+    returns:
+      '{queue, id, state, body, priority, group, deliveries, failures, until, reason, stack, failed, progress, result, resultError, created, started, finished, attributes}',
+    help: 'show, retry, promote, reschedule or cancel one job',
+    details:
+      'If the job is unknown, the result is null and the JSON reply has "found": false. An action returns only {queue, id, state}, with the new state, or the state that a cancelled job had. Progress, results, times and completed jobs are recorded only after `queue <queue> set keep=1h`.\n`group`: the message group of the job.\n`until`: milliseconds until a delayed job is ready, or until the visibility timeout of a job in flight expires.\n`reason`, `stack`, `failed`: the message, stack trace and time of the last error.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed or became dead, as ISO 8601 times.\n`resultError`: why the result could not be stored.\n`attributes`: further data that only some jobs have.',
+    examples: [
+      'job jobs 17',
+      'job jobs 17 retry',
+      'job jobs 17 promote',
+      'job jobs 17 reschedule 10m',
+      'job jobs 17 cancel --yes',
+    ],
+    format: { description: 'one line per field that has a value, and then the stack trace', text: formatJob },
+    async run({ arguments: { queue, id, action, delay } }, call) {
+      if ((action === 'reschedule') !== (delay !== undefined))
+        throw new ConcordError('USAGE', 'only `reschedule` takes a delay, and needs one: `job jobs 17 reschedule 10m`');
+      const { entry, toOutcome } = await runWithReceipt<JobRow | ChangedJob | null>(call, async (options, cluster) => {
+        const handle = cluster.queue(queue);
+        if (action !== undefined) return { queue, id, state: await changeJob(handle, id, action, delay ?? 0, options) };
+        const job = await handle.get(id, options);
+        return job === undefined ? null : toJobRow(queue, job);
+      });
+      return entry === null ? { ...toOutcome(entry), found: false } : toOutcome(entry);
+    },
+    notFoundText: ({ arguments: { queue, id } }) =>
+      `queue ${queue} has no job ${id}; completed jobs are retained only with the queue setting keep`,
+    successText({ queue, id, state }, { arguments: { action, delay = 0 } }) {
+      const job = `job ${id} of queue ${queue}`;
+      if (action === 'retry') return `retried ${job}: it is ${state}`;
+      if (action === 'promote') return `promoted ${job}`;
+      if (action === 'reschedule') return `rescheduled ${job}: it is due in ${formatDuration(delay)}`;
+      return action === 'cancel' ? `cancelled ${job}, which was ${state}` : '';
+    },
+  }),
+  completed: defineCommand({
+    section: 'queue',
+    arguments: [
+      QUEUE_ARGUMENT,
+      { name: 'n', kind: 'count', help: 'the maximum number of jobs to list', optional: true, default: 20 },
+    ],
+    flags: [{ name: 'after', kind: 'index', help: 'continue after the job with this ID, the last of the previous page' }],
+    effect: 'reads',
+    returns: '[{id, body, result, failures, created, started, finished}]',
+    help: 'list the completed jobs of a queue, newest first',
+    details:
+      'A queue retains completed jobs only after `queue <queue> set keep=1h`.\n`failures`: how many attempts failed before the job completed.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed, as ISO 8601 times.',
+    examples: ['completed jobs', 'completed jobs 50 --after 17'],
+    format: 'rows',
+    async run({ arguments: { queue, n }, flags: { after } }, call) {
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.queue(queue).completed({ ...options, n, ...(after !== undefined && { after: { id: after } }) }),
+      );
+      return toOutcome(
+        entry.map((job) => {
+          const { id, body, result, failures, created, started, finished } = toJobRow(queue, job);
+          return { id, body, result, failures, created, started, finished };
+        }),
+      );
+    },
+    screenResult: (rows) => rows.map(({ created: _created, started: _started, ...row }) => row),
+    rawValues: (rows) => rows.map(({ result }) => result),
+  }),
+} as const;
+
+/** Applies an action, and returns the job's new state, or the state that a cancelled job had. */
+async function changeJob(queue: Queue, id: number, action: string, delay_ms: number, options: CallOptions) {
+  if (action === 'retry') return await queue.retry(id, options);
+  if (action === 'cancel') return await queue.cancel(id, options);
+  await queue.reschedule(id, { ...options, delay_ms });
+  return delay_ms === 0 ? 'ready' : 'delayed';
+}
+
+export function toJobRow(queue: string, job: JobInfo) {
+  const { id, state, priority, group, deliveries, failures, error, attributes } = job;
+  return {
+    ...{ queue, id, state, body: job.body ?? null, priority, group, deliveries, failures },
+    until: state === 'delayed' || state === 'taken' ? job.until_ms : null,
+    reason: error?.reason || null,
+    stack: error?.stack || null,
+    failed: error?.failed_at?.toISOString() ?? null,
+    progress: job.progress ?? null,
+    result: job.result ?? null,
+    resultError: (job.state === 'completed' && job.resultError) || null,
+    created: job.created_at?.toISOString() ?? null,
+    started: job.started_at?.toISOString() ?? null,
+    finished: job.finished_at?.toISOString() ?? null,
+    attributes,
+  };
+}
+
+const VALUE_FIELDS: ReadonlySet<string> = new Set(['body', 'progress', 'result']);
+
+function formatJob(job: JobRow | ChangedJob | null): string {
+  if (job === null) return 'null';
+  const { stack = null, attributes = {}, ...fields }: Partial<JobRow> = job as JobRow;
+  const entries = [...Object.entries(fields), ...Object.entries(attributes)].filter(([, value]) => value !== null);
+  const width = Math.max(...entries.map(([name]) => name.length));
+  const lines = entries.map(([name, value]) => `${name.padEnd(width)}  ${formatField(name, value)}`);
+  return [...lines, ...(stack === null ? [] : ['', ...stack.split('\n').map(escapeHidden)])].join('\n');
+}
+
+function formatField(name: string, value: unknown): string {
+  if (name === 'until') return formatDuration(value as number);
+  return typeof value === 'string' && !VALUE_FIELDS.has(name) ? escapeHidden(value) : formatValue(value);
+}
