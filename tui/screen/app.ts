@@ -6,6 +6,7 @@ import { formatNames } from '../syntax/names.js';
 import { supportsColour, supportsUnicode, systemClock } from '../terminal/environment.js';
 import { TtyFrameWriter } from '../terminal/frame-writer.js';
 import { signalExitCode, type TerminationSignal, TtyMode } from '../terminal/tty-mode.js';
+import { BrowserLoader } from './browser/browser-loader.js';
 import { CommandRunner, type ScreenStore } from './command-runner.js';
 import { InputHandler } from './input-handler.js';
 import { mountScreen } from './mount.js';
@@ -15,6 +16,7 @@ import type { ScreenContext } from './screen-context.js';
 import { reduceScreen } from './state/reducer.js';
 import { initialScreenState } from './state/screen-state.js';
 import { ReducerStore } from './state/store.js';
+import { browserScrollRange } from './view/browser-rows.js';
 import { scrollRange, textScrollOffset } from './view/console-rows.js';
 import { helpScrollMax } from './view/Help.js';
 import { exitOutputLines } from './view/output-rows.js';
@@ -57,10 +59,9 @@ export async function runScreen(context: ScreenContext): Promise<number> {
     suspend: () => tty.suspend(),
     copy: (text) => tty.copy(text),
     scrollRange: (state) => {
-      if (!state.help) return scrollRange(getDisplayed(), theme);
-      const { columns, rows } = state.size;
+      if (!state.help) return (state.browser.isOpen ? browserScrollRange : scrollRange)(getDisplayed(), theme);
       const commands = context.grammar.complete('', 0, NO_COMPLETION_NAMES).candidates;
-      return { page: Math.max(1, rows - 3), max: helpScrollMax(commands, columns, rows, theme) };
+      return { page: Math.max(1, state.size.rows - 3), max: helpScrollMax(commands, state, theme) };
     },
   });
   const tty = new TtyMode(
@@ -81,12 +82,14 @@ export async function runScreen(context: ScreenContext): Promise<number> {
   out.on('resize', onResize);
   const cleanups = [watchContext(context, store)];
   if (!isReplay) cleanups.push(startTicker(store, context), pollRaftLog(context, store, systemClock, getDisplayed));
+  const browserLoader = context.cluster && new BrowserLoader(context.cluster, store, systemClock);
   const source = { get: getDisplayed, subscribe: store.subscribe };
   const unmount = mountScreen({ source, out, theme, grammar: context.grammar }, exit.reject);
   try {
     return await exit.promise;
   } finally {
     runner.cancel();
+    browserLoader?.close();
     for (const stop of cleanups) stop();
     store.close();
     out.close();

@@ -3,17 +3,20 @@
 import { formatSize } from '../format/format.js';
 import { formatValue } from '../syntax/format-value.js';
 import type { KeyEvent } from '../terminal/key-event.js';
+import { type ScrollRange, toBrowserAction } from './browser/browser-input.js';
 import type { CommandRunner, ScreenStore } from './command-runner.js';
 import type { EditorCommand } from './editor/editor.js';
 import { LINE_LENGTH_MAX } from './editor/input-line.js';
 import { type RewindStep, timeAfterStep } from './rewind.js';
 import type { ScreenContext } from './screen-context.js';
+import type { BrowserAction } from './state/browser-reducer.js';
 import { selectCacheKeys } from './state/cache-keys.js';
 import { selectFiles } from './state/file-rows.js';
 import {
   findKeyAction,
   type KeyAction,
   type KeyScope,
+  PANEL_COLLECTIONS,
   PANEL_KEYS,
   type ScreenKeyAction,
 } from './state/key-bindings.js';
@@ -29,7 +32,7 @@ export interface InputDependencies {
   suspend(): void;
   copy(text: string): boolean;
   /** Returns the page size and the maximum scroll offset of the displayed content, in rows. */
-  scrollRange(state: ScreenState): { readonly page: number; readonly max: number };
+  scrollRange(state: ScreenState): ScrollRange;
 }
 
 export class InputHandler {
@@ -46,13 +49,58 @@ export class InputHandler {
 
   #onKey(event: KeyEvent): void {
     if (!(event.kind === 'key' && event.name === 'ctrl+c')) this.#ctrlCCount = 0;
-    if (event.kind === 'paste') this.#onPaste(event.text, event.isTruncated);
+    if (this.#isBrowsing) this.#onBrowserEvent(event);
+    else if (event.kind === 'paste') this.#onPaste(event.text, event.isTruncated);
     else if (event.kind === 'text') this.#onText(event.text);
     else this.#performKeyAction(findKeyAction(event.name, activeKeyScopes(this.#state)), event.name);
   }
 
   get #state(): ScreenState {
     return this.#deps.store.get();
+  }
+
+  get #isBrowsing(): boolean {
+    const { browser, question, help } = this.#state;
+    return browser.isOpen && question === null && !help;
+  }
+
+  #onBrowserEvent(event: KeyEvent): void {
+    const characters = event.kind === 'text' ? [...event.text] : [];
+    if (characters.length > 1) {
+      // Characters that arrive together are still separate keys, and one of them can close the browser.
+      for (const text of characters) this.#onKey({ kind: 'text', text });
+      return;
+    }
+    const action = toBrowserAction(this.#state.browser, event, () => this.#deps.scrollRange(this.#state));
+    if (action !== null) this.#browse(action);
+    else if (event.kind !== 'paste') this.#onScreenKeyInBrowser(event.kind === 'key' ? event.name : event.text);
+  }
+
+  /** Handles the keys that work everywhere. Keys that edit or run the hidden command line do nothing. */
+  #onScreenKeyInBrowser(name: string): void {
+    const action = findKeyAction(name, ['line']);
+    if (action === 'open' || action === 'stand' || action === 'leave') this.#browse({ do: 'close' });
+    else if (action !== 'help' && action !== 'repaint' && action !== 'suspend') return;
+    if (action === 'leave') this.#deps.runner.requestQuit();
+    else this.#performKeyAction(action, name);
+  }
+
+  #browse(action: BrowserAction): void {
+    this.#deps.store.dispatch({ kind: 'browser', action });
+  }
+
+  /** Opens the browser at the list of the open panel, if that panel has one. */
+  #openBrowser(): void {
+    const { open, past } = this.#state;
+    const collection = open === null ? undefined : PANEL_COLLECTIONS[open];
+    if (this.#deps.context.cluster === undefined) {
+      this.#showNote('The browser needs a live cluster: a recording does not contain jobs or values.', 'warn');
+    } else if (past !== null) {
+      this.#showNote('The browser cannot show the past. Press F9 to return to the live view first.', 'warn');
+    } else {
+      this.#deps.store.dispatch({ kind: 'open', panel: null });
+      this.#browse(collection === undefined ? { do: 'open' } : { do: 'open', collection });
+    }
   }
 
   #onText(text: string): void {
@@ -105,6 +153,7 @@ export class InputHandler {
     'step.update': (name) => this.#stepRewind('update', name),
     'step.end': (name) => this.#stepRewind('end', name),
     open: (name) => this.#togglePanel(name),
+    browse: () => this.#openBrowser(),
     back: () => this.#onEscape(),
     copy: () => this.#copyLastResult(),
     repaint: () => this.#deps.repaint(),

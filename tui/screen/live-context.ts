@@ -45,6 +45,7 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
             return supervisor.watch(listener);
           },
         }),
+    cluster: () => context.cluster(),
     names() {
       const members = handle.cluster?.members ?? supervisor?.nodes ?? [];
       const nodes = members

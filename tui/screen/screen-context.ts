@@ -1,5 +1,5 @@
 /** The interface between the TUI and its cluster connection, command grammar and history. */
-import type { Observation, SessionInfo } from '../../protocol/client/types.js';
+import type { Cluster, Observation, SessionInfo } from '../../protocol/client/types.js';
 import type { Completion, CompletionNames } from '../commands/parser/index.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import type { LocalNode } from '../supervisor/types.js';
@@ -40,6 +40,8 @@ export interface ScreenContext {
   observe(listener: (observation: Observation) => void): () => void;
   /** Reports the local nodes' processes immediately and on every change. Absent for a remote cluster. */
   watchProcesses?(listener: (nodes: readonly LocalNode[]) => void): () => void;
+  /** Resolves with the connection that the browser reads from. Absent in a replay. */
+  cluster?(): Promise<Cluster>;
   names(): CompletionNames;
   session(): SessionInfo;
   heldLocks(): readonly string[];

@@ -1,5 +1,7 @@
 /** The key bindings: the action of each key in each scope, and its help text. */
+import type { RootCollectionName } from '../browser/collection.js';
 import type { SimpleEdit } from '../editor/editor.js';
+import { BROWSER_KEY } from './browser-keys.js';
 import type { PanelName } from './screen-state.js';
 
 /** A key action that the screen handles, rather than the line editor. */
@@ -10,6 +12,7 @@ export type ScreenKeyAction =
   | 'help'
   | 'help.close'
   | 'open'
+  | 'browse'
   | 'back'
   | 'output.up'
   | 'output.down'
@@ -57,6 +60,7 @@ export const KEY_BINDINGS: readonly KeyBinding[] = [
   createBinding('line', 'output.up', 'pageup', 'scroll up'),
   createBinding('line', 'output.down', 'pagedown', 'scroll down'),
   createBinding('line', 'help', 'f1 ?', 'show help (? on an empty line)'),
+  createBinding('line', 'browse', BROWSER_KEY, 'browse jobs, locks, keys, files'),
   createBinding('line', 'open', 'f2', 'show Raft state and log'),
   createBinding('line', 'open', 'f3', 'show queues'),
   createBinding('line', 'open', 'f4', 'show locks'),
@@ -121,6 +125,14 @@ export const PANEL_KEYS: Readonly<Record<PanelName, string>> = {
   events: 'f7',
   slowest: 'f8',
   messages: 'f10',
+};
+
+/** The browser list that each panel leads to. */
+export const PANEL_COLLECTIONS: Readonly<Partial<Record<PanelName, RootCollectionName>>> = {
+  queues: 'queues',
+  locks: 'locks',
+  cache: 'keys',
+  files: 'files',
 };
 
 const ACTION_BY_SCOPE_AND_KEY = new Map<string, KeyAction>(

@@ -4,6 +4,7 @@ import type { Observation, SessionInfo } from '../../../protocol/client/types.js
 import { ownValue } from '../../../protocol/util/records.js';
 import type { LocalNode } from '../../supervisor/types.js';
 import { type EditorCommand, reduceEditor } from '../editor/editor.js';
+import { type BrowserAction, reduceBrowser } from './browser-reducer.js';
 import { appendEvent, deriveEvents, describeAllFaults } from './event-log.js';
 import { selectGroups } from './group-summaries.js';
 import { applyObservation, applyProcessList } from './node-views.js';
@@ -49,6 +50,7 @@ export type UiAction =
   | { readonly kind: 'help'; readonly open: boolean }
   /** Opens a panel at full size; null closes it. */
   | { readonly kind: 'open'; readonly panel: PanelName | null }
+  | { readonly kind: 'browser'; readonly action: BrowserAction }
   /** Rewinds the display to the time `at`; null returns to the live view. */
   | { readonly kind: 'stand'; readonly at: number | null }
   /** Past Raft log entries of the focused group, read while the display is rewound. */
@@ -64,6 +66,7 @@ const UI_ACTION_KINDS: ReadonlySet<string> = new Set<UiAction['kind']>([
   'question',
   'help',
   'open',
+  'browser',
   'stand',
   'earlier',
 ]);
@@ -172,6 +175,8 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
       return { ...state, help: action.open, scroll: 0 };
     case 'open':
       return { ...state, open: action.panel, scroll: 0 };
+    case 'browser':
+      return { ...state, browser: reduceBrowser(state.browser, action.action, state) };
     case 'log':
       return { ...state, log: action.rows };
     case 'message': {

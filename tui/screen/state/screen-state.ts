@@ -4,6 +4,7 @@ import type { GroupState, NodeStateDelta, QueueState } from '../../../protocol/s
 import type { Reply } from '../../commands/runtime/reply.js';
 import type { ProcessState } from '../../supervisor/types.js';
 import { type EditorState, emptyEditor } from '../editor/editor.js';
+import { type BrowserState, initialBrowserState } from './browser-state.js';
 
 /** Limits on the parts of the state that grow. The oldest items are dropped first. */
 export const SCREEN_LIMITS = {
@@ -174,6 +175,7 @@ export interface ScreenState {
   readonly question: PendingConfirmation | null;
   readonly help: boolean;
   readonly open: PanelName | null;
+  readonly browser: BrowserState;
   /** The latest Raft log entries of the focused group, while the Raft panel is open. */
   readonly log: readonly Readonly<Record<string, unknown>>[];
   /** The latest messages between nodes, newest first. Only the simulator reports them. */
@@ -184,7 +186,18 @@ export interface ScreenState {
 }
 
 /** The fields that the user controls. They stay live during a rewind, and are not recorded. */
-const UI_FIELDS = ['size', 'view', 'readonly', 'scroll', 'editor', 'question', 'help', 'open', 'past'] as const;
+const UI_FIELDS = [
+  'size',
+  'view',
+  'readonly',
+  'scroll',
+  'editor',
+  'question',
+  'help',
+  'open',
+  'browser',
+  'past',
+] as const;
 type UiState = Pick<ScreenState, (typeof UI_FIELDS)[number]>;
 
 export function pickUiState(state: ScreenState): UiState {
@@ -221,6 +234,7 @@ export function initialScreenState(title: string, readonly: boolean, now: number
     question: null,
     help: false,
     open: null,
+    browser: initialBrowserState(),
     log: [],
     messages: [],
     past: null,

@@ -1,4 +1,5 @@
 /** The console: the command output and the prompt below it, in one frame. */
+import { BROWSER_KEY } from '../state/browser-keys.js';
 import { formatKey, PANEL_KEYS, REWIND_KEY } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { drawBox, drawDivider } from './box.js';
@@ -46,7 +47,12 @@ function footerRow(state: ScreenState, columns: number): ScreenRow {
 
 const FOOTER_MARGIN = 8;
 /** Key hints that can be dropped from a narrow footer, last one first. Other hints are always shown. */
-const DROPPABLE_HINTS = ['^D', ...Object.values(PANEL_KEYS).map(formatKey), formatKey(REWIND_KEY)];
+const DROPPABLE_HINTS = [
+  '^D',
+  formatKey(BROWSER_KEY),
+  ...Object.values(PANEL_KEYS).map(formatKey),
+  formatKey(REWIND_KEY),
+];
 
 type KeyHint = readonly [key: string, label: string];
 
@@ -80,6 +86,7 @@ function keyHints(state: ScreenState): readonly KeyHint[] {
   return [
     ...(past !== null ? rewindHints : [isRunning ? (['^C', 'cancel'] as const) : (['Tab', 'complete'] as const)]),
     ...(open === null ? [] : [['Esc', 'close'] as const]),
+    ...(past === null ? [[formatKey(BROWSER_KEY), 'browse'] as const] : []),
     ...panels.map(({ name }) => [formatKey(PANEL_KEYS[name]), name === 'raft' ? 'Raft' : name] as const),
     ...(past === null ? [[formatKey(REWIND_KEY), 'rewind'] as const] : []),
     ['?', 'help'],

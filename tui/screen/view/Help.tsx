@@ -1,7 +1,9 @@
 /** The full-screen help, generated from the key bindings and the command grammar. */
 import type { CompletionCandidate } from '../../commands/parser/index.js';
 import { displayWidth, fitToWidth } from '../../terminal/cells.js';
+import { ACTION_KEYS, BROWSER_BINDINGS } from '../state/browser-keys.js';
 import { formatKeys, KEY_BINDINGS } from '../state/key-bindings.js';
+import type { ScreenState } from '../state/screen-state.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { Lines } from './Lines.js';
 import { dim, fitRow, type ScreenRow, span } from './row.js';
@@ -12,16 +14,15 @@ const COLUMN_GAP = 4;
 
 interface HelpProps {
   readonly commands: readonly CompletionCandidate[];
-  readonly columns: number;
-  readonly rows: number;
-  readonly scroll: number;
+  readonly state: ScreenState;
   readonly theme: Theme;
 }
 
-export function Help({ commands, columns, rows, scroll, theme }: HelpProps) {
-  const all = helpRows(commands, columns, theme);
+export function Help({ commands, state, theme }: HelpProps) {
+  const { columns, rows } = state.size;
+  const all = helpRows(commands, state, theme);
   const height = Math.max(1, rows - 2);
-  const first = Math.min(scroll, Math.max(0, all.length - height));
+  const first = Math.min(state.scroll, Math.max(0, all.length - height));
   const visible = all.slice(first, first + height);
   while (visible.length < height) visible.push([]);
   const rowsBelow = all.length - first - height;
@@ -34,23 +35,20 @@ export function Help({ commands, columns, rows, scroll, theme }: HelpProps) {
   return <Lines rows={framed} width={columns} theme={theme} />;
 }
 
-export function helpScrollMax(
-  commands: readonly CompletionCandidate[],
-  columns: number,
-  rows: number,
-  theme: Theme,
-): number {
-  return Math.max(0, helpRows(commands, columns, theme).length - Math.max(1, rows - 2));
+export function helpScrollMax(commands: readonly CompletionCandidate[], state: ScreenState, theme: Theme): number {
+  return Math.max(0, helpRows(commands, state, theme).length - Math.max(1, state.size.rows - 2));
 }
 
-function helpRows(commands: readonly CompletionCandidate[], columns: number, theme: Theme): ScreenRow[] {
-  const keys = sectionRows('KEYS', keyHelpEntries(), theme);
+function helpRows(commands: readonly CompletionCandidate[], state: ScreenState, theme: Theme): ScreenRow[] {
+  const promptKeys = sectionRows('KEYS', keyHelpEntries(), theme);
+  const browserKeys = sectionRows('KEYS IN THE BROWSER (^G)', browserHelpEntries(state.readonly), theme);
+  const keys = state.browser.isOpen ? [...browserKeys, [], ...promptKeys] : [...promptKeys, [], ...browserKeys];
   const commandRows = sectionRows(
     'COMMANDS',
     commands.map((command) => [command.text.trim(), command.help] as const),
     theme,
   );
-  const width = columns - BOX_FRAME_WIDTH;
+  const width = state.size.columns - BOX_FRAME_WIDTH;
   if (width < TWO_COLUMN_WIDTH_MIN) return [...keys, [], ...commandRows];
   const half = Math.floor((width - COLUMN_GAP) / 2);
   return Array.from(
@@ -67,6 +65,11 @@ function keyHelpEntries(): (readonly [string, string])[] {
   return KEY_BINDINGS.filter((binding) => binding.help !== '').map(
     (binding) => [formatKeys(binding), binding.scope === 'past' ? `rewind: ${binding.help}` : binding.help] as const,
   );
+}
+
+function browserHelpEntries(isReadonly: boolean): (readonly [string, string])[] {
+  const offered = BROWSER_BINDINGS.filter(({ command }) => !(isReadonly && Object.hasOwn(ACTION_KEYS, command)));
+  return offered.map(({ label, help }) => [label, help]);
 }
 
 function sectionRows(title: string, entries: readonly (readonly [string, string])[], theme: Theme): ScreenRow[] {

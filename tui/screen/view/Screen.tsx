@@ -3,6 +3,7 @@ import { Box } from 'ink';
 import type { CompletionCandidate } from '../../commands/parser/index.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { sortedNodes } from '../state/selectors.js';
+import { browserRows, isBrowserVisible } from './browser-rows.js';
 import { Console } from './Console.js';
 import { Header } from './Header.js';
 import { Help } from './Help.js';
@@ -27,7 +28,15 @@ export function Screen({ state, theme, hint, commands }: ScreenProps) {
   const layout = computeLayout(state);
   const { columns, rows } = layout;
   if (layout.mode === 'tiny') return <TooSmall columns={columns} rows={rows} theme={theme} />;
-  if (state.help) return <Help commands={commands} columns={columns} rows={rows} scroll={state.scroll} theme={theme} />;
+  if (state.help) return <Help commands={commands} state={state} theme={theme} />;
+  if (isBrowserVisible(state)) {
+    return (
+      <Box flexDirection="column" width={columns} height={rows}>
+        <Header state={state} theme={theme} />
+        <Lines rows={browserRows(state, theme)} width={columns} theme={theme} />
+      </Box>
+    );
+  }
   return (
     <Box flexDirection="column" width={columns} height={rows}>
       <Header state={state} theme={theme} />

@@ -3,6 +3,7 @@
 import type { CursorPosition } from '../../terminal/frame-writer.js';
 import { formatKeys, REWIND_BINDINGS } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
+import { browserCursor, isBrowserVisible } from './browser-rows.js';
 import { computeLayout, type ScreenLayout } from './layout.js';
 import { isTextReply, outputRows } from './output-rows.js';
 import { PANELS } from './panel-registry.js';
@@ -103,6 +104,7 @@ export function textScrollOffset(state: ScreenState, id: number, theme: Theme): 
 export function cursorPosition(state: ScreenState, hint: string, theme: Theme): CursorPosition | null {
   const layout = computeLayout(state);
   if (layout.mode === 'tiny' || state.help) return null;
+  if (isBrowserVisible(state)) return browserCursor(state, theme);
   const { cursor } = consoleRows(state, layout, hint, theme).prompt;
   return layout.mode === 'bare'
     ? { row: layout.rows - 1, column: cursor }

@@ -1,0 +1,91 @@
+/** The interface between the browser and what it lists: queues, jobs, locks, keys or files. */
+import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
+import type { MessageState } from '../../../protocol/schema/services/queues.js';
+import type { Tone } from '../view/theme.js';
+
+export const ROOT_COLLECTIONS = ['queues', 'locks', 'keys', 'files'] as const;
+export type RootCollectionName = (typeof ROOT_COLLECTIONS)[number];
+
+/** `all` selects the jobs in every state except `completed`. */
+export type JobFilter = 'all' | MessageState | 'completed';
+
+/** Identifies a list of the browser. */
+export type ListAddress =
+  | { readonly collection: RootCollectionName }
+  | { readonly collection: 'jobs'; readonly queue: string; readonly state: JobFilter };
+
+export type ItemAction = 'retry' | 'promote' | 'remove';
+
+/** Text from the cluster, which the view sanitizes. */
+export type StyledText = string | { readonly text: string; readonly tone: Tone };
+
+export interface ListColumn {
+  readonly header: string;
+  /** A `number` is aligned right. A `text` is truncated if the table is too wide. Default: neither. */
+  readonly kind?: 'number' | 'text';
+}
+
+export interface ListItem {
+  /** Identifies the item within its list, so that the selection can follow it. */
+  readonly id: string;
+  /** The position from which a listing continues after this item, even if the item no longer exists. */
+  readonly cursor: string;
+  /** One cell per column. A column is hidden while all of its cells are ''. */
+  readonly cells: readonly StyledText[];
+  /** The list that Enter opens. Default: Enter opens the item's details. */
+  readonly child?: ListAddress;
+  readonly actions?: readonly ItemAction[];
+}
+
+/** A titled text of several lines, such as a stack trace. */
+export interface TextBlock {
+  readonly title: string;
+  readonly text: string;
+  readonly tone?: Tone;
+}
+
+export interface ItemDetails {
+  /** A field whose value is '' is hidden. */
+  readonly fields: readonly (readonly [label: string, value: StyledText])[];
+  readonly blocks: readonly TextBlock[];
+  readonly actions?: readonly ItemAction[];
+  /** The version that `blocks` shows, for a collection that avoids reading an unchanged value again. */
+  readonly version?: number;
+}
+
+export interface ClusterRequest {
+  readonly cluster: Cluster;
+  readonly options: CallOptions;
+}
+
+export interface ListRequest extends ClusterRequest {
+  /** The cursor after which to start; '' for the first item. */
+  readonly after: string;
+  /** The number of rows to request at a time. */
+  readonly pageRows: number;
+  /** Applies the user's filter. Must be called once per row. `getText` runs only if there is a filter. */
+  matches(getText: () => string): boolean;
+  /** Reports a shard whose items are missing from the listing. */
+  onUnavailable(shard: string): void;
+}
+
+export interface ListTab {
+  readonly label: string;
+  readonly address: ListAddress;
+}
+
+export interface Collection {
+  /** The singular name of an item, such as `job`. */
+  readonly noun: string;
+  /** The lists between which Tab switches. Default: the root collections. */
+  readonly tabs?: readonly ListTab[];
+  readonly columns: readonly ListColumn[];
+  readonly emptyText: string;
+  /** Yields the matching items in order, a page at a time. A page can be empty. */
+  list(request: ListRequest): AsyncIterable<readonly ListItem[]>;
+  /** Returns the number of items in each tab, or null for a tab whose number is unknown. */
+  countTabs?(request: ClusterRequest): Promise<readonly (number | null)[]>;
+  /** Returns null if the item no longer exists. `previous` is the result of the last call for this item. */
+  describe?(request: ClusterRequest, id: string, previous: ItemDetails | null): Promise<ItemDetails | null>;
+  perform?(request: ClusterRequest, id: string, action: ItemAction): Promise<unknown>;
+}

@@ -1,0 +1,138 @@
+/** The browser's list of one queue's jobs in one state, the details of each job, and the actions on it. */
+import { peekPage } from '../../../protocol/client/queues/queue-admin.js';
+import type { JobState } from '../../../protocol/client/types.js';
+import { decodeBody } from '../../../protocol/encoding/body-value.js';
+import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
+import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queues.js';
+import { formatAge } from '../../format/format.js';
+import { formatValue } from '../../syntax/format-value.js';
+import type { Collection, JobFilter, ListItem, ListRequest } from './collection.js';
+import { describeJob, JOB_ACTIONS, stateLabel, stateText } from './job-details.js';
+import { cellText, valueText } from './value-text.js';
+
+const JOB_FILTERS: readonly JobFilter[] = ['all', 'ready', 'delayed', 'blocked', 'taken', 'dead', 'completed'];
+
+/** Bounds the memory of one page of completed jobs, each of which can have a body, a result and progress of 64 KiB. */
+const COMPLETED_PAGE_ROWS_MAX = 100;
+
+interface ListedJob {
+  readonly id: number;
+  readonly priority: number;
+  readonly state: JobState;
+  readonly body: unknown;
+  readonly failures: number;
+  readonly time: string;
+  /** The result of a completed job, or the last error of any other job. */
+  readonly outcome: string;
+}
+
+export function createJobCollection(queue: string, state: JobFilter): Collection {
+  const isCompleted = state === 'completed';
+  return {
+    noun: 'job',
+    tabs: JOB_FILTERS.map((tab) => ({ label: stateLabel(tab), address: { collection: 'jobs', queue, state: tab } })),
+    columns: [
+      { header: 'ID', kind: 'number' },
+      { header: 'STATE' },
+      { header: 'FAILURES', kind: 'number' },
+      { header: isCompleted ? 'FINISHED' : 'DUE' },
+      { header: 'BODY', kind: 'text' },
+      { header: isCompleted ? 'RESULT' : 'ERROR', kind: 'text' },
+    ],
+    emptyText: isCompleted
+      ? `No completed job is retained. To retain jobs for an hour, run \`queue ${formatValue(queue)} set keep=1h\`.`
+      : `No job is ${state === 'all' ? 'in this queue' : stateLabel(state)}.`,
+    async *list(request) {
+      const pages = isCompleted ? listCompleted(request, queue) : listQueued(request, queue, state);
+      for await (const jobs of pages)
+        yield jobs
+          .filter(({ id, body, outcome }) => request.matches(() => `${id}\n${bodyText(body)}\n${outcome}`))
+          .map((job) => toItem(job, state));
+    },
+    async countTabs({ cluster, options }) {
+      const counts = await cluster.queue(queue).counts(options);
+      const all = counts.ready + counts.delayed + counts.blocked + counts.taken + counts.dead;
+      return JOB_FILTERS.map((tab) => (tab === 'completed' ? null : { ...counts, all }[tab]));
+    },
+    async describe({ cluster, options }, id) {
+      const job = await cluster.queue(queue).get(Number(id), options);
+      return job === undefined ? null : describeJob(job, Date.now());
+    },
+    perform({ cluster, options }, id, action) {
+      return cluster.queue(queue)[action === 'remove' ? 'cancel' : action](Number(id), options);
+    },
+  };
+}
+
+/** Yields one response at a time. `queue.peek()` would collect a whole page, whose bodies can total hundreds of MB. */
+async function* listQueued(
+  { cluster, options, after, pageRows }: ListRequest,
+  queue: string,
+  filter: MessageState | 'all',
+): AsyncGenerator<ListedJob[]> {
+  for (let position = decodeCursor(after); ; ) {
+    const argument: ArgumentOf<'queue.peek'> = [
+      filter === 'all' ? '' : filter,
+      position.priority,
+      position.id,
+      pageRows,
+    ];
+    const rows = await peekPage(
+      argument,
+      async (name) => (await cluster.read(name, argument, { ...options, queue })).value as ResultOf<'queue.peek'>,
+    );
+    const jobs = rows.map(([id, state, body, , failures, until_ms, outcome, priority]) => {
+      const time = state === 'delayed' ? `in ${formatAge(until_ms)}` : '';
+      return { id, priority, state, body: decodeBody(body), failures, time, outcome };
+    });
+    const last = jobs.at(-1);
+    if (last === undefined) return;
+    position = last;
+    yield jobs;
+  }
+}
+
+async function* listCompleted(
+  { cluster, options, after, pageRows }: ListRequest,
+  queue: string,
+): AsyncGenerator<ListedJob[]> {
+  const handle = cluster.queue(queue);
+  if ((await handle.settings(undefined, options)).keep_ms === 0) return;
+  const n = Math.min(pageRows, COMPLETED_PAGE_ROWS_MAX);
+  for (let { id } = decodeCursor(after); ; ) {
+    const jobs = await handle.completed({ ...options, n, ...(id === 0 ? {} : { after: { id } }) });
+    const last = jobs.at(-1);
+    if (last === undefined) return;
+    id = last.id;
+    yield jobs.map((job) => ({
+      ...job,
+      time: job.finished_at === null ? '' : `${formatAge(Date.now() - job.finished_at.getTime())} ago`,
+      outcome: bodyText(job.result),
+    }));
+  }
+}
+
+function decodeCursor(cursor: string): { readonly priority: number; readonly id: number } {
+  const [priority = PRIORITY.highest, id = 0] = cursor === '' ? [] : cursor.split(':').map(Number);
+  return { priority, id };
+}
+
+function bodyText(body: unknown): string {
+  return body === undefined ? '' : valueText(body);
+}
+
+function toItem({ id, priority, state, body, failures, time, outcome }: ListedJob, filter: JobFilter): ListItem {
+  return {
+    id: String(id),
+    cursor: `${priority}:${id}`,
+    cells: [
+      String(id),
+      filter === 'all' ? stateText(state) : '',
+      failures === 0 ? '' : String(failures),
+      time,
+      cellText(bodyText(body)),
+      { text: cellText(outcome), tone: state === 'completed' ? 'plain' : 'bad' },
+    ],
+    actions: JOB_ACTIONS[state],
+  };
+}

@@ -1,0 +1,113 @@
+/**
+ * The browser's list of keys, and the value of each. An ordinary read would move a key's cache line to the node that
+ * serves the read. The list therefore queries only the shards, and a value is read where that changes no cache.
+ */
+import { decodeCacheValue } from '../../../protocol/coherence/wire.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { LINE_OWNERSHIP, type LineState } from '../../../protocol/schema/services/cache.js';
+import { formatAge, formatSize, pluralize } from '../../format/format.js';
+import type { ClusterRequest, Collection, ItemDetails, ListItem } from './collection.js';
+import { matchingShardPages } from './paged-rows.js';
+import { valueBlock } from './value-text.js';
+
+type KeyRow = ResultOf<'line.keys'>[number];
+type StoredKey = NonNullable<Awaited<ReturnType<typeof findKey>>>;
+
+/** A node that does not report its copy of a key within this time is skipped. */
+const COPY_QUERY_TIMEOUT_MS = 500;
+
+export const KEY_COLLECTION: Collection = {
+  noun: 'key',
+  columns: [
+    { header: 'KEY', kind: 'text' },
+    { header: 'VERSION', kind: 'number' },
+    { header: 'SIZE', kind: 'number' },
+    { header: 'EXPIRES' },
+    { header: 'CACHED' },
+  ],
+  emptyText: 'No keys. To create one, run `write city Oslo`.',
+  async *list(request) {
+    const { cluster, options, pageRows } = request;
+    const readPage = async (group: string, after: string) =>
+      (await cluster.read('line.keys', ['', after, pageRows], { ...options, group })).value as KeyRow[];
+    for await (const rows of matchingShardPages(request, readPage)) {
+      const names = rows.flatMap(([key, hasValue]) => (hasValue === false ? [] : [key]));
+      const keys = await Promise.all(names.map((key) => findKey(request, key)));
+      // A cache can hold the line of a key that has no value.
+      yield keys.flatMap((stored) => (stored !== null && stored.bytes > 0 ? [toItem(stored)] : []));
+    }
+  },
+  async describe(request, key, previous) {
+    const [stored, copies] = await Promise.all([findKey(request, key), findCopies(request, key)]);
+    if (stored === null) return null;
+    const node = copies[0]?.node;
+    const isUnchanged = previous?.version === (copies[0]?.version ?? stored.version);
+    const content = isUnchanged ? previous : await readValue(request, key, node);
+    if (content === null) return null;
+    const places = copies.map((copy) => `${copy.state} on ${copy.node}`).join(', ');
+    return {
+      ...content,
+      fields: [
+        ['version', String(content.version)],
+        ['size', formatSize(stored.bytes)],
+        ['expires', expiryText(stored)],
+        ['cached', places === '' ? ownershipText(stored) : `${ownershipText(stored)}: ${places}`],
+        ['shard', stored.shard],
+      ],
+    };
+  },
+};
+
+/** Returns what the key's shard stores, which lags behind a modified cache line until the line is flushed. */
+async function findKey({ cluster, options }: ClusterRequest, key: string) {
+  const { value, group: shard } = await cluster.read('line.find', [], { ...options, key });
+  if (value === null) return null;
+  const [version, ownership, , , sharers, , bytes, ttl_ms] = value as NonNullable<ResultOf<'line.find'>>;
+  return { key, shard, version, ownership, sharers: sharers.length, bytes, ttl_ms };
+}
+
+/** Returns the valid copies of a key in the nodes' caches. A node that fails to respond counts as having none. */
+async function findCopies({ cluster, options }: ClusterRequest, key: string) {
+  const queryNode = async (node: string) => {
+    const lines = await cluster
+      .admin('lines', { key, limit: 1 }, { ...options, node, timeout_ms: COPY_QUERY_TIMEOUT_MS })
+      .then(({ value }) => value as [key: string, state: LineState, version: number][])
+      .catch(() => []);
+    return lines.flatMap(([name, state, version]) => (name === key && state !== 'I' ? [{ node, state, version }] : []));
+  };
+  const nodes = cluster.members.filter(({ connected }) => connected).map(({ id }) => id);
+  return (await Promise.all(nodes.sort().map(queryNode))).flat();
+}
+
+/** Reads a value from a node that already has a copy, or else through the Raft log, which creates no copy. */
+async function readValue(
+  request: ClusterRequest,
+  key: string,
+  node: string | undefined,
+): Promise<Pick<ItemDetails, 'blocks' | 'version'> | null> {
+  const { cluster, options } = request;
+  const entry =
+    node === undefined ? await readThroughLog(request, key) : await cluster.cache().entry(key, { ...options, node });
+  return entry === undefined ? null : { version: entry.version, blocks: [valueBlock('Value', entry.value)] };
+}
+
+async function readThroughLog({ cluster, options }: ClusterRequest, key: string) {
+  const [bytes, version] = (await cluster.command('line.read', [], { ...options, key })).value as ResultOf<'line.read'>;
+  return bytes === null ? undefined : { value: decodeCacheValue(bytes), version };
+}
+
+function toItem(stored: StoredKey): ListItem {
+  const { key, version, bytes } = stored;
+  const cells = [key, String(version), formatSize(bytes), expiryText(stored), ownershipText(stored)];
+  return { id: key, cursor: key, cells };
+}
+
+function expiryText({ ttl_ms }: StoredKey): string {
+  return ttl_ms === 0 ? 'never' : `in ${formatAge(ttl_ms)}`;
+}
+
+function ownershipText({ ownership, sharers }: StoredKey): string {
+  if (ownership === LINE_OWNERSHIP.free) return 'no';
+  if (ownership === LINE_OWNERSHIP.shared) return `in ${pluralize(sharers, 'cache')}`;
+  return ownership === LINE_OWNERSHIP.owned ? 'exclusively' : 'being recovered';
+}

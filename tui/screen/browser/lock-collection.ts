@@ -1,0 +1,60 @@
+/** The browser's list of locks, and the holders and waiters of each. */
+import { lockModeName } from '../../../protocol/schema/services/locks.js';
+import { findLock, type LockListRow } from '../../commands/definitions/lock-pages.js';
+import { formatAge, formatCount } from '../../format/format.js';
+import { formatTableOrNone } from '../../format/table.js';
+import type { Collection, ListItem } from './collection.js';
+import { matchingPages } from './paged-rows.js';
+import { textBlock } from './value-text.js';
+
+const MODE_LABELS = { s: 'shared', u: 'update', x: 'exclusive' } as const;
+
+export const LOCK_COLLECTION: Collection = {
+  noun: 'lock',
+  columns: [
+    { header: 'LOCK', kind: 'text' },
+    { header: 'MODE' },
+    { header: 'TOKEN', kind: 'number' },
+    { header: 'HOLDERS', kind: 'number' },
+    { header: 'WAITERS', kind: 'number' },
+  ],
+  emptyText: 'No lock is held. To hold one, run `acquire deploy`.',
+  async *list(request) {
+    const { cluster, options, pageRows } = request;
+    const readPage = async (after: string) =>
+      (await cluster.read('lock.list', after === '' ? ['*', 0, pageRows] : ['*', 0, pageRows, after], options))
+        .value as LockListRow[];
+    for await (const rows of matchingPages(request, readPage)) yield rows.map(toItem);
+  },
+  async describe({ cluster, options }, name) {
+    const { value: lock } = await findLock(cluster, name, options);
+    if (lock === null) return null;
+    const holders = lock.holders.map(({ client, session, mode, age, left, note }) => ({
+      ...{ client, session, mode: modeLabel(mode), 'held for': formatAge(age) },
+      ...{ 'expires in': left === null ? null : formatAge(left), note },
+    }));
+    const waiters = lock.queue.map(({ client, session, mode, age }) => ({
+      ...{ client, session, mode: modeLabel(mode), 'waiting for': formatAge(age) },
+    }));
+    return {
+      fields: [
+        ['fencing token', String(lock.token)],
+        ['available in', lock.delay_ms > 0 ? formatAge(lock.delay_ms) : ''],
+      ],
+      blocks: [
+        textBlock(`Holders: ${formatCount(lock.holderCount)}`, formatTableOrNone(holders)),
+        textBlock(`Waiters, in order: ${formatCount(lock.waiterCount)}`, formatTableOrNone(waiters)),
+      ],
+    };
+  },
+};
+
+function toItem([lock, token, mode, holders, waiters]: LockListRow): ListItem {
+  const waiting = { text: formatCount(waiters), tone: waiters > 0 ? 'warn' : 'plain' } as const;
+  return { id: lock, cursor: lock, cells: [lock, modeLabel(mode), String(token), formatCount(holders), waiting] };
+}
+
+function modeLabel(mode: number): string {
+  const name = lockModeName(mode);
+  return name === undefined ? 'not held' : MODE_LABELS[name];
+}

@@ -1,0 +1,112 @@
+/** Builds the rows of the browser, which takes the whole screen below the header. */
+import { formatCompactCount } from '../../format/format.js';
+import { displayWidth, wrapText } from '../../terminal/cells.js';
+import type { CursorPosition } from '../../terminal/frame-writer.js';
+import type { ScrollRange } from '../browser/browser-input.js';
+import { collectionAt, tabsAt } from '../browser/collection-registry.js';
+import { listHeight } from '../state/browser-list.js';
+import type { BrowserState, ListState } from '../state/browser-state.js';
+import type { ScreenState } from '../state/screen-state.js';
+import { BOX_FRAME_WIDTH, drawBox } from './box.js';
+import { detailRows } from './browser-details.js';
+import { browserFooter, filterText, positionText, statusRows } from './browser-status.js';
+import { browserTableRows } from './browser-table.js';
+import { dim, fadeRow, fitRow, joinSegments, rowWidth, type ScreenRow, span } from './row.js';
+import type { Theme } from './theme.js';
+
+/** The screen's header and the two borders. */
+const FRAME_ROWS = 3;
+/** The cells of a border that a caption cannot use. */
+const CAPTION_MARGIN = 5;
+const STATUS_ROWS_MAX = 3;
+/** The tabs and the column headers. */
+const LIST_HEADER_ROWS = 2;
+
+/** A confirmation of the prompt, such as the one before quitting, is displayed instead of the open browser. */
+export function isBrowserVisible({ browser, question }: ScreenState): boolean {
+  return browser.isOpen && question === null;
+}
+
+export function browserRows(state: ScreenState, theme: Theme): ScreenRow[] {
+  const { browser, size } = state;
+  const { width, height, status } = measure(state, theme);
+  const { rows, corner } =
+    browser.opened === null
+      ? { rows: listRows(browser, width, height, theme), corner: positionText(browser) }
+      : visibleDetails(browser, width, height);
+  const content = Array.from({ length: height }, (_, index) => rows[index] ?? []);
+  const title = titleRow(browser, theme);
+  const titleWidthMax = size.columns - 2 * CAPTION_MARGIN - corner.length;
+  return drawBox([...content, ...status], size.columns, theme, {
+    title: rowWidth(title) > titleWidthMax ? fitRow(title, titleWidthMax, theme) : title,
+    topRightText: corner === '' ? [] : [dim(corner)],
+    footer: browserFooter(state, size.columns - CAPTION_MARGIN),
+    borderStyle: { tone: 'command' },
+  });
+}
+
+export function browserScrollRange(state: ScreenState, theme: Theme): ScrollRange {
+  const { opened } = state.browser;
+  if (opened === null) return { page: listHeight(state.size.rows), max: 0 };
+  const { width, height } = measure(state, theme);
+  const rowCount = opened.details === null ? 0 : detailRows(opened.details, width).length;
+  return { page: Math.max(1, height - 1), max: Math.max(0, rowCount - height) };
+}
+
+/** Returns the position of the cursor in the filter, or null unless the user is editing the filter. */
+export function browserCursor({ browser, size }: ScreenState, theme: Theme): CursorPosition | null {
+  if (!browser.isEditingFilter) return null;
+  const text = filterText(browser, size.columns - BOX_FRAME_WIDTH, theme);
+  return { row: size.rows - 2, column: BOX_FRAME_WIDTH / 2 + displayWidth(text) };
+}
+
+/** Returns the status rows, and the size that they leave for the content. */
+function measure({ browser, size }: ScreenState, theme: Theme) {
+  const width = size.columns - BOX_FRAME_WIDTH;
+  const available = size.rows - FRAME_ROWS;
+  const status = statusRows(browser, width, Math.min(STATUS_ROWS_MAX, available - LIST_HEADER_ROWS - 1), theme);
+  return { width, height: available - status.length, status };
+}
+
+function titleRow({ list: { address }, opened }: BrowserState, theme: Theme): ScreenRow {
+  const path = address.collection === 'jobs' ? ['queues', address.queue] : [address.collection];
+  if (opened !== null) path.push(address.collection === 'jobs' ? `job ${opened.id}` : opened.id);
+  return [dim('browse'), ...path.flatMap((name) => [dim(` ${theme.glyphs.prompt} `), span(name, { bold: true })])];
+}
+
+function listRows({ list, problem }: BrowserState, width: number, height: number, theme: Theme): ScreenRow[] {
+  const { columns, noun, emptyText } = collectionAt(list.address);
+  const tabs = tabRow(list, width);
+  if (list.window.items.length > 0) {
+    const table = browserTableRows(list, columns, width, height - LIST_HEADER_ROWS, theme);
+    return [tabs, ...(problem === '' ? table : table.map(fadeRow))];
+  }
+  if (problem !== '' || list.window.unavailable.length > 0) return [tabs];
+  const noItemText = list.filter === '' ? emptyText : `No ${noun} matches the filter.`;
+  const text = list.phase === 'current' ? noItemText : 'Loading...';
+  return [tabs, [], ...wrapText(span(text).text, width - 2, height).map((line) => [dim(`  ${line}`)])];
+}
+
+/** The current tab is in brackets, so that it is recognizable without colour. Other tabs shrink if space is short. */
+function tabRow({ address, counts }: ListState, width: number): ScreenRow {
+  const { tabs, current } = tabsAt(address);
+  const segments = tabs.map(({ label }, index) => {
+    const count = counts[index] ?? null;
+    const text = count === null ? label : `${label} ${formatCompactCount(count)}`;
+    if (index === current) return { variants: [[span(`[${text}]`, { tone: 'command', bold: true })]], dropPriority: 0 };
+    // The first tab gives up its count first, and the last ones keep theirs longest.
+    const variants = [text, label].map((variant) => [span(variant, { dim: count === 0 })]);
+    return { variants, dropPriority: tabs.length - index };
+  });
+  return joinSegments(segments, width, '  ');
+}
+
+function visibleDetails({ opened, problem }: BrowserState, width: number, height: number) {
+  const isStale = problem !== '' || opened?.isGone === true;
+  if (opened?.details == null) return { rows: isStale ? [] : [[dim('Loading...')]], corner: '' };
+  const all = detailRows(opened.details, width);
+  const first = Math.max(0, Math.min(opened.scroll, all.length - height));
+  const rows = all.slice(first, first + height);
+  const corner = all.length > height ? `lines ${first + 1}-${first + rows.length} of ${all.length}` : '';
+  return { rows: isStale ? rows.map(fadeRow) : rows, corner };
+}
