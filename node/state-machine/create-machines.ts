@@ -15,6 +15,7 @@ import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
 import { QueueBatchService } from '../services/queues/batches.js';
 import { ShardQueueCounts } from '../services/queues/counts.js';
+import { JobAdminService } from '../services/queues/job-admin.js';
 import { JobService } from '../services/queues/jobs.js';
 import type { QueueLimits } from '../services/queues/limits.js';
 import { ShardQueueService } from '../services/queues/queues.js';
@@ -93,7 +94,7 @@ export function createShardMachine(
   return new GroupMachine(
     group,
     tables,
-    [queues, jobs, new QueueBatchService(queues, jobs), lines],
+    [queues, jobs, new JobAdminService(queues), new QueueBatchService(queues, jobs), lines],
     undefined,
     limits.lanes,
     fences,

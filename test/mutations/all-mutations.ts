@@ -28,6 +28,7 @@ import { CLIENT_MUTATIONS } from './definitions/client.js';
 import { DETERMINISM_MUTATIONS } from './definitions/determinism.js';
 import { ELECTION_MUTATIONS } from './definitions/election.js';
 import { FILE_MUTATIONS } from './definitions/files.js';
+import { JOB_ADMIN_MUTATIONS } from './definitions/job-admin.js';
 import { JOB_QUEUE_MUTATIONS } from './definitions/job-queues.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
 import { QUEUE_MUTATIONS } from './definitions/queue.js';
@@ -48,6 +49,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...READ_MUTATIONS,
   ...SESSION_MUTATIONS,
   ...QUEUE_MUTATIONS,
+  ...JOB_ADMIN_MUTATIONS,
   ...LOCK_MUTATIONS,
   ...CLIENT_MUTATIONS,
   ...WALL_CLOCK_MUTATIONS,

@@ -16,6 +16,7 @@ import { NEW_RECORD } from '../messages/message-page.js';
 import { STATES } from '../messages/state-bits.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
 import { availableConcurrency, extendDelivery } from './dispatch.js';
+import { rejectMissingJob } from './job-errors.js';
 import type { QueueLimits } from './limits.js';
 import { firstMessageIds, purgeMessages, redriveDeadLetters, removeMessage } from './maintenance.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
@@ -72,7 +73,7 @@ export class QueueCommands {
       if (rejection?.form === 'rejection' && rejection.code !== 'QUEUE_FULL') return rejection;
       firstRejection ??= rejection;
       if (rejection === undefined) accepted++;
-      ids.push(rejection === undefined ? this.#lifecycle.add(queue, body) : 0);
+      ids.push(rejection === undefined ? this.#lifecycle.add(queue, body, at) : 0);
     }
     if (accepted === 0 && firstRejection !== undefined) return firstRejection;
     serveWaiters(queue);
@@ -269,7 +270,7 @@ export class QueueCommands {
     allStates: boolean,
   ): Outcome {
     const state = removeMessage(this.#lifecycle, queue, id, at);
-    if (state === undefined) return messageNotFound(queue, id);
+    if (state === undefined) return rejectMissingJob(this.#lifecycle, 'remove', queue, id, at);
     serveWaiters(queue);
     return encodeResult(state === 'blocked' && !allStates ? 'delayed' : state);
   }

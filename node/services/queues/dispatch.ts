@@ -60,7 +60,8 @@ export function deliverAndDelete(
   counts.deliveries++;
   counts.acknowledged++;
   counts.latencies.stopTiming(queue.name, message.id, lifecycle.messages.time, counts.latencies.waitTimes);
-  lifecycle.events.recordSinceV4(queue.name, message.id, 'completed', at);
+  lifecycle.events.recordTime(queue.name, message.id, 'started', at);
+  lifecycle.retainCompleted(queue.name, message, null, at);
   const unblockedId = lifecycle.clearDeliveryState(queue.name, message.id);
   queue.removeAt(message);
   lifecycle.unblock(queue.name, unblockedId);
@@ -94,6 +95,7 @@ export function deliver(
     expiry: record.expiry,
   });
   counts.deliveries++;
+  lifecycle.events.recordTime(name, id, 'started', at);
   counts.latencies.stopTiming(name, id, at.time, counts.latencies.waitTimes);
   if (worker !== undefined) counts.latencies.startTiming(name, id, at.time);
   // A message that needs no acknowledgement unblocks its message group on delivery.
@@ -105,8 +107,11 @@ export function deliver(
 
 /** Deletes a message that needs no acknowledgement, because its session has confirmed its arrival. */
 export function confirmAndDelete(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): void {
-  if (!lifecycle.messages.find(queue)?.remove(id)) return;
-  lifecycle.events.recordSinceV4(queue, id, 'completed', at);
+  const messageQueue = lifecycle.messages.find(queue);
+  const location = messageQueue?.find(id);
+  if (messageQueue === undefined || location === undefined) return;
+  lifecycle.retainCompleted(queue, location, null, at);
+  messageQueue.removeAt(location);
   lifecycle.unblock(queue, lifecycle.clearDeliveryState(queue, id));
   lifecycle.counts.acknowledged++;
   lifecycle.features.onCompleted(queue, id, null, at);

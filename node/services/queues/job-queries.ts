@@ -65,7 +65,13 @@ function toQueuedJobRow(lifecycle: MessageLifecycle, queue: string, location: Me
     id,
     state,
     page.lengthAt(slot) > RESPONSE_BYTES_MAX ? null : backlog.bodyOf(page, slot),
-    [priority, lifecycle.groups.groupOf(queue, id), deliveries, failuresOf(bits), timeUntilStateChange(state, due, now)],
+    [
+      priority,
+      lifecycle.groups.groupOf(queue, id),
+      deliveries,
+      failuresOf(bits),
+      timeUntilStateChange(state, due, now),
+    ],
     lastErrorOf(lifecycle, queue, id, now),
     progressOf(lifecycle, queue, timeline),
     null,
@@ -126,4 +132,5 @@ function* attributesOf(
   if (state === 'delayed' && holder > 0) yield ['every_ms', holder];
   else if (state !== 'taken' && hasExpiry(bits)) yield ['expires_in_ms', Math.max(0, expiry - now.date)];
   if (lifecycle.quarantine.has(queue, location.id)) yield ['quarantined', true];
+  for (const [name, value] of lifecycle.features.describe(queue, location.id)) yield [name, value];
 }

@@ -1,5 +1,6 @@
 /** The resource limits of a shard's queues. */
 import { LIMITS } from '../../../protocol/limits.js';
+import { JOB_ADMIN_SERVICE } from '../../../protocol/schema/services/job-admin.js';
 import { JOB_SERVICE } from '../../../protocol/schema/services/jobs.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 
@@ -27,6 +28,10 @@ export interface QueueLimits {
   readonly schedules_max: number;
   readonly job_events_max: number;
   readonly job_events_bytes_max: number;
+  /** Maximum number of rows with job times. Jobs that need a further row have no times. */
+  readonly job_time_rows_max: number;
+  /** Maximum total size of the large bodies of completed jobs. The oldest are dropped. */
+  readonly completed_bodies_bytes_max: number;
   /** Maximum number of message groups that wait for the handler of a removed job. */
   readonly group_holds_max: number;
   /** Maximum total size of the rows of all job tables. Error: `QUEUE_FULL`. */
@@ -49,6 +54,8 @@ export const QUEUE_LIMITS: QueueLimits = {
   schedules_max: limits.schedules_max.value,
   job_events_max: limits.job_events_max.value,
   job_events_bytes_max: limits.job_events_bytes_max.value,
+  job_time_rows_max: JOB_ADMIN_SERVICE.limits.job_time_rows_max.value,
+  completed_bodies_bytes_max: JOB_ADMIN_SERVICE.limits.completed_bodies_bytes_max.value,
   group_holds_max: limits.group_holds_max.value,
   job_data_bytes_max: JOB_SERVICE.limits.job_data_bytes_max.value,
 };

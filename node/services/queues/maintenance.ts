@@ -16,8 +16,19 @@ const PRIORITY_REPAIR_BYTES_MAX = 4 << 20;
 export function redriveDeadLetters(lifecycle: MessageLifecycle, queue: string, limit: number, at: Instant): number {
   const messageQueue = lifecycle.messages.find(queue);
   if (messageQueue === undefined || messageQueue.countInState(STATES.dead) === 0) return 0;
+  return redriveMessages(lifecycle, messageQueue, firstMessageIds(messageQueue, STATE_MASKS.dead, limit), at);
+}
+
+/** Requeues the given dead letters in order, while the queue has capacity. Returns the count. */
+export function redriveMessages(
+  lifecycle: MessageLifecycle,
+  messageQueue: MessageQueue,
+  deadIds: readonly number[],
+  at: Instant,
+): number {
+  const queue = messageQueue.name;
   const ids: number[] = [];
-  for (const id of firstMessageIds(messageQueue, STATE_MASKS.dead, limit)) {
+  for (const id of deadIds) {
     const location = messageQueue.find(id);
     if (location === undefined) continue;
     const volume = { messages: 1, bytes: location.page.lengthAt(location.slot) };

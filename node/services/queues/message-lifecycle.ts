@@ -13,6 +13,7 @@ import type { MessageQueue } from '../messages/message-queue.js';
 import type { MessageStore } from '../messages/message-store.js';
 import {
   BLOCKED_DUE_TIME,
+  failuresOf,
   hasExpiry,
   markUnconfirmed,
   NEW_MESSAGE_BITS,
@@ -22,12 +23,14 @@ import {
   withState,
 } from '../messages/state-bits.js';
 import type { QueueCapacity } from './capacity.js';
+import { RETAINED_BODY_BYTES_MAX } from './completed-jobs.js';
 import type { ShardQueueCounts } from './counts.js';
 import { DeadLetterReasons } from './dead-letter-reasons.js';
 import { DedupWindow } from './dedup-window.js';
 import { DeliveryNumbers } from './delivery-numbers.js';
 import { JobEvents } from './events.js';
 import { GroupHolds } from './group-holds.js';
+import { InFlightRemovals } from './in-flight-removals.js';
 import { JobFeatures } from './job-feature.js';
 import { JobTables } from './job-table.js';
 import type { QueueLimits } from './limits.js';
@@ -59,6 +62,7 @@ export class MessageLifecycle {
   readonly quarantine: PoisonQuarantine;
   readonly deadLetterReasons: DeadLetterReasons;
   readonly events: JobEvents;
+  readonly inFlightRemovals: InFlightRemovals;
   readonly rates: RateLimiter;
   readonly groups: MessageGroups;
   readonly groupHolds: GroupHolds;
@@ -86,6 +90,7 @@ export class MessageLifecycle {
     this.deliveryNumbers = new DeliveryNumbers(tables);
     this.deadLetterReasons = new DeadLetterReasons(tables, limits);
     this.events = new JobEvents(tables, limits);
+    this.inFlightRemovals = new InFlightRemovals(tables, this.events.changes);
     this.rates = new RateLimiter(tables);
     this.groups = new MessageGroups(tables);
     this.groupHolds = new GroupHolds(tables, limits.group_holds_max);
@@ -111,9 +116,10 @@ export class MessageLifecycle {
   }
 
   /** Adds a message and returns its ID. The caller must have checked the queue's capacity. The body is copied. */
-  add(queue: string, body: Buffer, priority?: number, record?: StateRecord): number {
+  add(queue: string, body: Buffer, at: Instant, priority?: number, record?: StateRecord): number {
     const id = this.ids.next(queue);
     this.messages.getOrCreate(queue).append(id, body, priority, record);
+    this.events.recordTime(queue, id, 'created', at);
     this.counts.produced++;
     if (record === undefined || stateOf(record.bits) === STATES.ready)
       this.counts.latencies.startTiming(queue, id, this.messages.time);
@@ -121,23 +127,29 @@ export class MessageLifecycle {
   }
 
   /** Adds a message with the initial state that the producer's options imply, and returns its ID. */
-  produce(queue: string, message: NewMessage, { date, rulesVersion }: Instant): number {
+  produce(queue: string, message: NewMessage, at: Instant): number {
+    const { date } = at;
     const { body, delay_ms, priority, expire_ms, every_ms, group = '' } = message;
-    if (group !== '') return this.#addToGroup(queue, group, message, date);
-    const due = delay_ms > 0 || every_ms > 0 ? dueTimeAfter({ date, rulesVersion }, delay_ms || every_ms) : 0;
+    if (group !== '') return this.#addToGroup(queue, group, message, at);
+    const due = delay_ms > 0 || every_ms > 0 ? dueTimeAfter(at, delay_ms || every_ms) : 0;
     // The expiry period starts when the delay ends.
     const expiry =
       expire_ms === 0 || every_ms > 0 ? expire_ms : saturatingAdd(saturatingAdd(date, delay_ms), expire_ms);
-    if (due + expiry === 0) return this.add(queue, body, priority);
+    if (due + expiry === 0) return this.add(queue, body, at, priority);
     const bits = withExpiryFlag(due > 0 ? withState(NEW_MESSAGE_BITS, STATES.delayed) : NEW_MESSAGE_BITS, expiry > 0);
-    return this.add(queue, body, priority, { bits, due: due || expiry, holder: every_ms, expiry });
+    return this.add(queue, body, at, priority, { bits, due: due || expiry, holder: every_ms, expiry });
   }
 
-  #addToGroup(queue: string, group: string, { body, priority, expire_ms }: NewMessage, date: number): number {
-    const expiry = expire_ms === 0 ? 0 : saturatingAdd(date, expire_ms);
+  #addToGroup(queue: string, group: string, { body, priority, expire_ms }: NewMessage, at: Instant): number {
+    const expiry = expire_ms === 0 ? 0 : saturatingAdd(at.date, expire_ms);
     const isBlocked = this.groups.hasActiveMessage(queue, group);
     const bits = withExpiryFlag(isBlocked ? withState(NEW_MESSAGE_BITS, STATES.delayed) : NEW_MESSAGE_BITS, expiry > 0);
-    const id = this.add(queue, body, priority, { bits, due: isBlocked ? BLOCKED_DUE_TIME : expiry, holder: 0, expiry });
+    const id = this.add(queue, body, at, priority, {
+      bits,
+      due: isBlocked ? BLOCKED_DUE_TIME : expiry,
+      holder: 0,
+      expiry,
+    });
     this.groups.join(queue, group, id, true);
     return id;
   }
@@ -211,6 +223,22 @@ export class MessageLifecycle {
     this.unblock(messageQueue.name, this.groups.leave(messageQueue.name, location.id, false));
   }
 
+  /** Retains a job that is about to be deleted as completed. Returns false if its queue does not retain jobs. */
+  retainCompleted(queue: string, location: MessageLocation, jobResult: Buffer | null, at: Instant): boolean {
+    if (!this.events.retainsJobs(queue, at)) return false;
+    const { id, page, slot, backlog } = location;
+    const { bits } = page.recordAt(slot);
+    const job = {
+      body: page.lengthAt(slot) > RETAINED_BODY_BYTES_MAX ? null : backlog.bodyOf(page, slot),
+      priority: this.messages.getOrCreate(queue).priorityOf(location),
+      group: this.groups.groupOf(queue, id),
+      deliveries: this.deliveryNumbers.lastNumber(queue, id, bits),
+      failures: failuresOf(bits),
+    };
+    this.events.recordCompletedJob(queue, id, job, jobResult, at);
+    return true;
+  }
+
   expire(queue: string, location: MessageLocation, at: Instant): void {
     this.events.recordSinceV4(queue, location.id, 'expired', at);
     this.cancel(queue, location, at);
@@ -223,6 +251,7 @@ export class MessageLifecycle {
     if (rulesVersion >= RULES_V4) {
       this.dedupWindow.removeForMessage(queue, location.id);
       this.recurringDedupIds.removeForMessage(queue, location.id);
+      if (location.page.stateAt(location.slot) === STATES.taken) this.inFlightRemovals.record(queue);
     }
     this.deleteMessage(queue, location, rulesVersion >= RULES_V4 && this.#holdGroup(queue, location));
     this.features.onDeleted(queue, location.id, at);
@@ -254,6 +283,7 @@ export class MessageLifecycle {
   clearDeliveryState(queue: string, id: number, holdsGroup = false): number | undefined {
     this.quarantine.remove(queue, id);
     this.deliveryNumbers.remove(queue, id);
+    this.events.onJobDeleted(queue, id);
     return holdsGroup ? undefined : this.groups.leave(queue, id, true);
   }
 }
@@ -264,6 +294,6 @@ export function dueTimeAfter({ date, rulesVersion }: Pick<Instant, 'date' | 'rul
 }
 
 /** Adds a duration to a time, capped at 2^53 - 1 because times are stored and sent as safe integers. */
-function saturatingAdd(time: number, ms: number): number {
+export function saturatingAdd(time: number, ms: number): number {
   return Math.min(time + ms, Number.MAX_SAFE_INTEGER);
 }

@@ -535,7 +535,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
     const rejection =
       this.#capacity.checkBodySize(body) ?? this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at);
     if (rejection !== undefined) return rejection;
-    const id = this.lifecycle.add(queue, body);
+    const id = this.lifecycle.add(queue, body, at);
     this.#serveWaiters(queue, at, effects);
     return result(writeInteger(id));
   }

@@ -67,7 +67,8 @@ export function completeJob(
   jobResult: Buffer | null = null,
 ): void {
   const { latencies } = lifecycle.counts;
-  lifecycle.events.record(queue, location.id, 'completed', jobResult, at);
+  if (!lifecycle.retainCompleted(queue, location, jobResult, at))
+    lifecycle.events.record(queue, location.id, 'completed', jobResult, at);
   if (location.page.stateAt(location.slot) === STATES.taken)
     latencies.stopTiming(queue, location.id, lifecycle.messages.time, latencies.processingTimes);
   lifecycle.deleteMessage(queue, location);

@@ -48,7 +48,7 @@ export const QUEUE_NAMING: NamingRule = {
   rule: 'a queue name must not contain control characters',
 };
 
-const queueOrDefault = (name: string) => (name === '' ? DEFAULT_QUEUE : name);
+export const queueOrDefault = (name: string) => (name === '' ? DEFAULT_QUEUE : name);
 export const QUEUE_READ_ACCESS = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
 export const QUEUE_WRITE_ACCESS = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
 

@@ -3,6 +3,7 @@ import { BACKUP_SERVICE } from './backups.js';
 import { CACHE_SERVICE } from './cache.js';
 import { CLUSTER_SERVICE } from './cluster.js';
 import { FILE_SERVICE } from './files.js';
+import { JOB_ADMIN_SERVICE } from './job-admin.js';
 import { JOB_SERVICE } from './jobs.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOCK_SERVICE } from './locks.js';
@@ -18,6 +19,7 @@ export const SERVICES = [
   QUEUE_SERVICE,
   QUEUE_BATCH_SERVICE,
   JOB_SERVICE,
+  JOB_ADMIN_SERVICE,
   LOCK_SERVICE,
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,

@@ -11,6 +11,7 @@ import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 import { type EventSubscription, ExpectedJobEvents, type ResultLookup } from './event-check.js';
 import { checkMessageGroups } from './group-check.js';
+import { JobAdminWorkload } from './job-admin-workload.js';
 import { checkRateLimit } from './rate-check.js';
 import { RemovalChecker } from './removal-check.js';
 
@@ -49,12 +50,14 @@ export class JobFeatureWorkload implements ClientWorkload {
   readonly concurrency_max = 16;
   readonly #context: FeatureContext;
   readonly #queues: readonly [limited: QueueObservations, unlimited: QueueObservations];
+  readonly #jobAdmin: JobAdminWorkload;
   #valueCount = 0;
   #isDraining = false;
 
   constructor(context: FeatureContext) {
     this.#context = context;
     this.calls = context.calls;
+    this.#jobAdmin = new JobAdminWorkload(context);
     // Retention period of job events on the 'jobs' queue. It is short, so that a stalled listener misses events.
     const keep_ms = context.dice.pick([500, 2000]);
     this.#queues = [new QueueObservations('limited', 600_000), new QueueObservations('jobs', keep_ms)];
@@ -64,10 +67,12 @@ export class JobFeatureWorkload implements ClientWorkload {
     // With `max_deliver` disabled, only a command dead-letters a job, and the checks can see commands in the log.
     for (const { name, keep_ms } of this.#queues) await client.queue(name).settings({ keep_ms, max_deliver: 0 });
     await client.queue(this.#queues[0].name).settings({ rate: this.#context.dice.pick(RATE_LIMITS) });
+    await this.#jobAdmin.prepare(client);
   }
 
   runRandomAction(client: Cluster): Promise<unknown> {
     const { dice } = this.#context;
+    if (dice.happens(0.2)) return this.#jobAdmin.runRandomAction(client);
     const queue = dice.pick(this.#queues);
     const roll = dice.fraction();
     if (roll < 0.005) return this.#changeRate(client);
@@ -96,6 +101,7 @@ export class JobFeatureWorkload implements ClientWorkload {
   /** Drains the queues. Fails if a message group is stuck or a remaining listener does not catch up. */
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     this.#isDraining = true;
+    await this.#jobAdmin.drain(client);
     const { time } = this.#context.cluster;
     const deadline = time.now() + timeout_ms;
     for (const { name, listeners } of this.#queues) {
@@ -118,6 +124,7 @@ export class JobFeatureWorkload implements ClientWorkload {
   }
 
   check(): void {
+    this.#jobAdmin.check();
     const context = this.#context;
     for (const { name, keep_ms, subscriptions, lookups, handlerResults, workEndIndexByDelivery } of this.#queues) {
       const removals = new RemovalChecker(name, workEndIndexByDelivery);

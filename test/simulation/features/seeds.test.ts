@@ -33,6 +33,11 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'event of a removed job',
       'event of a purged job',
       'event of a redriven job',
+      'job read by its ID',
+      'listed completed job',
+      'retried dead letter',
+      'promoted job',
+      'rescheduled job',
     ],
   },
   schedules: {

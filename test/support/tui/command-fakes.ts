@@ -85,6 +85,10 @@ export class FakeCluster implements Cluster {
     return { report: async () => this.traceReport };
   }
 
+  queues(): never {
+    throw new Error('the CLI lists queues with `queue.list`, so that it can report unavailable shards');
+  }
+
   /** Implements only what CLI commands use. Queue administration runs the real library code on the preset responses. */
   queue<Job>(queue = ''): Queue<Job> {
     const destination = { group: this.groupOf(queue), name: queue };
