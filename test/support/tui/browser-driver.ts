@@ -2,8 +2,9 @@
 
 import { toBrowserAction } from '../../../tui/screen/browser/browser-input.js';
 import type { ClusterRequest, ItemDetails, ListItem, ListRequest } from '../../../tui/screen/browser/collection.js';
+import { collectionAt } from '../../../tui/screen/browser/collection-registry.js';
 import { readWindow } from '../../../tui/screen/browser/window-reader.js';
-import { windowSize } from '../../../tui/screen/state/browser-list.js';
+import { listHeight, windowQuery } from '../../../tui/screen/state/browser-list.js';
 import type { BrowserAction } from '../../../tui/screen/state/browser-reducer.js';
 import { selectedItem } from '../../../tui/screen/state/browser-state.js';
 import { reduceScreen } from '../../../tui/screen/state/reducer.js';
@@ -84,13 +85,10 @@ export class BrowserDriver {
       const { generation, list, opened } = this.state.browser;
       this.#loadedGeneration = generation;
       if (opened !== null || list.address.collection !== 'jobs') break;
-      const query = { ...list, size: windowSize(this.state.size.rows), toEnd: list.phase === 'seeking' };
-      const window = await readWindow(
-        { list: (request) => this.#list(request) },
-        {} as ClusterRequest,
-        query,
-        () => {},
-      );
+      const query = windowQuery(list, listHeight(this.state.size.rows));
+      const { isNewestFirst = false } = collectionAt(list.address);
+      const collection = { isNewestFirst, list: (request: ListRequest) => this.#list(request) };
+      const window = await readWindow(collection, {} as ClusterRequest, query, () => {});
       this.dispatch({ do: 'listed', window, counts: [] });
     }
     return this;

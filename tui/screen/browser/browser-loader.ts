@@ -4,7 +4,7 @@ import { ConcordError, isUnavailable } from '../../../protocol/errors.js';
 import type { Timer } from '../../../protocol/platform/env.js';
 import { cliHint } from '../../commands/runtime/execute.js';
 import type { ScreenStore } from '../command-runner.js';
-import { windowSize } from '../state/browser-list.js';
+import { listHeight, windowQuery } from '../state/browser-list.js';
 import { type BrowserAction, READONLY_REFUSAL } from '../state/browser-reducer.js';
 import type { ListWindow, RequestedAction } from '../state/browser-state.js';
 import type { ScreenClock } from '../state/store.js';
@@ -84,16 +84,14 @@ export class BrowserLoader {
 
   async #load(request: ClusterRequest, onProgress: (window: ListWindow) => void): Promise<BrowserAction> {
     const { browser, size } = this.#store.get();
-    const { address, starts, filter, phase } = browser.list;
-    const collection = collectionAt(address);
+    const collection = collectionAt(browser.list.address);
     if (browser.opened !== null) {
       const { id, details, isGone } = browser.opened;
       const described = await collection.describe?.(request, id, isGone ? null : details);
       return { do: 'described', details: described ?? null };
     }
-    const query = { starts, filter, size: windowSize(size.rows), toEnd: phase === 'seeking' };
     const [window, counts = []] = await Promise.all([
-      readWindow(collection, request, query, onProgress),
+      readWindow(collection, request, windowQuery(browser.list, listHeight(size.rows)), onProgress),
       collection.countTabs?.(request),
     ]);
     return { do: 'listed', window, counts };

@@ -81,6 +81,8 @@ export interface Collection {
   readonly tabs?: readonly ListTab[];
   readonly columns: readonly ListColumn[];
   readonly emptyText: string;
+  /** True if new items appear at the top, where any number of them can arrive between two refreshes. */
+  readonly isNewestFirst?: boolean;
   /** Yields the matching items in order, a page at a time. A page can be empty. */
   list(request: ListRequest): AsyncIterable<readonly ListItem[]>;
   /** Returns the number of items in each tab, or null for a tab whose number is unknown. */

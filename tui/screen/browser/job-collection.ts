@@ -42,6 +42,7 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
     emptyText: isCompleted
       ? `No completed job is retained. To retain jobs for an hour, run \`queue ${formatValue(queue)} set keep=1h\`.`
       : `No job is ${state === 'all' ? 'in this queue' : stateLabel(state)}.`,
+    isNewestFirst: isCompleted,
     async *list(request) {
       const pages = isCompleted ? listCompleted(request, queue) : listQueued(request, queue, state);
       for await (const jobs of pages)

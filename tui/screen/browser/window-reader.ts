@@ -5,7 +5,9 @@ import type { ClusterRequest, Collection, ListItem } from './collection.js';
 /** The page size of a read that passes over rows: a search, or a jump to the end. */
 const SCAN_PAGE_ROWS = 500;
 /** Maximum number of remembered window starts. Scrolling back past the oldest one jumps to the first item. */
-export const WINDOW_STARTS_MAX = 10_000;
+const WINDOW_STARTS_MAX = 10_000;
+/** Maximum number of rows that one read passes over to find a selected item that new items have pushed down. */
+const FOLLOWED_ROWS_MAX = 10_000;
 
 export interface WindowQuery {
   readonly starts: readonly WindowStart[];
@@ -15,11 +17,12 @@ export interface WindowQuery {
   readonly filter: string;
   /** If true, the window advances to the end of the list. */
   readonly toEnd: boolean;
+  readonly selectedId: string | undefined;
 }
 
 /** Calls `onProgress` after each page that does not complete the window, with the items found so far. */
 export async function readWindow(
-  collection: Pick<Collection, 'list'>,
+  collection: Pick<Collection, 'list' | 'isNewestFirst'>,
   request: ClusterRequest,
   query: WindowQuery,
   onProgress: (window: ListWindow) => void,
@@ -31,6 +34,11 @@ export async function readWindow(
   let scanned = 0;
   const unavailable: string[] = [];
   const toWindow = () => ({ starts, items: items.slice(0, size), hasMore: items.length > size, scanned, unavailable });
+  const followedId = collection.isNewestFirst ? query.selectedId : undefined;
+  const isBeforeSelection = () =>
+    followedId !== undefined &&
+    scanned < FOLLOWED_ROWS_MAX &&
+    !items.slice(0, size).some(({ id }) => id === followedId);
   const pages = collection.list({
     ...request,
     after: starts.at(-1)?.after ?? '',
@@ -44,7 +52,7 @@ export async function readWindow(
   });
   for await (const page of pages) {
     items = [...items, ...page];
-    for (const half = size >> 1; toEnd && items.length > size; items = items.slice(half))
+    for (const half = size >> 1; items.length > size && (toEnd || isBeforeSelection()); items = items.slice(half))
       starts = advanceStart(starts, items, half);
     if (items.length > size) break;
     onProgress(toWindow());

@@ -1,6 +1,6 @@
 /** Moves the selection of a browser list, and slides the list's window along with it. Pure. */
-import { advanceStart } from '../browser/window-reader.js';
-import { createList, type ListState, type ListWindow } from './browser-state.js';
+import { advanceStart, type WindowQuery } from '../browser/window-reader.js';
+import { createList, type ListState, type ListWindow, selectedItem } from './browser-state.js';
 
 /** The rows that the header, the borders, the tabs, the column headers and the status line take. */
 const LIST_FRAME_ROWS = 6;
@@ -12,8 +12,16 @@ export function listHeight(rows: number): number {
   return Math.max(1, rows - LIST_FRAME_ROWS);
 }
 
-export function windowSize(rows: number): number {
-  return Math.max(WINDOW_SIZE_MIN, WINDOW_SCREENS * listHeight(rows));
+/** Describes the window that a list needs next. */
+export function windowQuery(list: ListState, height: number): WindowQuery {
+  const { starts, filter, phase } = list;
+  const selectedId = phase === 'loading' ? undefined : selectedItem(list)?.id;
+  return { starts, filter, size: windowSize(list, height), toEnd: phase === 'seeking', selectedId };
+}
+
+/** A window does not shrink with the terminal, because it could lose the selected item. */
+function windowSize({ window }: ListState, height: number): number {
+  return Math.max(WINDOW_SIZE_MIN, WINDOW_SCREENS * height, window.items.length);
 }
 
 /** Returns the index of the first displayed item. The selection stays on its screen line, unless that leaves a gap. */
@@ -30,7 +38,7 @@ export function moveSelection(list: ListState, rows: number, height: number): Li
   const moved = { ...list, selected, line: clamp(selected - firstVisibleIndex(list, height), height - 1) };
   if (rows === Number.POSITIVE_INFINITY && (window.hasMore || list.phase !== 'current'))
     return { ...moved, phase: 'seeking' };
-  return slideWindow(moved);
+  return slideWindow(moved, height);
 }
 
 /** Displays the items that a search has found so far. A list that is already displayed only updates its progress. */
@@ -40,11 +48,11 @@ export function applyProgress(list: ListState, window: ListWindow): ListState {
   return { ...list, window: { ...list.window, scanned: window.scanned } };
 }
 
-export function applyWindow(list: ListState, window: ListWindow): ListState {
+export function applyWindow(list: ListState, window: ListWindow, height: number): ListState {
   const last = Math.max(0, window.items.length - 1);
   const selection =
     list.phase === 'seeking' ? { selected: last, line: last } : { selected: followSelection(list, window) };
-  return slideWindow({ ...list, ...selection, window, starts: window.starts, phase: 'current' });
+  return slideWindow({ ...list, ...selection, window, starts: window.starts, phase: 'current' }, height);
 }
 
 /** Returns the index of the selected item in a new window or, if the item has left, that of its nearest neighbour. */
@@ -60,14 +68,13 @@ function followSelection({ window: { items }, selected, phase }: ListState, next
 }
 
 /** Requests a window that is half a window further on or back, if the selection is in the last or first quarter. */
-function slideWindow(list: ListState): ListState {
-  const { starts, items, hasMore } = list.window;
+function slideWindow(list: ListState, height: number): ListState {
+  const { starts, items } = list.window;
+  const size = windowSize(list, height);
   if (list.phase !== 'current') return list;
-  const quarter = items.length >> 2;
-  if (hasMore && list.selected >= items.length - quarter)
-    return { ...list, phase: 'sliding', starts: advanceStart(starts, items, items.length >> 1) };
-  if (starts.length > 0 && (list.selected < quarter || items.length < WINDOW_SIZE_MIN / 4))
-    return { ...list, phase: 'sliding', starts: starts.slice(0, -1) };
+  if (list.selected >= size - (size >> 2))
+    return { ...list, phase: 'sliding', starts: advanceStart(starts, items, size >> 1) };
+  if (starts.length > 0 && list.selected < size >> 2) return { ...list, phase: 'sliding', starts: starts.slice(0, -1) };
   return list;
 }
 

@@ -53,7 +53,7 @@ export function reduceBrowser(state: BrowserState, action: BrowserAction, screen
     case 'progress':
       return { ...state, list: applyProgress(state.list, action.window) };
     case 'listed': {
-      const list = { ...applyWindow(state.list, action.window), counts: action.counts };
+      const list = { ...applyWindow(state.list, action.window, listHeight(screen.size.rows)), counts: action.counts };
       return list.phase === 'current' ? { ...state, list, problem: '' } : reload(state, { list });
     }
     case 'described':

@@ -2,7 +2,6 @@
 import { expect } from 'chai';
 import { toBrowserAction } from '../../../../../tui/screen/browser/browser-input.js';
 import { textBlock, valueBlock } from '../../../../../tui/screen/browser/value-text.js';
-import { windowSize } from '../../../../../tui/screen/state/browser-list.js';
 import { pickRecordedState } from '../../../../../tui/screen/state/screen-state.js';
 import { displayWidth } from '../../../../../tui/terminal/cells.js';
 import { BrowserDriver, deadJob } from '../../../../support/tui/browser-driver.js';
@@ -39,6 +38,18 @@ describe('the browser', () => {
         expect((await driver.refresh()).selectedId).to.equal('101');
       }
     });
+
+    it('follows a completed job even if thousands of jobs complete between two refreshes', async () => {
+      const driver = await new BrowserDriver(jobsFrom(5001, 100)).press('left', 'down');
+      driver.jobs = jobsFrom(1, 5100);
+      expect((await driver.refresh()).selectedId).to.equal('5002');
+      expect((await driver.press(...Array(50).fill('up'))).selectedId).to.equal('4952');
+    });
+
+    it('stays on the same item if the terminal shrinks', async () => {
+      const driver = await new BrowserDriver(jobsFrom(1, 500)).resize(120, 40).press('pagedown', 'pagedown');
+      expect((await driver.resize(40, 8).refresh()).text).to.match(/▸ +69 /);
+    });
   });
 
   describe('paging', () => {
@@ -50,7 +61,7 @@ describe('the browser', () => {
       ] as const) {
         for (const { id } of ids) {
           expect((await driver.press(key)).selectedId).to.equal(id);
-          expect(driver.state.browser.list.window.items.length).to.be.at.most(windowSize(24));
+          expect(driver.state.browser.list.window.items.length).to.be.at.most(72);
         }
       }
     });
