@@ -90,7 +90,7 @@ async function collectPages<R>(first: Receipt, fetchNext: (rows: R[]) => Promise
 }
 
 /** Returns null if a node of an earlier release rejects paging. Its first page is then the whole result. */
-async function tryNextPage(request: Promise<Receipt>): Promise<Receipt | null> {
+export async function tryNextPage(request: Promise<Receipt>): Promise<Receipt | null> {
   try {
     return await request;
   } catch (error) {

@@ -35,7 +35,7 @@ export const FILE_COLLECTION: Collection = {
     }));
     return {
       fields: [
-        ['size', `${formatSize(file.size)} (${formatCount(file.size)} bytes)`],
+        ['size', formatSize(file.size) + (file.size < 1000 ? '' : ` (${formatCount(file.size)} bytes)`)],
         ['version', String(file.version)],
         ['written', `${formatAge(file.age_ms)} ago`],
         ['replicas', formatNodes(file.on)],

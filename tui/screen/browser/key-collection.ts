@@ -39,9 +39,9 @@ export const KEY_COLLECTION: Collection = {
   },
   async describe(request, key, previous) {
     const [stored, copies] = await Promise.all([findKey(request, key), findCopies(request, key)]);
-    if (stored === null) return null;
+    if (stored === null || (stored.bytes === 0 && copies.length === 0)) return null;
     const node = copies[0]?.node;
-    const isUnchanged = previous?.version === (copies[0]?.version ?? stored.version);
+    const isUnchanged = stored.bytes > 0 && previous?.version === (copies[0]?.version ?? stored.version);
     const content = isUnchanged ? previous : await readValue(request, key, node);
     if (content === null) return null;
     const places = copies.map((copy) => `${copy.state} on ${copy.node}`).join(', ');

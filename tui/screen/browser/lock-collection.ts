@@ -1,6 +1,6 @@
 /** The browser's list of locks, and the holders and waiters of each. */
 import { lockModeName } from '../../../protocol/schema/services/locks.js';
-import { findLock, type LockListRow } from '../../commands/definitions/lock-pages.js';
+import { findLock, type LockListRow, tryNextPage } from '../../commands/definitions/lock-pages.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { formatTableOrNone } from '../../format/table.js';
 import type { Collection, ListItem } from './collection.js';
@@ -21,9 +21,12 @@ export const LOCK_COLLECTION: Collection = {
   emptyText: 'No lock is held. To hold one, run `acquire deploy`.',
   async *list(request) {
     const { cluster, options, pageRows } = request;
-    const readPage = async (after: string) =>
-      (await cluster.read('lock.list', after === '' ? ['*', 0, pageRows] : ['*', 0, pageRows, after], options))
-        .value as LockListRow[];
+    const readPage = async (after: string) => {
+      const response = await (after === ''
+        ? cluster.read('lock.list', ['*', 0, pageRows], options)
+        : tryNextPage(cluster.read('lock.list', ['*', 0, pageRows, after], options)));
+      return (response?.value ?? []) as LockListRow[];
+    };
     for await (const rows of matchingPages(request, readPage)) yield rows.map(toItem);
   },
   async describe({ cluster, options }, name) {

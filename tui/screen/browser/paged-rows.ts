@@ -19,7 +19,10 @@ export async function* matchingPages<Row extends NamedRow>(
   }
 }
 
-/** Merges the listings of all shards in name order, holding one page per shard. Skips unavailable shards. */
+/**
+ * Merges the listings of all shards in name order, holding one page per shard. Skips unavailable shards.
+ * @throws ConcordError if all shards are unavailable
+ */
 export function matchingShardPages<Row extends NamedRow>(
   request: ListRequest,
   readPage: (shard: string, after: string) => Promise<readonly Row[]>,
@@ -27,12 +30,13 @@ export function matchingShardPages<Row extends NamedRow>(
   let listings = request.cluster.groups
     .filter((group) => group !== COORDINATION_GROUP)
     .map((shard) => ({ shard, after: request.after, rows: [] as readonly Row[] }));
+  let availableCount = listings.length;
   const refill = async (listing: (typeof listings)[number]) => {
     try {
       listing.rows = await readPage(listing.shard, listing.after);
       listing.after = listing.rows.at(-1)?.[0] ?? '';
     } catch (error) {
-      if (!isUnavailable(error)) throw error;
+      if (!isUnavailable(error) || --availableCount === 0) throw error;
       request.onUnavailable(listing.shard);
     }
   };

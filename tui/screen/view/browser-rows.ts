@@ -1,5 +1,5 @@
 /** Builds the rows of the browser, which takes the whole screen below the header. */
-import { formatCompactCount } from '../../format/format.js';
+import { formatCompactCount, formatCount } from '../../format/format.js';
 import { displayWidth, wrapText } from '../../terminal/cells.js';
 import type { CursorPosition } from '../../terminal/frame-writer.js';
 import type { ScrollRange } from '../browser/browser-input.js';
@@ -107,6 +107,7 @@ function visibleDetails({ opened, problem }: BrowserState, width: number, height
   const all = detailRows(opened.details, width);
   const first = Math.max(0, Math.min(opened.scroll, all.length - height));
   const rows = all.slice(first, first + height);
-  const corner = all.length > height ? `lines ${first + 1}-${first + rows.length} of ${all.length}` : '';
+  const range = [first + 1, first + rows.length].map(formatCount).join('-');
+  const corner = all.length > height ? `lines ${range} of ${formatCount(all.length)}` : '';
   return { rows: isStale ? rows.map(fadeRow) : rows, corner };
 }

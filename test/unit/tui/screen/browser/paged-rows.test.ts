@@ -40,4 +40,11 @@ describe('a browser listing across shards', () => {
     expect(await listAll(failingWith('NO_LEADER'), 1)).to.eql({ names: ['s0', 's2'], unavailable: ['s1'] });
     expect(await listAll(failingWith('FORBIDDEN'), 1).catch((error) => error.code)).to.equal('FORBIDDEN');
   });
+
+  it('fails instead of being empty if all shards are unavailable', async () => {
+    const fail = () => {
+      throw new ConcordError('NO_LEADER');
+    };
+    expect(await listAll(fail, 1).catch((error) => error.code)).to.equal('NO_LEADER');
+  });
 });
