@@ -34,6 +34,8 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'queue.events',
   'queue.peek',
   'queue.schedules',
+  'queue.get',
+  'queue.completed',
   'lock.find',
   'member.list',
   'member.page',
