@@ -94,6 +94,20 @@ describe('a cluster with restricted users @long', () => {
     expect(keys).to.include('own-near').and.not.include('foreign');
   });
 
+  it('lists only permitted queues in the library, and forbids reading a job of another queue', async () => {
+    const client = await tlsCluster.cluster.client({ secret: teamSecret });
+    await client.queue('own-jobs').produce(1);
+    expect((await client.queues()).map(({ name }) => name))
+      .to.include('own-jobs')
+      .and.not.include('foreign');
+    expect(
+      await client
+        .queue('foreign')
+        .get(1)
+        .catch(({ code }) => code),
+    ).to.equal('FORBIDDEN');
+  });
+
   it('shows the user and address of a session that has just been opened', async () => {
     const [, sessions] = await runAs(adminSecret, 'acquire k', 'sessions');
     const rows: { user: string; address: string }[] = sessions?.result ?? [];

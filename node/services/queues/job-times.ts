@@ -65,7 +65,8 @@ export class JobTimes {
     if (previous === undefined) return;
     const offset = offsetOf(id);
     const row = previous.slice().fill(0, offset, offset + FIELDS_PER_JOB);
-    if (row.some((value) => value > 0)) this.#rows.put(key, row);
+    // Later jobs usually end last, so searching from the end stops early.
+    if (row.findLastIndex((value) => value > 0) >= 0) this.#rows.put(key, row);
     else this.#rows.delete(key);
   }
 }
