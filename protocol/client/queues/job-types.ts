@@ -1,9 +1,6 @@
 /** The public types for reading and changing single jobs, and for listing queues. */
-import type { JobState } from '../../schema/services/job-admin.js';
 import type { MessageState } from '../../schema/services/queues.js';
 import type { CallOptions } from '../session/types.js';
-
-export type { JobState };
 
 /** The last error of a job that is dead or is being retried. */
 export interface JobError {

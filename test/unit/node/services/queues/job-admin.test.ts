@@ -170,6 +170,14 @@ describe('queue.completed', () => {
     expect([first.ids, page(0, first.next, 10)]).to.deep.equal([[], { ids: [1], next: 0 }]);
   });
 
+  it('splits jobs with large bodies into pages that fit a frame, and lists each job once', () => {
+    const { complete, page } = setUpShard();
+    const ids = Array.from({ length: 20 }, () => complete('x'.repeat(65_000)));
+    const first = page(0, 0, 100);
+    expect(first.ids).to.have.length(15);
+    expect([...first.ids, ...page(0, first.next, 100).ids]).to.deep.equal(ids.reverse());
+  });
+
   it('forgets a job and its body after keep_ms', () => {
     const { complete, replica, get, page, countRows } = setUpShard(100);
     complete('x'.repeat(600));
