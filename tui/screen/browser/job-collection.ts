@@ -1,8 +1,8 @@
 /** The browser's list of one queue's jobs in one state, the details of each job, and the actions on it. */
 import { peekPage } from '../../../protocol/client/queues/queue-admin.js';
-import type { JobState } from '../../../protocol/client/types.js';
 import { decodeBody } from '../../../protocol/encoding/body-value.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
+import type { JobState } from '../../../protocol/schema/services/job-admin.js';
 import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queues.js';
 import { formatAge } from '../../format/format.js';
 import { formatValue } from '../../syntax/format-value.js';

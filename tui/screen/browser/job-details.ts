@@ -1,5 +1,6 @@
 /** Describes a job for the browser: its state, the actions that the state allows, and its details. Pure. */
-import type { JobInfo, JobState } from '../../../protocol/client/types.js';
+import type { JobInfo } from '../../../protocol/client/types.js';
+import type { JobState } from '../../../protocol/schema/services/job-admin.js';
 import { formatAge } from '../../format/format.js';
 import type { ItemAction, ItemDetails, JobFilter, StyledText, TextBlock } from './collection.js';
 import { cellText, textBlock, valueBlock, valueText } from './value-text.js';
