@@ -238,7 +238,7 @@ export const CODES = {
   WRONG_STATE: defineCode(
     true,
     'The job is not in the state that this operation requires. `details.state` is its current state.',
-    'Use retry() for a dead job, promote() or reschedule() for a delayed job, and cancel() for any unfinished job.',
+    'Only a dead job can be retried, and only a delayed job can be promoted or rescheduled.',
   ),
   // Lock and semaphore errors.
   WOULD_BLOCK: defineCode(
