@@ -23,6 +23,7 @@ import { FeatureContext } from './features/context.js';
 import { drawFeatureConfig, isFeatureWorkload, pickFeatureWorkload } from './features/feature-config.js';
 import { checkIdleTimers } from './features/idle-check.js';
 import { JobFeatureWorkload } from './features/job-workload.js';
+import { RetryWorkload } from './features/retry-workload.js';
 import { ScheduleWorkload } from './features/schedule-workload.js';
 import { UserWorkload } from './features/user-workload.js';
 import { FileWorkload } from './file-workload.js';
@@ -109,6 +110,7 @@ const FEATURE_WORKLOADS = {
   batches: BatchWorkload,
   users: UserWorkload,
   backups: BackupWorkload,
+  retries: RetryWorkload,
 };
 
 /** The result of a seed that violated no invariant. */

@@ -62,6 +62,7 @@ export function deliverAndDelete(
   counts.latencies.stopTiming(queue.name, message.id, lifecycle.messages.time, counts.latencies.waitTimes);
   lifecycle.events.recordTime(queue.name, message.id, 'started', at);
   lifecycle.retainCompleted(queue.name, message, null, at);
+  lifecycle.deadLetterReasons.onJobDeleted(queue.name, message.id, message.page.recordAt(message.slot).bits);
   const unblockedId = lifecycle.clearDeliveryState(queue.name, message.id);
   queue.removeAt(message);
   lifecycle.unblock(queue.name, unblockedId);
@@ -111,6 +112,7 @@ export function confirmAndDelete(lifecycle: MessageLifecycle, queue: string, id:
   const location = messageQueue?.find(id);
   if (messageQueue === undefined || location === undefined) return;
   lifecycle.retainCompleted(queue, location, null, at);
+  lifecycle.deadLetterReasons.onJobDeleted(queue, id, location.page.recordAt(location.slot).bits);
   messageQueue.removeAt(location);
   lifecycle.unblock(queue, lifecycle.clearDeliveryState(queue, id));
   lifecycle.counts.acknowledged++;

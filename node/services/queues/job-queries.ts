@@ -102,10 +102,12 @@ function toCompletedJobRow(
   ];
 }
 
-function lastErrorOf({ deadLetterReasons }: MessageLifecycle, queue: string, id: number, _now: Instant): JobRow[4] {
-  const reason = deadLetterReasons.reasonOf(queue, id);
-  const stack = deadLetterReasons.stackOf(queue, id);
-  return reason === '' && stack === '' ? null : [reason, stack, null];
+function lastErrorOf(lifecycle: MessageLifecycle, queue: string, id: number, { date, wall }: Instant): JobRow[4] {
+  const failure = lifecycle.deadLetterReasons.failureOf(queue, id);
+  if (failure === undefined) return null;
+  const { reason, stack, failedAt } = failure;
+  // `failedAt` is on the Raft group's own timeline, so only its age can be converted to Unix time.
+  return [reason, stack, wall && failedAt !== undefined ? Math.max(0, wall - (date - failedAt)) : null];
 }
 
 function progressOf({ events }: MessageLifecycle, queue: string, { progressEvent }: JobTimeline): Buffer | null {

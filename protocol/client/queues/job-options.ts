@@ -7,6 +7,8 @@ import { PRIORITY } from '../../schema/services/queues.js';
 import { checkDuration, checkName, throwInvalid } from '../session/arguments.js';
 import type { KeysOf } from '../session/option-names.js';
 import { checkDedupId, checkPriority } from './arguments.js';
+import { RETRY_KEYS } from './retry-policy.js';
+import { encodeRetryOptions } from './setting-values.js';
 import type { JobOptions, ProduceResult } from './types.js';
 
 export type SingleJobOptions = JobOptions & { readonly dedup?: string };
@@ -18,6 +20,7 @@ export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
   expire_ms: true,
   group: true,
   dedup: true,
+  ...RETRY_KEYS,
 };
 
 export const GROUP_WITH_DELAY =
@@ -44,6 +47,7 @@ export function encodeJobOptions(options: SingleJobOptions): JobOptionEntry[] {
     if (delay_ms > 0) throwInvalid(GROUP_WITH_DELAY);
     entries.push(['group', checkName('`group`', group)]);
   }
+  entries.push(...encodeRetryOptions(options));
   return entries;
 }
 

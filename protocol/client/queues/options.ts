@@ -2,6 +2,7 @@
 import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
+import { RETRY_ALIASES } from './retry-policy.js';
 import type {
   AckOptions,
   ConsumeOptions,
@@ -27,8 +28,7 @@ const PRODUCE_ALIASES = {
   expiry: 'expire_ms',
   repeat: 'schedule() or every_ms',
   cron: 'schedule()',
-  max_deliver: 'settings({ max_deliver })',
-  attempts: 'settings({ max_deliver })',
+  ...RETRY_ALIASES,
 };
 /** `enqueue` accepts none of the options of `produce`, so each of them maps to a hint to call `produce`. */
 const ENQUEUE_ALIASES = Object.fromEntries([
@@ -83,9 +83,7 @@ const SCHEDULE_ALIASES = {
 
 const SETTINGS_KEYS: KeysOf<QueueSettings> = mapSettings(() => true as const);
 const SETTINGS_ALIASES = {
-  attempts: 'max_deliver',
-  maxAttempts: 'max_deliver',
-  maxDeliveries: 'max_deliver',
+  ...RETRY_ALIASES,
   limiter: 'rate',
   rateLimit: 'rate',
   globalConcurrency: 'concurrency',
@@ -149,7 +147,7 @@ export const QUEUE_OPTION_NAMES = {
   settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES),
   settings: callOptionNames('the second argument of queue.settings'),
   ack: new OptionNames('message.ack', ACK_KEYS, { returnValue: 'result' }),
-  followUp: new OptionNames('a message produced by ack', FOLLOW_UP_KEYS, { data: 'body' }),
+  followUp: new OptionNames('a message produced by ack', FOLLOW_UP_KEYS, { data: 'body', ...RETRY_ALIASES }),
   nack: new OptionNames('message.nack', NACK_KEYS, { reason: 'error' }),
   extend: callOptionNames('message.extend'),
   reject: callOptionNames('message.reject'),

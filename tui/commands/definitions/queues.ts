@@ -1,9 +1,10 @@
 /** CLI commands for queues and their messages. */
+import { encodeJobOptions } from '../../../protocol/client/queues/job-options.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { type ArgumentOf, DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
+import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
 import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queues.js';
 import { outcomeOf } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
@@ -17,10 +18,12 @@ import {
   consumeMessages,
   peekDeadLetters,
   peekMessages,
+  produceMessage,
   runBulkOperation,
 } from './messages.js';
 import { PARTIAL_HELP } from './partial-results.js';
 import { changeQueue, listQueues, SETTINGS_HELP } from './queue-rows.js';
+import { RETRY_FLAGS, toRetryOptions } from './retry-flags.js';
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const RECEIPT_ARGUMENT = {
@@ -149,6 +152,7 @@ export const QUEUE_COMMANDS = {
         kind: 'text',
         help: 'add the message to a message group, whose messages are delivered one at a time, in order',
       },
+      ...RETRY_FLAGS,
       BODY_FILE_FLAG,
     ],
     supportsFence: true,
@@ -162,6 +166,7 @@ export const QUEUE_COMMANDS = {
       'produce jobs 5 --delay 10s --priority 9',
       'publish mail hi --dedup 7',
       'produce jobs {pay: 7} --group "customer 7"',
+      'produce jobs 5 --max-deliver 10 --backoff fixed --backoff-delay 30s --jitter 0%',
     ],
     format: 'record',
     async run({ arguments: { queue, body }, flags }, call) {
@@ -171,17 +176,9 @@ export const QUEUE_COMMANDS = {
           'USAGE',
           '--group cannot be combined with --delay or --every, because a message group is delivered in order',
         );
-      const messages: ArgumentOf<'queue.line'>[1] = [
-        [await encodeBody(body, flags.file), delay, priority, dedup, expire],
-      ];
-      const cluster = await call.cluster();
-      const options = { ...call.callOptions(call.node), queue };
-      const receipt =
-        group === undefined
-          ? await cluster.command('queue.produce', [messages, every], options)
-          : await cluster.command('queue.line', [group, messages], options);
-      const [[id, duplicate]] = receipt.value as [[number, boolean]];
-      return outcomeOf(receipt, { queue, id, duplicate });
+      const jobOptions = { delay_ms: delay, priority, dedup, expire_ms: expire, ...toRetryOptions(flags) };
+      const entries = encodeJobOptions(group === undefined ? jobOptions : { ...jobOptions, group });
+      return await produceMessage(queue, [await encodeBody(body, flags.file), entries], every, call);
     },
     successText: ({ queue, id, duplicate }) =>
       duplicate
@@ -264,7 +261,11 @@ export const QUEUE_COMMANDS = {
     synonyms: ['retry', 'requeue', 'fail'],
     arguments: [RECEIPT_ARGUMENT],
     flags: [
-      { name: 'delay', kind: 'span', help: 'retry the message after this time (default: exponential backoff)' },
+      {
+        name: 'delay',
+        kind: 'span',
+        help: 'retry the message after this time (default: the backoff of its retry policy)',
+      },
       { name: 'release', kind: 'switch', help: 'requeue the message without counting a failure' },
     ],
     supportsFence: true,
@@ -272,7 +273,7 @@ export const QUEUE_COMMANDS = {
     returns: '{id, state, until}',
     help: 'report that a message failed, so that it is retried',
     details:
-      'After max-deliver failures (a queue setting, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
+      'After max-deliver failures (a queue setting or job option, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
     examples: ['nack s7.jobs.1042.1', 'nack s7.jobs.1042.1 --delay 1m', 'nack s7.jobs.1042.1 --release'],
     format: 'record',
     run: ({ arguments: { receipt }, flags: { delay = null, release = false } }, call) =>
