@@ -34,6 +34,7 @@ import { LOCK_MUTATIONS } from './definitions/locks.js';
 import { QUEUE_MUTATIONS } from './definitions/queue.js';
 import { READ_MUTATIONS } from './definitions/reads.js';
 import { REPLICATION_MUTATIONS } from './definitions/replication.js';
+import { RETRY_MUTATIONS } from './definitions/retries.js';
 import { SESSION_MUTATIONS } from './definitions/sessions.js';
 import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
@@ -56,5 +57,6 @@ export const MUTATIONS: readonly Mutation[] = [
   ...DETERMINISM_MUTATIONS,
   ...CACHE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'caches' as const })),
   ...JOB_QUEUE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'workers' as const })),
+  ...RETRY_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'retries' as const })),
   ...FILE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'files' as const })),
 ];

@@ -10,6 +10,7 @@ import { type NamedValue, namedValues } from '../primitives/named-values.js';
 import { formatExactMs } from './command-format.js';
 import { cliNameOf } from './queue-settings.js';
 import { PRIORITY } from './queues.js';
+import { RETRY_OPTIONS } from './retry-policy.js';
 
 const option = <T>(field: Field<T>, help: string) => ({ ...field, help });
 const nameField = (name: string) => ranged(name, text(LIMITS.name_length_max), 1, LIMITS.name_length_max);
@@ -20,6 +21,7 @@ export const JOB_OPTIONS = {
   expire_ms: option(quantity('expire_ms', u53), 'how long after its delay the undelivered job expires'),
   dedup: option(nameField('dedup'), 'the deduplication ID'),
   group: option(nameField('group'), 'the message group'),
+  ...RETRY_OPTIONS,
 } as const;
 
 export type JobOptionName = keyof typeof JOB_OPTIONS;
@@ -42,6 +44,7 @@ export function formatJobOptions(options: readonly JobOptionEntry[]): string {
   return options
     .map(([name, value]) => {
       if (typeof value === 'object') return ` --${cliNameOf(name)}`;
+      if (name.endsWith('_percent')) return ` --${cliNameOf(name)} ${value}%`;
       return ` --${cliNameOf(name)} ${name.endsWith('_ms') ? formatExactMs(Number(value)) : value}`;
     })
     .join('');

@@ -24,9 +24,10 @@ function readJob(replica: TestReplica, id: number) {
   if (row === null) return undefined;
   const [, state, body, [priority, group, deliveries, failures, until_ms], error, progress, result, times, attributes] =
     row;
-  const [reason, stack] = error ?? [];
+  const [reason, stack, failed] = error ?? [];
   return {
     ...{ state, priority, group, deliveries, failures, until_ms, reason, stack },
+    failed: failed && failed - START_WALL_TIME,
     body: body && decode(body),
     progress: progress && decode(progress),
     result: result && decode(result),
@@ -98,6 +99,22 @@ describe('queue.get', () => {
     expect(get(1)?.times).to.deep.equal([0, 0, 7]);
     ask(PRODUCER, 'queue.retry', [1]);
     expect(get(1)).to.deep.include({ state: 'ready', failures: 0, reason: undefined, times: [0, 0, null] });
+  });
+
+  it('returns the last error and its time for a job that waits for a retry, even without keep_ms', () => {
+    const { get, produce, consume, ask, replica } = setUpShard(0);
+    produce('a');
+    consume(WORKER_A);
+    replica.advance(7);
+    ask(WORKER_A, 'queue.fail', [1, 1, HOUR_MS, 'busy', 'at handler']);
+    replica.advance(50);
+    expect(get(1)).to.include({ state: 'delayed', reason: 'busy', stack: 'at handler', failed: 7 });
+  });
+
+  it('includes the attributes of job features', () => {
+    const { get, ask } = setUpShard(0);
+    ask(PRODUCER, 'queue.add', [[[encode('a'), [['max_deliver', 9]]]]]);
+    expect(JSON.stringify(get(1)?.attributes)).to.contain('"max_deliver":9');
   });
 
   it('returns no times and no completed jobs for a queue without keep_ms', () => {

@@ -128,6 +128,7 @@ describe('client: queue administration', () => {
     expect(consume(WORKER_A)).to.deep.equal([]);
     expect(await queue.settings({ concurrency: 3, visibility_ms: 5000 })).to.deep.equal({
       ...{ concurrency: 3, max_deliver: 5, visibility_ms: 5000, dedup_window_ms: 300_000, paused: true },
+      ...{ backoff: 'exponential', backoff_ms: 1000, backoff_max_ms: 300_000, jitter_percent: 50 },
       keep_ms: 0,
       rate: 0,
     });

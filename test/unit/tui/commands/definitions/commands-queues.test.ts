@@ -260,7 +260,8 @@ describe('CLI queue commands', () => {
     });
     const limits = { concurrency: 3, maxDeliver: null, visibility: 30_000, dedupWindow: 0, paused: true };
     const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
-    const settings = { ...limits, keep: 3_600_000, rate: 10 };
+    const retries = { backoff: 'exponential', backoffDelay: 1000, backoffMax: 300_000, jitter: 50 };
+    const settings = { ...limits, ...retries, keep: 3_600_000, rate: 10 };
     expect(await runForResult(createCommandContext(cluster), 'queue jobs')).to.deep.equal({
       queue: 'jobs',
       ...counts,
