@@ -14,8 +14,8 @@ import type { Member } from './links/member.js';
 import { LockService } from './locks/locks.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import { CLUSTER_OPTIONS } from './options.js';
-import { QueueService } from './queues/queue.js';
 import type { QueuesOptions } from './queues/job-types.js';
+import { QueueService } from './queues/queue.js';
 import { listQueues } from './queues/queue-listing.js';
 import type { Queue, QueueSummary } from './queues/types.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
@@ -138,9 +138,9 @@ export class Client implements Cluster {
     return new CallTrace(this.#connection);
   }
 
-  queue<Job = unknown>(name = DEFAULT_QUEUE, unused?: unknown): Queue<Job> {
+  queue<Job = unknown, Result = unknown>(name = DEFAULT_QUEUE, unused?: unknown): Queue<Job, Result> {
     CLUSTER_OPTIONS.queue.checkSurplusArgument(unused);
-    return this.#queues.handleFor<Job>(name);
+    return this.#queues.handleFor<Job, Result>(name);
   }
 
   queues(options?: QueuesOptions): Promise<QueueSummary[]> {

@@ -22,6 +22,7 @@ import { checkMessageCount, checkMessageId, checkVisibility } from './arguments.
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { InFlightMessages } from './in-flight-messages.js';
+import { BufferedJobEvents } from './job-event-iterator.js';
 import { JobEventSubscription } from './job-events.js';
 import { encodeJob, resolveJobOptions } from './job-options.js';
 import { getJobResult } from './job-results.js';
@@ -34,6 +35,8 @@ import type {
   ConsumeOptions,
   Handler,
   JobEvent,
+  JobEventIterator,
+  JobEventsOptions,
   JobStatus,
   Message,
   ProduceManyOptions,
@@ -42,10 +45,11 @@ import type {
   Queue,
   Schedule,
   ScheduleOptions,
+  WorkerHandle,
   WorkOptions,
-  WorkProgress,
 } from './types.js';
 import { QueueWorker } from './worker.js';
+import { startWorker } from './worker-handle.js';
 
 /** If the cluster does not support `queue.take`, try again after this time, because it may have been upgraded. */
 const LEGACY_DEQUEUE_PERIOD_MS = 10_000;
@@ -78,11 +82,11 @@ export class QueueService {
   }
 
   /** Returns a queue's handle. If the name is invalid, the handle's methods fail instead of this call. */
-  handleFor<Job>(name: string): Queue<Job> {
-    // The cast is unchecked, because the application declares the type of the message bodies.
-    return name === DEFAULT_QUEUE
-      ? (this.#ensureDefaultQueue().queue as Queue<never>)
-      : new QueueHandle(() => this.targetOf(name), this);
+  handleFor<Job, Result>(name: string): Queue<Job, Result> {
+    const handle: Queue =
+      name === DEFAULT_QUEUE ? this.#ensureDefaultQueue().queue : new QueueHandle(() => this.targetOf(name), this);
+    // The cast is unchecked, because the application declares the types of the message bodies and the results.
+    return handle as Queue<Job, Result>;
   }
 
   /** Returns the shard and name of a queue. '' selects the default queue. @throws ConcordError INVALID */
@@ -213,10 +217,11 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     });
   };
 
-  readonly work = async (handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress> => {
-    this.#connection.checkCall(undefined);
-    return await new QueueWorker(this.#context(), handler, checkOptions(QUEUE_OPTION_NAMES.work.check(options))).run();
-  };
+  readonly work = (handler: Handler<Job>, options?: WorkOptions<Job>): WorkerHandle =>
+    startWorker(() => {
+      this.#connection.checkCall(undefined);
+      return new QueueWorker(this.#context(), handler, checkOptions(QUEUE_OPTION_NAMES.work.check(options)));
+    });
 
   readonly schedule = async (name: string, body: Job, options: ScheduleOptions): Promise<void> =>
     await setSchedule(this.#connection, this.#destination(), name, body, QUEUE_OPTION_NAMES.schedule.check(options));
@@ -237,6 +242,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     QUEUE_OPTION_NAMES.listen.checkSurplusArgument(unused);
     return await this.#queues.subscriptionFor(this.#destination()).listen(listener);
   };
+
+  readonly events = (options?: JobEventsOptions): JobEventIterator =>
+    new BufferedJobEvents(this.#connection, this.#destination, options);
 
   readonly result = async (
     id: number,
