@@ -85,11 +85,11 @@ export interface NackResult {
 }
 
 /** Options of `message.ack()`. */
-export interface AckOptions extends CallOptions {
+export interface AckOptions<Result = unknown> extends CallOptions {
   /** Messages to produce atomically with the acknowledgement. Default: none. */
   readonly produce?: readonly FollowUpMessage[];
   /** The job's result, of up to 64 KiB. It is stored only if the queue has a `keep_ms` setting. Default: none. */
-  readonly result?: unknown;
+  readonly result?: Result;
 }
 
 /** Options of `message.nack()`. */
@@ -110,7 +110,7 @@ export interface NackOptions extends CallOptions {
  * (30 s, unless the queue or `consume()` sets another) or the session ends. If it has not been acknowledged by then, it
  * is redelivered.
  */
-export interface Message<Job = unknown> {
+export interface Message<Job = unknown, Result = unknown> {
   /** The message id, as returned when the message was produced. */
   readonly id: number;
   /** The value that was produced. */
@@ -127,7 +127,7 @@ export interface Message<Job = unknown> {
    * @throws ConcordError STALE_RECEIPT if the message has been redelivered; with `produce`, NOT_FOUND if the message
    * was already acknowledged
    */
-  ack(options?: AckOptions): Promise<{
+  ack(options?: AckOptions<Result>): Promise<{
     /**
      * True if the acknowledgement was late: the visibility timeout had expired but the message had not been redelivered
      * yet, or the message was already acknowledged.
@@ -160,7 +160,7 @@ export interface Message<Job = unknown> {
  * until the worker's `limit_ms` expires. `extend()` postpones that limit, by default to `limit_ms` from now, and never
  * shortens it.
  */
-export interface Task<Job = unknown> extends Message<Job> {
+export interface Task<Job = unknown, Result = unknown> extends Message<Job, Result> {
   /**
    * Aborted if the job was removed or purged (within about 2 s), if it may have been redelivered to another worker, if
    * `limit_ms` or `drain_ms` has expired, or if the client is closed.
@@ -218,7 +218,7 @@ export interface WorkOptions<Job = unknown> {
   readonly signal?: AbortSignal;
   /**
    * If true, SIGTERM and SIGINT start a graceful shutdown of the worker. If false, the application must stop the worker
-   * with `signal` or `cluster.close()`. Default: true.
+   * with its `close()`, `signal` or `cluster.close()`. Default: true.
    */
   readonly signals?: boolean;
   /**
@@ -248,7 +248,62 @@ export interface WorkOptions<Job = unknown> {
  * the handler has accessed `task.signal` and that signal was aborted, returning does not acknowledge the message.
  * Delivery is at least once, so a handler must be idempotent.
  */
-export type Handler<Job = unknown> = (job: Job, task: Task<Job>) => unknown;
+export type Handler<Job = unknown, Result = unknown> = (
+  job: Job,
+  task: Task<Job, Result>,
+) => Result | PromiseLike<Result>;
+
+/**
+ * The state of a worker. `starting`: the cluster has not accepted a request yet. `running`: the worker takes jobs.
+ * `pausing` and `closing`: the worker takes no jobs, and finishes those that it has started. `paused`: the worker is
+ * idle until `resume()`. `closed`: the worker has shut down or failed, and cannot be restarted.
+ */
+export type WorkerState = 'starting' | 'running' | 'pausing' | 'paused' | 'closing' | 'closed';
+
+/** Options of `worker.close()`. */
+export interface WorkerCloseOptions {
+  /**
+   * How long running handlers can continue, in milliseconds. Their messages are then requeued without counting a
+   * failure. It can shorten a shutdown that has started, but not prolong it. Default: the worker's `drain_ms` option.
+   */
+  readonly drain_ms?: number;
+}
+
+/**
+ * Controls a worker. It is returned by `queue.work()`, and is also a promise that resolves with the worker's counters
+ * once the worker has shut down. An async function that returns the handle therefore waits for the shutdown.
+ */
+export interface WorkerHandle extends Promise<WorkProgress> {
+  /**
+   * Resolves once the cluster has accepted the worker's first request, so the worker is connected and permitted to take
+   * jobs. If the worker ends before that, it rejects with the worker's error, or with CANCELLED. Awaiting it is optional.
+   */
+  readonly ready: Promise<void>;
+  /** The worker's current state. */
+  readonly state: WorkerState;
+  /** The worker's current counters. */
+  readonly progress: WorkProgress;
+  /**
+   * The maximum number of handlers that the worker runs concurrently. Assign an integer from 1 to 1,000 to change it;
+   * any other value throws INVALID. A lower value does not interrupt running handlers.
+   */
+  concurrency: number;
+  /**
+   * Stops this worker from starting handlers, and returns its prefetched jobs to the queue without a failure. Other
+   * workers continue. Resolves when the running handlers have finished, or when `resume()` is called. If a handler
+   * awaits the call, the call does not wait for that handler.
+   */
+  pause(): Promise<void>;
+  /** Lets a paused worker take jobs again. It does nothing if the worker is not paused, or is closing or closed. */
+  resume(): void;
+  /**
+   * Starts a graceful shutdown, and resolves with the worker's counters once the worker has shut down. It can be called
+   * repeatedly and in any state. If a handler awaits the call, the call does not wait for that handler.
+   */
+  close(options?: WorkerCloseOptions): Promise<WorkProgress>;
+  /** Calls `close()` at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void>;
+}
 
 /** The number of messages in a queue by state, and other statistics. */
 export interface QueueCounts {
@@ -344,7 +399,7 @@ export interface PeekOptions extends CallOptions {
 }
 
 /** The methods of a queue that inspect and administer it. None of them consumes or produces a message. */
-export interface QueueAdmin<Job = unknown> extends JobAdmin<Job> {
+export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Job, Result> {
   /** Returns the number of messages in each state, the age of the oldest ready message and the number of workers. */
   counts(options?: CallOptions): Promise<QueueCounts>;
   /** Returns messages in delivery order, without delivering or changing them. */
@@ -432,7 +487,7 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
  * The status of one job, as an event. `queue.result()` returns the latest one. A queue records events only if it has a
  * `keep_ms` setting.
  */
-export type JobStatus = {
+export type JobStatus<Result = unknown> = {
   /** The job's message id. */
   readonly id: number;
   /** The age of the event, in milliseconds. */
@@ -448,7 +503,7 @@ export type JobStatus = {
       /** The job was acknowledged or dequeued. */
       readonly kind: 'completed';
       /** The handler's return value; undefined if it returned nothing, or if `resultError` is set. */
-      readonly value: unknown;
+      readonly value: Result;
       /** Why the handler's return value was not stored, for example because it exceeds 64 KiB. Absent otherwise. */
       readonly resultError?: string;
     }
@@ -482,8 +537,8 @@ export type JobStatus = {
  * An event that is passed to the listener of `queue.listen()`: a `JobStatus`, or a notice about the subscription
  * itself. The listener receives each event once and in order.
  */
-export type JobEvent =
-  | JobStatus
+export type JobEvent<Result = unknown> =
+  | JobStatus<Result>
   | {
       /** The queue discarded events before this client could read them. */
       readonly kind: 'missed';
@@ -497,11 +552,34 @@ export type JobEvent =
       readonly error: ConcordError;
     };
 
+/** Options of `queue.events()`. */
+export interface JobEventsOptions {
+  /** Ends the iteration without an error when aborted, and discards unread events. Default: none. */
+  readonly signal?: AbortSignal;
+}
+
 /**
- * A durable job queue, returned by `cluster.queue()`. `Job` is the type of its message bodies. Bodies follow the rules
- * of `JSON.stringify`, and can also contain `Date` and `Buffer` values.
+ * The events of a queue, in order, as returned by `queue.events()`. The iteration ends when its `signal` is aborted or
+ * the client closes. It throws if the subscription fails, for example because the user loses permission.
  */
-export interface Queue<Job = unknown> extends QueueAdmin<Job> {
+export interface JobEventIterator<Result = unknown>
+  extends AsyncIterableIterator<Exclude<JobEvent<Result>, Record<'kind', 'over'>>> {
+  /**
+   * Resolves once the subscription is active: the iterator then yields every later event. Rejects if the subscription
+   * fails or is ended before that. Awaiting it is optional.
+   */
+  readonly ready: Promise<void>;
+  /** Unsubscribes and ends the iteration. Leaving a `for await` loop calls it. */
+  return(): Promise<IteratorReturnResult<undefined>>;
+  /** Unsubscribes at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+/**
+ * A durable job queue, returned by `cluster.queue()`. `Job` is the type of its message bodies, and `Result` is the type
+ * of its job results. Both follow the rules of `JSON.stringify`, and can also contain `Date` and `Buffer` values.
+ */
+export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, Result> {
   /**
    * Adds a message. Resolves with its id once the message is durable on a majority of replicas. Calls that are made in
    * the same event loop iteration are sent as one batch.
@@ -553,15 +631,16 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
    * Receives up to `n` messages. The caller must settle each with `ack()`, `nack()` or `reject()` before its visibility
    * timeout expires. Resolves with an empty array if no message is ready within `wait_ms`.
    */
-  consume(options?: ConsumeOptions): Promise<Message<Job>[]>;
+  consume(options?: ConsumeOptions): Promise<Message<Job, Result>[]>;
   /**
    * Starts a worker, which calls `handler` for each job. A job is acknowledged when the handler returns, and is retried
-   * if the handler throws or the process dies. The worker runs until SIGTERM, SIGINT, `signal` or `cluster.close()`
-   * stops it. Resolves with the worker's counters once it has shut down.
+   * if the handler throws or the process dies. The worker runs until its `close()`, SIGTERM, SIGINT, `signal` or
+   * `cluster.close()` stops it. Returns the worker's handle, which is also a promise that resolves with the worker's
+   * counters once it has shut down.
    * @throws ConcordError if fetching messages fails permanently, for example with FORBIDDEN; after any other failure
    * the worker continues
    */
-  work(handler: Handler<Job>, options?: WorkOptions<Job>): Promise<WorkProgress>;
+  work(handler: Handler<Job, Result>, options?: WorkOptions<Job>): WorkerHandle;
   /**
    * Creates or updates a schedule, which produces `body` periodically even while no client is connected. Setting the
    * same schedule again changes nothing, so an application can set its schedules at each start.
@@ -577,10 +656,18 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
    * resolves, also across reconnects. Resolves with a function that removes the listener.
    * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
    */
-  listen(listener: (event: JobEvent) => void): Promise<() => void>;
+  listen(listener: (event: JobEvent<Result>) => void): Promise<() => void>;
+  /**
+   * Subscribes to the events of all jobs in the queue, and returns them as an async iterator. If the consumer is slow,
+   * the iterator buffers about 1,000 events or 1 MiB, and reads the later events from the queue when the buffer is empty.
+   * @throws ConcordError INVALID from `ready` and the iteration if the queue retains no events; enable that with
+   * `settings({ keep_ms })`
+   */
+  events(options?: JobEventsOptions): JobEventIterator<Result>;
   /**
    * Returns the latest retained event of a job, or undefined if there is none.
-   * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
+   * @throws ConcordError INVALID with `wait_ms` if the queue retains no events; enable that with
+   * `settings({ keep_ms })`
    */
   result(
     id: number,
@@ -591,7 +678,7 @@ export interface Queue<Job = unknown> extends QueueAdmin<Job> {
        */
       readonly wait_ms?: number;
     },
-  ): Promise<JobStatus | undefined>;
+  ): Promise<JobStatus<Result> | undefined>;
 }
 
 /** @deprecated Use `JobEvent`. */
