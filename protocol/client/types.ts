@@ -6,7 +6,8 @@ import type { Files } from './files/types.js';
 import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
-import type { Queue } from './queues/types.js';
+import type { QueuesOptions } from './queues/job-types.js';
+import type { Queue, QueueSummary } from './queues/types.js';
 import type { TelemetryApi } from './session/telemetry.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 
@@ -15,6 +16,7 @@ export type * from './cache/types.js';
 export type * from './files/types.js';
 export type { Member } from './links/member.js';
 export type * from './locks/types.js';
+export type * from './queues/job-types.js';
 export type { RetryPolicy } from './queues/retry-policy.js';
 export type * from './queues/types.js';
 export type * from './session/types.js';
@@ -129,6 +131,11 @@ export interface Cluster extends AsyncDisposable {
   queue<Job = unknown, Result = unknown>(name?: string): Queue<Job, Result>;
   /** Returns a handle for a queue whose results have no type. A wrapper of `Cluster` can implement this form alone. */
   queue<Job = unknown>(name?: string): Queue<Job>;
+  /**
+   * Lists the queues that have messages, waiting workers, settings or schedules, with their counts, in name order. The
+   * list has only the queues that the user may read. Each shard is read separately, so the list is not a snapshot.
+   */
+  queues(options?: QueuesOptions): Promise<QueueSummary[]>;
   /** Returns a handle for the lock with this name, of up to 255 characters. It does not acquire the lock. */
   lock(name: string): NamedLock;
   /**

@@ -35,6 +35,8 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'queue.peek',
   'queue.schedules',
   'schedule.list',
+  'queue.get',
+  'queue.completed',
   'lock.find',
   'member.list',
   'member.page',
