@@ -235,6 +235,11 @@ export const CODES = {
     'The message does not exist in the queue.',
     'The message may have been acknowledged or removed. queue.peek() lists the remaining messages.',
   ),
+  WRONG_STATE: defineCode(
+    true,
+    'The job is not in the state that this operation requires. `details.state` is its current state.',
+    'Only a dead job can be retried, and only a delayed job can be promoted or rescheduled.',
+  ),
   // Lock and semaphore errors.
   WOULD_BLOCK: defineCode(
     true,

@@ -15,6 +15,7 @@ import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
 import { QueueBatchService } from '../services/queues/batches.js';
 import { ShardQueueCounts } from '../services/queues/counts.js';
+import { JobAdminService } from '../services/queues/job-admin.js';
 import { FlowService } from '../services/queues/flow-service.js';
 import { JobService } from '../services/queues/jobs.js';
 import type { QueueLimits } from '../services/queues/limits.js';
@@ -100,6 +101,7 @@ export function createShardMachine(
       new FlowService(tables, queues),
       queues,
       jobs,
+      new JobAdminService(queues),
       new QueueBatchService(queues, jobs),
       new ScheduleService(queues),
       new QueueThrottleService(queues),

@@ -14,10 +14,12 @@ import type { Member } from './links/member.js';
 import { LockService } from './locks/locks.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import { CLUSTER_OPTIONS } from './options.js';
+import type { QueuesOptions } from './queues/job-types.js';
 import type { FlowJob, FlowResult } from './queues/flow-types.js';
 import { addFlow } from './queues/flows.js';
 import { QueueService } from './queues/queue.js';
-import type { Queue } from './queues/types.js';
+import { listQueues } from './queues/queue-listing.js';
+import type { Queue, QueueSummary } from './queues/types.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
@@ -141,6 +143,10 @@ export class Client implements Cluster {
   queue<Job = unknown, Result = unknown>(name = DEFAULT_QUEUE, unused?: unknown): Queue<Job, Result> {
     CLUSTER_OPTIONS.queue.checkSurplusArgument(unused);
     return this.#queues.handleFor<Job, Result>(name);
+  }
+
+  queues(options?: QueuesOptions): Promise<QueueSummary[]> {
+    return listQueues(this.#connection, options);
   }
 
   flow(root: FlowJob, options?: CallOptions): Promise<FlowResult> {

@@ -7,7 +7,8 @@ import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import type { FlowJob, FlowResult } from './queues/flow-types.js';
-import type { Queue } from './queues/types.js';
+import type { QueuesOptions } from './queues/job-types.js';
+import type { Queue, QueueSummary } from './queues/types.js';
 import type { TelemetryApi } from './session/telemetry.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 
@@ -16,6 +17,7 @@ export type * from './cache/types.js';
 export type * from './files/types.js';
 export type { Member } from './links/member.js';
 export type * from './locks/types.js';
+export type * from './queues/job-types.js';
 export type * from './queues/child-job.js';
 export type * from './queues/flow-types.js';
 export type { RetryPolicy } from './queues/retry-policy.js';
@@ -133,6 +135,11 @@ export interface Cluster extends AsyncDisposable {
   queue<Job = unknown, Result = unknown>(name?: string): Queue<Job, Result>;
   /** Returns a handle for a queue whose results have no type. A wrapper of `Cluster` can implement this form alone. */
   queue<Job = unknown>(name?: string): Queue<Job>;
+  /**
+   * Lists the queues that have messages, waiting workers, settings or schedules, with their counts, in name order. The
+   * list has only the queues that the user may read. Each shard is read separately, so the list is not a snapshot.
+   */
+  queues(options?: QueuesOptions): Promise<QueueSummary[]>;
   /**
    * Adds a flow atomically: a tree of up to 1,000 jobs, in which each parent is delivered only after its children have
    * ended. Resolves with the ids of the jobs, in the shape of the flow.

@@ -22,8 +22,8 @@ export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
   expire_ms: true,
   group: true,
   dedup: true,
-  headers: true,
   ...RETRY_KEYS,
+  headers: true,
   unique: true,
   onDuplicate: true,
 };
@@ -53,9 +53,9 @@ export function encodeJobOptions(options: SingleJobOptions): JobOptionEntry[] {
     if (delay_ms > 0) throwInvalid(GROUP_WITH_DELAY);
     entries.push(['group', checkName('`group`', group)]);
   }
+  entries.push(...encodeRetryOptions(options));
   const headers = options.headers === undefined || options.headers === null ? [] : encodeHeaders(options.headers);
   if (headers.length > 0) entries.push(['headers', headers]);
-  entries.push(...encodeRetryOptions(options));
   return entries;
 }
 

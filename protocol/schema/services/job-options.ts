@@ -31,12 +31,12 @@ export const JOB_OPTIONS = {
     'if the unique key is held, add nothing (the default), replace the waiting job, or replace it and restart the delay',
   ),
   group: option(nameField('group'), 'the message group'),
+  ...RETRY_OPTIONS,
+  headers: option(HEADER_LIST, 'string metadata that `queue.work` delivers with the job'),
   parent: option(
     PARENT_OPTION,
     'makes the job a child in a flow; the position of its parent among the earlier jobs of the command, counted from 0, and what happens to the parent if the job dies',
   ),
-  headers: option(HEADER_LIST, 'string metadata that `queue.work` delivers with the job'),
-  ...RETRY_OPTIONS,
 } as const;
 
 export type JobOptionName = keyof typeof JOB_OPTIONS;

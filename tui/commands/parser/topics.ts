@@ -30,6 +30,8 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
     'extend',
     'throttle',
     'peek',
+    'job',
+    'completed',
     'size',
     'queues',
     'queue',
