@@ -33,11 +33,13 @@ import { LOCK_MUTATIONS } from './definitions/locks.js';
 import { QUEUE_MUTATIONS } from './definitions/queue.js';
 import { READ_MUTATIONS } from './definitions/reads.js';
 import { REPLICATION_MUTATIONS } from './definitions/replication.js';
+import { RETRY_MUTATIONS } from './definitions/retries.js';
 import { SESSION_MUTATIONS } from './definitions/sessions.js';
 import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
 import { THROTTLE_MUTATIONS } from './definitions/throttles.js';
 import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
+import { WORKER_HANDLE_MUTATIONS } from './definitions/worker-handle.js';
 import type { Mutation } from './mutation.js';
 
 export const MUTATIONS: readonly Mutation[] = [
@@ -51,10 +53,12 @@ export const MUTATIONS: readonly Mutation[] = [
   ...QUEUE_MUTATIONS,
   ...LOCK_MUTATIONS,
   ...CLIENT_MUTATIONS,
+  ...WORKER_HANDLE_MUTATIONS,
   ...WALL_CLOCK_MUTATIONS,
   ...DETERMINISM_MUTATIONS,
   ...CACHE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'caches' as const })),
   ...JOB_QUEUE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'workers' as const })),
+  ...RETRY_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'retries' as const })),
   ...THROTTLE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'throttles' as const })),
   ...FILE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'files' as const })),
 ];

@@ -2,16 +2,19 @@
 import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
+import { RETRY_ALIASES } from './retry-policy.js';
 import type { MessageGroupOptions, PauseOptions, ThrottleOptions } from './throttle-types.js';
 import type {
   AckOptions,
   ConsumeOptions,
   FollowUpMessage,
+  JobEventsOptions,
   NackOptions,
   PeekOptions,
   ProduceOptions,
   QueueSettings,
   ScheduleOptions,
+  WorkerCloseOptions,
   WorkOptions,
 } from './types.js';
 
@@ -28,8 +31,7 @@ const PRODUCE_ALIASES = {
   expiry: 'expire_ms',
   repeat: 'schedule() or every_ms',
   cron: 'schedule()',
-  max_deliver: 'settings({ max_deliver })',
-  attempts: 'settings({ max_deliver })',
+  ...RETRY_ALIASES,
 };
 /** `enqueue` accepts none of the options of `produce`, so each of them maps to a hint to call `produce`. */
 const ENQUEUE_ALIASES = Object.fromEntries([
@@ -62,7 +64,10 @@ const WORK_ALIASES = {
   attempts: 'settings({ max_deliver })',
   onFailed: 'onFailure',
   onError: 'onFailure',
+  autorun: 'pause() and resume() of the handle that work() returns',
 };
+const CLOSE_WORKER_KEYS: KeysOf<WorkerCloseOptions> = { drain_ms: true };
+const EVENTS_KEYS: KeysOf<JobEventsOptions> = { signal: true };
 
 const SCHEDULE_KEYS: KeysOf<ScheduleOptions> = {
   cron: true,
@@ -84,9 +89,7 @@ const SCHEDULE_ALIASES = {
 
 const SETTINGS_KEYS: KeysOf<QueueSettings> = mapSettings(() => true as const);
 const SETTINGS_ALIASES = {
-  attempts: 'max_deliver',
-  maxAttempts: 'max_deliver',
-  maxDeliveries: 'max_deliver',
+  ...RETRY_ALIASES,
   limiter: 'rate',
   rateLimit: 'rate',
   max: 'rate',
@@ -135,6 +138,14 @@ export const QUEUE_OPTION_NAMES = {
   produceMany: new OptionNames('queue.produceMany', PRODUCE_KEYS, PRODUCE_ALIASES),
   consume: new OptionNames('queue.consume', CONSUME_KEYS, { ...COUNT_ALIASES, ...VISIBILITY_ALIASES }),
   work: new OptionNames('queue.work', WORK_KEYS, WORK_ALIASES),
+  closeWorker: new OptionNames('worker.close', CLOSE_WORKER_KEYS, {
+    force: '{ drain_ms: 0 }',
+    timeout: 'drain_ms',
+    timeout_ms: 'drain_ms',
+  }),
+  events: new OptionNames('queue.events', EVENTS_KEYS, {
+    lastEventId: 'result(id) for events before the subscription',
+  }),
   schedule: new OptionNames('queue.schedule', SCHEDULE_KEYS, SCHEDULE_ALIASES),
   schedules: callOptionNames('queue.schedules'),
   unschedule: callOptionNames('queue.unschedule'),
@@ -156,7 +167,7 @@ export const QUEUE_OPTION_NAMES = {
   settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES),
   settings: callOptionNames('the second argument of queue.settings'),
   ack: new OptionNames('message.ack', ACK_KEYS, { returnValue: 'result' }),
-  followUp: new OptionNames('a message produced by ack', FOLLOW_UP_KEYS, { data: 'body' }),
+  followUp: new OptionNames('a message produced by ack', FOLLOW_UP_KEYS, { data: 'body', ...RETRY_ALIASES }),
   nack: new OptionNames('message.nack', NACK_KEYS, { reason: 'error' }),
   extend: callOptionNames('message.extend'),
   reject: callOptionNames('message.reject'),

@@ -10,7 +10,7 @@ import type { CallResponse } from '../session/types.js';
 import { type EncodedJob, GROUP_WITH_DELAY, hasOnlyOptions, optionOf, toProduceResult } from './job-options.js';
 import type { JobOptions, ProduceOptions, ProduceResult } from './types.js';
 
-const POSITIONAL_OPTIONS = ['delay_ms', 'priority', 'expire_ms', 'dedup', 'group'] as const;
+export const POSITIONAL_OPTIONS = ['delay_ms', 'priority', 'expire_ms', 'dedup', 'group'] as const;
 
 /** `jobs` must not be empty. @throws ConcordError INVALID */
 export function produceJobs(
@@ -36,7 +36,7 @@ export function produceJobs(
     : connection.runAt(target, 'queue.line', [group, messages], options, decodeProduceResults);
 }
 
-function toPositionalMessage([body, options]: EncodedJob): ArgumentOf<'queue.produce'>[0][number] {
+export function toPositionalMessage([body, options]: EncodedJob): ArgumentOf<'queue.produce'>[0][number] {
   return [
     body,
     optionOf(options, 'delay_ms') ?? 0,

@@ -18,7 +18,7 @@ const IDLE_TIMER_CHECK_NAMES = [
 
 /** Fast three-node seeds for each workload, and the checks that they must exercise. */
 const SEEDS_BY_WORKLOAD: Readonly<
-  Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[] }>
+  Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[]; readonly isLong?: true }>
 > = {
   jobs: {
     seeds: [8, 289],
@@ -40,7 +40,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     checks: ['run of an interval schedule', 'run of a cron schedule', 'delayed job', 'expired key'],
   },
   throttles: {
-    seeds: [189],
+    seeds: [208],
     checks: [
       'delivery at the rate limit of a period',
       'delivery at the rate limit of a message group',
@@ -54,6 +54,17 @@ const SEEDS_BY_WORKLOAD: Readonly<
     checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],
   },
   backups: { seeds: [193, 218], checks: ['restored backup', 'fencing token from before a restore'] },
+  retries: {
+    seeds: [193],
+    isLong: true,
+    checks: [
+      'fixed backoff',
+      'exponential backoff',
+      'retry after its backoff',
+      'dead letter after the attempts of its job',
+      'redrive of a job with a retry policy',
+    ],
+  },
 };
 
 describe('feature workloads under faults', function () {
@@ -68,7 +79,7 @@ describe('feature workloads under faults', function () {
   });
 
   for (const workload of FEATURE_NAMES)
-    it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster`, async () => {
+    it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster${SEEDS_BY_WORKLOAD[workload].isLong ? ' @long' : ''}`, async () => {
       const { seeds, checks } = SEEDS_BY_WORKLOAD[workload];
       const counted = new Set<string>();
       for (const seed of seeds) {
