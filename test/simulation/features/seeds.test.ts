@@ -40,7 +40,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     checks: ['run of an interval schedule', 'run of a cron schedule', 'delayed job', 'expired key'],
   },
   throttles: {
-    seeds: [208],
+    seeds: [239],
     checks: [
       'delivery at the rate limit of a period',
       'delivery at the rate limit of a message group',
