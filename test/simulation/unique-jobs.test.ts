@@ -39,6 +39,23 @@ describe('unique jobs in the library', () => {
     expect(await states()).to.deep.equal(['a taken', 'd blocked', 'e ready']);
   });
 
+  it('shows the key of a successor and the job that blocks it, and refuses to promote the successor', async () => {
+    const running = await cluster.result(jobs.produce('a', REPLACE));
+    await cluster.result(jobs.consume());
+    const { id } = await cluster.result(jobs.produce('b', REPLACE));
+    expect((await cluster.result(jobs.get(id)))?.attributes).to.deep.equal({ unique: 'k', blockedBy: running.id });
+    expect((await expectFailure(cluster, jobs.promote(id))).code).to.equal('WRONG_STATE');
+  });
+
+  it('blocks a retried dead letter while another job has its key', async () => {
+    const { id } = await cluster.result(jobs.produce('a', REPLACE));
+    const [message] = await cluster.result(jobs.consume());
+    await cluster.result(Promise.resolve(message?.reject('no')));
+    await cluster.result(jobs.produce('b', REPLACE));
+    await cluster.result(jobs.retry(id));
+    expect(await states()).to.deep.equal(['a blocked', 'b ready']);
+  });
+
   it('ends the wait for the result of a replaced job with the id of its replacement', async () => {
     await cluster.result(jobs.settings({ keep_ms: 60_000 }));
     const first = await cluster.result(jobs.produce('a', REPLACE));

@@ -44,7 +44,7 @@ function explainMissingJob(lifecycle: MessageLifecycle, queue: string, id: numbe
   if (lifecycle.messages.find(queue)?.find(id) !== undefined) return 'a consumer has just dequeued it';
   const [event] = lifecycle.events.lastEventOf(queue, id, date) ?? [];
   if (event === 'completed' || event === 'expired') return `it has ${event}`;
-  if (event === 'removed' || event === 'purged') return `it was ${event}`;
+  if (event === 'removed' || event === 'purged' || event === 'replaced') return `it was ${event}`;
   return id > lifecycle.ids.last(queue)
     ? 'no job with this ID was produced; check the queue name and the ID'
     : 'it has completed, expired or been removed, or the ID belongs to another queue';

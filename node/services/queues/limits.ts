@@ -1,7 +1,7 @@
 /** The resource limits of a shard's queues. */
 import { LIMITS } from '../../../protocol/limits.js';
-import { JOB_ADMIN_SERVICE } from '../../../protocol/schema/services/job-admin.js';
 import { FLOW_SERVICE } from '../../../protocol/schema/services/flows.js';
+import { JOB_ADMIN_SERVICE } from '../../../protocol/schema/services/job-admin.js';
 import { JOB_SERVICE } from '../../../protocol/schema/services/jobs.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../../protocol/schema/services/queue-throttles.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';

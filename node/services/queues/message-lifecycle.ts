@@ -30,8 +30,8 @@ import { DedupWindow } from './dedup-window.js';
 import { DeliveryNumbers } from './delivery-numbers.js';
 import { JobEvents } from './events.js';
 import { GroupHolds } from './group-holds.js';
-import { InFlightRemovals } from './in-flight-removals.js';
 import { GroupThrottles } from './group-throttles.js';
+import { InFlightRemovals } from './in-flight-removals.js';
 import { JobFeatures } from './job-feature.js';
 import { JobTables } from './job-table.js';
 import type { QueueLimits } from './limits.js';
@@ -169,7 +169,7 @@ export class MessageLifecycle {
       expiry,
     });
     this.groups.join(queue, group, id, true);
-    if (!isBlocked) this.groupThrottles.holdBack(queue, id, date);
+    if (!isBlocked) this.groupThrottles.holdBack(queue, id, at.date);
     return id;
   }
 

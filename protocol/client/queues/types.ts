@@ -2,8 +2,8 @@
 import type { ConcordError } from '../../errors.js';
 import type { MessageState } from '../../schema/services/queues.js';
 import type { CallOptions } from '../session/types.js';
-import type { JobAdmin } from './job-types.js';
 import type { ChildJob } from './child-job.js';
+import type { JobAdmin } from './job-types.js';
 import type { RetryPolicy } from './retry-policy.js';
 import type { MessageGroupOptions, PauseOptions, ThrottleOptions, Throttling } from './throttle-types.js';
 
