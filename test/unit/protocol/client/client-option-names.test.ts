@@ -171,12 +171,7 @@ describe('unknown options in client calls', () => {
     ['purge', callsByName.purge, { status: 'dead' }, 'state'],
     ['purge', callsByName.purge, { dead: true }, 'state'],
     ['purge', callsByName.purge, { only: 'dead' }, 'state'],
-    [
-      'redrive',
-      callsByName.redrive,
-      { id: 2 },
-      'n, the number of dead jobs to retry from the front of the dead-letter queue',
-    ],
+    ['redrive', callsByName.redrive, { id: 2 }, 'retry(id)'],
     ['files.put', callsByName['files.put'], { create: true }, 'ifVersion: 0'],
     ['files.remove', callsByName['files.remove'], { version: 1 }, 'ifVersion'],
     ['set', set, { version: 1 }, 'ifVersion'],

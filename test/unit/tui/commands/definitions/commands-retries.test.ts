@@ -37,6 +37,7 @@ describe('retry policies in the CLI', () => {
     const cluster = new FakeCluster({
       'queue.configure': POLICY,
       'queue.settings': POLICY,
+      'queue.throttling': [0, 0],
       'queue.find': [0, 0, 0, 0, 0, 0, [1, 0, 1, 1, false], 0, 0],
     });
     const line = 'queue jobs set max-deliver=0 backoff=fixed backoff-delay=30s backoff-max=1h jitter=20%';
