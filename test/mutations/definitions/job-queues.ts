@@ -188,8 +188,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LIFECYCLE_FILE,
-        before: 'produce(queue: string, message: NewMessage, { date, rulesVersion }: Instant)',
-        after: 'produce(queue: string, message: NewMessage, { time: date, rulesVersion }: Instant)',
+        before: 'dueTimeAfter(at, delay_ms || every_ms)',
+        after: 'dueTimeAfter({ ...at, date: at.time }, delay_ms || every_ms)',
       },
       {
         file: 'node/services/messages/message-page.ts',
