@@ -15,9 +15,11 @@ import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
 import { QueueBatchService } from '../services/queues/batches.js';
 import { ShardQueueCounts } from '../services/queues/counts.js';
+import { JobAdminService } from '../services/queues/job-admin.js';
 import { JobService } from '../services/queues/jobs.js';
 import type { QueueLimits } from '../services/queues/limits.js';
 import { ShardQueueService } from '../services/queues/queues.js';
+import { ScheduleService } from '../services/queues/schedule-service.js';
 import { QueueThrottleService } from '../services/queues/throttle-service.js';
 import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
 import { SessionService } from '../services/sessions/sessions.js';
@@ -94,7 +96,15 @@ export function createShardMachine(
   return new GroupMachine(
     group,
     tables,
-    [queues, jobs, new QueueBatchService(queues, jobs), new QueueThrottleService(queues), lines],
+    [
+      queues,
+      jobs,
+      new JobAdminService(queues),
+      new QueueBatchService(queues, jobs),
+      new ScheduleService(queues),
+      new QueueThrottleService(queues),
+      lines,
+    ],
     undefined,
     limits.lanes,
     fences,

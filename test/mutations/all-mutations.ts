@@ -28,12 +28,14 @@ import { CLIENT_MUTATIONS } from './definitions/client.js';
 import { DETERMINISM_MUTATIONS } from './definitions/determinism.js';
 import { ELECTION_MUTATIONS } from './definitions/election.js';
 import { FILE_MUTATIONS } from './definitions/files.js';
+import { JOB_ADMIN_MUTATIONS } from './definitions/job-admin.js';
 import { JOB_QUEUE_MUTATIONS } from './definitions/job-queues.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
 import { QUEUE_MUTATIONS } from './definitions/queue.js';
 import { READ_MUTATIONS } from './definitions/reads.js';
 import { REPLICATION_MUTATIONS } from './definitions/replication.js';
 import { RETRY_MUTATIONS } from './definitions/retries.js';
+import { SCHEDULE_MUTATIONS } from './definitions/schedules.js';
 import { SESSION_MUTATIONS } from './definitions/sessions.js';
 import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
@@ -51,10 +53,12 @@ export const MUTATIONS: readonly Mutation[] = [
   ...READ_MUTATIONS,
   ...SESSION_MUTATIONS,
   ...QUEUE_MUTATIONS,
+  ...JOB_ADMIN_MUTATIONS,
   ...LOCK_MUTATIONS,
   ...CLIENT_MUTATIONS,
   ...WORKER_HANDLE_MUTATIONS,
   ...WALL_CLOCK_MUTATIONS,
+  ...SCHEDULE_MUTATIONS,
   ...DETERMINISM_MUTATIONS,
   ...CACHE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'caches' as const })),
   ...JOB_QUEUE_MUTATIONS.map((mutation) => ({ ...mutation, workload: 'workers' as const })),

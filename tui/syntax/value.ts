@@ -24,6 +24,7 @@ import { readLockMode, readLockModes, readLockNames } from './locks.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from './names.js';
 import { parseBareNumber, parseJsonNumber } from './number.js';
 import { readPartitionSides } from './partition-sides.js';
+import { readTime } from './time.js';
 import { quoteTruncated, usageError } from './usage-error.js';
 
 export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unknown {
@@ -54,6 +55,8 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
       return readReceipt(token);
     case 'receipts':
       return [readReceipt(token)];
+    case 'pairs':
+      return [readPair(token, parameter.name)];
     case 'texts':
       return [token.text];
     case 'message':
@@ -92,6 +95,8 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
       return readDuration(token, parameter.name, DURATION_MS_MAX);
     case 'span':
       return readDuration(token, parameter.name, LONG_DURATION_MS_MAX);
+    case 'time':
+      return readTime(token, parameter.name);
     case 'wait':
       return Math.min(readDuration(token, parameter.name, LONG_DURATION_MS_MAX), WAIT_MS_MAX);
     case 'percent':
@@ -103,6 +108,13 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
     case 'switch':
       return true satisfies ArgumentKinds['switch'];
   }
+}
+
+function readPair(token: Token, name: string): ArgumentKinds['pairs'][number] {
+  const text = readText(token, name);
+  const separator = text.indexOf('=');
+  if (separator > 0) return [text.slice(0, separator), text.slice(separator + 1)];
+  throw usageError(`${name} must have the form name=value, got ${quoteTruncated(text)}`, token.start);
 }
 
 function readReceipt(token: Token): DeliveryReceipt {

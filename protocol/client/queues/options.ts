@@ -27,6 +27,8 @@ const PRODUCE_ALIASES = {
   dedupe: 'dedup',
   dedupId: 'dedup',
   groupId: 'group',
+  metadata: 'headers',
+  telemetry: 'connect({ telemetry })',
   ttl: 'expire_ms',
   expiry: 'expire_ms',
   repeat: 'schedule() or every_ms',
@@ -62,6 +64,7 @@ const WORK_ALIASES = {
   limiter: 'settings({ rate, rate_period_ms })',
   rate: 'settings({ rate })',
   attempts: 'settings({ max_deliver })',
+  telemetry: 'connect({ telemetry })',
   onFailed: 'onFailure',
   onError: 'onFailure',
   autorun: 'pause() and resume() of the handle that work() returns',
@@ -74,6 +77,9 @@ const SCHEDULE_KEYS: KeysOf<ScheduleOptions> = {
   timezone: true,
   every_ms: true,
   missed: true,
+  overlap: true,
+  start_at: true,
+  end_at: true,
   priority: true,
   ...CALL_KEYS,
 };
@@ -85,6 +91,15 @@ const SCHEDULE_ALIASES = {
   zone: 'timezone',
   interval: 'every_ms',
   recoverMissedExecutions: 'missed',
+  noOverlap: 'overlap',
+  protect: 'overlap',
+  start: 'start_at',
+  startDate: 'start_at',
+  immediately: 'start_at',
+  end: 'end_at',
+  endDate: 'end_at',
+  stopAt: 'end_at',
+  limit: 'end_at',
 };
 
 const SETTINGS_KEYS: KeysOf<QueueSettings> = mapSettings(() => true as const);
@@ -113,10 +128,13 @@ const PURGE_ALIASES = {
   ),
 };
 
+const RESCHEDULE_CALL = 'reschedule(id, { delay_ms })';
+const QUEUES_ALIASES = { glob: 'match', pattern: 'match', prefix: 'match', name: 'match' };
+
 const REDRIVE_ALIASES = {
   ...COUNT_ALIASES,
-  id: 'n, the number of dead jobs to retry from the front of the dead-letter queue',
-  ids: 'n, the number of dead jobs to retry from the front of the dead-letter queue',
+  id: 'retry(id)',
+  ids: 'retry(id)',
 };
 
 const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS };
@@ -157,6 +175,13 @@ export const QUEUE_OPTION_NAMES = {
   redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, REDRIVE_ALIASES),
   purge: new OptionNames('queue.purge', { state: true, ...CALL_KEYS }, PURGE_ALIASES),
   remove: callOptionNames('queue.remove'),
+  get: callOptionNames('queue.get'),
+  retry: callOptionNames('queue.retry'),
+  promote: callOptionNames('queue.promote', { delay: RESCHEDULE_CALL, delay_ms: RESCHEDULE_CALL }),
+  reschedule: new OptionNames('queue.reschedule', { delay_ms: true, ...CALL_KEYS }, { startAfter: 'delay_ms' }),
+  cancel: callOptionNames('queue.cancel'),
+  completed: new OptionNames('queue.completed', DEAD_OPTION_KEYS, { ...COUNT_ALIASES, start: 'after', end: 'n' }),
+  queues: new OptionNames('cluster.queues', { match: true, ...CALL_KEYS }, QUEUES_ALIASES),
   pause: new OptionNames('queue.pause', PAUSE_KEYS, { ...pauseAliases('for_ms'), ...GROUP_ALIASES }),
   resume: new OptionNames('queue.resume', GROUP_KEYS, GROUP_ALIASES),
   throttling: new OptionNames('queue.throttling', GROUP_KEYS, GROUP_ALIASES),

@@ -2,6 +2,7 @@
 import type { ConcordError } from '../../errors.js';
 import type { MessageState } from '../../schema/services/queues.js';
 import type { CallOptions } from '../session/types.js';
+import type { JobAdmin } from './job-types.js';
 import type { RetryPolicy } from './retry-policy.js';
 import type { MessageGroupOptions, PauseOptions, ThrottleOptions, Throttling } from './throttle-types.js';
 
@@ -19,6 +20,11 @@ export interface JobOptions extends Partial<RetryPolicy> {
    * `delay_ms` or `every_ms`. Default: none.
    */
   readonly group?: string;
+  /**
+   * String metadata that is delivered with the job as `task.headers`, such as a tenant or a request id: up to 32
+   * headers, with 8 KiB of names and values in total. An undefined value is left out. Default: none.
+   */
+  readonly headers?: Readonly<Record<string, string | undefined>>;
 }
 
 /** A job option of `queue.produceMany()`: one value for all jobs, or a function of a job's body and index. */
@@ -119,6 +125,8 @@ export interface Message<Job = unknown, Result = unknown> {
   readonly deliveries: number;
   /** The number of failed attempts so far. */
   readonly failures: number;
+  /** The job's headers, including the trace context if its producer uses `telemetry`. Empty if it has none. */
+  readonly headers: Readonly<Record<string, string>>;
   /** Identifies this delivery, so that it can be acknowledged elsewhere, for example with `concord ack`. */
   readonly receipt: string;
   /**
@@ -332,6 +340,14 @@ export interface QueueCounts {
   readonly workers: number;
 }
 
+/** A queue as `cluster.queues()` lists it. */
+export interface QueueSummary extends QueueCounts {
+  /** The queue's name. */
+  readonly name: string;
+  /** True if the queue is paused, so that it delivers no messages. */
+  readonly paused: boolean;
+}
+
 /** The settings of a queue. They are stored in the cluster and apply to all clients. */
 export interface QueueSettings extends RetryPolicy {
   /** The maximum number of messages in flight, over all workers. Default: 0 (no limit). */
@@ -411,7 +427,7 @@ export interface PeekOptions extends CallOptions {
 }
 
 /** The methods of a queue that inspect and administer it. None of them consumes or produces a message. */
-export interface QueueAdmin<Job = unknown> {
+export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Job, Result> {
   /** Returns the number of messages in each state, the age of the oldest ready message and the number of workers. */
   counts(options?: CallOptions): Promise<QueueCounts>;
   /** Returns messages in delivery order, without delivering or changing them. */
@@ -440,8 +456,8 @@ export interface QueueAdmin<Job = unknown> {
     },
   ): Promise<number>;
   /**
-   * Removes one message and frees its deduplication id. If a handler is processing the message, its `task.signal` is
-   * aborted. Resolves with the state that the message had.
+   * Another name for `cancel()`: removes one message, and aborts the `task.signal` of a handler that is processing it.
+   * Resolves with the state that the message had.
    * @throws ConcordError NOT_FOUND if the queue has no message with this id
    */
   remove(id: number, options?: CallOptions): Promise<MessageState>;
@@ -477,6 +493,18 @@ export interface ScheduleOptions extends CallOptions {
    * replaces all of them. `skip`: no job is produced for them. Default: `once`.
    */
   readonly missed?: 'once' | 'skip';
+  /**
+   * What happens to a run while the schedule's previous job is waiting, running or waiting for a retry. `allow`: the
+   * run adds another job. `skip`: the run adds no job. Default: `allow`.
+   */
+  readonly overlap?: 'allow' | 'skip';
+  /**
+   * The schedule has no runs before this time: a Date, or milliseconds since 1970. With `every_ms`, the runs are at
+   * this time plus multiples of the interval. Default: none.
+   */
+  readonly start_at?: Date | number;
+  /** The schedule has no runs after this time: a Date, or milliseconds since 1970. Default: none. */
+  readonly end_at?: Date | number;
   /** The priority of the produced jobs, from 0 to 9. Higher priorities are delivered first. Default: 4. */
   readonly priority?: number;
 }
@@ -491,7 +519,22 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
   readonly missed: 'once' | 'skip';
   /** The priority of the produced jobs, from 0 to 9. Higher priorities are delivered first. */
   readonly priority: number;
-  /** Milliseconds until the next run. For a cron schedule, it is briefly null after the schedule is set or has run. */
+  /** The policy for a run while the previous job is unfinished. `allow`: add another job. `skip`: add none. */
+  readonly overlap: 'allow' | 'skip';
+  /** With `overlap: 'skip'`, the number of runs that were skipped because the previous job was unfinished. */
+  readonly skipped?: number;
+  /** With `overlap: 'skip'`, the id of the last job that the schedule produced. Missing before its first job. */
+  readonly lastJobId?: number;
+  /** The time before which the schedule has no runs, if it has one. */
+  readonly start_at?: Date;
+  /** The time after which the schedule has no runs, if it has one. */
+  readonly end_at?: Date;
+  /** `pending`: `start_at` is in the future. `ended`: the schedule has no further runs. Otherwise `active`. */
+  readonly state: 'pending' | 'active' | 'ended';
+  /**
+   * Milliseconds until the next run, or null if the schedule has ended. For a cron schedule, it is also briefly null
+   * after the schedule is set or has run.
+   */
   readonly next_ms: number | null;
   /**
    * Present if the schedule cannot run, for example because the leader does not know its time zone, or if it may run at
@@ -596,7 +639,7 @@ export interface JobEventIterator<Result = unknown>
  * A durable job queue, returned by `cluster.queue()`. `Job` is the type of its message bodies, and `Result` is the type
  * of its job results. Both follow the rules of `JSON.stringify`, and can also contain `Date` and `Buffer` values.
  */
-export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job> {
+export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, Result> {
   /**
    * Adds a message. Resolves with its id once the message is durable on a majority of replicas. Calls that are made in
    * the same event loop iteration are sent as one batch.

@@ -3,12 +3,14 @@ import { BACKUP_SERVICE } from './backups.js';
 import { CACHE_SERVICE } from './cache.js';
 import { CLUSTER_SERVICE } from './cluster.js';
 import { FILE_SERVICE } from './files.js';
+import { JOB_ADMIN_SERVICE } from './job-admin.js';
 import { JOB_SERVICE } from './jobs.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOCK_SERVICE } from './locks.js';
 import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
 import { QUEUE_THROTTLE_SERVICE } from './queue-throttles.js';
 import { QUEUE_SERVICE } from './queues.js';
+import { SCHEDULE_SERVICE } from './schedules.js';
 import { SEMAPHORE_SERVICE } from './semaphores.js';
 import { SESSION_SERVICE } from './sessions.js';
 import { USER_SERVICE } from './users.js';
@@ -20,6 +22,8 @@ export const SERVICES = [
   QUEUE_BATCH_SERVICE,
   QUEUE_THROTTLE_SERVICE,
   JOB_SERVICE,
+  SCHEDULE_SERVICE,
+  JOB_ADMIN_SERVICE,
   LOCK_SERVICE,
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,

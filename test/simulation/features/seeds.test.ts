@@ -33,11 +33,28 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'event of a removed job',
       'event of a purged job',
       'event of a redriven job',
+      'job read by its ID',
+      'listed completed job',
+      'retried dead letter',
+      'promoted job',
+      'rescheduled job',
     ],
   },
   schedules: {
     seeds: [56, 239],
-    checks: ['run of an interval schedule', 'run of a cron schedule', 'delayed job', 'expired key'],
+    checks: [
+      'run of an interval schedule',
+      'run of a cron schedule',
+      'run skipped for an unfinished job',
+      'run between a start and an end',
+      'ended schedule',
+      'delayed job',
+      'expired key',
+    ],
+  },
+  batches: {
+    seeds: [189, 208],
+    checks: ['batch of enqueues', 'batch at a nearly full queue', 'headers of a retried job'],
   },
   throttles: {
     seeds: [239],
@@ -48,7 +65,6 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'delivery after the pause of a message group',
     ],
   },
-  batches: { seeds: [189, 208], checks: ['batch of enqueues', 'batch at a nearly full queue'] },
   users: {
     seeds: [207, 248],
     checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],

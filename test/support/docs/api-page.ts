@@ -15,6 +15,7 @@ const MODULES_BY_SECTION: Readonly<Record<string, readonly string[]>> = {
     'protocol/client/queues/retry-policy',
     'protocol/client/queues/throttle-types',
   ],
+  'Jobs by id': ['protocol/client/queues/job-types'],
   'Locks and semaphores': [
     'protocol/client/locks/types',
     'protocol/schema/services/locks',
