@@ -166,7 +166,7 @@ export class MessageLifecycle {
       expiry,
     });
     this.groups.join(queue, group, id, true);
-    if (!isBlocked) this.groupThrottles.holdBack(queue, id, date);
+    if (!isBlocked) this.groupThrottles.holdBack(queue, id, at.date);
     return id;
   }
 

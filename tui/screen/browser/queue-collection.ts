@@ -26,7 +26,8 @@ export const QUEUE_COLLECTION: Collection = {
   },
 };
 
-function toItem([queue, ready, delayed, taken, dead, , workers, settings, blocked = 0]: QueueRow): ListItem {
+function toItem([queue, ready, delayed, taken, dead, , workers, settings, blocked = 0, limits]: QueueRow): ListItem {
+  const [, , , , paused_ms = 0] = limits ?? [];
   return {
     id: queue,
     cursor: queue,
@@ -35,7 +36,7 @@ function toItem([queue, ready, delayed, taken, dead, , workers, settings, blocke
       ...[ready, delayed - blocked, blocked, taken].map(formatCount),
       dead === 0 ? '0' : { text: `${formatCount(dead)}!`, tone: 'warn' },
       formatCount(workers),
-      fromPositional(settings).paused ? { text: 'paused', tone: 'warn' } : '',
+      fromPositional(settings).paused || paused_ms > 0 ? { text: 'paused', tone: 'warn' } : '',
     ],
     child: { collection: 'jobs', queue, state: 'all' },
   };
