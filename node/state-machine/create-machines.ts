@@ -16,6 +16,7 @@ import { MessageStore } from '../services/messages/message-store.js';
 import { QueueBatchService } from '../services/queues/batches.js';
 import { ShardQueueCounts } from '../services/queues/counts.js';
 import { FlowService } from '../services/queues/flow-service.js';
+import { JobAdminService } from '../services/queues/job-admin.js';
 import { JobService } from '../services/queues/jobs.js';
 import type { QueueLimits } from '../services/queues/limits.js';
 import { ShardQueueService } from '../services/queues/queues.js';
@@ -99,6 +100,7 @@ export function createShardMachine(
       new FlowService(tables, queues),
       queues,
       jobs,
+      new JobAdminService(queues),
       new QueueBatchService(queues, jobs),
       new ScheduleService(queues),
       lines,

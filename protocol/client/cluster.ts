@@ -16,8 +16,10 @@ import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore
 import { CLUSTER_OPTIONS } from './options.js';
 import type { FlowJob, FlowResult } from './queues/flow-types.js';
 import { addFlow } from './queues/flows.js';
+import type { QueuesOptions } from './queues/job-types.js';
 import { QueueService } from './queues/queue.js';
-import type { Queue } from './queues/types.js';
+import { listQueues } from './queues/queue-listing.js';
+import type { Queue, QueueSummary } from './queues/types.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
@@ -145,6 +147,10 @@ export class Client implements Cluster {
 
   flow(root: FlowJob, options?: CallOptions): Promise<FlowResult> {
     return addFlow(this.#connection, root, options);
+  }
+
+  queues(options?: QueuesOptions): Promise<QueueSummary[]> {
+    return listQueues(this.#connection, options);
   }
 
   lock(name: string, unused?: unknown): NamedLock {

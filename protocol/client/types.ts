@@ -7,7 +7,8 @@ import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import type { FlowJob, FlowResult } from './queues/flow-types.js';
-import type { Queue } from './queues/types.js';
+import type { QueuesOptions } from './queues/job-types.js';
+import type { Queue, QueueSummary } from './queues/types.js';
 import type { TelemetryApi } from './session/telemetry.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 
@@ -18,6 +19,7 @@ export type { Member } from './links/member.js';
 export type * from './locks/types.js';
 export type * from './queues/child-job.js';
 export type * from './queues/flow-types.js';
+export type * from './queues/job-types.js';
 export type { RetryPolicy } from './queues/retry-policy.js';
 export type * from './queues/types.js';
 export type * from './session/types.js';
@@ -138,6 +140,11 @@ export interface Cluster extends AsyncDisposable {
    * @throws ConcordError INVALID if the queues do not share a `{tag}`; QUEUE_FULL or TOO_BIG
    */
   flow(root: FlowJob, options?: CallOptions): Promise<FlowResult>;
+  /**
+   * Lists the queues that have messages, waiting workers, settings or schedules, with their counts, in name order. The
+   * list has only the queues that the user may read. Each shard is read separately, so the list is not a snapshot.
+   */
+  queues(options?: QueuesOptions): Promise<QueueSummary[]>;
   /** Returns a handle for the lock with this name, of up to 255 characters. It does not acquire the lock. */
   lock(name: string): NamedLock;
   /**

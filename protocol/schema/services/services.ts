@@ -4,6 +4,7 @@ import { CACHE_SERVICE } from './cache.js';
 import { CLUSTER_SERVICE } from './cluster.js';
 import { FILE_SERVICE } from './files.js';
 import { FLOW_SERVICE } from './flows.js';
+import { JOB_ADMIN_SERVICE } from './job-admin.js';
 import { JOB_SERVICE } from './jobs.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOCK_SERVICE } from './locks.js';
@@ -22,6 +23,7 @@ export const SERVICES = [
   JOB_SERVICE,
   FLOW_SERVICE,
   SCHEDULE_SERVICE,
+  JOB_ADMIN_SERVICE,
   LOCK_SERVICE,
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,

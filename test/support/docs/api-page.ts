@@ -12,6 +12,7 @@ const MODULES_BY_SECTION: Readonly<Record<string, readonly string[]>> = {
   'Calls, sessions and tracing': ['protocol/client/session/types', 'protocol/schema/operations'],
   Queues: ['protocol/client/queues/types', 'protocol/client/queues/retry-policy'],
   Flows: ['protocol/client/queues/flow-types', 'protocol/client/queues/child-job'],
+  'Jobs by id': ['protocol/client/queues/job-types'],
   'Locks and semaphores': [
     'protocol/client/locks/types',
     'protocol/schema/services/locks',

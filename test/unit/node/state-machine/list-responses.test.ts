@@ -36,6 +36,8 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'queue.schedules',
   'queue.children',
   'schedule.list',
+  'queue.get',
+  'queue.completed',
   'lock.find',
   'member.list',
   'member.page',
