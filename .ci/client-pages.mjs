@@ -5,13 +5,15 @@ import { posix } from 'node:path';
 
 const { dirname, join, relative } = posix;
 const CLIENT = 'protocol/client';
+/** The API reference repeats the doc comments of the package's type declarations. */
+const OMITTED_PAGES = ['internals.md', 'api.md'];
 /** Code, which is left unchanged, or a link with its text, relative path and anchor. */
 const CODE_OR_LINK = /^```.*?^```|`[^`\n]*`|\[((?:`[^`\n]*`|[^[\]`])+)\]\((?![a-z]+:)([^)#\s]+)(#[^)\s]*)?\)/gms;
 
 /** Maps each file's path in the repository to its path in the package. */
 function packagedFiles() {
   const guides = readdirSync(join(CLIENT, 'docs'))
-    .filter((name) => name !== 'internals.md')
+    .filter((name) => !OMITTED_PAGES.includes(name))
     .map((name) => join('docs', name));
   return new Map([
     ...['README.md', 'example.mjs', ...guides].map((path) => [join(CLIENT, path), path]),

@@ -4,14 +4,24 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
+import { transformSync } from 'esbuild';
 import { commitTo } from './branch.mjs';
 import { writeClientPages } from './client-pages.mjs';
 import { findDeclarations } from './declarations.mjs';
 
 const TYPES = 'dist/cjs/types/protocol';
 const OUT = 'dist/.packages';
-/** A doc comment on its own lines. These are a tenth of the bundle's size, and editors read the types instead. */
-const DOC_COMMENT = /^ *\/\*\*(?:(?!\*\/).)*\*\/\n/gms;
+
+/**
+ * Removes comments and indentation, to keep the package below 1 MB. Identifiers and short lines remain, because stack
+ * traces show the identifiers, and Node.js prints the source line of an uncaught error.
+ */
+function compact(code) {
+  // esbuild would drop the final list of exports as dead code, but Node.js reads it to resolve named imports.
+  const exportList = code.lastIndexOf('0 && (module.exports');
+  const options = { minifyWhitespace: true, lineLimit: 120, target: 'node20' };
+  return transformSync(code.slice(0, exportList), options).code + code.slice(exportList);
+}
 
 /**
  * Writes the client package into a directory. It is one CommonJS module, which `import` and `require` both load:
@@ -20,7 +30,7 @@ const DOC_COMMENT = /^ *\/\*\*(?:(?!\*\/).)*\*\/\n/gms;
 function writeClient(directory) {
   const { version, license, engines, dependencies } = JSON.parse(readFileSync('package.json', 'utf8'));
   mkdirSync(directory, { recursive: true });
-  writeFileSync(join(directory, 'index.js'), readFileSync('dist/cjs/index.js', 'utf8').replace(DOC_COMMENT, ''));
+  writeFileSync(join(directory, 'index.js'), compact(readFileSync('dist/cjs/index.js', 'utf8')));
   for (const path of findDeclarations(`${TYPES}/client/index.d.ts`))
     cpSync(path, join(directory, 'types', relative(TYPES, path)));
   const types = './types/client/index.d.ts';
