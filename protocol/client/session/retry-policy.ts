@@ -40,6 +40,13 @@ const RELEASE_OPERATIONS_VERSION = 2;
 /** A node requires the `operate` permission for an operation that it does not know, and names it by its number. */
 const UNKNOWN_OPERATION_PATTERN = /^operation \d+$/;
 
+/** Messages of UNKNOWN_COMMAND that name neither the cause nor the remedy. The last one comes from release 0.2.0. */
+const GENERIC_UNKNOWN_COMMAND_MESSAGES: ReadonlySet<string> = new Set([
+  '',
+  CODES.UNKNOWN_COMMAND.meaning,
+  'The node does not know this command, or a member does not.',
+]);
+
 /** True if even a `mustRun` command must fail with `code`, because retrying it would block its lane. */
 export function isPermanentError(code: ErrorCode, operation: number): boolean {
   if (code === 'UNKNOWN_COMMAND') return (findOperation(operation)?.operation.since ?? 1) > RELEASE_OPERATIONS_VERSION;
@@ -57,12 +64,14 @@ export function isSequenceUnused(code: string): boolean {
 /** Converts a `failure` message to an error. An unknown code becomes INTERNAL and is included in the error's text. */
 export function errorFromFailure(failure: MessageOf<'failure'>): ConcordError {
   if (failure.code === 'FORBIDDEN' && UNKNOWN_OPERATION_PATTERN.test(String(Object(failure.details).operation)))
-    return new ConcordError('UNKNOWN_COMMAND', 'the node runs an older release that does not support this request');
+    return errorFromWire('UNKNOWN_COMMAND', '', undefined);
   return errorFromWire(failure.code, failure.message, failure.details, failure.definite);
 }
 
 /** Builds an error from its wire fields. If `definite` is omitted, the error code's default applies. */
 export function errorFromWire(code: string, message: string, details: unknown, definite?: boolean): ConcordError {
+  if (code === 'UNKNOWN_COMMAND' && GENERIC_UNKNOWN_COMMAND_MESSAGES.has(message))
+    return new ConcordError(code, 'a node runs an older release that does not support this request: upgrade all nodes');
   const isKnown = isErrorCode(code);
   const errorCode: ErrorCode = isKnown ? code : 'INTERNAL';
   return new ConcordError(errorCode, isKnown ? message || CODES[errorCode].meaning : `${code}: ${message}`, {

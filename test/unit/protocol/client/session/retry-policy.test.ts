@@ -1,6 +1,6 @@
 /** Tests how the client interprets a node's `failure` messages. */
 import { expect } from 'chai';
-import { errorFromFailure } from '../../../../../protocol/client/session/retry-policy.js';
+import { errorFromFailure, errorFromWire } from '../../../../../protocol/client/session/retry-policy.js';
 
 describe('a FORBIDDEN failure', () => {
   const codeFor = (operation: string) =>
@@ -19,5 +19,17 @@ describe('a FORBIDDEN failure', () => {
 
   it('stays FORBIDDEN for an operation that the node knows', () => {
     expect(codeFor('queue.work')).to.equal('FORBIDDEN');
+  });
+});
+
+describe('an UNKNOWN_COMMAND failure', () => {
+  const messageFor = (message: string) => errorFromWire('UNKNOWN_COMMAND', message, {}).message;
+
+  it('recommends an upgrade instead of repeating the generic message of release 0.2.0', () => {
+    expect(messageFor('The node does not know this command, or a member does not.')).to.contain('upgrade all nodes');
+  });
+
+  it('keeps a message that names the outdated node', () => {
+    expect(messageFor('upgrade n2 first')).to.equal('upgrade n2 first');
   });
 });
