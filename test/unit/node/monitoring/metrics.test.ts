@@ -84,7 +84,8 @@ describe('metrics registry', () => {
     const { number } = OPERATIONS['queue.enqueue'];
     for (const outcome of [REQUEST_OUTCOMES.done, REQUEST_OUTCOMES.done, REQUEST_OUTCOMES.unknown])
       tally.increment(number, outcome);
-    for (const unknownOperation of [0, 200, 4_000_000_000]) tally.increment(unknownOperation, REQUEST_OUTCOMES.refused);
+    for (const unknownOperation of [0, 60_000, 4_000_000_000])
+      tally.increment(unknownOperation, REQUEST_OUTCOMES.refused);
     expect(formattedRows().sort()).to.deep.equal([
       'commands_total{operation=other,outcome=refused} 3',
       'commands_total{operation=queue.enqueue,outcome=done} 2',
