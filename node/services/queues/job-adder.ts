@@ -65,7 +65,8 @@ export class JobAdder {
     const lifecycle = this.#lifecycle;
     const added: AddedJob[] = [];
     const results = jobs.map((job): AddResult => {
-      const holder = lifecycle.uniqueJobs.findHolder(job);
+      this.#deleteExpiredHolders(job, at);
+      const holder = lifecycle.uniqueJobs.findHolder(job, at.date);
       const action = chooseAction(job, holder);
       const existingId = action === 'ignore' ? holder?.id : this.#findDuplicate(job, at);
       if (existingId !== undefined) {
@@ -89,6 +90,14 @@ export class JobAdder {
     for (const feature of lifecycle.features.all) feature.onAdded?.(remaining, at);
     for (const queue of new Set(added.map((job) => job.queue))) lifecycle.wake(queue);
     return results;
+  }
+
+  #deleteExpiredHolders(job: NewJob, at: Instant): void {
+    for (;;) {
+      const expired = this.#lifecycle.uniqueJobs.findExpired(job, at.date);
+      if (expired === undefined) return;
+      this.#lifecycle.expire(job.queue, expired, at);
+    }
   }
 
   #produce(job: NewJob, delay_ms: number, at: Instant): number {
@@ -119,7 +128,7 @@ export class JobAdder {
     let rowBytes = 0;
     for (const job of jobs) {
       const { queue, body, options } = job;
-      const growth = options.unique === undefined ? volumeOf(body) : uniqueGrowth.plan(job);
+      const growth = options.unique === undefined ? volumeOf(body) : uniqueGrowth.plan(job, at.date);
       if (growth === undefined) continue;
       const dedupId = this.#dedupIdOf(job);
       if (dedupIdsByQueue.get(queue)?.has(dedupId) || this.#findDuplicate(job, at) !== undefined) continue;

@@ -30,10 +30,10 @@ export class UniqueGrowth {
   }
 
   /** Call for each unique job in order. Returns undefined if the job is ignored. A replacement can free bytes. */
-  plan(job: NewJob): MessageVolume | undefined {
+  plan(job: NewJob, date: number): MessageVolume | undefined {
     const { queue, body, options } = job;
     const key = JSON.stringify([queue, options.group, options.unique]);
-    const holder = this.#plannedHolders.get(key) ?? this.#findRemainingHolder(job);
+    const holder = this.#plannedHolders.get(key) ?? this.#findRemainingHolder(job, date);
     const action = chooseAction(job, holder);
     if (action === 'ignore') return undefined;
     this.#plannedHolders.set(key, { isInFlight: false, bodyBytes: body.length });
@@ -42,8 +42,8 @@ export class UniqueGrowth {
       : { messages: 0, bytes: body.length - (holder?.bodyBytes ?? 0) };
   }
 
-  #findRemainingHolder(job: NewJob): KeyHolder | undefined {
-    const holder = this.#uniqueJobs.findHolder(job);
+  #findRemainingHolder(job: NewJob, date: number): KeyHolder | undefined {
+    const holder = this.#uniqueJobs.findHolder(job, date);
     const isAcked = holder !== undefined && this.#acked?.queue === job.queue && this.#acked.ids.has(holder.id);
     return isAcked ? undefined : holder;
   }

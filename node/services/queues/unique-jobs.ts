@@ -16,7 +16,7 @@ import { type TupleKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { MessageLocation } from '../messages/backlog.js';
 import type { MessageStore } from '../messages/message-store.js';
-import { BLOCKED_DUE_TIME, STATES, withState } from '../messages/state-bits.js';
+import { BLOCKED_DUE_TIME, hasExpiry, STATES, stateOf, withState } from '../messages/state-bits.js';
 import type { ShardQueueCounts } from './counts.js';
 import type { GroupHolds } from './group-holds.js';
 import type { JobFeature, JobProperty, NewJob } from './job-feature.js';
@@ -100,9 +100,12 @@ export class UniqueJobs implements JobFeature {
   }
 
   /** Returns the job of which `job` is a duplicate, or undefined if `job` has no key or its key is free. */
-  findHolder({ queue, options: { unique, group = '' } }: NewJob): KeyHolder | undefined {
-    const id = unique === undefined ? undefined : this.#lastIds.get([queue, group, unique]);
-    const location = id === undefined ? undefined : this.#locate(queue, id);
+  findHolder(job: NewJob, date: number): KeyHolder | undefined {
+    const { queue, options } = job;
+    const { group = '' } = options;
+    let location = this.#locateLast(job);
+    while (location !== undefined && hasExpired(location, date))
+      location = this.#locate(queue, this.#rowOf(queue, location.id).previousId);
     if (location === undefined) return undefined;
     const { page, slot } = location;
     const state = stateNameAt(location);
@@ -111,6 +114,12 @@ export class UniqueJobs implements JobFeature {
     if (state === 'delayed' && group === '') due = page.dueAt(slot);
     if (state === 'blocked') due = this.#rowOf(queue, location.id).due;
     return { id: location.id, isInFlight: state === 'taken', bodyBytes: page.lengthAt(slot), due };
+  }
+
+  /** Returns the newest job with the key of `job` if it has expired, but is still stored because it is waiting. */
+  findExpired(job: NewJob, date: number): MessageLocation | undefined {
+    const location = this.#locateLast(job);
+    return location !== undefined && hasExpired(location, date) ? location : undefined;
   }
 
   /** Appends a new or redriven job to the list of its key. Returns the ID of the job that it waits for, or 0. */
@@ -209,9 +218,20 @@ export class UniqueJobs implements JobFeature {
     return this.#jobs.get(queue, id) as UniqueJob;
   }
 
+  #locateLast({ queue, options: { unique, group = '' } }: NewJob): MessageLocation | undefined {
+    const id = unique === undefined ? undefined : this.#lastIds.get([queue, group, unique]);
+    return id === undefined ? undefined : this.#locate(queue, id);
+  }
+
   #locate(queue: string, id: number): MessageLocation | undefined {
     return this.#lifecycle.messages.find(queue)?.find(id);
   }
+}
+
+/** A blocked or delayed job has no timer for its expiry, so it is deleted only when its turn comes. */
+function hasExpired({ page, slot }: MessageLocation, date: number): boolean {
+  const { bits, expiry } = page.recordAt(slot);
+  return stateOf(bits) === STATES.delayed && hasExpiry(bits) && expiry <= date;
 }
 
 /** The names count twice, because they are in the job's row and in the key's row. */
@@ -226,6 +246,6 @@ function describeOptionConflict({ unique, on_duplicate, dedup, group, delay_ms }
     return 'a job cannot have both `unique` and `dedup`: use `unique` to hold a key until the job ends, or `dedup` to hold it for a fixed time';
   if (on_duplicate !== 'debounce' || delay_ms) return undefined;
   return group === undefined
-    ? "'debounce' needs a delay greater than 0: set one, or use 'replace'"
+    ? "'debounce' needs a delay greater than 0: set `delay_ms`, or use 'replace'"
     : "a job in a message group cannot be debounced, because it cannot have a delay: use 'replace'";
 }

@@ -99,6 +99,23 @@ describe('unique jobs', () => {
       expect(shard.dataBytes()).to.equal(0);
     });
 
+  it('frees the key of a job that has expired while its message group blocks it', () => {
+    const shard = createShard();
+    shard.addAll(['first', { group: 'g' }], ['stale', { ...IGNORE, group: 'g', expire_ms: 200 }]);
+    shard.replica.advance(200);
+    expect(shard.add('fresh', { ...IGNORE, group: 'g' })).to.eql([3, 'added']);
+    expect(shard.take()).to.eql(['first']);
+    shard.ack(WORKER_A, 1, 1);
+    expect(shard.take()).to.eql(['fresh']);
+  });
+
+  it('does not treat a successor that has expired as the job to replace', () => {
+    const shard = createShardWithRunningJob();
+    shard.add('stale', { ...REPLACE, expire_ms: 200 });
+    shard.replica.advance(200);
+    expect(shard.add('fresh', REPLACE)).to.eql([3, 'added', 0, 1]);
+  });
+
   it('replaces the body and options of a waiting job, and records which job replaced it', () => {
     const shard = createShard();
     shard.ask(PRODUCER, 'queue.keep', [60_000]);
