@@ -5,7 +5,7 @@ import { type Outcome, result } from '../../engine/service.js';
 import { hasExpiry } from '../messages/state-bits.js';
 import { queueFullError } from './capacity.js';
 import type { QueueCommandContext } from './commands.js';
-import { rejectChange } from './job-errors.js';
+import { rejectChange, rejectThrottledJob } from './job-errors.js';
 import { redriveMessages } from './maintenance.js';
 import { dueTimeAfter, type MessageLifecycle, saturatingAdd } from './message-lifecycle.js';
 import { fireTimer } from './settlement.js';
@@ -35,8 +35,11 @@ export function rescheduleJob(
 ): Outcome {
   const messageQueue = lifecycle.messages.find(queue);
   const location = messageQueue?.find(id);
+  const verb = delay_ms === 0 ? 'promote' : 'reschedule';
   if (messageQueue === undefined || location === undefined || stateNameAt(location) !== 'delayed')
-    return rejectChange(lifecycle, delay_ms === 0 ? 'promote' : 'reschedule', queue, id, at);
+    return rejectChange(lifecycle, verb, queue, id, at);
+  const throttled = rejectThrottledJob(lifecycle, verb, queue, id, delay_ms, at);
+  if (throttled !== undefined) return throttled;
   const record = location.page.recordAt(location.slot);
   const isRecurring = record.holder > 0;
   if (isRecurring && delay_ms === 0) {

@@ -8,7 +8,7 @@ const ADVICE_BY_STATE: Readonly<Record<JobState, string>> = {
   ready: 'it is ready, and the next free worker receives it; to stop it, use `cancel`',
   delayed: 'it is delayed; to run it now, use `promote`',
   blocked:
-    'it is blocked until the jobs that it waits for have ended (earlier jobs of its message group, or its children); to remove it, use `cancel`',
+    'it is blocked until the jobs that it waits for have ended (earlier jobs of its message group or unique key, or its children); to remove it, use `cancel`',
   taken: 'it is taken by a worker; to abort it, use `cancel`',
   dead: 'it is dead; to run it again, use `retry`',
   completed: 'it has completed; to run it again, produce a new job',
@@ -27,6 +27,26 @@ export function rejectChange(
   const state = location === undefined ? 'completed' : stateNameAt(location);
   const message = `cannot ${verb} job ${id} of queue ${queue}: ${ADVICE_BY_STATE[state]}`;
   return rejection('WRONG_STATE', message, { queue, id, state });
+}
+
+/** Returns an error response if the job's message group holds the job back for longer than `delay_ms`. */
+export function rejectThrottledJob(
+  { groups, groupThrottles }: MessageLifecycle,
+  verb: string,
+  queue: string,
+  id: number,
+  delay_ms: number,
+  { date }: Instant,
+): Outcome | undefined {
+  const group = groups.groupOf(queue, id);
+  const { paused_ms, rate_limited_ms } = groupThrottles.remaining(queue, group, date);
+  if (Math.max(paused_ms, rate_limited_ms) <= delay_ms) return undefined;
+  const cause =
+    paused_ms > delay_ms
+      ? `is paused for another ${paused_ms} ms; \`resume\` that group first`
+      : `is at its rate limit for another ${rate_limited_ms} ms; wait, or raise the queue's limit per group`;
+  const message = `cannot ${verb} job ${id} of queue ${queue}: its message group ${group} ${cause}`;
+  return rejection('WRONG_STATE', message, { queue, id, state: 'delayed' });
 }
 
 export function rejectMissingJob(

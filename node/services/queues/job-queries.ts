@@ -133,6 +133,12 @@ function* attributesOf(
   const state = stateNameAt(location);
   if (state === 'delayed' && holder > 0) yield ['every_ms', holder];
   else if (state !== 'taken' && hasExpiry(bits)) yield ['expires_in_ms', Math.max(0, expiry - now.date)];
+  if (state === 'delayed') {
+    const group = lifecycle.groups.groupOf(queue, location.id);
+    const { paused_ms, rate_limited_ms } = lifecycle.groupThrottles.remaining(queue, group, now.date);
+    if (paused_ms > 0) yield ['group_paused_ms', paused_ms];
+    if (rate_limited_ms > 0) yield ['group_rate_limited_ms', rate_limited_ms];
+  }
   if (lifecycle.quarantine.has(queue, location.id)) yield ['quarantined', true];
   for (const [name, value] of lifecycle.features.describe(queue, location.id)) yield [name, value];
 }

@@ -55,7 +55,8 @@ export function redriveMessages(
 }
 
 export function purgeMessages(lifecycle: MessageLifecycle, queue: string, ids: readonly number[], at: Instant): void {
-  for (const id of ids) {
+  // A flow's parent has a lower ID than its children. It goes first, or the removal of a child would fail it.
+  for (const id of at.rulesVersion >= RULES_V4 ? [...ids].sort((a, b) => a - b) : ids) {
     const location = lifecycle.messages.find(queue)?.find(id);
     if (location !== undefined) lifecycle.cancel(queue, location, at);
   }

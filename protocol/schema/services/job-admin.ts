@@ -87,7 +87,7 @@ export const JOB_ADMIN_SERVICE = {
       argument: tuple(id, quantity('delay_ms', u53)),
       result: named('nil', any),
       description:
-        'Replaces the remaining delay of a delayed job. Argument: `[job ID, delay_ms]`, where a delay of 0 makes the job ready. Result: nil. The expiry period of the job moves with its delay. For a recurring message, the command sets the time of the next copy. Fails with `WRONG_STATE` if the job is not delayed, and with `NOT_FOUND` if it is unknown.',
+        'Replaces the remaining delay of a delayed job. Argument: `[job ID, delay_ms]`, where a delay of 0 makes the job ready. Result: nil. The expiry period of the job moves with its delay. For a recurring message, the command sets the time of the next copy. Fails with `WRONG_STATE` if the job is not delayed or its message group is throttled beyond the new delay, and with `NOT_FOUND` if it is unknown.',
       text: ([jobId, delay_ms], queue) =>
         `${queuePrefix(queue)}job ${jobId} ${delay_ms === 0 ? 'promote' : `reschedule ${formatExactMs(delay_ms)}`}`,
     }),
