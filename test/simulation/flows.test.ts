@@ -93,6 +93,18 @@ describe('flows in the client library', () => {
     expect((await expectFailure(cluster, client.queue('none').children(1))).code).to.equal('NOT_FOUND');
   });
 
+  it('purges a parent together with its child without reporting the parent as dead', async () => {
+    const queue = client.queue(queueName('both'));
+    await cluster.result(queue.settings({ keep_ms: 60_000 }));
+    const kinds: string[] = [];
+    const stop = await cluster.result(queue.listen(({ kind }) => kinds.push(kind)));
+    await cluster.result(client.flow(job('both', { children: [job('both')] })));
+    await cluster.result(queue.purge());
+    await cluster.until(() => kinds.length >= 2, STEP_TIMEOUT_MS);
+    stop();
+    expect(kinds).to.deep.equal(['purged', 'purged']);
+  });
+
   it('rejects an invalid flow with an error that names the problem', async () => {
     const cyclic = { queue: 'a', body: 1, children: [] as unknown[] };
     cyclic.children.push(cyclic);
@@ -113,6 +125,8 @@ describe('flows in the client library', () => {
       [withChild({ ...leaf, every_ms: 5 }), 'has no option "every_ms"'],
       [withChild({ ...leaf, failParentOnFailure: true }), "use onDead: 'fail'"],
       [{ queueName: 'ship', body: 1 }, 'use queue'],
+      [{ ...leaf, childs: [leaf] }, 'has no option "childs"'],
+      [withChild({ queue: 'ship' }), 'in queue ship needs a `body`'],
     ];
     for (const [flow, message] of cases) {
       const error = await expectFailure(cluster, client.flow(flow as FlowJob));

@@ -41,6 +41,38 @@ describe('jobs by ID', () => {
     expect(await cluster.result(jobs.completed({ after: { id } }))).to.deep.equal([]);
   });
 
+  it('refuses to promote or reschedule a job into the pause of its message group, and reports the pause', async () => {
+    const { id } = await cluster.result(jobs.produce(1, { group: 'g' }));
+    await cluster.result(jobs.pause({ group: 'g', for_ms: 60_000 }));
+    for (const change of [() => jobs.promote(id), () => jobs.reschedule(id, { delay_ms: 300 })]) {
+      const { code, message } = await expectFailure(cluster, change());
+      expect([code, message]).to.satisfy(([c, m]: string[]) => c === 'WRONG_STATE' && m?.includes('group g is paused'));
+    }
+    expect((await cluster.result(jobs.get(id)))?.attributes['group_paused_ms']).to.be.within(50_000, 60_000);
+    await cluster.result(jobs.reschedule(id, { delay_ms: 120_000 }));
+  });
+
+  it('stores an error that is passed directly to nack() or reject(), with its cause', async () => {
+    const error = new Error('fetch failed', { cause: new Error('refused') });
+    for (const method of ['nack', 'reject'] as const) {
+      const { id } = await cluster.result(jobs.produce(1));
+      await cluster.result<unknown>((await consumeOne())[method](error as never));
+      expect((await cluster.result(jobs.get(id)))?.error?.reason, method).to.equal('fetch failed; caused by: refused');
+    }
+  });
+
+  it("returns a job's headers as an object", async () => {
+    const { id } = await cluster.result(jobs.produce(1, { headers: { tenant: 'acme' } }));
+    expect((await cluster.result(jobs.get(id)))?.attributes).to.deep.equal({ headers: { tenant: 'acme' } });
+  });
+
+  it('rejects job options that a schedule would ignore', async () => {
+    for (const option of [{ max_deliver: 1 }, { headers: {} }, { group: 'g' }, { unique: 'k' }]) {
+      const { code } = await expectFailure(cluster, jobs.schedule('s', 1, { every_ms: 1000, ...option }));
+      expect(code).to.equal('INVALID');
+    }
+  });
+
   it('returns a job whose body and progress together exceed one response', async () => {
     const [body, progress] = [Buffer.alloc(999_000, 1), 'p'.repeat(65_000)];
     const { id } = await cluster.result(jobs.produce(body, { priority: 2 }));

@@ -1,5 +1,6 @@
 /** A message that was delivered to this client, with the commands that ack, nack, extend or reject it. */
 
+import { types } from 'node:util';
 import { decodeBody } from '../../encoding/body-value.js';
 import { clipText, type FieldValue } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
@@ -110,7 +111,9 @@ export class Delivery<Job> implements Message<Job> {
 
   nack(rawOptions?: NackOptions): Promise<NackResult> {
     return this.#settleOrWarn('nack', 'returned', async () => {
-      const { delay_ms, release, error, ...options } = checkOptions(QUEUE_OPTION_NAMES.nack.check(rawOptions));
+      // An error has no enumerable keys, so as the options it would be lost without a warning.
+      const nackOptions: NackOptions | undefined = types.isNativeError(rawOptions) ? { error: rawOptions } : rawOptions;
+      const { delay_ms, release, error, ...options } = checkOptions(QUEUE_OPTION_NAMES.nack.check(nackOptions));
       const delay = delay_ms === undefined || delay_ms === null ? null : checkDuration('delay_ms', delay_ms);
       if (release !== true) this.reportedFailure = error ?? 'the job was nacked';
       const decode = (value: unknown) => {
@@ -157,10 +160,11 @@ export class Delivery<Job> implements Message<Job> {
     );
   }
 
-  reject(reason = '', options?: CallOptions): Promise<void> {
+  reject(reason: string | Error = '', options?: CallOptions): Promise<void> {
     return this.#settleOrWarn('reject', 'returned', () => {
       this.reportedFailure = reason || 'the job was rejected';
-      const args: ArgumentOf<'queue.reject'> = [this.id, this.deliveries, clipText(String(reason), REASON_LENGTH_MAX)];
+      const [text] = types.isNativeError(reason) ? describeError(reason) : [String(reason)];
+      const args: ArgumentOf<'queue.reject'> = [this.id, this.deliveries, clipText(text, REASON_LENGTH_MAX)];
       return this.#runCommand('queue.reject', args, QUEUE_OPTION_NAMES.reject.check(options), ACK_POLICY, () => {
         this.nackResult = { state: 'dead', again_ms: 0 };
       });

@@ -56,8 +56,9 @@ function encodeFlowJob(
 ): AddressedJob {
   if (typeof job !== 'object' || job === null || Array.isArray(job))
     throwInvalid(`a job of a flow must be an object such as { queue, body, children }, got ${describeValue(job)}`);
-  const { queue, body, children, onDead } = QUEUE_OPTION_NAMES.flowJob.check(job);
+  const { queue, body, children, onDead } = QUEUE_OPTION_NAMES.flowJob.checkExact(job);
   checkName('`queue` of a job of a flow', queue);
+  if (body === undefined) throwInvalid(`the flow's job in queue ${queue} needs a \`body\`: use null for none`);
   if (!Array.isArray(children ?? [])) throwInvalid(`\`children\` must be an array, got ${describeValue(children)}`);
   const policy = onDead ?? 'fail';
   if (!DEAD_CHILD_POLICIES.includes(policy))

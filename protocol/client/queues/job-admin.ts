@@ -3,6 +3,7 @@
 import { decodeBody } from '../../encoding/body-value.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
+import type { Header } from '../../schema/services/job-headers.js';
 import type { MessageState } from '../../schema/services/queues.js';
 import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -107,8 +108,12 @@ function decodeJob<Job, Result>(row: JobRow, body: Buffer | null): JobInfo<Job, 
     created_at: toDate(created),
     started_at: toDate(started),
     finished_at: toDate(finished),
-    attributes: Object.fromEntries(attributes),
+    attributes: Object.fromEntries(attributes.map(decodeAttribute)),
   } as JobInfo<Job, Result>;
+}
+
+function decodeAttribute([name, value]: readonly [string, unknown]): [string, unknown] {
+  return [name, name === 'headers' ? Object.fromEntries(value as Header[]) : value];
 }
 
 function toDate(unix_ms: number | null): Date | null {

@@ -106,12 +106,13 @@ export interface JobAdmin<Job = unknown, Result = unknown> {
   retry(id: number, options?: CallOptions): Promise<MessageState>;
   /**
    * Makes a delayed job ready now, also if it waits for a retry. A recurring job produces its next copy now.
-   * @throws ConcordError WRONG_STATE if the job is not delayed, or NOT_FOUND
+   * @throws ConcordError WRONG_STATE if the job is not delayed or its message group is throttled, or NOT_FOUND
    */
   promote(id: number, options?: CallOptions): Promise<void>;
   /**
    * Replaces the remaining delay of a delayed job. The job's `expire_ms` counts from the end of the new delay.
-   * @throws ConcordError WRONG_STATE if the job is not delayed, or NOT_FOUND
+   * @throws ConcordError WRONG_STATE if the job is not delayed or its message group is throttled for longer than the
+   * new delay, or NOT_FOUND
    */
   reschedule(id: number, options: RescheduleOptions): Promise<void>;
   /**

@@ -3,7 +3,7 @@ import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import type { FlowChild } from './flow-types.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
-import { RETRY_ALIASES } from './retry-policy.js';
+import { RETRY_ALIASES, RETRY_KEYS } from './retry-policy.js';
 import type { MessageGroupOptions, PauseOptions, ThrottleOptions } from './throttle-types.js';
 import type {
   AckOptions,
@@ -19,12 +19,15 @@ import type {
   WorkOptions,
 } from './types.js';
 
+const suggestFor = (names: object, suggestion: string) =>
+  Object.fromEntries(Object.keys(names).map((name) => [name, suggestion]));
+
 const PRODUCE_ONLY_KEYS = { ...JOB_OPTION_KEYS, every_ms: true } as const;
 const PRODUCE_KEYS: KeysOf<ProduceOptions & { dedup: unknown }> = { ...PRODUCE_ONLY_KEYS, ...CALL_KEYS };
 const PRODUCE_ALIASES = {
   jobId: 'dedup',
   deduplication: 'unique',
-  debounce: 'onDuplicate',
+  debounce: "{ unique, onDuplicate: 'debounce', delay_ms }",
   singletonKey: 'unique',
   uniqueKey: 'unique',
   replace: 'onDuplicate',
@@ -37,6 +40,7 @@ const PRODUCE_ALIASES = {
   expiry: 'expire_ms',
   repeat: 'schedule() or every_ms',
   cron: 'schedule()',
+  parent: 'cluster.flow()',
   ...RETRY_ALIASES,
 };
 /** `enqueue` accepts none of the options of `produce`, so each of them maps to a hint to call `produce`. */
@@ -87,7 +91,11 @@ const SCHEDULE_KEYS: KeysOf<ScheduleOptions> = {
   priority: true,
   ...CALL_KEYS,
 };
+const { priority: _, ...UNSCHEDULABLE_KEYS } = JOB_OPTION_KEYS;
 const SCHEDULE_ALIASES = {
+  ...suggestFor(UNSCHEDULABLE_KEYS, 'a handler that produces the job with that option'),
+  ...suggestFor({ ...RETRY_KEYS, ...RETRY_ALIASES }, 'the retry policy of the queue, in settings()'),
+  unique: "overlap: 'skip'",
   pattern: 'cron',
   cronTime: 'cron',
   repeat: 'cron or every_ms',
@@ -109,7 +117,7 @@ const SCHEDULE_ALIASES = {
 const SETTINGS_KEYS: KeysOf<QueueSettings> = mapSettings(() => true as const);
 const SETTINGS_ALIASES = {
   ...RETRY_ALIASES,
-  limiter: 'rate',
+  limiter: '{ rate, rate_period_ms }',
   rateLimit: 'rate',
   max: 'rate',
   duration: 'rate_period_ms',

@@ -110,7 +110,10 @@ export interface NackResult {
 export interface AckOptions<Result = unknown> extends CallOptions {
   /** Messages to produce atomically with the acknowledgement. Default: none. */
   readonly produce?: readonly FollowUpMessage[];
-  /** The job's result, of up to 64 KiB. It is stored only if the queue has a `keep_ms` setting. Default: none. */
+  /**
+   * The job's result, of up to 64 KiB. It is stored if the queue has a `keep_ms` setting, or if the job is a child in a
+   * flow. Default: none.
+   */
   readonly result?: Result;
 }
 
@@ -179,10 +182,10 @@ export interface Message<Job = unknown, Result = unknown> {
   extend(visibility_ms?: number, options?: CallOptions): Promise<number>;
   /**
    * Moves the message to the dead-letter queue without retrying it. `queue.dead()` returns the first 255 characters of
-   * `reason`.
+   * `reason`. For an error, the reason is its message and those of its causes.
    * @throws ConcordError STALE_RECEIPT if the message has been redelivered
    */
-  reject(reason?: string, options?: CallOptions): Promise<void>;
+  reject(reason?: string | Error, options?: CallOptions): Promise<void>;
   /**
    * Returns the job's children with their results, in the order in which `cluster.flow()` declared them. The array is
    * empty if the job has no children.

@@ -3,7 +3,7 @@
  * was intended. Other unknown keys only cause a warning, so that applications can pass a larger object.
  */
 import { editDistance } from '../../util/edit-distance.js';
-import { checkOptions, describeValue, throwInvalid } from './arguments.js';
+import { describeValue, throwInvalid } from './arguments.js';
 import type { CallOptions } from './types.js';
 
 /** Lists every key of an options type, so that the compiler reports an option that the list lacks. */
@@ -48,7 +48,11 @@ export class OptionNames {
   /** Returns `input` unchanged. @throws ConcordError INVALID if a key is a misspelt option or an alias of one */
   check<T extends object | null | undefined>(input: T): T {
     if (input === undefined || input === null) return input;
-    const options = checkOptions(input as Readonly<Record<string, unknown>>);
+    if (typeof input !== 'object')
+      throwInvalid(
+        `options must be an object, got ${describeValue(input)}. ${this.#callName} accepts: ${this.#keyList()}`,
+      );
+    const options = input as Readonly<Record<string, unknown>>;
     let ignored: string[] | undefined;
     for (const key of Object.keys(options)) {
       if (this.#keys.has(key) || isAbsent(options[key])) continue;
@@ -62,6 +66,16 @@ export class OptionNames {
       this.#warnedKeys.add(key);
     }
     if (ignored !== undefined) this.#warn(ignored);
+    return input;
+  }
+
+  /** Like `check`, but rejects every unknown key, for input in which an ignored key would drop part of the work. */
+  checkExact<T extends object>(input: T): T {
+    for (const [key, value] of Object.entries(input)) {
+      if (this.#keys.has(key) || isAbsent(value)) continue;
+      const intended = this.#findIntendedOption(key) ?? `one of ${this.#keyList()}`;
+      throwInvalid(`${this.#callName} has no option ${describeValue(key)}: use ${intended}`);
+    }
     return input;
   }
 
@@ -79,9 +93,13 @@ export class OptionNames {
     return keys.find((name) => normalizeKey(name) === typed) ?? keys.find((name) => isTypo(typed, normalizeKey(name)));
   }
 
+  #keyList(): string {
+    return [...this.#keys].join(', ') || 'no options';
+  }
+
   #warn(keys: readonly string[]): void {
     const unknown = `unknown option${keys.length === 1 ? '' : 's'} ${keys.map(describeValue).join(', ')}`;
-    const text = `${this.#callName} ignores the ${unknown}. It accepts: ${[...this.#keys].join(', ') || 'no options'}`;
+    const text = `${this.#callName} ignores the ${unknown}. It accepts: ${this.#keyList()}`;
     process.emitWarning(text, { type: 'ConcordWarning', code: 'CONCORD_UNKNOWN_OPTION' });
   }
 }
