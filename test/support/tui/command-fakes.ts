@@ -5,6 +5,7 @@
 import { expect } from 'chai';
 import type { FlowJob, FlowResult } from '../../../protocol/client/queues/flow-types.js';
 import { addFlow } from '../../../protocol/client/queues/flows.js';
+import { RemoteJobAdmin } from '../../../protocol/client/queues/job-admin.js';
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import { listSchedules, setSchedule } from '../../../protocol/client/queues/schedules.js';
 import type {
@@ -21,7 +22,7 @@ import type {
   Trace,
   TraceReport,
 } from '../../../protocol/client/types.js';
-import { decode } from '../../../protocol/encoding/codec.js';
+import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../../protocol/schema/node-state.js';
 import { type RequestDestination, routeQueue } from '../../../protocol/schema/routing.js';
@@ -127,7 +128,8 @@ export class FakeCluster implements Cluster {
       unschedule: (name, options) =>
         sendRequest(destination, 'queue.unschedule', [name], options, ({ value }) => value) as Promise<boolean>,
     };
-    return Object.assign(queueAdmin, schedules, { consume }) as Partial<Queue<Job>> as Queue<Job>;
+    const jobAdmin = new RemoteJobAdmin({ runAt: sendRequest, readAt: sendRequest } as never, () => destination);
+    return Object.assign(queueAdmin, jobAdmin, schedules, { consume }) as Partial<Queue<Job>> as Queue<Job>;
   }
 
   /** Runs the real library code on the preset response to `queue.commit`. */
@@ -349,4 +351,10 @@ export function statusWithNodesDown(...down: string[]): (request: RecordedReques
     const id = options?.node ?? '';
     return down.includes(id) ? new ConcordError('UNREACHABLE') : nodeState(id);
   };
+}
+
+/** Returns a response to `queue.get` for a job that has failed once. */
+export function jobResponse(id: number, state: string, attributes = {}): unknown[] {
+  const error = ['boom', 'Error: boom\n    at send (mail.js:1:1)', null];
+  return [id, state, encode(id), [4, '', 1, 1, 0], error, null, null, [null, null, null], Object.entries(attributes)];
 }

@@ -71,6 +71,8 @@ export class BrowserLoader {
       cluster = await this.#connect();
       const started = this.#clock.now();
       const request = { cluster, options: { signal, timeout_ms: READ_TIMEOUT_MS } };
+      const { requested } = this.#store.get().browser;
+      if (requested?.isConfirmed === false) await this.#checkRemoval(request, requested);
       const loaded = await this.#load(request, (window) => report({ do: 'progress', window }, 'soon'));
       // Time spent waiting for an unavailable shard is not load, and must not delay noticing its recovery.
       if (loaded.do !== 'listed' || loaded.window.unavailable.length === 0)
@@ -90,22 +92,37 @@ export class BrowserLoader {
       const described = await collection.describe?.(request, id, isGone ? null : details);
       return { do: 'described', details: described ?? null };
     }
-    const [window, counts = []] = await Promise.all([
+    const [window, counts = [], status = ''] = await Promise.all([
       readWindow(collection, request, windowQuery(browser.list, listHeight(size.rows)), onProgress),
       collection.countTabs?.(request),
+      collection.readStatus?.(request),
     ]);
-    return { do: 'listed', window, counts };
+    return { do: 'listed', window, counts, status };
+  }
+
+  /** Compares the item with what the confirmation displays. Returns true if the request still stands unchanged. */
+  async #checkRemoval(request: ClusterRequest, requested: RequestedAction): Promise<boolean> {
+    const isCurrent = () => this.#store.get().browser.requested === requested;
+    const removal = await collectionAt(requested.address).checkRemoval?.(request, requested);
+    if (removal !== undefined && isCurrent()) this.#dispatch({ do: 'checked', removal }, 'now');
+    return isCurrent();
   }
 
   /** The outcome also goes to the command output, which keeps it after the browser has closed, and in recordings. */
-  async #perform({ address, id, action }: RequestedAction): Promise<void> {
+  async #perform(requested: RequestedAction): Promise<void> {
+    const { address, id, action } = requested;
+    let isSent = false;
     const item = describeItem(address, id);
     let outcome = { isDone: true, text: `${PAST_TENSE[action]} ${item}` };
     try {
       if (this.#store.get().readonly) throw new ConcordError('NOT_ALLOWED', READONLY_REFUSAL);
-      await collectionAt(address).perform?.({ cluster: await this.#connect(), options: {} }, id, action);
+      const request = { cluster: await this.#connect(), options: {} };
+      if (action === 'remove' && !(await this.#checkRemoval(request, requested))) return;
+      isSent = true;
+      const state = await collectionAt(address).perform?.(request, id, action);
+      if (state !== undefined) outcome.text += `: it is ${state}`;
     } catch (error) {
-      const isUnknown = error instanceof ConcordError && !error.definite;
+      const isUnknown = isSent && error instanceof ConcordError && !error.definite;
       const summary = `${item} ${isUnknown ? 'may or may not have been' : 'was not'} ${PAST_TENSE[action]}`;
       outcome = { isDone: false, text: `${summary}. ${describeError(error)}` };
     }

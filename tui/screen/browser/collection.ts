@@ -25,6 +25,13 @@ export interface ListColumn {
   readonly kind?: 'number' | 'text';
 }
 
+/** What the user agrees to by confirming the removal of an item. */
+export interface RemovalCheck {
+  readonly state: string;
+  /** The side effects of the removal, as sentences; '' if it has none. */
+  readonly warning: string;
+}
+
 export interface ListItem {
   /** Identifies the item within its list, so that the selection can follow it. */
   readonly id: string;
@@ -35,6 +42,7 @@ export interface ListItem {
   /** The list that Enter opens. Default: Enter opens the item's details. */
   readonly child?: ListAddress;
   readonly actions?: readonly ItemAction[];
+  readonly removal?: RemovalCheck;
 }
 
 /** A titled text of several lines, such as a stack trace. */
@@ -49,6 +57,7 @@ export interface ItemDetails {
   readonly fields: readonly (readonly [label: string, value: StyledText])[];
   readonly blocks: readonly TextBlock[];
   readonly actions?: readonly ItemAction[];
+  readonly removal?: RemovalCheck;
   /** The version that `blocks` shows, for a collection that avoids reading an unchanged value again. */
   readonly version?: number;
 }
@@ -89,5 +98,10 @@ export interface Collection {
   countTabs?(request: ClusterRequest): Promise<readonly (number | null)[]>;
   /** Returns null if the item no longer exists. `previous` is the result of the last call for this item. */
   describe?(request: ClusterRequest, id: string, previous: ItemDetails | null): Promise<ItemDetails | null>;
-  perform?(request: ClusterRequest, id: string, action: ItemAction): Promise<unknown>;
+  /** Returns a condition of the whole list for its title, such as `paused`; '' if there is none. */
+  readStatus?(request: ClusterRequest): Promise<string>;
+  /** Reads the item's current state and the side effects of removing it. Returns null if the item no longer exists. */
+  checkRemoval?(request: ClusterRequest, item: Pick<ListItem, 'id' | 'cursor'>): Promise<RemovalCheck | null>;
+  /** Returns the item's new state, or undefined if the action implies that state. */
+  perform?(request: ClusterRequest, id: string, action: ItemAction): Promise<string | undefined>;
 }

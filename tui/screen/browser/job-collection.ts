@@ -1,19 +1,23 @@
 /** The browser's list of one queue's jobs in one state, the details of each job, and the actions on it. */
 import { peekPage } from '../../../protocol/client/queues/queue-admin.js';
 import { decodeBody } from '../../../protocol/encoding/body-value.js';
+import { isUnknownCommand } from '../../../protocol/errors.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import type { JobState } from '../../../protocol/schema/services/job-admin.js';
 import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queues.js';
-import { formatAge } from '../../format/format.js';
+import { readThrottling } from '../../commands/definitions/throttles.js';
+import { formatAge, formatCount } from '../../format/format.js';
+import { CELL_LENGTH_MAX, formatTable } from '../../format/table.js';
 import { formatValue } from '../../syntax/format-value.js';
-import type { Collection, JobFilter, ListItem, ListRequest } from './collection.js';
-import { describeJob, JOB_ACTIONS, stateLabel, stateText } from './job-details.js';
-import { cellText, valueText } from './value-text.js';
+import type { ClusterRequest, Collection, JobFilter, ListItem, ListRequest, TextBlock } from './collection.js';
+import { describeJob, describeRemoval, JOB_ACTIONS, stateText } from './job-details.js';
+import { cellText, textBlock, valueText } from './value-text.js';
 
 const JOB_FILTERS: readonly JobFilter[] = ['all', 'ready', 'delayed', 'blocked', 'taken', 'dead', 'completed'];
 
 /** Bounds the memory of one page of completed jobs, each of which can have a body, a result and progress of 64 KiB. */
 const COMPLETED_PAGE_ROWS_MAX = 100;
+const CHILDREN_SHOWN_MAX = 50;
 
 interface ListedJob {
   readonly id: number;
@@ -30,7 +34,7 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
   const isCompleted = state === 'completed';
   return {
     noun: 'job',
-    tabs: JOB_FILTERS.map((tab) => ({ label: stateLabel(tab), address: { collection: 'jobs', queue, state: tab } })),
+    tabs: JOB_FILTERS.map((tab) => ({ label: tab, address: { collection: 'jobs', queue, state: tab } })),
     columns: [
       { header: 'ID', kind: 'number' },
       { header: 'STATE' },
@@ -41,7 +45,7 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
     ],
     emptyText: isCompleted
       ? `No completed job is retained. To retain jobs for an hour, run \`queue ${formatValue(queue)} set keep=1h\`.`
-      : `No job is ${state === 'all' ? 'in this queue' : stateLabel(state)}.`,
+      : `No job is ${state === 'all' ? 'in this queue' : state}.`,
     isNewestFirst: isCompleted,
     async *list(request) {
       const pages = isCompleted ? listCompleted(request, queue) : listQueued(request, queue, state);
@@ -55,22 +59,65 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
       const all = counts.ready + counts.delayed + counts.blocked + counts.taken + counts.dead;
       return JOB_FILTERS.map((tab) => (tab === 'completed' ? null : { ...counts, all }[tab]));
     },
-    async describe({ cluster, options }, id) {
-      const job = await cluster.queue(queue).get(Number(id), options);
-      return job === undefined ? null : describeJob(job, Date.now());
+    async readStatus({ cluster, options }) {
+      const handle = cluster.queue(queue);
+      const [{ paused }, { pausedFor }] = await Promise.all([
+        handle.settings(undefined, options),
+        readThrottling(handle, undefined, options),
+      ]);
+      if (paused) return 'paused';
+      return pausedFor === null ? '' : `paused for ${formatAge(pausedFor)}`;
     },
-    perform({ cluster, options }, id, action) {
-      return cluster.queue(queue)[action === 'remove' ? 'cancel' : action](Number(id), options);
+    async describe(request, id) {
+      const job = await request.cluster.queue(queue).get(Number(id), request.options);
+      if (job === undefined) return null;
+      const children = 'children' in job.attributes ? await readChildren(request, queue, job.id) : [];
+      return describeJob(job, Date.now(), children);
+    },
+    async checkRemoval(request, { cursor, id }) {
+      try {
+        const job = await request.cluster.queue(queue).get(Number(id), request.options);
+        return job === undefined ? null : describeRemoval(job.state, job.attributes);
+      } catch (error) {
+        if (!isUnknownCommand(error)) throw error;
+        // Release 0.2.0 can remove a job, but can read it only as a part of a listing.
+        const after = `${decodeCursor(cursor).priority}:${Number(id) - 1}`;
+        const [job] = (await listQueued({ ...request, after, pageRows: 1 }, queue, 'all').next()).value ?? [];
+        return job?.id === Number(id) ? describeRemoval(job.state) : null;
+      }
+    },
+    async perform({ cluster, options }, id, action) {
+      const handle = cluster.queue(queue);
+      if (action === 'retry') return await handle.retry(Number(id), options);
+      await handle[action === 'remove' ? 'cancel' : action](Number(id), options);
+      return undefined;
     },
   };
 }
 
+/** Reads only one page, because the details refresh every second. Returns no block if the parent has just ended. */
+async function readChildren(
+  { cluster, options }: ClusterRequest,
+  parentQueue: string,
+  parentId: number,
+): Promise<TextBlock[]> {
+  const { value } = await cluster.read('queue.children', [parentId, 0, CHILDREN_SHOWN_MAX], {
+    ...options,
+    queue: parentQueue,
+  });
+  if (value === null) return [];
+  const [count, page] = value as NonNullable<ResultOf<'queue.children'>>;
+  const rows = page.map(([queue, id, state, , error]) => ({ queue, id, state, error }));
+  const title = rows.length < count ? `Children (first ${rows.length} of ${formatCount(count)})` : 'Children';
+  return [textBlock(title, formatTable(rows, CELL_LENGTH_MAX))];
+}
+
 /** Yields one response at a time. `queue.peek()` would collect a whole page, whose bodies can total hundreds of MB. */
 async function* listQueued(
-  { cluster, options, after, pageRows }: ListRequest,
+  { cluster, options, after, pageRows }: ClusterRequest & Pick<ListRequest, 'after' | 'pageRows'>,
   queue: string,
   filter: MessageState | 'all',
-): AsyncGenerator<ListedJob[]> {
+): AsyncGenerator<ListedJob[], undefined> {
   for (let position = decodeCursor(after); ; ) {
     const argument: ArgumentOf<'queue.peek'> = [
       filter === 'all' ? '' : filter,
@@ -135,5 +182,6 @@ function toItem({ id, priority, state, body, failures, time, outcome }: ListedJo
       { text: cellText(outcome), tone: state === 'completed' ? 'plain' : 'bad' },
     ],
     actions: JOB_ACTIONS[state],
+    removal: describeRemoval(state),
   };
 }

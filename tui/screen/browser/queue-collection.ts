@@ -11,7 +11,7 @@ export const QUEUE_COLLECTION: Collection = {
   noun: 'queue',
   columns: [
     { header: 'QUEUE', kind: 'text' },
-    ...['READY', 'DELAYED', 'BLOCKED', 'IN FLIGHT', 'DEAD', 'WORKERS'].map((header) => ({
+    ...['READY', 'DELAYED', 'BLOCKED', 'TAKEN', 'DEAD', 'WORKERS'].map((header) => ({
       header,
       kind: 'number' as const,
     })),

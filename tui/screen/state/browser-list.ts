@@ -31,11 +31,18 @@ export function firstVisibleIndex({ window, selected, line }: ListState, height:
 
 /** Moves the selection by `rows` items. An infinite number selects the first or last item of the whole list. */
 export function moveSelection(list: ListState, rows: number, height: number): ListState {
-  const { window, address, filter, counts } = list;
+  const { window, address, filter, counts, status } = list;
   if (rows === Number.NEGATIVE_INFINITY && (window.starts.length > 0 || list.phase !== 'current'))
-    return { ...createList(address), filter, counts };
-  const selected = clamp(list.selected + rows, window.items.length - 1);
-  const moved = { ...list, selected, line: clamp(selected - firstVisibleIndex(list, height), height - 1) };
+    return { ...createList(address), filter, counts, status };
+  // The marker has already moved to the item after a departed one, so Down only selects the marked item.
+  const step = rows === 1 && list.departedId !== null ? 0 : rows;
+  const selected = clamp(list.selected + step, window.items.length - 1);
+  const moved = {
+    ...list,
+    selected,
+    departedId: null,
+    line: clamp(selected - firstVisibleIndex(list, height), height - 1),
+  };
   if (rows === Number.POSITIVE_INFINITY && (window.hasMore || list.phase !== 'current'))
     return { ...moved, phase: 'seeking' };
   return slideWindow(moved, height);

@@ -1,6 +1,6 @@
 /** The browser's actions, and the pure reducer that applies them. */
-import type { ItemAction, ItemDetails, RootCollectionName } from '../browser/collection.js';
-import { collectionAt, tabsAt } from '../browser/collection-registry.js';
+import type { ItemAction, ItemDetails, RemovalCheck, RootCollectionName } from '../browser/collection.js';
+import { collectionAt, describeItem, tabsAt } from '../browser/collection-registry.js';
 import { applyProgress, applyWindow, listHeight, moveSelection } from './browser-list.js';
 import {
   actionTarget,
@@ -26,7 +26,14 @@ type UserAction =
 export type BrowserAction =
   | UserAction
   | { readonly do: 'progress'; readonly window: ListWindow }
-  | { readonly do: 'listed'; readonly window: ListWindow; readonly counts: ListState['counts'] }
+  | {
+      readonly do: 'listed';
+      readonly window: ListWindow;
+      readonly counts: ListState['counts'];
+      readonly status?: string;
+    }
+  /** `removal` is null if the item of the requested removal no longer exists. */
+  | { readonly do: 'checked'; readonly removal: RemovalCheck | null }
   /** `details` is null if the opened item no longer exists. */
   | { readonly do: 'described'; readonly details: ItemDetails | null }
   | { readonly do: 'failed'; readonly text: string }
@@ -53,9 +60,13 @@ export function reduceBrowser(state: BrowserState, action: BrowserAction, screen
     case 'progress':
       return { ...state, list: applyProgress(state.list, action.window) };
     case 'listed': {
-      const list = { ...applyWindow(state.list, action.window, listHeight(screen.size.rows)), counts: action.counts };
+      const { window, counts, status = '' } = action;
+      const next = applyWindow(state.list, window, listHeight(screen.size.rows));
+      const list = { ...next, counts, status, departedId: findDepartedId(state.list, next) };
       return list.phase === 'current' ? { ...state, list, problem: '' } : reload(state, { list });
     }
+    case 'checked':
+      return applyRemovalCheck(state, action.removal);
     case 'described':
       return applyDetails(state, action.details);
     case 'failed':
@@ -69,6 +80,27 @@ export function reduceBrowser(state: BrowserState, action: BrowserAction, screen
     default:
       return applyUserAction({ ...state, notice: null }, action, screen);
   }
+}
+
+/** Only a list with actions tracks a departure, and only while the user is not filtering it or jumping to its end. */
+function findDepartedId(previous: ListState, next: ListState): string | null {
+  const { address, phase, departedId } = previous;
+  if (collectionAt(address).perform === undefined || phase === 'loading' || phase === 'seeking') return null;
+  const id = selectedItem(previous)?.id ?? null;
+  return departedId ?? (id === selectedItem(next)?.id ? null : id);
+}
+
+/** Cancels a removal if its item has changed state, and asks again if the removal has a new warning. */
+function applyRemovalCheck(state: BrowserState, removal: RemovalCheck | null): BrowserState {
+  const { requested } = state;
+  if (requested === null) return state;
+  if (removal !== null && removal.state === requested.removal?.state) {
+    const isUnchanged = removal.warning === requested.removal.warning;
+    return isUnchanged ? state : { ...state, requested: { ...requested, removal, isConfirmed: false } };
+  }
+  const reason = removal === null ? 'it no longer exists' : `it is now ${removal.state}`;
+  const text = `${describeItem(requested.address, requested.id)} was not removed: ${reason}`;
+  return reload(state, { requested: null, notice: { text, isGood: false } });
 }
 
 function applyUserAction(state: BrowserState, action: UserAction, screen: BrowserEnvironment): BrowserState {
@@ -121,7 +153,10 @@ function openSelected(state: BrowserState): BrowserState {
   const item = selectedItem(state.list);
   if (item === undefined || state.opened !== null) return state;
   if (item.child !== undefined) return reload(state, { parent: state.list, list: createList(item.child) });
-  return reload(state, { opened: { id: item.id, details: null, isGone: false, scroll: 0 } });
+  return reload(state, {
+    list: { ...state.list, departedId: null },
+    opened: { id: item.id, details: null, isGone: false, scroll: 0 },
+  });
 }
 
 function move(state: BrowserState, rows: number, scrollMax: number, height: number): BrowserState {
@@ -137,10 +172,10 @@ function move(state: BrowserState, rows: number, scrollMax: number, height: numb
 
 /** The tabs of one queue share their filter and counts. The root collections have nothing in common. */
 function switchTab(state: BrowserState, direction: 1 | -1): BrowserState {
-  const { address, filter, counts } = state.list;
+  const { address, filter, counts, status } = state.list;
   const { tabs, current } = tabsAt(address);
   const list = createList(tabs.at((current + direction) % tabs.length)?.address ?? address);
-  return reload(state, { list: state.parent === null ? list : { ...list, filter, counts } });
+  return reload(state, { list: state.parent === null ? list : { ...list, filter, counts, status } });
 }
 
 function setFilter(state: BrowserState, filter: string): BrowserState {
@@ -156,8 +191,10 @@ function requestAction(state: BrowserState, action: ItemAction, isReadonly: bool
   if (isReadonly) return refuse(`${READONLY_REFUSAL}. Run concord without --readonly.`);
   const target = actionTarget(state);
   if (target === null) return state;
-  if (!target.actions.includes(action)) return refuse(ACTION_REQUIREMENTS[action]);
-  return { ...state, requested: { address, id: target.id, action, isConfirmed: action !== 'remove' } };
+  if (!target.actions?.includes(action)) return refuse(ACTION_REQUIREMENTS[action]);
+  const requested = { ...target, address, action, isConfirmed: action !== 'remove' };
+  // A refresh reads the warning for the confirmation.
+  return requested.isConfirmed ? { ...state, requested } : reload(state, { requested });
 }
 
 function applyDetails(state: BrowserState, details: ItemDetails | null): BrowserState {

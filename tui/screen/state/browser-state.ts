@@ -37,6 +37,10 @@ export interface ListState {
   readonly line: number;
   /** The number of items in each tab, if known. */
   readonly counts: readonly (number | null)[];
+  /** A condition of the whole list, such as `paused`; '' if there is none. */
+  readonly status: string;
+  /** The ID of the selected item that has left the list, until the user selects another item. Blocks all actions. */
+  readonly departedId: string | null;
 }
 
 export interface OpenedItem {
@@ -47,10 +51,11 @@ export interface OpenedItem {
   readonly scroll: number;
 }
 
-/** An action on one item, which waits for confirmation or is running. Later changes of the list do not affect it. */
-export interface RequestedAction {
+export type ActionTarget = Pick<ListItem, 'id' | 'cursor' | 'actions' | 'removal'>;
+
+/** An action on one item, which waits for confirmation or is running. A change of the selection does not affect it. */
+export interface RequestedAction extends ActionTarget {
   readonly address: ListAddress;
-  readonly id: string;
   readonly action: ItemAction;
   readonly isConfirmed: boolean;
 }
@@ -75,7 +80,18 @@ export interface BrowserState {
 
 export function createList(address: ListAddress): ListState {
   const window = { starts: [], items: [], hasMore: false, scanned: 0, unavailable: [] };
-  return { address, filter: '', phase: 'loading', starts: [], window, selected: 0, line: 0, counts: [] };
+  return {
+    address,
+    filter: '',
+    phase: 'loading',
+    starts: [],
+    window,
+    selected: 0,
+    line: 0,
+    counts: [],
+    status: '',
+    departedId: null,
+  };
 }
 
 export function initialBrowserState(): BrowserState {
@@ -96,9 +112,12 @@ export function selectedItem({ window, selected }: ListState): ListItem | undefi
   return window.items[selected];
 }
 
-/** Returns the ID of the opened or else the selected item, and the actions that its state allows. */
-export function actionTarget({ opened, list }: BrowserState): { id: string; actions: readonly ItemAction[] } | null {
+/** Returns the opened or else the selected item, as it is displayed. Returns null if that item is gone. */
+export function actionTarget({ opened, list }: BrowserState): ActionTarget | null {
   const item = selectedItem(list);
-  if (opened === null) return item === undefined ? null : { id: item.id, actions: item.actions ?? [] };
-  return opened.isGone ? null : { id: opened.id, actions: (opened.details ?? item)?.actions ?? [] };
+  if (item === undefined || (opened === null && list.departedId !== null)) return null;
+  const { actions = [], removal } = opened?.details ?? item;
+  return opened?.isGone
+    ? null
+    : { id: opened?.id ?? item.id, cursor: item.cursor, actions, ...(removal && { removal }) };
 }

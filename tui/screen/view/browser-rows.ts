@@ -68,10 +68,14 @@ function measure({ browser, size }: ScreenState, theme: Theme) {
   return { width, height: available - status.length, status };
 }
 
-function titleRow({ list: { address }, opened }: BrowserState, theme: Theme): ScreenRow {
+function titleRow({ list: { address, status }, opened }: BrowserState, theme: Theme): ScreenRow {
   const path = address.collection === 'jobs' ? ['queues', address.queue] : [address.collection];
   if (opened !== null) path.push(address.collection === 'jobs' ? `job ${opened.id}` : opened.id);
-  return [dim('browse'), ...path.flatMap((name) => [dim(` ${theme.glyphs.prompt} `), span(name, { bold: true })])];
+  return [
+    dim('browse'),
+    ...path.flatMap((name) => [dim(` ${theme.glyphs.prompt} `), span(name, { bold: true })]),
+    ...(status === '' || opened !== null ? [] : [span(`  ${status}`, { tone: 'warn', bold: true })]),
+  ];
 }
 
 function listRows({ list, problem }: BrowserState, width: number, height: number, theme: Theme): ScreenRow[] {

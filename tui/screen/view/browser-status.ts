@@ -26,12 +26,20 @@ function findMessage({ requested, notice, problem, opened, list }: BrowserState)
     const request = `${requested.action} ${describeItem(requested.address, requested.id)}`;
     return requested.isConfirmed
       ? ['waiting', 'plain', `${request}: waiting for the cluster`]
-      : ['flag', 'warn', `${request}? This cannot be undone.`];
+      : [
+          'flag',
+          'warn',
+          [`${request}?`, requested.removal?.warning, 'This cannot be undone.'].filter(Boolean).join(' '),
+        ];
   }
   if (notice !== null) return notice.isGood ? ['ok', 'good', notice.text] : ['fail', 'bad', notice.text];
   if (problem !== '') return ['fail', 'bad', problem];
   if (opened !== null)
     return opened.isGone ? ['flag', 'warn', `${describeItem(list.address, opened.id)} no longer exists`] : null;
+  if (list.departedId !== null && list.window.items.length > 0) {
+    const { noun } = collectionAt(list.address);
+    return ['flag', 'warn', `${noun} ${list.departedId} left this list. Press Down to select the marked ${noun}.`];
+  }
   const shards = [...list.window.unavailable].sort(compareNames);
   if (shards.length === 0) return null;
   const names = shards.length > UNAVAILABLE_SHARDS_NAMED_MAX ? `${shards.length} shards` : shards.join(', ');

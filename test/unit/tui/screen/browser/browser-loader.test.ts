@@ -21,7 +21,12 @@ async function createScreen(error: ConcordError, change = (state: ScreenState) =
     requests.push(name);
     throw error;
   };
-  const queue = () => ({ counts: fail('counts'), retry: fail('retry') });
+  const queue = () => ({
+    counts: fail('counts'),
+    settings: fail('settings'),
+    throttling: fail('throttling'),
+    retry: fail('retry'),
+  });
   const cluster = async () => ({ groups: [], read: fail('read'), queue }) as unknown as Cluster;
   const clock = new FakeClock();
   const initial = change((await new BrowserDriver([deadJob(7)]).refresh()).state);
@@ -72,7 +77,13 @@ describe('the browser within the TUI', () => {
 
   it('sends no action in read-only mode, even if the state requests one', async () => {
     const { requests, type } = await createScreen(forbidden, (state) => {
-      const requested = { address: state.browser.list.address, id: '7', action: 'retry', isConfirmed: true } as const;
+      const requested = {
+        address: state.browser.list.address,
+        id: '7',
+        cursor: '4:7',
+        action: 'retry',
+        isConfirmed: true,
+      } as const;
       return { ...state, readonly: true, browser: { ...state.browser, requested } };
     });
     expect((await type('')).browser.notice?.text).to.contain('NOT_ALLOWED');
