@@ -34,14 +34,20 @@ describe('the commands events and result', function () {
     const message = await take();
     const waiting = runForResult(context(), `result jobs ${message.id} --wait 30s`);
     await message.ack({ result: { sum: 5 } });
-    expect(await waiting).to.deep.equal({ id: message.id, kind: 'completed', value: { sum: 5 }, reason: null });
+    expect(await waiting).to.deep.equal({
+      id: message.id,
+      kind: 'completed',
+      value: { sum: 5 },
+      reason: null,
+      replacedBy: null,
+    });
   });
 
   it('marks the reply for a dead or unknown job as a failure', async () => {
     const message = await take();
     await message.reject('no such file');
     expect(await runLine(context(), `result jobs ${message.id}`)).to.deep.include({
-      result: { id: message.id, kind: 'dead', value: null, reason: 'no such file' },
+      result: { id: message.id, kind: 'dead', value: null, reason: 'no such file', replacedBy: null },
       unwell: true,
     });
     expect(await runLine(context(), 'result jobs 999999')).to.include({ found: false, unwell: true });
@@ -56,7 +62,7 @@ describe('the commands events and result', function () {
     const message = await take();
     const onProgress = () => void message.ack({ result: 5 });
     expect(await runForResult({ ...context(), onProgress }, 'events jobs --n 1')).to.deep.equal([
-      { id: message.id, kind: 'completed', value: 5, reason: null },
+      { id: message.id, kind: 'completed', value: 5, reason: null, replacedBy: null },
     ]);
     expect(await runForResult(context(), 'events jobs --wait 10ms')).to.deep.equal([]);
   });
@@ -79,7 +85,7 @@ describe('the commands events and result', function () {
       program.process.kill('SIGINT');
       expect([await program.ended, program.stdout, program.stderr]).to.deep.equal([
         130,
-        `{"id":${message.id},"kind":"completed","value":"done","reason":null}\n`,
+        `{"id":${message.id},"kind":"completed","value":"done","reason":null,"replacedBy":null}\n`,
         'following the events of queue jobs\n',
       ]);
     } finally {

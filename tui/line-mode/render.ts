@@ -3,6 +3,7 @@
 import type { ResultFormat } from '../commands/definitions/define-command.js';
 import { type CommandName, getCommandDefinition } from '../commands/parser/command-lookup.js';
 import type { Reply } from '../commands/runtime/reply.js';
+import { summarizeReply } from '../commands/runtime/reply-presentation.js';
 import { formatRecord, formatTableOrNone, type TableRow } from '../format/table.js';
 import { escapeHidden, formatValue, toJson } from '../syntax/format-value.js';
 
@@ -23,6 +24,8 @@ export function renderText(reply: Reply, command: CommandName | null, cell_max?:
   const { error, result } = reply;
   if (error !== null)
     return escapeHidden(`error ${error.code}: ${error.message.replace(/[^.?!]$/, '$&.')} ${error.hint}`);
+  const summary = command !== null && getCommandDefinition(command).printsSummary ? summarizeReply(reply) : '';
+  if (summary !== '') return escapeHidden(summary);
   if (reply.found === false) return '(empty)';
   return command === null ? formatValue(result) : getRenderer(command)(result, cell_max);
 }

@@ -118,6 +118,8 @@ export interface FlagSpec {
   readonly help: string;
   readonly choices?: Readonly<Record<string, ArgumentChoice>>;
   readonly allowsEmpty?: true;
+  /** Shown in the usage line instead of the kind. */
+  readonly placeholder?: string;
 }
 
 /** The area that a command acts on. Help output groups commands by `HELP_TOPICS` instead. */

@@ -36,6 +36,8 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   /** The TUI's success message, with suggested commands in backticks. '' shows only the result. */
   successText?(result: NonNullable<R>, command: CommandInput<A, F>, node: string | null): string;
   notFoundText?(command: CommandInput<A, F>): string;
+  /** If true, a shell also prints the text of `successText` or `notFoundText` instead of the result, unless it is ''. */
+  readonly printsSummary?: true;
   /** If true, the TUI shows the result's rows below the success message. */
   readonly showsResultRows?: true;
   screenResult?(result: NonNullable<R>): unknown;

@@ -10,6 +10,7 @@ import { runWithReceipt } from '../../connection/command-call.js';
 import { pluralize } from '../../format/format.js';
 import { readBodyFile } from './body-file.js';
 import { defineCommand } from './define-command.js';
+import { omitUsualColumns } from './screen-columns.js';
 
 interface FlowRow {
   readonly queue: string;
@@ -25,7 +26,8 @@ export const FLOW_COMMANDS = {
       {
         name: 'flow',
         kind: 'value',
-        help: 'the root job of the flow, as JSON: {queue, body, children: [{queue, body, onDead, children}, ...]}',
+        help: 'the root job of the flow, as JSON: {queue, body, children: [{queue, body, onDead, children}, ...]}; omit it with --file',
+        optional: true,
         replacedByFlag: 'file',
       },
     ],
@@ -39,6 +41,8 @@ export const FLOW_COMMANDS = {
     examples: ['flow {queue: "ship{shop}", body: 7, children: [{queue: "charge{shop}", body: 7}]}'],
     format: 'rows',
     async run({ arguments: { flow }, flags: { file } }, call) {
+      if (flow === undefined && file === undefined)
+        throw new ConcordError('USAGE', 'missing the flow: pass it as JSON, or name a JSON file with --file');
       // The library validates the flow.
       const root = (file === undefined ? flow : await readJsonFile(file)) as FlowJob;
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) => cluster.flow(root, options));
@@ -77,6 +81,7 @@ export const FLOW_COMMANDS = {
         }),
       );
     },
+    screenResult: (rows) => omitUsualColumns(rows, { result: null, error: null }),
   }),
 } as const;
 

@@ -11,7 +11,7 @@ const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } 
 const COLLECT_DEFAULTS = { n: 20, wait: 10_000 };
 const RETENTION_HELP = 'The queue must retain events: enable that with `queue <queue> set keep=1h`.';
 const FIELDS_HELP =
-  '`kind`: progress, failed, released, redriven, completed, dead, removed, purged or expired.\n`value`: the result of a completed job, or the reported progress.\n`reason`: why the job failed or ended, or why its result was not stored.';
+  '`kind`: progress, failed, released, redriven, completed, dead, removed, replaced, purged or expired.\n`value`: the result of a completed job, or the reported progress.\n`reason`: why the job failed or ended, or why its result was not stored.\n`replacedBy`: the ID of the unique job that replaced the job, or null.';
 
 type EventRow = ReturnType<typeof toEventRow>;
 
@@ -25,7 +25,7 @@ export const JOB_EVENT_COMMANDS = {
       { name: 'wait', kind: 'wait', help: 'stop after this time (default: no limit; 10s for one reply)' },
     ],
     effect: 'reads',
-    returns: '[{id, kind, value, reason}]',
+    returns: '[{id, kind, value, reason, replacedBy}]',
     help: 'follow the events of the jobs in a queue',
     details: `Prints each new event as one line of JSON, until Ctrl-C. With --json, in the TUI and in a batch file, the command instead returns the events as one reply. ${RETENTION_HELP} If the queue discarded events before the command read them, an event of the kind \`missed\` has their number as its value.\n${FIELDS_HELP}`,
     examples: ['events jobs', 'events jobs --n 5 --wait 1m'],
@@ -49,7 +49,7 @@ export const JOB_EVENT_COMMANDS = {
     arguments: [QUEUE_ARGUMENT, { name: 'id', kind: 'index', help: 'the job ID, as returned by `produce`' }],
     flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for the job to end (default: 0)' }],
     effect: 'reads',
-    returns: '{id, kind, value, reason}',
+    returns: '{id, kind, value, reason, replacedBy}',
     failsIf: 'the job has not completed',
     help: 'show the result of a job, or wait for it',
     details: `Shows the latest event of the job. If the queue retains no event of the job, the result is null and the JSON reply has "found": false. ${RETENTION_HELP}\n${FIELDS_HELP}`,
@@ -67,19 +67,21 @@ export const JOB_EVENT_COMMANDS = {
       return { result: toEventRow(status), group, ...(status.kind !== 'completed' && { unwell: true }) };
     },
     rawValues: (row) => (row?.kind === 'completed' ? [row.value] : []),
-    notFoundText: ({ arguments: { queue, id } }) => `queue ${queue} retains no event of job ${id}`,
+    notFoundText: ({ arguments: { queue, id } }) =>
+      `queue ${queue} retains no event of job ${id}: the job is unknown, has not ended, or ended before the retention period`,
+    printsSummary: true,
     canBlock: true,
   }),
 } as const;
 
 /** Returns the queue's handle. @throws ConcordError INVALID if the queue retains no events */
-async function requireRetention(name: string, call: CommandCall): Promise<Queue> {
+export async function requireRetention(name: string, call: CommandCall): Promise<Queue> {
   const queue = (await call.cluster()).queue(name);
   const { keep_ms } = await queue.settings(undefined, call.callOptions(call.node));
   if (keep_ms > 0) return queue;
   throw new ConcordError(
     'INVALID',
-    `queue ${name} retains no job events: enable that with \`queue ${name} set keep=1h\``,
+    `queue ${name} retains no job events or completed jobs: enable that with \`queue ${name} set keep=1h\``,
   );
 }
 
@@ -106,6 +108,10 @@ async function followEvents(
 }
 
 function toEventRow(event: Exclude<JobEvent, { kind: 'over' }>) {
+  return { ...toCommonFields(event), replacedBy: event.kind === 'replaced' ? event.replacedBy : null };
+}
+
+function toCommonFields(event: Exclude<JobEvent, { kind: 'over' }>) {
   const { kind } = event;
   if (kind === 'missed') return { id: null, kind, value: event.count, reason: null };
   const { id } = event;

@@ -5,6 +5,8 @@ import { runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration } from '../../format/format.js';
 import { escapeHidden, formatValue } from '../../syntax/format-value.js';
 import { defineCommand } from './define-command.js';
+import { requireRetention } from './job-events.js';
+import { omitUsualColumns } from './screen-columns.js';
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 
@@ -38,6 +40,7 @@ export const JOB_COMMANDS = {
             needs: 'the new delay, such as 10m',
           },
           cancel: { help: 'delete the job in any state, and abort its handler if it is running', effect: 'destroys' },
+          remove: { help: 'delete the job; an alias of `cancel`', effect: 'destroys' },
         },
       },
       { name: 'delay', kind: 'span', help: 'for `reschedule`, the new delay, counted from now', optional: true },
@@ -48,7 +51,7 @@ export const JOB_COMMANDS = {
       '{queue, id, state, body, priority, group, deliveries, failures, until, reason, stack, failed, progress, result, resultError, created, started, finished, attributes}',
     help: 'show, retry, promote, reschedule or cancel one job',
     details:
-      'If the job is unknown, the result is null and the JSON reply has "found": false. An action returns only {queue, id, state}, with the new state, or the state that a cancelled job had. Progress, results, times and completed jobs are recorded only after `queue <queue> set keep=1h`.\n`group`: the message group of the job.\n`until`: milliseconds until a delayed job is ready, or until the visibility timeout of a job in flight expires.\n`reason`, `stack`, `failed`: the message, stack trace and time of the last error.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed or became dead, as ISO 8601 times.\n`resultError`: why the result could not be stored.\n`attributes`: further data that only some jobs have.',
+      'Fails with NOT_FOUND if the job is unknown. An action returns only {queue, id, state}, with the new state, or the state that a cancelled job had. Progress, results, times and completed jobs are recorded only after `queue <queue> set keep=1h`.\n`group`: the message group of the job.\n`until`: milliseconds until a delayed job is ready, or until the visibility timeout of a job in flight expires. A worker keeps a job for as long as its session lives, up to its time limit or else 12 hours.\n`reason`, `stack`, `failed`: the message, stack trace and time of the last error.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed or became dead, as ISO 8601 times.\n`resultError`: why the result could not be stored.\n`attributes`: further data that only some jobs have, such as `headers`, `unique` (the unique key), `blockedBy` (the earlier job with that key), `parent` and `children` (in a flow), and the retry options of the job.',
     examples: [
       'job jobs 17',
       'job jobs 17 retry',
@@ -56,35 +59,48 @@ export const JOB_COMMANDS = {
       'job jobs 17 reschedule 10m',
       'job jobs 17 cancel --yes',
     ],
-    format: { description: 'one line per field that has a value, and then the stack trace', text: formatJob },
+    format: {
+      description: 'one line per field that has a value, and then the stack trace',
+      text: (job: JobRow | ChangedJob) => formatJob(job),
+    },
     async run({ arguments: { queue, id, action, delay } }, call) {
       if ((action === 'reschedule') !== (delay !== undefined))
         throw new ConcordError('USAGE', 'only `reschedule` takes a delay, and needs one: `job jobs 17 reschedule 10m`');
-      const { entry, toOutcome } = await runWithReceipt<JobRow | ChangedJob | null>(call, async (options, cluster) => {
+      const { entry, toOutcome } = await runWithReceipt<JobRow | ChangedJob>(call, async (options, cluster) => {
         const handle = cluster.queue(queue);
         if (action !== undefined) return { queue, id, state: await changeJob(handle, id, action, delay ?? 0, options) };
         const job = await handle.get(id, options);
-        return job === undefined ? null : toJobRow(queue, job);
+        if (job !== undefined) return toJobRow(queue, job);
+        const message = `queue ${queue} has no job ${id}; completed jobs are retained only with the queue setting keep`;
+        throw new ConcordError('NOT_FOUND', message, { details: { queue, id } });
       });
-      return entry === null ? { ...toOutcome(entry), found: false } : toOutcome(entry);
+      return toOutcome(entry);
     },
-    notFoundText: ({ arguments: { queue, id } }) =>
-      `queue ${queue} has no job ${id}; completed jobs are retained only with the queue setting keep`,
+    screenResult: (job) =>
+      'body' in job ? { text: `job ${job.id} of queue ${job.queue}\n${formatJob(job, ['queue', 'id'])}` } : job,
+    printsSummary: true,
     successText({ queue, id, state }, { arguments: { action, delay = 0 } }) {
       const job = `job ${id} of queue ${queue}`;
       if (action === 'retry') return `retried ${job}: it is ${state}`;
       if (action === 'promote') return `promoted ${job}`;
       if (action === 'reschedule') return `rescheduled ${job}: it is due in ${formatDuration(delay)}`;
-      return action === 'cancel' ? `cancelled ${job}, which was ${state}` : '';
+      return action === undefined ? '' : `removed ${job}, which was ${state}`;
     },
   }),
   completed: defineCommand({
     section: 'queue',
     arguments: [
       QUEUE_ARGUMENT,
-      { name: 'n', kind: 'count', help: 'the maximum number of jobs to list', optional: true, default: 20 },
+      { name: 'n', kind: 'count', help: 'the maximum number of jobs to list, up to 500', optional: true, default: 20 },
     ],
-    flags: [{ name: 'after', kind: 'index', help: 'continue after the job with this ID, the last of the previous page' }],
+    flags: [
+      {
+        name: 'after',
+        kind: 'index',
+        placeholder: 'id',
+        help: 'continue after the job with this ID, the last of the previous page',
+      },
+    ],
     effect: 'reads',
     returns: '[{id, body, result, failures, created, started, finished}]',
     help: 'list the completed jobs of a queue, newest first',
@@ -93,8 +109,14 @@ export const JOB_COMMANDS = {
     examples: ['completed jobs', 'completed jobs 50 --after 17'],
     format: 'rows',
     async run({ arguments: { queue, n }, flags: { after } }, call) {
-      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-        cluster.queue(queue).completed({ ...options, n, ...(after !== undefined && { after: { id: after } }) }),
+      const handle = await requireRetention(queue, call);
+      if (after !== undefined && (await handle.get(after, call.callOptions(call.node)))?.state !== 'completed')
+        throw new ConcordError(
+          'NOT_FOUND',
+          `queue ${queue} retains no completed job ${after}: pass the last ID of the previous page to --after, or omit --after`,
+        );
+      const { entry, toOutcome } = await runWithReceipt(call, (options) =>
+        handle.completed({ ...options, n, ...(after !== undefined && { after: { id: after } }) }),
       );
       return toOutcome(
         entry.map((job) => {
@@ -103,7 +125,11 @@ export const JOB_COMMANDS = {
         }),
       );
     },
-    screenResult: (rows) => rows.map(({ created: _created, started: _started, ...row }) => row),
+    screenResult: (rows) =>
+      omitUsualColumns(
+        rows.map(({ created: _created, started: _started, ...row }) => row),
+        { result: null, failures: 0, finished: null },
+      ),
     rawValues: (rows) => rows.map(({ result }) => result),
   }),
 } as const;
@@ -111,7 +137,7 @@ export const JOB_COMMANDS = {
 /** Applies an action, and returns the job's new state, or the state that a cancelled job had. */
 async function changeJob(queue: Queue, id: number, action: string, delay_ms: number, options: CallOptions) {
   if (action === 'retry') return await queue.retry(id, options);
-  if (action === 'cancel') return await queue.cancel(id, options);
+  if (action === 'cancel' || action === 'remove') return await queue.cancel(id, options);
   await queue.reschedule(id, { ...options, delay_ms });
   return delay_ms === 0 ? 'ready' : 'delayed';
 }
@@ -136,10 +162,11 @@ export function toJobRow(queue: string, job: JobInfo) {
 
 const VALUE_FIELDS: ReadonlySet<string> = new Set(['body', 'progress', 'result']);
 
-function formatJob(job: JobRow | ChangedJob | null): string {
-  if (job === null) return 'null';
+function formatJob(job: JobRow | ChangedJob, omittedFields: readonly string[] = []): string {
   const { stack = null, attributes = {}, ...fields }: Partial<JobRow> = job as JobRow;
-  const entries = [...Object.entries(fields), ...Object.entries(attributes)].filter(([, value]) => value !== null);
+  const entries = [...Object.entries(fields), ...Object.entries(attributes)].filter(
+    ([name, value]) => value !== null && !omittedFields.includes(name),
+  );
   const width = Math.max(...entries.map(([name]) => name.length));
   const lines = entries.map(([name, value]) => `${name.padEnd(width)}  ${formatField(name, value)}`);
   return [...lines, ...(stack === null ? [] : ['', ...stack.split('\n').map(escapeHidden)])].join('\n');

@@ -1,6 +1,7 @@
 /** Implements the CLI commands that consume, settle and inspect queue messages. */
 
 import { type AckResults, isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
+import { decodeHeaders } from '../../../protocol/client/queues/job-headers.js';
 import {
   type EncodedJob,
   hasOnlyOptions,
@@ -15,7 +16,7 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../protocol/schema/receipt.js';
-import type { AddResult } from '../../../protocol/schema/services/jobs.js';
+import type { AddResult, AddressedJob } from '../../../protocol/schema/services/jobs.js';
 import { PRIORITY } from '../../../protocol/schema/services/queues.js';
 import {
   type CommandCall,
@@ -25,8 +26,10 @@ import {
   runWithReceipt,
 } from '../../connection/command-call.js';
 import type { MessageArgument } from '../../syntax/command-spec.js';
+import { encodeJobFlags, JOB_FLAGS, type JobFlags } from './job-flags.js';
+import { describeProduced } from './unique-flags.js';
 
-type ConsumeResponse = ResultOf<'queue.consume'>;
+type ConsumeResponse = ResultOf<'queue.work'>;
 type PeekedMessage = ResultOf<'queue.peek'>[number];
 
 interface ConsumeFlags {
@@ -47,8 +50,7 @@ export async function produceMessage(queue: string, job: EncodedJob, every_ms: n
   if (!isPositional) {
     const receipt = await cluster.command('queue.add', [[job]], options);
     const [added] = receipt.value as [AddResult];
-    const { id, duplicate, replaced = null, blockedBy = null } = toProduceResult(added);
-    return outcomeOf(receipt, { queue, id, duplicate, replaced, blockedBy });
+    return outcomeOf(receipt, toProducedMessage(queue, added));
   }
   const group = optionOf(jobOptions, 'group');
   const messages = [toPositionalMessage(job)];
@@ -58,6 +60,11 @@ export async function produceMessage(queue: string, job: EncodedJob, every_ms: n
       : await cluster.command('queue.line', [group, messages], options);
   const [[id, duplicate]] = receipt.value as [[number, boolean]];
   return outcomeOf(receipt, { queue, id, duplicate, replaced: null, blockedBy: null });
+}
+
+function toProducedMessage(queue: string, added: AddResult) {
+  const { id, duplicate, replaced = null, blockedBy = null } = toProduceResult(added);
+  return { queue, id, duplicate, replaced, blockedBy };
 }
 
 export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {
@@ -71,21 +78,33 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
       ).then(({ receipt }) => receipt);
   const receipt = await call.withWaitNotice(`waiting for a message in ${queue}`, wait, consuming);
   if (receipt === undefined) throw new ConcordError('INTERNAL', 'the response to `consume` has no metadata');
-  const rows = (receipt.value as ConsumeResponse).map(([id, body, delivery, failures]) => ({
+  const messages = receipt.value as ConsumeResponse;
+  const headers = messages
+    .map(([, , , , properties]) => decodeHeaders(properties))
+    .map((object) => (Object.keys(object).length === 0 ? null : object));
+  const hasHeaders = headers.some((object) => object !== null);
+  const rows = messages.map(([id, body, delivery, failures], i) => ({
     id,
     body: decodePlainBody(body),
     receipt: flags['auto-ack'] ? null : formatReceipt({ group: receipt.group, queue, id, delivery }),
     deliveries: delivery,
     failures,
+    ...(hasHeaders && { headers: headers[i] }),
   }));
   return outcomeOf(receipt, rows);
 }
 
 export async function acknowledge(
   receipts: readonly DeliveryReceipt[],
-  produce: MessageArgument | undefined,
+  flags: JobFlags & { readonly produce?: MessageArgument },
   call: CommandCall,
 ): Promise<CommandOutcome<{ readonly receipt: string; readonly late: boolean }[]>> {
+  const { produce } = flags;
+  const jobFlag = JOB_FLAGS.find(({ name }) => flags[name] !== undefined);
+  if (produce === undefined && jobFlag !== undefined)
+    throw new ConcordError('USAGE', `--${jobFlag.name} needs --produce, because it applies to the new message`);
+  const jobs: AddressedJob[] =
+    produce === undefined ? [] : [[produce.queue, encode(produce.body), encodeJobFlags(flags)]];
   const cluster = await call.cluster();
   const queues = new Map<string, DeliveryReceipt[]>();
   for (const delivery of receipts) {
@@ -94,15 +113,18 @@ export async function acknowledge(
   }
   if (produce !== undefined && queues.size > 1)
     throw new ConcordError('USAGE', 'with --produce, all receipts must belong to the same queue');
-  const followUps = produce === undefined ? [] : [toFollowUpMessage(produce)];
+  const notes: string[] = [];
   const rows: { receipt: string; late: boolean }[] = [];
   const errors: ConcordError[] = [];
   let lastReceipt: Receipt | undefined;
   for (const [queue, deliveries] of queues) {
     const keys = deliveries.map(({ id, delivery }) => [id, delivery] as const);
-    lastReceipt = await cluster.command('queue.ack', [keys, followUps], { ...call.callOptions(call.node), queue });
+    const { receipt, statuses, added } = await sendAcks(queue, keys, jobs, call);
+    lastReceipt = receipt;
+    if (produce !== undefined && added !== undefined)
+      notes.push(describeProduced(toProducedMessage(produce.queue, added)));
     for (const [i, key] of keys.entries()) {
-      const response = (lastReceipt.value as AckResults)[i];
+      const response = statuses[i];
       const rejection = toAckError(queue, key, response);
       if (rejection !== undefined) errors.push(rejection);
       else rows.push({ receipt: formatReceipt(deliveries[i] as DeliveryReceipt), late: isLateAck(response) });
@@ -110,7 +132,27 @@ export async function acknowledge(
   }
   const [first] = errors;
   if (first !== undefined) throw rows.length === 0 ? first : partialAckError(first, rows);
-  return lastReceipt === undefined ? { result: rows } : outcomeOf(lastReceipt, rows);
+  const outcome = lastReceipt === undefined ? { result: rows } : outcomeOf(lastReceipt, rows);
+  return notes.length === 0 ? outcome : { ...outcome, notes };
+}
+
+/** If the jobs need no newer option, this uses a command that release 0.2.0 also supports, which returns no job. */
+async function sendAcks(
+  queue: string,
+  keys: (readonly [id: number, delivery: number])[],
+  jobs: AddressedJob[],
+  call: CommandCall,
+): Promise<{ receipt: Receipt; statuses: AckResults; added?: AddResult | undefined }> {
+  const cluster = await call.cluster();
+  const options = { ...call.callOptions(call.node), queue };
+  if (jobs.every(([, , entries]) => hasOnlyOptions(entries, ['delay_ms', 'priority']))) {
+    const receipt = await cluster.command('queue.ack', [keys, jobs.map(toFollowUpMessage)], options);
+    return { receipt, statuses: receipt.value as AckResults };
+  }
+  const receipt = await cluster.command('queue.commit', [keys.map((key) => [...key, null] as const), jobs], options);
+  const [statuses, [added]] = receipt.value as ResultOf<'queue.commit'>;
+  // The second field is used only to describe a stale receipt, for which `queue.commit` fails as a whole.
+  return { receipt, statuses: statuses.map((status) => [status, 0]), added };
 }
 
 function partialAckError(error: ConcordError, rows: readonly { readonly receipt: string }[]): ConcordError {
@@ -119,8 +161,8 @@ function partialAckError(error: ConcordError, rows: readonly { readonly receipt:
   return new ConcordError(error.code, message, { definite: false, details: { ...error.details, done } });
 }
 
-function toFollowUpMessage({ queue, body }: MessageArgument): [string, Buffer, number, number] {
-  return [queue, encode(body), 0, PRIORITY.normal];
+function toFollowUpMessage([queue, body, entries]: AddressedJob): [string, Buffer, number, number] {
+  return [queue, body, optionOf(entries, 'delay_ms') ?? 0, optionOf(entries, 'priority') ?? PRIORITY.normal];
 }
 
 /** Nacks, extends, rejects or throttles one message. `toFields` converts the cluster's response to result fields. */

@@ -16,15 +16,19 @@ import {
   SETTING_ENTRIES,
 } from '../../../protocol/schema/services/queue-settings.js';
 import { type CommandCall, type CommandOutcome, runAsOutcome } from '../../connection/command-call.js';
+import { formatDuration } from '../../format/format.js';
+import { formatRecord } from '../../format/table.js';
 import { DURATION_MS_MAX } from '../../syntax/limits.js';
 import { parseDuration } from '../../syntax/value.js';
 import { ShardListing } from './partial-results.js';
 import { deleteSchedules } from './schedules.js';
+import { omitUsualColumns } from './screen-columns.js';
 import { expandRateSetting, formatRateLimits, parsePause, readThrottling } from './throttles.js';
 
 type ListedQueue = ResultOf<'queue.list'>[number];
 
 const QUEUES_PER_PAGE = 1000;
+const DAY_MS = 86_400_000;
 
 export async function listQueues(glob: string, call: CommandCall): Promise<CommandOutcome<QueueListingRow[]>> {
   const cluster = await call.cluster();
@@ -69,18 +73,38 @@ function toQueueRow(
 
 /** Omits the settings, which `queue <name>` shows, and the columns of rate limits and pauses that no queue has. */
 export function toScreenRows(rows: readonly QueueListingRow[]): object[] {
-  const unused = (['rate', 'groupRate', 'pausedFor'] as const).filter((key) => rows.every((row) => row[key] === null));
-  const omitted = new Set<string>(['settings', ...unused]);
-  return rows.map((row) => Object.fromEntries(Object.entries(row).filter(([key]) => !omitted.has(key))));
+  const screenRows = rows.map(({ settings, pausedFor, ...row }) => ({
+    ...row,
+    paused: settings['paused'] ? 'yes' : pausedFor && formatDuration(pausedFor),
+  }));
+  return omitUsualColumns(screenRows, { rate: null, groupRate: null, paused: null });
+}
+
+/** Shows the fields of one queue that have a value, and its settings in the syntax of `queue <name> set`. */
+export function toScreenText({ queue, settings, ...fields }: QueueRow): { readonly text: string } {
+  const assignments = CLI_QUEUE_SETTINGS.flatMap(([name, setting]) => {
+    const value = settings[jsonKeyOf(name)] ?? null;
+    // The fields `rate` and `groupRate` show each rate limit together with its period.
+    return value === null || /(^|_)rate/.test(name) ? [] : [`${cliNameOf(name)}=${formatSetting(setting, value)}`];
+  });
+  const lines = [
+    `queue ${queue}${settings['paused'] ? ' (paused)' : ''}`,
+    formatRecord(Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null))),
+    assignments.join('  '),
+  ];
+  return { text: lines.join('\n') };
+}
+
+function jsonKeyOf(settingName: string): string {
+  return cliNameOf(settingName).replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
 }
 
 /** Converts settings to their JSON keys, such as `dedupWindow`. Durations are in ms, and null means off. */
-function settingsToJson(values: Partial<QueueSettingValues>, isNull: typeof isSettingDisabled): object {
+function settingsToJson(values: Partial<QueueSettingValues>, isNull: typeof isSettingDisabled) {
   const json: Record<string, QueueSettingValue | null> = {};
   for (const [name, setting] of SETTING_ENTRIES) {
     const value = values[name];
-    const key = cliNameOf(name).replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
-    if (value !== undefined) json[key] = isNull(setting, value) ? null : value;
+    if (value !== undefined) json[jsonKeyOf(name)] = isNull(setting, value) ? null : value;
   }
   return json;
 }
@@ -159,19 +183,33 @@ function parseMessageId(args: readonly string[]): number {
 
 function parseSettings(args: readonly string[]): Partial<QueueSettings> {
   const settings: Record<string, QueueSettingValue> = {};
-  for (const arg of args.flatMap(expandRateSetting)) {
-    const [, cliName, text = ''] = /^([a-z-]+)=(.*)$/.exec(arg) ?? [];
+  const assignments = args.flatMap((arg) => expandRateSetting(arg, args).map((assignment) => ({ arg, assignment })));
+  for (const { arg, assignment } of assignments) {
+    const [, cliName, text = ''] = /^([a-z-]+)=(.*)$/.exec(assignment) ?? [];
     const [name, setting] = CLI_QUEUE_SETTINGS.find(([name]) => cliNameOf(name) === cliName) ?? [];
     const value = setting && parseSetting(setting, text);
-    if (name === undefined || value === undefined)
-      throw new ConcordError('USAGE', `invalid queue setting ${arg}; valid examples: ${SETTINGS_EXAMPLES}`);
-    if (Number(value) > DURATION_MS_MAX)
+    if (name === undefined || setting === undefined || value === undefined)
+      throw new ConcordError(
+        'USAGE',
+        `invalid queue setting ${arg}; valid examples: ${/^(group-)?rate=/.test(arg) ? RATE_EXAMPLES : SETTINGS_EXAMPLES}`,
+      );
+    // A rate period gets the range error below, which has its lower maximum.
+    if (Number(value) > DURATION_MS_MAX && !name.endsWith('period_ms'))
       throw new ConcordError('USAGE', `the duration in ${arg} is too long (maximum: 49d)`);
+    if ('min' in setting && (Number(value) < setting.min || Number(value) > setting.max)) {
+      const range = `from ${formatLimit(setting, setting.min)} to ${formatLimit(setting, setting.max)}`;
+      throw new ConcordError('INVALID', `invalid queue setting ${arg}: ${cliName} must be ${range}`);
+    }
     settings[name] = value;
   }
   if (args.length === 0)
     throw new ConcordError('USAGE', `expected at least one queue setting, such as ${SETTINGS_EXAMPLES}`);
   return settings;
+}
+
+function formatLimit(setting: QueueSettingDeclaration, limit: number): string {
+  const days = limit / DAY_MS;
+  return setting.type === 'duration' && days > 0 && Number.isInteger(days) ? `${days}d` : formatSetting(setting, limit);
 }
 
 function parseSetting({ type }: QueueSettingDeclaration, text: string): QueueSettingValue | undefined {
@@ -183,6 +221,7 @@ function parseSetting({ type }: QueueSettingDeclaration, text: string): QueueSet
 }
 
 const CLI_QUEUE_SETTINGS = SETTING_ENTRIES.filter(([, { example }]) => example !== undefined);
+const RATE_EXAMPLES = 'rate=10 (per second), rate=30/1m, group-rate=5/1h';
 const SETTINGS_EXAMPLES = CLI_QUEUE_SETTINGS.map(([name, { example }]) => `${cliNameOf(name)}=${example}`).join(', ');
 
 export const SETTINGS_HELP = CLI_QUEUE_SETTINGS.map(([name, setting]) => {

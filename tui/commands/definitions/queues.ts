@@ -1,17 +1,16 @@
 /** CLI commands for queues and their messages. */
-import { encodeJobOptions } from '../../../protocol/client/queues/job-options.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
-import { ConcordError } from '../../../protocol/errors.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
-import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queues.js';
+import type { MessageState } from '../../../protocol/schema/services/queues.js';
 import { outcomeOf } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { formatList } from '../../syntax/names.js';
 import { bodyTooBigError, readBodyFile } from './body-file.js';
 import { defineCommand } from './define-command.js';
+import { encodeJobFlags, JOB_FLAGS } from './job-flags.js';
 import {
   acknowledge,
   changeDelivery,
@@ -22,9 +21,8 @@ import {
   runBulkOperation,
 } from './messages.js';
 import { PARTIAL_HELP } from './partial-results.js';
-import { changeQueue, listQueues, SETTINGS_HELP, toScreenRows } from './queue-rows.js';
-import { RETRY_FLAGS, toRetryOptions } from './retry-flags.js';
-import { describeProduced, toUniqueOptions, UNIQUE_FLAGS } from './unique-flags.js';
+import { changeQueue, listQueues, SETTINGS_HELP, toScreenRows, toScreenText } from './queue-rows.js';
+import { describeProduced } from './unique-flags.js';
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const RECEIPT_ARGUMENT = {
@@ -35,7 +33,7 @@ const RECEIPT_ARGUMENT = {
 const PEEK_COUNT_ARGUMENT = {
   name: 'n',
   kind: 'count',
-  help: 'the maximum number of messages to list',
+  help: 'the maximum number of messages to list, up to 500',
   optional: true,
   default: 20,
 } as const;
@@ -47,8 +45,14 @@ const BODY_FILE_FLAG = {
 
 const MESSAGE_STATES = {
   ready: { help: 'messages that are available for delivery', effect: 'reads' },
-  delayed: { help: 'messages that wait for their delay or retry backoff to end', effect: 'reads' },
-  blocked: { help: 'messages that wait for their message group, or for their children', effect: 'reads' },
+  delayed: {
+    help: 'messages that wait for a delay or retry backoff, or whose message group is paused or rate-limited',
+    effect: 'reads',
+  },
+  blocked: {
+    help: 'messages that wait for an earlier message of their message group or unique key, or for their children in a flow',
+    effect: 'reads',
+  },
   taken: { help: 'messages in flight: delivered, but not yet acknowledged', effect: 'reads' },
   dead: { help: 'messages in the dead-letter queue, which failed too often or were rejected', effect: 'reads' },
 } as const;
@@ -127,35 +131,12 @@ export const QUEUE_COMMANDS = {
     aliases: ['publish'],
     arguments: [QUEUE_ARGUMENT, { name: 'body', kind: 'value', help: 'the message body', replacedByFlag: 'file' }],
     flags: [
-      { name: 'delay', kind: 'span', help: 'deliver the message only after this time (default: 0)' },
-      {
-        name: 'priority',
-        kind: 'priority',
-        help: 'set the message priority, from 0 (lowest) to 9 (highest) (default: 4)',
-      },
-      { name: 'header', kind: 'pairs', help: 'set a header, which is delivered with the message; can be repeated' },
-      {
-        name: 'dedup',
-        kind: 'text',
-        help: "set a deduplication ID: another message with this ID is not added within the queue's dedup-window (default: 5m)",
-      },
-      {
-        name: 'expire',
-        kind: 'span',
-        help: 'discard the message if it is not delivered within this time after its delay (default: never)',
-      },
+      ...JOB_FLAGS,
       {
         name: 'every',
         kind: 'span',
         help: 'repeat the message at this interval until `queue <queue> remove <id>`; replaces a recurring message with the same --dedup ID',
       },
-      {
-        name: 'group',
-        kind: 'text',
-        help: 'add the message to a message group, whose messages are delivered one at a time, in order',
-      },
-      ...UNIQUE_FLAGS,
-      ...RETRY_FLAGS,
       BODY_FILE_FLAG,
     ],
     supportsFence: true,
@@ -175,24 +156,8 @@ export const QUEUE_COMMANDS = {
     ],
     format: 'record',
     async run({ arguments: { queue, body }, flags }, call) {
-      const { delay = 0, priority = PRIORITY.normal, dedup = '', expire = 0, every = 0, group } = flags;
-      if (group !== undefined && delay + every > 0)
-        throw new ConcordError(
-          'USAGE',
-          '--group cannot be combined with --delay or --every, because a message group is delivered in order',
-        );
-      const headers = Object.fromEntries(flags.header ?? []);
-      const jobOptions = {
-        delay_ms: delay,
-        priority,
-        dedup,
-        expire_ms: expire,
-        headers,
-        ...toUniqueOptions(flags),
-        ...toRetryOptions(flags),
-      };
-      const entries = encodeJobOptions(group === undefined ? jobOptions : { ...jobOptions, group });
-      return await produceMessage(queue, [await encodeBody(body, flags.file), entries], every, call);
+      const entries = encodeJobFlags(flags);
+      return await produceMessage(queue, [await encodeBody(body, flags.file), entries], flags.every ?? 0, call);
     },
     successText: describeProduced,
   }),
@@ -219,7 +184,7 @@ export const QUEUE_COMMANDS = {
     returns: '[{id, body, receipt, deliveries, failures}]',
     help: 'receive messages from a queue, to ack or nack later',
     details:
-      'A message stays in the queue until `ack`. It is redelivered if its visibility timeout expires or this session ends. In a shell, each `concord consume` is a separate session, so use --auto-ack there. The time of --wait is added to the --timeout of the command.\n`receipt`: identifies this delivery to `ack`, `nack`, `extend` and `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
+      'A message stays in the queue until `ack`. It is redelivered if its visibility timeout expires or this session ends. In a shell, each `concord consume` is a separate session, so use --auto-ack there. The time of --wait is added to the --timeout of the command.\n`receipt`: identifies this delivery to `ack`, `nack`, `extend` and `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\nIf any of the messages has headers, each row also has the key headers: an object, or null. --auto-ack does not receive headers.',
     examples: ['consume jobs', 'consume jobs --n 10 --wait 5s'],
     format: 'rows',
     run: ({ arguments: { queue }, flags }, call) => consumeMessages(queue, flags, call),
@@ -251,8 +216,9 @@ export const QUEUE_COMMANDS = {
       {
         name: 'produce',
         kind: 'message',
-        help: 'atomically add a message to another queue, which must be in the same shard',
+        help: 'atomically add a message to another queue, which must be in the same shard; the other flags set the options of that message',
       },
+      ...JOB_FLAGS,
     ],
     supportsFence: true,
     effect: 'changes',
@@ -260,9 +226,13 @@ export const QUEUE_COMMANDS = {
     help: 'acknowledge messages and remove them from their queue',
     details:
       'Fails with STALE_RECEIPT if the message has been redelivered. Queues whose names have the same part in braces, such as jobs{a} and done{a}, are in the same shard.\n`late`: true if the visibility timeout had expired but the message was not yet redelivered, or if the message was already acknowledged.',
-    examples: ['ack s7.jobs.1042.1', 'ack s7.jobs{a}.3.1 --produce done{a} {id: 3}'],
+    examples: [
+      'ack s7.jobs.1042.1',
+      'ack s7.jobs{a}.3.1 --produce done{a} {id: 3}',
+      'ack s7.jobs{a}.3.1 --produce done{a} 3 --unique report-3',
+    ],
     format: 'rows',
-    run: ({ arguments: { receipts }, flags }, call) => acknowledge(receipts, flags.produce, call),
+    run: ({ arguments: { receipts }, flags }, call) => acknowledge(receipts, flags, call),
     successText: (_, { arguments: { receipts } }) =>
       receipts.length === 1 ? 'acknowledged 1 message' : `acknowledged ${receipts.length} messages`,
     settledDeliveries: ({ arguments: { receipts } }) => receipts,
@@ -371,7 +341,7 @@ export const QUEUE_COMMANDS = {
     help: 'list the messages in a queue without consuming them',
     details:
       'Messages are listed in delivery order.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
-    examples: ['peek jobs', 'peek jobs delayed 5'],
+    examples: ['peek jobs', 'peek jobs 100', 'peek jobs delayed 5'],
     format: 'rows',
     run: ({ arguments: { queue, state = '', n } }, call) => peekMessages(queue, state, n, call),
     rawValues: getBodies,
@@ -455,7 +425,7 @@ export const QUEUE_COMMANDS = {
       '[{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor}]',
     help: 'list queues with their message counts',
     details:
-      '`blocked`: messages that wait for an earlier message of their message group.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.\n`ready`, `delayed`, `dead`: the numbers of messages that are available for delivery, waiting for a delay or retry, and in the dead-letter queue.\n`rate`, `groupRate`: the rate limits of the queue and of each message group, such as 30/1m, or null.\n`pausedFor`: milliseconds until a timed pause ends, or null.',
+      '`blocked`: messages that wait for an earlier message of their message group or unique key, and parents of a flow that wait for their children.\n`delayed`: messages that wait for a delay or retry, or whose message group is paused or rate-limited.\n`taken`: messages in flight.\n`oldest`: how long the first ready message has been waiting, in milliseconds.\n`workers`: clients that have messages in flight or are waiting for messages.\n`group`: the shard that stores the queue.\n`ready`, `dead`: the numbers of messages that are available for delivery, and in the dead-letter queue.\n`rate`, `groupRate`: the rate limits of the queue and of each message group, such as 30/1m, or null.\n`pausedFor`: milliseconds until a timed pause ends, or null.',
     failsIf: PARTIAL_HELP,
     examples: ['queues', 'queues mail*'],
     format: 'rows',
@@ -505,7 +475,7 @@ export const QUEUE_COMMANDS = {
     returns:
       '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor, limitedFor}',
     help: 'show, configure, pause, resume or delete a queue',
-    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules, the number of schedules that it deleted.\n\`pausedFor\`, \`limitedFor\`: milliseconds until a timed pause ends, and until the rate limit allows a delivery, or null.\n\`set\` accepts these settings:\n${SETTINGS_HELP}\n\`rate=30/1m\` and \`group-rate=5/1h\` set a rate limit together with its period.`,
+    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules, the number of schedules that it deleted. \`pausedFor\` and \`limitedFor\` are the times until a timed pause ends, and until the rate limit allows a delivery, or null.\n\`rate=30/1m\` and \`group-rate=5/1h\` set a rate limit together with its period. A rate without a period is per second.\n\`set\` accepts these settings:\n${SETTINGS_HELP}`,
     examples: [
       'queue jobs',
       'queue jobs pause',
@@ -517,6 +487,7 @@ export const QUEUE_COMMANDS = {
     format: 'record',
     run: ({ arguments: { queue, action, what = [] }, flags }, call) =>
       changeQueue(queue, action, what, flags.group, call),
+    screenResult: toScreenText,
     successText({ queue, deletedSchedules, pausedFor }, { arguments: { action, what = [] }, flags: { group } }) {
       const subject = `${group === undefined ? '' : `message group ${group} of `}queue ${queue}`;
       if (action === 'pause' && what.length > 0) return `paused ${subject}: ${formatDuration(pausedFor ?? 0)} left`;

@@ -2,10 +2,13 @@
 
 import type { CallOptions, Queue, Schedule } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { formatExactMs } from '../../../protocol/schema/services/command-format.js';
+import { PRIORITY } from '../../../protocol/schema/services/queues.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration } from '../../format/format.js';
 import { readBodyFile } from './body-file.js';
 import { defineCommand } from './define-command.js';
+import { omitUsualColumns } from './screen-columns.js';
 
 const DELETE_BATCH_SIZE = 500;
 
@@ -34,7 +37,7 @@ export const SCHEDULE_COMMANDS = {
       const { entry, toOutcome } = await runWithReceipt(call, (options) => cluster.queue(queue).schedules(options));
       return toOutcome(entry.map(toScheduleRow));
     },
-    screenResult: omitUnusedColumns,
+    screenResult: (rows) => omitUsualColumns(rows.map(toScreenRow), { options: null, problem: null }),
     rawValues: (schedules) => schedules.map(({ body }) => body),
   }),
   schedule: defineCommand({
@@ -175,14 +178,23 @@ export async function deleteSchedules(queue: Queue, options: CallOptions): Promi
   return count;
 }
 
-/** The columns that the screen shows only if a schedule has a value other than this one. */
-const USUAL_VALUES = { problem: null, state: 'active', overlap: 'allow', skipped: null, start: null, end: null };
+/** The screen omits an option that is null or has one of these values. */
+const USUAL_OPTIONS: Readonly<Record<string, unknown>> = {
+  state: 'active',
+  missed: 'once',
+  priority: PRIORITY.normal,
+  overlap: 'allow',
+  skipped: 0,
+};
 
-function omitUnusedColumns(rows: readonly Readonly<Record<string, unknown>>[]): Record<string, unknown>[] {
-  const unused = Object.entries(USUAL_VALUES).flatMap(([key, usual]) =>
-    rows.every((row) => row[key] === usual) ? key : [],
-  );
-  return rows.map((row) => Object.fromEntries(Object.entries(row).filter(([key]) => !unused.includes(key))));
+/** Merges the timing into one column and the options into another, because 14 columns do not fit a terminal. */
+function toScreenRow(row: ReturnType<typeof toScheduleRow>) {
+  const { schedule, until, cron, timezone, every, body, problem, state, ...others } = row;
+  const options = Object.entries({ state, ...others })
+    .filter(([name, value]) => (value ?? null) !== null && value !== USUAL_OPTIONS[name])
+    .map(([name, value]) => `${name}=${String(value).replace(/(:00)?\.000Z$/, 'Z')}`);
+  const when = every === null ? `${cron} ${timezone ?? ''}`.trimEnd() : `every ${formatExactMs(every)}`;
+  return { schedule, until, when, body, options: options.join(' ') || null, problem };
 }
 
 function toScheduleRow(schedule: Schedule) {

@@ -52,7 +52,9 @@ export const THROTTLE_COMMANDS = {
 export function parsePause(args: readonly string[], group: string | undefined): number | undefined {
   const [text] = args;
   if (text === undefined && group === undefined) return undefined;
-  const ms = text === undefined || args.length > 1 ? undefined : parseDuration(text);
+  if (text === undefined)
+    throw new ConcordError('USAGE', 'a message group can be paused only for a time: add a duration, as in `pause 30s`');
+  const ms = args.length > 1 ? undefined : parseDuration(text);
   if (ms === undefined) throw new ConcordError('USAGE', 'expected one duration, as in `queue jobs pause 30s`');
   return checkPause(ms);
 }
@@ -62,11 +64,15 @@ function checkPause(ms: number): number {
   throw new ConcordError('USAGE', 'the pause is too long (maximum: 31d)');
 }
 
-/** Expands `rate=30/1m` to `rate=30` and `rate-period=1m`. A period of one unit can omit its number: `30/m`. */
-export function expandRateSetting(arg: string): string[] {
-  const [, name, rate, period = ''] = /^(rate|group-rate)=(\d+)\/(.+)$/.exec(arg) ?? [];
+/**
+ * Expands `rate=30/1m` to `rate=30` and `rate-period=1m`. A period of one unit can omit its number: `30/m`. A rate
+ * without a period is per second, unless another of the command's `args` sets the period.
+ */
+export function expandRateSetting(arg: string, args: readonly string[]): string[] {
+  const [, name, rate, period] = /^(rate|group-rate)=(\d+)(?:\/(.+))?$/.exec(arg) ?? [];
   if (name === undefined) return [arg];
-  return [`${name}=${rate}`, `${name}-period=${/^[a-z]+$/.test(period) ? 1 : ''}${period}`];
+  if (period !== undefined) return [`${name}=${rate}`, `${name}-period=${/^[a-z]+$/.test(period) ? 1 : ''}${period}`];
+  return args.some((other) => other.startsWith(`${name}-period=`)) ? [arg] : [arg, `${name}-period=1s`];
 }
 
 type RateSettings = Pick<QueueSettings, 'rate' | 'rate_period_ms' | 'group_rate' | 'group_rate_period_ms'>;

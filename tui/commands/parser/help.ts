@@ -113,5 +113,5 @@ function formatArgument(argument: ArgumentSpec): string {
 export function formatFlag(flag: FlagSpec): string {
   if (flag.kind === 'switch') return `--${flag.name}`;
   const choices = Object.keys(flag.choices ?? {}).join('|');
-  return `--${flag.name} ${choices || (FLAG_PLACEHOLDERS[flag.kind] ?? flag.kind)}`;
+  return `--${flag.name} ${choices || (flag.placeholder ?? FLAG_PLACEHOLDERS[flag.kind] ?? flag.kind)}`;
 }

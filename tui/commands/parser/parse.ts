@@ -210,8 +210,9 @@ function readArguments(
   const { positionals, flags } = parts;
   const parsed: Record<string, unknown> = {};
   let used = 0;
-  for (const argument of spec.arguments) {
+  for (const [i, argument] of spec.arguments.entries()) {
     if (isReplacedByFlag(argument.replacedByFlag, flags)) continue;
+    if (isChoiceOmitted(argument, spec.arguments[i + 1], positionals[used])) continue;
     const token = positionals[used++];
     if (token !== undefined && isVariadic(argument.kind)) {
       const rest = positionals.slice(used - 1);
@@ -244,6 +245,16 @@ function readArguments(
   throw usageError(spec.tooManyArgumentsMessage ?? `too many arguments; usage: ${usageLine}`, extra.start, {
     usage: usageLine,
   });
+}
+
+/** True if a number is in the place of an optional choice that a count follows, as in `peek jobs 50`. */
+function isChoiceOmitted(argument: ArgumentSpec, next: ArgumentSpec | undefined, token: Token | undefined): boolean {
+  return (
+    argument.kind === 'choice' &&
+    argument.optional === true &&
+    next?.kind === 'count' &&
+    /^\d+$/.test(token?.text ?? '')
+  );
 }
 
 function readArgument(token: Token, argument: ArgumentSpec, { badPathAdvice }: CliCommandSpec): unknown {

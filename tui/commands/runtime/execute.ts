@@ -8,6 +8,7 @@ import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '..
 import { needsConfirmation } from '../parser/confirm.js';
 import { formatUsage, help } from '../parser/help.js';
 import { parseCommand } from '../parser/parse.js';
+import { rewordError } from './error-wording.js';
 import type { Reply } from './reply.js';
 import { rawValuesOf } from './reply-presentation.js';
 import { withStoredUnicodeForms } from './stored-names.js';
@@ -49,7 +50,12 @@ export async function executeCommand(
     const reply = successReply(command.line, hasNoValue ? { ...outcome, unwell: true } : outcome, elapsed());
     return attachCommand(command, { ...reply, ...traceField() });
   } catch (error) {
-    return attachCommand(command, { ...errorReply(command.line, error, elapsed()), ...traceField() });
+    const reply = errorReply(command.line, error, elapsed());
+    return attachCommand(command, {
+      ...reply,
+      error: reply.error && rewordError(reply.error, command),
+      ...traceField(),
+    });
   }
 }
 
@@ -96,11 +102,19 @@ function helpResult(commandName: string | undefined): object {
 }
 
 function findPreconditionError(command: ParsedCommand, context: CommandContext): ConcordError | null {
-  const { effect, word } = command;
+  const { effect } = command;
   if (context.options.readonly && (effect === 'changes' || effect === 'destroys'))
-    return new ConcordError('NOT_ALLOWED', `${word} is not allowed in read-only mode`);
+    return new ConcordError('NOT_ALLOWED', `${describeChange(command)} is not allowed in read-only mode`);
   if (needsConfirmation(command)) return new ConcordError('CONFIRM');
   return null;
+}
+
+/** Names only the action if the command itself is allowed in read-only mode. */
+function describeChange({ word, arguments: args }: ParsedCommand): string {
+  const { action } = args as { readonly action?: string };
+  return action !== undefined && getCommandDefinition(word).effect === 'reads'
+    ? `the action \`${action}\` of ${word}`
+    : word;
 }
 
 export function successReply(line: string, outcome: CommandOutcome, elapsed_ms: number | null): Reply {

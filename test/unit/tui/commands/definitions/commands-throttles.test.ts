@@ -27,7 +27,9 @@ describe('CLI rate limits and timed pauses', () => {
     const requestByLine = {
       'queue jobs set rate=30/1m': configure({ rate: 30, rate_period_ms: 60_000 }),
       'queue jobs set group-rate=5/h': configure({ group_rate: 5, group_rate_period_ms: 3_600_000 }),
-      'queue jobs set rate=30': configure({ rate: 30 }),
+      'queue jobs set rate=30': configure({ rate: 30, rate_period_ms: 1000 }),
+      'queue jobs set group-rate=5': configure({ group_rate: 5, group_rate_period_ms: 1000 }),
+      'queue jobs set rate-period=1m rate=30': configure({ rate: 30, rate_period_ms: 60_000 }),
       'queue jobs pause 30s': ['queue.pause', ['', 30_000]],
       'queue jobs pause 30s --group a': ['queue.pause', ['a', 30_000]],
       'queue jobs resume --group a': ['queue.resume_group', ['a']],

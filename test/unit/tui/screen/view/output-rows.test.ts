@@ -54,7 +54,7 @@ describe('TUI output of a reply', () => {
       '  ✓ killed n3: `start n3`',
       '    restarts it       n1 2.0ms',
     ]);
-    expect(renderReply('queue jobs', QUEUE_RESULT, 60)).to.deep.equal([
+    expect(renderReply('unknown', QUEUE_RESULT, 60)).to.deep.equal([
       '  ✓ queue: "jobs"  oldest: 1.5s  settings: {concurrency:',
       '    null, maxDeliver: 5, visibility: 30000, dedupWindow:',
       '    300000, paused: false}                          n1 2.0ms',
