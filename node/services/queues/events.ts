@@ -234,7 +234,14 @@ export class JobEvents {
     }
   }
 
-  #append(queue: string, jobId: number, kind: number, value: Buffer | null, { date, rulesVersion }: Instant, job?: CompletedJob): void {
+  #append(
+    queue: string,
+    jobId: number,
+    kind: number,
+    value: Buffer | null,
+    { date, rulesVersion }: Instant,
+    job?: CompletedJob,
+  ): void {
     const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.keep_ms === 0) return;
     const { keep_ms, firstEventNumber } = retention;

@@ -41,7 +41,8 @@ export class RemovalPoller<Job> {
     this.#tasksAtIntervalStart = [...this.#running];
     const { timers } = this.#context.connection;
     timers.set(this.#timer, interval_ms);
-    if (this.#subscription === undefined && interval_ms === POLL_INTERVAL_MS) timers.set(this.#subscribeTimer, SUBSCRIBE_AFTER_MS);
+    if (this.#subscription === undefined && interval_ms === POLL_INTERVAL_MS)
+      timers.set(this.#subscribeTimer, SUBSCRIBE_AFTER_MS);
   }
 
   stop(): void {

@@ -22,7 +22,13 @@ export const JOB_ADMIN_MUTATIONS: readonly Mutation[] = [
     name: 'rescheduled-job-keeps-expiry',
     description: 'A new delay does not move the expiry time, so a postponed job expires without ever being ready.',
     source: 'analysis: the expiry time is computed from the first delay',
-    edits: [{ file: COMMANDS_FILE, before: '{ ...record, due, expiry }', after: '{ ...record, due, expiry: Math.min(expiry, record.expiry) }' }],
+    edits: [
+      {
+        file: COMMANDS_FILE,
+        before: '{ ...record, due, expiry }',
+        after: '{ ...record, due, expiry: Math.min(expiry, record.expiry) }',
+      },
+    ],
     test: { file: TEST_FILE, title: 'counts the expiry period from the end of the new delay' },
   },
 ];

@@ -40,7 +40,8 @@ export class JobModel {
       phases.findLast(({ index }) => index <= fromIndex)?.phase ?? 'absent',
       ...phases.filter(({ index }) => index > fromIndex && index <= toIndex).map(({ phase }) => phase),
     ];
-    const seen = job === undefined ? 'absent' : job.state === 'dead' || job.state === 'completed' ? job.state : 'queued';
+    const seen =
+      job === undefined ? 'absent' : job.state === 'dead' || job.state === 'completed' ? job.state : 'queued';
     if (!possible.includes(seen))
       throw new InvariantViolation(`get(${id}) found the job ${seen}, but it was ${possible.join(' or ')}`);
     if (job === undefined) return;
@@ -56,7 +57,9 @@ export class JobModel {
     const expected = this.#completions.slice(Math.max(0, end - n), end).map(({ id }) => id);
     const ids = jobs.map(({ id }) => id);
     if (end < countAt(fromIndex) || end > countAt(toIndex) || ids.join() !== expected.reverse().join())
-      throw new InvariantViolation(`completed() returned the jobs [${ids}] between entries ${fromIndex} and ${toIndex}`);
+      throw new InvariantViolation(
+        `completed() returned the jobs [${ids}] between entries ${fromIndex} and ${toIndex}`,
+      );
     for (const job of jobs) this.checkJob(job.id, { ...observation, value: job });
   }
 
@@ -86,7 +89,8 @@ export class JobModel {
     const phase = this.#jobs.get(id)?.phases.at(-1)?.phase;
     if (phase !== 'queued' && phase !== 'dead') return;
     const isRetained = (at.rules ?? RULES_V4) >= RULES_V4;
-    this.#change(id, 'an ack', [phase], isRetained ? 'completed' : 'absent', at).result = jobResult && decode(jobResult);
+    this.#change(id, 'an ack', [phase], isRetained ? 'completed' : 'absent', at).result =
+      jobResult && decode(jobResult);
     if (isRetained) this.#completions.push({ id, index: at.index });
   }
 

@@ -89,7 +89,8 @@ export class JobAdminWorkload {
     }
     for (const { operation, argument } of commands) {
       if (operation === 'queue.retry') context.recordCoverage('retried dead letter');
-      if (operation === 'queue.reschedule') context.recordCoverage(argument[1] > 0 ? 'rescheduled job' : 'promoted job');
+      if (operation === 'queue.reschedule')
+        context.recordCoverage(argument[1] > 0 ? 'rescheduled job' : 'promoted job');
     }
   }
 
