@@ -153,6 +153,6 @@ describe('jobs by ID', () => {
     expect(await run(`completed jobs --after ${id}`)).to.deep.equal([]);
     const other = await cluster.result(jobs.produce(2));
     expect(await run(`job jobs ${other.id} cancel --yes`)).to.include({ state: 'ready' });
-    expect(await cluster.result(runLine(context, `job jobs ${other.id}`))).to.include({ found: false });
+    expect(await cluster.result(runForErrorCode(context, `job jobs ${other.id}`))).to.equal('NOT_FOUND');
   });
 });
