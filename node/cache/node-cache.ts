@@ -3,11 +3,12 @@
 import { CacheHost, type CacheHostHandlers } from '../../protocol/client/cache/host.js';
 import { HopTracer } from '../../protocol/client/session/hop-tracer.js';
 import type { CacheLine, LineRecord } from '../../protocol/coherence/cache-line.js';
-import { copyIfPooled, decodeCacheWrite, type RecallNotice } from '../../protocol/coherence/wire.js';
+import { type CacheWrite, describeFailedIncrement, toWriteResult } from '../../protocol/coherence/cache-write.js';
+import { copyIfPooled, decodeCacheWrite, type RecallNotice, timeToExpiry } from '../../protocol/coherence/wire.js';
 import { SETTINGS } from '../../protocol/config/settings.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { fieldErrorCodeOf } from '../../protocol/encoding/fields.js';
-import { ConcordError } from '../../protocol/errors.js';
+import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import type { Env } from '../../protocol/platform/env.js';
 import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
 import type { CacheState } from '../../protocol/schema/node-state.js';
@@ -27,6 +28,9 @@ const ADMIN_POLL_MS = 5;
 /** Encoded responses up to this size are stored with their cache lines for reuse. */
 const CACHED_RESPONSE_BYTES_MAX = 1024;
 
+/** The errors of a forwarded write that concern the write itself. */
+const WRITE_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set(['CONFLICT', 'INVALID', 'KEY_LIMIT', 'NO_SPACE']);
+
 const NO_BYTES = Buffer.alloc(0);
 const NOT_CACHED_RESPONSE = encode(null);
 
@@ -45,6 +49,8 @@ class PendingCacheRequest implements HeapTimer {
   readonly sequence: number;
   /** The `READ_FLAGS` of a read; 0 for a write. */
   readonly flags: number;
+  /** Set for a write that has no value of its own, and whose result therefore differs from that of `line.write`. */
+  valuelessWrite: CacheWrite | undefined;
   readonly fire: () => void;
 
   constructor(
@@ -69,6 +75,8 @@ export interface NodeCacheHost {
   onStatusChanged(): void;
   /** True if the disks of this node and of all its peers are nearly full. */
   isLowOnSpace(): boolean;
+  /** True if this node's replica of the key's shard, if it has one, shows that no cache can own the key. */
+  isWriteThrough?(key: string): boolean;
 }
 
 export interface CacheSettings {
@@ -104,12 +112,13 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     id: string,
     env: Env,
     settings: CacheSettings,
-    { nodes, onStatusChanged, peers, isLowOnSpace }: NodeCacheHost,
+    { nodes, onStatusChanged, peers, isLowOnSpace, isWriteThrough = () => false }: NodeCacheHost,
   ) {
     this.#peers = peers;
     this.#onStatusChanged = onStatusChanged;
     this.#isLowOnSpace = isLowOnSpace;
-    this.host = new CacheHost({ ...settings, clientId: `cache:${id}`, cluster: '', nodes, canOwn: true }, env, this);
+    const identity = { clientId: `cache:${id}`, cluster: '', nodes };
+    this.host = new CacheHost({ ...settings, ...identity, canOwn: true, isWriteThrough }, env, this);
     this.#replication = new BackupReplication(this.host, peers);
   }
 
@@ -159,7 +168,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
       );
       return;
     }
-    let change: ReturnType<typeof decodeCacheWrite>;
+    let change: CacheWrite;
     try {
       change = decodeCacheWrite(message.change);
     } catch (error) {
@@ -171,8 +180,10 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
       return;
     }
     const request = this.#addPending(client, message);
+    if (!('value' in change)) request.valuelessWrite = change;
     const previous = this.#deduplicator.begin(message, request, this.host.timers.now());
-    if (previous === undefined && change.value !== null && this.#isLowOnSpace())
+    const addsData = 'value' in change ? change.value !== null : 'by' in change;
+    if (previous === undefined && addsData && this.#isLowOnSpace())
       this.onError(request, new ConcordError('NO_SPACE', "cannot write the key: the cluster's disks are nearly full"));
     else if (previous === undefined) this.host.write(key, change, request);
     else if (previous === 'full')
@@ -244,19 +255,41 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     this.host.halt();
   }
 
-  onResult(request: PendingCacheRequest, { value, version }: LineRecord, state: LineState): void {
-    const result =
-      request.writer === 0 ? [omitValueIfRequested(request.flags, value), version, state, 'miss'] : [version, state];
+  onResult(request: PendingCacheRequest, record: LineRecord, state: LineState): void {
+    const { value, version } = record;
+    let result: unknown = [version, state];
+    if (request.writer === 0) result = [omitValueIfRequested(request.flags, value), version, state, 'miss'];
+    else if (request.valuelessWrite !== undefined)
+      result = toWriteResult(request.valuelessWrite, record, timeToExpiry(record, this.host.timers.now()));
     this.#complete(request, createReply(request.correlation, encode(result)));
   }
 
   onConflict(request: PendingCacheRequest, { value, version }: LineRecord): void {
+    if (request.valuelessWrite !== undefined) {
+      this.#reject(request, ['INVALID', describeFailedIncrement(request.key, value), {}]);
+      return;
+    }
     const message =
       value === null
         ? 'the key does not exist'
         : `the key does not have the expected value or version (current version: ${version})`;
-    const result = encode(['CONFLICT', message, { version: value === null ? 0 : version, value }]);
-    this.#complete(request, { ...createReply(request.correlation, result), ok: false });
+    this.#reject(request, ['CONFLICT', message, { version: value === null ? 0 : version, value }]);
+  }
+
+  onForwarded(request: PendingCacheRequest, outcome: { readonly value: unknown } | ConcordError): void {
+    if (!(outcome instanceof ConcordError)) {
+      this.#complete(request, createReply(request.correlation, encode(outcome.value)));
+      return;
+    }
+    const { code, message, details, definite } = outcome;
+    if (!definite) this.onError(request, new ConcordError('TIMEOUT', `${message}; the write may have taken effect`));
+    else if (WRITE_REJECTION_CODES.has(code)) this.#reject(request, [code, message, details]);
+    // Any other error is about this cache's session or connection, which another node does not share.
+    else this.onError(request, new ConcordError('RETRY', message));
+  }
+
+  #reject(request: PendingCacheRequest, error: readonly [ErrorCode, message: string, details: object]): void {
+    this.#complete(request, { ...createReply(request.correlation, encode(error)), ok: false });
   }
 
   onError(request: PendingCacheRequest, error: ConcordError): void {

@@ -25,6 +25,8 @@ function isSatisfiedBy(
   if (kind === 'all') return true;
   if (requirement.kind === 'all' || kind !== requirement.kind) return false;
   if (requirement.name === null) return true;
+  // A final `*` that matches the end of a prefix also matches anything that follows the prefix.
+  if (requirement.isPrefix && !names.endsWith('*')) return false;
   // Compare patterns literally, because matching a pattern as if it were a name would let `a?` cover `a*`.
   return requirement.isPattern ? names === requirement.name || names === '*' : matchesGlob(requirement.name, names);
 }

@@ -1,7 +1,9 @@
 /** Creates the subsystems of a node and connects them to each other. */
+
 import { encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
+import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
 import { DEFAULT_CACHE_SETTINGS, NodeCache } from '../cache/node-cache.js';
 import { RecallLimit } from '../cache/recall-limit.js';
 import { RenewalGate } from '../cache/renewal-gate.js';
@@ -42,6 +44,7 @@ import { Redirects } from '../requests/redirects.js';
 import { requiredAccessOf } from '../requests/required-permissions.js';
 import { SessionAddresses } from '../requests/session-addresses.js';
 import { SubscriptionTable } from '../requests/subscriptions.js';
+import { CoherenceService } from '../services/cache/coherence-service.js';
 import { CompactedError } from '../storage/errors.js';
 import type { LogLocation, WriteAheadLog } from '../storage/write-ahead-log.js';
 import { MainLoop, type MainLoopHandlers } from './main-loop.js';
@@ -321,6 +324,10 @@ export class Subsystems {
       nodes: () => [this.network.localAddress],
       onStatusChanged: this.notifyStatusChanged,
       isLowOnSpace: () => this.#isLowOnSpace() && this.#members.gossip.peersWithSpace().length === 0,
+      isWriteThrough: (key) => {
+        const shard = groups.replica(shardGroupName(shardOf(key, options.shards)));
+        return shard?.machine.service(CoherenceService)?.arbiter.directory.isWriteThrough(key) === true;
+      },
       peers: {
         self: options.id,
         sessions: (from) => groups.sessions.allWithNodes(from),

@@ -4,8 +4,11 @@ import { FencingTokens } from '../engine/fences.js';
 import type { LaneLimits } from '../engine/lanes.js';
 import { Tables } from '../engine/tables/tables.js';
 import { LastBackup } from '../services/backups/last-backup.js';
-import { CacheLineCounts, type CacheLineLimits, CoherenceService } from '../services/cache/coherence-service.js';
+import { CacheLineCounts, CoherenceService } from '../services/cache/coherence-service.js';
+import { KeyService } from '../services/cache/key-service.js';
 import { ValueStore } from '../services/cache/key-store.js';
+import type { CacheLineLimits } from '../services/cache/limits.js';
+import { WatchService } from '../services/cache/watch-service.js';
 import { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { MemberLimits } from '../services/cluster/members.js';
 import { type FileLimits, FileService, type OnVersionDeleted } from '../services/files/file-service.js';
@@ -24,6 +27,7 @@ import { ScheduleService } from '../services/queues/schedule-service.js';
 import { QueueThrottleService } from '../services/queues/throttle-service.js';
 import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
 import { SessionService } from '../services/sessions/sessions.js';
+import { TransactionService } from '../services/transactions/transaction-service.js';
 import { type OnUserChange, type UserLimits, UserService } from '../services/users/users.js';
 import { GroupMachine } from './group-machine.js';
 
@@ -106,6 +110,9 @@ export function createShardMachine(
       new ScheduleService(queues),
       new QueueThrottleService(queues),
       lines,
+      new KeyService(lines.arbiter),
+      new WatchService(tables, lines.arbiter),
+      new TransactionService(tables, lines.arbiter, jobs),
     ],
     undefined,
     limits.lanes,

@@ -26,6 +26,8 @@ import { checkInterval, NodeObservers } from './session/observe.js';
 import { fullResponse } from './session/results.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 import { CallTrace } from './trace/trace.js';
+import { TransactionRunner } from './transactions/transaction.js';
+import type { Transaction, TransactionResult, TransactionSpec } from './transactions/types.js';
 import type { Cluster } from './types.js';
 
 export class Client implements Cluster {
@@ -36,6 +38,7 @@ export class Client implements Cluster {
   readonly #caches: CacheService;
   readonly #locks: LockService;
   readonly #queues: QueueService;
+  readonly #transactions: TransactionRunner;
 
   constructor(settings: ClientSettings, env: Env, keepaliveThread: KeepaliveThread | undefined) {
     this.clientId = settings.clientId;
@@ -45,6 +48,7 @@ export class Client implements Cluster {
     this.files = new RemoteFiles(this.#connection);
     this.#locks = new LockService(this.#connection);
     this.#queues = new QueueService(this.#connection);
+    this.#transactions = new TransactionRunner(this.#connection);
   }
 
   connect(): Promise<void> {
@@ -151,6 +155,16 @@ export class Client implements Cluster {
 
   flow(root: FlowJob, options?: CallOptions): Promise<FlowResult> {
     return addFlow(this.#connection, root, options);
+  }
+
+  transaction(spec: TransactionSpec, options?: CallOptions): Promise<TransactionResult>;
+  transaction<T>(run: (transaction: Transaction) => T | Promise<T>, options?: CallOptions): Promise<T>;
+  transaction(
+    input: TransactionSpec | ((transaction: Transaction) => unknown),
+    options?: CallOptions,
+  ): Promise<unknown> {
+    this.#caches.flushIncrements();
+    return this.#transactions.run(input, options);
   }
 
   lock(name: string, unused?: unknown): NamedLock {

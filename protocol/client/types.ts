@@ -11,9 +11,11 @@ import type { QueuesOptions } from './queues/job-types.js';
 import type { Queue, QueueSummary } from './queues/types.js';
 import type { TelemetryApi } from './session/telemetry.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
+import type { Transaction, TransactionResult, TransactionSpec } from './transactions/types.js';
 
 export type { LockMode } from '../schema/services/locks.js';
 export type * from './cache/types.js';
+export type * from './cache/watch-types.js';
 export type * from './files/types.js';
 export type { Member } from './links/member.js';
 export type * from './locks/types.js';
@@ -24,6 +26,7 @@ export type { RetryPolicy } from './queues/retry-policy.js';
 export type * from './queues/throttle-types.js';
 export type * from './queues/types.js';
 export type * from './session/types.js';
+export type * from './transactions/types.js';
 
 /** Options of `connect()`. */
 export interface ConnectOptions {
@@ -146,6 +149,19 @@ export interface Cluster extends AsyncDisposable {
    * @throws ConcordError INVALID if the queues do not share a `{tag}`; QUEUE_FULL or TOO_BIG
    */
   flow(root: FlowJob, options?: CallOptions): Promise<FlowResult>;
+  /**
+   * Checks keys, and then sets and deletes keys, adds jobs and acknowledges messages, all or nothing. Resolves when the
+   * changes are durable on a majority, and no cache has an older value.
+   * @throws ConcordError CONFLICT if a check fails, with the details `key`, `version` and `value`; INVALID if the names
+   * do not share a `{tag}`; STALE_RECEIPT, NOT_FOUND, QUEUE_FULL, KEY_LIMIT or TOO_BIG
+   */
+  transaction(spec: TransactionSpec, options?: CallOptions): Promise<TransactionResult>;
+  /**
+   * Calls `run`, commits the changes that it has collected, and resolves with its result. If another writer has changed
+   * a key that `run` has read, `run` is called again, so it must have no other side effects. If it throws, nothing changes.
+   * @throws ConcordError CONFLICT if the attempts still conflict after `timeout_ms`, or an error of the other form
+   */
+  transaction<T>(run: (transaction: Transaction) => T | Promise<T>, options?: CallOptions): Promise<T>;
   /** Returns a handle for the lock with this name, of up to 255 characters. It does not acquire the lock. */
   lock(name: string): NamedLock;
   /**

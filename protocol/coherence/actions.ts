@@ -1,6 +1,7 @@
 /** The settings of a cache controller, and the actions (I/O) that the controller requests from its host. */
 import type { LineState } from '../schema/services/cache.js';
 import type { LineRecord } from './cache-line.js';
+import type { CacheWrite } from './cache-write.js';
 
 export interface CacheControllerSettings {
   readonly lines_max: number;
@@ -11,6 +12,8 @@ export interface CacheControllerSettings {
   readonly canOwn: boolean;
   /** Maximum time that a write stays only in this cache and its backup replica before a flush to the shard. */
   readonly flush_ms: number;
+  /** Predicts that the key's shard would refuse ownership, which saves the request. A wrong prediction is safe. */
+  readonly isWriteThrough?: (key: string) => boolean;
 }
 
 export type EvictionPolicyName = 'lru' | 'sieve';
@@ -22,6 +25,8 @@ export type TakeMode = 'S' | 'E' | 'X';
 export type CacheAction<R> =
   | { readonly kind: 'take'; readonly key: string; readonly mode: TakeMode; readonly backup: number }
   | GiveAction
+  /** Sends a write through the shard's log, because no cache can own the key. The host responds to `request`. */
+  | { readonly kind: 'forward'; readonly key: string; readonly change: CacheWrite; readonly request: R }
   | { readonly kind: 'record'; readonly key: string; readonly backup: number; readonly record: LineRecord }
   | { readonly kind: 'respond'; readonly request: R; readonly record: LineRecord; readonly state: LineState }
   /** A conditional write failed. `record` is the key's current value and version. */
@@ -45,7 +50,10 @@ export interface GiveAction {
 
 /** A shard's response to a cache's request for a key (`line.take`). */
 export interface LineGrant {
-  /** The grant ID, or 0 if too many caches have the key: waiting reads can use the value, but it is not cached. */
+  /**
+   * The grant ID. For a request for ownership, 0 means that no cache can own the key. For another request, 0 means that
+   * too many caches have the key: waiting reads can use the value, but it is not cached.
+   */
   readonly grant: number;
   readonly state: 'S' | 'E';
   readonly value: Buffer | null;

@@ -1,5 +1,6 @@
 /** A cache line: one cache's copy of one key, with its MESI state and its waiting requests. */
 import type { LineState } from '../schema/services/cache.js';
+import type { CacheWrite } from './cache-write.js';
 
 /** One version of a key's value, with its expiry. */
 export interface LineRecord {
@@ -75,15 +76,4 @@ export class CacheLine<R = unknown> {
   get isOwned(): boolean {
     return this.state === 'E' || this.state === 'M';
   }
-}
-
-/** A write's precondition: the key has this version (0: the key does not exist) or this value. */
-export type WriteCondition = readonly ['version', number] | readonly ['value', Buffer | null];
-
-export interface CacheWrite {
-  /** The new value, or null to delete the key. */
-  readonly value: Buffer | null;
-  /** Time until the key expires. 0 means never, and null keeps the key's current expiry. */
-  readonly expire_ms: number | null;
-  readonly condition: WriteCondition | null;
 }

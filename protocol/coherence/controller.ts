@@ -7,7 +7,8 @@
 import { discountClockDrift } from '../platform/clock.js';
 import type { LineChangeCause, LineState } from '../schema/services/cache.js';
 import type { CacheAction, CacheControllerSettings, EvictionPolicyName, GiveAction, LineGrant } from './actions.js';
-import { CacheLine, type CacheWrite, type LineRecord, type WriteCondition } from './cache-line.js';
+import { CacheLine, type LineRecord } from './cache-line.js';
+import { type CacheWrite, type KeyChange, readsValue, resolveWrite } from './cache-write.js';
 import { CacheCapacity } from './capacity.js';
 import { CacheHistory } from './history.js';
 import { TRANSITIONS } from './transitions.js';
@@ -21,6 +22,7 @@ export class CacheController<R> {
   readonly history = new CacheHistory();
   readonly #lines = new Map<string, CacheLine<R>>();
   readonly #canOwn: boolean;
+  readonly #isWriteThrough: (key: string) => boolean;
   #flush_ms: number;
   readonly #capacity: CacheCapacity<R>;
   #actions: CacheAction<R>[] = [];
@@ -38,6 +40,7 @@ export class CacheController<R> {
 
   constructor(settings: CacheControllerSettings) {
     this.#canOwn = settings.canOwn;
+    this.#isWriteThrough = settings.isWriteThrough ?? (() => false);
     this.#flush_ms = settings.flush_ms;
     this.#capacity = new CacheCapacity(settings.lines_max, settings.bytes_max, settings.policy);
   }
@@ -125,6 +128,12 @@ export class CacheController<R> {
   onGrant(key: string, { grant, state, value, version, expire_left_ms, backup }: LineGrant, now_ms: number): void {
     const line = this.#lines.get(key);
     if (line === undefined || line.takeMode === '') return;
+    if (grant === 0 && line.takeMode === 'X') {
+      line.takeMode = '';
+      this.#forwardWrites(line);
+      this.#advanceLine(line, now_ms);
+      return;
+    }
     if (grant === 0) {
       // The key has too many copies already, so waiting reads get the value but it is not cached.
       line.takeMode = '';
@@ -406,25 +415,18 @@ export class CacheController<R> {
     let count = 0;
     for (const { change, request } of line.writes) {
       const { newestRecord } = line;
-      if (change.condition !== null && count >= earlyCount && mayHaveExpired(newestRecord, now_ms)) break;
+      if (readsValue(change) && count >= earlyCount && mayHaveExpired(newestRecord, now_ms)) break;
       count++;
-      const isMet = isConditionMet(change.condition, newestRecord);
-      // Deleting a key that does not exist needs no new version and no flush.
-      if (isMet && (change.value !== null || newestRecord.value !== null))
-        this.#setValue(line, change, request, now_ms);
-      else line.unconfirmedWrites.push({ record: newestRecord, request, isConflict: !isMet });
+      const effect = resolveWrite(change, newestRecord);
+      if (typeof effect === 'object') this.#setValue(line, effect, request, now_ms);
+      else line.unconfirmedWrites.push({ record: newestRecord, request, isConflict: effect === 'conflict' });
     }
     line.writes = count === line.writes.length ? [] : line.writes.slice(count);
     this.#capacity.touch(line);
     this.#ackSafeWrites(line);
   }
 
-  #setValue(
-    line: CacheLine<R>,
-    { value, expire_ms }: Omit<CacheWrite, 'condition'>,
-    request: R | undefined,
-    now_ms: number,
-  ): void {
+  #setValue(line: CacheLine<R>, { value, expire_ms }: KeyChange, request: R | undefined, now_ms: number): void {
     const version = line.newestRecord.version + 1;
     const record =
       expire_ms === null && line.newestRecord.value !== null
@@ -547,6 +549,7 @@ export class CacheController<R> {
   #requestIfNeeded(line: CacheLine<R>, now_ms: number): void {
     if (!this.#hasLease || line.takeMode !== '') return;
     const { read, write } = TRANSITIONS[line.state];
+    if (line.writes.length > 0 && write.does === 'take_x' && this.#isWriteThrough(line.key)) this.#forwardWrites(line);
     const needsWrite = line.writes.length > 0 && write.does === 'take_x';
     // If reads are still waiting in state S, the shared copy has expired, so request a new one.
     const needsRead = line.reads.length > 0 && (read.does === 'take_s' || line.state === 'S');
@@ -560,6 +563,12 @@ export class CacheController<R> {
     if (evictedGrant !== undefined) this.#relinquishEvicted(line.key, evictedGrant);
     const mode = needsWrite ? 'X' : this.#canOwn ? 'E' : 'S';
     this.#actions.push({ kind: 'take', key: line.key, mode, backup: mode === 'S' ? 0 : this.#backupSession });
+  }
+
+  #forwardWrites(line: CacheLine<R>): void {
+    for (const { change, request } of line.writes)
+      this.#actions.push({ kind: 'forward', key: line.key, change, request });
+    line.writes = [];
   }
 
   #dropIfUnused(line: CacheLine<R>): void {
@@ -617,11 +626,4 @@ export class CacheController<R> {
 
 function mayHaveExpired({ expiresAt_ms, latest_ms }: LineRecord, now_ms: number): boolean {
   return latest_ms !== undefined && now_ms >= expiresAt_ms;
-}
-
-function isConditionMet(condition: WriteCondition | null, { value, version }: LineRecord): boolean {
-  if (condition === null) return true;
-  const [kind, expected] = condition;
-  if (kind === 'version') return expected === (value === null ? 0 : version);
-  return expected === null || value === null ? expected === value : expected.equals(value);
 }

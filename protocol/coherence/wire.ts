@@ -4,9 +4,11 @@ import { decode, encode } from '../encoding/codec.js';
 import { bytes, type FieldValue, orNull, tuple, u53 } from '../encoding/fields.js';
 import { encodeValue } from '../encoding/user-value.js';
 import { ConcordError } from '../errors.js';
+import { type ArgumentOf, OPERATIONS } from '../schema/operations.js';
 import { CACHE_SERVICE, HELD_LINE_STATE, KEEP_EXPIRY_MARKER, TAKE_MODE } from '../schema/services/cache.js';
 import type { GiveAction, LineGrant, TakeMode } from './actions.js';
-import type { CacheWrite, LineRecord } from './cache-line.js';
+import type { LineRecord } from './cache-line.js';
+import type { CacheWrite } from './cache-write.js';
 
 const { operations } = CACHE_SERVICE;
 
@@ -44,7 +46,7 @@ function toWireRecord(record: LineRecord, now_ms: number): unknown[] {
 }
 
 /** Time until a record expires, in ms. Because 0 means "never", the result for an expired record is 1. */
-function timeToExpiry(record: LineRecord, now_ms: number): number {
+export function timeToExpiry(record: LineRecord, now_ms: number): number {
   const until_ms = record.latest_ms ?? record.expiresAt_ms;
   if (until_ms === Number.POSITIVE_INFINITY) return 0;
   // Times are floating-point, so rounding can push the result above the maximum that a message can carry.
@@ -119,15 +121,57 @@ export function decodeRecallNotice(response: unknown): RecallNotice {
   return { recalls, orphans };
 }
 
-/** Decodes the argument of `line.write` or `line.update`. @throws ConcordError BAD_MESSAGE, FieldError */
+/** The write that the argument of each operation describes. Its bytes share memory with the argument. */
+export const toCacheWrite = {
+  'line.write': ([value, expire_ms, condition]: ArgumentOf<'line.write'>): CacheWrite => ({
+    value,
+    expire_ms,
+    condition,
+  }),
+  'line.update': ([value, version]: ArgumentOf<'line.update'>): CacheWrite => ({
+    value,
+    expire_ms: null,
+    condition: ['version', version],
+  }),
+  'line.increment': ([by, expire_ms]: ArgumentOf<'line.increment'>): CacheWrite => ({ by, expire_ms }),
+  'line.expire': ([expire_ms]: ArgumentOf<'line.expire'>): CacheWrite => ({ keepsValue: true, expire_ms }),
+};
+
+/** The operations that a node's cache can also apply in memory. */
+export type WriteOperationName = keyof typeof toCacheWrite;
+
+/** True for the operations whose argument is the whole `change` of a `cache_write`. The others have their name first. */
+export function isUnnamedWrite(name: WriteOperationName): boolean {
+  return name === 'line.write' || name === 'line.update';
+}
+
+/** Decodes the `change` of a `cache_write`. @throws ConcordError BAD_MESSAGE, FieldError */
 export function decodeCacheWrite(encoded: Buffer): CacheWrite {
-  const argument = decode(encoded);
-  if (Array.isArray(argument) && argument.length === 2) {
-    const [value, version] = operations['line.update'].argument.check(argument);
-    return { value: copyIfPooled(value), expire_ms: null, condition: ['version', version] };
+  const change = decode(encoded);
+  const [first, second] = Array.isArray(change) ? (change as unknown[]) : [];
+  if (first === 'line.increment' || first === 'line.expire')
+    return toCacheWrite[first](OPERATIONS[first].argument.check(second) as never);
+  if (Array.isArray(change) && change.length === 2) {
+    const [value, version] = operations['line.update'].argument.check(change);
+    return toCacheWrite['line.update']([copyIfPooled(value), version]);
   }
-  const [value, expire_ms, condition] = operations['line.write'].argument.check(argument);
-  return { value: copyIfPooled(value), expire_ms, condition };
+  const [value, expire_ms, condition] = operations['line.write'].argument.check(change);
+  return toCacheWrite['line.write']([copyIfPooled(value), expire_ms, condition]);
+}
+
+/** Returns the command that applies a write through the shard's log. */
+export function encodeForwardedWrite(write: CacheWrite): { readonly operation: number; readonly body: Buffer } {
+  const command = (name: WriteOperationName, ...argument: unknown[]) => ({
+    operation: OPERATIONS[name].number,
+    body: encode(argument),
+  });
+  if ('by' in write) return command('line.increment', write.by, write.expire_ms);
+  if ('keepsValue' in write) return command('line.expire', write.expire_ms);
+  const { value, expire_ms, condition } = write;
+  const [, expected] = condition ?? [];
+  return expire_ms === null
+    ? command('line.update', value, expected)
+    : command('line.write', value, expire_ms, condition);
 }
 
 /** Copies bytes that share an allocation, because retaining a small pooled Buffer would retain the whole pool. */

@@ -1,5 +1,5 @@
 /** The rules for the jobs of a flow, which both the client library and the shard check. */
-import { hashedPart } from './shards.js';
+import { hashedPart, suggestTaggedNames } from './shards.js';
 
 /** The job options that can prevent a job from being added, which would leave its flow incomplete. */
 const DUPLICATE_OPTIONS = ['dedup', 'unique'];
@@ -19,9 +19,6 @@ export function findForbiddenOption(names: readonly string[], isParent: boolean)
 
 /** Returns the error message for two queues that cannot be part of one flow, or undefined if they can. */
 export function describeTagMismatch(parentQueue: string, childQueue: string): string | undefined {
-  const tag = hashedPart(parentQueue);
-  if (hashedPart(childQueue) === tag) return undefined;
-  const exampleTag = tag === parentQueue ? 'flow' : tag;
-  const withTag = (queue: string) => `${queue.replace(/\{[^}]*\}|[{}]/g, '')}{${exampleTag}}`;
-  return `the queues of a flow must share a {tag}, which keeps them in one shard, but ${parentQueue} and ${childQueue} do not: use names such as ${withTag(parentQueue)} and ${withTag(childQueue)}`;
+  if (hashedPart(childQueue) === hashedPart(parentQueue)) return undefined;
+  return `the queues of a flow must share a {tag}, which keeps them in one shard, but ${parentQueue} and ${childQueue} do not: use names such as ${suggestTaggedNames(parentQueue, childQueue, 'flow')}`;
 }

@@ -15,6 +15,12 @@ export function hashedPart(name: string): string {
   return open >= 0 && close > open + 1 ? name.slice(open + 1, close) : name;
 }
 
+/** Suggests two names with the same tag: that of `first`, or `exampleTag` if `first` has none. */
+export function suggestTaggedNames(first: string, second: string, exampleTag: string): string {
+  const tag = hashedPart(first) === first ? exampleTag : hashedPart(first);
+  return [first, second].map((name) => `${name.replace(/\{[^}]*\}|[{}]/g, '')}{${tag}}`).join(' and ');
+}
+
 /** The zlib CRC-32 of the hashed part's UTF-8. It spreads sequential names more evenly than a random hash. */
 export function hashName(name: string): number {
   return crc32(hashedPart(name));

@@ -1,6 +1,6 @@
 /** Low state machine limits for differential test runs. */
 import { LANE_LIMITS } from '../../node/engine/lanes.js';
-import { CACHE_LINE_LIMITS } from '../../node/services/cache/coherence-service.js';
+import { CACHE_LINE_LIMITS } from '../../node/services/cache/limits.js';
 import { FILE_LIMITS } from '../../node/services/files/file-service.js';
 import { LOCK_LIMITS } from '../../node/services/locks/model.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';

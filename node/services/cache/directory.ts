@@ -1,11 +1,14 @@
-/** A shard's coherence directory: its cache line rows and their indexes. `CoherenceService` decides the transitions. */
+/** A shard's coherence directory: its cache line rows and their indexes. `LineArbiter` serves the requests. */
 
 import { numberRow } from '../../engine/tables/stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
-import { KeyStore, type ValueStore } from './key-store.js';
+import { KeyBindings } from './key-bindings.js';
+import { KeyStore, type KeyUpdate, type ValueStore } from './key-store.js';
+import type { CacheLineLimits } from './limits.js';
 import { holdOf, LINE_ROW, type LineHold, type LineRow, RECALL_LEVEL, type WaitingRequest } from './rows.js';
+import { WatchTargets } from './watch-targets.js';
 
 /** The session ID of the internal request that expires a value. */
 const NO_SESSION = 0;
@@ -16,6 +19,8 @@ type SessionKeyIndex<V> = SortedIndex<readonly [session: number, key: string], V
 export class CoherenceDirectory {
   readonly keys: KeyStore;
   readonly lines: Table<string, LineRow>;
+  readonly targets: WatchTargets;
+  readonly bindings: KeyBindings;
   /**
    * Owned keys whose record the backup replica has flushed -> that record's version. The backup replica may have
    * dropped the record since, and an older record from the owner can still arrive.
@@ -34,7 +39,9 @@ export class CoherenceDirectory {
   readonly #recalledHolds: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   waitingBytes = 0;
 
-  constructor(tables: Tables, values: ValueStore) {
+  constructor(tables: Tables, values: ValueStore, limits: CacheLineLimits) {
+    this.targets = new WatchTargets(tables, limits);
+    this.bindings = new KeyBindings(tables);
     this.keys = new KeyStore(tables, values);
     this.lines = tables.open('cache.lines', stringKey, LINE_ROW);
     this.backupFlushedVersions = tables.open('cache.saved', stringKey, { ...numberRow, since: 4 });
@@ -50,6 +57,21 @@ export class CoherenceDirectory {
       if (line.isOrphaned) this.#orphanedKeysByBackup.put([line.backup, key], null);
     }
     this.keys.onRestored((key) => this.#isExpirySuspended(key));
+    this.targets.onRestored();
+    this.bindings.onRestored();
+  }
+
+  /** True if no cache can own the key, because the shard must see each of its changes. */
+  isWriteThrough(key: string): boolean {
+    return this.bindings.has(key) || this.targets.isWatched(key);
+  }
+
+  /** Stores a new version of a key. `deletion` is the cause that watchers get if the update has no value. */
+  writeKey(key: string, update: KeyUpdate, deletion: 'deleted' | 'expired' = 'deleted'): void {
+    this.keys.write(key, update);
+    if (update.value === null) this.bindings.delete(key);
+    if (update.expires > 0 && this.bindings.has(key)) this.updateExpiry(key);
+    this.targets.recordChange(key, update.value === null ? deletion : 'set');
   }
 
   get holdCount(): number {
@@ -101,7 +123,7 @@ export class CoherenceDirectory {
     return (this.lines.get(key)?.owner ?? 0) > 0 || this.isExpiring(key);
   }
 
-  /** True if the key's value has expired and its cached copies are being recalled. */
+  /** True if the key's value has expired or lost its session, and its cached copies are being recalled. */
   isExpiring(key: string): boolean {
     return this.#waiterCounts.get([NO_SESSION, key]) !== undefined;
   }
@@ -149,6 +171,8 @@ export class CoherenceDirectory {
     line.isOrphaned = false;
     this.backupFlushedVersions.delete(key);
     this.updateExpiry(key);
+    // A watch's listing may be waiting for the end of this ownership.
+    this.targets.feed.report(key);
   }
 
   enqueue(key: string, line: LineRow, request: WaitingRequest): void {
@@ -158,6 +182,7 @@ export class CoherenceDirectory {
   }
 
   dequeue(key: string, line: LineRow): void {
+    this.lines.touch(key);
     const request = line.waiting.shift();
     if (request !== undefined) this.#countRequest(key, request, -1);
   }

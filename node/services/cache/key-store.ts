@@ -94,6 +94,16 @@ export class KeyStore {
     return position === 0 ? null : this.#valueAt(position);
   }
 
+  stateOf(key: string, entry = this.#table.get(key)): { readonly value: Buffer | null; readonly version: number } {
+    if (entry === undefined) return { value: null, version: this.versionOf(key) };
+    return { value: this.valueOf(key, entry), version: entry.version };
+  }
+
+  /** Returns the time until the key expires. That is at least 1 ms, because 0 means that the key never expires. */
+  ttlOf(key: string, date: number, entry = this.#table.get(key)): number {
+    return entry === undefined || entry.expires === 0 ? 0 : Math.max(1, entry.expires - date);
+  }
+
   /** Creates a row for a key without a value, so that its version is kept while a cache holds its cache line. */
   ensureRow(key: string): void {
     if (this.#table.get(key) !== undefined) return;

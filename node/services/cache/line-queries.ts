@@ -58,13 +58,12 @@ export class CacheLineQueries {
     const line = this.#directory.lines.get(key);
     if (entry === undefined && line === undefined) return result(NULL_VALUE);
     const { owner = 0, backup = 0, waiting = [] } = line ?? {};
-    const expires = entry?.expires ?? 0;
     const sharers =
       owner > 0
         ? []
         : (line?.holds ?? []).map(({ session }) => session).slice(0, CACHE_SERVICE.limits.sharers_max.value);
     const bytes = this.#directory.keys.valueOf(key)?.length ?? 0;
-    const ttl_ms = expires === 0 ? 0 : Math.max(1, expires - date);
+    const ttl_ms = this.#directory.keys.ttlOf(key, date, entry);
     const version = clampVersion(this.#directory.keys.versionOf(key));
     return result(encode([version, ownershipOf(line), owner, backup, sharers, waiting.length, bytes, ttl_ms]));
   }
@@ -106,7 +105,7 @@ export class CacheLineQueries {
 }
 
 /** Rows that release 0.2.0 wrote can hold a version above 2^53 - 1, which clients reject. */
-function clampVersion(version: number): number {
+export function clampVersion(version: number): number {
   return Math.min(version, Number.MAX_SAFE_INTEGER);
 }
 

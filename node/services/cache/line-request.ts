@@ -1,30 +1,55 @@
 /** Decodes what a command needs from a cache line, and determines which caches must relinquish their copies. */
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
-import { CACHE_SERVICE, HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
+import type { CacheWrite } from '../../../protocol/coherence/cache-write.js';
+import { toCacheWrite } from '../../../protocol/coherence/wire.js';
+import { type ArgumentOf, OPERATIONS } from '../../../protocol/schema/operations.js';
+import { HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { readArgument } from '../../engine/fast-codec.js';
 import { EXPIRY_RECALL_OPERATION, type LineRow, RECALL_LEVEL, type WaitingRequest } from './rows.js';
 
-const LINE_WRITE = CACHE_SERVICE.operations['line.write'].number;
-const LINE_UPDATE = CACHE_SERVICE.operations['line.update'].number;
-const LINE_READ = CACHE_SERVICE.operations['line.read'].number;
-
-/** The argument of `line.write`. If `expire_ms` is null, the key keeps its expiry time. */
-export type KeyWrite = readonly [
-  value: Buffer | null,
-  expire_ms: number | null,
-  condition: ArgumentOf<'line.write'>[2],
-];
-
-export function toConditionalWrite([value, version]: ArgumentOf<'line.update'>): KeyWrite {
-  return [value, null, ['version', version]];
-}
+export const TRANSACTION_OPERATION = OPERATIONS['transaction.commit'].number;
+/** A transaction is stored once, and not in the wait queue of each key. There, its body only names the access. */
+export const TRANSACTION_ACCESS_BODIES = { check: Buffer.from([0]), write: Buffer.from([1]) } as const;
 
 export type LineRequest =
   | { readonly take: ArgumentOf<'line.take'> }
-  | { readonly write: KeyWrite }
-  | { readonly read: true }
-  /** An internal request to recall the cached copies of an expired value, because their own TTLs would end too late. */
+  /** With `binds`, the key becomes an ephemeral key of the requesting session. */
+  | { readonly write: CacheWrite; readonly binds?: true }
+  | { readonly read: 'value' | 'ttl' }
+  | { readonly transaction: keyof typeof TRANSACTION_ACCESS_BODIES }
+  /** An internal request to recall the cached copies of a value that has expired or whose session has ended. */
   | { readonly expiry: true };
+
+/** The request that each operation on one key makes. */
+export const toLineRequest = {
+  'line.take': (take: ArgumentOf<'line.take'>): LineRequest => ({ take }),
+  'line.write': (argument: ArgumentOf<'line.write'>): LineRequest => ({ write: toCacheWrite['line.write'](argument) }),
+  'line.update': (argument: ArgumentOf<'line.update'>): LineRequest => ({
+    write: toCacheWrite['line.update'](argument),
+  }),
+  'line.increment': (argument: ArgumentOf<'line.increment'>): LineRequest => ({
+    write: toCacheWrite['line.increment'](argument),
+  }),
+  'line.expire': (argument: ArgumentOf<'line.expire'>): LineRequest => ({
+    write: toCacheWrite['line.expire'](argument),
+  }),
+  'line.bind': (argument: ArgumentOf<'line.bind'>): LineRequest => ({
+    write: toCacheWrite['line.write'](argument),
+    binds: true,
+  }),
+  'line.read': (): LineRequest => ({ read: 'value' }),
+  'line.ttl': (): LineRequest => ({ read: 'ttl' }),
+};
+
+type LineOperationName = keyof typeof toLineRequest;
+
+const NAMES_BY_OPERATION = new Map(
+  (Object.keys(toLineRequest) as LineOperationName[]).map((name) => [OPERATIONS[name].number, name]),
+);
+
+/** True for an operation that waits for the one key that its envelope names. */
+export function isLineOperation(operation: number): boolean {
+  return NAMES_BY_OPERATION.has(operation);
+}
 
 /** Decodes a command's request for a cache line. Returns undefined if the body is invalid for the operation. */
 export function decodeLineRequest({
@@ -32,24 +57,23 @@ export function decodeLineRequest({
   body,
 }: Pick<WaitingRequest, 'operation' | 'body'>): LineRequest | undefined {
   if (operation === EXPIRY_RECALL_OPERATION) return { expiry: true };
-  if (operation === LINE_WRITE) {
-    const write = readArgument('line.write', body);
-    return write && { write };
-  }
-  if (operation === LINE_UPDATE) {
-    const update = readArgument('line.update', body);
-    return update && { write: toConditionalWrite(update) };
-  }
-  if (operation === LINE_READ) return readArgument('line.read', body) && { read: true };
-  const take = readArgument('line.take', body);
-  return take && { take };
+  if (operation === TRANSACTION_OPERATION)
+    return { transaction: body.equals(TRANSACTION_ACCESS_BODIES.write) ? 'write' : 'check' };
+  const name = NAMES_BY_OPERATION.get(operation);
+  const argument = name && readArgument(name, body);
+  return name && argument && toLineRequest[name](argument as never);
 }
 
 /** Returns the `RECALL_LEVEL` level that the request demands from conflicting caches. */
 export function recallLevelOf(request: LineRequest): number {
-  return 'write' in request || 'expiry' in request || ('take' in request && takeModeOf(request.take) === TAKE_MODE.X)
-    ? RECALL_LEVEL.give
-    : RECALL_LEVEL.share;
+  if ('take' in request) return takeModeOf(request.take) === TAKE_MODE.X ? RECALL_LEVEL.give : RECALL_LEVEL.share;
+  const isRead = 'read' in request || ('transaction' in request && request.transaction === 'check');
+  return isRead ? RECALL_LEVEL.share : RECALL_LEVEL.give;
+}
+
+/** True if the request needs write permission. So does a request that can make a cache the key's owner. */
+export function needsWriteAccess(request: LineRequest): boolean {
+  return 'take' in request ? takeModeOf(request.take) !== TAKE_MODE.S : recallLevelOf(request) === RECALL_LEVEL.give;
 }
 
 /**

@@ -28,13 +28,13 @@ export interface LineHold {
   recallLevel: number;
 }
 
-/** The operation number of the internal request that recalls the cached copies of an expired value. */
+/** The operation number of the internal request that recalls the cached copies of a value that must be deleted. */
 export const EXPIRY_RECALL_OPERATION = 0;
 
 export interface WaitingRequest {
   /** Index of the command's log entry, which determines the order of waiting requests. */
   readonly logIndex: number;
-  /** The requesting session, or 0 for the internal request that expires a value. */
+  /** The requesting session, or 0 for the internal request that deletes a value. */
   readonly session: number;
   readonly lane: number;
   readonly operation: number;
@@ -52,6 +52,10 @@ export interface LineRow {
   /** True if the owner's session has ended and the shard is waiting for the backup replica's records. */
   isOrphaned: boolean;
   readonly waiting: WaitingRequest[];
+}
+
+export function newLine(): LineRow {
+  return { holds: [], owner: 0, backup: 0, isOrphaned: false, waiting: [] };
 }
 
 export function holdOf({ holds }: LineRow, session: number): LineHold | undefined {

@@ -1,13 +1,16 @@
-/** Handles `queue.add` and `queue.commit`. */
+/** Handles `queue.add`, `queue.commit` and the queue part of transactions. */
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
-import { JOB_SERVICE } from '../../../protocol/schema/services/jobs.js';
-import { ACK_STATUS } from '../../../protocol/schema/services/queues.js';
+import { type AddResult, type AddressedJob, JOB_SERVICE } from '../../../protocol/schema/services/jobs.js';
+import { ACK_STATUS, queueOrDefault } from '../../../protocol/schema/services/queues.js';
 import {
+  type Effects,
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
+  type Instant,
   type Outcome,
+  type Position,
   result,
 } from '../../engine/service.js';
 import { checkAckedJobsExist, type QueueCommandContext } from './commands.js';
@@ -17,13 +20,22 @@ import type { MessageLifecycle } from './message-lifecycle.js';
 import type { ShardQueueService } from './queues.js';
 import { checkReceipt, completeJob } from './settlement.js';
 
+type AddressedAck = readonly [queue: string, id: number, delivery: number, jobResult: Buffer | null];
+
+interface Committed {
+  readonly statuses: number[];
+  readonly added: AddResult[];
+}
+
 export class JobService implements GroupService<typeof JOB_SERVICE> {
   readonly declaration = JOB_SERVICE;
   readonly handlers: Handlers<typeof JOB_SERVICE>;
+  readonly #queues: ShardQueueService;
   readonly #lifecycle: MessageLifecycle;
   readonly #adder: JobAdder;
 
   constructor(queues: ShardQueueService) {
+    this.#queues = queues;
     this.#lifecycle = queues.lifecycle;
     queues.lifecycle.features.add(new JobHeaders(queues.lifecycle.jobTables));
     this.#adder = new JobAdder(queues.lifecycle, queues.limits);
@@ -44,21 +56,48 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     return this.#adder.check(jobs, at) ?? result(encode(this.#adder.add(jobs, at)));
   }
 
-  /** Acknowledges first, so that a job can be followed by one with its own unique key. */
   #commit([acks, newJobs]: ArgumentOf<'queue.commit'>, { queue, at }: QueueCommandContext): Outcome {
+    const committed = this.#ackAndAdd(
+      acks.map((ack) => [queue, ...ack]),
+      newJobs,
+      at,
+    );
+    return 'form' in committed ? committed : result(encode([committed.statuses, committed.added]));
+  }
+
+  /** Runs the queue part of a transaction. Returns an error response and changes nothing if any of it would fail. */
+  commitAcrossQueues(
+    acks: readonly AddressedAck[],
+    newJobs: readonly AddressedJob[],
+    at: Position,
+    effects: Effects,
+  ): AddResult[] | Outcome {
+    const [queue] = acks[0] ?? newJobs[0] ?? [];
+    if (queue === undefined) return [];
+    const named = acks.map(([name, ...ack]): AddressedAck => [queueOrDefault(name), ...ack]);
+    const committed = this.#queues.runOnQueue(queue, at, effects, () => this.#ackAndAdd(named, newJobs, at));
+    return 'form' in committed ? committed : committed.added;
+  }
+
+  /** Acknowledges first, so that a job can be followed by one with its own unique key. */
+  #ackAndAdd(acks: readonly AddressedAck[], newJobs: readonly AddressedJob[], at: Instant): Committed | Outcome {
     const lifecycle = this.#lifecycle;
     const jobs = parseJobs(newJobs);
     if ('form' in jobs) return jobs;
-    const acked = { queue, ids: new Set(acks.map(([id]) => id)) };
-    const rejection = checkAckedJobsExist(lifecycle, queue, acks) ?? this.#adder.check(jobs, at, acked);
+    for (const [queue, id, delivery] of acks) {
+      const invalidReceipt = checkAckedJobsExist(lifecycle, queue, [[id, delivery]]);
+      if (invalidReceipt !== undefined) return invalidReceipt;
+    }
+    const acked = new Set(acks.map(([queue, id]) => `${id} ${queue}`));
+    const rejection = this.#adder.check(jobs, at, (queue, id) => acked.has(`${id} ${queue}`));
     if (rejection !== undefined) return rejection;
-    const statuses = acks.map(([id, delivery, jobResult]) => {
+    const statuses = acks.map(([queue, id, delivery, jobResult]) => {
       const { code, location } = checkReceipt(lifecycle, queue, id, delivery);
       if (location === undefined) return ACK_STATUS.late;
       completeJob(lifecycle, queue, location, at, jobResult);
+      lifecycle.wake(queue);
       return code;
     });
-    lifecycle.wake(queue);
-    return result(encode([statuses, this.#adder.add(jobs, at)]));
+    return { statuses, added: this.#adder.add(jobs, at) };
   }
 }

@@ -496,7 +496,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
   }
 
   /** Returns the name of the command's queue, after updating the clock and marking the queue as recently active. */
-  #prepareQueue({ name }: Command, at: Position): string {
+  #prepareQueue({ name }: Pick<Command, 'name'>, at: Position): string {
     const queue = name || DEFAULT_QUEUE;
     this.#messages.setTime(at.time);
     repairPriorities(this.lifecycle, this.#messages.find(queue), at);
@@ -513,6 +513,14 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE>, Re
       this.#serveUnblockedSessions(at, effects);
       return outcome;
     };
+  }
+
+  /** Like `wrapHandler`, for changes that another service makes. `run` must wake the queues that it changes. */
+  runOnQueue<T>(name: string, at: Position, effects: Effects, run: () => T): T {
+    this.#prepareQueue({ name }, at);
+    const outcome = run();
+    this.#serveUnblockedSessions(at, effects);
+    return outcome;
   }
 
   unplannedSchedules(): Iterable<UnplannedSchedule> {

@@ -3,11 +3,8 @@ import type { MessageVolume } from '../messages/counts.js';
 import type { NewJob } from './job-feature.js';
 import type { KeyHolder, UniqueJobs } from './unique-jobs.js';
 
-/** The jobs that a command acknowledges before it adds jobs. */
-export interface AckedJobs {
-  readonly queue: string;
-  readonly ids: ReadonlySet<number>;
-}
+/** True for the jobs that a command acknowledges before it adds jobs. */
+export type AckedJobs = (queue: string, id: number) => boolean;
 
 type PlannedHolder = Pick<KeyHolder, 'isInFlight' | 'bodyBytes'>;
 
@@ -44,7 +41,7 @@ export class UniqueGrowth {
 
   #findRemainingHolder(job: NewJob, date: number): KeyHolder | undefined {
     const holder = this.#uniqueJobs.findHolder(job, date);
-    const isAcked = holder !== undefined && this.#acked?.queue === job.queue && this.#acked.ids.has(holder.id);
+    const isAcked = holder !== undefined && this.#acked?.(job.queue, holder.id);
     return isAcked ? undefined : holder;
   }
 }

@@ -25,6 +25,14 @@ export class CacheService implements ClientService {
     return near as NearCache<unknown> as NearCache<T>;
   }
 
+  flushIncrements(): void {
+    this.#remote.flushIncrements();
+  }
+
+  onSessionLost(): void {
+    this.#remote.restoreRegistrations();
+  }
+
   async onClosing(): Promise<void> {
     this.#remote.onClosing();
     await this.#near?.close();

@@ -10,6 +10,7 @@ import { CacheController } from '../../coherence/controller.js';
 import {
   decodeGiveResponse,
   decodeGrant,
+  encodeForwardedWrite,
   encodeGive,
   encodeRecover,
   encodeSave,
@@ -60,6 +61,8 @@ export interface CacheHostHandlers<R> {
   onLineDropped(key: string): void;
   onSessionOpened?(session: number): void;
   onSessionEnded?(): void;
+  /** Called with the shard's result for a write that went through the log, or with the error of that command. */
+  onForwarded?(request: R, outcome: { readonly value: unknown } | ConcordError): void;
   /** Must send a write to the backup replica whose session is `backup`. */
   sendToBackup?(key: string, backup: number, record: LineRecord): void;
   /** Called when the key's shard has stored `version`. */
@@ -115,6 +118,7 @@ export class CacheHost<R> implements ClientService {
   #isEndingSession = false;
   #isClosed = false;
   readonly #givesInFlight = new Map<CommandSpec, { readonly lines: number; readonly hasValues: boolean }>();
+  #forwardsInFlight = 0;
 
   constructor(settings: CacheHostSettings, env: Env, handlers: CacheHostHandlers<R>) {
     const { clientId, cluster } = settings;
@@ -305,7 +309,8 @@ export class CacheHost<R> implements ClientService {
       if (inFlight < CLOSE_BATCH_LINES)
         this.withController((controller, now_ms) => controller.evictAll(now_ms, CLOSE_BATCH_LINES));
       const isUnavailable = isLogUnwritable();
-      const isWaiting = isNeededByPeers() || this.hasUnflushedWrites || (this.holdsLines && !isUnavailable);
+      const needsLog = this.holdsLines || this.#forwardsInFlight > 0;
+      const isWaiting = isNeededByPeers() || this.hasUnflushedWrites || (needsLog && !isUnavailable);
       const limit_ms = isUnavailable ? CLOSE_TIMEOUT_MS : timeout_ms;
       if (isWaiting && this.timers.now() < start_ms + limit_ms) this.timers.set(pollTimer, 5);
       else this.#endSession(done, isUnavailable);
@@ -407,7 +412,8 @@ export class CacheHost<R> implements ClientService {
         // Preserve the controller's order: a cache line must be relinquished before it is requested again.
         this.#sendGives(group, gives);
         this.#queueTake(group, action.key, action.mode, action.backup);
-      } else this.#notifyHandlers(action);
+      } else if (action.kind === 'forward') this.#forwardWrite(action, gives);
+      else this.#notifyHandlers(action);
     }
     for (const group of [...gives.keys()]) this.#sendGives(group, gives);
     const due_ms = this.controller.deadline();
@@ -426,6 +432,9 @@ export class CacheHost<R> implements ClientService {
       case 'drop':
         this.#handlers.onError(action.request, sessionExpiredError(action.definite));
         return;
+      case 'forward':
+        this.#handlers.onError(action.request, abandonedQueryError('CLOSED', true));
+        return;
       case 'invalidated':
         this.#handlers.onLineDropped(action.key);
         return;
@@ -435,6 +444,29 @@ export class CacheHost<R> implements ClientService {
       default:
         action satisfies never;
     }
+  }
+
+  #forwardWrite(
+    { key, change, request }: Extract<CacheAction<R>, { kind: 'forward' }>,
+    gives: Map<string, GiveAction[]>,
+  ): void {
+    const group = this.#shardNameOf(key);
+    this.#sendGives(group, gives);
+    const { operation, body } = encodeForwardedWrite(change);
+    const toResult = (response: { readonly value: unknown }) => this.#handlers.onForwarded?.(request, response);
+    const task: CommandSpec = {
+      operation,
+      name: key,
+      body,
+      fence: '',
+      tracer: this.#handlers.traceFor?.(key),
+      toResult,
+    };
+    this.#forwardsInFlight++;
+    this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, (_, error) => {
+      this.#forwardsInFlight--;
+      if (error !== undefined) this.#handlers.onForwarded?.(request, error);
+    });
   }
 
   #queueTake(group: string, key: string, mode: TakeMode, backup: number): void {

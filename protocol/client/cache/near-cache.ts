@@ -26,7 +26,18 @@ import { CacheHost, type CacheHostHandlers } from './host.js';
 import { forEachConcurrent } from './key-listing.js';
 import { CACHE_OPTIONS } from './options.js';
 import { checkKeys, type NearReads, type RemoteCache } from './remote-cache.js';
-import type { CacheEntry, KeysOptions, NearCache, NearCacheOptions, WriteOptions, WriteResult } from './types.js';
+import type {
+  CacheEntry,
+  Counter,
+  IncrementOptions,
+  KeysOptions,
+  NearCache,
+  NearCacheOptions,
+  SetOptions,
+  WriteOptions,
+  WriteResult,
+} from './types.js';
+import type { KeyRegistration, KeyWatch, WatchOptions } from './watch-types.js';
 
 const DEFAULT_LINES_MAX = 10_000;
 const DEFAULT_BYTES_MAX = 64 << 20;
@@ -108,7 +119,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     return this.#readEntry<V>(key, options, (record) => deepFreeze(decodeRecord(record)));
   }
 
-  set(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
+  set(key: string, value: T, options?: SetOptions): Promise<WriteResult> {
     return this.#remote.set(key, value, options);
   }
 
@@ -118,6 +129,34 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
 
   update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
     return this.#remote.update<V>(key, change, options);
+  }
+
+  increment(key: string, by?: number, options?: IncrementOptions): Promise<number> {
+    return this.#remote.increment(key, by, options);
+  }
+
+  incrementWithTtl(key: string, by?: number, options?: IncrementOptions): Promise<Counter> {
+    return this.#remote.incrementWithTtl(key, by, options);
+  }
+
+  ttl(key: string, options?: CallOptions): Promise<number | undefined> {
+    return this.#remote.ttl(key, options);
+  }
+
+  expire(key: string, expire_ms: number, options?: WriteOptions): Promise<boolean> {
+    return this.#remote.expire(key, expire_ms, options);
+  }
+
+  register(key: string, value: T, options?: CallOptions): Promise<KeyRegistration<T>> {
+    return this.#remote.register(key, value, options);
+  }
+
+  watch<V extends T = T>(key: string, options?: WatchOptions): KeyWatch<V> {
+    return this.#remote.watch<V>(key, options);
+  }
+
+  watchPrefix<V extends T = T>(prefix: string, options?: WatchOptions): KeyWatch<V> {
+    return this.#remote.watchPrefix<V>(prefix, options);
   }
 
   delete(key: string, options?: WriteOptions): Promise<WriteResult> {
@@ -151,7 +190,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     return values;
   }
 
-  setMany(entries: Iterable<readonly [string, T]>, options?: WriteOptions): Promise<void> {
+  setMany(entries: Iterable<readonly [string, T]>, options?: SetOptions): Promise<void> {
     return this.#remote.setMany(entries, options);
   }
 

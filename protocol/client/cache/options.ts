@@ -1,9 +1,11 @@
 /** The option names of cache calls, and the names that ioredis and the Redis commands use for them. */
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
-import type { KeysOptions, NearCacheOptions, WriteOptions } from './types.js';
+import type { KeysOptions, NearCacheOptions, SetOptions, WriteOptions } from './types.js';
+import type { WatchOptions } from './watch-types.js';
 
 const UPDATE_KEYS: KeysOf<Omit<WriteOptions, 'ifVersion'>> = { expire_ms: true, durability: true, ...CALL_KEYS };
-const SET_KEYS: KeysOf<WriteOptions> = { ifVersion: true, ...UPDATE_KEYS };
+const SET_KEYS: KeysOf<SetOptions> = { ifVersion: true, ephemeral: true, ...UPDATE_KEYS };
+const WATCH_KEYS: KeysOf<WatchOptions> = { signal: true, timeout_ms: true };
 const DELETE_KEYS: KeysOf<Omit<WriteOptions, 'expire_ms'>> = { ifVersion: true, durability: true, ...CALL_KEYS };
 const LIST_KEYS: KeysOf<KeysOptions> = { after: true, onUnavailable: true, ...CALL_KEYS };
 const NEAR_KEYS: KeysOf<NearCacheOptions> = { lines: true, bytes: true };
@@ -12,7 +14,7 @@ const EXPIRY_NAMES = ['EX', 'PX', 'EXAT', 'PXAT', 'ttl', 'expiry', 'expiration',
 const EXPIRY_ALIASES = Object.fromEntries(EXPIRY_NAMES.map((name) => [name, 'expire_ms']));
 const CONDITION_ALIASES = { version: 'ifVersion', condition: 'ifVersion', ifMatch: 'ifVersion' };
 /** `cas` and `update` set their own write condition, so they do not accept `ifVersion`. */
-const UPDATE_SUGGESTIONS = { ...EXPIRY_ALIASES, ifVersion: 'set() with ifVersion' };
+const UPDATE_SUGGESTIONS = { ...EXPIRY_ALIASES, ifVersion: 'set() with ifVersion', ephemeral: 'set() with ephemeral' };
 const SET_ALIASES = {
   ...EXPIRY_ALIASES,
   ...CONDITION_ALIASES,
@@ -20,6 +22,8 @@ const SET_ALIASES = {
   NX: 'ifVersion: 0',
   XX: 'ifVersion',
   KEEPTTL: 'update()',
+  lease: 'ephemeral',
+  session: 'ephemeral',
 };
 
 /** The valid options of each cache call. `entry` and the multi-key calls use those of a single-key call. */
@@ -28,6 +32,11 @@ export const CACHE_OPTIONS = {
   set: new OptionNames('cache.set', SET_KEYS, SET_ALIASES),
   cas: new OptionNames('cache.cas', UPDATE_KEYS, UPDATE_SUGGESTIONS),
   update: new OptionNames('cache.update', UPDATE_KEYS, UPDATE_SUGGESTIONS),
+  increment: new OptionNames('cache.increment', UPDATE_KEYS, { ...UPDATE_SUGGESTIONS, by: 'the second argument' }),
+  ttl: callOptionNames('cache.ttl'),
+  expire: new OptionNames('cache.expire', { durability: true, ...CALL_KEYS }, { expire_ms: 'the second argument' }),
+  register: callOptionNames('cache.register', { ttl: 'the `ttl_ms` of connect()', expire_ms: 'set() with ephemeral' }),
+  watch: new OptionNames('cache.watch', WATCH_KEYS, { prefix: 'watchPrefix()', recursive: 'watchPrefix()' }),
   delete: new OptionNames('cache.delete', DELETE_KEYS, CONDITION_ALIASES),
   keys: new OptionNames('cache.keys', LIST_KEYS, {
     match: 'the prefix, which is the first argument',

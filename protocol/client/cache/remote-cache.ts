@@ -1,7 +1,14 @@
 /** Implements `cluster.cache()`, which sends each call to the cache of one node. */
 
-import type { WriteCondition } from '../../coherence/cache-line.js';
-import { decodeCacheValue, encodeCacheValue, withDecodedValue } from '../../coherence/wire.js';
+import type { WriteCondition } from '../../coherence/cache-write.js';
+import {
+  decodeCacheValue,
+  encodeCacheValue,
+  isUnnamedWrite,
+  type WriteOperationName,
+  withDecodedValue,
+} from '../../coherence/wire.js';
+import { encode } from '../../encoding/codec.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
@@ -13,6 +20,7 @@ import {
   type ResolvedOptions,
   throwInvalid,
   toVersionCondition,
+  tryAsync,
 } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
@@ -20,11 +28,27 @@ import type { QuerySpec } from '../session/query.js';
 import { encodeRequestBody } from '../session/request-body.js';
 import { fullResponse, responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
+import { hasOutdatedNode } from '../session/upgrade-fallback.js';
+import { IncrementBatcher, type IncrementSettings } from './increment-batcher.js';
 import { forEachConcurrent, listKeys } from './key-listing.js';
 import { KeyExistenceProbe } from './key-probe.js';
+import { Registration } from './key-registration.js';
+import { BufferedKeyWatch } from './key-watch.js';
 import { CACHE_OPTIONS } from './options.js';
-import type { Cache, CacheEntry, Durability, KeysOptions, NearCache, WriteOptions, WriteResult } from './types.js';
+import type {
+  Cache,
+  CacheEntry,
+  Counter,
+  Durability,
+  IncrementOptions,
+  KeysOptions,
+  NearCache,
+  SetOptions,
+  WriteOptions,
+  WriteResult,
+} from './types.js';
 import { type StoredValue, UpdateBatcher, type UpdateTarget } from './update-batcher.js';
+import type { KeyRegistration, KeyWatch, WatchOptions } from './watch-types.js';
 
 /** The near cache's read methods, which `cluster.cache()` uses while it has `onInvalidate` listeners. */
 export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onInvalidate'>;
@@ -33,6 +57,9 @@ export class RemoteCache<T> implements Cache<T> {
   readonly #connection: ClusterConnection;
   readonly #nearReads: () => NearReads<T>;
   readonly #updates: UpdateBatcher;
+  readonly #increments: IncrementBatcher;
+  readonly #registrations = new Set<Registration<T>>();
+  #lastWatchId = 0;
   /** A random ID with which node caches deduplicate this client's writes. 0 before the first write. */
   #writerId = 0;
   #lastWriteSequence = 0;
@@ -44,6 +71,9 @@ export class RemoteCache<T> implements Cache<T> {
     this.#connection = connection;
     this.#nearReads = near;
     this.#updates = new UpdateBatcher(connection, (key, durability) => this.#createUpdateTarget(key, durability));
+    this.#increments = new IncrementBatcher(connection.iterationEnd, (key, by, settings) =>
+      tryAsync(() => this.#sendIncrement(key, by, settings, connection.checkCall(undefined))),
+    );
   }
 
   async get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined> {
@@ -57,7 +87,7 @@ export class RemoteCache<T> implements Cache<T> {
     return decodeEntry<V>(await this.#read(key, this.#connection.checkCall(CACHE_OPTIONS.get.check(options))));
   }
 
-  set(key: string, value: T, options?: WriteOptions): Promise<WriteResult> {
+  set(key: string, value: T, options?: SetOptions): Promise<WriteResult> {
     return this.#write(key, () => encodeCacheValue(value), CACHE_OPTIONS.set, options);
   }
 
@@ -74,6 +104,60 @@ export class RemoteCache<T> implements Cache<T> {
     return (await this.#updates.run(key, durability, { change, expire_ms, options: resolved })) as V;
   }
 
+  async increment(key: string, by?: number, options?: IncrementOptions): Promise<number> {
+    return (await this.#increment(key, by, options)).value;
+  }
+
+  async incrementWithTtl(key: string, by?: number, options?: IncrementOptions): Promise<Counter> {
+    return await this.#increment(key, by, options);
+  }
+
+  async ttl(key: string, options?: CallOptions): Promise<number | undefined> {
+    checkName('the key', key);
+    CACHE_OPTIONS.ttl.check(options);
+    this.flushIncrements();
+    const decode = responseValue<ResultOf<'line.ttl'>>;
+    const ttl_ms = await this.#connection.runAt(this.#shardFor(key), 'line.ttl', [], options, decode);
+    return ttl_ms === null ? undefined : ttl_ms || Number.POSITIVE_INFINITY;
+  }
+
+  async expire(key: string, expire_ms: number, options?: WriteOptions): Promise<boolean> {
+    checkName('the key', key);
+    const resolved = this.#connection.checkCall(CACHE_OPTIONS.expire.check(options));
+    const { durability } = parseWriteOptions(options);
+    const { value } = await this.#sendWrite(key, 'line.expire', [checkExpiry(expire_ms)], durability, resolved);
+    const [version] = value as ResultOf<'line.expire'>;
+    return version > 0;
+  }
+
+  async register(key: string, value: T, options?: CallOptions): Promise<KeyRegistration<T>> {
+    checkName('the key', key);
+    const registration = new Registration<T>(this.#connection, key, {
+      bind: async (bytes, callOptions) =>
+        (await this.#write(key, () => bytes, CACHE_OPTIONS.set, { ...callOptions, ephemeral: true })).version,
+      delete: (ifVersion, callOptions) =>
+        this.delete(key, { ...callOptions, durability: 'quorum', ...(ifVersion !== undefined && { ifVersion }) }),
+      encode: encodeCacheValue,
+      onClosed: () => this.#registrations.delete(registration),
+    });
+    this.#registrations.add(registration);
+    try {
+      await registration.update(value, CACHE_OPTIONS.register.check(options));
+    } catch (error) {
+      registration.close().catch(() => {});
+      throw error;
+    }
+    return registration;
+  }
+
+  watch<V extends T = T>(key: string, options?: WatchOptions): KeyWatch<V> {
+    return new BufferedKeyWatch(this.#connection, { id: ++this.#lastWatchId, name: key, isPrefix: false }, options);
+  }
+
+  watchPrefix<V extends T = T>(prefix: string, options?: WatchOptions): KeyWatch<V> {
+    return new BufferedKeyWatch(this.#connection, { id: ++this.#lastWatchId, name: prefix, isPrefix: true }, options);
+  }
+
   delete(key: string, options?: WriteOptions): Promise<WriteResult> {
     return this.#write(key, () => null, CACHE_OPTIONS.delete, options);
   }
@@ -88,7 +172,7 @@ export class RemoteCache<T> implements Cache<T> {
     return values;
   }
 
-  async setMany(entries: Iterable<readonly [string, T]>, options?: WriteOptions): Promise<void> {
+  async setMany(entries: Iterable<readonly [string, T]>, options?: SetOptions): Promise<void> {
     if (!isIterableObject(entries))
       throwInvalid(
         `\`entries\` must be an iterable of [key, value] pairs, such as Object.entries(object), got ${describeValue(entries)}`,
@@ -120,7 +204,17 @@ export class RemoteCache<T> implements Cache<T> {
     };
   }
 
+  flushIncrements(): void {
+    this.#increments.flush();
+  }
+
+  restoreRegistrations(): void {
+    for (const registration of this.#registrations) registration.restore();
+  }
+
   onClosing(): void {
+    this.flushIncrements();
+    this.#registrations.clear();
     this.#updates.close();
   }
 
@@ -134,7 +228,7 @@ export class RemoteCache<T> implements Cache<T> {
     key: string,
     value: () => Buffer | null,
     names: OptionNames,
-    options: WriteOptions | undefined,
+    options: SetOptions | undefined,
     condition?: () => WriteCondition,
   ): Promise<WriteResult> {
     checkName('the key', key);
@@ -145,14 +239,47 @@ export class RemoteCache<T> implements Cache<T> {
       expire_ms,
       condition?.() ?? toVersionCondition(options?.ifVersion),
     ];
+    const ephemeral = (names === CACHE_OPTIONS.set && options?.ephemeral) ?? false;
+    if (typeof ephemeral !== 'boolean')
+      throwInvalid(`\`ephemeral\` must be a boolean, got ${describeValue(ephemeral)}`);
     try {
-      return decodeWriteResult(await this.#sendWrite(key, 'line.write', change, durability, resolved));
+      return decodeWriteResult(
+        await (ephemeral
+          ? this.#writeThroughLog(key, 'line.bind', change as ArgumentOf<'line.bind'>, resolved)
+          : this.#sendWrite(key, 'line.write', change, durability, resolved)),
+      );
     } catch (error) {
       throw withDecodedValue(error);
     }
   }
 
+  #increment(key: string, by = 1, options: IncrementOptions | undefined): Promise<Counter> {
+    checkName('the key', key);
+    if (!Number.isSafeInteger(by))
+      throwInvalid(`increment() takes (key, by, options), and \`by\` must be an integer, got ${describeValue(by)}`);
+    const resolved = this.#connection.checkCall(CACHE_OPTIONS.increment.check(options));
+    const { durability, expire_ms = 0 } = parseWriteOptions(options);
+    const { timeout_ms, signal, node, fence, onReceipt, tracer } = resolved;
+    // A batch has one timeout, one route and one receipt.
+    const canBatch =
+      timeout_ms === this.#connection.settings.timeout_ms && !signal && !node && !fence && !onReceipt && !tracer;
+    const settings = { expire_ms, durability };
+    return canBatch ? this.#increments.add(key, by, settings) : this.#sendIncrement(key, by, settings, resolved);
+  }
+
+  async #sendIncrement(
+    key: string,
+    by: number,
+    { expire_ms, durability }: IncrementSettings,
+    resolved: ResolvedOptions,
+  ): Promise<Counter> {
+    const response = await this.#sendWrite(key, 'line.increment', [by, expire_ms], durability, resolved);
+    const [, value, ttl_ms] = response.value as ResultOf<'line.increment'>;
+    return { value, ttl_ms: ttl_ms || Number.POSITIVE_INFINITY };
+  }
+
   #read(key: string, resolved: ResolvedOptions): Promise<CallResponse> {
+    this.flushIncrements();
     // A fenced read goes through the Raft log, because only a log entry can make the shard reject older tokens later.
     if (resolved.fence === '') return this.#readAtNode(key, resolved, 0);
     return this.#connection.runAt(this.#shardFor(key), 'line.read', [], toCallOptions(resolved), fullResponse);
@@ -167,16 +294,29 @@ export class RemoteCache<T> implements Cache<T> {
     );
   }
 
-  #sendWrite<N extends 'line.write' | 'line.update'>(
+  #sendWrite<N extends WriteOperationName>(
     key: string,
     name: N,
     change: ArgumentOf<N>,
     durability: Durability,
     resolved: ResolvedOptions,
   ): Promise<CallResponse> {
-    if (durability === 'quorum' || resolved.fence !== '')
-      return this.#connection.runAt(this.#shardFor(key), name, change, toCallOptions(resolved), fullResponse);
-    return this.#writeInMemory(key, encodeRequestBody(name, 'command', change), resolved);
+    if (durability === 'quorum' || resolved.fence !== '') return this.#writeThroughLog(key, name, change, resolved);
+    this.flushIncrements();
+    if (isUnnamedWrite(name)) return this.#writeInMemory(key, encodeRequestBody(name, 'command', change), resolved);
+    // The cache of release 0.2.0 would reject the write as malformed. Through the log, the error names the cause.
+    if (hasOutdatedNode(this.#connection.links)) return this.#writeThroughLog(key, name, change, resolved);
+    return this.#writeInMemory(key, encode([name, change]), resolved);
+  }
+
+  #writeThroughLog<N extends WriteOperationName | 'line.bind'>(
+    key: string,
+    name: N,
+    change: ArgumentOf<N>,
+    resolved: ResolvedOptions,
+  ): Promise<CallResponse> {
+    this.flushIncrements();
+    return this.#connection.runAt(this.#shardFor(key), name, change, toCallOptions(resolved), fullResponse);
   }
 
   #createUpdateTarget(key: string, durability: Durability): UpdateTarget {
@@ -273,10 +413,14 @@ function parseWriteOptions(options: WriteOptions | undefined): {
   const { durability = 'memory', expire_ms: rawExpiry } = checkOptions(options);
   if (durability !== 'memory' && durability !== 'quorum')
     throwInvalid(`\`durability\` must be "memory" or "quorum", got ${describeValue(durability)}`);
-  const expire_ms = rawExpiry ?? undefined;
-  if (expire_ms !== undefined && (!Number.isSafeInteger(expire_ms) || expire_ms < 0))
-    throwInvalid(`\`expire_ms\` must be an integer from 0 (no expiry) to 2^53 - 1, got ${describeValue(expire_ms)}`);
-  return { durability, expire_ms };
+  return { durability, expire_ms: rawExpiry === undefined || rawExpiry === null ? undefined : checkExpiry(rawExpiry) };
+}
+
+function checkExpiry(expire_ms: number): number {
+  if (Number.isSafeInteger(expire_ms) && expire_ms >= 0) return expire_ms;
+  return throwInvalid(
+    `\`expire_ms\` must be an integer from 0 (no expiry) to 2^53 - 1, got ${describeValue(expire_ms)}`,
+  );
 }
 
 function toCallOptions({ timeout_ms, signal, node, fence, onReceipt, tracer }: ResolvedOptions): CallOptions {

@@ -2,6 +2,7 @@
 import type { ConcordError } from '../../errors.js';
 import type { LineState } from '../../schema/services/cache.js';
 import type { CallOptions } from '../session/types.js';
+import type { KeyRegistration, KeyWatch, WatchOptions } from './watch-types.js';
 
 /**
  * When a cache write is acknowledged. `memory`: once it is in the memory of two nodes; it becomes durable on a majority
@@ -27,6 +28,29 @@ export interface WriteOptions extends CallOptions {
    * majority of replicas. A fenced write always uses `quorum`. Default: `memory`.
    */
   readonly durability?: Durability;
+}
+
+/** Options of `cache.set()` and `cache.setMany()`. */
+export interface SetOptions extends WriteOptions {
+  /**
+   * If true, the key is bound to this client's session, and is deleted when the session ends. Later writes keep the
+   * binding. The write always has the durability `quorum`. Default: false.
+   */
+  readonly ephemeral?: boolean;
+}
+
+/** Options of `cache.increment()` and `cache.incrementWithTtl()`. */
+export interface IncrementOptions extends Omit<WriteOptions, 'ifVersion' | 'expire_ms'> {
+  /** If the call creates the key: the time until the key expires, in milliseconds. Default: 0 (no expiry). */
+  readonly expire_ms?: number;
+}
+
+/** A counter after an increment, returned by `cache.incrementWithTtl()`. */
+export interface Counter {
+  /** The counter's new value. */
+  readonly value: number;
+  /** The time until the counter expires, in milliseconds, or Infinity if it has no expiry. */
+  readonly ttl_ms: number;
 }
 
 /** Options of `cache.keys()`. */
@@ -85,7 +109,7 @@ export interface Cache<T = unknown> {
    * Sets the key's value.
    * @throws ConcordError CONFLICT if `ifVersion` does not match; TOO_BIG if the value exceeds 900,000 bytes
    */
-  set(key: string, value: T, options?: WriteOptions): Promise<WriteResult>;
+  set(key: string, value: T, options?: SetOptions): Promise<WriteResult>;
   /**
    * Compare-and-swap: sets the key only if its current value is `expected`. Pass undefined to require that the key does
    * not exist. Values are compared in encoded form, so the order of an object's properties matters.
@@ -103,6 +127,37 @@ export interface Cache<T = unknown> {
     options?: Omit<WriteOptions, 'ifVersion'>,
   ): Promise<V>;
   /**
+   * Atomically adds `by` (default: 1) to the key's integer value, and returns the new value. `by` is an integer, and can
+   * be negative. A key that does not exist counts as 0. An existing key keeps its expiry.
+   * @throws ConcordError INVALID if the key's value is not an integer, or if the result would exceed ±(2^53 - 1)
+   */
+  increment(key: string, by?: number, options?: IncrementOptions): Promise<number>;
+  /** Like `increment()`, but also returns the time until the key expires, without a further request. */
+  incrementWithTtl(key: string, by?: number, options?: IncrementOptions): Promise<Counter>;
+  /**
+   * Returns the time until the key expires, in milliseconds: Infinity if the key has no expiry, and undefined if it does
+   * not exist.
+   */
+  ttl(key: string, options?: CallOptions): Promise<number | undefined>;
+  /**
+   * Makes the key expire `expire_ms` milliseconds from now, or with 0, removes its expiry. The key keeps its value, and
+   * gets a new version. Returns false if the key does not exist.
+   */
+  expire(key: string, expire_ms: number, options?: Omit<WriteOptions, 'ifVersion' | 'expire_ms'>): Promise<boolean>;
+  /**
+   * Sets an ephemeral key, which is deleted when this client's session ends. If the session expires while the process
+   * lives, the client sets the key again in its next session.
+   * @throws ConcordError KEY_LIMIT if the key's shard already has 20,000 ephemeral keys
+   */
+  register(key: string, value: T, options?: CallOptions): Promise<KeyRegistration<T>>;
+  /** Watches one key: yields its current value if it exists, and then each change, deletion and expiry. */
+  watch<V extends T = T>(key: string, options?: WatchOptions): KeyWatch<V>;
+  /**
+   * Watches the keys that start with `prefix`: yields their current values in key order, and then each change, deletion
+   * and expiry, in order per key. The user needs read permission for every possible key with the prefix.
+   */
+  watchPrefix<V extends T = T>(prefix: string, options?: WatchOptions): KeyWatch<V>;
+  /**
    * Deletes the key. It also succeeds if the key does not exist.
    * @throws ConcordError CONFLICT if `ifVersion` does not match
    */
@@ -113,7 +168,7 @@ export interface Cache<T = unknown> {
    */
   getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>>;
   /** Sets several keys, each separately and with its own timeout. If the call fails, some may have been written. */
-  setMany(entries: Iterable<readonly [key: string, value: T]>, options?: WriteOptions): Promise<void>;
+  setMany(entries: Iterable<readonly [key: string, value: T]>, options?: SetOptions): Promise<void>;
   /** Deletes several keys, each separately and with its own timeout. If the call fails, some may have been deleted. */
   deleteMany(keys: Iterable<string>, options?: Omit<WriteOptions, 'expire_ms'>): Promise<void>;
   /**

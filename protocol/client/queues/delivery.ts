@@ -4,13 +4,13 @@ import { types } from 'node:util';
 import { decodeBody } from '../../encoding/body-value.js';
 import { clipText, type FieldValue } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
-import { ConcordError } from '../../errors.js';
+import { ConcordError, type ErrorDetails } from '../../errors.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { formatReceipt } from '../../schema/receipt.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { AddressedJob } from '../../schema/services/jobs.js';
 import { ACK_STATUS, PRIORITY, QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { checkDuration, checkName, checkOptions, tryAsync } from '../session/arguments.js';
+import { checkDuration, checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
 import { ACK_POLICY, type CommandPolicy } from '../session/call.js';
 import { emitErrorWarning } from '../session/callbacks.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -173,6 +173,31 @@ export class Delivery<Job> implements Message<Job> {
 
   children<Result>(options?: CallOptions): Promise<ChildJob<Result>[]> {
     return listChildren(this.#context.connection, this.target, this.id, options);
+  }
+
+  /** Returns the ack for a transaction that `connection` is about to send. @throws ConcordError INVALID */
+  toTransactionAck(connection: ClusterConnection, result: Buffer | null) {
+    if (connection !== this.#context.connection)
+      throwInvalid(`message ${this.id} was delivered to another client, which must run the transaction`);
+    this.beforeSettling();
+    return [this.target.name, ...this.#deliveryKey, result] as const;
+  }
+
+  /** Follows a transaction that acknowledges this message. If it fails, the message must be settled again. */
+  settleWithTransaction(committing: Promise<unknown>): void {
+    this.pendingSettlement = committing;
+    committing.then(
+      () => {
+        this.pendingSettlement = undefined;
+        this.#markEnded('done');
+      },
+      (error: unknown) => {
+        this.pendingSettlement = undefined;
+        // The transaction can have failed because of another message's receipt.
+        const { queue, id } = error instanceof ConcordError ? error.details : ({} as ErrorDetails);
+        if (queue === this.target.name && id === this.id) this.#onError(error);
+      },
+    );
   }
 
   protected extendVisibility(visibility_ms: number | undefined, options: CallOptions | undefined): Promise<number> {

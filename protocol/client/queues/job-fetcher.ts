@@ -10,9 +10,9 @@ import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { timeoutWithWait } from '../session/arguments.js';
 import { responseValue } from '../session/results.js';
 import type { CallResponse } from '../session/types.js';
+import { hasOutdatedNode } from '../session/upgrade-fallback.js';
 import type { DeliveryFields, QueueContext } from './delivery.js';
 import { PREFETCH_TIMES_MS } from './prefetched-jobs.js';
-import { hasOutdatedNode } from './upgrade-fallback.js';
 import type { WorkerTask } from './worker-task.js';
 
 const LONG_POLL_MS = 30_000;

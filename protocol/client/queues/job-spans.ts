@@ -6,10 +6,10 @@ import type { AddressedJob } from '../../schema/services/jobs.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { SpanAttributes, SpanOptions, TelemetryApi, TelemetrySpan } from '../session/telemetry.js';
 import type { CallOptions } from '../session/types.js';
+import { withUpgradeFallback } from '../session/upgrade-fallback.js';
 import type { JobHeaders } from './job-headers.js';
 import { optionOf } from './job-options.js';
 import type { Task } from './types.js';
-import { withUpgradeFallback } from './upgrade-fallback.js';
 
 const TRACER_NAME = 'concord';
 /** The values of `SpanKind` and `SpanStatusCode.ERROR` in `@opentelemetry/api`. */

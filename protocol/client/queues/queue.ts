@@ -17,6 +17,7 @@ import {
 import type { ClusterConnection } from '../session/connection.js';
 import { responseNumber, responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
+import { withUpgradeFallback } from '../session/upgrade-fallback.js';
 import { AckBatcher } from './ack-batcher.js';
 import { checkMessageCount, checkMessageId, checkVisibility } from './arguments.js';
 import type { ChildJob } from './child-job.js';
@@ -51,7 +52,6 @@ import type {
   WorkerHandle,
   WorkOptions,
 } from './types.js';
-import { withUpgradeFallback } from './upgrade-fallback.js';
 import { QueueWorker } from './worker.js';
 import { startWorker } from './worker-handle.js';
 

@@ -31,7 +31,7 @@ import type { CallOptions, CallResponse } from './types.js';
 export const DRAIN_TIMEOUT_MS = 3000;
 const DRAIN_POLL_INTERVAL_MS = 5;
 const SESSION_CLOSE_TIMEOUT_MS = 1000;
-/** Operations that acquire a message, lock or permit, which the application loses if the session ends. */
+/** Operations that acquire a message, lock, permit or ephemeral key, which the application loses if the session ends. */
 const ACQUIRING_OPERATIONS: ReadonlySet<OperationName> = new Set([
   'queue.take',
   'queue.dequeue',
@@ -39,6 +39,7 @@ const ACQUIRING_OPERATIONS: ReadonlySet<OperationName> = new Set([
   'queue.work',
   'lock.acquire',
   'sem.acquire',
+  'line.bind',
 ]);
 /** A node that refuses a connection with one of these codes will also refuse every retry. */
 const FATAL_CONNECT_CODES: ReadonlySet<ErrorCode> = new Set([
@@ -80,8 +81,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly random: Random;
   readonly links: LinkPool;
   readonly session: Session;
+  readonly iterationEnd: IterationEnd;
   readonly #laneByGroup = new Map<string, Lane>();
-  readonly #iterationEnd: IterationEnd;
   readonly #services: ClientService[] = [];
   readonly #defaultOptions: ResolvedOptions;
   #connecting: { resolve(): void; reject(error: ConcordError): void } | undefined;
@@ -99,7 +100,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.links = this.queries.links;
     this.links.watch(this);
     this.subscriptions = new Subscriptions(this.queries);
-    this.#iterationEnd = new IterationEnd(this.timers, this.links);
+    this.iterationEnd = new IterationEnd(this.timers, this.links);
     this.session = new Session(this.queries, settings, keepaliveThread);
     this.session.watch(this);
   }
@@ -227,7 +228,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   lane(group: string): Lane {
     let lane = this.#laneByGroup.get(group);
     if (lane === undefined) {
-      lane = new Lane(group, this.session, this.#iterationEnd);
+      lane = new Lane(group, this.session, this.iterationEnd);
       this.#laneByGroup.set(group, lane);
       if (this.session.isOpen) lane.beginSession(this.session.info.id);
     }

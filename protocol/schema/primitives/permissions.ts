@@ -18,8 +18,14 @@ export interface Permission {
 
 /** One access that a request requires. A request is authorized only if all its requirements are met. */
 export type AccessRequirement =
-  /** Access to one name or, with `isPattern`, to every name that matches `name`. */
-  | { readonly level: 'read' | 'write'; readonly kind: ResourceKind; readonly name: string; readonly isPattern?: true }
+  /** Access to one name, or to every name that matches `name` (`isPattern`) or starts with it (`isPrefix`). */
+  | {
+      readonly level: 'read' | 'write';
+      readonly kind: ResourceKind;
+      readonly name: string;
+      readonly isPattern?: true;
+      readonly isPrefix?: true;
+    }
   /** Access to at least one name of this kind. Used for file chunks, which belong to no path. */
   | { readonly level: 'read' | 'write'; readonly kind: ResourceKind; readonly name: null }
   /** Read access to everything, for listings and node state. */
@@ -55,7 +61,7 @@ export function formatRequirement(requirement: AccessRequirement): string {
   if ('session' in requirement) return `ownership of session ${requirement.session}`;
   if (!('kind' in requirement)) return requirement.level;
   if (requirement.kind === 'all') return `${requirement.level} all`;
-  return `${requirement.level} ${requirement.kind}=${requirement.name ?? '...'}`;
+  return `${requirement.level} ${requirement.kind}=${requirement.name ?? '...'}${'isPrefix' in requirement ? '*' : ''}`;
 }
 
 /** Formats permissions in CLI syntax, such as `write queue=jobs* key=img:* read key=conf:*`. */

@@ -124,8 +124,9 @@ const CACHE_RECORD = tuple(
 );
 const record = named('record', CACHE_RECORD);
 
-/** The condition of a write: none, an expected version (0: the key does not exist), or an expected value. */
-const WRITE_CONDITION = orNull(either(tuple(oneOf('version'), version), tuple(oneOf('value'), value)));
+/** An expected version (0: the key does not exist), or an expected value. */
+export const KEY_CONDITION = either(tuple(oneOf('version'), version), tuple(oneOf('value'), value));
+export const WRITE_CONDITION = orNull(KEY_CONDITION);
 
 const LIST_LINES = read(87, {
   since: 2,
@@ -219,7 +220,7 @@ export const CACHE_SERVICE = {
       malformedMessage: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
       result: tuple(u53, u32, record, session),
       description:
-        "Acquires a cache line: the right of the sending cache to keep a copy of a key. Argument: `[mode, backup]`. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. `backup` is the session of the backup replica, the second cache that keeps the owner's unflushed writes. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
+        "Acquires a cache line: the right of the sending cache to keep a copy of a key. Argument: `[mode, backup]`. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. `backup` is the session of the backup replica, the second cache that keeps the owner's unflushed writes. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. In mode 3, `grant` is 0 if the key is watched or bound to a session: `record` is then empty, and the cache must send its writes through the log. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
       text: ([mode], name) => `take ${name} ${stateLetterOf(TAKE_MODE, mode)}`,
     }),
     'line.give': command(81, {

@@ -19,10 +19,10 @@ const delivery = named('delivery', identifier('delivery', u32));
 /** `[[id, delivery number, job result or nil]...]`. */
 const ACKS = list(tuple(id, delivery, orNull(opaqueBytes('result', job_value_bytes_max.value))), batchLimit.value);
 /** `[[queue, body, options]...]`. */
-const ADDRESSED_JOBS = list(tuple(text(LIMITS.name_length_max), body, JOB_OPTION_LIST), batchLimit.value);
+export const ADDRESSED_JOBS = list(tuple(text(LIMITS.name_length_max), body, JOB_OPTION_LIST), batchLimit.value);
 const status = named('status', oneOf('added', 'duplicate'));
 /** `[[id, status]...]`. A unique job can have two more fields: the job that it replaced, and the job that it waits for. */
-const ADD_RESULTS = list(either(tuple(id, status), tuple(id, status, u53, u53)), batchLimit.value);
+export const ADD_RESULTS = list(either(tuple(id, status), tuple(id, status, u53, u53)), batchLimit.value);
 
 export type AddressedJob = FieldValue<typeof ADDRESSED_JOBS>[number];
 export type AddResult = FieldValue<typeof ADD_RESULTS>[number];

@@ -6,6 +6,7 @@ import { FILE_SERVICE } from './files.js';
 import { FLOW_SERVICE } from './flows.js';
 import { JOB_ADMIN_SERVICE } from './job-admin.js';
 import { JOB_SERVICE } from './jobs.js';
+import { KEY_SERVICE } from './key-operations.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOCK_SERVICE } from './locks.js';
 import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
@@ -14,7 +15,9 @@ import { QUEUE_SERVICE } from './queues.js';
 import { SCHEDULE_SERVICE } from './schedules.js';
 import { SEMAPHORE_SERVICE } from './semaphores.js';
 import { SESSION_SERVICE } from './sessions.js';
+import { TRANSACTION_SERVICE } from './transactions.js';
 import { USER_SERVICE } from './users.js';
+import { WATCH_SERVICE } from './watches.js';
 
 export const SERVICES = [
   SESSION_SERVICE,
@@ -30,6 +33,9 @@ export const SERVICES = [
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,
   CACHE_SERVICE,
+  KEY_SERVICE,
+  WATCH_SERVICE,
+  TRANSACTION_SERVICE,
   FILE_SERVICE,
   USER_SERVICE,
   BACKUP_SERVICE,

@@ -5,7 +5,8 @@
 import { expect } from 'chai';
 import { BackupRecords, type UnflushedRecord } from '../../../node/cache/backup-records.js';
 import type { CacheAction, CacheControllerSettings } from '../../../protocol/coherence/actions.js';
-import type { CacheWrite, LineRecord } from '../../../protocol/coherence/cache-line.js';
+import type { LineRecord } from '../../../protocol/coherence/cache-line.js';
+import type { ValueWrite as CacheWrite } from '../../../protocol/coherence/cache-write.js';
 import { CacheController } from '../../../protocol/coherence/controller.js';
 import { seededRandom } from '../../simulation/time.js';
 import { FakeCacheShard, type ShardMessage } from './fake-cache-shard.js';

@@ -132,6 +132,10 @@ export class FakeCluster implements Cluster {
     return Object.assign(queueAdmin, jobAdmin, schedules, { consume }) as Partial<Queue<Job>> as Queue<Job>;
   }
 
+  transaction(): never {
+    throw new Error('transactions are tested against simulated nodes');
+  }
+
   /** Runs the real library code on the preset response to `queue.commit`. */
   flow(root: FlowJob, options?: CallOptions): Promise<FlowResult> {
     const runAt = async ({ name: queue }: RequestDestination, name: string, argument: unknown) =>

@@ -1,6 +1,8 @@
 /** Tests how the cache decodes values that it receives. */
+
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
+import type { ValueWrite } from '../../../../protocol/coherence/cache-write.js';
 import { decodeBackupRecord, decodeCacheWrite, decodeGrant } from '../../../../protocol/coherence/wire.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { HELD_LINE_STATE } from '../../../../protocol/schema/services/cache.js';
@@ -17,7 +19,7 @@ describe('decoding of cache values', () => {
 
   for (const [name, read] of Object.entries({
     'with a grant': () => decodeGrant(decode(asSocketSlice([1, HELD_LINE_STATE.E, [value, 1, 0, []], 0]))),
-    'with a write': () => decodeCacheWrite(asSocketSlice([value, 0, null])),
+    'with a write': () => decodeCacheWrite(asSocketSlice([value, 0, null])) as ValueWrite,
     'as a backup replica': () => decodeBackupRecord(asSocketSlice([value, 1, 0]), 0),
   }))
     it(`copies a value received ${name}, so that it does not retain the socket buffer`, () => {

@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { encodeSweepEntry } from '../../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
-import { CACHE_LINE_LIMITS } from '../../../../../node/services/cache/coherence-service.js';
 import { ValueStore } from '../../../../../node/services/cache/key-store.js';
+import { CACHE_LINE_LIMITS } from '../../../../../node/services/cache/limits.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';

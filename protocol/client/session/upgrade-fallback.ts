@@ -1,8 +1,8 @@
 /** Runs a call that release 0.3.0 improves, and that must also work while a node runs an earlier release. */
 
 import { isUnknownCommand } from '../../errors.js';
-import type { ClusterConnection } from '../session/connection.js';
-import type { CallOptions } from '../session/types.js';
+import type { ClusterConnection } from './connection.js';
+import type { CallOptions } from './types.js';
 
 export function hasOutdatedNode(links: ClusterConnection['links']): boolean {
   return links.all.some((link) => link.isUp && !link.hasFeature('batches'));

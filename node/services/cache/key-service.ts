@@ -1,0 +1,61 @@
+/** Handles counters, expiry changes and ephemeral keys, and deletes the ephemeral keys of sessions that have ended. */
+import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
+import { KEY_SERVICE } from '../../../protocol/schema/services/key-operations.js';
+import type { HoldClaim } from '../../engine/claims.js';
+import type { Effects, GroupResourceUsage, GroupService, Handlers, Position } from '../../engine/service.js';
+import type { KeyBindings } from './key-bindings.js';
+import type { LineArbiter } from './line-arbiter.js';
+import { toLineRequest } from './line-request.js';
+
+/** Maximum number of ephemeral keys whose deletion one log entry begins. The next entry continues. */
+const RELEASED_KEYS_PER_ENTRY_MAX = 1000;
+
+export class KeyService implements GroupService<typeof KEY_SERVICE> {
+  readonly declaration = KEY_SERVICE;
+  readonly handlers: Handlers<typeof KEY_SERVICE> = {
+    'line.increment': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.increment'](argument), ...rest),
+    'line.expire': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.expire'](argument), ...rest),
+    'line.ttl': (_, ...rest) => this.#arbiter.request(toLineRequest['line.ttl'](), ...rest),
+    'line.bind': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.bind'](argument), ...rest),
+  };
+  readonly #arbiter: LineArbiter;
+  readonly #bindings: KeyBindings;
+
+  constructor(arbiter: LineArbiter) {
+    this.#arbiter = arbiter;
+    this.#bindings = arbiter.directory.bindings;
+  }
+
+  onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
+    for (const session of sessions)
+      for (const key of this.#bindings.keysOf(session)) this.#bindings.set(key, 'released');
+    this.advance(at, effects);
+  }
+
+  *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+    for (const session of sessions)
+      for (const key of this.#bindings.keysOf(session))
+        yield { session, requirement: writeAccess('key', key), end: () => this.#release(key, session) };
+  }
+
+  deadline(): number {
+    return this.#bindings.size > 0 && this.#bindings.firstReleased() !== undefined ? 0 : Number.POSITIVE_INFINITY;
+  }
+
+  advance(at: Position, effects: Effects): void {
+    for (let count = 0; count < RELEASED_KEYS_PER_ENTRY_MAX; count++) {
+      const key = this.#bindings.firstReleased();
+      if (key === undefined) return;
+      this.#bindings.set(key, 'recalling');
+      this.#arbiter.deleteAbandonedKey(key, at, effects);
+    }
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    return { cache_ephemeral_keys: { held: this.#bindings.size, limit: this.#arbiter.limits.ephemeral_keys_max } };
+  }
+
+  #release(key: string, session: number): void {
+    if (this.#bindings.isBoundTo(key, session)) this.#bindings.set(key, 'released');
+  }
+}

@@ -1,0 +1,314 @@
+/** Serves the requests for each key in order, each once the conflicting copies of the key are relinquished. */
+
+import {
+  type CacheWrite,
+  describeFailedIncrement,
+  type KeyChange,
+  resolveWrite,
+  toWriteResult,
+} from '../../../protocol/coherence/cache-write.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
+import { RULES_V4 } from '../../engine/rules.js';
+import {
+  type CacheNotice,
+  type Command,
+  type Effects,
+  type Outcome,
+  PENDING,
+  type Position,
+  rejection,
+  result,
+  TOO_MANY_PENDING,
+  TOO_MANY_UNCONFIRMED,
+} from '../../engine/service.js';
+import type { Table } from '../../engine/tables/table.js';
+import type { CoherenceDirectory } from './directory.js';
+import type { KeyStore } from './key-store.js';
+import type { CacheLineLimits } from './limits.js';
+import {
+  decodeLineRequest,
+  isConflicting,
+  type LineRequest,
+  recallLevelOf,
+  stateAfterRecall,
+  takeModeOf,
+} from './line-request.js';
+import {
+  EXPIRY_RECALL_OPERATION,
+  holdOf,
+  type LineRow,
+  NO_WRITERS,
+  newLine,
+  RECALL_LEVEL,
+  type WaitingRequest,
+} from './rows.js';
+
+const EMPTY_BODY = Buffer.alloc(0);
+
+export const TOO_MANY_KEYS = rejection(
+  'KEY_LIMIT',
+  'this shard has reached its limit of keys or of cached copies: delete keys that are no longer needed',
+);
+/** The result of `line.take` that tells a cache to send its writes through the log. It has no value. */
+const OWNERSHIP_REFUSED = result(encode([0, HELD_LINE_STATE.S, [null, 0, 0, NO_WRITERS], 0]));
+
+/** Runs a waiting transaction if it is first in the wait queues of all its keys. Returns those keys if it has run. */
+export type WaitingTransactionHook = (waiter: WaitingRequest, at: Position, effects: Effects) => readonly string[];
+
+export class LineArbiter {
+  readonly directory: CoherenceDirectory;
+  readonly limits: CacheLineLimits;
+  tryTransaction: WaitingTransactionHook = () => [];
+  readonly #counts: { recalls: number };
+  readonly #keys: KeyStore;
+  readonly #lines: Table<string, LineRow>;
+
+  constructor(directory: CoherenceDirectory, limits: CacheLineLimits, counts: { recalls: number }) {
+    this.directory = directory;
+    this.limits = limits;
+    this.#counts = counts;
+    this.#keys = directory.keys;
+    this.#lines = directory.lines;
+  }
+
+  /** Serves a request immediately, or queues it behind earlier requests and the recall of conflicting copies. */
+  request(request: LineRequest, command: Command, at: Position, effects: Effects): Outcome {
+    const { name, session, lane, operation } = command;
+    if ('take' in request && this.#refusesOwnership(name, request.take)) return OWNERSHIP_REFUSED;
+    if (!this.mustWait(name, session, request, at, effects)) {
+      const outcome = this.#serveRequest(name, session, request, at, effects);
+      this.directory.deleteIfUnused(name);
+      return outcome;
+    }
+    if (!effects.canWait(session)) return TOO_MANY_PENDING;
+    const full = this.checkWaitLimits(name, command.body.length);
+    if (full !== undefined) return full;
+    const waiter = { logIndex: at.index, session, lane, operation, body: Buffer.from(command.body) };
+    this.enqueue(name, waiter, request, at, effects);
+    return PENDING;
+  }
+
+  mustWait(key: string, session: number, request: LineRequest, at: Position, effects: Effects): boolean {
+    // An expired value must be deleted before a new request is served.
+    if (at.lastJumpIndex > 0) this.expireIfDue(key, at, effects);
+    const line = this.#lines.get(key);
+    return line !== undefined && (line.waiting.length > 0 || this.isBlocked(line, session, request));
+  }
+
+  checkWaitLimits(key: string, bytes: number): Outcome | undefined {
+    const { key_waiters_max, cache_waiting_bytes_max } = this.limits;
+    const isFull =
+      (this.#lines.get(key)?.waiting.length ?? 0) >= key_waiters_max ||
+      this.directory.waitingBytes + bytes > cache_waiting_bytes_max;
+    return isFull ? rejection('WAIT_LIMIT', `too many commands are waiting for key ${key}`) : undefined;
+  }
+
+  /** Appends a request to the key's wait queue. If it is the first there, recalls the conflicting copies. */
+  enqueue(key: string, waiter: WaitingRequest, request: LineRequest, at: Position, effects: Effects): void {
+    const line = this.#ensureLine(key);
+    this.directory.enqueue(key, line, waiter);
+    if (line.waiting.length === 1) this.#recall(key, line, waiter.session, request, at, effects);
+  }
+
+  /** Serves a key's waiting requests in order, until one of them needs a recall. A transaction frees further keys. */
+  serveWaiters(key: string, at: Position, effects: Effects): void {
+    const keys = new Set([key]);
+    for (const next of keys) {
+      keys.delete(next);
+      for (const freed of this.#serveLine(next, at, effects)) keys.add(freed);
+      this.directory.deleteIfUnused(next);
+    }
+  }
+
+  /** Returns the keys of a transaction that has run, or none once no further request can be served. */
+  #serveLine(key: string, at: Position, effects: Effects): readonly string[] {
+    const line = this.#lines.get(key);
+    for (;;) {
+      const waiter = line?.waiting[0];
+      if (line === undefined || waiter === undefined || line.isOrphaned) return [];
+      const { session, lane } = waiter;
+      const request = decodeLineRequest(waiter);
+      if (request !== undefined && this.isBlocked(line, session, request)) {
+        this.#recall(key, line, session, request, at, effects);
+        return [];
+      }
+      if (request !== undefined && 'transaction' in request) return this.tryTransaction(waiter, at, effects);
+      this.directory.dequeue(key, line);
+      if (request !== undefined && 'expiry' in request) {
+        if (this.directory.bindings.isAbandoned(key)) this.applyChange(key, { value: null, expire_ms: 0 }, at);
+        else this.expireIfDue(key, at, effects);
+        this.directory.updateExpiry(key);
+        continue;
+      }
+      const isServed = request !== undefined && effects.hasCapacity(session);
+      effects.settle(
+        session,
+        lane,
+        isServed ? this.#serveRequest(key, session, request, at, effects) : TOO_MANY_UNCONFIRMED,
+      );
+    }
+  }
+
+  isBlocked(line: LineRow, requester: number, request: LineRequest): boolean {
+    if (line.isOrphaned) return true;
+    return line.holds.some(({ session }) => isConflicting(line, session, requester, request));
+  }
+
+  /** Makes the key's owner flush its writes and keep only a shared copy. */
+  recallOwner(key: string, line: LineRow, at: Position, effects: Effects): void {
+    this.#recall(key, line, 0, { read: 'value' }, at, effects);
+  }
+
+  /** Recalls the cache line from each conflicting cache, unless a sufficient recall is already outstanding. */
+  #recall(key: string, line: LineRow, requester: number, request: LineRequest, at: Position, effects: Effects): void {
+    for (const notice of this.neededRecalls(key, line, requester, request)) {
+      const hold = holdOf(line, notice.session);
+      this.#lines.touch(key);
+      if (hold !== undefined) this.directory.markRecalled(key, hold, recallLevelOf(request), at.time);
+      this.#counts.recalls++;
+      effects.notify(notice);
+    }
+  }
+
+  neededRecalls(key: string, line: LineRow, requester: number, request: LineRequest): CacheNotice[] {
+    if (line.isOrphaned) return [];
+    const level = recallLevelOf(request);
+    return line.holds
+      .filter(({ session, recallLevel }) => level > recallLevel && isConflicting(line, session, requester, request))
+      .map(({ session, grantIndex }) => ({ session, recall: [key, grantIndex, stateAfterRecall(level)] }));
+  }
+
+  /** Must precede each use of a key's value or version by a request that no cached copy blocks. */
+  prepareKey(key: string, at: Position, effects: Effects): void {
+    this.expireIfDue(key, at, effects);
+    if (at.rulesVersion >= RULES_V4) this.#keys.renumberHugeVersion(key);
+  }
+
+  #serveRequest(key: string, session: number, request: LineRequest, at: Position, effects: Effects): Outcome {
+    this.prepareKey(key, at, effects);
+    if ('take' in request) return this.#grantLine(key, session, request.take, at);
+    if ('write' in request) return this.#applyWrite(key, request.write, request.binds ? session : 0, at);
+    const { value, version } = this.#keys.stateOf(key);
+    const readsTtl = 'read' in request && request.read === 'ttl';
+    return result(encode(readsTtl ? value && this.#keys.ttlOf(key, at.date) : [value, version]));
+  }
+
+  #refusesOwnership(key: string, take: ArgumentOf<'line.take'>): boolean {
+    return takeModeOf(take) === TAKE_MODE.X && this.directory.isWriteThrough(key);
+  }
+
+  #grantLine(key: string, session: number, take: ArgumentOf<'line.take'>, at: Position): Outcome {
+    if (this.#refusesOwnership(key, take)) return OWNERSHIP_REFUSED;
+    const [mode, backup] = take;
+    const { cache_keys_max, cache_holds_max, sharers_max } = this.limits;
+    const existing = this.#lines.get(key);
+    const isHeld = existing !== undefined && holdOf(existing, session) !== undefined;
+    const others = (existing?.holds.length ?? 0) - (isHeld ? 1 : 0);
+    const isExclusive =
+      mode === TAKE_MODE.X || (mode === TAKE_MODE.E && others === 0 && !this.directory.isWriteThrough(key));
+    const isFull =
+      (!isHeld && this.directory.holdCount >= cache_holds_max) ||
+      (this.#keys.size >= cache_keys_max && this.#keys.find(key) === undefined);
+    if (isFull && mode === TAKE_MODE.X) return TOO_MANY_KEYS;
+    if (isFull || (!isExclusive && others >= sharers_max)) return this.#grantResult(key, 0, HELD_LINE_STATE.S, 0, at);
+    const line = existing ?? newLine();
+    if (existing === undefined) this.#lines.put(key, line);
+    else this.#lines.touch(key);
+    this.directory.addHold(key, line, { session, grantIndex: at.index, recallLevel: RECALL_LEVEL.none });
+    this.#keys.ensureRow(key);
+    // A watch's listing may be waiting for the end of this cache's earlier ownership.
+    if (line.owner > 0) this.directory.targets.feed.report(key);
+    line.owner = isExclusive ? session : 0;
+    line.backup = isExclusive ? backup : 0;
+    this.directory.updateExpiry(key);
+    return this.#grantResult(key, at.index, isExclusive ? HELD_LINE_STATE.E : HELD_LINE_STATE.S, line.backup, at);
+  }
+
+  #grantResult(key: string, grant: number, state: number, backup: number, at: Position): Outcome {
+    const entry = this.#keys.find(key);
+    const { value, version } = this.#keys.stateOf(key, entry);
+    const record = [value, version, this.#keys.ttlOf(key, at.date, entry), entry?.writers ?? NO_WRITERS];
+    return result(encode([grant, state, record, backup]));
+  }
+
+  /** `boundSession` is the session to which the write binds the key, or 0. */
+  #applyWrite(key: string, write: CacheWrite, boundSession: number, at: Position): Outcome {
+    const { bindings } = this.directory;
+    const entry = this.#keys.find(key);
+    const current = this.#keys.stateOf(key, entry);
+    const change = resolveWrite(write, current);
+    if (change === 'conflict')
+      return 'by' in write
+        ? rejection('INVALID', describeFailedIncrement(key, current.value))
+        : conflictOf(key, current);
+    if (change === 'unchanged') return result(encode(toWriteResult(write, current, 0)));
+    if (entry === undefined && this.#keys.size >= this.limits.cache_keys_max) return TOO_MANY_KEYS;
+    const { ephemeral_keys_max } = this.limits;
+    if (boundSession > 0 && bindings.size >= ephemeral_keys_max && !bindings.has(key))
+      return rejection('KEY_LIMIT', `ephemeral key limit reached (${ephemeral_keys_max} per shard): delete such a key`);
+    const written = { value: change.value, version: this.applyChange(key, change, at) };
+    if (boundSession > 0) bindings.set(key, boundSession);
+    return result(encode(toWriteResult(write, written, 'by' in write ? this.#keys.ttlOf(key, at.date) : 0)));
+  }
+
+  /** Changes a key of which no cache has a copy, and returns its new version. */
+  applyChange(key: string, { value, expire_ms }: KeyChange, at: Position): number {
+    const entry = this.#keys.find(key);
+    const version = (entry?.version ?? this.#keys.versionOf(key)) + 1;
+    const storedExpiry = entry === undefined || entry.position === 0 ? 0 : entry.expires;
+    const expires = value === null ? 0 : expire_ms === null ? storedExpiry : expiryOf(expire_ms, at);
+    this.directory.writeKey(key, { value, version, expires, writers: entry?.writers ?? NO_WRITERS });
+    return version;
+  }
+
+  /** Deletes an ephemeral key whose session has ended, after earlier requests and the recall of all its copies. */
+  deleteAbandonedKey(key: string, at: Position, effects: Effects): void {
+    if (!this.directory.isExpiring(key)) this.#enqueueDeletion(key, at, effects);
+    this.serveWaiters(key, at, effects);
+  }
+
+  /**
+   * Expiry writes a new version without a value. Cached copies have a shorter TTL and normally expire first, but copies
+   * granted before a forward jump of the group's wall-clock time must be recalled first, as for a write.
+   */
+  expireIfDue(key: string, at: Position, effects: Effects): void {
+    const entry = this.#keys.find(key);
+    if (entry === undefined || entry.expires === 0 || entry.expires > at.date) return;
+    const line = this.#lines.get(key);
+    if ((line?.owner ?? 0) > 0 || this.directory.isExpiring(key)) return;
+    if (line?.holds.some(({ grantIndex }) => grantIndex < at.lastJumpIndex)) {
+      this.#enqueueDeletion(key, at, effects);
+      return;
+    }
+    const update = { value: null, version: entry.version + 1, expires: 0, writers: entry.writers };
+    this.directory.writeKey(key, update, 'expired');
+  }
+
+  #enqueueDeletion(key: string, at: Position, effects: Effects): void {
+    const waiter = { logIndex: at.index, session: 0, lane: 0, operation: EXPIRY_RECALL_OPERATION, body: EMPTY_BODY };
+    this.enqueue(key, waiter, { expiry: true }, at, effects);
+    this.directory.updateExpiry(key);
+  }
+
+  #ensureLine(key: string): LineRow {
+    const existing = this.#lines.get(key);
+    if (existing !== undefined) return existing;
+    const line = newLine();
+    this.#lines.put(key, line);
+    return line;
+  }
+}
+
+/** The rejection of a write whose condition does not hold for the key's current state. */
+export function conflictOf(key: string, { value, version }: { value: Buffer | null; version: number }, details = {}) {
+  const state = { version: value === null ? 0 : version, value: value === null ? null : Buffer.from(value) };
+  const message = `${key} has ${value === null ? 'no value' : 'another value or version'}`;
+  return rejection('CONFLICT', message, { ...state, ...details });
+}
+
+/** Returns the wall-clock time at which a TTL ends (0: never), capped so that it fits into a row. */
+export function expiryOf(ttl_ms: number, { date }: Position): number {
+  return ttl_ms === 0 ? 0 : Math.min(date + ttl_ms, Number.MAX_SAFE_INTEGER);
+}

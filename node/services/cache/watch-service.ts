@@ -1,0 +1,127 @@
+/** Registers the watches of sessions, and recalls the watched keys from the caches that own them. */
+import { encode } from '../../../protocol/encoding/codec.js';
+import { text, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { KEY_NAMING } from '../../../protocol/schema/services/cache.js';
+import { WATCH_SERVICE, watchAccess } from '../../../protocol/schema/services/watches.js';
+import type { ChangeFeed } from '../../engine/change-feed.js';
+import type { HoldClaim } from '../../engine/claims.js';
+import { NULL_VALUE } from '../../engine/fast-codec.js';
+import {
+  type Effects,
+  type GroupResourceUsage,
+  type GroupService,
+  type Handlers,
+  type Outcome,
+  type Position,
+  rejection,
+  result,
+} from '../../engine/service.js';
+import { plainRow } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { pairKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import type { LineArbiter } from './line-arbiter.js';
+import { readWatchPage } from './watch-pages.js';
+import { matchesTarget, TARGET_KEY, type TargetKey, type WatchTargets } from './watch-targets.js';
+
+type WatchKey = readonly [session: number, id: number];
+
+/** Maximum number of cache lines that one log entry examines for one new target. The next entry continues. */
+const SCANNED_LINES_MAX = 1000;
+const NAME = text(LIMITS.name_length_max);
+
+export class WatchService implements GroupService<typeof WATCH_SERVICE> {
+  readonly declaration = WATCH_SERVICE;
+  readonly handlers: Handlers<typeof WATCH_SERVICE> = {
+    'watch.open': (argument, { session }, at, effects) => this.#open(session, argument, at, effects),
+    'watch.close': ([id], { session }) => {
+      this.#close([session, id]);
+      return result(NULL_VALUE);
+    },
+    'watch.changes': (argument, _query, { date }) =>
+      result(encode(readWatchPage(this.#arbiter.directory, argument, date))),
+  };
+  readonly changes: ChangeFeed;
+  readonly #arbiter: LineArbiter;
+  readonly #targets: WatchTargets;
+  readonly #watches: Table<WatchKey, TargetKey>;
+  /** For each new target whose owned cache lines have not all been recalled: the key at which to continue. */
+  readonly #unfinishedScans: Table<TargetKey, string>;
+
+  constructor(tables: Tables, arbiter: LineArbiter) {
+    this.#arbiter = arbiter;
+    this.#targets = arbiter.directory.targets;
+    this.changes = this.#targets.feed;
+    this.#watches = tables.open('cache.watches', pairKey, { ...plainRow(tuple(u53, NAME)), since: 5 });
+    this.#unfinishedScans = tables.open('cache.watches.scans', TARGET_KEY, { ...plainRow(NAME), since: 5 });
+  }
+
+  onSessionsEnded(sessions: readonly number[]): void {
+    for (const session of sessions) for (const [watchKey] of this.#watchesOf(session)) this.#close(watchKey);
+  }
+
+  *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+    for (const session of sessions)
+      for (const [watchKey, [isPrefix, name]] of this.#watchesOf(session))
+        yield { session, requirement: watchAccess(name, isPrefix === 1), end: () => this.#close(watchKey) };
+  }
+
+  deadline(): number {
+    return this.#unfinishedScans.size > 0 || this.#targets.hasDiscarded ? 0 : Number.POSITIVE_INFINITY;
+  }
+
+  advance(at: Position, effects: Effects): void {
+    this.#targets.deleteDiscarded();
+    const scan = this.#unfinishedScans.first();
+    if (scan !== undefined) this.#recallOwnedLines(...scan, at, effects);
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    return { cache_watches: { held: this.#watches.size, limit: this.#arbiter.limits.watches_max } };
+  }
+
+  #open(session: number, [id, name, isPrefix]: ArgumentOf<'watch.open'>, at: Position, effects: Effects): Outcome {
+    if (!isPrefix && !KEY_NAMING.isValid(name)) return rejection('INVALID', KEY_NAMING.rule);
+    const { watches_max, watch_prefix_lengths_max } = this.#arbiter.limits;
+    const targetKey: TargetKey = [Number(isPrefix), name];
+    const previous = this.#watches.get([session, id]);
+    if (previous === undefined && this.#watches.size >= watches_max)
+      return rejection('WAIT_LIMIT', `watch limit reached (${watches_max} per shard): close a watch`);
+    if (!this.#targets.canAdd(targetKey))
+      return rejection(
+        'WAIT_LIMIT',
+        `cannot watch the prefix ${name}: the watched prefixes of this shard already have ${watch_prefix_lengths_max} different lengths; close a watch, or use prefixes of equal length`,
+      );
+    if (this.#targets.addWatch(targetKey, at.index)) this.#recallOwnedLines(targetKey, name, at, effects);
+    this.#close([session, id]);
+    this.#watches.put([session, id], targetKey);
+    return result(NULL_VALUE);
+  }
+
+  #close(watchKey: WatchKey): void {
+    const targetKey = this.#watches.get(watchKey);
+    if (targetKey === undefined) return;
+    this.#watches.delete(watchKey);
+    this.#targets.removeWatch(targetKey);
+    if (this.#targets.find(targetKey) === undefined) this.#unfinishedScans.delete(targetKey);
+  }
+
+  #recallOwnedLines(targetKey: TargetKey, from: string, at: Position, effects: Effects): void {
+    let scanned = 0;
+    for (const [key, line] of this.#arbiter.directory.lines.scan(from)) {
+      if (!matchesTarget(targetKey, key)) break;
+      if (scanned++ === SCANNED_LINES_MAX) {
+        this.#unfinishedScans.put(targetKey, key);
+        return;
+      }
+      if (line.owner > 0) this.#arbiter.recallOwner(key, line, at, effects);
+    }
+    this.#unfinishedScans.delete(targetKey);
+  }
+
+  #watchesOf(session: number): [WatchKey, TargetKey][] {
+    return [...this.#watches.scan([session, 0], [session + 1, 0])];
+  }
+}

@@ -1,0 +1,167 @@
+/**
+ * The keys and prefixes that are watched in a shard, each with a numbered list of its recent changes. A change names
+ * only its key, because watchers read the key's current state.
+ */
+import { oneOf, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import { addCount } from '../../../protocol/util/maps.js';
+import { ChangeFeed } from '../../engine/change-feed.js';
+import type { PagedIndex } from '../../engine/tables/paged-table.js';
+import { openPagedV5 } from '../../engine/tables/paged-v5.js';
+import { plainRow, type RowCodec } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { numberKey, pairKey, tupleKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import type { CacheLineLimits } from './limits.js';
+
+export type ChangeKind = 'set' | 'deleted' | 'expired';
+/** [1 for a prefix or 0 for a key, the prefix or key]. */
+export type TargetKey = readonly [isPrefix: number, name: string];
+
+export interface Target {
+  /** The index of the log entry that created the target. A cursor of an earlier target with this name is invalid. */
+  readonly id: number;
+  readonly watchCount: number;
+  /** The changes after number `droppedChange`, up to number `lastChange`, are retained. */
+  readonly droppedChange: number;
+  readonly lastChange: number;
+}
+
+/** A watcher of one key that has missed more changes loses nothing but the cause of a deletion. */
+const KEY_CHANGES_MAX = 16;
+/** Maximum number of changes of former targets that one log entry deletes. */
+const DISCARDED_PER_ENTRY_MAX = 2000;
+
+export const TARGET_KEY = tupleKey('number', 'string');
+const TARGET_FIELDS = tuple(u53, u53, u53, u53);
+const TARGET_ROW: RowCodec<unknown, Target> = {
+  since: 5,
+  pack: ({ id, watchCount, droppedChange, lastChange }) => [id, watchCount, droppedChange, lastChange],
+  unpack(packed) {
+    const [id, watchCount, droppedChange, lastChange] = TARGET_FIELDS.check(packed);
+    return { id, watchCount, droppedChange, lastChange };
+  },
+};
+const CHANGE_FIELDS = tuple(text(LIMITS.name_length_max), oneOf('set', 'deleted', 'expired'));
+
+export class WatchTargets {
+  readonly feed = new ChangeFeed();
+  readonly #limits: CacheLineLimits;
+  readonly #targets: Table<TargetKey, Target>;
+  /** (target ID, change number) -> [key, kind of change]. */
+  readonly #changes: PagedIndex<readonly [number, number], readonly [string, ChangeKind]>;
+  /** The targets that have lost their last watch and still have changes, by ID. */
+  readonly #discarded: Table<number, Target>;
+  readonly #prefixCountByLength = new Map<number, number>();
+  /** The keys of `#prefixCountByLength` in ascending order, so that all replicas visit the targets in one order. */
+  #prefixLengths: number[] = [];
+
+  constructor(tables: Tables, limits: CacheLineLimits) {
+    this.#limits = limits;
+    this.#targets = tables.open('cache.targets', TARGET_KEY, TARGET_ROW);
+    this.#discarded = tables.open('cache.targets.discarded', numberKey, TARGET_ROW);
+    this.#changes = openPagedV5(tables, 'cache.changes', pairKey, {
+      ...plainRow(CHANGE_FIELDS),
+      since: 5,
+      bytesOf: (_, [key]) => 2 * key.length,
+    });
+  }
+
+  onRestored(): void {
+    for (const [targetKey] of this.#targets.scan()) this.#countPrefix(targetKey, 1);
+  }
+
+  find(targetKey: TargetKey): Target | undefined {
+    return this.#targets.get(targetKey);
+  }
+
+  isWatched(key: string): boolean {
+    return this.#targets.size > 0 && this.#targetsOf(key).length > 0;
+  }
+
+  /** False if the target is a prefix whose length would exceed the limit of different lengths. */
+  canAdd([isPrefix, { length }]: TargetKey): boolean {
+    const lengths = this.#prefixCountByLength;
+    return isPrefix === 0 || lengths.has(length) || lengths.size < this.#limits.watch_prefix_lengths_max;
+  }
+
+  /** Returns true if this is the target's first watch. */
+  addWatch(targetKey: TargetKey, logIndex: number): boolean {
+    const target = this.#targets.get(targetKey) ?? { id: logIndex, watchCount: 0, droppedChange: 0, lastChange: 0 };
+    this.#targets.put(targetKey, { ...target, watchCount: target.watchCount + 1 });
+    if (target.watchCount === 0) this.#countPrefix(targetKey, 1);
+    return target.watchCount === 0;
+  }
+
+  removeWatch(targetKey: TargetKey): void {
+    const target = this.#targets.get(targetKey) as Target;
+    if (target.watchCount > 1) {
+      this.#targets.put(targetKey, { ...target, watchCount: target.watchCount - 1 });
+      return;
+    }
+    this.#targets.delete(targetKey);
+    this.#countPrefix(targetKey, -1);
+    if (target.lastChange > target.droppedChange) this.#discarded.put(target.id, target);
+    // This ends the subscriptions of clients whose sessions have ended, so that they register again.
+    const [, name] = targetKey;
+    this.feed.report(name);
+  }
+
+  recordChange(key: string, kind: ChangeKind): void {
+    if (this.#targets.size === 0) return;
+    const { prefix_changes_max, watch_changes_max } = this.#limits;
+    for (const [targetKey, target] of this.#targetsOf(key)) {
+      const [isPrefix] = targetKey;
+      let { droppedChange } = target;
+      const count = target.lastChange - droppedChange;
+      const isFull =
+        count >= (isPrefix ? prefix_changes_max : KEY_CHANGES_MAX) || this.#changes.size >= watch_changes_max;
+      if (isFull && count > 0) this.#changes.delete([target.id, ++droppedChange]);
+      const lastChange = target.lastChange + 1;
+      this.#changes.put([target.id, lastChange], [key, kind], true);
+      this.#targets.put(targetKey, { ...target, droppedChange, lastChange });
+    }
+    this.feed.report(key);
+  }
+
+  /** Returns a change that the target retains. */
+  changeAt({ id }: Target, number: number): readonly [key: string, kind: ChangeKind] {
+    return this.#changes.get([id, number]) as readonly [string, ChangeKind];
+  }
+
+  get hasDiscarded(): boolean {
+    return this.#discarded.size > 0;
+  }
+
+  deleteDiscarded(): void {
+    for (let budget = DISCARDED_PER_ENTRY_MAX; budget > 0 && this.hasDiscarded; ) {
+      const [id, target] = this.#discarded.first() as [number, Target];
+      let { droppedChange } = target;
+      for (; budget > 0 && droppedChange < target.lastChange; budget--) this.#changes.delete([id, ++droppedChange]);
+      if (droppedChange === target.lastChange) this.#discarded.delete(id);
+      else this.#discarded.put(id, { ...target, droppedChange });
+    }
+  }
+
+  #targetsOf(key: string): [TargetKey, Target][] {
+    const candidates: TargetKey[] = [[0, key]];
+    for (const length of this.#prefixLengths) if (length <= key.length) candidates.push([1, key.slice(0, length)]);
+    const found: [TargetKey, Target][] = [];
+    for (const targetKey of candidates) {
+      const target = this.#targets.get(targetKey);
+      if (target !== undefined) found.push([targetKey, target]);
+    }
+    return found;
+  }
+
+  #countPrefix([isPrefix, { length }]: TargetKey, delta: 1 | -1): void {
+    if (isPrefix === 0) return;
+    addCount(this.#prefixCountByLength, length, delta);
+    if (this.#prefixCountByLength.size !== this.#prefixLengths.length)
+      this.#prefixLengths = [...this.#prefixCountByLength.keys()].sort((a, b) => a - b);
+  }
+}
+
+export function matchesTarget([isPrefix, name]: TargetKey, key: string): boolean {
+  return isPrefix ? key.startsWith(name) : key === name;
+}

@@ -1,0 +1,43 @@
+/** Runs a transaction whose keys no cache blocks. Every check precedes the first change. */
+import { isConditionMet } from '../../../protocol/coherence/cache-write.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { type Effects, type Outcome, type Position, result } from '../../engine/service.js';
+import { conflictOf, type LineArbiter, TOO_MANY_KEYS } from '../cache/line-arbiter.js';
+import type { JobService } from '../queues/jobs.js';
+
+export type Transaction = ArgumentOf<'transaction.commit'>;
+
+/** Returns each key of the transaction once, with the strongest access that the transaction needs. */
+export function keyAccessOf([checks, writes]: Transaction): Map<string, 'check' | 'write'> {
+  return new Map([
+    ...checks.map(([key]) => [key, 'check'] as const),
+    ...writes.map(([key]) => [key, 'write'] as const),
+  ]);
+}
+
+export function runTransaction(
+  arbiter: LineArbiter,
+  jobService: JobService,
+  transaction: Transaction,
+  at: Position,
+  effects: Effects,
+): Outcome {
+  const [checks, writes, acks, jobs] = transaction;
+  const { keys } = arbiter.directory;
+  for (const key of keyAccessOf(transaction).keys()) arbiter.prepareKey(key, at, effects);
+  for (const [key, condition] of checks) {
+    const current = keys.stateOf(key);
+    if (!isConditionMet(condition, current)) return conflictOf(key, current, { key });
+  }
+  const newKeyCount = writes.filter(([key, value]) => value !== null && keys.find(key) === undefined).length;
+  if (newKeyCount > 0 && keys.size + newKeyCount > arbiter.limits.cache_keys_max) return TOO_MANY_KEYS;
+  // The queues come first, because their checks can still reject the transaction, and a write cannot.
+  const added = jobService.commitAcrossQueues(acks, jobs, at, effects);
+  if ('form' in added) return added;
+  const versions = writes.map(([key, value, expire_ms]) => {
+    const isUnchanged = value === null && (keys.find(key)?.position ?? 0) === 0;
+    return isUnchanged ? keys.versionOf(key) : arbiter.applyChange(key, { value, expire_ms }, at);
+  });
+  return result(encode([versions, added]));
+}

@@ -1,0 +1,204 @@
+/**
+ * Schedules transactions. A transaction joins the wait queues of all its keys in one log entry, so all wait queues have
+ * their transactions in the same order, and the oldest transaction never waits for another one.
+ */
+import { bytes, list, text, tuple } from '../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { TRANSACTION_SERVICE, transactionAccess } from '../../../protocol/schema/services/transactions.js';
+import { findTransactionProblem } from '../../../protocol/schema/transaction-rules.js';
+import type { WaitClaim } from '../../engine/claims.js';
+import { readArgument } from '../../engine/fast-codec.js';
+import {
+  type Command,
+  type CommandId,
+  type Effects,
+  type GroupResourceUsage,
+  type GroupService,
+  type Handlers,
+  type Outcome,
+  PENDING,
+  type Position,
+  rejection,
+  TOO_MANY_PENDING,
+  TOO_MANY_UNCONFIRMED,
+} from '../../engine/service.js';
+import { numberRow, type RowCodec } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { pairKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import type { LineArbiter } from '../cache/line-arbiter.js';
+import {
+  decodeLineRequest,
+  type LineRequest,
+  TRANSACTION_ACCESS_BODIES,
+  TRANSACTION_OPERATION,
+} from '../cache/line-request.js';
+import type { LineRow } from '../cache/rows.js';
+import { EntryBudget } from '../queues/entry-budget.js';
+import type { JobService } from '../queues/jobs.js';
+import { keyAccessOf, runTransaction, type Transaction } from './run-transaction.js';
+
+type CommandKey = readonly [session: number, lane: number];
+
+interface WaitingTransaction {
+  readonly keys: readonly string[];
+  readonly body: Buffer;
+}
+
+/** One log entry runs waiting transactions until they have this many keys and jobs. The next entry continues. */
+const ITEMS_PER_ENTRY_MAX = 2000;
+const WAITING_FIELDS = tuple(list(text(LIMITS.name_length_max), LIMITS.items_max), bytes(LIMITS.body_bytes_max));
+const WAITING_ROW: RowCodec<unknown, WaitingTransaction> = {
+  since: 5,
+  pack: ({ keys, body }) => [keys, body],
+  unpack(packed) {
+    const [keys, body] = WAITING_FIELDS.check(packed);
+    return { keys, body };
+  },
+};
+
+/** Must follow `CoherenceService` in the state machine, which removes cancelled transactions from the wait queues. */
+export class TransactionService implements GroupService<typeof TRANSACTION_SERVICE> {
+  readonly declaration = TRANSACTION_SERVICE;
+  readonly handlers: Handlers<typeof TRANSACTION_SERVICE> = {
+    'transaction.commit': (transaction, command, at, effects) => this.#commit(transaction, command, at, effects),
+  };
+  readonly #arbiter: LineArbiter;
+  readonly #jobs: JobService;
+  readonly #waiting: Table<CommandKey, WaitingTransaction>;
+  /** The waiting transactions that only the budget of a log entry has held back. */
+  readonly #deferred: Table<CommandKey, number>;
+  readonly #budget = new EntryBudget(ITEMS_PER_ENTRY_MAX);
+  #waitingBytes = 0;
+
+  constructor(tables: Tables, arbiter: LineArbiter, jobs: JobService) {
+    this.#arbiter = arbiter;
+    this.#jobs = jobs;
+    this.#waiting = tables.open('transactions', pairKey, WAITING_ROW);
+    this.#deferred = tables.open('transactions.deferred', pairKey, { ...numberRow, since: 5 });
+    arbiter.tryTransaction = (waiter, at, effects) => this.#tryRun(waiter, at, effects);
+  }
+
+  onRestored(): void {
+    for (const [, { body }] of this.#waiting.scan()) this.#waitingBytes += body.length;
+  }
+
+  cancelWaits(commands: readonly CommandId[]): void {
+    for (const { session, lane } of commands) this.#remove([session, lane]);
+  }
+
+  onSessionsEnded(sessions: readonly number[]): void {
+    for (const session of sessions) for (const [commandKey] of this.#waitingOf(session)) this.#remove(commandKey);
+  }
+
+  *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
+    for (const session of sessions)
+      for (const [[, lane], { body }] of this.#waitingOf(session))
+        for (const requirement of transactionAccess(decodeTransaction(body))) yield { session, lane, requirement };
+  }
+
+  deadline(): number {
+    return this.#deferred.size > 0 ? 0 : Number.POSITIVE_INFINITY;
+  }
+
+  advance(at: Position, effects: Effects): void {
+    while (this.#deferred.size > 0 && this.#budget.isAvailable(at)) {
+      const [commandKey] = this.#deferred.first() as [CommandKey, number];
+      const [key = ''] = this.#waiting.get(commandKey)?.keys ?? [];
+      this.#deferred.delete(commandKey);
+      this.#arbiter.serveWaiters(key, at, effects);
+    }
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    const limit = this.#arbiter.limits.transaction_waiting_bytes_max;
+    return { transaction_waiting_bytes: { held: this.#waitingBytes, limit } };
+  }
+
+  #commit(transaction: Transaction, command: Command, at: Position, effects: Effects): Outcome {
+    const problem = findTransactionProblem(command.name, transaction);
+    if (problem !== undefined) return rejection('INVALID', problem);
+    const arbiter = this.#arbiter;
+    const { session, lane, body } = command;
+    const accessByKey = keyAccessOf(transaction);
+    const keys = [...accessByKey.keys()];
+    const blocked = [...accessByKey].filter(([key, access]) =>
+      arbiter.mustWait(key, session, { transaction: access }, at, effects),
+    );
+    if (blocked.length === 0) {
+      const outcome = runTransaction(arbiter, this.#jobs, transaction, at, effects);
+      for (const key of keys) arbiter.directory.deleteIfUnused(key);
+      return outcome;
+    }
+    const full = effects.canWait(session) ? this.#checkWaitLimits(keys, body.length) : TOO_MANY_PENDING;
+    if (full !== undefined) return full;
+    this.#waiting.put([session, lane], { keys, body: Buffer.from(body) });
+    this.#waitingBytes += body.length;
+    const waiter = { logIndex: at.index, session, lane, operation: TRANSACTION_OPERATION };
+    for (const [key, access] of accessByKey)
+      arbiter.enqueue(
+        key,
+        { ...waiter, body: TRANSACTION_ACCESS_BODIES[access] },
+        { transaction: access },
+        at,
+        effects,
+      );
+    return PENDING;
+  }
+
+  #checkWaitLimits(keys: readonly string[], bodyBytes: number): Outcome | undefined {
+    if (this.#waitingBytes + bodyBytes > this.#arbiter.limits.transaction_waiting_bytes_max)
+      return rejection('WAIT_LIMIT', 'too many transactions are waiting for keys of this shard: retry with backoff');
+    for (const key of keys) {
+      const full = this.#arbiter.checkWaitLimits(key, keys.length);
+      if (full !== undefined) return full;
+    }
+    return undefined;
+  }
+
+  #tryRun({ session, lane }: CommandId, at: Position, effects: Effects): readonly string[] {
+    const arbiter = this.#arbiter;
+    const { keys, body } = this.#waiting.get([session, lane]) as WaitingTransaction;
+    const lineOf = (key: string) => arbiter.directory.lines.get(key) as LineRow;
+    if (!keys.every((key) => this.#canUse(lineOf(key), session, lane))) return [];
+    if (!this.#budget.isAvailable(at)) {
+      this.#deferred.put([session, lane], 0);
+      return [];
+    }
+    const transaction = decodeTransaction(body);
+    this.#budget.spend(transaction.reduce((count, items) => count + items.length, 0));
+    this.#remove([session, lane]);
+    for (const key of keys) arbiter.directory.dequeue(key, lineOf(key));
+    effects.settle(
+      session,
+      lane,
+      effects.hasCapacity(session)
+        ? runTransaction(arbiter, this.#jobs, transaction, at, effects)
+        : TOO_MANY_UNCONFIRMED,
+    );
+    return keys;
+  }
+
+  /** True if the transaction is first in the key's wait queue, and no cached copy conflicts with it. */
+  #canUse(line: LineRow, session: number, lane: number): boolean {
+    const [first] = line.waiting;
+    if (first?.session !== session || first.lane !== lane) return false;
+    return !this.#arbiter.isBlocked(line, session, decodeLineRequest(first) as LineRequest);
+  }
+
+  #remove(commandKey: CommandKey): void {
+    this.#waitingBytes -= this.#waiting.get(commandKey)?.body.length ?? 0;
+    this.#waiting.delete(commandKey);
+    this.#deferred.delete(commandKey);
+  }
+
+  #waitingOf(session: number): [CommandKey, WaitingTransaction][] {
+    return [...this.#waiting.scan([session, 0], [session + 1, 0])];
+  }
+}
+
+/** `body` was decoded once before it was stored. */
+function decodeTransaction(body: Buffer): Transaction {
+  return readArgument('transaction.commit', body) as ArgumentOf<'transaction.commit'>;
+}

@@ -1,0 +1,67 @@
+/** The public types of watches and key registrations. */
+import type { CallOptions } from '../session/types.js';
+
+/** Options of `cache.watch()` and `cache.watchPrefix()`. */
+export interface WatchOptions {
+  /** Ends the watch when it is aborted. Default: none. */
+  readonly signal?: AbortSignal;
+  /**
+   * While the watch loads the current values, it fails if the cluster sends nothing for this many milliseconds. After
+   * that, it waits for the cluster without a limit. Default: the client's `timeout_ms`.
+   */
+  readonly timeout_ms?: number;
+}
+
+/** A watched key's value. */
+export interface KeySetEvent<T = unknown> {
+  /** `set`: the key exists and has this value. */
+  readonly kind: 'set';
+  /** The key that has the value. */
+  readonly key: string;
+  /** The key's value. */
+  readonly value: T;
+  /** The key's version, for `ifVersion`. */
+  readonly version: number;
+  /** True for the values that the keys had when the watch became ready. They precede all other events. */
+  readonly initial: boolean;
+}
+
+/** The end of a watched key, for which the watch has yielded a value before. */
+export interface KeyRemovedEvent {
+  /**
+   * `expired`: the key's time to live has ended. `deleted`: the key was deleted, its session has ended, or it expired
+   * while the watch was far behind.
+   */
+  readonly kind: 'deleted' | 'expired';
+  /** The key that no longer exists. */
+  readonly key: string;
+  /** Always undefined, as `get()` returns for a key that does not exist. */
+  readonly value: undefined;
+}
+
+/** An event of a watch. The events of one key are in order. */
+export type KeyEvent<T = unknown> = KeySetEvent<T> | KeyRemovedEvent;
+
+/**
+ * A watch of a key or a prefix, for use with `for await`. It yields the current values, and then the changes. Rapid
+ * changes of one key can be coalesced, but the last event of a key always has its latest state.
+ */
+export interface KeyWatch<T = unknown> extends AsyncIterableIterator<KeyEvent<T>>, AsyncDisposable {
+  /**
+   * Resolves when the watch has loaded the current values. It rejects with the error that the iteration throws, such as
+   * FORBIDDEN, WAIT_LIMIT or a timeout, or with CANCELLED if the watch is closed first.
+   */
+  readonly ready: Promise<void>;
+  /** Ends the watch and its iteration, as leaving a `for await` loop does. */
+  close(): void;
+}
+
+/** An ephemeral key that this client keeps alive, returned by `cache.register()`. `await using` closes it. */
+export interface KeyRegistration<T = unknown> extends AsyncDisposable {
+  /** The registered key. */
+  readonly key: string;
+  /** Replaces the key's value, including the value that the client writes after a loss of its session. */
+  update(value: T, options?: CallOptions): Promise<void>;
+  /** Stops keeping the key alive, and deletes it unless another call has written it since. */
+  close(options?: CallOptions): Promise<void>;
+}

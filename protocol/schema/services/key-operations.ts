@@ -1,0 +1,72 @@
+/** Declares counters, expiry changes and ephemeral keys. Each command waits for its key as `line.write` does. */
+
+import { between, named, orNull, tuple, u53 } from '../../encoding/fields.js';
+import { opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
+import { limitedGauge } from '../primitives/metric.js';
+import { readAccess, writeAccess } from '../primitives/permissions.js';
+import { CACHE_SERVICE, KEY_NAMING, WRITE_CONDITION } from './cache.js';
+import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
+import { command, limit } from './service.js';
+
+const SAFE_INTEGER = named('integer', between(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER));
+const expire_ms = quantity('expire_ms', u53);
+const KEY_WRITE_ACCESS = { fromName: (name: string) => writeAccess('key', name) };
+
+export const KEY_SERVICE = {
+  home: 'shard',
+  limits: {
+    ephemeral_keys_max: limit(20_000, 'Keys of a shard that are bound to a session. At the limit: `KEY_LIMIT`.'),
+  },
+  metrics: {
+    cache_ephemeral_keys: limitedGauge('keys', ['group'], 'Keys of the shard that are bound to a session.'),
+  },
+  operations: {
+    'line.increment': command(230, {
+      lasting: ['wait'],
+      since: 4,
+      needs: KEY_WRITE_ACCESS,
+      grows: true,
+      nameRule: KEY_NAMING,
+      argument: tuple(ranged('by', SAFE_INTEGER, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER), expire_ms),
+      result: tuple(u53, SAFE_INTEGER, u53),
+      description:
+        'Adds a number to the integer in a cache key. A key that does not exist counts as 0. Argument: `[number to add, TTL in ms or 0 for none]`, where the TTL applies only if the key does not exist. Result: `[new version, new value, remaining TTL in ms or 0 for none]`. Fails with `INVALID` if the value or the sum is not an integer within ±(2^53 - 1). If the command has to wait, the leader responds with `pending` and sends the result later.',
+      text: ([by, ttl_ms], name) => `increment ${name} ${by}${formatMsFlag('expire', ttl_ms)}`,
+    }),
+    'line.expire': command(231, {
+      lasting: ['wait'],
+      since: 4,
+      needs: KEY_WRITE_ACCESS,
+      nameRule: KEY_NAMING,
+      argument: tuple(expire_ms),
+      result: tuple(u53),
+      description:
+        'Replaces the expiry of a cache key, and keeps its value. Argument: `[TTL in ms or 0 for none]`. Result: `[new version, or 0 if the key does not exist]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
+      text: ([ttl_ms], name) => `expire ${name} ${ttl_ms === 0 ? 'never' : formatExactMs(ttl_ms)}`,
+    }),
+    'line.ttl': command(232, {
+      lasting: ['wait'],
+      since: 4,
+      needs: { fromName: (name) => readAccess('key', name) },
+      nameRule: KEY_NAMING,
+      argument: tuple(),
+      result: orNull(u53),
+      description:
+        'Returns the remaining TTL of a cache key in ms: 0 if the key has no expiry, and nil if it does not exist. Argument: `[]`. This is a command because a cache that owns the key must flush it first. If the command has to wait, the leader responds with `pending` and sends the result later.',
+      text: (_, name) => `ttl ${name}`,
+    }),
+    'line.bind': command(233, {
+      lasting: ['wait', 'hold'],
+      since: 4,
+      needs: KEY_WRITE_ACCESS,
+      grows: true,
+      nameRule: KEY_NAMING,
+      argument: tuple(opaqueBytes('value', CACHE_SERVICE.limits.value_bytes_max.value), expire_ms, WRITE_CONDITION),
+      result: tuple(u53),
+      description:
+        "Writes a cache key, and binds it to the sender's session. The argument and the result are those of `line.write`, but the value cannot be nil. The shard deletes the key when the session ends. The binding lasts until the key is deleted, expires or is bound to another session. No cache can own a bound key.",
+      text: ([value, ttl_ms], name) =>
+        `write ${name} ${formatMsgpack(value)} --ephemeral${formatMsFlag('expire', ttl_ms)}`,
+    }),
+  },
+} as const;

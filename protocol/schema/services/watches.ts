@@ -1,0 +1,88 @@
+/**
+ * Declares watches of a key or of a key prefix. A *target* is what is watched. While a target has a registered watch,
+ * no cache can own its keys, so the shard applies every write to them and can record the changes.
+ */
+
+import { any, type FieldValue, flag, list, named, orNull, text, tuple, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { identifier, opaqueBytes } from '../primitives/bounds.js';
+import { limitedGauge } from '../primitives/metric.js';
+import { type AccessRequirement, NO_PERMISSION, readAccess } from '../primitives/permissions.js';
+import { CACHE_SERVICE } from './cache.js';
+import { command, limit, read } from './service.js';
+
+const limits = {
+  watches_max: limit(20_000, 'Watches of keys and prefixes in a shard. At the limit: `WAIT_LIMIT`.'),
+  watch_prefix_lengths_max: limit(
+    64,
+    'Different lengths of the watched prefixes in a shard. At the limit, a prefix of another length gets `WAIT_LIMIT`.',
+  ),
+  prefix_changes_max: limit(
+    10_000,
+    'Recent changes that a shard retains for one watched prefix. A watcher that falls further behind lists the keys again.',
+  ),
+  watch_changes_max: limit(
+    200_000,
+    'Recent changes that a shard retains for all watches. At the limit, a new change displaces the oldest one of its key or prefix.',
+  ),
+  watch_rows_max: limit(1000, 'Keys in one response of `watch.changes`.'),
+};
+
+const name = text(LIMITS.name_length_max);
+const watchId = identifier('watch', u53);
+/** [ID of the target, number of the last change read, last key listed or nil once the listing is complete]. */
+const CURSOR = named('cursor', tuple(identifier('target', u53), identifier('change', u53), orNull(name)));
+/** [key, version, value or nil, whether the key has expired]. */
+const KEY_ROW = tuple(name, u53, orNull(opaqueBytes('value', CACHE_SERVICE.limits.value_bytes_max.value)), flag);
+
+export type WatchCursor = FieldValue<typeof CURSOR>;
+export type WatchedKeyRow = FieldValue<typeof KEY_ROW>;
+
+export function watchAccess(target: string, isPrefix: boolean): AccessRequirement {
+  return isPrefix ? { level: 'read', kind: 'key', name: target, isPrefix } : readAccess('key', target);
+}
+
+const formatTarget = (target: string, isPrefix: boolean) => (isPrefix ? `${target} --prefix` : target);
+
+export const WATCH_SERVICE = {
+  home: 'shard',
+  limits,
+  metrics: {
+    cache_watches: limitedGauge('watches', ['group'], 'Watches of keys and prefixes that are registered in the shard.'),
+  },
+  operations: {
+    'watch.open': command(234, {
+      lasting: ['hold'],
+      since: 4,
+      needs: ([, target, isPrefix]) => [watchAccess(target, isPrefix)],
+      argument: tuple(watchId, name, flag),
+      result: named('nil', any),
+      description:
+        'Registers a watch of a cache key or of a key prefix, until `watch.close` or the end of the session. Argument: `[watch ID, key or prefix, whether it is a prefix]`, where the client chooses an ID that is unique in its session. Result: nil. Send it to each shard that can have such keys. The shard recalls the matching cache lines that caches own, and from then on grants only shared copies. A second command with the same ID replaces the watch.',
+      text: ([id, target, isPrefix]) => `watch ${formatTarget(target, isPrefix)} (watch ${id})`,
+    }),
+    'watch.close': command(235, {
+      since: 4,
+      // The command affects only a watch of the caller's own session.
+      needs: NO_PERMISSION,
+      argument: tuple(watchId),
+      result: named('nil', any),
+      description: 'Ends a watch of the session, if it exists. Argument: `[watch ID]`. Result: nil.',
+      text: ([id]) => `close watch ${id}`,
+    }),
+    'watch.changes': read(236, {
+      since: 4,
+      needs: ([target, isPrefix]) => [watchAccess(target, isPrefix)],
+      argument: tuple(name, flag, orNull(CURSOR)),
+      result: orNull(tuple(CURSOR, flag, list(KEY_ROW, limits.watch_rows_max.value))),
+      subscription: {
+        topic: ([target, isPrefix]) => (isPrefix ? { name: target, isPrefix } : { name: target }),
+        next: ([target, isPrefix], page) => (page === null ? undefined : ([target, isPrefix, page[0]] as const)),
+        isEmpty: ([, , cursor], page) => page?.[0].every((item, i) => item === cursor?.[i]) === true,
+      },
+      description:
+        'Lists the current values of a watched key or prefix in one shard, and then the keys that have changed. Argument: `[key or prefix, whether it is a prefix, cursor or nil]`. Result: nil if no session has registered such a watch with `watch.open`, and otherwise `[next cursor, whether a listing starts, [[key, version, value or nil, whether the key has expired]...]]`. Each row has the current state of its key, so a version can repeat. A listing starts if the cursor is nil or too old, and is complete once the last item of the cursor is nil. A key that the client knew before a listing, and that the listing did not return, was deleted. The listing waits at a key that a cache still owns.',
+      text: ([target, isPrefix]) => `changes of ${formatTarget(target, isPrefix)}`,
+    }),
+  },
+} as const;
