@@ -10,6 +10,7 @@ import { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { MemberLimits } from '../services/cluster/members.js';
 import { type FileLimits, FileService, type OnVersionDeleted } from '../services/files/file-service.js';
 import { LockCounts } from '../services/locks/counts.js';
+import { ElectionService } from '../services/locks/elections.js';
 import { ClusterLockService } from '../services/locks/locks.js';
 import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
@@ -76,7 +77,8 @@ export function createCoordinationMachine(
   const cluster = new ClusterMap(tables, limits.members);
   const files = new FileService(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);
   const users = new UserService(tables, sessions, limits.users, onUserChange);
-  const services = [sessions, locks, semaphores, cluster, files, users, new LastBackup(tables)];
+  const elections = new ElectionService(locks, clientOf);
+  const services = [sessions, locks, elections, semaphores, cluster, files, users, new LastBackup(tables)];
   const machine = new GroupMachine(COORDINATION_GROUP, tables, services, sessions, limits.lanes, fences);
   return { machine, sessions, locks, cluster, files, users };
 }

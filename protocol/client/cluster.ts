@@ -11,7 +11,10 @@ import { RemoteFiles } from './files/remote-files.js';
 import type { Files } from './files/types.js';
 import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
+import type { Election } from './locks/election-types.js';
+import { ElectionService } from './locks/elections.js';
 import { LockService } from './locks/locks.js';
+import { ELECTION_OPTIONS } from './locks/options.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import { CLUSTER_OPTIONS } from './options.js';
 import type { FlowJob, FlowResult } from './queues/flow-types.js';
@@ -35,6 +38,7 @@ export class Client implements Cluster {
   readonly #observers: NodeObservers;
   readonly #caches: CacheService;
   readonly #locks: LockService;
+  readonly #elections: ElectionService;
   readonly #queues: QueueService;
 
   constructor(settings: ClientSettings, env: Env, keepaliveThread: KeepaliveThread | undefined) {
@@ -44,6 +48,7 @@ export class Client implements Cluster {
     this.#caches = new CacheService(this.#connection);
     this.files = new RemoteFiles(this.#connection);
     this.#locks = new LockService(this.#connection);
+    this.#elections = new ElectionService(this.#connection, this.#locks);
     this.#queues = new QueueService(this.#connection);
   }
 
@@ -173,6 +178,11 @@ export class Client implements Cluster {
   semaphore(name: string, unused?: unknown): Semaphore {
     CLUSTER_OPTIONS.semaphore.checkSurplusArgument(unused);
     return this.#locks.semaphore(name);
+  }
+
+  election<Value = unknown>(name: string, unused?: unknown): Election<Value> {
+    ELECTION_OPTIONS.election.checkSurplusArgument(unused);
+    return this.#elections.election<Value>(name);
   }
 
   onLockNews(listener: (event: LockEvent) => void): () => void {

@@ -5,6 +5,7 @@ import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
 import type { Files } from './files/types.js';
 import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
+import type { Election } from './locks/election-types.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import type { FlowJob, FlowResult } from './queues/flow-types.js';
 import type { QueuesOptions } from './queues/job-types.js';
@@ -16,6 +17,7 @@ export type { LockMode } from '../schema/services/locks.js';
 export type * from './cache/types.js';
 export type * from './files/types.js';
 export type { Member } from './links/member.js';
+export type * from './locks/election-types.js';
 export type * from './locks/types.js';
 export type * from './queues/child-job.js';
 export type * from './queues/flow-types.js';
@@ -172,6 +174,11 @@ export interface Cluster extends AsyncDisposable {
    * its `setLimit()`.
    */
   semaphore(name: string): Semaphore;
+  /**
+   * Returns a handle for the leader election with this name, of up to 255 characters. The election uses the lock with
+   * the same name, and that lock's permissions.
+   */
+  election<Value = unknown>(name: string): Election<Value>;
   /**
    * Returns a handle for the cluster's key-value cache. Each call goes to the cache of one node, which the `node`
    * option can select.

@@ -31,6 +31,7 @@ import { FILE_MUTATIONS } from './definitions/files.js';
 import { FLOW_MUTATIONS } from './definitions/flows.js';
 import { JOB_ADMIN_MUTATIONS } from './definitions/job-admin.js';
 import { JOB_QUEUE_MUTATIONS } from './definitions/job-queues.js';
+import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
 import { QUEUE_MUTATIONS } from './definitions/queue.js';
 import { READ_MUTATIONS } from './definitions/reads.js';
@@ -58,6 +59,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...JOB_ADMIN_MUTATIONS,
   ...FLOW_MUTATIONS,
   ...LOCK_MUTATIONS,
+  ...LEADER_ELECTION_MUTATIONS,
   ...CLIENT_MUTATIONS,
   ...WORKER_HANDLE_MUTATIONS,
   ...WALL_CLOCK_MUTATIONS,

@@ -33,6 +33,7 @@ export const FEATURE_NAMES = [
   'users',
   'backups',
   'flows',
+  'elections',
   'throttles',
   'retries',
   'unique',

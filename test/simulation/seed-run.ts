@@ -20,6 +20,7 @@ import { SimulatedCluster } from './cluster.js';
 import { BackupWorkload } from './features/backup-workload.js';
 import { BatchWorkload } from './features/batch-workload.js';
 import { FeatureContext } from './features/context.js';
+import { ElectionWorkload } from './features/election-workload.js';
 import { drawFeatureConfig, isFeatureWorkload, pickFeatureWorkload } from './features/feature-config.js';
 import { FlowWorkload } from './features/flow-workload.js';
 import { checkIdleTimers } from './features/idle-check.js';
@@ -114,6 +115,7 @@ const FEATURE_WORKLOADS = {
   users: UserWorkload,
   backups: BackupWorkload,
   flows: FlowWorkload,
+  elections: ElectionWorkload,
   throttles: ThrottleWorkload,
   retries: RetryWorkload,
   unique: UniqueJobWorkload,

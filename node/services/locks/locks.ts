@@ -2,6 +2,7 @@
 
 import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { LOCK_SERVICE, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
+import type { ChangeFeed } from '../../engine/change-feed.js';
 import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import type {
@@ -20,8 +21,8 @@ import { AcquireHandler } from './acquire-handler.js';
 import { LockCounts } from './counts.js';
 import { type ApplyContext, GrantRules } from './grant-rules.js';
 import { LockEvents } from './lock-events.js';
-import { findHold, LOCK_LIMITS, type LockLimits } from './model.js';
-import type { Mode } from './modes.js';
+import { findHold, type HoldRecord, LOCK_LIMITS, type LockLimits } from './model.js';
+import { EXCLUSIVE, type Mode } from './modes.js';
 import { LockQueries, type LockView } from './queries.js';
 import { type ClientNameLookup, LockRejections } from './rejections.js';
 import { ReleaseHandler } from './release-handler.js';
@@ -93,6 +94,16 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   heldModeOf(session: number, owner: number, name: string): Mode | undefined {
     const lock = this.#tables.locks.get(name);
     return lock && findHold(lock, this.#tables.getOrCreateOwner(session, owner, 0))?.mode;
+  }
+
+  exclusiveHoldOf(name: string): HoldRecord | undefined {
+    const hold = this.#tables.locks.get(name)?.updateOrExclusiveHold;
+    return hold?.mode === EXCLUSIVE ? hold : undefined;
+  }
+
+  /** Covers every change of `exclusiveHoldOf`, because each log entry that starts or ends such a hold sets the token. */
+  get tokenChanges(): ChangeFeed {
+    return this.#tables.tokenChanges;
   }
 
   /** Notifies a semaphore holder that its permits were revoked. Semaphores use the event channel of the locks. */

@@ -1,5 +1,6 @@
 /** The tables of the lock service and their derived indexes. `GrantRules` decides the changes that are made here. */
 import { addCount } from '../../../protocol/util/maps.js';
+import { ChangeFeed } from '../../engine/change-feed.js';
 import { RecentNames } from '../../engine/recent-names.js';
 import type { Table } from '../../engine/tables/table.js';
 import { compareStrings, pairKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
@@ -43,6 +44,8 @@ export class LockTables {
   readonly #holdsAndWaitsBySession = new Map<number, number>();
   readonly #tokenTracker = new TokenTracker();
   readonly recentlyGranted = new RecentNames();
+  /** Reports the name of each lock that gets a new fencing token. */
+  readonly tokenChanges = new ChangeFeed();
   #dirtyLocks: LockRecord[] = [];
 
   constructor(tables: Tables) {
@@ -201,6 +204,7 @@ export class LockTables {
   renewToken(lock: LockRecord, index: number): void {
     if (lock.hasRow) this.locks.touch(lock.name);
     lock.token = index;
+    this.tokenChanges.report(lock.name);
     if (lock.holds.length > 0) this.#tokenTracker.add(lock, this.#heldLockCount);
   }
 

@@ -70,7 +70,7 @@ export class HoldState {
 }
 
 /** Makes `aborted` and `throwIfAborted()` call `check` first, so that they are correct even if timers are late. */
-function checkOnRead(signal: AbortSignal, check: () => void): void {
+export function checkOnRead(signal: AbortSignal, check: () => void): void {
   const isAborted = (): boolean => {
     check();
     return Reflect.get(AbortSignal.prototype, 'aborted', signal) as boolean;

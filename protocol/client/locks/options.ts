@@ -1,5 +1,6 @@
-/** The option names of lock and semaphore calls. */
+/** The option names of lock, semaphore and election calls. */
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import type { CampaignOptions, ElectionRunOptions } from './election-types.js';
 import type { AcquireOptions } from './types.js';
 
 const ACQUIRE_KEYS: KeysOf<AcquireOptions & { context: unknown }> = {
@@ -20,4 +21,18 @@ export const LOCK_OPTIONS = {
   release: callOptionNames('release'),
   setLimit: callOptionNames('semaphore.setLimit'),
   acquirePermits: new OptionNames('semaphore.acquire', WAIT_KEYS, { permits: 'the first argument' }),
+};
+
+const CAMPAIGN_KEYS: KeysOf<CampaignOptions> = WAIT_KEYS;
+const RUN_KEYS: KeysOf<ElectionRunOptions> = { signal: true, onError: true };
+const SESSION_TTL_ADVICE = 'the ttl_ms option of connect()';
+const CANDIDATE_ALIASES = { ttl: SESSION_TTL_ADVICE, lease: SESSION_TTL_ADVICE, value: 'the first argument' };
+
+export const ELECTION_OPTIONS = {
+  election: new OptionNames('cluster.election', {}, { ttl: SESSION_TTL_ADVICE, lease: SESSION_TTL_ADVICE }),
+  campaign: new OptionNames('election.campaign', CAMPAIGN_KEYS, CANDIDATE_ALIASES),
+  run: new OptionNames('election.run', RUN_KEYS, { ...CANDIDATE_ALIASES, onFailure: 'onError' }),
+  leader: callOptionNames('election.leader'),
+  observe: new OptionNames('election.observe', { signal: true }),
+  resign: new OptionNames('leadership.resign', { timeout_ms: true }),
 };

@@ -2,6 +2,7 @@
 import { BACKUP_SERVICE } from './backups.js';
 import { CACHE_SERVICE } from './cache.js';
 import { CLUSTER_SERVICE } from './cluster.js';
+import { ELECTION_SERVICE } from './elections.js';
 import { FILE_SERVICE } from './files.js';
 import { FLOW_SERVICE } from './flows.js';
 import { JOB_ADMIN_SERVICE } from './job-admin.js';
@@ -27,6 +28,7 @@ export const SERVICES = [
   SCHEDULE_SERVICE,
   JOB_ADMIN_SERVICE,
   LOCK_SERVICE,
+  ELECTION_SERVICE,
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,
   CACHE_SERVICE,

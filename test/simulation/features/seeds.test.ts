@@ -76,6 +76,18 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'job of a flow in a worker',
     ],
   },
+  elections: {
+    seeds: [154],
+    isLong: true,
+    checks: [
+      'write of a new leader',
+      'rejected write of a former leader',
+      'run that leads again after a loss',
+      'read leader',
+      'observed leader',
+      'converged observer',
+    ],
+  },
   unique: {
     seeds: [189],
     isLong: true,

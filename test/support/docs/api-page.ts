@@ -22,6 +22,7 @@ const MODULES_BY_SECTION: Readonly<Record<string, readonly string[]>> = {
     'protocol/schema/services/locks',
     'protocol/client/locks/defaults',
   ],
+  'Leader election': ['protocol/client/locks/election-types'],
   'Key-value cache': ['protocol/client/cache/types'],
   'File storage': ['protocol/client/files/types'],
   Errors: ['protocol/errors'],

@@ -157,6 +157,10 @@ export class FakeCluster implements Cluster {
     throw new Error('not used by CLI commands');
   }
 
+  election(): never {
+    throw new Error('the fake cluster has no elections');
+  }
+
   semaphore(): never {
     throw new Error('not used by CLI commands, which need response metadata');
   }

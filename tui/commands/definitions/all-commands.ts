@@ -2,6 +2,7 @@
 import { BACKUP_COMMANDS } from './backup.js';
 import { CACHE_COMMANDS } from './cache.js';
 import { CLUSTER_COMMANDS } from './cluster.js';
+import { ELECTION_COMMANDS } from './elections.js';
 import { FAULT_COMMANDS } from './faults.js';
 import { FILE_REPAIR_COMMANDS } from './file-repair.js';
 import { FILE_COMMANDS } from './files.js';
@@ -32,6 +33,7 @@ export const CLI_COMMANDS = {
   ...JOB_EVENT_COMMANDS,
   ...LOCK_COMMANDS,
   ...SEMAPHORE_COMMANDS,
+  ...ELECTION_COMMANDS,
   ...CACHE_COMMANDS,
   ...KEY_COMMANDS,
   ...FILE_COMMANDS,

@@ -1,14 +1,12 @@
 /** The CLI commands that follow a queue's job events and wait for a job's result. */
-import type { JobEvent, JobEventIterator, Queue } from '../../../protocol/client/types.js';
+import type { JobEvent, Queue } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
 import { formatTableOrNone } from '../../format/table.js';
-import { formatValue } from '../../syntax/format-value.js';
 import { defineCommand } from './define-command.js';
+import { followRows } from './follow-rows.js';
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
-/** When `events` ends by default if it must return its events as one reply. */
-const COLLECT_DEFAULTS = { n: 20, wait: 10_000 };
 const RETENTION_HELP = 'The queue must retain events: enable that with `queue <queue> set keep=1h`.';
 const FIELDS_HELP =
   '`kind`: progress, failed, released, redriven, completed, dead, removed, replaced, purged or expired.\n`value`: the result of a completed job, or the reported progress.\n`reason`: why the job failed or ended, or why its result was not stored.\n`replacedBy`: the ID of the unique job that replaced the job, or null.';
@@ -39,7 +37,7 @@ export const JOB_EVENT_COMMANDS = {
       await using events = (await requireRetention(queue, call)).events(signal === undefined ? {} : { signal });
       await events.ready;
       call.reportProgress(`following the events of queue ${queue}`);
-      return { result: await followEvents(events, flags, call), group: cluster.groupOf(queue) };
+      return { result: await followRows(events, toEventRow, flags, call), group: cluster.groupOf(queue) };
     },
     canBlock: true,
   }),
@@ -83,28 +81,6 @@ export async function requireRetention(name: string, call: CommandCall): Promise
     'INVALID',
     `queue ${name} retains no job events or completed jobs: enable that with \`queue ${name} set keep=1h\``,
   );
-}
-
-/** Prints the events as they arrive and returns null. If the caller needs one reply, returns the events instead. */
-async function followEvents(
-  events: JobEventIterator,
-  flags: { readonly n?: number; readonly wait?: number },
-  { printLine }: CommandCall,
-): Promise<EventRow[] | null> {
-  const { n, wait } = printLine === undefined ? { ...COLLECT_DEFAULTS, ...flags } : flags;
-  const timer = wait === undefined ? undefined : setTimeout(() => void events.return(), wait);
-  const rows: EventRow[] = [];
-  let count = 0;
-  try {
-    for await (const event of events) {
-      if (printLine === undefined) rows.push(toEventRow(event));
-      else if (!(await printLine(formatValue(toEventRow(event))))) break;
-      if (++count === n) break;
-    }
-  } finally {
-    clearTimeout(timer);
-  }
-  return printLine === undefined ? rows : null;
 }
 
 function toEventRow(event: Exclude<JobEvent, { kind: 'over' }>) {

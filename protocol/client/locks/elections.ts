@@ -1,0 +1,144 @@
+/** A client's election service: checks the arguments of calls, and ends candidates and leaderships with the client. */
+import { ConcordError } from '../../errors.js';
+import type { ResultOf } from '../../schema/operations.js';
+import { COORDINATION_DESTINATION } from '../../schema/routing.js';
+import { cancelledError, onAbort } from '../session/abort.js';
+import { checkFunction, checkName, checkOptions, checkWaitMs } from '../session/arguments.js';
+import { callListener, emitErrorWarning } from '../session/callbacks.js';
+import type { ClientService, ClusterConnection } from '../session/connection.js';
+import { Latch } from '../session/latch.js';
+import { CALL_KEYS } from '../session/option-names.js';
+import type { CallOptions } from '../session/types.js';
+import { Candidate, type CandidateHost } from './candidate.js';
+import type { CampaignOptions, Election, ElectionLeader, ElectionRunOptions, Leadership } from './election-types.js';
+import { decodeLeader } from './election-value.js';
+import { LeaderObserver } from './leader-observer.js';
+import type { LockHandle } from './lock-handle.js';
+import type { LockService } from './locks.js';
+import { ELECTION_OPTIONS } from './options.js';
+
+const NO_LIMIT = Number.POSITIVE_INFINITY;
+
+export class ElectionService implements ClientService {
+  readonly #connection: ClusterConnection;
+  readonly #host: CandidateHost;
+  readonly #candidates = new Set<Candidate<unknown>>();
+  /** The end of the active `run()` call of each election. */
+  readonly #runEndByName = new Map<string, Promise<void>>();
+
+  /** Must be created after `locks`, so that a closing client marks its locks as lost before it releases them. */
+  constructor(connection: ClusterConnection, locks: LockService) {
+    connection.watch(this);
+    this.#connection = connection;
+    this.#host = {
+      connection,
+      leadingLocks: new Set(),
+      acquire: (name, options) => locks.lock(name).acquire(options) as Promise<LockHandle>,
+    };
+  }
+
+  election<Value>(name: string): Election<Value> {
+    return {
+      name,
+      campaign: (value, options) => this.#campaign(name, value, options),
+      run: (value, lead, options) => this.#run(name, value, lead, options),
+      leader: (options) => this.#readLeader(name, options),
+      observe: (options) => new LeaderObserver(this.#connection, name, options),
+    };
+  }
+
+  onUserRemoved(error: ConcordError): void {
+    for (const candidate of [...this.#candidates]) candidate.stop(error);
+  }
+
+  /** Resigns now, so that a successor does not wait until the calls in flight and then the session have ended. */
+  onDraining(): void {
+    for (const lock of this.#host.leadingLocks) lock.sendRelease();
+    const error = new ConcordError('CLOSED', 'the client was closed during the campaign', { definite: true });
+    // Stopping a leader runs its abort listeners, which must not run before the client counts as closing.
+    void Promise.resolve().then(() => {
+      for (const candidate of [...this.#candidates]) candidate.stop(error);
+    });
+  }
+
+  async #campaign<Value>(name: string, value: Value, input: CampaignOptions | undefined): Promise<Leadership<Value>> {
+    const { wait_ms: wait, ...options } = checkOptions(ELECTION_OPTIONS.campaign.check(input));
+    const wait_ms = (wait ?? NO_LIMIT) === NO_LIMIT ? NO_LIMIT : checkWaitMs(wait, 0);
+    return await this.#withCandidate(name, value, options, (candidate) =>
+      candidate.campaign(pickCallOptions(options), wait_ms),
+    );
+  }
+
+  async #run<Value>(
+    name: string,
+    value: Value,
+    lead: (leadership: Leadership<Value>) => unknown,
+    input: ElectionRunOptions | undefined,
+  ): Promise<void> {
+    checkFunction('the second argument of election.run()', lead);
+    const { signal, onError } = checkOptions(ELECTION_OPTIONS.run.check(input));
+    if (onError !== undefined && onError !== null) checkFunction('`onError`', onError);
+    const report = (error: unknown) =>
+      onError
+        ? callListener(`election ${name}: onError`, onError, error)
+        : emitErrorWarning(`election ${name}: campaigning again after an error`, error);
+    await this.#withCandidate(name, value, signal === undefined ? {} : { signal }, async (candidate) => {
+      await this.#runExclusively(name, candidate.stopSignal, () => candidate.run(lead, report));
+      const reason: unknown = candidate.stopSignal.reason;
+      if (reason instanceof ConcordError && reason.code === 'LOGIN_FAILED') throw reason;
+    });
+  }
+
+  /** The lock alone would not prevent an overlap, because a function can keep running after its lock was lost. */
+  async #runExclusively(name: string, stop: AbortSignal, run: () => Promise<void>): Promise<void> {
+    const stopped = new Latch();
+    onAbort(stop, stopped.resolve);
+    while (!stop.aborted && this.#runEndByName.has(name))
+      await Promise.race([this.#runEndByName.get(name), stopped.promise]);
+    if (stop.aborted) return;
+    const ended = new Latch();
+    this.#runEndByName.set(name, ended.promise);
+    try {
+      await run();
+    } finally {
+      this.#runEndByName.delete(name);
+      ended.resolve();
+    }
+  }
+
+  /** Calls `use` with a candidate that is stopped if the signal in `options` is aborted or the client closes. */
+  async #withCandidate<Value, T>(
+    name: string,
+    value: Value,
+    options: CallOptions,
+    use: (candidate: Candidate<Value>) => Promise<T>,
+  ): Promise<T> {
+    const { signal } = this.#connection.checkCall(options);
+    const candidate = new Candidate(this.#host, checkName('the election name', name), value);
+    const cancel = () => candidate.stop(cancelledError(`the campaign for election ${name} was cancelled`));
+    if (signal?.aborted) cancel();
+    const removeAbortListener = onAbort(signal, cancel);
+    this.#candidates.add(candidate);
+    try {
+      return await use(candidate);
+    } finally {
+      this.#candidates.delete(candidate);
+      removeAbortListener();
+    }
+  }
+
+  async #readLeader<Value>(name: string, options: CallOptions | undefined): Promise<ElectionLeader<Value> | undefined> {
+    return await this.#connection.readAt(
+      COORDINATION_DESTINATION,
+      'election.leader',
+      [checkName('the election name', name), null],
+      ELECTION_OPTIONS.leader.check(options),
+      ({ value }) => decodeLeader<Value>(value as ResultOf<'election.leader'>),
+    );
+  }
+}
+
+/** Drops other keys, which the lock request would treat as its own options, such as `mode`. */
+function pickCallOptions(options: CallOptions): CallOptions {
+  return Object.fromEntries(Object.entries(options).filter(([key]) => Object.hasOwn(CALL_KEYS, key)));
+}
