@@ -42,7 +42,7 @@ export interface CampaignOptions extends CallOptions {
 export interface ElectionRunOptions {
   /**
    * Ends the run. If the candidate leads, the signal of its leadership is aborted, and the candidate resigns after the
-   * `lead` function has returned.
+   * `lead` function has returned. Default: none.
    */
   readonly signal?: AbortSignal;
   /**
@@ -54,7 +54,7 @@ export interface ElectionRunOptions {
 
 /** Options for `election.observe()`. */
 export interface ObserveLeaderOptions {
-  /** Ends the iteration without an error. */
+  /** Ends the iteration without an error. Default: none. */
   readonly signal?: AbortSignal;
 }
 

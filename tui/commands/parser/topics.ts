@@ -57,6 +57,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
     'fence',
     'sem',
   ],
+  'Leader election': ['election', 'observe', 'campaign', 'resign'],
   'Keys and cache': ['read', 'write', 'cas', 'del', 'keys', 'cache', 'lines', 'line', 'evict'],
   Files: ['put', 'get', 'cat', 'append', 'ls', 'stat', 'rm', 'mv', 'versions', 'revert', 'verify', 'repair', 'scrub'],
   Monitoring: [
