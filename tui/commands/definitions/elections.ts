@@ -38,6 +38,7 @@ export const ELECTION_COMMANDS = {
       return outcome.result === null ? { ...outcome, found: false } : outcome;
     },
     notFoundText: ({ arguments: { election } }) => `election ${election} has no leader`,
+    printsSummary: true,
   }),
   observe: defineCommand({
     section: 'locks',
