@@ -73,6 +73,8 @@ export interface CacheHostHandlers<R> {
   onOrphanedLines?(group: string, orphans: RecallNotice['orphans']): void;
 }
 
+type ForwardAction<R> = Extract<CacheAction<R>, { kind: 'forward' }>;
+
 export interface CacheHostSettings extends CacheControllerSettings {
   readonly clientId: string;
   readonly cluster: string;
@@ -119,6 +121,8 @@ export class CacheHost<R> implements ClientService {
   #isClosed = false;
   readonly #givesInFlight = new Map<CommandSpec, { readonly lines: number; readonly hasValues: boolean }>();
   #forwardsInFlight = 0;
+  /** The forwarded writes that wait in a `TakeWindow`. */
+  readonly #unsentForwards = new Set<R>();
 
   constructor(settings: CacheHostSettings, env: Env, handlers: CacheHostHandlers<R>) {
     const { clientId, cluster } = settings;
@@ -412,8 +416,11 @@ export class CacheHost<R> implements ClientService {
         // Preserve the controller's order: a cache line must be relinquished before it is requested again.
         this.#sendGives(group, gives);
         this.#queueTake(group, action.key, action.mode, action.backup);
-      } else if (action.kind === 'forward') this.#forwardWrite(action, gives);
-      else this.#notifyHandlers(action);
+      } else if (action.kind === 'forward') {
+        const group = this.#shardNameOf(action.key);
+        this.#sendGives(group, gives);
+        this.#queueForward(group, action);
+      } else this.#notifyHandlers(action);
     }
     for (const group of [...gives.keys()]) this.#sendGives(group, gives);
     const due_ms = this.controller.deadline();
@@ -446,12 +453,14 @@ export class CacheHost<R> implements ClientService {
     }
   }
 
-  #forwardWrite(
-    { key, change, request }: Extract<CacheAction<R>, { kind: 'forward' }>,
-    gives: Map<string, GiveAction[]>,
-  ): void {
-    const group = this.#shardNameOf(key);
-    this.#sendGives(group, gives);
+  #queueForward(group: string, action: ForwardAction<R>): void {
+    const takeWindow = this.#takeWindowOf(group);
+    this.#unsentForwards.add(action.request);
+    takeWindow.add(() => this.#sendForward(takeWindow, group, action));
+  }
+
+  #sendForward(takeWindow: TakeWindow, group: string, { key, change, request }: ForwardAction<R>): void {
+    this.#unsentForwards.delete(request);
     const { operation, body } = encodeForwardedWrite(change);
     const toResult = (response: { readonly value: unknown }) => this.#handlers.onForwarded?.(request, response);
     const task: CommandSpec = {
@@ -465,21 +474,28 @@ export class CacheHost<R> implements ClientService {
     this.#forwardsInFlight++;
     this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, (_, error) => {
       this.#forwardsInFlight--;
+      if (error?.code === 'SESSION_EXPIRED' || error?.code === 'CLOSED') takeWindow.releaseSlot();
+      else takeWindow.onResponse(error?.code === 'WAIT_LIMIT');
       if (error !== undefined) this.#handlers.onForwarded?.(request, error);
     });
   }
 
   #queueTake(group: string, key: string, mode: TakeMode, backup: number): void {
     this.#subscribeToRecalls(group);
-    const takeWindow = this.#takeWindows.get(group) ?? new TakeWindow(this.timers);
-    this.#takeWindows.set(group, takeWindow);
+    const takeWindow = this.#takeWindowOf(group);
     takeWindow.add(() => this.#sendTake(takeWindow, group, key, mode, backup));
+  }
+
+  #takeWindowOf(group: string): TakeWindow {
+    return getOrInsert(this.#takeWindows, group, () => new TakeWindow(this.timers));
   }
 
   /** Discards queued cache line requests, because the controller would not expect their results in a later session. */
   #dropQueuedTakes(): void {
     for (const takeWindow of this.#takeWindows.values()) takeWindow.discardQueued();
     this.#takeWindows.clear();
+    for (const request of this.#unsentForwards) this.#handlers.onForwarded?.(request, sessionExpiredError(true));
+    this.#unsentForwards.clear();
   }
 
   #sendTake(takeWindow: TakeWindow, group: string, key: string, mode: TakeMode, backup: number): void {

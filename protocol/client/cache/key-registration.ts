@@ -24,12 +24,13 @@ export class Registration<T> implements KeyRegistration<T> {
   readonly #target: RegisteredKey;
   readonly #backoff: Backoff;
   readonly #retryTimer = new CallbackTimer(() => this.restore());
+  /** The value to write in a new session. Undefined if the registration has no key to delete. */
   #value: Buffer | undefined;
   /** The version of this registration's last write, or undefined if that write's outcome is unknown. */
   #version: number | undefined;
   /** Each write starts when the previous one has ended, so that the last value wins. */
   #lastWrite: Promise<unknown> = Promise.resolve();
-  #closing: Promise<void> | undefined;
+  #isClosed = false;
   #hasWarned = false;
 
   constructor(connection: ClusterConnection, key: string, target: RegisteredKey) {
@@ -40,7 +41,7 @@ export class Registration<T> implements KeyRegistration<T> {
   }
 
   async update(value: T, options?: CallOptions): Promise<void> {
-    if (this.#closing !== undefined)
+    if (this.#isClosed)
       throw new ConcordError('INVALID', `the registration of key ${this.key} is closed: call register() again`);
     const encoded = this.#target.encode(value);
     await this.#afterLastWrite(() => this.#write(encoded, options));
@@ -49,15 +50,16 @@ export class Registration<T> implements KeyRegistration<T> {
   close(options?: CallOptions): Promise<void> {
     this.#target.onClosed();
     this.#connection.timers.clear(this.#retryTimer);
-    this.#closing ??= this.#afterLastWrite(async () => {
+    this.#isClosed = true;
+    return this.#afterLastWrite(async () => {
       try {
         if (this.#value !== undefined) await this.#target.delete(this.#version, options);
       } catch (error) {
         // Another client has taken over the key, or the end of this client's session deletes it.
         if (!(error instanceof ConcordError) || (error.code !== 'CONFLICT' && error.code !== 'CLOSED')) throw error;
       }
+      this.#value = undefined;
     });
-    return this.#closing;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -67,11 +69,11 @@ export class Registration<T> implements KeyRegistration<T> {
   /** Writes the key in the client's next session, and retries until that succeeds. */
   restore(): void {
     this.#afterLastWrite(async () => {
-      if (this.#closing === undefined && this.#value !== undefined) await this.#write(this.#value, undefined);
+      if (!this.#isClosed && this.#value !== undefined) await this.#write(this.#value, undefined);
       this.#backoff.reset();
       this.#hasWarned = false;
     }).catch((error: ConcordError) => {
-      if (error.code === 'CLOSED' || this.#closing !== undefined) return;
+      if (error.code === 'CLOSED' || this.#isClosed) return;
       if (!this.#hasWarned) emitErrorWarning(`cannot register key ${this.key} again, and keeps retrying`, error);
       this.#hasWarned = true;
       this.#connection.timers.set(this.#retryTimer, this.#backoff.nextDelayMs());

@@ -23,6 +23,7 @@ type NextResult<T> = IteratorResult<KeyEvent<T>, undefined>;
 export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   timeout_ms = 0;
   readonly #connection: ClusterConnection;
+  readonly #openWatches: Set<ShardWatchOwner>;
   readonly #loaded = new Latch();
   readonly #loadTimer = new CallbackTimer(() => this.#onLoadTimeout(), false);
   #shards: ShardWatch[] = [];
@@ -40,9 +41,18 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   #failure: { readonly error: unknown } | undefined;
   #removeAbortListener = () => {};
 
-  /** Starts immediately. Invalid arguments fail `ready` and the iteration, as any other error does. */
-  constructor(connection: ClusterConnection, target: WatchTarget, options: WatchOptions | undefined) {
+  /**
+   * Starts immediately. Invalid arguments fail `ready` and the iteration, as any other error does. The watch is in
+   * `openWatches` until it ends, because without a subscription it would not notice that the client closes.
+   */
+  constructor(
+    connection: ClusterConnection,
+    target: WatchTarget,
+    options: WatchOptions | undefined,
+    openWatches: Set<ShardWatchOwner>,
+  ) {
     this.#connection = connection;
+    this.#openWatches = openWatches.add(this);
     try {
       const { signal, timeout_ms } = connection.checkCall(CACHE_OPTIONS.watch.check(options));
       const groups = groupsOf(target, connection.links.shards);
@@ -100,19 +110,16 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     else this.#initialValues.set(event.key, event);
   }
 
-  onPageEnd(): void {
-    if (this.#initialValues !== undefined) this.#finishLoadingIfListed(this.#initialValues);
+  onPageEnd(hasListedMore: boolean): void {
+    if (this.#initialValues !== undefined && hasListedMore) this.#finishLoadingIfListed(this.#initialValues);
     this.#serveReaders();
-    const isFull =
-      this.#buffer.length - this.#readPosition >= BUFFER_MAX.events || this.#bufferedBytes >= BUFFER_MAX.bytes;
-    if (isFull) this.#setPaused(true);
+    if (this.#buffer.length >= BUFFER_MAX.events || this.#bufferedBytes >= BUFFER_MAX.bytes) this.#setPaused(true);
   }
 
   onError(error: ConcordError): void {
     // Like a worker, the iteration ends normally when the application closes the client.
-    const isClientClosed = error.code === 'CLOSED';
-    if (!isClientClosed) this.#failure = { error };
-    this.#end(error, !isClientClosed);
+    if (error.code !== 'CLOSED') this.#failure = { error };
+    this.#end(error);
   }
 
   #finishLoadingIfListed(values: ReadonlyMap<string, RawKeyEvent>): void {
@@ -179,12 +186,13 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   }
 
   /** `readyError` rejects `ready`, unless the current values have been loaded. */
-  #end(readyError: unknown, unregisters = true): void {
+  #end(readyError: unknown): void {
+    this.#openWatches.delete(this);
     this.#hasEnded = true;
     this.#loaded.reject(readyError);
     this.#connection.timers.clear(this.#loadTimer);
     this.#removeAbortListener();
-    for (const shard of this.#shards.splice(0)) shard.close(unregisters);
+    for (const shard of this.#shards.splice(0)) shard.close();
     this.#serveReaders();
   }
 }

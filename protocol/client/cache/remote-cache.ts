@@ -22,6 +22,7 @@ import {
   toVersionCondition,
   tryAsync,
 } from '../session/arguments.js';
+import { abandonedQueryError } from '../session/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { QuerySpec } from '../session/query.js';
@@ -35,6 +36,7 @@ import { KeyExistenceProbe } from './key-probe.js';
 import { Registration } from './key-registration.js';
 import { BufferedKeyWatch } from './key-watch.js';
 import { CACHE_OPTIONS } from './options.js';
+import type { ShardWatchOwner } from './shard-watch.js';
 import type {
   Cache,
   CacheEntry,
@@ -59,6 +61,7 @@ export class RemoteCache<T> implements Cache<T> {
   readonly #updates: UpdateBatcher;
   readonly #increments: IncrementBatcher;
   readonly #registrations = new Set<Registration<T>>();
+  readonly #watches = new Set<ShardWatchOwner>();
   #lastWatchId = 0;
   /** A random ID with which node caches deduplicate this client's writes. 0 before the first write. */
   #writerId = 0;
@@ -151,11 +154,21 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   watch<V extends T = T>(key: string, options?: WatchOptions): KeyWatch<V> {
-    return new BufferedKeyWatch(this.#connection, { id: ++this.#lastWatchId, name: key, isPrefix: false }, options);
+    return new BufferedKeyWatch(
+      this.#connection,
+      { id: ++this.#lastWatchId, name: key, isPrefix: false },
+      options,
+      this.#watches,
+    );
   }
 
   watchPrefix<V extends T = T>(prefix: string, options?: WatchOptions): KeyWatch<V> {
-    return new BufferedKeyWatch(this.#connection, { id: ++this.#lastWatchId, name: prefix, isPrefix: true }, options);
+    return new BufferedKeyWatch(
+      this.#connection,
+      { id: ++this.#lastWatchId, name: prefix, isPrefix: true },
+      options,
+      this.#watches,
+    );
   }
 
   delete(key: string, options?: WriteOptions): Promise<WriteResult> {
@@ -215,6 +228,7 @@ export class RemoteCache<T> implements Cache<T> {
   onClosing(): void {
     this.flushIncrements();
     this.#registrations.clear();
+    for (const watch of this.#watches) watch.onError(abandonedQueryError('CLOSED', true));
     this.#updates.close();
   }
 

@@ -40,8 +40,8 @@ export interface ShardWatchOwner {
   readonly isReady: boolean;
   readonly timeout_ms: number;
   onEvent(event: RawKeyEvent): void;
-  /** Called after the events of each response. */
-  onPageEnd(): void;
+  /** Called after the events of each response. `hasListedMore` is true if the response has advanced a listing. */
+  onPageEnd(hasListedMore: boolean): void;
   onError(error: ConcordError): void;
 }
 
@@ -58,6 +58,7 @@ export class ShardWatch {
   #subscription: Subscription | undefined;
   #state: 'registering' | 'registered' | 'closed' = 'registering';
   #isPaused = false;
+  #isOpenInFlight = false;
   #retry: { readonly backoff: Backoff; readonly timer: CallbackTimer } | undefined;
 
   constructor(connection: ClusterConnection, group: string, target: WatchTarget, owner: ShardWatchOwner) {
@@ -89,14 +90,18 @@ export class ShardWatch {
     if (this.#state === 'registered' && this.#subscription === undefined) this.#subscribe();
   }
 
-  /** `unregisters` is false if the client is closing, because the end of its session ends the watch. */
-  close(unregisters: boolean): void {
+  close(): void {
     this.pause();
     this.#state = 'closed';
+    if (this.#retry !== undefined) this.#connection.timers.clear(this.#retry.timer);
+    // An unanswered `watch.open` can move to the next session, and a `watch.close` behind it would not follow.
+    if (!this.#isOpenInFlight) this.#unregister();
+  }
+
+  #unregister(): void {
     const connection = this.#connection;
-    if (this.#retry !== undefined) connection.timers.clear(this.#retry.timer);
-    // Without a session, the shard has no watch of this client, unless the registration is still waiting for one.
-    if (!unregisters || connection.session.info.state === 'ended') return;
+    // The end of the session ends the watch. A closing client rejects the command, and then ends its session.
+    if (connection.session.info.state === 'ended') return;
     connection
       .runAt(this.#destination, 'watch.close', [this.#target.id], undefined, fullResponse, { mustRun: true })
       .catch(() => {});
@@ -105,14 +110,21 @@ export class ShardWatch {
   #register(): void {
     const { id, name, isPrefix } = this.#target;
     const { timeout_ms } = this.#owner;
+    this.#isOpenInFlight = true;
     this.#connection.runAt(this.#destination, 'watch.open', [id, name, isPrefix], { timeout_ms }, fullResponse).then(
-      () => {
-        if (this.#state === 'closed') return;
-        this.#state = 'registered';
-        if (!this.#isPaused) this.#subscribe();
-      },
-      (error: ConcordError) => this.#onInterrupted(error),
+      () => this.#onOpenEnded(undefined),
+      (error: ConcordError) => this.#onOpenEnded(error),
     );
+  }
+
+  #onOpenEnded(error: ConcordError | undefined): void {
+    this.#isOpenInFlight = false;
+    if (this.#state === 'closed') this.#unregister();
+    else if (error !== undefined) this.#onInterrupted(error);
+    else {
+      this.#state = 'registered';
+      if (!this.#isPaused) this.#subscribe();
+    }
   }
 
   #subscribe(): void {
@@ -146,6 +158,8 @@ export class ShardWatch {
   }
 
   #onPage([cursor, startsListing, rows]: NonNullable<ResultOf<'watch.changes'>>): void {
+    const [, , lastListed] = cursor;
+    const hasListedMore = lastListed !== this.#cursor?.[2];
     this.#cursor = cursor;
     this.#retry?.backoff.reset();
     if (startsListing) this.#unlistedKeys = new Set(this.#versionByKey.keys());
@@ -153,12 +167,11 @@ export class ShardWatch {
       this.#unlistedKeys?.delete(key);
       this.#emitIfNew({ key, version, value, hasExpired });
     }
-    const [, , lastListed] = cursor;
     if (lastListed === null && this.#unlistedKeys !== undefined) {
       for (const key of this.#unlistedKeys) this.#emitIfNew({ key, version: 0, value: null, hasExpired: false });
       this.#unlistedKeys = undefined;
     }
-    this.#owner.onPageEnd();
+    this.#owner.onPageEnd(hasListedMore);
   }
 
   #emitIfNew(event: RawKeyEvent): void {

@@ -1,6 +1,7 @@
 /**
- * Limits a cache's `line.take` commands in flight to one shard. Such a command stays pending while another cache has
- * the key, and a shard rejects a session's commands with WAIT_LIMIT once more than `window_max` are pending.
+ * Limits a cache's `line.take` commands and forwarded writes in flight to one shard, and keeps their order. Such a
+ * command stays pending while another cache has the key, and a shard rejects a session's commands with WAIT_LIMIT once
+ * more than `window_max` are pending.
  */
 
 import { LIMITS } from '../../limits.js';

@@ -6,7 +6,7 @@ export interface WatchOptions {
   /** Ends the watch when it is aborted. Default: none. */
   readonly signal?: AbortSignal;
   /**
-   * While the watch loads the current values, it fails if the cluster sends nothing for this many milliseconds. After
+   * While the watch loads the current values, it fails if that makes no progress for this many milliseconds. After
    * that, it waits for the cluster without a limit. Default: the client's `timeout_ms`.
    */
   readonly timeout_ms?: number;
