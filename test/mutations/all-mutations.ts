@@ -44,6 +44,7 @@ import { STORAGE_MUTATIONS } from './definitions/storage.js';
 import { THROTTLE_MUTATIONS } from './definitions/throttles.js';
 import { UNIQUE_JOB_MUTATIONS } from './definitions/unique-jobs.js';
 import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
+import { WATCH_MUTATIONS } from './definitions/watches.js';
 import { WORKER_HANDLE_MUTATIONS } from './definitions/worker-handle.js';
 import type { Mutation } from './mutation.js';
 
@@ -61,6 +62,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...LOCK_MUTATIONS,
   ...LEADER_ELECTION_MUTATIONS,
   ...CLIENT_MUTATIONS,
+  ...WATCH_MUTATIONS,
   ...WORKER_HANDLE_MUTATIONS,
   ...WALL_CLOCK_MUTATIONS,
   ...SCHEDULE_MUTATIONS,

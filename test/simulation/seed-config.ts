@@ -34,6 +34,8 @@ export const FEATURE_NAMES = [
   'backups',
   'flows',
   'elections',
+  'watches',
+  'watched-caches',
   'throttles',
   'retries',
   'unique',

@@ -30,6 +30,8 @@ import { ScheduleWorkload } from './features/schedule-workload.js';
 import { ThrottleWorkload } from './features/throttle-workload.js';
 import { UniqueJobWorkload } from './features/unique-workload.js';
 import { UserWorkload } from './features/user-workload.js';
+import { WatchWorkload } from './features/watch-workload.js';
+import { WatchedCacheWorkload } from './features/watched-cache-workload.js';
 import { FileWorkload } from './file-workload.js';
 import { InvariantViolation } from './invariant-violation.js';
 import { LockWorkload } from './lock-workload.js';
@@ -116,6 +118,8 @@ const FEATURE_WORKLOADS = {
   backups: BackupWorkload,
   flows: FlowWorkload,
   elections: ElectionWorkload,
+  watches: WatchWorkload,
+  'watched-caches': WatchedCacheWorkload,
   throttles: ThrottleWorkload,
   retries: RetryWorkload,
   unique: UniqueJobWorkload,
@@ -158,7 +162,7 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
   const drawn = drawBaseConfig(dice(CONFIG_SALT));
   const config = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCacheConfig(dice(CACHES_SALT)) };
   const workload = work ?? pickFeatureWorkload(dice(FEATURE_SALT)) ?? drawWorkload(dice(WORKLOAD_SALT), drawn.workload);
-  const cacheFaults = workload === 'caches' && addCacheFaults(drawn);
+  const cacheFaults = ['caches', 'watches', 'watched-caches'].includes(workload) && addCacheFaults(drawn);
   // With a short retention period for unused chunks, garbage collection runs while other files are being uploaded.
   const files = workload === 'files' && { files: { keep_ms: dice(FILES_SALT).pick([5000, 20_000, 3_600_000]) } };
   const withMembership = drawMembershipConfig(dice(MEMBERSHIP_SALT), { ...config, workload, ...cacheFaults, ...files });

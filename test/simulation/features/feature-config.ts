@@ -2,6 +2,7 @@
  * Generates a seed's configuration for the feature workloads. It uses a separate random stream, so seeds with other
  * workloads are unaffected.
  */
+import { CACHE_LINE_LIMITS } from '../../../node/services/cache/limits.js';
 import { QUEUE_LIMITS } from '../../../node/services/queues/limits.js';
 import { drawSkew, SKEW_FAULTS } from '../clock-faults.js';
 import type { FaultName } from '../cluster-faults.js';
@@ -13,6 +14,11 @@ const FEATURE_SEED_SHARE = 0.2;
 const FLOW_SEED_SHARE = 0.04;
 /** Fraction of the remaining seeds that run the election workload. */
 const ELECTION_SEED_SHARE = 0.02;
+/** Fraction of the remaining seeds that run one of the two watch workloads. */
+const WATCH_SEED_SHARE = 0.04;
+const SEPARATELY_DRAWN: readonly FeatureName[] = ['flows', 'elections', 'watches', 'watched-caches'];
+/** A watcher that misses two changes must list the keys again. */
+const LOW_WATCH_LIMITS = { ...CACHE_LINE_LIMITS, prefix_changes_max: 1, watch_changes_max: 4 };
 /** Among seeds in which one clock can be wrong, the fraction in which it is off by seconds from the start. */
 const SKEWED_SEED_SHARE = 0.7;
 /** Ratio of clock skew faults to other faults in a seed with a skewed clock. */
@@ -25,10 +31,11 @@ export function isFeatureWorkload(workload: WorkloadName): workload is FeatureNa
 /** Picks a random feature workload. Returns undefined if the seed uses another kind of workload. */
 export function pickFeatureWorkload(dice: Dice): FeatureName | undefined {
   if (dice.happens(FEATURE_SEED_SHARE))
-    return dice.pick(FEATURE_NAMES.filter((name) => name !== 'flows' && name !== 'elections') as [FeatureName]);
+    return dice.pick(FEATURE_NAMES.filter((name) => !SEPARATELY_DRAWN.includes(name)) as [FeatureName]);
   // A separate draw leaves the workload of nearly all other seeds unchanged.
   if (dice.happens(FLOW_SEED_SHARE)) return 'flows';
-  return dice.happens(ELECTION_SEED_SHARE) ? 'elections' : undefined;
+  if (dice.happens(ELECTION_SEED_SHARE)) return 'elections';
+  return dice.happens(WATCH_SEED_SHARE) ? dice.pick(['watches', 'watched-caches']) : undefined;
 }
 
 /** Extends a seed's configuration with what a feature workload needs: several shards, a small queue, a skewed clock. */
@@ -40,6 +47,7 @@ export function drawFeatureConfig(dice: Dice, config: SeedConfig): SeedConfig {
     ...config,
     ...(newcomers === 0 && { shards: dice.pick([1, 1, 2, 3]) }),
     ...(workload === 'batches' && { limits: { queue: { ...QUEUE_LIMITS, messages_max: dice.pick([10, 30]) } } }),
+    ...(workload === 'watches' && dice.happens(0.5) && { limits: { cacheLines: LOW_WATCH_LIMITS } }),
     ...(astray !== '' &&
       dice.happens(SKEWED_SEED_SHARE) && { wrongClockError_ms: drawSkew(dice), faults: [...faults, ...skews] }),
   };

@@ -88,6 +88,23 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'converged observer',
     ],
   },
+  watches: {
+    seeds: [154],
+    isLong: true,
+    checks: [
+      'initial value',
+      'set event',
+      'deleted event',
+      'expired event',
+      'converged watcher',
+      'write in memory',
+      'forwarded write',
+      'registered key',
+      'read of an ephemeral key',
+      'ephemeral key of an ended session',
+    ],
+  },
+  'watched-caches': { seeds: [154], isLong: true, checks: ['forwarded write', 'refused ownership'] },
   unique: {
     seeds: [189],
     isLong: true,
