@@ -114,7 +114,9 @@ export const MESSAGES = {
   cache_read: message(15, 'client', { correlation, deadline_ms: u32, key, flags: u32 }),
   /**
    * Writes a key in this node's cache. The reply is [version, state]. `change` is the argument of `line.write` or
-   * `line.update`. `session` is an ID that the client chooses, not a real session. `number` is the write's sequence
+   * `line.update`. It can also be [operation name, argument] of `line.increment` or `line.expire`. For those, and for a
+   * key that no cache can own, the reply is the result of the operation.
+   * `session` is an ID that the client chooses, not a real session. `number` is the write's sequence
    * number: a retry to the same process over another connection within 45 s is deduplicated. The client no longer waits
    * for writes up to `confirmed`, so the node forgets them and does not execute late copies. `cache` is the session of
    * the cache that must execute the write, or 0 for the node's current cache.

@@ -155,6 +155,21 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   'line.update': createCacheLineCase(({ userClient, resourceName }) =>
     userClient.command('line.update', [encode(1), 0], keyOptions(resourceName)),
   ),
+  'line.increment': createCacheLineCase(({ userClient, resourceName }) =>
+    userClient.command('line.increment', [1, 0], keyOptions(resourceName)),
+  ),
+  'line.expire': createCacheLineCase(({ userClient, resourceName }) =>
+    userClient.command('line.expire', [1000], keyOptions(resourceName)),
+  ),
+  'line.ttl': createCacheLineCase(({ userClient, resourceName }) =>
+    userClient.command('line.ttl', [], keyOptions(resourceName)),
+  ),
+  'line.bind': createCacheLineCase(({ userClient, resourceName }) =>
+    userClient.command('line.bind', [encode(1), 0, null], keyOptions(resourceName)),
+  ),
+  'transaction.commit': createCacheLineCase(({ userClient, resourceName }) =>
+    userClient.transaction({ set: [{ key: resourceName, value: 1 }] }, LONG_TIMEOUT_OPTIONS),
+  ),
 };
 
 export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
@@ -189,6 +204,16 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
     // A near cache serves hits until its lease of 3 seconds ends.
     releaseAfterRemoval_ms: 4000,
   },
+  'line.bind': {
+    hold: ({ userClient, resourceName }) => userClient.cache().set(resourceName, 1, { ephemeral: true }),
+    isFree: async ({ otherClient, resourceName }) => (await otherClient.cache().ttl(resourceName)) === undefined,
+  },
+  'watch.open': {
+    hold: ({ userClient, resourceName }) =>
+      userClient.command('watch.open', [1, resourceName, false], keyOptions(resourceName)),
+    isFree: async ({ otherClient, resourceName }) =>
+      (await otherClient.read('watch.changes', [resourceName, false, null], keyOptions(resourceName))).value === null,
+  },
 };
 
 /** Blocking calls that are more than a single command: a fenced dequeue, subscriptions and a cache read. */
@@ -216,6 +241,11 @@ export const COMPOUND_WAIT_CASES: Readonly<Record<string, WaitCase>> = {
           userClient.queue(resourceName).listen(listener).catch(reject);
         }),
     ),
+    userRemovalError: 'LOGIN_FAILED',
+  },
+  'a watch of a key': {
+    wait: ({ userClient, resourceName }) => userClient.cache().watch(resourceName).next(),
+    unblock: ({ otherClient, resourceName }) => otherClient.cache().set(resourceName, 1),
     userRemovalError: 'LOGIN_FAILED',
   },
   "a read of a node's cache": {

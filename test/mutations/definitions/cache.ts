@@ -126,8 +126,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's cache model",
     edits: [
       {
-        file: COHERENCE_FILE,
-        before: '        this.#recall(key, line, session, request, at, effects);\n        break;\n',
+        file: 'node/services/cache/line-arbiter.ts',
+        before: '        this.#recall(key, line, session, request, at, effects);\n        return [];\n',
         after: '        this.#recall(key, line, session, request, at, effects);\n',
       },
     ],

@@ -24,6 +24,8 @@ const MODULES_BY_SECTION: Readonly<Record<string, readonly string[]>> = {
   ],
   'Leader election': ['protocol/client/locks/election-types'],
   'Key-value cache': ['protocol/client/cache/types'],
+  'Watches and ephemeral keys': ['protocol/client/cache/watch-types'],
+  Transactions: ['protocol/client/transactions/types'],
   'File storage': ['protocol/client/files/types'],
   Errors: ['protocol/errors'],
   'Test clusters': ['tui/testing'],

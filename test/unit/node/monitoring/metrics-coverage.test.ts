@@ -5,6 +5,7 @@ import { hashToString } from '../../../../node/services/files/rows.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { METRIC_PREFIX, METRICS, type MetricName } from '../../../../protocol/schema/metrics.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
+import { TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
 import { FileClient, sha256 } from '../../../simulation/file-client.js';
 import type { SimulationOptions } from '../../../simulation/nodes.js';
 import {
@@ -242,6 +243,16 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'semaphore_holders',
       'semaphore_waiters',
     ],
+  },
+  'a client watches an ephemeral key, and a transaction waits for a cached key': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      await cluster.result(client.cache().set('here', 1, { ephemeral: true }));
+      await cluster.result(client.cache().watch('here').ready);
+      await cluster.result(client.command('line.take', [TAKE_MODE.X, 0], { key: 'held' }));
+      await expectFailure(cluster, client.transaction({ delete: ['held'] }, { timeout_ms: 500 }));
+    },
+    increasedMetrics: ['cache_watches', 'cache_ephemeral_keys', 'transaction_waiting_bytes'],
   },
   'caches read, write, recall and evict cache lines, and an owner dies with its backup replica': {
     run: async (cluster) => {

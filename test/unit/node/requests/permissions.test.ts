@@ -194,6 +194,7 @@ describe('permissions', () => {
       'lane.confirm',
       'lock.release',
       'lock.news',
+      'watch.close',
     ]);
   });
 

@@ -42,6 +42,7 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'member.list',
   'member.page',
   'line.watch',
+  'watch.changes',
   'file.list',
   'file.list_scoped',
   'user.list',
