@@ -1,12 +1,14 @@
-// Builds dist/cjs: the library and its test clusters as CommonJS, for Jest and for TypeScript projects that emit
-// `require`. The package concord-client is made of the same files.
+// Builds dist/cjs: the library, its adapters and its test clusters as CommonJS, for Jest and for TypeScript projects
+// that emit `require`. The package concord-client is made of the same files.
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { build } from 'esbuild';
+import { ADAPTER_MODULES, ADAPTERS } from './adapters.mjs';
 import { findDeclarations } from './declarations.mjs';
 
 const OUT = 'dist/cjs';
 const CLIENT = 'dist/protocol/client/index';
+const ADAPTER_DIRECTORY = 'dist/protocol/client/adapters';
 const TESTING = 'dist/tui/testing';
 
 /** Makes test clusters use the library in index.js, so that a process has one copy of it. */
@@ -14,6 +16,19 @@ const SHARED_CLIENT = {
   name: 'shared client',
   setup({ onResolve }) {
     onResolve({ filter: /\/protocol\/client\/index\.js$/ }, () => ({ path: './index.js', external: true }));
+  },
+};
+
+/**
+ * Makes the adapters share key-space.js and throw the error class of index.js. Of the library's other modules, they get
+ * only the functions that they call, which validate arguments.
+ */
+const SHARED_BY_ADAPTERS = {
+  name: 'shared by adapters',
+  setup({ onResolve }) {
+    onResolve({ filter: /^\.\/key-space\.js$/ }, ({ path }) => ({ path, external: true }));
+    onResolve({ filter: /\.\.\/errors\.js$/ }, () => ({ path: '../index.js', external: true }));
+    onResolve({ filter: /^\./ }, ({ path, resolveDir }) => ({ path: join(resolveDir, path), sideEffects: false }));
   },
 };
 
@@ -29,15 +44,25 @@ const MODULE_URLS = {
   },
 };
 
-/** The descriptions of operations, limits and metrics only generate the reference pages, and would add 50 kB. */
-const NO_DESCRIPTIONS = {
-  name: 'no descriptions',
+/**
+ * Matches a member of an operation's declaration that the client never reads: its description, its permission rule, its
+ * message for a malformed argument, and its formatter for the log view. The compiler writes a member either on one
+ * line, or as a block that ends at the member's own indentation.
+ */
+const NODE_ONLY_MEMBER =
+  /^( +)(?:(?:description|malformedMessage): ['"`]|needs: |text: \()(?:.*,\n|.*\{\n(?:\1 .*\n)*\1\},\n)(?!\1 )/gm;
+const METRICS = /^( +)metrics: \{\n(?:\1 .*\n)*\1\},\n/gm;
+const LIMIT_DESCRIPTION = /( limit\([^'"`\n]+), (['"`]).*\2\),$/gm;
+
+/** Removes the parts of the service declarations that only nodes and the reference pages use, which add 80 kB. */
+const CLIENT_SCHEMA = {
+  name: 'client schema',
   setup({ onLoad }) {
     onLoad({ filter: /\/protocol\/schema\/services\/[\w-]+\.js$/ }, ({ path }) => ({
       contents: readFileSync(path, 'utf8')
-        .replace(/^ +description: (['"`]).*\1,\n/gm, '')
-        .replace(/( limit\([^'"`\n]+), (['"`]).*\2\),$/gm, '$1),')
-        .replace(/( (?:counter|gauge|limitedGauge|histogram)\(.*\]), (['"`]).*\2\),$/gm, '$1),'),
+        .replace(NODE_ONLY_MEMBER, '')
+        .replace(METRICS, '$1metrics: {},\n')
+        .replace(LIMIT_DESCRIPTION, '$1),'),
     }));
   },
 };
@@ -70,8 +95,14 @@ function write(path, text) {
 
 rmSync(OUT, { recursive: true, force: true });
 write('package.json', '{ "type": "commonjs" }\n');
-write('index.js', withPortableBuiltins(await bundle(CLIENT, [NO_DESCRIPTIONS])));
+write('index.js', withPortableBuiltins(await bundle(CLIENT, [CLIENT_SCHEMA])));
 write('testing.js', await bundle(TESTING, [SHARED_CLIENT, MODULE_URLS]));
+for (const name of ADAPTER_MODULES)
+  write(
+    `adapters/${name}.js`,
+    withPortableBuiltins(await bundle(`${ADAPTER_DIRECTORY}/${name}`, [SHARED_BY_ADAPTERS])),
+  );
+const entries = [TESTING, ...ADAPTERS.map((name) => `${ADAPTER_DIRECTORY}/${name}`)];
 // TypeScript treats a declaration file as CommonJS only below a package.json of that type.
-for (const path of findDeclarations(`${TESTING}.d.ts`))
+for (const path of findDeclarations(entries.map((entry) => `${entry}.d.ts`)))
   write(join('types', relative('dist', path)), readFileSync(path));

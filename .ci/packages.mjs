@@ -1,39 +1,54 @@
 // Builds both published packages in dist/.packages: `concord`, and `concord-client`, which has only the library, its
-// types and a dependency on msgpack-lite. Also commits `concord-client` to the branch of that name, for git installs.
+// adapters, their types and a dependency on msgpack-lite. Also commits `concord-client` to the branch of that name, for
+// git installs.
 // `node .ci/packages.mjs <directory>` only writes the files of concord-client into that directory.
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import { transformSync } from 'esbuild';
+import { ADAPTER_MODULES, ADAPTERS } from './adapters.mjs';
 import { commitTo } from './branch.mjs';
 import { writeClientPages } from './client-pages.mjs';
-import { findDeclarations } from './declarations.mjs';
+import { pruneDeclarations } from './declarations.mjs';
 
 const TYPES = 'dist/cjs/types/protocol';
 const OUT = 'dist/.packages';
 
 /**
- * Removes comments and indentation, to keep the package below 1 MB. Identifiers and short lines remain, because stack
- * traces show the identifiers, and Node.js prints the source line of an uncaught error.
+ * Removes comments and indentation and shortens syntax, to keep the package below 1 MB. Identifiers and short lines
+ * remain, because stack traces show the identifiers, and Node.js prints the source line of an uncaught error.
  */
 function compact(code) {
   // esbuild would drop the final list of exports as dead code, but Node.js reads it to resolve named imports.
   const exportList = code.lastIndexOf('0 && (module.exports');
-  const options = { minifyWhitespace: true, lineLimit: 120, target: 'node20' };
+  const options = { minifyWhitespace: true, minifySyntax: true, lineLimit: 120, target: 'node20' };
   return transformSync(code.slice(0, exportList), options).code + code.slice(exportList);
 }
 
+/** Removes indentation, and the default type argument of `Buffer`, which the compiler writes out in inferred types. */
+function compactDeclarations(text) {
+  return text.replace(/^ +/gm, '').replaceAll('Buffer<ArrayBufferLike>', 'Buffer');
+}
+
 /**
- * Writes the client package into a directory. It is one CommonJS module, which `import` and `require` both load:
+ * Writes the client package into a directory. The library is one CommonJS module, which `import` and `require` both load:
  * a second copy as an ES module would double the size, and give a process two sets of signal handlers.
  */
 function writeClient(directory) {
-  const { version, license, engines, dependencies } = JSON.parse(readFileSync('package.json', 'utf8'));
-  mkdirSync(directory, { recursive: true });
-  writeFileSync(join(directory, 'index.js'), compact(readFileSync('dist/cjs/index.js', 'utf8')));
-  for (const path of findDeclarations(`${TYPES}/client/index.d.ts`))
-    cpSync(path, join(directory, 'types', relative(TYPES, path)));
-  const types = './types/client/index.d.ts';
+  const { version, license, engines, dependencies, peerDependencies, peerDependenciesMeta } = JSON.parse(
+    readFileSync('package.json', 'utf8'),
+  );
+  const write = (path, text) => {
+    mkdirSync(dirname(join(directory, path)), { recursive: true });
+    writeFileSync(join(directory, path), text);
+  };
+  for (const name of ['index', ...ADAPTER_MODULES.map((module) => `adapters/${module}`)])
+    write(`${name}.js`, compact(readFileSync(`dist/cjs/${name}.js`, 'utf8')));
+  const entries = ['index', ...ADAPTERS.map((name) => `adapters/${name}`)];
+  for (const [path, text] of pruneDeclarations(entries.map((name) => `${TYPES}/client/${name}.d.ts`)))
+    write(join('types', relative(TYPES, path)), compactDeclarations(text));
+  const exportOf = (name) => ({ types: `./types/client/${name}.d.ts`, default: `./${name}.js` });
+  const adapters = ADAPTERS.map((name) => [name, exportOf(`adapters/${name}`)]);
   const manifest = {
     name: 'concord-client',
     version,
@@ -43,11 +58,19 @@ function writeClient(directory) {
     type: 'commonjs',
     engines,
     main: './index.js',
-    types,
-    exports: { '.': { types, default: './index.js' }, './package.json': './package.json' },
+    types: exportOf('index').types,
+    // TypeScript 5 ignores `exports` with `--module commonjs`.
+    typesVersions: { '*': Object.fromEntries(adapters.map(([name, { types }]) => [name, [types]])) },
+    exports: {
+      '.': exportOf('index'),
+      ...Object.fromEntries(adapters.map(([name, files]) => [`./${name}`, files])),
+      './package.json': './package.json',
+    },
     dependencies: { 'msgpack-lite': dependencies['msgpack-lite'] },
+    peerDependencies,
+    peerDependenciesMeta,
   };
-  writeFileSync(join(directory, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
+  write('package.json', `${JSON.stringify(manifest, null, 2)}\n`);
   cpSync('LICENSE', join(directory, 'LICENSE'));
   writeClientPages(directory);
 }

@@ -2,6 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import {
   cpSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -60,6 +61,25 @@ const TYPED_RESULTS = `
     return [inferred, untyped];
   }`;
 
+/** The libraries that the adapters work with, and their types. */
+const ADAPTED_LIBRARIES = ['keyv', 'express-session', 'express-rate-limit', '@types/express-session'];
+
+/** Passes each store of the package `name` to its library. */
+const typedAdapters = (name: string) => `
+  import type { Cluster } from '${name}';
+  import { ConcordRateLimitStore } from '${name}/express-rate-limit';
+  import { ConcordSessionStore } from '${name}/express-session';
+  import { ConcordKeyvStore } from '${name}/keyv';
+  import type { Store as LimiterStore } from 'express-rate-limit';
+  import type { Store as SessionStore } from 'express-session';
+  import type { KeyvStoreAdapter } from 'keyv';
+  export const createStores = (cluster: Cluster): [KeyvStoreAdapter, SessionStore, LimiterStore] => [
+    new ConcordKeyvStore(cluster, { durability: 'quorum' }),
+    new ConcordSessionStore(cluster, { expire_ms: 1 }),
+    // @ts-expect-error: a prefix is a string
+    new ConcordRateLimitStore(cluster, { prefix: 1 }),
+  ];`;
+
 describe('the concord-client package', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
@@ -86,6 +106,15 @@ describe('the concord-client package', function () {
     cpSync(from, join(packages, name), { recursive: true });
     const { dependencies = {} } = JSON.parse(readFileSync(join(from, 'package.json'), 'utf8'));
     for (const dependency of Object.keys(dependencies)) copyPackage(dependency, packages);
+  }
+
+  /** Makes `concord` and the adapted libraries available. The tests of the package alone must run before this. */
+  function linkPackages(): void {
+    const packages = join(directory, 'node_modules');
+    if (existsSync(join(packages, 'concord'))) return;
+    symlinkSync(root, join(packages, 'concord'));
+    mkdirSync(join(packages, '@types'));
+    for (const name of ADAPTED_LIBRARIES) symlinkSync(join(root, 'node_modules', name), join(packages, name));
   }
 
   const writeFile = (name: string, text: string) => {
@@ -162,8 +191,15 @@ describe('the concord-client package', function () {
     expect(program.stderr.length).to.be.below(2000);
   });
 
+  it('loads the Keyv and rate limit stores without any other package', async () => {
+    const program = new ChildProgram(
+      writeFile('alone.cjs', "require('concord-client/keyv'); require('concord-client/express-rate-limit');"),
+    );
+    expect(await program.ended, program.stderr).to.equal(0);
+  });
+
   it('shares its ConcordError class with the CommonJS test cluster of the concord package', async () => {
-    symlinkSync(root, join(directory, 'node_modules', 'concord'));
+    linkPackages();
     const program = new ChildProgram(
       ...WITHOUT_REQUIRE_OF_MODULES,
       writeFile(
@@ -176,6 +212,37 @@ describe('the concord-client package', function () {
       ),
     );
     expect([await program.ended, program.lines], program.stderr).to.deep.equal([0, ['NOT_FOUND true,true']]);
+  });
+
+  it('exports adapters that use its own copy of the library, with import and require, as concord does', async () => {
+    linkPackages();
+    const script = (load: string) => `
+      (async () => {
+        for (const name of ['concord-client', 'concord']) {
+          const { connect, ConcordError } = await ${load}(name);
+          const { ConcordKeyvStore } = await ${load}(name + '/keyv');
+          const { ConcordSessionStore } = await ${load}(name + '/express-session');
+          const { ConcordRateLimitStore } = await ${load}(name + '/express-rate-limit');
+          const cluster = await connect({ nodes: ${JSON.stringify(cluster.addresses)}, timeout_ms: 30_000 });
+          const stores = [ConcordKeyvStore, ConcordSessionStore, ConcordRateLimitStore];
+          const [keyv, sessions, counters] = stores.map((Store) => new Store(cluster));
+          const id = 'x'.repeat(300);
+          await keyv.set(id, 'value');
+          counters.init({ windowMs: 600_000 });
+          await counters.resetKey(id);
+          const error = await (async () => new ConcordKeyvStore())().catch((thrown) => thrown);
+          const count = await new Promise((resolve) => sessions.length((_, length) => resolve(length)));
+          console.log(await keyv.get(id), count, (await counters.increment(id)).totalHits, error instanceof ConcordError);
+          await cluster.close();
+        }
+      })();`;
+    for (const args of [
+      [writeFile('adapters.mjs', script('import'))],
+      [...WITHOUT_REQUIRE_OF_MODULES, writeFile('adapters.cjs', script('require'))],
+    ]) {
+      const program = new ChildProgram(...args);
+      expect([await program.ended, program.stdout], program.stderr).to.deep.equal([0, 'value 0 1 true\n'.repeat(2)]);
+    }
   });
 
   it('has types that resolve with both bundler and node16 module resolution', () => {
@@ -192,6 +259,10 @@ describe('the concord-client package', function () {
        ${TYPED_RESULTS}`,
     );
     cpSync(join(directory, 'typed.ts'), join(directory, 'typed.cts'));
+    linkPackages();
+    const adapterFiles = ['concord-client', 'concord'].flatMap((name) =>
+      ['ts', 'cts'].map((extension) => writeFile(`${name}-adapters.${extension}`, typedAdapters(name))),
+    );
     const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
     const args = ['--noEmit', '--strict', '--target', 'es2023', '--typeRoots', join(root, 'node_modules', '@types')];
     for (const [module, resolution] of [
@@ -207,6 +278,7 @@ describe('the concord-client package', function () {
         'node',
         'typed.ts',
         'typed.cts',
+        ...adapterFiles,
       ];
       execFileSync(process.execPath, [compiler, ...args, ...moduleFlags], {
         cwd: directory,

@@ -57,7 +57,8 @@ describe('the JavaScript examples of the manual @long', function () {
     directory = mkdtempSync(join(tmpdir(), 'concord-examples-'));
     mkdirSync(join(directory, 'node_modules'));
     symlinkSync(projectRoot(), join(directory, 'node_modules', 'concord'));
-    symlinkSync(join(projectRoot(), 'node_modules/@opentelemetry'), join(directory, 'node_modules/@opentelemetry'));
+    for (const name of ['@opentelemetry', 'express', 'express-rate-limit', 'express-session', 'keyv'])
+      symlinkSync(join(projectRoot(), 'node_modules', name), join(directory, 'node_modules', name));
     cluster = await startTestCluster();
   });
 

@@ -1,0 +1,101 @@
+/** A store for express-rate-limit: `rateLimit({ store: new ConcordRateLimitStore(cluster), ... })`. */
+import type { Cluster } from '../types.js';
+import { describeValue, KeySpace, OptionNames, STORE_ALIASES, STORE_KEYS, throwInvalid } from './key-space.js';
+import type { StoreOptions } from './types.js';
+
+export type { StoreOptions };
+
+/** The state of one client's current window. */
+export interface RateLimitWindow {
+  /** The number of requests in the window. */
+  totalHits: number;
+  /** The end of the window, by this process's clock. */
+  resetTime: Date;
+}
+
+const WINDOW_ADVICE = 'rateLimit({ store, windowMs })';
+const OPTIONS = new OptionNames('ConcordRateLimitStore', STORE_KEYS, {
+  ...STORE_ALIASES,
+  windowMs: WINDOW_ADVICE,
+  expiry: WINDOW_ADVICE,
+  expire_ms: WINDOW_ADVICE,
+  limit: 'rateLimit({ store, limit })',
+});
+
+/**
+ * Counts the requests of one rate limiter across all processes, in a fixed window that starts with a client's first
+ * request. Each limiter needs its own store with its own `prefix`. The limiter calls the methods.
+ */
+export class ConcordRateLimitStore {
+  /** False, because all stores with the same prefix share their counters. */
+  readonly localKeys = false;
+  /** The start of every cache key of this store. */
+  readonly prefix: string;
+  readonly #counters: KeySpace<number>;
+  #window_ms: number | undefined;
+
+  /** @throws ConcordError INVALID for an invalid argument */
+  constructor(cluster: Cluster, options?: StoreOptions) {
+    this.#counters = KeySpace.create(cluster, OPTIONS.check(options), 'rate-limit:');
+    this.prefix = this.#counters.prefix;
+  }
+
+  /** Sets the length of a window. @throws ConcordError INVALID if `windowMs` is not a positive number */
+  init({ windowMs }: { readonly windowMs: number }): void {
+    if (typeof windowMs !== 'number' || !(windowMs > 0 && windowMs <= Number.MAX_SAFE_INTEGER))
+      throwInvalid(`\`windowMs\` must be a positive, finite number of milliseconds, got ${describeValue(windowMs)}`);
+    this.#window_ms = Math.ceil(windowMs);
+  }
+
+  /** Returns the client's current window, or undefined if it has none. */
+  async get(id: string): Promise<RateLimitWindow | undefined> {
+    const { cache, readOptions } = this.#counters;
+    const key = this.#counters.keyOf(id);
+    const [count, ttl_ms] = await Promise.all([cache.get<number>(key, readOptions), cache.ttl(key, readOptions)]);
+    return count === undefined || ttl_ms === undefined ? undefined : this.#toWindow(Math.max(0, count), ttl_ms);
+  }
+
+  /** Counts a request atomically, and starts a window if the client has none. */
+  async increment(id: string): Promise<RateLimitWindow> {
+    const { cache, writeOptions } = this.#counters;
+    const key = this.#counters.keyOf(id);
+    const { value, ttl_ms } = await this.#add(key, 1);
+    // A counter that was set by hand has no expiry, and would block its client forever.
+    if (ttl_ms === Number.POSITIVE_INFINITY) await cache.expire(key, this.#requireWindow(), writeOptions);
+    // The counter can be negative while `decrement()` corrects it, and the limiter requires a positive count.
+    return this.#toWindow(Math.max(1, value), ttl_ms);
+  }
+
+  /** Takes back a counted request. It has no effect if the window has ended or its count is 0. */
+  async decrement(id: string): Promise<void> {
+    const { cache, readOptions } = this.#counters;
+    const key = this.#counters.keyOf(id);
+    if (((await cache.get<number>(key, readOptions)) ?? 0) <= 0) return;
+    // A conditional write would keep failing during a burst. If the counter has expired or reached 0 since the read,
+    // undo the subtraction, which would otherwise admit an extra request.
+    if ((await this.#add(key, -1)).value < 0) await this.#add(key, 1);
+  }
+
+  /** Ends the client's window. */
+  resetKey(id: string): Promise<void> {
+    return this.#counters.delete(id);
+  }
+
+  /** Ends the windows of all clients. */
+  resetAll(): Promise<void> {
+    return this.#counters.clear();
+  }
+
+  #add(key: string, amount: number) {
+    const { cache, writeOptions } = this.#counters;
+    return cache.incrementWithTtl(key, amount, { ...writeOptions, expire_ms: this.#requireWindow() });
+  }
+
+  #toWindow(totalHits: number, ttl_ms: number): RateLimitWindow {
+    return { totalHits, resetTime: new Date(Date.now() + (Number.isFinite(ttl_ms) ? ttl_ms : this.#requireWindow())) };
+  }
+
+  #requireWindow(): number {
+    return this.#window_ms ?? throwInvalid(`ConcordRateLimitStore has no valid window: pass it to ${WINDOW_ADVICE}`);
+  }
+}

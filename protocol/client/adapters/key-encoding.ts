@@ -1,0 +1,31 @@
+/** Converts arbitrary strings, such as session ids and rate limit keys from HTTP requests, to parts of cache keys. */
+import { createHash } from 'node:crypto';
+
+/** Characters that a key cannot contain, the braces of a `{tag}`, and the escape character. */
+const RESERVED = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}{}%]/gu;
+const ESCAPED = /%([0-9A-F]{2})|%u([0-9A-F]{4})/g;
+/** Starts a hash. Escaped text cannot start with it, so no short string collides with a long one. */
+const HASH_MARK = '%#';
+
+/** Replaces each reserved UTF-16 code unit with `%XX` or `%uXXXX`. */
+export function escapeText(text: string): string {
+  return text.replace(RESERVED, (character) => character.split('').map(escapeUnit).join(''));
+}
+
+export function unescapeText(escaped: string): string {
+  return escaped.replace(ESCAPED, (_, short, long) => String.fromCharCode(Number.parseInt(short ?? long, 16)));
+}
+
+/** Returns `escaped`, or its hash of 45 characters if it is longer than `lengthMax`. */
+export function hashIfLonger(escaped: string, lengthMax: number): string {
+  return escaped.length <= lengthMax ? escaped : HASH_MARK + createHash('sha256').update(escaped).digest('base64url');
+}
+
+export function isHash(part: string): boolean {
+  return part.startsWith(HASH_MARK);
+}
+
+function escapeUnit(unit: string): string {
+  const hex = unit.charCodeAt(0).toString(16).toUpperCase();
+  return hex.length <= 2 ? `%${hex.padStart(2, '0')}` : `%u${hex.padStart(4, '0')}`;
+}

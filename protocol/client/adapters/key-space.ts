@@ -1,0 +1,167 @@
+/**
+ * The cache keys of one store. This is the only module that the adapters import at run time, so that the CommonJS build
+ * can share it between them.
+ */
+import type { ConcordError } from '../../errors.js';
+import { LIMITS } from '../../limits.js';
+import { isPrintable } from '../../util/printable.js';
+import type { Cache, Durability } from '../cache/types.js';
+import { checkDuration, checkOptions, checkTimeout, describeValue, throwInvalid } from '../session/arguments.js';
+import { type KeysOf, OptionNames } from '../session/option-names.js';
+import type { Cluster } from '../types.js';
+import { escapeText, hashIfLonger, isHash, unescapeText } from './key-encoding.js';
+import type { StoreOptions } from './types.js';
+
+export { checkDuration, describeValue, OptionNames, throwInvalid };
+
+/** The longest prefix and the longest namespace together leave room for the hash of an id. */
+const PREFIX_LENGTH_MAX = 128;
+const NAMESPACE_LENGTH_MAX = 64;
+/** Bounds the requests in flight, so that a request's timeout does not include the wait for thousands of others. */
+const BATCH_SIZE = 256;
+
+export const STORE_KEYS: KeysOf<StoreOptions> = { prefix: true, durability: true, timeout_ms: true };
+export const STORE_ALIASES = {
+  keyPrefix: 'prefix',
+  commandTimeout: 'timeout_ms',
+  client: 'the first argument',
+  sendCommand: 'the first argument',
+};
+
+/** The value of a hashed key. It includes the escaped id, because a listing cannot derive the id from the key. */
+type HashedValue<T> = readonly [escapedId: string, value: T];
+
+/** A stored value, and its version for a conditional write. */
+export interface VersionedValue<T> {
+  readonly value: T;
+  readonly version: number;
+}
+
+/** Stores values by id under a key prefix. An id can be any string. */
+export class KeySpace<T> {
+  readonly cache: Cache;
+  readonly prefix: string;
+  readonly readOptions: { readonly timeout_ms?: number };
+  readonly writeOptions: { readonly timeout_ms?: number; readonly durability: Durability };
+
+  private constructor(cache: Cache, prefix: string, writeOptions: KeySpace<T>['writeOptions']) {
+    const { durability: _, ...readOptions } = writeOptions;
+    this.cache = cache;
+    this.prefix = prefix;
+    this.readOptions = readOptions;
+    this.writeOptions = writeOptions;
+  }
+
+  /** Validates the arguments of a store's constructor. @throws ConcordError INVALID */
+  static create<T>(cluster: Cluster, options: StoreOptions | undefined, defaultPrefix: string): KeySpace<T> {
+    if (typeof cluster?.cache !== 'function')
+      throwInvalid(
+        `the first argument of a store must be the result of \`await connect()\`, got ${describeValue(cluster)}`,
+      );
+    const { prefix, durability, timeout_ms } = checkOptions(options);
+    return new KeySpace(cluster.cache(), checkPrefix(prefix ?? defaultPrefix), {
+      durability: checkDurability(durability ?? 'memory'),
+      ...((timeout_ms ?? undefined) !== undefined && { timeout_ms: checkTimeout(timeout_ms, 0) }),
+    });
+  }
+
+  /** Returns a part of this key space. The parts of different namespaces never overlap, not even `a` and `a:b`. */
+  within(namespace: string): KeySpace<T> {
+    const name = hashIfLonger(escapeText(namespace).replaceAll(':', '%3A'), NAMESPACE_LENGTH_MAX);
+    return new KeySpace(this.cache, `${this.prefix}${name}:`, this.writeOptions);
+  }
+
+  /** Converts `id` to a string, because applications also use numbers, such as user ids. */
+  keyOf(id: string): string {
+    return this.prefix + hashIfLonger(escapeText(String(id)), LIMITS.name_length_max - this.prefix.length);
+  }
+
+  async read(id: string): Promise<VersionedValue<T> | undefined> {
+    const key = this.keyOf(id);
+    const entry = await this.cache.entry(key, this.readOptions);
+    return entry && { value: this.#decode(key, entry.value)[1], version: entry.version };
+  }
+
+  /** Stores `value` for `ttl_ms`, which can be Infinity. If `ttl_ms` is not positive, the value has already expired. */
+  async write(id: string, value: T, ttl_ms: number, condition?: { readonly ifVersion: number }): Promise<void> {
+    const key = this.keyOf(id);
+    const options = { ...this.writeOptions, ...condition };
+    if (ttl_ms <= 0) return void (await this.cache.delete(key, options));
+    const stored = this.#isHashed(key) ? ([escapeText(String(id)), value] satisfies HashedValue<T>) : value;
+    const expire_ms = ttl_ms > Number.MAX_SAFE_INTEGER ? 0 : Math.ceil(ttl_ms);
+    await this.cache.set(key, stored, { ...options, expire_ms });
+  }
+
+  async delete(id: string, condition?: { readonly ifVersion: number }): Promise<void> {
+    await this.cache.delete(this.keyOf(id), { ...this.writeOptions, ...condition });
+  }
+
+  async *entries(): AsyncGenerator<[id: string, value: T], void> {
+    for await (const keys of this.#keyBatches()) {
+      const values = await this.cache.getMany(keys, this.readOptions);
+      for (const key of keys) if (values.has(key)) yield this.#decode(key, values.get(key));
+    }
+  }
+
+  async count(): Promise<number> {
+    let count = 0;
+    for await (const keys of this.#keyBatches()) count += keys.length;
+    return count;
+  }
+
+  async clear(): Promise<void> {
+    for await (const keys of this.#keyBatches()) await this.cache.deleteMany(keys, this.writeOptions);
+  }
+
+  async *#keyBatches(): AsyncGenerator<string[], void> {
+    const keys: string[] = [];
+    for await (const key of this.cache.keys(this.prefix, this.readOptions))
+      if (keys.push(key) === BATCH_SIZE) yield keys.splice(0);
+    yield keys;
+  }
+
+  #isHashed(key: string): boolean {
+    return isHash(key.slice(this.prefix.length));
+  }
+
+  #decode(key: string, stored: unknown): [id: string, value: T] {
+    const [escapedId, value] = this.#isHashed(key)
+      ? (stored as HashedValue<T>)
+      : [key.slice(this.prefix.length), stored as T];
+    return [unescapeText(escapedId), value];
+  }
+}
+
+/** Like `Promise.all(items.map(action))`, with a bounded number of actions in flight. */
+export async function mapInBatches<I, R>(items: readonly I[], action: (item: I) => Promise<R>): Promise<R[]> {
+  const results: R[] = [];
+  while (results.length < items.length)
+    results.push(...(await Promise.all(items.slice(results.length, results.length + BATCH_SIZE).map(action))));
+  return results;
+}
+
+/** Resolves to false if a conditional write fails because the key has changed. */
+export async function tryConditionalWrite(write: Promise<void>): Promise<boolean> {
+  try {
+    await write;
+    return true;
+  } catch (error) {
+    // The cluster can come from the other package, `concord` or `concord-client`, which has its own error class.
+    if ((error as ConcordError).code === 'CONFLICT') return false;
+    throw error;
+  }
+}
+
+/** An empty prefix is invalid, because clearing the store would delete every key of the cluster. */
+function checkPrefix(prefix: unknown): string {
+  if (typeof prefix === 'string' && prefix !== '' && prefix.length <= PREFIX_LENGTH_MAX && isPrintable(prefix))
+    return prefix;
+  return throwInvalid(
+    `\`prefix\` must have 1 to ${PREFIX_LENGTH_MAX} characters, and no control or invisible characters, got ${describeValue(prefix)}`,
+  );
+}
+
+function checkDurability(durability: unknown): Durability {
+  if (durability === 'memory' || durability === 'quorum') return durability;
+  return throwInvalid(`\`durability\` must be "memory" or "quorum", got ${describeValue(durability)}`);
+}

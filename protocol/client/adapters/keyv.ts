@@ -1,0 +1,91 @@
+/** A storage adapter for Keyv 5 and 6: `new Keyv({ store: new ConcordKeyvStore(cluster) })`. */
+import { EventEmitter } from 'node:events';
+import type { Cluster } from '../types.js';
+import { KeySpace, mapInBatches, OptionNames, STORE_ALIASES, STORE_KEYS, tryConditionalWrite } from './key-space.js';
+import type { StoreOptions } from './types.js';
+
+export type { StoreOptions };
+
+const OPTIONS = new OptionNames('ConcordKeyvStore', STORE_KEYS, {
+  ...STORE_ALIASES,
+  namespace: 'new Keyv({ store, namespace })',
+  ttl: 'new Keyv({ store, ttl })',
+  expire_ms: 'new Keyv({ store, ttl })',
+});
+
+/**
+ * Stores the entries of one Keyv instance in the cluster's cache. Keyv calls the methods. `keyv.disconnect()` leaves
+ * the cluster connection open.
+ */
+export class ConcordKeyvStore extends EventEmitter {
+  /** Keyv 5 offers `iterator()` only for a fixed list of dialects, so this store names the closest one. */
+  readonly opts: Record<string, unknown> = { dialect: 'etcd' };
+  /** The namespace of the Keyv instance, which sets this property. */
+  namespace?: string;
+  readonly #allNamespaces: KeySpace<unknown>;
+
+  /** @throws ConcordError INVALID for an invalid argument */
+  constructor(cluster: Cluster, options?: StoreOptions) {
+    super();
+    this.#allNamespaces = KeySpace.create(cluster, OPTIONS.check(options), 'keyv:');
+  }
+
+  async get<Value>(key: string): Promise<Value | undefined> {
+    return (await this.#keys.read(key))?.value as Value | undefined;
+  }
+
+  async getMany<Value>(keys: string[]): Promise<(Value | undefined)[]> {
+    return mapInBatches(keys, (key) => this.get<Value>(key));
+  }
+
+  async has(key: string): Promise<boolean> {
+    return (await this.#keys.read(key)) !== undefined;
+  }
+
+  async hasMany(keys: string[]): Promise<boolean[]> {
+    return mapInBatches(keys, (key) => this.has(key));
+  }
+
+  /** Stores the value for `ttl` milliseconds. Without `ttl`, or with 0, the value does not expire. */
+  async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
+    await this.#keys.write(key, value, ttl || Number.POSITIVE_INFINITY);
+    return true;
+  }
+
+  /** Resolves to an array with `true` for each entry. If the call fails, some entries may have been written. */
+  // biome-ignore lint/suspicious/noExplicitAny: Keyv 5 declares this result as void, but returns it as boolean[].
+  async setMany(entries: { key: string; value: unknown; ttl?: number }[]): Promise<any> {
+    return mapInBatches(entries, ({ key, value, ttl }) => this.set(key, value, ttl));
+  }
+
+  /** Resolves to true if the key existed. Of several concurrent deletions of one value, only one resolves to true. */
+  async delete(key: string): Promise<boolean> {
+    const keys = this.#keys;
+    const stored = await keys.read(key);
+    if (stored === undefined) return false;
+    if (await tryConditionalWrite(keys.delete(key, { ifVersion: stored.version }))) return true;
+    if ((await keys.read(key)) === undefined) return false;
+    // Another client is writing the key, and could make every further conditional deletion fail.
+    await keys.delete(key);
+    return true;
+  }
+
+  /** Resolves to true if all keys existed. */
+  async deleteMany(keys: string[]): Promise<boolean> {
+    return (await mapInBatches([...new Set(keys)], (key) => this.delete(key))).every(Boolean);
+  }
+
+  /** Deletes all entries of the namespace. */
+  async clear(): Promise<void> {
+    await this.#keys.clear();
+  }
+
+  /** Lists the keys and values of the namespace. */
+  async *iterator<Value>(): AsyncGenerator<[key: string, value: Awaited<Value>], void> {
+    yield* this.#keys.entries() as AsyncGenerator<[string, Awaited<Value>], void>;
+  }
+
+  get #keys(): KeySpace<unknown> {
+    return this.#allNamespaces.within(this.namespace ?? '');
+  }
+}

@@ -1,0 +1,51 @@
+/** An Express application with Concord's session and rate limit stores. Takes node addresses, and prints its URL. */
+import type { AddressInfo } from 'node:net';
+import express from 'express';
+import { rateLimit } from 'express-rate-limit';
+import session from 'express-session';
+import { ConcordRateLimitStore } from '../../../protocol/client/adapters/express-rate-limit.js';
+import { ConcordSessionStore } from '../../../protocol/client/adapters/express-session.js';
+import { connect } from '../../../protocol/client/index.js';
+
+declare module 'express-session' {
+  interface SessionData {
+    user?: string;
+  }
+}
+
+const WINDOW_MS = 600_000;
+const cluster = await connect({ nodes: process.argv.slice(2), timeout_ms: 30_000 });
+const app = express();
+
+const createLimiter = (prefix: string, limit: number, skipFailedRequests: boolean) =>
+  rateLimit({
+    store: new ConcordRateLimitStore(cluster, { prefix }),
+    windowMs: WINDOW_MS,
+    limit,
+    skipFailedRequests,
+    standardHeaders: 'draft-8',
+  });
+app.get('/limited', createLimiter('all:', 100, false), (_, response) => response.send('admitted'));
+app.get('/status/:code', createLimiter('successful:', 2, true), (request, response) =>
+  response.sendStatus(Number(request.params['code'])),
+);
+
+const store = new ConcordSessionStore(cluster, { prefix: 'app-session:' });
+app.use(session({ store, secret: 'test', resave: false, saveUninitialized: false, cookie: { maxAge: WINDOW_MS } }));
+app.get('/login/:user', (request, response, next) =>
+  request.session.regenerate((error) => {
+    if (error) return next(error);
+    request.session.user = request.params.user;
+    response.end();
+  }),
+);
+app.get('/me', ({ session: { user = null, cookie } }, response) =>
+  response.json({ user, hasDate: cookie.expires instanceof Date }),
+);
+app.get('/logout', (request, response, next) =>
+  request.session.destroy((error) => (error ? next(error) : response.end())),
+);
+
+const server = app.listen(0, '127.0.0.1', () => {
+  process.stdout.write(`http://127.0.0.1:${(server.address() as AddressInfo).port}\n`);
+});
