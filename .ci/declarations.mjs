@@ -1,11 +1,12 @@
 // Finds the declarations that a package has to ship. TypeScript 7 has no stable JavaScript API, but its output is
-// regular: a top-level statement starts in the first column, and an import or re-export is one line.
+// regular: only a top-level statement has a letter in the first column, and an import or re-export is one line.
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
 const IMPORTS = /(?:from|import)\s*\(?\s*['"](\.[^'"]+)['"]/g;
-/** A top-level statement with its continuation lines, after any comments. */
-const STATEMENT = /^((?:\/\*[\s\S]*?\*\/\n)*)([a-z].*\n(?:[ })\]].*\n)*)/gm;
+const COMMENTS = String.raw`(?:/\*(?:(?!\*/)[^])*\*/\n)*`;
+/** A top-level statement after its comments. It ends where the next statement or that statement's comments start. */
+const STATEMENT = new RegExp(String.raw`^${COMMENTS}([a-z].*\n(?:(?!${COMMENTS}[a-z]).*\n)*)`, 'gm');
 const DECLARATION = /^(export )?(?:declare )?(?:abstract )?(?:interface|type|class|function|const) ([\w$]+)/;
 const NAME_LIST = /^(import|export) (?:type )?\{(.*)\}(?: from '(.*)')?;$/m;
 const EXPORT_ALL = /^export (?:type )?\* from '(.*)';$/m;
@@ -49,7 +50,7 @@ export function pruneDeclarations(entries) {
 
 /** Returns each statement with the name that it declares and the [file, name] pairs that it may refer to. */
 function parseStatements(file) {
-  return [...readFileSync(file, 'utf8').matchAll(STATEMENT)].flatMap(([text, , code]) => {
+  return [...readFileSync(file, 'utf8').matchAll(STATEMENT)].flatMap(([text, code]) => {
     const [, exported, name] = DECLARATION.exec(code) ?? [];
     if (name !== undefined)
       return { name, isExported: exported !== undefined, text, references: referencesOf(file, code) };
