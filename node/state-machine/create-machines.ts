@@ -4,12 +4,16 @@ import { FencingTokens } from '../engine/fences.js';
 import type { LaneLimits } from '../engine/lanes.js';
 import { Tables } from '../engine/tables/tables.js';
 import { LastBackup } from '../services/backups/last-backup.js';
-import { CacheLineCounts, type CacheLineLimits, CoherenceService } from '../services/cache/coherence-service.js';
+import { CacheLineCounts, CoherenceService } from '../services/cache/coherence-service.js';
+import { KeyService } from '../services/cache/key-service.js';
 import { ValueStore } from '../services/cache/key-store.js';
+import type { CacheLineLimits } from '../services/cache/limits.js';
+import { WatchService } from '../services/cache/watch-service.js';
 import { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { MemberLimits } from '../services/cluster/members.js';
 import { type FileLimits, FileService, type OnVersionDeleted } from '../services/files/file-service.js';
 import { LockCounts } from '../services/locks/counts.js';
+import { ElectionService } from '../services/locks/elections.js';
 import { ClusterLockService } from '../services/locks/locks.js';
 import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
@@ -24,6 +28,7 @@ import { ScheduleService } from '../services/queues/schedule-service.js';
 import { QueueThrottleService } from '../services/queues/throttle-service.js';
 import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
 import { SessionService } from '../services/sessions/sessions.js';
+import { TransactionService } from '../services/transactions/transaction-service.js';
 import { type OnUserChange, type UserLimits, UserService } from '../services/users/users.js';
 import { GroupMachine } from './group-machine.js';
 
@@ -76,7 +81,8 @@ export function createCoordinationMachine(
   const cluster = new ClusterMap(tables, limits.members);
   const files = new FileService(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);
   const users = new UserService(tables, sessions, limits.users, onUserChange);
-  const services = [sessions, locks, semaphores, cluster, files, users, new LastBackup(tables)];
+  const elections = new ElectionService(locks, clientOf);
+  const services = [sessions, locks, elections, semaphores, cluster, files, users, new LastBackup(tables)];
   const machine = new GroupMachine(COORDINATION_GROUP, tables, services, sessions, limits.lanes, fences);
   return { machine, sessions, locks, cluster, files, users };
 }
@@ -106,6 +112,9 @@ export function createShardMachine(
       new ScheduleService(queues),
       new QueueThrottleService(queues),
       lines,
+      new KeyService(lines.arbiter),
+      new WatchService(tables, lines.arbiter),
+      new TransactionService(tables, lines.arbiter, jobs),
     ],
     undefined,
     limits.lanes,

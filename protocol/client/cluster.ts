@@ -11,7 +11,10 @@ import { RemoteFiles } from './files/remote-files.js';
 import type { Files } from './files/types.js';
 import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
+import type { Election } from './locks/election-types.js';
+import { ElectionService } from './locks/elections.js';
 import { LockService } from './locks/locks.js';
+import { ELECTION_OPTIONS } from './locks/options.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import { CLUSTER_OPTIONS } from './options.js';
 import type { FlowJob, FlowResult } from './queues/flow-types.js';
@@ -26,6 +29,8 @@ import { checkInterval, NodeObservers } from './session/observe.js';
 import { fullResponse } from './session/results.js';
 import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
 import { CallTrace } from './trace/trace.js';
+import { TransactionRunner } from './transactions/transaction.js';
+import type { Transaction, TransactionResult, TransactionSpec } from './transactions/types.js';
 import type { Cluster } from './types.js';
 
 export class Client implements Cluster {
@@ -35,7 +40,9 @@ export class Client implements Cluster {
   readonly #observers: NodeObservers;
   readonly #caches: CacheService;
   readonly #locks: LockService;
+  readonly #elections: ElectionService;
   readonly #queues: QueueService;
+  readonly #transactions: TransactionRunner;
 
   constructor(settings: ClientSettings, env: Env, keepaliveThread: KeepaliveThread | undefined) {
     this.clientId = settings.clientId;
@@ -44,7 +51,9 @@ export class Client implements Cluster {
     this.#caches = new CacheService(this.#connection);
     this.files = new RemoteFiles(this.#connection);
     this.#locks = new LockService(this.#connection);
+    this.#elections = new ElectionService(this.#connection, this.#locks);
     this.#queues = new QueueService(this.#connection);
+    this.#transactions = new TransactionRunner(this.#connection);
   }
 
   connect(): Promise<void> {
@@ -153,6 +162,16 @@ export class Client implements Cluster {
     return addFlow(this.#connection, root, options);
   }
 
+  transaction(spec: TransactionSpec, options?: CallOptions): Promise<TransactionResult>;
+  transaction<T>(run: (transaction: Transaction) => T | Promise<T>, options?: CallOptions): Promise<T>;
+  transaction(
+    input: TransactionSpec | ((transaction: Transaction) => unknown),
+    options?: CallOptions,
+  ): Promise<unknown> {
+    this.#caches.flushIncrements();
+    return this.#transactions.run(input, options);
+  }
+
   lock(name: string, unused?: unknown): NamedLock {
     CLUSTER_OPTIONS.lock.checkSurplusArgument(unused);
     return this.#locks.lock(name);
@@ -173,6 +192,11 @@ export class Client implements Cluster {
   semaphore(name: string, unused?: unknown): Semaphore {
     CLUSTER_OPTIONS.semaphore.checkSurplusArgument(unused);
     return this.#locks.semaphore(name);
+  }
+
+  election<Value = unknown>(name: string, unused?: unknown): Election<Value> {
+    ELECTION_OPTIONS.election.checkSurplusArgument(unused);
+    return this.#elections.election<Value>(name);
   }
 
   onLockNews(listener: (event: LockEvent) => void): () => void {

@@ -2,10 +2,12 @@
 import { BACKUP_SERVICE } from './backups.js';
 import { CACHE_SERVICE } from './cache.js';
 import { CLUSTER_SERVICE } from './cluster.js';
+import { ELECTION_SERVICE } from './elections.js';
 import { FILE_SERVICE } from './files.js';
 import { FLOW_SERVICE } from './flows.js';
 import { JOB_ADMIN_SERVICE } from './job-admin.js';
 import { JOB_SERVICE } from './jobs.js';
+import { KEY_SERVICE } from './key-operations.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOCK_SERVICE } from './locks.js';
 import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
@@ -14,7 +16,9 @@ import { QUEUE_SERVICE } from './queues.js';
 import { SCHEDULE_SERVICE } from './schedules.js';
 import { SEMAPHORE_SERVICE } from './semaphores.js';
 import { SESSION_SERVICE } from './sessions.js';
+import { TRANSACTION_SERVICE } from './transactions.js';
 import { USER_SERVICE } from './users.js';
+import { WATCH_SERVICE } from './watches.js';
 
 export const SERVICES = [
   SESSION_SERVICE,
@@ -27,9 +31,13 @@ export const SERVICES = [
   SCHEDULE_SERVICE,
   JOB_ADMIN_SERVICE,
   LOCK_SERVICE,
+  ELECTION_SERVICE,
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,
   CACHE_SERVICE,
+  KEY_SERVICE,
+  WATCH_SERVICE,
+  TRANSACTION_SERVICE,
   FILE_SERVICE,
   USER_SERVICE,
   BACKUP_SERVICE,
