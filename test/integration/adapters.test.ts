@@ -86,8 +86,9 @@ describe('adapters', () => {
   });
   const hoursLeft = async (key: string) => Math.round(((await cache.ttl(key)) ?? Number.NaN) / HOUR_MS);
 
-  describe("Keyv's compliance suite", () => defineKeyvTests(keyvTestSuite, () => new ConcordKeyvStore(cluster)));
-  describe("Keyv's iterator suite", () => defineKeyvTests(keyvIteratorTests, () => new ConcordKeyvStore(cluster)));
+  describe("Keyv's compliance suite @long", () => defineKeyvTests(keyvTestSuite, () => new ConcordKeyvStore(cluster)));
+  describe("Keyv's iterator suite @long", () =>
+    defineKeyvTests(keyvIteratorTests, () => new ConcordKeyvStore(cluster)));
 
   describe('ConcordKeyvStore', () => {
     const createKeyv = (namespace: string, client = cluster) =>
@@ -102,7 +103,7 @@ describe('adapters', () => {
       expect(await keyv.hasMany(UNUSUAL_IDS)).to.not.include(true);
     });
 
-    it('lists and clears more keys than fit in one batch', async () => {
+    it('lists and clears more keys than fit in one batch @long', async () => {
       const keyv = createKeyv('many');
       const entries = Array.from({ length: 300 }, (_, value) => ({ key: `k${value}`, value }));
       expect(await keyv.setMany(entries)).to.deep.equal(entries.map(() => true));
@@ -279,7 +280,7 @@ describe('adapters', () => {
     expect(() => new ConcordSessionStore(cluster, { ttl: 60 } as never)).to.throw(ConcordError, 'use expire_ms');
   });
 
-  describe('in three processes of an Express application', () => {
+  describe('in three processes of an Express application @long', () => {
     let programs: ChildProgram[] = [];
     const request = async (index: number, path: string, cookie = '') => {
       const response = await fetch(`${programs[index % 3]?.lines[0]}${path}`, { headers: { cookie } });

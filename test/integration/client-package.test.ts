@@ -259,34 +259,33 @@ describe('the concord-client package', function () {
        ${TYPED_RESULTS}`,
     );
     cpSync(join(directory, 'typed.ts'), join(directory, 'typed.cts'));
+    checkTypes(['typed.ts', 'typed.cts']);
+  });
+
+  it('has adapter types that Keyv, express-session and express-rate-limit accept, as concord does @long', () => {
     linkPackages();
-    const adapterFiles = ['concord-client', 'concord'].flatMap((name) =>
-      ['ts', 'cts'].map((extension) => writeFile(`${name}-adapters.${extension}`, typedAdapters(name))),
+    checkTypes(
+      ['concord-client', 'concord'].flatMap((name) =>
+        ['mts', 'cts'].map((extension) => writeFile(`${name}-adapters.${extension}`, typedAdapters(name))),
+      ),
     );
+  });
+
+  function checkTypes(files: readonly string[]): void {
     const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
     const args = ['--noEmit', '--strict', '--target', 'es2023', '--typeRoots', join(root, 'node_modules', '@types')];
     for (const [module, resolution] of [
       ['esnext', 'bundler'],
       ['node16', 'node16'],
     ] as const) {
-      const moduleFlags = [
-        '--module',
-        module,
-        '--moduleResolution',
-        resolution,
-        '--types',
-        'node',
-        'typed.ts',
-        'typed.cts',
-        ...adapterFiles,
-      ];
-      execFileSync(process.execPath, [compiler, ...args, ...moduleFlags], {
+      const moduleFlags = ['--module', module, '--moduleResolution', resolution, '--types', 'node'];
+      execFileSync(process.execPath, [compiler, ...args, ...moduleFlags, ...files], {
         cwd: directory,
         stdio: 'pipe',
         encoding: 'utf8',
       });
     }
-  });
+  }
 });
 
 describe('the concord package', () => {
