@@ -123,7 +123,11 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
     bug: 'checker bug: a client that knew only removed members and a lost one was expected to get a response',
   },
   { seed: 3121, bug: 'checker bug: a learner was expected to catch up although another learner had replaced it' },
-  { seed: 4122, work: 'workers', bug: 'checker bug: the identity of a new node was read before the node had written it' },
+  {
+    seed: 4122,
+    work: 'workers',
+    bug: 'checker bug: the identity of a new node was read before the node had written it',
+  },
   {
     seed: 4579,
     bug: 'a waiting command was not resent to the new leader if a rejected read had discovered that leader first',

@@ -14,6 +14,7 @@ const PLAIN_KEYS = ['a/1', 'a/2', 'a/3', 'a/4', 'b/{t}1', 'b/{t}2', 'b/{t}3'] as
 const SHARED_EPHEMERAL_KEYS = [`${EPHEMERAL_PREFIX}1`, `${EPHEMERAL_PREFIX}2`] as const;
 const PREFIXES = ['', 'a/', 'a/', 'b/{t}', EPHEMERAL_PREFIX, EPHEMERAL_PREFIX] as const;
 const WATCH_LIFETIME_MS_MAX = 30_000;
+const FINAL_BURSTS = 5;
 const POLL_INTERVAL_MS = 200;
 
 /** A watch, or a single read of an ephemeral key. */
@@ -46,7 +47,7 @@ export class WatchWorkload implements ClientWorkload {
   readonly #openWatches = new Map<KeyWatch<string>, OpenWatch>();
   /** The registration of each live client. Undefined while a call on it is in progress, or if that call failed. */
   readonly #registrations = new Map<Cluster, KeyRegistration<string> | undefined>();
-  readonly #keysOfKilledClients: string[] = [];
+  readonly #keysOfDeadClients: string[] = [];
   readonly #ackedVersions = new Map<string, number>();
   /** The key of each value that was sent, unless its write was rejected. */
   readonly #keyByValue = new Map<string, string>();
@@ -86,17 +87,20 @@ export class WatchWorkload implements ClientWorkload {
 
   onClientKilled(client: Cluster): void {
     for (const [watch, open] of this.#openWatches) if (open.client === client) this.#openWatches.delete(watch);
-    if (this.#registrations.delete(client)) this.#keysOfKilledClients.push(registeredKeyOf(client));
+    if (this.#registrations.delete(client)) this.#keysOfDeadClients.push(registeredKeyOf(client));
   }
 
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     const { cluster } = this.#context;
     this.#isDraining = true;
-    await this.#waitUntil(timeout_ms, () => this.#findWrongRegistration(client));
+    await this.#checkRegistrations(client, timeout_ms);
     this.#watch(client, LONG_TIMEOUT_MS);
     await this.#waitUntil(timeout_ms, () => this.#findLaggingWatch(client));
-    for (const key of PLAIN_KEYS) await this.#write(client, key, {}, timeout_ms);
-    await this.#waitUntil(timeout_ms, () => this.#findLaggingWatch(client));
+    // A later write hides a missed change, so each burst is followed by a comparison.
+    for (let burst = 0; burst < FINAL_BURSTS; burst++) {
+      await Promise.all(PLAIN_KEYS.map((key) => this.#write(client, key, {}, timeout_ms)));
+      await this.#waitUntil(timeout_ms, () => this.#findLaggingWatch(client));
+    }
     this.#context.recordCoverage('converged watcher', this.#openWatches.size);
     for (const watch of this.#openWatches.keys()) watch.close();
     const hasWatches = (group: string) =>
@@ -273,14 +277,24 @@ export class WatchWorkload implements ClientWorkload {
     }
   }
 
+  /** Checks the registered keys before and after the end of a session whose key every node has just read. */
+  async #checkRegistrations(client: Cluster, timeout_ms: number): Promise<void> {
+    const leaving = await this.#context.cluster.client('leaving', { timeout_ms });
+    await this.#changeRegistration(leaving);
+    await this.#waitUntil(timeout_ms, () => this.#findWrongRegistration(client));
+    await leaving.close();
+    this.onClientKilled(leaving);
+    await this.#waitUntil(timeout_ms, () => this.#findWrongRegistration(client));
+  }
+
   async #findWrongRegistration(client: Cluster): Promise<string | undefined> {
     const { cluster } = this.#context;
     const live = [...this.#registrations.values()].flatMap((registration) => registration?.key ?? []);
     for (const node of cluster.ids.filter((id) => cluster.isUp(id) && cluster.map?.member(id)?.state === 'member')) {
-      const values = await client.cache().getMany([...live, ...this.#keysOfKilledClients], { node });
+      const values = await client.cache().getMany([...live, ...this.#keysOfDeadClients], { node });
       const missing = live.find((key) => !values.has(key));
       if (missing !== undefined) return `the registered key ${missing} is missing on ${node}`;
-      if (values.size > live.length) return `${node} has the key of a killed client among ${[...values.keys()].join()}`;
+      if (values.size > live.length) return `${node} has the key of a dead client among ${[...values.keys()].join()}`;
     }
     this.#context.recordCoverage('registered key', live.length);
     return undefined;
