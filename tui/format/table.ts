@@ -71,7 +71,7 @@ function formatCell(column: string, value: unknown): string {
   return formatValue(value);
 }
 
-function formatRoundedDuration(ms: number): string {
+export function formatRoundedDuration(ms: number): string {
   if (ms < 1000) return `${Math.round(ms)}ms`;
   if (ms < 120_000) return `${Math.round(ms / 1000)}s`;
   if (ms < 7_200_000) return `${Math.round(ms / 60_000)}m`;

@@ -47,6 +47,8 @@ export interface ArgumentKinds {
   /** An integer from 1 to 500, unless the argument sets its own `max`. */
   count: number;
   index: number;
+  /** A safe integer, which can be negative. */
+  integer: number;
   /** A hold time in ms, typed as 200ms, 5s, 2m, 1h, 30d or 0. */
   duration: number;
   /** A duration in ms that can last years, such as a retention period. */

@@ -28,7 +28,7 @@ import { readTime } from './time.js';
 import { quoteTruncated, usageError } from './usage-error.js';
 
 export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unknown {
-  if ('keywords' in parameter && parameter.keywords?.includes(token.text)) return token.text;
+  if (keywordsOf(parameter).includes(token.text)) return token.text;
   switch (parameter.kind) {
     case 'value':
       return readDataValue(token);
@@ -85,6 +85,8 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
       return readInteger(token, parameter, 0, SEMAPHORE_PERMITS_MAX);
     case 'version':
       return readInteger(token, parameter, 0, Number.MAX_SAFE_INTEGER);
+    case 'integer':
+      return readInteger(token, parameter, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
     case 'durability':
       return readChoice(token, DURABILITIES);
     case 'index':
@@ -92,13 +94,13 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
     case 'session':
       return readInteger(token, parameter, 1, Number.MAX_SAFE_INTEGER);
     case 'duration':
-      return readDuration(token, parameter.name, DURATION_MS_MAX);
+      return readDuration(token, parameter, DURATION_MS_MAX);
     case 'span':
-      return readDuration(token, parameter.name, LONG_DURATION_MS_MAX);
+      return readDuration(token, parameter, LONG_DURATION_MS_MAX);
     case 'time':
       return readTime(token, parameter.name);
     case 'wait':
-      return Math.min(readDuration(token, parameter.name, LONG_DURATION_MS_MAX), WAIT_MS_MAX);
+      return Math.min(readDuration(token, parameter, LONG_DURATION_MS_MAX), WAIT_MS_MAX);
     case 'percent':
       return readPercent(token, parameter.name);
     case 'sides':
@@ -207,18 +209,20 @@ function readInteger(token: Token, parameter: ArgumentSpec | FlagSpec, min: numb
 }
 
 function describeIntegerRange(parameter: ArgumentSpec | FlagSpec, min: number, max: number): string {
-  const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
-  const keywords = 'keywords' in parameter ? (parameter.keywords ?? []) : [];
-  return [`an integer ${range}`, ...keywords].join(' or ');
+  const range = max === Number.MAX_SAFE_INTEGER && min >= 0 ? `of at least ${min}` : `from ${min} to ${max}`;
+  return [`an integer ${range}`, ...keywordsOf(parameter)].join(' or ');
 }
 
-function readDuration(token: Token, name: string, max_ms: number): number {
+function keywordsOf(parameter: ArgumentSpec | FlagSpec): readonly string[] {
+  return 'keywords' in parameter ? (parameter.keywords ?? []) : [];
+}
+
+function readDuration(token: Token, parameter: ArgumentSpec | FlagSpec, max_ms: number): number {
+  const { name } = parameter;
+  const expected = ['a duration such as 200ms, 5s, 2m, 1h or 30d', ...keywordsOf(parameter)].join(', or ');
   const duration_ms = token.form === 'bare' ? parseDuration(token.text) : undefined;
   if (duration_ms === undefined)
-    throw usageError(
-      `${name} must be a duration such as 200ms, 5s, 2m, 1h or 30d, got ${quoteTruncated(token.text)}`,
-      token.start,
-    );
+    throw usageError(`${name} must be ${expected}, got ${quoteTruncated(token.text)}`, token.start);
   if (duration_ms > max_ms) throw usageError(`${name} must be at most ${Math.floor(max_ms / DAY_MS)}d`, token.start);
   return duration_ms;
 }

@@ -92,11 +92,8 @@ function checkPart<T extends object>(names: OptionNames, part: T, expected: stri
   return names.checkExact(part);
 }
 
-export async function commitTransaction(
-  connection: ClusterConnection,
-  { checks, writes, acks, jobs }: EncodedTransaction,
-  options: CallOptions | undefined,
-): Promise<TransactionResult> {
+/** @throws ConcordError INVALID if a part has too many items */
+export function checkPartSizes({ checks, writes, acks, jobs }: Record<keyof EncodedTransaction, unknown[]>): void {
   const limits = [
     [checks, KEYS_MAX, 'check'],
     [writes, KEYS_MAX, 'set or delete'],
@@ -105,6 +102,14 @@ export async function commitTransaction(
   ] as const;
   for (const [{ length }, max, verb] of limits)
     if (length > max) throwInvalid(`a transaction can ${verb} up to ${max} items, got ${length}: split it`);
+}
+
+export async function commitTransaction(
+  connection: ClusterConnection,
+  { checks, writes, acks, jobs }: EncodedTransaction,
+  options: CallOptions | undefined,
+): Promise<TransactionResult> {
+  checkPartSizes({ checks, writes, acks, jobs });
   const receipts = acks.map(({ delivery, result }) => delivery.toTransactionAck(connection, result));
   const [name] = checks[0] ?? writes[0] ?? receipts[0] ?? jobs[0] ?? [];
   connection.checkCall(options);

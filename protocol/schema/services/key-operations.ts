@@ -65,8 +65,10 @@ export const KEY_SERVICE = {
       result: tuple(u53),
       description:
         "Writes a cache key, and binds it to the sender's session. The argument and the result are those of `line.write`, but the value cannot be nil. The shard deletes the key when the session ends. The binding lasts until the key is deleted, expires or is bound to another session. No cache can own a bound key.",
-      text: ([value, ttl_ms], name) =>
-        `write ${name} ${formatMsgpack(value)} --ephemeral${formatMsFlag('expire', ttl_ms)}`,
+      text: ([value, ttl_ms, condition], name) => {
+        const versionFlag = condition?.[0] === 'version' ? ` --if-version ${condition[1]}` : '';
+        return `write ${name} ${formatMsgpack(value)} --ephemeral${versionFlag}${formatMsFlag('expire', ttl_ms)}`;
+      },
     }),
   },
 } as const;

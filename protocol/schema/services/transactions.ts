@@ -71,7 +71,9 @@ export const TRANSACTION_SERVICE = {
       description:
         'Checks conditions on cache keys, and then writes keys, acknowledges messages and adds jobs, all or nothing. Argument: `[[[key, condition]...], [[key, value or nil to delete it, TTL in ms or 0]...], [[queue, id, delivery number, job result or nil]...], [[queue, body, options]...]]`, with the conditions of `line.write` and the options of `queue.add`. All keys and queues must have the same hashed part as the name in the envelope, which is normally a shared `{tag}`. Result: `[[version of each written key...], [[id, status] of each job...]]`. Fails with `CONFLICT` and the details `key`, `version` and `value` if a condition does not hold, and with the errors of `queue.commit`. If caches must first relinquish keys, the leader responds with `pending` and sends the result later.',
       text: ([checks, writes, acks, jobs], firstName) => {
-        const parts = Object.entries({ check: checks, write: writes, ack: acks, produce: jobs });
+        const sets = writes.filter(([, newValue]) => newValue !== null);
+        const deletions = writes.filter(([, newValue]) => newValue === null);
+        const parts = Object.entries({ check: checks, set: sets, delete: deletions, produce: jobs, ack: acks });
         const counts = parts.flatMap(([verb, { length }]) => (length === 0 ? [] : `${verb} ${length}`));
         return `transaction ${firstName}: ${counts.join(', ') || 'empty'}`;
       },

@@ -42,7 +42,7 @@ export function watchAccess(target: string, isPrefix: boolean): AccessRequiremen
   return isPrefix ? { level: 'read', kind: 'key', name: target, isPrefix } : readAccess('key', target);
 }
 
-const formatTarget = (target: string, isPrefix: boolean) => (isPrefix ? `${target} --prefix` : target);
+const formatTarget = (target: string, isPrefix: boolean) => (isPrefix ? `${target} --prefix`.trimStart() : target);
 
 export const WATCH_SERVICE = {
   home: 'shard',

@@ -2,6 +2,7 @@
 import { BACKUP_COMMANDS } from './backup.js';
 import { CACHE_COMMANDS } from './cache.js';
 import { CLUSTER_COMMANDS } from './cluster.js';
+import { COUNTER_COMMANDS } from './counters.js';
 import { ELECTION_COMMANDS } from './elections.js';
 import { FAULT_COMMANDS } from './faults.js';
 import { FILE_REPAIR_COMMANDS } from './file-repair.js';
@@ -20,7 +21,9 @@ import { SCHEDULE_COMMANDS } from './schedules.js';
 import { SEMAPHORE_COMMANDS } from './semaphores.js';
 import { THROTTLE_COMMANDS } from './throttles.js';
 import { TRACE_COMMANDS } from './trace.js';
+import { TRANSACTION_COMMANDS } from './transactions.js';
 import { USER_COMMANDS } from './users.js';
+import { WATCH_COMMANDS } from './watches.js';
 
 export type { AnyCommandDefinition } from './define-command.js';
 
@@ -36,6 +39,9 @@ export const CLI_COMMANDS = {
   ...ELECTION_COMMANDS,
   ...CACHE_COMMANDS,
   ...KEY_COMMANDS,
+  ...COUNTER_COMMANDS,
+  ...WATCH_COMMANDS,
+  ...TRANSACTION_COMMANDS,
   ...FILE_COMMANDS,
   ...FILE_REPAIR_COMMANDS,
   ...CLUSTER_COMMANDS,

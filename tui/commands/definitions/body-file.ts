@@ -1,4 +1,4 @@
-/** Reads a local file for use as a message body. */
+/** Reads a local file for use as a message body, or as the JSON argument of a command. */
 import { open } from 'node:fs/promises';
 import { ConcordError } from '../../../protocol/errors.js';
 import { LIMITS } from '../../../protocol/limits.js';
@@ -18,6 +18,16 @@ export async function readBodyFile(path: string): Promise<Buffer> {
   }
   if (length === buffer.length) throw bodyTooBigError(`${path} is larger`);
   return buffer.subarray(0, length);
+}
+
+/** @throws ConcordError INVALID, TOO_BIG */
+export async function readJsonFile(path: string): Promise<unknown> {
+  const text = (await readBodyFile(path)).toString().replace(/^\uFEFF/, '');
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    throw new ConcordError('INVALID', `${path} is not valid JSON: ${(error as Error).message}`);
+  }
 }
 
 export function bodyTooBigError(detail: string): ConcordError {

@@ -7,11 +7,10 @@ import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import { adminQuery, type MemberResponse, queryMembers } from '../../health/cluster-status.js';
 import { formatList } from '../../syntax/names.js';
 import { defineCommand } from './define-command.js';
+import { DURABILITY_FLAG, KEY_ARGUMENT, VALUE_ARGUMENT } from './key-parameters.js';
 import { fetchClientNames } from './list-sessions.js';
 import { markFailedNodes, PARTIAL_HELP } from './partial-results.js';
 
-const KEY_ARGUMENT = { name: 'key', kind: 'key', help: 'the name of the key' } as const;
-const VALUE_ARGUMENT = { name: 'value', kind: 'value', help: 'the value to store under the key' } as const;
 const IF_VERSION_FLAG = {
   name: 'if-version',
   kind: 'version',
@@ -70,24 +69,26 @@ export const CACHE_COMMANDS = {
     arguments: [KEY_ARGUMENT, VALUE_ARGUMENT],
     flags: [
       IF_VERSION_FLAG,
-      {
-        name: 'durability',
-        kind: 'durability',
-        help: 'when the write is acknowledged. memory: reply when two nodes have the value in memory, and persist it after the node setting cache_flush_ms; quorum: reply when a majority has it on disk (default: memory; always quorum with --fence)',
-      },
+      DURABILITY_FLAG,
       { name: 'expire', kind: 'span', help: 'delete the key after this time (default: never)' },
+      {
+        name: 'ephemeral',
+        kind: 'switch',
+        help: 'bind the key to this session, and delete the key when the session ends; the durability is always quorum',
+      },
     ],
     supportsFence: true,
     effect: 'changes',
     returns: '{key, version, state, durability}',
     help: 'set the value of a key',
     details:
-      'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards.\n`version`: the new version of the key, for use with --if-version.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
+      'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards.\nIn a shell, the session ends when `concord` exits, which deletes a key that was written with --ephemeral. To keep such a key until Ctrl-C, use `register`.\n`version`: the new version of the key, for use with --if-version.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
     examples: [
       'write city Oslo',
       'write(city, "Oslo") @n2',
       'write stock {a: 5} --if-version 3',
       'write seat 12 --expire 5m',
+      'write services/web-1 {port: 8080} --ephemeral',
     ],
     tooManyArgumentsMessage:
       '`write` takes one key and one value. Quote a string that contains spaces. To set an expiry, add --expire 60s',
@@ -99,11 +100,18 @@ export const CACHE_COMMANDS = {
           ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
           ...(flags.durability === undefined ? {} : { durability: flags.durability }),
           ...(flags.expire === undefined ? {} : { expire_ms: flags.expire }),
+          ...(flags.ephemeral && { ephemeral: true }),
         }),
       );
-      return toOutcome({ key, ...entry });
+      const outcome = toOutcome({ key, ...entry });
+      const isInShell = call.printLine !== undefined;
+      const note = `key ${key} is deleted when this process exits: to keep it until Ctrl-C, use \`register\``;
+      return flags.ephemeral && isInShell ? { ...outcome, notes: [note] } : outcome;
     },
-    successText: describeWrite,
+    successText: (result, command, node) =>
+      command.flags.ephemeral
+        ? 'written; the key is deleted when this session ends'
+        : describeWrite(result, command, node),
   }),
   cas: defineCommand({
     section: 'cache',

@@ -49,7 +49,7 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   isReplyOnlyCopy?(flags: ParsedFlags<F>): boolean;
   /** Returns the receipts of the messages that the command consumed and that this session must ack or nack. */
   consumedReceipts?(result: NoInfer<R>): readonly string[];
-  settledDeliveries?(command: CommandInput<A, F>): readonly DeliveryReceipt[];
+  settledDeliveries?(command: CommandInput<A, F>, result: NoInfer<R>): readonly DeliveryReceipt[];
 }
 
 export type AnyCommandDefinition = CommandDefinition<readonly ArgumentSpec[], readonly FlagSpec[]>;

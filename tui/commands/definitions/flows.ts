@@ -8,7 +8,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { pluralize } from '../../format/format.js';
-import { readBodyFile } from './body-file.js';
+import { readJsonFile } from './body-file.js';
 import { defineCommand } from './define-command.js';
 import { omitUsualColumns } from './screen-columns.js';
 
@@ -84,15 +84,6 @@ export const FLOW_COMMANDS = {
     screenResult: (rows) => omitUsualColumns(rows, { result: null, error: null }),
   }),
 } as const;
-
-async function readJsonFile(path: string): Promise<unknown> {
-  const text = (await readBodyFile(path)).toString().replace(/^\uFEFF/, '');
-  try {
-    return JSON.parse(text);
-  } catch (error) {
-    throw new ConcordError('INVALID', `${path} is not valid JSON: ${(error as Error).message}`);
-  }
-}
 
 function toFlowRows({ queue, id, children }: FlowResult, parent: string | null): FlowRow[] {
   return [{ queue, id, parent }, ...children.flatMap((child) => toFlowRows(child, `${queue} ${id}`))];

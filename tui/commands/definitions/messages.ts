@@ -182,7 +182,7 @@ export async function changeDelivery<
   return outcomeOf(receipt, { id: delivery.id, ...toFields(receipt.value as ResultOf<N>) });
 }
 
-function requireSameCluster(delivery: DeliveryReceipt, cluster: Cluster): void {
+export function requireSameCluster(delivery: DeliveryReceipt, cluster: Cluster): void {
   const group = cluster.groupOf(delivery.queue);
   if (group === delivery.group) return;
   const text = formatReceipt(delivery);

@@ -26,16 +26,27 @@ export const FOREIGN_COMMANDS: readonly ForeignCommand[] = [
     advice: 'To set a key only if it does not exist, use `write <key> <value> --if-version 0`',
   },
   {
-    names: ['setex', 'psetex', 'expire', 'pexpire', 'lease'],
+    names: ['setex', 'psetex'],
     command: 'write',
     advice: 'To make a key expire, use `write <key> <value> --expire 60s`',
   },
   {
-    names: ['incr', 'incrby', 'decr', 'decrby'],
-    command: 'cas',
-    advice: 'To change a counter atomically, `read <key>` and then `cas <key> <old> <new>`, and retry on CONFLICT',
+    names: ['lease'],
+    command: 'write',
+    advice:
+      'To make a key expire, use `write <key> <value> --expire 60s`. To keep a key while a process runs, use `register <key> <value>`',
   },
-  { names: ['txn', 'multi'], command: 'cas', advice: 'To update one key conditionally, use `cas <key> <old> <new>`' },
+  { names: ['persist'], command: 'expire', advice: 'To remove the expiry of a key, use `expire <key> never`' },
+  {
+    names: ['incr', 'incrby', 'decr', 'decrby', 'decrement'],
+    command: 'increment',
+    advice: 'To change a counter atomically, use `increment <key> [by]`, with a negative number to subtract',
+  },
+  {
+    names: ['txn', 'multi'],
+    command: 'transaction',
+    advice: 'To change several keys atomically, use `transaction <json>`',
+  },
   {
     names: ['delete', 'unlink'],
     command: 'del',
@@ -74,5 +85,4 @@ export const FOREIGN_COMMANDS: readonly ForeignCommand[] = [
     command: 'transfer',
     advice: 'To move the leadership of a Raft group, use `transfer <node>`',
   },
-  { names: ['watch'], advice: 'No command watches a key: poll it with `read <key>`' },
 ];

@@ -59,6 +59,8 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
   ],
   'Leader election': ['election', 'observe', 'campaign', 'resign'],
   'Keys and cache': ['read', 'write', 'cas', 'del', 'keys', 'cache', 'lines', 'line', 'evict'],
+  'Counters and expiry': ['increment', 'ttl', 'expire'],
+  'Watches and transactions': ['watch', 'register', 'transaction'],
   Files: ['put', 'get', 'cat', 'append', 'ls', 'stat', 'rm', 'mv', 'versions', 'revert', 'verify', 'repair', 'scrub'],
   Monitoring: [
     'status',

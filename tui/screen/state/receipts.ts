@@ -10,7 +10,8 @@ export function findUnsettledReceipts(output: readonly OutputEntry[]): readonly 
     const { parsed, result } = entry.reply;
     const definition = getCommandDefinition(parsed.word);
     for (const receipt of definition.consumedReceipts?.(result) ?? []) unsettled.add(receipt);
-    for (const delivery of definition.settledDeliveries?.(parsed) ?? []) unsettled.delete(formatReceipt(delivery));
+    for (const delivery of definition.settledDeliveries?.(parsed, result) ?? [])
+      unsettled.delete(formatReceipt(delivery));
   }
   return [...unsettled].reverse();
 }

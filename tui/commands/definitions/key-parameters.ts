@@ -1,0 +1,9 @@
+/** The arguments and flags that several commands for keys share. */
+
+export const KEY_ARGUMENT = { name: 'key', kind: 'key', help: 'the name of the key' } as const;
+export const VALUE_ARGUMENT = { name: 'value', kind: 'value', help: 'the value to store under the key' } as const;
+export const DURABILITY_FLAG = {
+  name: 'durability',
+  kind: 'durability',
+  help: 'when the write is acknowledged. memory: reply when two nodes have the value in memory, and persist it after the node setting cache_flush_ms; quorum: reply when a majority has it on disk (default: memory; always quorum with --fence)',
+} as const;

@@ -1,0 +1,88 @@
+/** CLI commands for watches and service discovery. */
+import type { KeyEvent } from '../../../protocol/client/cache/watch-types.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import { type CommandCall, type CommandOutcome, runWithReceipt } from '../../connection/command-call.js';
+import { formatTableOrNone } from '../../format/table.js';
+import { defineCommand } from './define-command.js';
+import { followRows } from './follow-rows.js';
+import { KEY_ARGUMENT, VALUE_ARGUMENT } from './key-parameters.js';
+
+type KeyEventRow = ReturnType<typeof toKeyEventRow>;
+
+export const WATCH_COMMANDS = {
+  watch: defineCommand({
+    section: 'cache',
+    arguments: [
+      { ...KEY_ARGUMENT, help: 'the key to watch; with --prefix, the prefix (default: all keys)', optional: true },
+    ],
+    flags: [
+      { name: 'prefix', kind: 'switch', help: 'watch all keys that start with <key>' },
+      { name: 'n', kind: 'count', help: 'stop after this many events (default: no limit; 20 for one reply)' },
+      { name: 'wait', kind: 'wait', help: 'stop after this time (default: no limit; 10s for one reply)' },
+    ],
+    effect: 'reads',
+    returns: '[{key, kind, value, version, initial}]',
+    help: 'follow the changes of a key, or of all keys with a prefix',
+    details:
+      'Prints the current values and then each change as one line of JSON, until Ctrl-C. With --json, in the TUI and in a batch file, the command instead returns the events as one reply. The watch continues after a failover. Rapid changes of one key can be coalesced into the latest change.\n`kind`: set, deleted or expired.\n`version`: the version of the key, or null if the key no longer exists.\n`initial`: true for a value that the key had when the watch started. Such events count towards --n.',
+    examples: ['watch city', 'watch services/ --prefix', 'watch city --n 2 --wait 1m'],
+    tooManyArgumentsMessage: '`watch` takes one key. To watch several keys, pass their common prefix with --prefix',
+    format: {
+      description: 'one line of JSON per event, or a table for one reply',
+      text: (rows: KeyEventRow[] | null) => (rows === null ? '' : formatTableOrNone(rows)),
+    },
+    async run({ arguments: { key = '' }, flags }, call): Promise<CommandOutcome<KeyEventRow[] | null>> {
+      if (key === '' && !flags.prefix)
+        throw new ConcordError('USAGE', 'missing the key to watch: to watch all keys, use `watch --prefix`');
+      const cache = (await call.cluster()).cache();
+      const { signal } = call.callOptions(undefined);
+      const options = { timeout_ms: call.timeout_ms, ...(signal !== undefined && { signal }) };
+      await using events = flags.prefix ? cache.watchPrefix(key, options) : cache.watch(key, options);
+      await events.ready;
+      const target = flags.prefix ? `the keys that start with ${key}` : `key ${key}`;
+      call.reportProgress(`watching ${key === '' ? 'all keys' : target}`);
+      return { result: await followRows(events, toKeyEventRow, flags, call) };
+    },
+    canBlock: true,
+  }),
+  register: defineCommand({
+    section: 'cache',
+    arguments: [KEY_ARGUMENT, VALUE_ARGUMENT],
+    flags: [{ name: 'wait', kind: 'wait', help: 'delete the key and stop after this time (default: no limit)' }],
+    effect: 'changes',
+    returns: '{key}',
+    help: 'set an ephemeral key, and keep it until Ctrl-C',
+    details:
+      'The command keeps running, and deletes the key when it ends, unless another client has written the key since. If the process is killed, the key is deleted when the session expires. If the session expires while the command runs, the command sets the key again.\nIn the TUI or in a batch file, `write --ephemeral` returns immediately, and the key lasts as long as the session.',
+    examples: ['register services/web-1 {port: 8080}', 'register maintenance true --wait 10m'],
+    format: 'record',
+    async run({ arguments: { key, value }, flags: { wait } }, call) {
+      const { entry: registration, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.cache().register(key, value, options),
+      );
+      call.reportProgress(`registered key ${key}; press Ctrl-C to delete it`);
+      await waitUntilCancelled(wait, call);
+      // The command's signal may be aborted, and must not cancel the deletion.
+      await registration.close({ timeout_ms: call.timeout_ms });
+      return toOutcome({ key });
+    },
+    successText: ({ key }) => `the registration of key ${key} has ended`,
+    printsSummary: true,
+  }),
+} as const;
+
+function toKeyEventRow(event: KeyEvent) {
+  const { key, kind } = event;
+  const { value = null, version = null, initial = false } = event.kind === 'set' ? event : {};
+  return { key, kind, value, version, initial };
+}
+
+/** Resolves when the command is cancelled, or after `wait_ms` if that is set. */
+async function waitUntilCancelled(wait_ms: number | undefined, call: CommandCall): Promise<void> {
+  let timer: NodeJS.Timeout | undefined;
+  const elapsed = new Promise<void>((resolve) => {
+    if (wait_ms !== undefined) timer = setTimeout(resolve, wait_ms);
+  });
+  await call.awaitOrCancel(elapsed, true).catch(() => {});
+  clearTimeout(timer);
+}
