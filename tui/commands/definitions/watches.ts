@@ -60,7 +60,7 @@ export const WATCH_COMMANDS = {
       const { entry: registration, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().register(key, value, options),
       );
-      call.reportProgress(`registered key ${key}; press Ctrl-C to delete it`);
+      call.reportProgress(`registered key ${key} until this command ends`);
       await waitUntilCancelled(wait, call);
       // The command's signal may be aborted, and must not cancel the deletion.
       await registration.close({ timeout_ms: call.timeout_ms });
