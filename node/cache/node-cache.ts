@@ -277,6 +277,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   }
 
   onForwarded(request: PendingCacheRequest, outcome: { readonly value: unknown } | ConcordError): void {
+    // The write has not waited for the backup replica, so its trace must not report such a wait.
+    this.#tracedRequests.delete(request);
     if (!(outcome instanceof ConcordError)) {
       this.#complete(request, createReply(request.correlation, encode(outcome.value)));
       return;

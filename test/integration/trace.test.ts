@@ -66,6 +66,17 @@ describe('request traces on real nodes', function () {
     });
   });
 
+  it('reports no wait for the backup replica after a write that the cache forwards to the log', async () => {
+    const { client } = shared();
+    const cache = client.cache();
+    await cache.set('bound', 1, { ephemeral: true });
+    await cache.set('bound', 2, { node: 'n1' });
+    const trace = client.trace();
+    expect(await cache.set('bound', 3, { node: 'n1', trace })).to.include({ durability: 'quorum' });
+    const { spans } = await trace.report();
+    expect(spans.findLast(({ where, waited }) => where === 'n1' && waited)).to.include({ what: 'work' });
+  });
+
   it('identifies a slow link', async () => {
     await whileSlow('n1', false, async () => {
       for (const [name, run] of Object.entries(NETWORK_BOUND_CALLS))
