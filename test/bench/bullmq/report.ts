@@ -1,5 +1,6 @@
 /** Formats the medians of the runs as the Markdown tables of the benchmark page. */
 import { median } from '../../../tui/tools/bench/measurement/results.js';
+import { formatMarkdownTable } from '../comparisons.js';
 import type { Latency } from './arrival-loads.js';
 import { type BySystem, SYSTEM_IDS, type SystemId } from './interleaving.js';
 
@@ -40,9 +41,4 @@ export function formatLatencyTable(loads: readonly LoadResults<Latency>[]): stri
     ['Arrival to handler, p50 / p99 in ms', ...SYSTEM_COLUMNS],
     loads.map(({ title, runs }) => [title, ...SYSTEM_IDS.map((system) => formatCell(runs[system]))]),
   );
-}
-
-function formatMarkdownTable(header: readonly string[], rows: readonly (readonly string[])[]): string {
-  const formatRow = (cells: readonly string[]) => `| ${cells.join(' | ')} |`;
-  return [formatRow(header), `|${'---|'.repeat(header.length)}`, ...rows.map(formatRow)].join('\n');
 }

@@ -1,0 +1,44 @@
+/** The parts that all comparisons with other systems share. */
+import { constants } from 'node:os';
+import { createDeferred, onSignals } from '../../tui/platform/control-flow.js';
+
+/**
+ * Measures every system once per run, and returns each system's results. Each run starts with the next system,
+ * so that no system is always measured first or last.
+ */
+export async function measureInTurns<Id extends string, T>(
+  systems: readonly Id[],
+  runs: number,
+  measure: (system: Id, run: number) => Promise<T>,
+): Promise<Record<Id, T[]>> {
+  const results = Object.fromEntries(systems.map((system) => [system, [] as T[]])) as Record<Id, T[]>;
+  for (let run = 0; run < runs; run++) {
+    const first = run % systems.length;
+    for (const system of [...systems.slice(first), ...systems.slice(0, first)])
+      results[system].push(await measure(system, run));
+  }
+  return results;
+}
+
+/** Resolves with the first signal or background error. Later errors are only the effect of stopping the servers. */
+export function watchForInterruption() {
+  const interruption = createDeferred<NodeJS.Signals | Error>();
+  onSignals(['SIGINT', 'SIGTERM', 'SIGHUP'], interruption.resolve);
+  process.on('uncaughtException', interruption.resolve);
+  // If the client library ignored an option, a row would show a different load than its title names.
+  process.on('warning', (warning) => warning.name === 'ConcordWarning' && interruption.resolve(warning));
+  return interruption;
+}
+
+/** Prints the tables of a completed comparison, and returns the exit code. @throws the error that interrupted it */
+export function reportOutcome(conditions: string, outcome: readonly string[] | NodeJS.Signals | Error): number {
+  if (outcome instanceof Error) throw outcome;
+  if (typeof outcome === 'string') return 128 + constants.signals[outcome];
+  console.log([conditions, ...outcome].join('\n\n'));
+  return 0;
+}
+
+export function formatMarkdownTable(header: readonly string[], rows: readonly (readonly string[])[]): string {
+  const formatRow = (cells: readonly string[]) => `| ${cells.join(' | ')} |`;
+  return [formatRow(header), `|${'---|'.repeat(header.length)}`, ...rows.map(formatRow)].join('\n');
+}

@@ -1,0 +1,117 @@
+/** Measures the selected loads on each system, and formats the results as the tables of the benchmark page. */
+import { withTimeout } from '../../../tui/platform/control-flow.js';
+import { median } from '../../../tui/tools/bench/measurement/results.js';
+import { formatMarkdownTable, measureInTurns } from '../comparisons.js';
+import { connectClient, SYSTEMS, type Target } from './clients.js';
+import { CandidateProcesses } from './elections.js';
+import { CALLERS, connectConcordCounter, connectRedisCounter, measureIncrements } from './increments.js';
+import type { ComparisonOptions, LoadId } from './options.js';
+import type { Addresses } from './servers.js';
+import { measureWatches } from './watches.js';
+
+/** The results of these first runs are discarded, because the nodes and clients are still compiling their code. */
+const WARM_UP_RUNS = 2;
+/** A load with few samples per second lasts this many times as long as the others. */
+const SLOW_LOAD_FACTOR = 3;
+/** A measurement that takes this long has stalled, for example because a watcher did not receive a value. */
+const MEASUREMENT_TIMEOUT_MS = 120_000;
+const LATENCY_COLUMNS = ['Concord p50', 'etcd p50', 'Concord p99', 'etcd p99', 'Samples, Concord / etcd'];
+
+export class Comparison {
+  readonly #addresses: Addresses;
+  readonly #options: ComparisonOptions;
+  readonly #duration_ms: number;
+  readonly #onError: (error: Error) => void;
+  #nameCount = 0;
+
+  /** `onError` receives the errors that occur outside a call. */
+  constructor(addresses: Addresses, options: ComparisonOptions, onError: (error: Error) => void) {
+    this.#addresses = addresses;
+    this.#options = options;
+    this.#duration_ms = options.seconds * 1000;
+    this.#onError = onError;
+  }
+
+  /** Returns a Markdown table for each kind of load that is selected. */
+  async run(): Promise<string[]> {
+    const isSelected = (load: LoadId) => this.#options.loads.includes(load);
+    const tables = isSelected('increments') ? [await this.#compareIncrements()] : [];
+    const slowDuration_ms = this.#duration_ms * SLOW_LOAD_FACTOR;
+    const rows: string[][] = [];
+    if (isSelected('watch-1')) rows.push(await this.#compareWatches('Write to 1 watcher', 1, this.#duration_ms));
+    if (isSelected('watch-1000'))
+      rows.push(await this.#compareWatches('Write to the last of 1,000 watchers', 1000, slowDuration_ms));
+    if (isSelected('election')) rows.push(await this.#compareElections(slowDuration_ms));
+    if (rows.length > 0) tables.push(formatMarkdownTable(['Latency in ms', ...LATENCY_COLUMNS], rows));
+    return tables;
+  }
+
+  async #compareIncrements(): Promise<string> {
+    const title = `Increments of one key, ${CALLERS} concurrent callers`;
+    const { concord, redis } = this.#addresses;
+    const clients = {
+      'Concord, memory': await connectConcordCounter(concord, 'memory'),
+      'Concord, quorum': await connectConcordCounter(concord, 'quorum'),
+      ioredis: connectRedisCounter(redis[0] ?? '', false),
+      'ioredis, auto-pipelining': connectRedisCounter(redis[0] ?? '', true),
+    };
+    const systems = Object.keys(clients) as (keyof typeof clients)[];
+    const runs = await this.#measure(title, systems, (system, key) =>
+      measureIncrements(clients[system], key, this.#duration_ms),
+    );
+    await Promise.all(systems.map((system) => clients[system].close()));
+    return formatMarkdownTable(
+      [title, 'Increments/s', 'Ratio to ioredis'],
+      systems.map((system) => {
+        const perSecond = median(runs[system]);
+        return [system, formatNumber(perSecond), (perSecond / median(runs.ioredis)).toFixed(2)];
+      }),
+    );
+  }
+
+  #compareWatches(title: string, watcherCount: number, duration_ms: number): Promise<string[]> {
+    return this.#compareLatencies(title, (target, key) =>
+      measureWatches(() => connectClient(target), key, watcherCount, duration_ms),
+    );
+  }
+
+  #compareElections(duration_ms: number): Promise<string[]> {
+    const candidates = new CandidateProcesses(this.#onError);
+    return this.#compareLatencies("Leader's close to its successor", (target, election) =>
+      candidates.measureHandovers(target, election, duration_ms),
+    );
+  }
+
+  /** Returns a table row with the quantiles of the samples of all runs, because one run has too few for a p99. */
+  async #compareLatencies(title: string, measure: (target: Target, name: string) => Promise<number[]>) {
+    const runs = await this.#measure(title, SYSTEMS, (system, name) =>
+      measure({ system, addresses: this.#addresses[system === 'Concord' ? 'concord' : 'etcd'] }, name),
+    );
+    const samples = SYSTEMS.map((system) => runs[system].flat().sort((a, b) => a - b));
+    return [
+      title,
+      ...samples.map((sorted) => formatNumber(median(sorted))),
+      ...samples.map((sorted) => formatNumber(sorted[Math.ceil(sorted.length * 0.99) - 1] ?? 0)),
+      samples.map(({ length }) => length.toLocaleString('en-US')).join(' / '),
+    ];
+  }
+
+  /** Each measurement gets a new name for its key or election. */
+  async #measure<Id extends string, T>(
+    title: string,
+    systems: readonly Id[],
+    measure: (system: Id, name: string) => Promise<T>,
+  ): Promise<Record<Id, T[]>> {
+    console.error(`Measuring: ${title}`);
+    const measureOnce = (system: Id) =>
+      withTimeout(measure(system, `bench-${++this.#nameCount}`), MEASUREMENT_TIMEOUT_MS, () => {
+        throw new Error(`the load "${title}" did not finish on ${system} within ${MEASUREMENT_TIMEOUT_MS / 1000} s`);
+      });
+    await measureInTurns(systems, WARM_UP_RUNS, measureOnce);
+    return await measureInTurns(systems, this.#options.runs, measureOnce);
+  }
+}
+
+function formatNumber(value: number): string {
+  return value.toLocaleString('en-US', { maximumSignificantDigits: 3 });
+}

@@ -1,0 +1,47 @@
+import assert from 'node:assert/strict';
+import type { CoordinationClient } from '../../bench/coordination/clients.js';
+import { type CounterClient, measureIncrements } from '../../bench/coordination/increments.js';
+import { measureWatches } from '../../bench/coordination/watches.js';
+
+describe('the checks of the coordination benchmark', () => {
+  function createCounter(overrides: Partial<CounterClient> = {}): CounterClient {
+    let value = 0;
+    return { increment: async () => ++value, read: async () => value, close: async () => {}, ...overrides };
+  }
+
+  /** `valueFor` returns the value that a watcher receives for a written value. */
+  function createStore(valueFor: (value: string, watcher: number) => string): () => Promise<CoordinationClient> {
+    const watchers: ((value: string) => void)[] = [];
+    return async () => ({
+      async write(_key, value) {
+        for (const [index, onValue] of watchers.entries()) onValue(valueFor(value, index));
+      },
+      watch: async (_key, onValue) => void watchers.push(onValue),
+      campaign: async () => {},
+      close: async () => {},
+    });
+  }
+
+  it('accepts a counter that applies every increment once', async () => {
+    assert.ok((await measureIncrements(createCounter(), 'k', 0)) > 0);
+  });
+
+  it('rejects a counter that loses an increment', async () => {
+    await assert.rejects(measureIncrements(createCounter({ read: async () => 64 }), 'k', 0), /64 after 65 increments/);
+  });
+
+  it('rejects a counter that returns the same value to several callers', async () => {
+    const counter = createCounter({ increment: async () => 65, read: async () => 65 });
+    await assert.rejects(measureIncrements(counter, 'k', 0), /each number from 1 to 65 once/);
+  });
+
+  it('returns one latency per measured write if all watchers receive each value', async () => {
+    const connect = createStore((value) => value);
+    assert.equal((await measureWatches(connect, 'k', 1000, 0)).length, 1);
+  });
+
+  it('rejects a store in which the last watcher receives a stale value', async () => {
+    const connect = createStore((value, watcher) => (watcher === 999 ? '1' : value));
+    await assert.rejects(measureWatches(connect, 'k', 1000, 0), /received the value 1 instead of 2/);
+  });
+});
