@@ -9,8 +9,16 @@ import type { ComparisonOptions, LoadId } from './options.js';
 import type { Addresses } from './servers.js';
 import { measureWatches } from './watches.js';
 
-/** The results of these first runs are discarded, because the nodes and clients are still compiling their code. */
-const WARM_UP_RUNS = 2;
+/**
+ * The results of the warm-up runs are discarded. Node.js optimizes code only after thousands of calls, so the load with
+ * one write at a time needs the longest warm-up.
+ */
+const LOADS: Readonly<Record<LoadId, { readonly title: string; readonly warmUpRuns: number }>> = {
+  increments: { title: `Increments of one key, ${CALLERS} concurrent callers`, warmUpRuns: 4 },
+  'watch-1': { title: 'Write to 1 watcher', warmUpRuns: 15 },
+  'watch-1000': { title: 'Write to the last of 1,000 watchers', warmUpRuns: 1 },
+  election: { title: "Leader's close to its successor", warmUpRuns: 1 },
+};
 /** A load with few samples per second lasts this many times as long as the others. */
 const SLOW_LOAD_FACTOR = 3;
 /** A measurement that takes this long has stalled, for example because a watcher did not receive a value. */
@@ -38,16 +46,15 @@ export class Comparison {
     const tables = isSelected('increments') ? [await this.#compareIncrements()] : [];
     const slowDuration_ms = this.#duration_ms * SLOW_LOAD_FACTOR;
     const rows: string[][] = [];
-    if (isSelected('watch-1')) rows.push(await this.#compareWatches('Write to 1 watcher', 1, this.#duration_ms));
+    if (isSelected('watch-1')) rows.push(await this.#compareWatches('watch-1', 1, this.#duration_ms));
     if (isSelected('watch-1000'))
-      rows.push(await this.#compareWatches('Write to the last of 1,000 watchers', 1000, slowDuration_ms));
+      rows.push(await this.#compareWatches('watch-1000', 1000, slowDuration_ms));
     if (isSelected('election')) rows.push(await this.#compareElections(slowDuration_ms));
     if (rows.length > 0) tables.push(formatMarkdownTable(['Latency in ms', ...LATENCY_COLUMNS], rows));
     return tables;
   }
 
   async #compareIncrements(): Promise<string> {
-    const title = `Increments of one key, ${CALLERS} concurrent callers`;
     const { concord, redis } = this.#addresses;
     const clients = {
       'Concord, memory': await connectConcordCounter(concord, 'memory'),
@@ -56,12 +63,12 @@ export class Comparison {
       'ioredis, auto-pipelining': connectRedisCounter(redis[0] ?? '', true),
     };
     const systems = Object.keys(clients) as (keyof typeof clients)[];
-    const runs = await this.#measure(title, systems, (system, key) =>
+    const runs = await this.#measure('increments', systems, (system, key) =>
       measureIncrements(clients[system], key, this.#duration_ms),
     );
     await Promise.all(systems.map((system) => clients[system].close()));
     return formatMarkdownTable(
-      [title, 'Increments/s', 'Ratio to ioredis'],
+      [LOADS.increments.title, 'Increments/s', 'Ratio to ioredis'],
       systems.map((system) => {
         const perSecond = median(runs[system]);
         return [system, formatNumber(perSecond), (perSecond / median(runs.ioredis)).toFixed(2)];
@@ -69,27 +76,27 @@ export class Comparison {
     );
   }
 
-  #compareWatches(title: string, watcherCount: number, duration_ms: number): Promise<string[]> {
-    return this.#compareLatencies(title, (target, key) =>
+  #compareWatches(load: LoadId, watcherCount: number, duration_ms: number): Promise<string[]> {
+    return this.#compareLatencies(load, (target, key) =>
       measureWatches(() => connectClient(target), key, watcherCount, duration_ms),
     );
   }
 
   #compareElections(duration_ms: number): Promise<string[]> {
     const candidates = new CandidateProcesses(this.#onError);
-    return this.#compareLatencies("Leader's close to its successor", (target, election) =>
+    return this.#compareLatencies('election', (target, election) =>
       candidates.measureHandovers(target, election, duration_ms),
     );
   }
 
   /** Returns a table row with the quantiles of the samples of all runs, because one run has too few for a p99. */
-  async #compareLatencies(title: string, measure: (target: Target, name: string) => Promise<number[]>) {
-    const runs = await this.#measure(title, SYSTEMS, (system, name) =>
+  async #compareLatencies(load: LoadId, measure: (target: Target, name: string) => Promise<number[]>) {
+    const runs = await this.#measure(load, SYSTEMS, (system, name) =>
       measure({ system, addresses: this.#addresses[system === 'Concord' ? 'concord' : 'etcd'] }, name),
     );
     const samples = SYSTEMS.map((system) => runs[system].flat().sort((a, b) => a - b));
     return [
-      title,
+      LOADS[load].title,
       ...samples.map((sorted) => formatNumber(median(sorted))),
       ...samples.map((sorted) => formatNumber(sorted[Math.ceil(sorted.length * 0.99) - 1] ?? 0)),
       samples.map(({ length }) => length.toLocaleString('en-US')).join(' / '),
@@ -98,16 +105,17 @@ export class Comparison {
 
   /** Each measurement gets a new name for its key or election. */
   async #measure<Id extends string, T>(
-    title: string,
+    load: LoadId,
     systems: readonly Id[],
     measure: (system: Id, name: string) => Promise<T>,
   ): Promise<Record<Id, T[]>> {
+    const { title, warmUpRuns } = LOADS[load];
     console.error(`Measuring: ${title}`);
     const measureOnce = (system: Id) =>
       withTimeout(measure(system, `bench-${++this.#nameCount}`), MEASUREMENT_TIMEOUT_MS, () => {
         throw new Error(`the load "${title}" did not finish on ${system} within ${MEASUREMENT_TIMEOUT_MS / 1000} s`);
       });
-    await measureInTurns(systems, WARM_UP_RUNS, measureOnce);
+    await measureInTurns(systems, warmUpRuns, measureOnce);
     return await measureInTurns(systems, this.#options.runs, measureOnce);
   }
 }
