@@ -47,8 +47,7 @@ export class Comparison {
     const slowDuration_ms = this.#duration_ms * SLOW_LOAD_FACTOR;
     const rows: string[][] = [];
     if (isSelected('watch-1')) rows.push(await this.#compareWatches('watch-1', 1, this.#duration_ms));
-    if (isSelected('watch-1000'))
-      rows.push(await this.#compareWatches('watch-1000', 1000, slowDuration_ms));
+    if (isSelected('watch-1000')) rows.push(await this.#compareWatches('watch-1000', 1000, slowDuration_ms));
     if (isSelected('election')) rows.push(await this.#compareElections(slowDuration_ms));
     if (rows.length > 0) tables.push(formatMarkdownTable(['Latency in ms', ...LATENCY_COLUMNS], rows));
     return tables;
