@@ -5,6 +5,7 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { BATCHABLE_NAMES } from '../../protocol/schema/services/queue-batches.js';
 import { QUEUE_NAMING } from '../../protocol/schema/services/queues.js';
 import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';
+import { repairArgument } from './argument-repairs.js';
 import { formatValue } from './checks.js';
 import {
   type ClientRequest,
@@ -196,7 +197,8 @@ export class DifferentialWorkload {
     const isFreeName = random.chance(nameRule === undefined ? 0.2 : mix.boundaryChance);
     const usualName = related?.name || random.pick(mix.names);
     const name = isFreeName ? (this.valueGenerator.generate(ENVELOPE_FIELDS.name, options) as string) : usualName;
-    return { declared, session, name, argument, fence: random.chance(mix.fenceChance) ? this.#generateFence() : '' };
+    const fence = random.chance(mix.fenceChance) ? this.#generateFence() : '';
+    return { declared, session, name, argument: repairArgument(declared.name, name, argument, random), fence };
   }
 
   /** Returns the ID of a random open session, or an unused ID if a session limit prevents opening one. */

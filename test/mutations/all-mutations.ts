@@ -42,6 +42,7 @@ import { SESSION_MUTATIONS } from './definitions/sessions.js';
 import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
 import { THROTTLE_MUTATIONS } from './definitions/throttles.js';
+import { TRANSACTION_MUTATIONS } from './definitions/transactions.js';
 import { UNIQUE_JOB_MUTATIONS } from './definitions/unique-jobs.js';
 import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
 import { WORKER_HANDLE_MUTATIONS } from './definitions/worker-handle.js';
@@ -58,6 +59,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...QUEUE_MUTATIONS,
   ...JOB_ADMIN_MUTATIONS,
   ...FLOW_MUTATIONS,
+  ...TRANSACTION_MUTATIONS,
   ...LOCK_MUTATIONS,
   ...LEADER_ELECTION_MUTATIONS,
   ...CLIENT_MUTATIONS,

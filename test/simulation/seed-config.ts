@@ -37,6 +37,7 @@ export const FEATURE_NAMES = [
   'throttles',
   'retries',
   'unique',
+  'transactions',
 ] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 

@@ -28,6 +28,7 @@ import { JobFeatureWorkload } from './features/job-workload.js';
 import { RetryWorkload } from './features/retry-workload.js';
 import { ScheduleWorkload } from './features/schedule-workload.js';
 import { ThrottleWorkload } from './features/throttle-workload.js';
+import { TransactionWorkload } from './features/transaction-workload.js';
 import { UniqueJobWorkload } from './features/unique-workload.js';
 import { UserWorkload } from './features/user-workload.js';
 import { FileWorkload } from './file-workload.js';
@@ -119,6 +120,7 @@ const FEATURE_WORKLOADS = {
   throttles: ThrottleWorkload,
   retries: RetryWorkload,
   unique: UniqueJobWorkload,
+  transactions: TransactionWorkload,
 };
 
 /** The result of a seed that violated no invariant. */
@@ -158,7 +160,7 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
   const drawn = drawBaseConfig(dice(CONFIG_SALT));
   const config = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCacheConfig(dice(CACHES_SALT)) };
   const workload = work ?? pickFeatureWorkload(dice(FEATURE_SALT)) ?? drawWorkload(dice(WORKLOAD_SALT), drawn.workload);
-  const cacheFaults = workload === 'caches' && addCacheFaults(drawn);
+  const cacheFaults = ['caches', 'transactions'].includes(workload) && addCacheFaults(drawn);
   // With a short retention period for unused chunks, garbage collection runs while other files are being uploaded.
   const files = workload === 'files' && { files: { keep_ms: dice(FILES_SALT).pick([5000, 20_000, 3_600_000]) } };
   const withMembership = drawMembershipConfig(dice(MEMBERSHIP_SALT), { ...config, workload, ...cacheFaults, ...files });
@@ -185,7 +187,7 @@ export async function runSeed(
   const { stackTraceLimit } = Error;
   // Workers send the stack traces of failed jobs. Those depend on the caller and on file paths, which would make the
   // run nondeterministic.
-  if (['jobs', 'workers', 'flows'].includes(config.workload)) Error.stackTraceLimit = 0;
+  if (['jobs', 'workers', 'flows', 'transactions'].includes(config.workload)) Error.stackTraceLimit = 0;
   try {
     return await new SeedRun(seed, cluster, config).run();
   } catch (error) {

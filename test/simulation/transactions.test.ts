@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
 import type { Cache, Cluster, Message, TransactionSpec } from '../../protocol/client/types.js';
+import { TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import type { SimulatedCluster } from './cluster.js';
 import { expectFailure, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
@@ -106,6 +107,41 @@ describe('transactions', () => {
       return a;
     });
     expect([await run(sum), attempts]).to.deep.equal([1, 2]);
+  });
+
+  const sleep = (ms: number) => new Promise<void>((resolve) => cluster.testProcess.after(ms, resolve));
+
+  it('does not commit after its timeout, which includes the time of the function', async () => {
+    const late = client.transaction(
+      async (transaction) => {
+        await sleep(2000);
+        transaction.set(name('a'), 1);
+      },
+      { timeout_ms: 1000 },
+    );
+    expect(await expectFailure(cluster, late)).to.include({ code: 'TIMEOUT', definite: true });
+    expect(await valuesOf('a')).to.deep.equal([undefined]);
+  });
+
+  it('fails with a definite error if a read of the function times out', async () => {
+    const blocked = await run(cluster.client('blocked'));
+    await run(blocked.command('line.take', [TAKE_MODE.X, 0], { key: name('a') }));
+    const reading = client.transaction((transaction) => transaction.get(name('a')), { timeout_ms: 200 });
+    const error = await expectFailure(cluster, reading);
+    expect(error).to.include({ code: 'TIMEOUT', definite: true });
+    expect(error.message).not.to.contain('may have');
+  });
+
+  it('fails with CLOSED if the commit conflicts while the client is closing', async () => {
+    const closing = await run(cluster.client('closing'));
+    const conflicting = closing.transaction(async (transaction) => {
+      await transaction.get(name('a'));
+      await cache.set(name('a'), 1, { durability: 'quorum' });
+      await sleep(500);
+      transaction.set(name('a'), 2);
+      cluster.testProcess.after(0, () => void closing.close());
+    });
+    expect(await expectFailure(cluster, conflicting)).to.include({ code: 'CLOSED', definite: true });
   });
 
   it("acknowledges a worker's task once, with its result", async () => {

@@ -273,16 +273,17 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
-    const changed = new Set<string>();
-    for (const { session, lane } of commands)
+    const idOf = ({ session, lane }: CommandId) => `${session} ${lane}`;
+    // Keys are served in the order of their commands, as in release 0.2.0.
+    const keysByCommand = new Map(commands.map((command) => [idOf(command), new Set<string>()]));
+    for (const session of new Set(commands.map(({ session }) => session)))
       for (const key of this.#directory.keysAwaitedBy(session)) {
         const line = this.#lines.get(key);
-        if (
-          line !== undefined &&
-          this.#directory.removeWaiters(key, line, (waiter) => waiter.session === session && waiter.lane === lane)
-        )
-          changed.add(key);
+        const claim = (waiter: CommandId) =>
+          waiter.session === session && keysByCommand.get(idOf(waiter))?.add(key) !== undefined;
+        if (line !== undefined) this.#directory.removeWaiters(key, line, claim);
       }
+    const changed = new Set([...keysByCommand.values()].flatMap((keys) => [...keys]));
     for (const key of changed) this.arbiter.serveWaiters(key, at, effects);
   }
 

@@ -7,9 +7,10 @@ import { conflictOf, type LineArbiter, TOO_MANY_KEYS } from '../cache/line-arbit
 import type { JobService } from '../queues/jobs.js';
 
 export type Transaction = ArgumentOf<'transaction.commit'>;
+export type KeyAccess = ReadonlyMap<string, 'check' | 'write'>;
 
 /** Returns each key of the transaction once, with the strongest access that the transaction needs. */
-export function keyAccessOf([checks, writes]: Transaction): Map<string, 'check' | 'write'> {
+export function keyAccessOf([checks, writes]: Transaction): KeyAccess {
   return new Map([
     ...checks.map(([key]) => [key, 'check'] as const),
     ...writes.map(([key]) => [key, 'write'] as const),
@@ -26,9 +27,14 @@ export function runTransaction(
   const [checks, writes, acks, jobs] = transaction;
   const { keys } = arbiter.directory;
   for (const key of keyAccessOf(transaction).keys()) arbiter.prepareKey(key, at, effects);
+  const hasValue = (key: string) => (keys.find(key)?.position ?? 0) > 0;
   for (const [key, condition] of checks) {
-    const current = keys.stateOf(key);
-    if (!isConditionMet(condition, current)) return conflictOf(key, current, { key });
+    // Loading the values for version checks could read 128 large values from disk in one entry.
+    const isMet =
+      condition[0] === 'version'
+        ? condition[1] === (hasValue(key) ? keys.versionOf(key) : 0)
+        : isConditionMet(condition, keys.stateOf(key));
+    if (!isMet) return conflictOf(key, keys.stateOf(key), { key });
   }
   const newKeyCount = writes.filter(([key, value]) => value !== null && keys.find(key) === undefined).length;
   if (newKeyCount > 0 && keys.size + newKeyCount > arbiter.limits.cache_keys_max) return TOO_MANY_KEYS;
@@ -36,7 +42,7 @@ export function runTransaction(
   const added = jobService.commitAcrossQueues(acks, jobs, at, effects);
   if ('form' in added) return added;
   const versions = writes.map(([key, value, expire_ms]) => {
-    const isUnchanged = value === null && (keys.find(key)?.position ?? 0) === 0;
+    const isUnchanged = value === null && !hasValue(key);
     return isUnchanged ? keys.versionOf(key) : arbiter.applyChange(key, { value, expire_ms }, at);
   });
   return result(encode([versions, added]));

@@ -37,7 +37,7 @@ import {
 import type { LineRow } from '../cache/rows.js';
 import { EntryBudget } from '../queues/entry-budget.js';
 import type { JobService } from '../queues/jobs.js';
-import { keyAccessOf, runTransaction, type Transaction } from './run-transaction.js';
+import { type KeyAccess, keyAccessOf, runTransaction, type Transaction } from './run-transaction.js';
 
 type CommandKey = readonly [session: number, lane: number];
 
@@ -48,6 +48,10 @@ interface WaitingTransaction {
 
 /** One log entry runs waiting transactions until they have this many keys and jobs. The next entry continues. */
 const ITEMS_PER_ENTRY_MAX = 2000;
+/** Each started block of this size in a transaction's body counts as one more item. */
+const BYTES_PER_ITEM = 4096;
+/** The approximate memory for a transaction's place in the wait queue of one key. */
+const WAITER_BYTES = 256;
 const WAITING_FIELDS = tuple(list(text(LIMITS.name_length_max), LIMITS.items_max), bytes(LIMITS.body_bytes_max));
 const WAITING_ROW: RowCodec<unknown, WaitingTransaction> = {
   since: 5,
@@ -81,7 +85,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
   }
 
   onRestored(): void {
-    for (const [, { body }] of this.#waiting.scan()) this.#waitingBytes += body.length;
+    for (const [, waiting] of this.#waiting.scan()) this.#waitingBytes += chargedBytesOf(waiting);
   }
 
   cancelWaits(commands: readonly CommandId[]): void {
@@ -120,21 +124,26 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
     const problem = findTransactionProblem(command.name, transaction);
     if (problem !== undefined) return rejection('INVALID', problem);
     const arbiter = this.#arbiter;
-    const { session, lane, body } = command;
     const accessByKey = keyAccessOf(transaction);
-    const keys = [...accessByKey.keys()];
     const blocked = [...accessByKey].filter(([key, access]) =>
-      arbiter.mustWait(key, session, { transaction: access }, at, effects),
+      arbiter.mustWait(key, command.session, { transaction: access }, at, effects),
     );
-    if (blocked.length === 0) {
-      const outcome = runTransaction(arbiter, this.#jobs, transaction, at, effects);
-      for (const key of keys) arbiter.directory.deleteIfUnused(key);
-      return outcome;
-    }
-    const full = effects.canWait(session) ? this.#checkWaitLimits(keys, body.length) : TOO_MANY_PENDING;
+    const outcome =
+      blocked.length === 0
+        ? runTransaction(arbiter, this.#jobs, transaction, at, effects)
+        : this.#wait(accessByKey, command, at, effects);
+    // Even a rejected transaction can have expired a key.
+    for (const key of accessByKey.keys()) arbiter.directory.deleteIfUnused(key);
+    return outcome;
+  }
+
+  #wait(accessByKey: KeyAccess, { session, lane, body }: Command, at: Position, effects: Effects): Outcome {
+    const arbiter = this.#arbiter;
+    const waiting = { keys: [...accessByKey.keys()], body: Buffer.from(body) };
+    const full = effects.canWait(session) ? this.#checkWaitLimits(waiting) : TOO_MANY_PENDING;
     if (full !== undefined) return full;
-    this.#waiting.put([session, lane], { keys, body: Buffer.from(body) });
-    this.#waitingBytes += body.length;
+    this.#waiting.put([session, lane], waiting);
+    this.#waitingBytes += chargedBytesOf(waiting);
     const waiter = { logIndex: at.index, session, lane, operation: TRANSACTION_OPERATION };
     for (const [key, access] of accessByKey)
       arbiter.enqueue(
@@ -147,8 +156,9 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
     return PENDING;
   }
 
-  #checkWaitLimits(keys: readonly string[], bodyBytes: number): Outcome | undefined {
-    if (this.#waitingBytes + bodyBytes > this.#arbiter.limits.transaction_waiting_bytes_max)
+  #checkWaitLimits(waiting: WaitingTransaction): Outcome | undefined {
+    const { keys } = waiting;
+    if (this.#waitingBytes + chargedBytesOf(waiting) > this.#arbiter.limits.transaction_waiting_bytes_max)
       return rejection('WAIT_LIMIT', 'too many transactions are waiting for keys of this shard: retry with backoff');
     for (const key of keys) {
       const full = this.#arbiter.checkWaitLimits(key, keys.length);
@@ -167,7 +177,9 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
       return [];
     }
     const transaction = decodeTransaction(body);
-    this.#budget.spend(transaction.reduce((count, items) => count + items.length, 0));
+    this.#budget.spend(
+      transaction.reduce((count, items) => count + items.length, Math.ceil(body.length / BYTES_PER_ITEM)),
+    );
     this.#remove([session, lane]);
     for (const key of keys) arbiter.directory.dequeue(key, lineOf(key));
     effects.settle(
@@ -188,7 +200,9 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
   }
 
   #remove(commandKey: CommandKey): void {
-    this.#waitingBytes -= this.#waiting.get(commandKey)?.body.length ?? 0;
+    const waiting = this.#waiting.get(commandKey);
+    if (waiting === undefined) return;
+    this.#waitingBytes -= chargedBytesOf(waiting);
     this.#waiting.delete(commandKey);
     this.#deferred.delete(commandKey);
   }
@@ -196,6 +210,10 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
   #waitingOf(session: number): [CommandKey, WaitingTransaction][] {
     return [...this.#waiting.scan([session, 0], [session + 1, 0])];
   }
+}
+
+function chargedBytesOf({ keys, body }: WaitingTransaction): number {
+  return body.length + keys.length * WAITER_BYTES;
 }
 
 /** `body` was decoded once before it was stored. */

@@ -8,7 +8,7 @@ import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import type { Message } from '../queues/types.js';
-import { checkName, checkOptions, throwInvalid } from '../session/arguments.js';
+import { checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
 import type { CallOptions } from '../session/types.js';
@@ -53,17 +53,25 @@ export class TransactionRunner implements ClientService {
 
   async #runWithRetries(run: TransactionFunction, options: CallOptions | undefined): Promise<unknown> {
     const { timers, random } = this.#connection;
-    const deadline_ms = timers.now() + this.#connection.checkCall(options).timeout_ms;
+    const { timeout_ms } = this.#connection.checkCall(options);
+    const deadline_ms = timers.now() + timeout_ms;
+    const remainingOptions = (): CallOptions => {
+      const remaining_ms = Math.ceil(deadline_ms - timers.now());
+      if (remaining_ms > 0) return { ...options, timeout_ms: Math.min(remaining_ms, timeout_ms) };
+      const message = `the transaction did not commit within ${timeout_ms} ms, which includes the time of its function: retry it, or raise \`timeout_ms\``;
+      throw new ConcordError('TIMEOUT', message, { definite: true });
+    };
     for (let attempt = 1; ; attempt++) {
       const started_ms = timers.now();
-      const outcome = await this.#attempt(run, options);
+      const outcome = await this.#attempt(run, remainingOptions);
       if (!(outcome instanceof ConcordError)) return outcome.value;
-      const span_ms = Math.min(
-        (timers.now() - started_ms) * Math.min(2 ** attempt, BACKOFF_FACTOR_MAX),
-        BACKOFF_MS_MAX,
-      );
+      // `onClosing` has not ended a backoff that starts after it.
+      this.#connection.checkCall(options);
+      const attempt_ms = timers.now() - started_ms;
+      const span_ms = Math.min(attempt_ms * Math.min(2 ** attempt, BACKOFF_FACTOR_MAX), BACKOFF_MS_MAX);
       const backoff_ms = (span_ms * random.uint32()) / 2 ** 32;
-      if (timers.now() + backoff_ms >= deadline_ms) {
+      // An attempt without enough time would turn a definite conflict into a commit with an unknown outcome.
+      if (timers.now() + backoff_ms + attempt_ms >= deadline_ms) {
         const message = `the transaction did not commit, because other writers changed key ${outcome.details['key']} or its other keys during each of ${attempt} attempts: retry it, or raise \`timeout_ms\``;
         throw new ConcordError('CONFLICT', message, { details: outcome.details });
       }
@@ -72,15 +80,12 @@ export class TransactionRunner implements ClientService {
   }
 
   /** Returns the conflict that prevented the commit. A CONFLICT that `run` throws itself is not retried. */
-  async #attempt(
-    run: TransactionFunction,
-    options: CallOptions | undefined,
-  ): Promise<{ value: unknown } | ConcordError> {
+  async #attempt(run: TransactionFunction, options: () => CallOptions): Promise<{ value: unknown } | ConcordError> {
     const connection = this.#connection;
-    connection.checkCall(options);
+    connection.checkCall(options());
     const draft = new TransactionDraft(connection, options);
     const commit = (transaction: EncodedTransaction) =>
-      commitTransaction(connection, transaction, options).then(
+      tryAsync(() => commitTransaction(connection, transaction, options())).then(
         () => undefined,
         (error: unknown) =>
           error instanceof ConcordError && error.code === 'CONFLICT' ? error : Promise.reject(error),
@@ -115,13 +120,14 @@ export class TransactionRunner implements ClientService {
 /** One attempt of a transaction function. */
 class TransactionDraft implements Transaction {
   readonly #connection: ClusterConnection;
-  readonly #options: CallOptions | undefined;
+  /** Returns the options for the next request, with the transaction's remaining time. */
+  readonly #options: () => CallOptions;
   readonly #readByKey = new Map<string, Promise<Buffer | null>>();
   readonly #writeByKey = new Map<string, EncodedWrite>();
   readonly #parts: Omit<EncodedTransaction, 'writes'> = { checks: [], acks: [], jobs: [] };
   #isFinished = false;
 
-  constructor(connection: ClusterConnection, options: CallOptions | undefined) {
+  constructor(connection: ClusterConnection, options: () => CallOptions) {
     this.#connection = connection;
     this.#options = options;
   }
@@ -163,7 +169,9 @@ class TransactionDraft implements Transaction {
     const connection = this.#connection;
     const destination = routeOperation('line.read', key, connection.links.shards);
     const decode = responseValue<ResultOf<'line.read'>>;
-    const [value, version] = await connection.runAt(destination, 'line.read', [], this.#options, decode);
+    const [value, version] = await connection
+      .runAt(destination, 'line.read', [], this.#options(), decode)
+      .catch((error: unknown) => Promise.reject(toDefiniteReadError(key, error)));
     this.#parts.checks.push([key, ['version', value === null ? 0 : version]]);
     return value;
   }
@@ -172,4 +180,11 @@ class TransactionDraft implements Transaction {
     if (this.#isFinished)
       throwInvalid('the transaction function has already returned: await all of its work before it returns');
   }
+}
+
+/** A read through the log is a command, whose outcome can be unknown. The transaction has certainly not committed. */
+function toDefiniteReadError(key: string, error: unknown): unknown {
+  if (!(error instanceof ConcordError) || error.definite) return error;
+  const message = `the transaction did not commit, because its read of key ${key} failed with ${error.code}: it is safe to retry`;
+  return new ConcordError(error.code, message, { definite: true, details: error.details });
 }

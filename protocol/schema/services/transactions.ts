@@ -1,5 +1,6 @@
 /** Declares transactions, which check and write keys, and acknowledge and add jobs, in one log entry. */
 
+import { decode } from '../../encoding/codec.js';
 import { list, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { identifier, opaqueBytes, quantity } from '../primitives/bounds.js';
@@ -14,7 +15,7 @@ const limits = {
   transaction_keys_max: limit(128, 'Conditions in one transaction, and separately the keys that it writes or deletes.'),
   transaction_waiting_bytes_max: limit(
     64 << 20,
-    'Total size of the transactions that wait for keys of a shard. At the limit: `WAIT_LIMIT`.',
+    'Total size of the transactions that wait for keys of a shard, plus 256 bytes for each of their keys. At the limit: `WAIT_LIMIT`.',
   ),
 };
 
@@ -49,6 +50,18 @@ export function transactionAccess([checks, writes, acks, jobs]: readonly [
   ];
 }
 
+/** Checks, deletions and acks without a result must stay possible while disks are nearly full. */
+function addsData(argument: Buffer): boolean {
+  try {
+    const [, writes, acks, jobs] = TRANSACTION.check(decode(argument));
+    return (
+      jobs.length > 0 || writes.some(([, bytes]) => bytes !== null) || acks.some(([, , , bytes]) => bytes !== null)
+    );
+  } catch {
+    return true;
+  }
+}
+
 export const TRANSACTION_SERVICE = {
   home: 'shard',
   limits,
@@ -64,7 +77,7 @@ export const TRANSACTION_SERVICE = {
       lasting: ['wait'],
       since: 4,
       needs: transactionAccess,
-      grows: true,
+      grows: addsData,
       nameRule: KEY_NAMING,
       argument: TRANSACTION,
       result: tuple(list(u53, KEYS_MAX), ADD_RESULTS),

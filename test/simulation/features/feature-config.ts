@@ -9,10 +9,15 @@ import { type Dice, FEATURE_NAMES, type FeatureName, type SeedConfig, type Workl
 
 /** Fraction of seeds that run a feature workload. */
 const FEATURE_SEED_SHARE = 0.2;
-/** Fraction of the other seeds that run the flow workload. */
-const FLOW_SEED_SHARE = 0.04;
-/** Fraction of the remaining seeds that run the election workload. */
-const ELECTION_SEED_SHARE = 0.02;
+/**
+ * Workloads that each take a fraction of the remaining seeds, in this order. Appending one leaves the workload of nearly
+ * all other seeds unchanged.
+ */
+const SEPARATE_DRAWS = new Map<FeatureName, number>([
+  ['flows', 0.04],
+  ['elections', 0.02],
+  ['transactions', 0.03],
+]);
 /** Among seeds in which one clock can be wrong, the fraction in which it is off by seconds from the start. */
 const SKEWED_SEED_SHARE = 0.7;
 /** Ratio of clock skew faults to other faults in a seed with a skewed clock. */
@@ -25,10 +30,9 @@ export function isFeatureWorkload(workload: WorkloadName): workload is FeatureNa
 /** Picks a random feature workload. Returns undefined if the seed uses another kind of workload. */
 export function pickFeatureWorkload(dice: Dice): FeatureName | undefined {
   if (dice.happens(FEATURE_SEED_SHARE))
-    return dice.pick(FEATURE_NAMES.filter((name) => name !== 'flows' && name !== 'elections') as [FeatureName]);
-  // A separate draw leaves the workload of nearly all other seeds unchanged.
-  if (dice.happens(FLOW_SEED_SHARE)) return 'flows';
-  return dice.happens(ELECTION_SEED_SHARE) ? 'elections' : undefined;
+    return dice.pick(FEATURE_NAMES.filter((name) => !SEPARATE_DRAWS.has(name)) as [FeatureName]);
+  for (const [name, share] of SEPARATE_DRAWS) if (dice.happens(share)) return name;
+  return undefined;
 }
 
 /** Extends a seed's configuration with what a feature workload needs: several shards, a small queue, a skewed clock. */

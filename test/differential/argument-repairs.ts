@@ -1,0 +1,27 @@
+/** Makes generated arguments satisfy the rules that the shape of their fields cannot express. */
+import type { Transaction } from '../../node/services/transactions/run-transaction.js';
+import type { OperationName } from '../../protocol/schema/operations.js';
+import { hashedPart } from '../../protocol/schema/shards.js';
+import type { RandomChoices } from './random-choices.js';
+
+/** The other arguments stay as generated, so that their rejection is tested too. */
+const REPAIR_CHANCE = 0.8;
+
+/** Returns a variant of `argument` that is more likely to be valid in a request with the name `name`. */
+export function repairArgument(operation: OperationName, name: string, argument: unknown, random: RandomChoices) {
+  const isRepaired = operation === 'transaction.commit' && random.chance(REPAIR_CHANCE);
+  return isRepaired ? repairTransaction(name, argument as Transaction, random) : argument;
+}
+
+/** Gives all names one tag, and drops repeated names. Drops most conditions and receipts, which rarely hold. */
+function repairTransaction(name: string, [checks, writes, acks, jobs]: Transaction, random: RandomChoices): unknown {
+  const tag = hashedPart(name);
+  const withTag = (items: readonly (readonly [string, ...unknown[]])[]) => {
+    const tagged = items.map(([own, ...rest]) => [
+      hashedPart(own) === tag ? own : `{${tag}}${own.slice(0, 9)}`,
+      ...rest,
+    ]);
+    return [...new Map(tagged.map((item) => [item[0], item])).values()];
+  };
+  return [random.subset(checks, 0.3), writes, random.subset(acks, 0.1), jobs].map(withTag);
+}
