@@ -152,18 +152,20 @@ export interface Cluster extends AsyncDisposable {
    */
   flow(root: FlowJob, options?: CallOptions): Promise<FlowResult>;
   /**
+   * Calls `run`, commits the changes that it has collected, and resolves with its result. If another writer has changed
+   * a key that `run` has read, `run` is called again, so it must have no other side effects. If it throws, nothing changes.
+   * `timeout_ms` covers all attempts, including the time of `run`.
+   * @throws ConcordError CONFLICT if the attempts still conflict after `timeout_ms`, or an error of the other form
+   */
+  transaction<T>(run: (transaction: Transaction) => T | Promise<T>, options?: CallOptions): Promise<T>;
+  // This overload must come last. Otherwise TypeScript can infer `any` for the parameter of a transaction function.
+  /**
    * Checks keys, and then sets and deletes keys, adds jobs and acknowledges messages, all or nothing. Resolves when the
    * changes are durable on a majority, and no cache has an older value.
    * @throws ConcordError CONFLICT if a check fails, with the details `key`, `version` and `value`; INVALID if the names
    * do not share a `{tag}`; STALE_RECEIPT, NOT_FOUND, QUEUE_FULL, KEY_LIMIT or TOO_BIG
    */
   transaction(spec: TransactionSpec, options?: CallOptions): Promise<TransactionResult>;
-  /**
-   * Calls `run`, commits the changes that it has collected, and resolves with its result. If another writer has changed
-   * a key that `run` has read, `run` is called again, so it must have no other side effects. If it throws, nothing changes.
-   * @throws ConcordError CONFLICT if the attempts still conflict after `timeout_ms`, or an error of the other form
-   */
-  transaction<T>(run: (transaction: Transaction) => T | Promise<T>, options?: CallOptions): Promise<T>;
   /** Returns a handle for the lock with this name, of up to 255 characters. It does not acquire the lock. */
   lock(name: string): NamedLock;
   /**
