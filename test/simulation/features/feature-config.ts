@@ -10,13 +10,17 @@ import { type Dice, FEATURE_NAMES, type FeatureName, type SeedConfig, type Workl
 
 /** Fraction of seeds that run a feature workload. */
 const FEATURE_SEED_SHARE = 0.2;
-/** Fraction of the other seeds that run the flow workload. */
-const FLOW_SEED_SHARE = 0.04;
-/** Fraction of the remaining seeds that run the election workload. */
-const ELECTION_SEED_SHARE = 0.02;
-/** Fraction of the remaining seeds that run one of the two watch workloads. */
-const WATCH_SEED_SHARE = 0.04;
-const SEPARATELY_DRAWN: readonly FeatureName[] = ['flows', 'elections', 'watches', 'watched-caches'];
+/**
+ * Groups of workloads that each take a fraction of the remaining seeds, in this order. Appending a group leaves the
+ * workload of nearly all other seeds unchanged.
+ */
+const SEPARATE_DRAWS: { names: [FeatureName, ...FeatureName[]]; share: number }[] = [
+  { names: ['flows'], share: 0.04 },
+  { names: ['elections'], share: 0.02 },
+  { names: ['watches', 'watched-caches'], share: 0.04 },
+  { names: ['transactions'], share: 0.03 },
+];
+const SEPARATELY_DRAWN = SEPARATE_DRAWS.flatMap(({ names }) => names);
 /** A watcher that misses two changes must list the keys again. */
 const LOW_WATCH_LIMITS = { ...CACHE_LINE_LIMITS, prefix_changes_max: 1, watch_changes_max: 4 };
 /** Among seeds in which one clock can be wrong, the fraction in which it is off by seconds from the start. */
@@ -32,10 +36,8 @@ export function isFeatureWorkload(workload: WorkloadName): workload is FeatureNa
 export function pickFeatureWorkload(dice: Dice): FeatureName | undefined {
   if (dice.happens(FEATURE_SEED_SHARE))
     return dice.pick(FEATURE_NAMES.filter((name) => !SEPARATELY_DRAWN.includes(name)) as [FeatureName]);
-  // A separate draw leaves the workload of nearly all other seeds unchanged.
-  if (dice.happens(FLOW_SEED_SHARE)) return 'flows';
-  if (dice.happens(ELECTION_SEED_SHARE)) return 'elections';
-  return dice.happens(WATCH_SEED_SHARE) ? dice.pick(['watches', 'watched-caches']) : undefined;
+  for (const { names, share } of SEPARATE_DRAWS) if (dice.happens(share)) return dice.pick(names);
+  return undefined;
 }
 
 /** Extends a seed's configuration with what a feature workload needs: several shards, a small queue, a skewed clock. */
