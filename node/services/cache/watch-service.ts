@@ -84,16 +84,13 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
 
   #open(session: number, [id, name, isPrefix]: ArgumentOf<'watch.open'>, at: Position, effects: Effects): Outcome {
     if (!isPrefix && !KEY_NAMING.isValid(name)) return rejection('INVALID', KEY_NAMING.rule);
-    const { watches_max, watch_prefix_lengths_max } = this.#arbiter.limits;
+    const { watches_max } = this.#arbiter.limits;
     const targetKey: TargetKey = [Number(isPrefix), name];
     const previous = this.#watches.get([session, id]);
     if (previous === undefined && this.#watches.size >= watches_max)
       return rejection('WAIT_LIMIT', `watch limit reached (${watches_max} per shard): close a watch`);
-    if (!this.#targets.canAdd(targetKey))
-      return rejection(
-        'WAIT_LIMIT',
-        `cannot watch the prefix ${name}: the watched prefixes of this shard already have ${watch_prefix_lengths_max} different lengths; close a watch, or use prefixes of equal length`,
-      );
+    const problem = isPrefix ? this.#targets.findPrefixProblem(name) : undefined;
+    if (problem !== undefined) return rejection('WAIT_LIMIT', `cannot watch the prefix ${name}: ${problem}`);
     if (this.#targets.addWatch(targetKey, at.index)) this.#recallOwnedLines(targetKey, name, at, effects);
     this.#close([session, id]);
     this.#watches.put([session, id], targetKey);

@@ -79,10 +79,16 @@ export class WatchTargets {
     return this.#targets.size > 0 && this.#targetsOf(key).length > 0;
   }
 
-  /** False if the target is a prefix whose length would exceed the limit of different lengths. */
-  canAdd([isPrefix, { length }]: TargetKey): boolean {
+  /** Returns the reason if the prefix would exceed a limit. The limits bound the lookups and the rows of each write. */
+  findPrefixProblem(prefix: string): string | undefined {
+    const { watch_prefix_lengths_max, watch_prefix_depth_max } = this.#limits;
     const lengths = this.#prefixCountByLength;
-    return isPrefix === 0 || lengths.has(length) || lengths.size < this.#limits.watch_prefix_lengths_max;
+    if (!lengths.has(prefix.length) && lengths.size >= watch_prefix_lengths_max)
+      return `the watched prefixes of this shard already have ${watch_prefix_lengths_max} different lengths; close a watch, or use prefixes of equal length`;
+    // Prefixes that match one key have different lengths.
+    const isShallow = lengths.size < watch_prefix_depth_max || this.find([1, prefix]) !== undefined;
+    if (isShallow || this.#depthAround(prefix) < watch_prefix_depth_max) return undefined;
+    return `some of its keys already match ${watch_prefix_depth_max} other watched prefixes; close a watch, or watch one of those prefixes`;
   }
 
   /** Returns true if this is the target's first watch. */
@@ -152,6 +158,18 @@ export class WatchTargets {
       if (target !== undefined) found.push([targetKey, target]);
     }
     return found;
+  }
+
+  /** Returns the highest number of watched prefixes that a key with the unwatched `prefix` can match. */
+  #depthAround(prefix: string): number {
+    const chain: string[] = [];
+    let depthBelow = 0;
+    for (const [[, name]] of this.#targets.scan([1, prefix])) {
+      if (!name.startsWith(prefix)) break;
+      while (!name.startsWith(chain.at(-1) ?? '')) chain.pop();
+      depthBelow = Math.max(depthBelow, chain.push(name));
+    }
+    return this.#targetsOf(prefix).filter(([[isPrefix]]) => isPrefix).length + depthBelow;
   }
 
   #countPrefix([isPrefix, { length }]: TargetKey, delta: 1 | -1): void {

@@ -17,6 +17,10 @@ const limits = {
     64,
     'Different lengths of the watched prefixes in a shard. At the limit, a prefix of another length gets `WAIT_LIMIT`.',
   ),
+  watch_prefix_depth_max: limit(
+    8,
+    'Different watched prefixes in a shard that one key can match. At the limit, another such prefix gets `WAIT_LIMIT`.',
+  ),
   prefix_changes_max: limit(
     10_000,
     'Recent changes that a shard retains for one watched prefix. A watcher that falls further behind lists the keys again.',

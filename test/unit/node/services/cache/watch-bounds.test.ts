@@ -72,6 +72,18 @@ describe('bounds of watches and ephemeral keys', () => {
     expect([countRows(), hasDueWork()]).to.deep.equal([0, false]);
   });
 
+  it('refuses a prefix that would put one key under more than 8 watched prefixes', () => {
+    const canWatch = (prefix: string, id: number) => {
+      run(WATCHER, 'watch.open', [id, prefix, true]);
+      return shard.query('watch.changes', [prefix, true, null]) !== null;
+    };
+    const chain = [2, 3, 4, 5, 7, 8, 9, 10].map((length) => 'a'.repeat(length));
+    expect([...chain, 'ab', 'aaab'].map(canWatch)).to.not.include(false);
+    const tooDeep = ['', 'a'.repeat(6), 'a'.repeat(11)];
+    expect(tooDeep.map((prefix) => canWatch(prefix, 20))).to.deep.equal([false, false, false]);
+    expect(['aa', 'aaaaab', 'b'.repeat(11)].map((prefix) => canWatch(prefix, 20))).to.not.include(false);
+  });
+
   it('reports a change of a listed key during a listing, also if UTF-8 and UTF-16 order the keys differently', () => {
     const keys = ['k\u{1f600}', 'k\uff21', 'k\u{1f601}', 'k\uff22'];
     run(WATCHER, 'watch.open', [1, 'k', true]);
