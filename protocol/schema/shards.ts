@@ -17,8 +17,14 @@ export function hashedPart(name: string): string {
 
 /** Suggests two names with the same tag: that of `first`, or `exampleTag` if `first` has none. */
 export function suggestTaggedNames(first: string, second: string, exampleTag: string): string {
+  const untagged = [first, second].map((name) => name.replace(/\{[^}]*\}|[{}]/g, ''));
+  // Names that differ only in their tags need the text of those tags to remain different.
+  if (untagged[0] === untagged[1])
+    return [first, second]
+      .map((name) => `${name.split(/[{}]/).filter(Boolean).join(':')}{${exampleTag}}`)
+      .join(' and ');
   const tag = hashedPart(first) === first ? exampleTag : hashedPart(first);
-  return [first, second].map((name) => `${name.replace(/\{[^}]*\}|[{}]/g, '')}{${tag}}`).join(' and ');
+  return untagged.map((name) => `${name}{${tag}}`).join(' and ');
 }
 
 /** The zlib CRC-32 of the hashed part's UTF-8. It spreads sequential names more evenly than a random hash. */

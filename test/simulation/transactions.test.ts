@@ -96,6 +96,42 @@ describe('transactions', () => {
     expect([await valuesOf('a', 'b'), await run(client.queue(name('audit')).size())]).to.deep.equal([[88, 112], 12]);
   });
 
+  it("commits one client's concurrent transactions on one key in turn, instead of retrying them all", async () => {
+    let attempts = 0;
+    const add = () =>
+      client.transaction(async (tx) => {
+        attempts++;
+        tx.set(name('n'), ((await tx.get<number>(name('n'))) ?? 0) + 1);
+      });
+    await run(Promise.all(Array.from({ length: 50 }, () => add().then(add))));
+    expect(await valuesOf('n')).to.deep.equal([100]);
+    expect(attempts).to.be.at.most(160);
+  });
+
+  it('ends at its timeout or abort even if the function never returns', async () => {
+    const hang = () => new Promise(() => {});
+    const timedOut = await expectFailure(cluster, client.transaction(hang, { timeout_ms: 300 }));
+    expect(timedOut).to.include({ code: 'TIMEOUT', definite: true });
+    const abort = new AbortController();
+    const aborted = client.transaction(hang, { signal: abort.signal });
+    abort.abort();
+    expect(await expectFailure(cluster, aborted)).to.include({ code: 'CANCELLED', definite: true });
+  });
+
+  it('commits nothing if the function returns before one of its reads', async () => {
+    const forgetful = client.transaction((tx) => {
+      tx.set(name('a'), 1);
+      void tx.get(name('b'));
+    });
+    expect((await expectFailure(cluster, forgetful)).message).to.contain('await');
+    expect(await valuesOf('a')).to.deep.equal([undefined]);
+  });
+
+  it('suggests two different names for keys that differ only in their tags', async () => {
+    const { message } = await expectFailure(cluster, client.transaction({ delete: ['{ada}sum', '{bob}sum'] }));
+    expect(message).to.contain('ada:sum{tag} and bob:sum{tag}');
+  });
+
   it('runs the function again if it has failed on values that another writer has since changed', async () => {
     await run(cache.setMany([name('a'), name('b')].map((key) => [key, 0])));
     let attempts = 0;

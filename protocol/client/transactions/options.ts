@@ -2,11 +2,14 @@
 import { JOB_OPTION_KEYS } from '../queues/job-options.js';
 import { RETRY_ALIASES } from '../queues/retry-policy.js';
 import type { FollowUpMessage } from '../queues/types.js';
-import { callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import type { KeyWrite, MessageAck, TransactionSpec } from './types.js';
 
 const SPEC_KEYS: KeysOf<TransactionSpec> = { check: true, set: true, delete: true, produce: true, ack: true };
 const SPEC_ALIASES = { if: 'check', compare: 'check', put: 'set', write: 'set', del: 'delete', jobs: 'produce' };
+const MISPLACED_OPTIONS = Object.fromEntries(
+  Object.keys(CALL_KEYS).map((key) => [key, 'the second argument of transaction()']),
+);
 const WRITE_KEYS: KeysOf<KeyWrite> = { key: true, value: true, expire_ms: true };
 const WRITE_ALIASES = { ttl: 'expire_ms', ifVersion: 'a check of the key' };
 const ACK_KEYS: KeysOf<MessageAck> = { message: true, result: true };
@@ -14,7 +17,7 @@ const JOB_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, ...JOB_OPTI
 
 export const TRANSACTION_OPTIONS = {
   call: callOptionNames('cluster.transaction'),
-  spec: new OptionNames('a transaction', SPEC_KEYS, SPEC_ALIASES),
+  spec: new OptionNames('a transaction', SPEC_KEYS, { ...SPEC_ALIASES, ...MISPLACED_OPTIONS }),
   check: new OptionNames(
     'a check of a transaction',
     { key: true, version: true, value: true },

@@ -1,0 +1,117 @@
+/** Collects the reads and changes of one attempt of a transaction function. */
+import { decodeCacheValue } from '../../coherence/wire.js';
+import { ConcordError } from '../../errors.js';
+import type { ResultOf } from '../../schema/operations.js';
+import { routeOperation } from '../../schema/routing.js';
+import type { Message } from '../queues/types.js';
+import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
+import type { ClusterConnection } from '../session/connection.js';
+import { responseValue } from '../session/results.js';
+import {
+  type EncodedTransaction,
+  type EncodedWrite,
+  encodeAck,
+  encodeAddressedJob,
+  encodeDeletion,
+  encodeWrite,
+} from './commit.js';
+import type { TransactionCall } from './transaction-call.js';
+import type { Transaction } from './types.js';
+
+export class TransactionDraft implements Transaction {
+  readonly #connection: ClusterConnection;
+  readonly #call: TransactionCall;
+  readonly #pendingKeys = new Set<string>();
+  readonly #readByKey = new Map<string, Promise<Buffer | null>>();
+  readonly #writeByKey = new Map<string, EncodedWrite>();
+  readonly #parts: Omit<EncodedTransaction, 'writes'> = { checks: [], acks: [], jobs: [] };
+  #isFinished = false;
+
+  constructor(connection: ClusterConnection, call: TransactionCall) {
+    this.#connection = connection;
+    this.#call = call;
+  }
+
+  async get<T>(key: string): Promise<T | undefined> {
+    this.#checkOpen();
+    const [, written] = this.#writeByKey.get(checkName('the key', key)) ?? [];
+    if (written === undefined && !this.#readByKey.has(key)) {
+      this.#pendingKeys.add(key);
+      this.#readByKey.set(
+        key,
+        this.#read(key).finally(() => this.#pendingKeys.delete(key)),
+      );
+    }
+    return decodeCacheValue(written === undefined ? ((await this.#readByKey.get(key)) ?? null) : written) as T;
+  }
+
+  set(key: string, value: unknown, options?: Parameters<Transaction['set']>[2]): void {
+    this.#checkOpen();
+    this.#writeByKey.set(key, encodeWrite({ ...checkMethodOptions('set()', '{ expire_ms }', options), key, value }));
+  }
+
+  delete(key: string): void {
+    this.#checkOpen();
+    this.#writeByKey.set(key, encodeDeletion(key));
+  }
+
+  produce(queue: string, body: unknown, options?: Parameters<Transaction['produce']>[2]): void {
+    this.#checkOpen();
+    this.#parts.jobs.push(
+      encodeAddressedJob({ ...checkMethodOptions('produce()', '{ delay_ms }', options), queue, body }),
+    );
+  }
+
+  ack(message: Message, options?: Parameters<Transaction['ack']>[1]): void {
+    this.#checkOpen();
+    this.#parts.acks.push(encodeAck({ ...checkMethodOptions('ack()', '{ result }', options), message }));
+  }
+
+  /** Rejects if a read that is still in flight fails. */
+  async waitForReads(): Promise<void> {
+    await Promise.all([...this.#pendingKeys].map((key) => this.#readByKey.get(key)));
+  }
+
+  /** The changes that depend on a read in flight would be missing from the commit. @throws ConcordError INVALID */
+  checkNoReadInFlight(): void {
+    for (const key of this.#pendingKeys)
+      throwInvalid(
+        `the transaction did not commit, because its function returned during its read of key ${key}: await every get()`,
+      );
+  }
+
+  finish(): EncodedTransaction {
+    this.#isFinished = true;
+    return { ...this.#parts, checks: [...this.#parts.checks], writes: [...this.#writeByKey.values()] };
+  }
+
+  /** Reads through the log, which leaves no cached copy that the commit would have to recall. */
+  async #read(key: string): Promise<Buffer | null> {
+    const connection = this.#connection;
+    if (this.#call.isContended(key)) await this.#call.waitForTurn(key);
+    const destination = routeOperation('line.read', key, connection.links.shards);
+    const decode = responseValue<ResultOf<'line.read'>>;
+    const [value, version] = await connection
+      .runAt(destination, 'line.read', [], this.#call.remainingOptions(), decode)
+      .catch((error: unknown) => Promise.reject(toDefiniteReadError(key, error)));
+    this.#parts.checks.push([key, ['version', value === null ? 0 : version]]);
+    return value;
+  }
+
+  #checkOpen(): void {
+    if (this.#isFinished)
+      throwInvalid('the transaction function has already returned: await all of its work before it returns');
+  }
+}
+
+/** A read through the log is a command, whose outcome can be unknown. The transaction has certainly not committed. */
+function toDefiniteReadError(key: string, error: unknown): unknown {
+  if (!(error instanceof ConcordError) || error.definite) return error;
+  const message = `the transaction did not commit, because its read of key ${key} failed with ${error.code}: it is safe to retry`;
+  return new ConcordError(error.code, message, { definite: true, details: error.details });
+}
+
+function checkMethodOptions<O extends object>(method: string, example: string, options: O | undefined): O | undefined {
+  if (options === undefined || typeof options === 'object') return options;
+  return throwInvalid(`the options of ${method} must be an object such as ${example}, got ${describeValue(options)}`);
+}
