@@ -28,10 +28,16 @@ for (const durability of ['memory', 'quorum'] as const)
 
     it('sends the increments of one event loop iteration as one write, in call order with other writes', async () => {
       const { version } = await run(cache.set('steps', 10, { durability }));
-      const steps = [5, -20, 0].map((by) => cache.increment('steps', by, { durability }));
+      const steps = [-5, -20, 0].map((by) => cache.increment('steps', by, { durability }));
       const [values, reset] = await run(Promise.all([Promise.all(steps), cache.set('steps', 1, { durability })]));
-      expect(values).to.deep.equal([15, -5, -5]);
+      expect(values).to.deep.equal([5, -15, -15]);
       expect([reset.version, await run(cache.get('steps'))]).to.deep.equal([version + 2, 1]);
+    });
+
+    it('rejects an increment beyond the range even if a later one would compensate it', async () => {
+      await run(cache.set('top', Number.MAX_SAFE_INTEGER, { durability }));
+      const steps = [1, -2].map((by) => cache.increment('top', by, { durability }).catch(({ code }) => code));
+      expect(await run(Promise.all(steps))).to.deep.equal(['INVALID', Number.MAX_SAFE_INTEGER - 2]);
     });
 
     it('applies the expiry only to a new key, and starts again at 0 after the expiry', async () => {
@@ -65,7 +71,10 @@ for (const durability of ['memory', 'quorum'] as const)
       expect(await run(cache.expire('token', 1000, { durability }))).to.equal(false);
       await run(cache.set('token', 'abc', { durability, expire_ms: 2000 }));
       expect(await run(cache.ttl('token'))).to.be.within(1800, 2100);
-      expect(await run(cache.expire('token', 0, { durability }))).to.equal(true);
+      expect((await expectFailure(cluster, cache.expire('token', 0))).message).to.contain('delete()');
+      const conditional = cache.expire('token', 1000, { ifVersion: 99 } as object);
+      expect((await expectFailure(cluster, conditional)).code).to.equal('INVALID');
+      expect(await run(cache.expire('token', Number.POSITIVE_INFINITY, { durability }))).to.equal(true);
       await cluster.advance(3000);
       expect(await run(cache.ttl('token'))).to.equal(Number.POSITIVE_INFINITY);
       await run(cache.expire('token', 1000, { durability }));

@@ -1,6 +1,6 @@
 /** Tests watches, registrations and forwarded writes while the client closes, loses its session or hits a limit. */
 import { expect } from 'chai';
-import type { Cluster, WriteResult } from '../../protocol/client/types.js';
+import type { Cluster, KeyRegistration, WriteResult } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import type { SimulatedCluster } from './cluster.js';
@@ -67,6 +67,47 @@ describe('watches in edge cases', () => {
 
 describe('key registrations in edge cases', () => {
   beforeEach(start);
+
+  async function takeOverFromPausedWriter(): Promise<[KeyRegistration, KeyRegistration]> {
+    const stale = await run(writer.cache().register('k', 'stale', { ifVersion: 0 }));
+    cluster.processOf('writer').pause();
+    await cluster.advance(4000);
+    const live = await run(watcher.cache().register('k', 'live', { ifVersion: 0 }));
+    cluster.processOf('writer').resume();
+    await cluster.advance(3000);
+    return [stale, live];
+  }
+
+  it("do not overwrite another client's key after a loss of the session, and set it when it is free", async () => {
+    const [stale, live] = await takeOverFromPausedWriter();
+    expect((await expectFailure(cluster, stale.update('newer'))).code).to.equal('CONFLICT');
+    expect(await run(watcher.cache().get('k'))).to.equal('live');
+    await run(live.close());
+    await cluster.advance(6000);
+    expect(await run(watcher.cache().get('k'))).to.equal('stale');
+  });
+
+  it("do not delete another client's key", async () => {
+    const [stale] = await takeOverFromPausedWriter();
+    await run(stale.close());
+    expect(await run(watcher.cache().get('k'))).to.equal('live');
+  });
+
+  it('delete their key after a write with an unknown outcome', async () => {
+    const registration = await run(writer.cache().register('k', 1));
+    await run(watcher.nearCache().get('k'));
+    cluster.processOf('watcher').pause();
+    const abort = new AbortController();
+    const updating = registration.update(2, { signal: abort.signal });
+    updating.catch(() => {});
+    await cluster.advance(100);
+    abort.abort();
+    cluster.processOf('watcher').resume();
+    expect((await expectFailure(cluster, updating)).definite).to.equal(false);
+    await cluster.advance(500);
+    await run(registration.close());
+    expect(await run(watcher.cache().get('k'))).to.equal(undefined);
+  });
 
   it('delete their key in a second close() if the first one has failed', async () => {
     const registration = await run(writer.cache().register('k', 1));

@@ -35,9 +35,12 @@ export class IncrementBatcher {
   }
 
   add(key: string, by: number, settings: IncrementSettings): Promise<Counter> {
-    const open = this.#batchByKey.get(key)?.settings ?? settings;
+    const { settings: open = settings, sum = 0 } = this.#batchByKey.get(key) ?? {};
     const isLarge = Math.abs(by) > BATCHED_STEP_MAX;
-    if (isLarge || open.expire_ms !== settings.expire_ms || open.durability !== settings.durability) this.flush();
+    // If all steps have one sign, the range check of their sum also covers each call's value.
+    const changesSign = by * sum < 0;
+    if (isLarge || changesSign || open.expire_ms !== settings.expire_ms || open.durability !== settings.durability)
+      this.flush();
     if (isLarge) return this.#send(key, by, settings);
     if (this.#batchByKey.size === 0) this.#iterationEnd.schedule(this.flush);
     const batch = this.#batchByKey.get(key) ?? { settings, calls: [], sum: 0 };

@@ -1,20 +1,23 @@
-/** Implements `cache.register()`: an ephemeral key that the client writes again after each loss of its session. */
+/**
+ * Implements `cache.register()`: an ephemeral key that the client writes again after each loss of its session. Only the
+ * first write can take over the key, so a process that returns from a pause does not displace its replacement.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { decodeCacheValue, encodeCacheValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { Backoff } from '../links/backoff.js';
 import { emitErrorWarning } from '../session/callbacks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
-import type { KeyRegistration } from './watch-types.js';
+import { CACHE_OPTIONS } from './options.js';
+import type { KeyRegistration, RegisterOptions } from './watch-types.js';
 
 const BACKOFF_MS = { first: 100, last: 5000 };
 
 export interface RegisteredKey {
-  /** Writes the key as an ephemeral key, and returns its version. */
-  bind(value: Buffer, options: CallOptions | undefined): Promise<number>;
-  /** Deletes the key. With `ifVersion`, fails with CONFLICT if the key has another version. */
-  delete(ifVersion: number | undefined, options: CallOptions | undefined): Promise<unknown>;
-  encode(value: unknown): Buffer;
+  /** Writes the key as an ephemeral key, or deletes it if `value` is null. Returns the key's new version. */
+  write(value: Buffer | null, ifVersion: number | undefined, options: CallOptions | undefined): Promise<number>;
   onClosed(): void;
 }
 
@@ -24,10 +27,12 @@ export class Registration<T> implements KeyRegistration<T> {
   readonly #target: RegisteredKey;
   readonly #backoff: Backoff;
   readonly #retryTimer = new CallbackTimer(() => this.restore());
-  /** The value to write in a new session. Undefined if the registration has no key to delete. */
-  #value: Buffer | undefined;
-  /** The version of this registration's last write, or undefined if that write's outcome is unknown. */
-  #version: number | undefined;
+  /** The value to write in a new session. Null if the registration has no key to delete. */
+  #value: Buffer | null = null;
+  /** The version of this registration's last successful write. */
+  #version = 0;
+  /** The values of the writes since then whose outcome is unknown. */
+  readonly #uncertainValues = new Set<Buffer>();
   /** Each write starts when the previous one has ended, so that the last value wins. */
   #lastWrite: Promise<unknown> = Promise.resolve();
   #isClosed = false;
@@ -40,11 +45,17 @@ export class Registration<T> implements KeyRegistration<T> {
     this.#backoff = new Backoff(connection.random, BACKOFF_MS.first, BACKOFF_MS.last);
   }
 
+  open(value: T, options: RegisterOptions | undefined): Promise<void> {
+    const encoded = encodeCacheValue(value);
+    return this.#afterLastWrite(() => this.#write(encoded, options?.ifVersion, options));
+  }
+
   async update(value: T, options?: CallOptions): Promise<void> {
     if (this.#isClosed)
       throw new ConcordError('INVALID', `the registration of key ${this.key} is closed: call register() again`);
-    const encoded = this.#target.encode(value);
-    await this.#afterLastWrite(() => this.#write(encoded, options));
+    CACHE_OPTIONS.registration.check(options);
+    const encoded = encodeCacheValue(value);
+    await this.#afterLastWrite(() => this.#writeIfOwn(encoded, options));
   }
 
   close(options?: CallOptions): Promise<void> {
@@ -53,12 +64,12 @@ export class Registration<T> implements KeyRegistration<T> {
     this.#isClosed = true;
     return this.#afterLastWrite(async () => {
       try {
-        if (this.#value !== undefined) await this.#target.delete(this.#version, options);
+        if (this.#value !== null) await this.#writeIfOwn(null, CACHE_OPTIONS.registration.check(options));
       } catch (error) {
-        // Another client has taken over the key, or the end of this client's session deletes it.
+        // The key is gone or belongs to another client, or the end of this client's session deletes it.
         if (!(error instanceof ConcordError) || (error.code !== 'CONFLICT' && error.code !== 'CLOSED')) throw error;
       }
-      this.#value = undefined;
+      this.#value = null;
     });
   }
 
@@ -69,7 +80,7 @@ export class Registration<T> implements KeyRegistration<T> {
   /** Writes the key in the client's next session, and retries until that succeeds. */
   restore(): void {
     this.#afterLastWrite(async () => {
-      if (!this.#isClosed && this.#value !== undefined) await this.#write(this.#value, undefined);
+      if (!this.#isClosed && this.#value !== null) await this.#writeIfOwn(this.#value, undefined);
       this.#backoff.reset();
       this.#hasWarned = false;
     }).catch((error: ConcordError) => {
@@ -80,12 +91,29 @@ export class Registration<T> implements KeyRegistration<T> {
     });
   }
 
-  async #write(value: Buffer, options: CallOptions | undefined): Promise<void> {
+  /** Writes the key only if it is missing or this registration wrote it last. @throws ConcordError CONFLICT */
+  async #writeIfOwn(value: Buffer | null, options: CallOptions | undefined): Promise<void> {
     try {
-      this.#version = await this.#target.bind(value, options);
-      this.#value = value;
+      await this.#write(value, this.#version, options);
     } catch (error) {
-      if (error instanceof ConcordError && !error.definite) [this.#version, this.#value] = [undefined, value];
+      if (!(error instanceof ConcordError) || error.code !== 'CONFLICT') throw error;
+      const { version, value: current } = error.details as { version: number; value: unknown };
+      const isOwn = (sent: Buffer) => isDeepStrictEqual(decodeCacheValue(sent), current);
+      if (version === 0 ? value === null : ![...this.#uncertainValues].some(isOwn)) throw error;
+      await this.#write(value, version, options);
+    }
+  }
+
+  async #write(value: Buffer | null, ifVersion: number | undefined, options: CallOptions | undefined): Promise<void> {
+    try {
+      this.#version = await this.#target.write(value, ifVersion, options);
+      this.#value = value;
+      this.#uncertainValues.clear();
+    } catch (error) {
+      if (value !== null && error instanceof ConcordError && !error.definite) {
+        this.#value = value;
+        this.#uncertainValues.add(value);
+      }
       throw error;
     }
   }

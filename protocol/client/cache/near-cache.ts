@@ -37,7 +37,7 @@ import type {
   WriteOptions,
   WriteResult,
 } from './types.js';
-import type { KeyRegistration, KeyWatch, WatchOptions } from './watch-types.js';
+import type { KeyRegistration, KeyWatch, RegisterOptions, WatchOptions } from './watch-types.js';
 
 const DEFAULT_LINES_MAX = 10_000;
 const DEFAULT_BYTES_MAX = 64 << 20;
@@ -147,7 +147,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     return this.#remote.expire(key, expire_ms, options);
   }
 
-  register(key: string, value: T, options?: CallOptions): Promise<KeyRegistration<T>> {
+  register(key: string, value: T, options?: RegisterOptions): Promise<KeyRegistration<T>> {
     return this.#remote.register(key, value, options);
   }
 

@@ -1,10 +1,11 @@
 /** The option names of cache calls, and the names that ioredis and the Redis commands use for them. */
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import type { KeysOptions, NearCacheOptions, SetOptions, WriteOptions } from './types.js';
-import type { WatchOptions } from './watch-types.js';
+import type { RegisterOptions, WatchOptions } from './watch-types.js';
 
 const UPDATE_KEYS: KeysOf<Omit<WriteOptions, 'ifVersion'>> = { expire_ms: true, durability: true, ...CALL_KEYS };
 const SET_KEYS: KeysOf<SetOptions> = { ifVersion: true, ephemeral: true, ...UPDATE_KEYS };
+const REGISTER_KEYS: KeysOf<RegisterOptions> = { ifVersion: true, ...CALL_KEYS };
 const WATCH_KEYS: KeysOf<WatchOptions> = { signal: true, timeout_ms: true };
 const DELETE_KEYS: KeysOf<Omit<WriteOptions, 'expire_ms'>> = { ifVersion: true, durability: true, ...CALL_KEYS };
 const LIST_KEYS: KeysOf<KeysOptions> = { after: true, onUnavailable: true, ...CALL_KEYS };
@@ -25,6 +26,11 @@ const SET_ALIASES = {
   lease: 'ephemeral',
   session: 'ephemeral',
 };
+const REGISTER_ALIASES = {
+  NX: 'ifVersion: 0',
+  ifNotExists: 'ifVersion: 0',
+  ...Object.fromEntries([...EXPIRY_NAMES, 'expire_ms'].map((name) => [name, 'the `ttl_ms` of connect()'])),
+};
 
 /** The valid options of each cache call. `entry` and the multi-key calls use those of a single-key call. */
 export const CACHE_OPTIONS = {
@@ -34,8 +40,13 @@ export const CACHE_OPTIONS = {
   update: new OptionNames('cache.update', UPDATE_KEYS, UPDATE_SUGGESTIONS),
   increment: new OptionNames('cache.increment', UPDATE_KEYS, { ...UPDATE_SUGGESTIONS, by: 'the second argument' }),
   ttl: callOptionNames('cache.ttl'),
-  expire: new OptionNames('cache.expire', { durability: true, ...CALL_KEYS }, { expire_ms: 'the second argument' }),
-  register: callOptionNames('cache.register', { ttl: 'the `ttl_ms` of connect()', expire_ms: 'set() with ephemeral' }),
+  expire: new OptionNames(
+    'cache.expire',
+    { durability: true, ...CALL_KEYS },
+    { expire_ms: 'the second argument', ifVersion: 'set() with ifVersion and expire_ms' },
+  ),
+  register: new OptionNames('cache.register', REGISTER_KEYS, REGISTER_ALIASES),
+  registration: callOptionNames('a key registration', { ...REGISTER_ALIASES, ifVersion: 'register() with ifVersion' }),
   watch: new OptionNames('cache.watch', WATCH_KEYS, { prefix: 'watchPrefix()', recursive: 'watchPrefix()' }),
   delete: new OptionNames('cache.delete', DELETE_KEYS, CONDITION_ALIASES),
   keys: new OptionNames('cache.keys', LIST_KEYS, {

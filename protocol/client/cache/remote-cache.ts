@@ -50,7 +50,7 @@ import type {
   WriteResult,
 } from './types.js';
 import { type StoredValue, UpdateBatcher, type UpdateTarget } from './update-batcher.js';
-import type { KeyRegistration, KeyWatch, WatchOptions } from './watch-types.js';
+import type { KeyRegistration, KeyWatch, RegisterOptions, WatchOptions } from './watch-types.js';
 
 /** The near cache's read methods, which `cluster.cache()` uses while it has `onInvalidate` listeners. */
 export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onInvalidate'>;
@@ -128,24 +128,25 @@ export class RemoteCache<T> implements Cache<T> {
     checkName('the key', key);
     const resolved = this.#connection.checkCall(CACHE_OPTIONS.expire.check(options));
     const { durability } = parseWriteOptions(options);
-    const { value } = await this.#sendWrite(key, 'line.expire', [checkExpiry(expire_ms)], durability, resolved);
+    const { value } = await this.#sendWrite(key, 'line.expire', [encodeNewExpiry(expire_ms)], durability, resolved);
     const [version] = value as ResultOf<'line.expire'>;
     return version > 0;
   }
 
-  async register(key: string, value: T, options?: CallOptions): Promise<KeyRegistration<T>> {
+  async register(key: string, value: T, options?: RegisterOptions): Promise<KeyRegistration<T>> {
     checkName('the key', key);
     const registration = new Registration<T>(this.#connection, key, {
-      bind: async (bytes, callOptions) =>
-        (await this.#write(key, () => bytes, CACHE_OPTIONS.set, { ...callOptions, ephemeral: true })).version,
-      delete: (ifVersion, callOptions) =>
-        this.delete(key, { ...callOptions, durability: 'quorum', ...(ifVersion !== undefined && { ifVersion }) }),
-      encode: encodeCacheValue,
+      write: async (bytes, ifVersion, callOptions) => {
+        const name = bytes === null ? 'line.write' : 'line.bind';
+        const change = [bytes, 0, toVersionCondition(ifVersion)] as const;
+        const writing = this.#writeThroughLog(key, name, change, this.#connection.checkCall(callOptions));
+        return decodeWriteResult(await writing.catch((error) => Promise.reject(withDecodedValue(error)))).version;
+      },
       onClosed: () => this.#registrations.delete(registration),
     });
     this.#registrations.add(registration);
     try {
-      await registration.update(value, CACHE_OPTIONS.register.check(options));
+      await registration.open(value, CACHE_OPTIONS.register.check(options));
     } catch (error) {
       registration.close().catch(() => {});
       throw error;
@@ -434,6 +435,15 @@ function checkExpiry(expire_ms: number): number {
   if (Number.isSafeInteger(expire_ms) && expire_ms >= 0) return expire_ms;
   return throwInvalid(
     `\`expire_ms\` must be an integer from 0 (no expiry) to 2^53 - 1, got ${describeValue(expire_ms)}`,
+  );
+}
+
+/** Rejects 0, which deletes the key in Redis and means "no expiry" in `set()`, so either meaning would surprise users. */
+function encodeNewExpiry(expire_ms: number): number {
+  if (expire_ms === Number.POSITIVE_INFINITY) return 0;
+  if (Number.isSafeInteger(expire_ms) && expire_ms > 0) return expire_ms;
+  return throwInvalid(
+    `expire() needs a positive integer of milliseconds, got ${describeValue(expire_ms)}: pass Infinity to remove the expiry, or call delete()`,
   );
 }
 

@@ -2,7 +2,7 @@
 import type { ConcordError } from '../../errors.js';
 import type { LineState } from '../../schema/services/cache.js';
 import type { CallOptions } from '../session/types.js';
-import type { KeyRegistration, KeyWatch, WatchOptions } from './watch-types.js';
+import type { KeyRegistration, KeyWatch, RegisterOptions, WatchOptions } from './watch-types.js';
 
 /**
  * When a cache write is acknowledged. `memory`: once it is in the memory of two nodes; it becomes durable on a majority
@@ -140,16 +140,16 @@ export interface Cache<T = unknown> {
    */
   ttl(key: string, options?: CallOptions): Promise<number | undefined>;
   /**
-   * Makes the key expire `expire_ms` milliseconds from now, or with 0, removes its expiry. The key keeps its value, and
-   * gets a new version. Returns false if the key does not exist.
+   * Makes the key expire `expire_ms` milliseconds from now, or with Infinity, removes its expiry. The key keeps its
+   * value, and gets a new version. Returns false if the key does not exist.
    */
   expire(key: string, expire_ms: number, options?: Omit<WriteOptions, 'ifVersion' | 'expire_ms'>): Promise<boolean>;
   /**
    * Sets an ephemeral key, which is deleted when this client's session ends. If the session expires while the process
-   * lives, the client sets the key again in its next session.
+   * lives, the client sets the key again in its next session, as soon as no other client has it.
    * @throws ConcordError KEY_LIMIT if the key's shard already has 20,000 ephemeral keys
    */
-  register(key: string, value: T, options?: CallOptions): Promise<KeyRegistration<T>>;
+  register(key: string, value: T, options?: RegisterOptions): Promise<KeyRegistration<T>>;
   /** Watches one key: yields its current value if it exists, and then each change, deletion and expiry. */
   watch<V extends T = T>(key: string, options?: WatchOptions): KeyWatch<V>;
   /**

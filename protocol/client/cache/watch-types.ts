@@ -56,11 +56,20 @@ export interface KeyWatch<T = unknown> extends AsyncIterableIterator<KeyEvent<T>
   close(): void;
 }
 
+/** Options of `cache.register()`. */
+export interface RegisterOptions extends CallOptions {
+  /** The version that the key must have, or 0 if it must not exist. Default: none, which takes over an existing key. */
+  readonly ifVersion?: number;
+}
+
 /** An ephemeral key that this client keeps alive, returned by `cache.register()`. `await using` closes it. */
 export interface KeyRegistration<T = unknown> extends AsyncDisposable {
   /** The registered key. */
   readonly key: string;
-  /** Replaces the key's value, including the value that the client writes after a loss of its session. */
+  /**
+   * Replaces the key's value, including the value that the client writes after a loss of its session.
+   * @throws ConcordError CONFLICT if the key exists and another call has written it since
+   */
   update(value: T, options?: CallOptions): Promise<void>;
   /** Stops keeping the key alive, and deletes it unless another call has written it since. */
   close(options?: CallOptions): Promise<void>;

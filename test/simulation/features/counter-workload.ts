@@ -147,7 +147,9 @@ export class CounterWorkload {
       const { code } = await call('create', (options) => cache.increment(key, 1, { ...options, expire_ms: first_ms }));
       if (code !== 'ok') return;
     }
-    const { value: wasFound } = await call('expire', (options) => cache.expire(key, second_ms, options));
+    const { value: wasFound } = await call('expire', (options) =>
+      cache.expire(key, second_ms || Number.POSITIVE_INFINITY, options),
+    );
     if (wasFound === undefined) return;
     const { code, value: ttl_ms } = await context.call(client, `ttl ${key}`, (options) => cache.ttl(key, options));
     if (code !== 'ok') return;

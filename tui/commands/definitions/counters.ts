@@ -88,7 +88,7 @@ export const COUNTER_COMMANDS = {
       { arguments: { key, time }, flags: { durability = 'memory' } },
       call,
     ): Promise<CommandOutcome<KeyExpiry | null>> {
-      // 0 deletes the key in Redis, and removes the expiry in the library, so either meaning would surprise some users.
+      // 0 deletes the key in Redis, and means "no expiry" in a write, so either meaning would surprise some users.
       if (time === 0)
         throw new ConcordError(
           'USAGE',
@@ -96,7 +96,7 @@ export const COUNTER_COMMANDS = {
         );
       const ttl = typeof time === 'number' ? time : null;
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-        cluster.cache().expire(key, ttl ?? 0, { ...options, durability }),
+        cluster.cache().expire(key, ttl ?? Number.POSITIVE_INFINITY, { ...options, durability }),
       );
       return entry ? toOutcome({ key, ttl }) : { ...toOutcome(null), found: false };
     },

@@ -40,7 +40,8 @@ export const WATCH_COMMANDS = {
       await using events = flags.prefix ? cache.watchPrefix(key, options) : cache.watch(key, options);
       await events.ready;
       const target = flags.prefix ? `the keys that start with ${key}` : `key ${key}`;
-      call.reportProgress(`watching ${key === '' ? 'all keys' : target}`);
+      const note = key.includes('*') ? ' (* is a literal character, not a wildcard)' : '';
+      call.reportProgress(`watching ${key === '' ? 'all keys' : target}${note}`);
       return { result: await followRows(events, toKeyEventRow, flags, call) };
     },
     canBlock: true,
@@ -53,7 +54,7 @@ export const WATCH_COMMANDS = {
     returns: '{key}',
     help: 'set an ephemeral key, and keep it until Ctrl-C',
     details:
-      'The command keeps running, and deletes the key when it ends, unless another client has written the key since. If the process is killed, the key is deleted when the session expires. If the session expires while the command runs, the command sets the key again.\nIn the TUI or in a batch file, `write --ephemeral` returns immediately, and the key lasts as long as the session.',
+      'The command keeps running, and deletes the key when it ends, unless another client has written the key since. If the process is killed, the key is deleted when the session expires. If the session expires while the command runs, the command sets the key again, as soon as no other client has it.\nIn the TUI or in a batch file, `write --ephemeral` returns immediately, and the key lasts as long as the session.',
     examples: ['register services/web-1 {port: 8080}', 'register maintenance true --wait 10m'],
     format: 'record',
     async run({ arguments: { key, value }, flags: { wait } }, call) {
