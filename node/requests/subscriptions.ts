@@ -345,7 +345,10 @@ function readPage({ source, rules, request, argument }: Subscription): Page {
 }
 
 function limitError(limit: number, scope: string): ConcordError {
-  return new ConcordError('WAIT_LIMIT', `subscription limit reached (${limit} per ${scope}): close a subscription`);
+  return new ConcordError(
+    'WAIT_LIMIT',
+    `subscription limit reached (${limit} per ${scope}): close a watch, an event stream or another subscription`,
+  );
 }
 
 /** Ends a subscription with an error. Unlike `sendFailure`, it does not count a request as finished. */

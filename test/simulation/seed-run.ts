@@ -164,7 +164,8 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
   const drawn = drawBaseConfig(dice(CONFIG_SALT));
   const config = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCacheConfig(dice(CACHES_SALT)) };
   const workload = work ?? pickFeatureWorkload(dice(FEATURE_SALT)) ?? drawWorkload(dice(WORKLOAD_SALT), drawn.workload);
-  const cacheFaults = ['caches', 'watches', 'watched-caches', 'transactions'].includes(workload) && addCacheFaults(drawn);
+  const cacheFaults =
+    ['caches', 'watches', 'watched-caches', 'transactions'].includes(workload) && addCacheFaults(drawn);
   // With a short retention period for unused chunks, garbage collection runs while other files are being uploaded.
   const files = workload === 'files' && { files: { keep_ms: dice(FILES_SALT).pick([5000, 20_000, 3_600_000]) } };
   const withMembership = drawMembershipConfig(dice(MEMBERSHIP_SALT), { ...config, workload, ...cacheFaults, ...files });
