@@ -53,8 +53,8 @@ function createShard(seed: number, limits: Partial<CacheLineLimits> = {}) {
   return { random, pair, workload, send, observed };
 }
 
-function runWatches(seed: number): Set<string> {
-  const { random, pair, workload, send, observed } = createShard(seed, LOW_LIMITS);
+function runWatches(seed: number, limits: Partial<CacheLineLimits> = LOW_LIMITS): Set<string> {
+  const { random, pair, workload, send, observed } = createShard(seed, limits);
   const cursors = new Map<string, WatchCursor | null>();
   for (let round = 0; round < 40; round++) {
     if (random.chance(0.6)) send('watch.open', '', [random.below(3), ...random.pick(TARGETS)]);
@@ -99,6 +99,10 @@ describe('a replica that is rebuilt while it has watches and ephemeral keys', ()
       ...['line.bind result', 'line.bind pending', 'line.bind KEY_LIMIT'],
       ...['set', 'deleted', 'expired', 'restarted listing', 'blocked listing'],
     ]);
+  });
+
+  it('refuses the same nested prefixes as a replica that only replays the log', () => {
+    expect([...runWatches(3, { watch_prefix_depth_max: 2 })]).to.include('watch.open WAIT_LIMIT');
   });
 
   it('continues the recall of owned cache lines for a new watch @long', () => {

@@ -8,7 +8,7 @@ export interface CoordinationClient {
   watch(key: string, onValue: (value: string) => void): Promise<void>;
   /** Resolves when this client leads. */
   campaign(election: string): Promise<unknown>;
-  /** Gives up any leadership, and disconnects. */
+  /** Resigns if the client leads, and disconnects. */
   close(): Promise<void>;
 }
 

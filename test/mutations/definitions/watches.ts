@@ -23,7 +23,10 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
         after: 'new Set()',
       },
     ],
-    workload: 'watches',
+    test: {
+      file: 'test/simulation/watches.test.ts',
+      title: 'lists again after the loss of its session, and reports only the differences',
+    },
   },
   {
     name: 'ephemeral-key-deleted-without-recall',
