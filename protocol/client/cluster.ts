@@ -19,6 +19,7 @@ import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore
 import { CLUSTER_OPTIONS } from './options.js';
 import type { FlowJob, FlowResult } from './queues/flow-types.js';
 import { addFlow } from './queues/flows.js';
+import type { WorkerHooks } from './queues/in-flight-messages.js';
 import type { QueuesOptions } from './queues/job-types.js';
 import { QueueService } from './queues/queue.js';
 import { listQueues } from './queues/queue-listing.js';
@@ -67,6 +68,11 @@ export class Client implements Cluster {
   /** Time until the session can expire. Used by the `with-lock` command, and not part of the public `Cluster`. */
   get leaseRemaining_ms(): number {
     return this.#connection.session.leaseRemaining_ms;
+  }
+
+  /** The running queue workers. Used by the simulator to end a killed client, and not part of the public `Cluster`. */
+  get workers(): ReadonlySet<WorkerHooks> {
+    return this.#queues.inFlight.workers;
   }
 
   get members(): readonly Member[] {

@@ -7,6 +7,7 @@ import { allMembers } from '../../node/raft/quorum.js';
 import type { Replica } from '../../node/replicas/replica.js';
 import type { Node } from '../../node/server/node.js';
 import type { ClusterMap } from '../../node/services/cluster/cluster-map.js';
+import { Client } from '../../protocol/client/cluster.js';
 import { connect } from '../../protocol/client/index.js';
 import { createRenewer } from '../../protocol/client/keepalive/renewer.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
@@ -20,7 +21,7 @@ export class SimulatedCluster extends SimulatedNodes {
   /** Called after each event in which a client's process ran. */
   onClientActivity: (name: string) => void = () => {};
   readonly #clientProcesses = new Map<string, SimulatedProcess>();
-  readonly #connectedClients = new Map<string, Cluster>();
+  readonly #connectedClients = new Map<string, Client>();
 
   /** Starts a client process with a keepalive thread. If `identity` is given, the client logs in as that user. */
   async client(name: string, options: Partial<ConnectOptions> = {}, identity?: ClientIdentity): Promise<Cluster> {
@@ -41,6 +42,7 @@ export class SimulatedCluster extends SimulatedNodes {
       },
       ...options,
     });
+    if (!(client instanceof Client)) throw new TypeError('connect() did not return a Client');
     this.#connectedClients.set(name, client);
     return client;
   }
@@ -62,16 +64,12 @@ export class SimulatedCluster extends SimulatedNodes {
   }
 
   /**
-   * Closes the clients' queue workers. Otherwise their exit listeners on the real process keep the whole simulation in
-   * memory.
+   * Closes the clients' queue workers. Otherwise their signal listeners on the real process keep the whole simulation
+   * in memory.
    */
   closeWorkers(names: Iterable<string> = this.#connectedClients.keys()): void {
-    for (const name of names) {
-      const client = this.#connectedClients.get(name) as unknown as {
-        readonly workers: ReadonlySet<{ close(): void }>;
-      };
-      for (const worker of [...(client?.workers ?? [])]) worker.close();
-    }
+    for (const name of names)
+      for (const worker of [...(this.#connectedClients.get(name)?.workers ?? [])]) worker.onClientClosing();
   }
 
   /** The newest cluster map that any running node has applied, or undefined if there is none yet. */
