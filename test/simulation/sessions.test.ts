@@ -114,7 +114,8 @@ describe('client sessions', () => {
       ['n3', 'n1'],
     ] as const)
       cluster.network.block(from, to);
-    await cluster.until(() => leaderOf(cluster) === 'n2', STEP_TIMEOUT_MS);
+    await cluster.advance(STEP_TIMEOUT_MS / 2);
+    expect(leaderOf(cluster), 'the leader of the shard').to.equal('n2');
     await cluster.result(client.command('session.close', [id]));
     await cluster.until(() => ['n1', 'n2'].every((node) => !sessionsInShard(node).includes(id)), STEP_TIMEOUT_MS);
     await cluster.advance(STEP_TIMEOUT_MS);

@@ -3,6 +3,7 @@
  * transfer.
  */
 import { expect } from 'chai';
+import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { decodeMessage } from '../../protocol/wire/message-codec.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
@@ -221,5 +222,43 @@ describe('snapshot transfer to a lagging follower', () => {
     cluster.heal();
     await cluster.until(() => installedCount() === 1, STEP_TIMEOUT_MS);
     await expectConverged();
+  });
+});
+
+describe('a checkpoint that becomes due during a snapshot install', () => {
+  it('does not replace the snapshot with the older state', async () => {
+    const cluster = await startCluster({
+      segment_bytes: 64 << 10,
+      budgets: { memory_budget: 256 << 20, log_budget: 1 << 20 },
+    });
+    const queue = (await cluster.result(cluster.client('a'))).queue();
+    const enqueue = async (count: number) => {
+      for (let n = 0; n < count; n++) await cluster.result(queue.enqueue(LARGE_BODY));
+    };
+    const checkpointIndexes: number[] = [];
+    cluster.onCheckpointWritten = (id, { group, bytes }) => {
+      if (id === 'n3' && group === 's0') checkpointIndexes.push(decodeCheckpointMetadata(bytes).index);
+    };
+    // These 80 kB are too few for an immediate checkpoint, but cause one after the shard has been idle for 5 s.
+    await enqueue(20);
+    await waitForConvergence(cluster);
+    const staleIndex = cluster.replica('n3', 's0')?.applied ?? 0;
+    const unblock = blockLinks(cluster, linksBetween('n3', ['n1', 'n2']));
+    for (const id of ['n1', 'n2']) cluster.network.resetMidTransfer('n3', id);
+    while ((cluster.replica('n1', 's0')?.raft.log.start.index ?? 0) <= staleIndex + 100) await enqueue(20);
+    const { faults } = cluster.disk('n3');
+    faults.slow({ operation: 'sync', path: 'data.mdb', ms: STEP_TIMEOUT_MS });
+    unblock();
+    await cluster.until(() => cluster.replica('n3', 's0')?.suspended === true, STEP_TIMEOUT_MS);
+    expect(checkpointIndexes, 'checkpoints before the install').to.deep.equal([]);
+    await cluster.advance(STEP_TIMEOUT_MS / 2);
+    faults.clearDelays();
+    await cluster.advance(2 * STEP_TIMEOUT_MS);
+    expect(cluster.faultCounts.get('snapshot installed')).to.equal(1);
+    expect(Math.min(...checkpointIndexes), 'the lowest index that n3 has stored').to.be.above(staleIndex);
+    cluster.cutPower('n3');
+    cluster.start('n3');
+    await cluster.until(() => cluster.replica('n3', 's0') !== undefined, STEP_TIMEOUT_MS);
+    expect(await waitForConvergence(cluster)).to.equal(true);
   });
 });
