@@ -8,7 +8,7 @@ import { readRecordedTotals, recordRun } from './run-history.js';
 import { WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
 import { runSeeds } from './seed-pool.js';
 import { runSeed, SeedFailure } from './seed-run.js';
-import { formatTotals, SeedTally } from './tally.js';
+import { formatTotals, SeedTally, type SeedTotals, sumTotals } from './tally.js';
 import { recordSeed } from './tui-recorder.js';
 
 interface SimulateOptions {
@@ -17,6 +17,7 @@ interface SimulateOptions {
   readonly jobs: number;
   readonly seed?: number;
   readonly work?: WorkloadName;
+  readonly eachWork?: true;
   readonly trace?: true;
   readonly screen?: true;
   readonly stop?: true;
@@ -35,18 +36,21 @@ const program = new Command('simulate')
   .option('--jobs <n>', 'number of seeds to run in parallel', parsePositiveInteger, availableParallelism())
   .option('--seed <seed>', 'run only this seed', parsePositiveInteger)
   .addOption(new Option('--work <workload>', 'use this workload in every seed').choices(WORKLOAD_NAMES))
+  .addOption(new Option('--each-work', 'run the seeds once with each workload').conflicts(['work', 'seed']))
   .option('--trace', 'with --seed: print the trace of the run')
   .option('--screen', 'with --seed: open the run in the TUI, to step forward and backward')
   .option('--stop', 'stop at the first failing seed')
   .option('--json', 'print the totals as JSON in the last line')
   .option('--ledger', 'append the totals to test/simulation/ledger.jsonl')
-  .option('--total', 'print the totals of all recorded runs, without running any seed');
+  .option('--total', 'print the totals of the recorded runs of the current release, without running any seed');
 
 const options = program.parse().opts<SimulateOptions>();
+const cpuAtStart = process.cpuUsage();
 if (options.total) for (const line of formatTotals(readRecordedTotals())) console.log(line);
 else if (options.seed !== undefined && options.screen) await showSeedInTui(options.seed);
 else if (options.seed !== undefined) await runSingleSeed(options.seed);
-else await runSeedRange();
+else if (options.eachWork) await runEachWorkload();
+else printTotals(await runSeedRange(options.work));
 
 async function runSingleSeed(seed: number): Promise<void> {
   try {
@@ -69,35 +73,48 @@ async function showSeedInTui(seed: number): Promise<void> {
   process.exit(await showRecording(recording, false));
 }
 
-async function runSeedRange(): Promise<void> {
+async function runEachWorkload(): Promise<void> {
+  const all: SeedTotals[] = [];
+  for (const work of WORKLOAD_NAMES) {
+    const totals = await runSeedRange(work);
+    console.log(`${work}: ${formatTotals(totals)[0]}`);
+    all.push(totals);
+    if (options.stop && totals.failed.length > 0) break;
+  }
+  printTotals(sumTotals(all));
+}
+
+async function runSeedRange(work: WorkloadName | undefined): Promise<SeedTotals> {
   const { first, jobs } = options;
-  const work = options.work === undefined ? '' : ` --work ${options.work}`;
+  const workFlag = work === undefined ? '' : ` --work ${work}`;
   const tally = new SeedTally();
   const seeds = Array.from({ length: options.seeds }, (_, i) => first + i);
-  const cpuAtStart = process.cpuUsage();
   await runSeeds({
     seeds,
     jobs,
-    work: options.work,
+    work,
     stop: options.stop ?? false,
     onOutcome: (outcome) => {
       tally.add(outcome);
       if (outcome.broken !== null) {
         console.log(outcome.broken.story);
-        console.log(`to reproduce: npm run simulate -- --seed ${outcome.seed}${work} --trace\n`);
+        console.log(`to reproduce: npm run simulate -- --seed ${outcome.seed}${workFlag} --trace\n`);
       }
       const { seeds: completed } = tally.totals;
       if (completed % PROGRESS_INTERVAL_SEEDS === 0 && !options.json)
         console.log(`${completed} of ${seeds.length} seeds`);
     },
   });
-  const { totals } = tally;
+  if (options.ledger) recordRun(first, tally.totals, work);
+  return tally.totals;
+}
+
+function printTotals(totals: SeedTotals): void {
   const { user, system } = process.cpuUsage(cpuAtStart);
   const pace = (totals.simulated_hours * 3600) / ((user + system) / 1e6);
   for (const line of formatTotals(totals)) console.log(line);
   console.log(`${pace.toFixed(0)} simulated seconds per CPU second`);
-  if (options.ledger) recordRun(first, totals, options.work);
-  if (options.json) console.log(JSON.stringify({ first, pace, ...totals }));
+  if (options.json) console.log(JSON.stringify({ first: options.first, pace, ...totals }));
   if (totals.failed.length > 0) process.exitCode = 1;
 }
 
