@@ -3,7 +3,7 @@
  * commit.
  */
 import { execFileSync } from 'node:child_process';
-import { appendFileSync, existsSync, readFileSync } from 'node:fs';
+import { appendFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { WorkloadName } from './seed-config.js';
 import { type SeedTotals, sumTotals } from './tally.js';
@@ -12,6 +12,8 @@ import { type SeedTotals, sumTotals } from './tally.js';
 interface RunRecord extends SeedTotals {
   /** The commit that was tested. A trailing '+' means that there were uncommitted changes. */
   readonly commit: string;
+  /** The version in package.json. Absent in runs before release 0.3.0. */
+  readonly release?: string;
   readonly first: number;
   /** The workload, if it was forced for all seeds. */
   readonly work?: WorkloadName | undefined;
@@ -22,17 +24,26 @@ const HISTORY_PATH = join('test', 'simulation', 'ledger.jsonl');
 
 /** Appends a run to the run history. */
 export function recordRun(first: number, totals: SeedTotals, work?: WorkloadName): void {
-  const line: RunRecord = { commit: currentCommit(), first, work, ...totals };
+  const line: RunRecord = { commit: currentCommit(), release: currentRelease(), first, work, ...totals };
   appendFileSync(HISTORY_PATH, `${JSON.stringify(line)}\n`);
 }
 
-/** Returns the totals of all recorded runs. A seed that failed and then passed in a later run counts as passed. */
+export function currentRelease(): string {
+  return (JSON.parse(readFileSync('package.json', 'utf8')) as { readonly version: string }).version;
+}
+
+/** Returns the totals of the current release's runs. Runs of other releases prove nothing about the current code. */
 export function readRecordedTotals(): SeedTotals {
-  const text = existsSync(HISTORY_PATH) ? readFileSync(HISTORY_PATH, 'utf8') : '';
-  const lines = text
+  return sumRecordedRuns(readFileSync(HISTORY_PATH, 'utf8'), currentRelease());
+}
+
+/** Sums the runs of one release. A seed that failed and then passed in a later run counts as passed. */
+export function sumRecordedRuns(history: string, release: string): SeedTotals {
+  const lines = history
     .split('\n')
     .filter((line) => line !== '')
-    .map((line) => JSON.parse(line) as RunRecord);
+    .map((line) => JSON.parse(line) as RunRecord)
+    .filter((line) => line.release === release);
   const hasPassed = (seed: number, { first, seeds, failed }: RunRecord) =>
     seed >= first && seed < first + seeds && failed.every((other) => other.seed !== seed);
   return sumTotals(
