@@ -9,7 +9,7 @@ import type { LineRecord } from '../../../protocol/coherence/cache-line.js';
 import type { ValueWrite as CacheWrite } from '../../../protocol/coherence/cache-write.js';
 import { CacheController } from '../../../protocol/coherence/controller.js';
 import { seededRandom } from '../../simulation/time.js';
-import { FakeCacheShard, type ShardMessage } from './fake-cache-shard.js';
+import { CacheShard, type ShardMessage } from './cache-shard.js';
 
 /** A read or write in flight. */
 interface CacheRequest {
@@ -18,9 +18,14 @@ interface CacheRequest {
   readonly change: CacheWrite | null;
   /** The highest version of the key that had been returned to any caller when the request began. */
   readonly minVersion: number;
+  /** True if `minVersion` had been returned without a value when the request began. */
+  readonly wasAbsent: boolean;
 }
 
 type ShardCommand = Extract<CacheAction<CacheRequest>, { kind: 'take' | 'give' }>;
+
+/** No cache's clock runs faster than this, relative to the simulation's time. */
+const CLOCK_RATE_MAX = 1.025;
 
 /** A simulated process with a cache. */
 class SimulatedCache {
@@ -31,8 +36,8 @@ class SimulatedCache {
   hasLease = true;
   /** While true, the process neither sends nor receives messages. */
   isPartitioned = false;
-  /** Commands in flight to the shard, in order. `left_ms` is the remaining lifetime of the value when it was sent. */
-  commandsToShard: { readonly command: ShardCommand; readonly left_ms: number }[] = [];
+  /** Commands in flight to the shard, in order. `sentAt_ms` is a time on this cache's clock. */
+  commandsToShard: { readonly command: ShardCommand; readonly sentAt_ms: number }[] = [];
   messagesFromShard: ShardMessage[] = [];
   waiting = new Set<CacheRequest>();
   backups = new BackupRecords(1 << 20);
@@ -67,7 +72,7 @@ type BackupMessage = { readonly owner: number; readonly backup: number; readonly
 );
 
 export class CacheSimulation {
-  readonly shard: FakeCacheShard;
+  readonly shard: CacheShard;
   readonly caches: SimulatedCache[] = [];
   /** Event log for debugging a failure. */
   readonly trace: string[] = [];
@@ -81,6 +86,10 @@ export class CacheSimulation {
   /** The highest version of each key that was returned to any caller. */
   readonly #highestVersions = new Map<string, number>();
   readonly #valuesByKeyAndVersion = new Map<string, string>();
+  /** When each version was first returned without a value, by key and version. */
+  readonly #absentSince_ms = new Map<string, number>();
+  /** The earliest time at which each value that was written with a TTL can expire, by value. */
+  readonly #earliestExpiry_ms = new Map<string, number>();
   /** Messages between owners and backup replicas, delivered in random order. */
   readonly #backupMessages: BackupMessage[] = [];
   /**
@@ -96,11 +105,11 @@ export class CacheSimulation {
     this.#random = () => random.uint32() / 2 ** 32;
     this.#options = options;
     this.#keys = Array.from({ length: options.keys }, (_, i) => `k${i}`);
-    this.shard = new FakeCacheShard((session, event) => {
+    this.shard = new CacheShard((session, event) => {
       this.caches.find((cache) => cache.session === session)?.messagesFromShard.push(event);
     }, options.sharers_max);
     for (let i = 0; i < options.caches; i++) {
-      const clockRate = 0.975 + 0.05 * this.#random();
+      const clockRate = CLOCK_RATE_MAX - 0.05 + 0.05 * this.#random();
       this.caches.push(new SimulatedCache(`n${i + 1}`, clockRate, this.#createController(), ++this.#lastSessionId));
     }
     for (const cache of this.caches) cache.controller.onLeaseValid(0);
@@ -121,7 +130,7 @@ export class CacheSimulation {
     for (const { id, waiting } of this.caches)
       expect([...waiting], `requests that never complete on ${id}`).to.deep.equal([]);
     for (const key of this.#keys) {
-      const { version } = this.shard.row(key);
+      const version = this.shard.versionOf(key);
       expect(version, `version of ${key} stored on the shard`).to.be.at.least(this.#highestVersions.get(key) ?? 0);
     }
     for (const cache of this.caches)
@@ -131,14 +140,13 @@ export class CacheSimulation {
       expect([controller.heldLineCount, controller.bytes], `cache lines and bytes still held by ${id}`).to.deep.equal([
         0, 0,
       ]);
-    for (const key of this.#keys)
-      expect([...this.shard.row(key).holders.keys()], `holders of ${key}`).to.deep.equal([]);
+    for (const key of this.#keys) expect(this.shard.holdersOf(key), `holders of ${key}`).to.deep.equal([]);
   }
 
   #runUntilIdle(): void {
     for (let i = 0; i < 20_000; i++) {
       this.now_ms += 5;
-      this.shard.now_ms = this.now_ms;
+      this.shard.advanceTo(this.now_ms);
       for (const cache of this.caches) this.#tick(cache);
       if (this.#options.backups) this.#deliverBackupMessage();
       const cache = this.#pickRandom(
@@ -176,7 +184,7 @@ export class CacheSimulation {
     const key = this.#pickRandom(this.#keys) as string;
     const roll = this.#random();
     this.now_ms += this.#random() < 0.02 ? 200 : this.#random();
-    this.shard.now_ms = this.now_ms;
+    this.shard.advanceTo(this.now_ms);
     if (roll < 0.12) this.read(cache, key);
     else if (roll < 0.2) this.write(cache, key, this.#randomChange(key));
     else if (roll < 0.21) this.#runAndExecute(cache, () => cache.controller.evict(key, this.#localTime(cache)));
@@ -247,14 +255,10 @@ export class CacheSimulation {
     });
   }
 
-  #applyOnShard(session: number, { command, left_ms }: SimulatedCache['commandsToShard'][number]): void {
+  #applyOnShard(session: number, { command, sentAt_ms }: SimulatedCache['commandsToShard'][number]): void {
     this.trace.push(`the shard applies ${command.kind} ${command.key} of session ${session}`);
     if (command.kind === 'take') this.shard.take(session, command.key, command.mode, command.backup);
-    else {
-      const { key, grant, keep, backupSession, record } = command;
-      const sent = record && { value: record.value, version: record.version, expire_left_ms: left_ms };
-      this.shard.give(session, key, grant, keep, backupSession, sent);
-    }
+    else this.shard.give(session, command, sentAt_ms);
   }
 
   #canInjectFailure(): boolean {
@@ -265,14 +269,9 @@ export class CacheSimulation {
   /** Returns true if the shard has every acknowledged write and no state depends on a session without a valid lease. */
   #hasRecovered(): boolean {
     const validSessions = new Set([0, ...this.caches.filter(({ hasLease }) => hasLease).map(({ session }) => session)]);
-    const rows = this.#keys.map((key) => ({ key, ...this.shard.row(key) }));
     this.#isRecovered =
-      rows.every(({ key, version }) => version >= (this.#highestVersions.get(key) ?? 0)) &&
-      rows.every((row) =>
-        [row.backup, ...row.holders.keys(), ...row.waiting.map(({ session }) => session)].every((item) =>
-          validSessions.has(item),
-        ),
-      ) &&
+      this.#keys.every((key) => this.shard.versionOf(key) >= (this.#highestVersions.get(key) ?? 0)) &&
+      this.#keys.every((key) => this.shard.sessionsOf(key).every((session) => validSessions.has(session))) &&
       this.caches.every(({ controller }) =>
         [...controller.list()].every(([, state, , backup]) => state !== 'M' || validSessions.has(backup)),
       );
@@ -285,15 +284,17 @@ export class CacheSimulation {
     this.#runAndExecute(cache, () => cache.controller.setBackupReplica(other?.session ?? 0, this.#localTime(cache)));
   }
 
-  /** Delivers one message between an owner and a backup replica, or recovers a cache line of a lost owner. */
+  /** Delivers one message between an owner and a backup replica, or recovers the cache lines of a lost owner. */
   #deliverBackupMessage(): void {
     const orphan = this.#pickRandom(this.shard.orphanedLines());
     const successor = this.caches.find(({ session }) => session === orphan?.backup);
     if (orphan !== undefined && successor !== undefined) {
-      const record = successor.backups.seal(orphan.owner).get(orphan.key) ?? null;
-      const sent = record && { value: record.value, version: record.version, expire_left_ms: 0 };
-      this.trace.push(`${successor.id} recovers for session ${orphan.owner}: ${orphan.key} ${record?.version}`);
-      this.shard.recover(successor.session, orphan.owner, orphan.key, sent);
+      const records = [...successor.backups.seal(orphan.owner)].map(
+        ([key, { value, version }]) => [key, { value, version, expiresAt_ms: Number.POSITIVE_INFINITY }] as const,
+      );
+      const versions = records.map(([key, { version }]) => `${key} ${version}`).join(', ');
+      this.trace.push(`${successor.id} recovers for session ${orphan.owner}: ${versions}`);
+      this.shard.recover(successor.session, orphan.owner, records);
       return;
     }
     const message = this.#backupMessages.splice(Math.floor(this.#random() * this.#backupMessages.length), 1)[0];
@@ -392,14 +393,9 @@ export class CacheSimulation {
     for (const action of cache.controller.drainActions()) {
       switch (action.kind) {
         case 'take':
-          cache.commandsToShard.push({ command: action, left_ms: 0 });
+        case 'give':
+          cache.commandsToShard.push({ command: action, sentAt_ms: this.#localTime(cache) });
           break;
-        case 'give': {
-          const until_ms = action.record?.expiresAt_ms ?? Number.POSITIVE_INFINITY;
-          const left_ms = until_ms === Number.POSITIVE_INFINITY ? 0 : Math.max(1, until_ms - this.#localTime(cache));
-          cache.commandsToShard.push({ command: action, left_ms });
-          break;
-        }
         case 'record':
           this.#backupMessages.push({
             owner: cache.session,
@@ -421,7 +417,10 @@ export class CacheSimulation {
   }
 
   #beginRequest(cache: SimulatedCache, key: string, change: CacheWrite | null): CacheRequest {
-    const request = { key, change, minVersion: this.#highestVersions.get(key) ?? 0 };
+    const minVersion = this.#highestVersions.get(key) ?? 0;
+    const request = { key, change, minVersion, wasAbsent: this.#absentSince_ms.has(`${key} ${minVersion}`) };
+    if (change?.expire_ms)
+      this.#earliestExpiry_ms.set(`${change.value}`, this.now_ms + change.expire_ms / CLOCK_RATE_MAX);
     cache.waiting.add(request);
     this.trace.push(`${cache.id} ${change === null ? 'reads' : 'writes'} ${key} ${change?.value ?? ''}`);
     return request;
@@ -429,19 +428,33 @@ export class CacheSimulation {
 
   /**
    * Checks a response: its version must not be older than any version returned before the request began, and each
-   * version must always have the same value.
+   * version must always have the same value, until that value expires.
    */
   #checkResponse(cache: SimulatedCache, request: CacheRequest, { value, version }: LineRecord): void {
-    const { key, minVersion } = request;
+    const { key, minVersion, wasAbsent } = request;
     const text = value === null ? 'nothing' : `${value}`;
     this.trace.push(`${cache.id} returns ${key} ${text}, version ${version}`);
     expect(cache.waiting.delete(request), 'a request gets exactly one response').to.equal(true);
     expect(version, `${cache.id} returned a stale version of ${key}`).to.be.at.least(minVersion);
-    const known = this.#valuesByKeyAndVersion.get(`${key} ${version}`);
-    if (known !== undefined) expect(text, `version ${version} of ${key}`).to.equal(known);
-    this.#valuesByKeyAndVersion.set(`${key} ${version}`, text);
+    if (wasAbsent && version === minVersion)
+      expect(text, `${cache.id} returned an expired value of ${key}`).to.equal('nothing');
+    this.#checkValue(`${key} ${version}`, value);
     this.#highestVersions.set(key, Math.max(version, this.#highestVersions.get(key) ?? 0));
     this.responseCount++;
+  }
+
+  /** An owner writes an expired value back as deleted without a new version, so a version can lose its value. */
+  #checkValue(keyAndVersion: string, value: Buffer | null): void {
+    if (value !== null) {
+      const known = this.#valuesByKeyAndVersion.get(keyAndVersion);
+      if (known !== undefined) expect(`${value}`, `value of ${keyAndVersion}`).to.equal(known);
+      this.#valuesByKeyAndVersion.set(keyAndVersion, `${value}`);
+    } else if (!this.#absentSince_ms.has(keyAndVersion)) this.#absentSince_ms.set(keyAndVersion, this.now_ms);
+    const written = this.#valuesByKeyAndVersion.get(keyAndVersion);
+    const absentSince_ms = this.#absentSince_ms.get(keyAndVersion);
+    if (written === undefined || absentSince_ms === undefined) return;
+    const expiry_ms = this.#earliestExpiry_ms.get(written) ?? Number.POSITIVE_INFINITY;
+    expect(absentSince_ms, `${keyAndVersion} lost its value ${written} before it expired`).to.be.at.least(expiry_ms);
   }
 
   #localTime({ clockRate }: SimulatedCache): number {

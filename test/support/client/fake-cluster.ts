@@ -1,13 +1,16 @@
 /**
- * A fake cluster that speaks the wire protocol. Tests control elections, and all nodes share each Raft group's state.
+ * A fake cluster that speaks the wire protocol. Tests control elections and commits, and all nodes share one real state
+ * machine per Raft group.
  */
-import { encode } from '../../../protocol/encoding/codec.js';
-import { OPERATIONS } from '../../../protocol/schema/operations.js';
+import { encodeBootstrapEntry, encodeExpireEntry, encodeSweepEntry } from '../../../node/engine/log-entries.js';
+import type { Outcome } from '../../../node/engine/service.js';
+import { createCoordinationMachine, createShardMachine } from '../../../node/state-machine/create-machines.js';
+import type { ApplyResult } from '../../../node/state-machine/group-machine.js';
 import type { Connection } from '../../../protocol/wire/connection.js';
 import type { Envelope } from '../../../protocol/wire/envelope.js';
 import type { FakeEnv } from './fake-env.js';
-import { FakeGroup, type FakeOutcome } from './fake-group.js';
 import { FakeNode } from './fake-node.js';
+import { StateMachineGroup } from './machine-group.js';
 
 /** A command that a leader has appended to its log but not yet committed. */
 export interface FakeProposal {
@@ -37,7 +40,11 @@ export class FakeCluster {
   readonly nodes: FakeNode[] = [];
   /** The cluster's name, with the digest that distinguishes it from other clusters of that name. */
   name = 'fake#1';
-  readonly groups: { readonly c: FakeGroup; readonly s0: FakeGroup; readonly [name: string]: FakeGroup };
+  readonly groups: {
+    readonly c: StateMachineGroup;
+    readonly s0: StateMachineGroup;
+    readonly [name: string]: StateMachineGroup;
+  };
   /** If true, nodes report the leader even of a Raft group of which they have no replica. */
   knowsAllLeaders = true;
   /** If true, nodes know the number of shards. */
@@ -54,27 +61,25 @@ export class FakeCluster {
    * Every node has a replica of the coordination group `c`. By default there is one shard, also with a replica on every
    * node.
    */
-  constructor(
-    env: FakeEnv,
-    size = 3,
-    c = new FakeGroup('c'),
-    { shards, replicas }: FakePlacement = { shards: 1, replicas: size },
-  ) {
+  constructor(env: FakeEnv, size = 3, { shards, replicas }: FakePlacement = { shards: 1, replicas: size }) {
     this.env = env;
     const names = Array.from({ length: shards }, (_, i) => `s${i}`);
-    this.groups = { c, s0: new FakeGroup('s0') };
-    for (const name of names.slice(1)) Object.assign(this.groups, { [name]: new FakeGroup(name) });
+    const createShard = (name: string) => new StateMachineGroup(createShardMachine(name), env.externalScheduler);
+    this.groups = {
+      c: new StateMachineGroup(createCoordinationMachine().machine, env.externalScheduler),
+      s0: createShard('s0'),
+      ...Object.fromEntries(names.slice(1).map((name) => [name, createShard(name)])),
+    };
     for (let i = 0; i < size; i++) {
       const node = new FakeNode(this, `n${i + 1}`, `127.0.0.1:${7101 + i}`);
       for (const [shard, name] of names.entries())
         if ((i - shard + shards * size) % size < replicas) node.replicaGroups.add(name);
       this.nodes.push(node);
     }
+    const members = this.nodes.map(({ id, address }) => [id, address, 'x'] as const);
+    this.groups.c.applyEntry(encodeBootstrapEntry(this.name, shards, replicas, members));
     for (const group of Object.values(this.groups)) {
-      group.workQueues.now = () => env.externalScheduler.now();
-      group.workQueues.after = (ms, task) => env.externalScheduler.after(ms, task);
-      group.onWaiterSettled = (session, lane, outcome) =>
-        this.nodes.find(({ id }) => id === group.leader)?.pushOutcome(group, session, lane, outcome);
+      group.onApplied = (applied) => this.#onApplied(group, applied);
       this.elect(group.name, this.nodes.find((node) => node.replicaGroups.has(group.name))?.id ?? '');
     }
   }
@@ -89,11 +94,11 @@ export class FakeCluster {
     return node;
   }
 
-  get shards(): FakeGroup[] {
+  get shards(): StateMachineGroup[] {
     return Object.values(this.groups).filter(({ name }) => name !== 'c');
   }
 
-  group(name: string): FakeGroup {
+  group(name: string): StateMachineGroup {
     const group = this.groups[name];
     if (group === undefined) throw new Error(`no group ${name}`);
     return group;
@@ -134,24 +139,35 @@ export class FakeCluster {
     for (const proposal of ready) {
       this.proposals.splice(this.proposals.indexOf(proposal), 1);
       const { node, connection, correlation, envelope } = proposal;
-      node.reply(connection, correlation, envelope, this.apply(envelope));
+      node.reply(connection, correlation, envelope, this.#apply(envelope));
     }
   }
 
-  /** Applies a command, or rejects it if its session has ended since it was proposed. */
-  apply(envelope: Envelope): FakeOutcome {
-    const group = this.group(envelope.group);
-    if (envelope.session !== 0 && !this.groups.c.sessions.has(envelope.session))
-      return { ok: false, result: encode(['SESSION_EXPIRED', 'swept in the fake', {}]) };
-    const outcome = group.apply(envelope);
-    if (outcome === 'pending' && envelope.operation !== OPERATIONS['lane.void'].number)
-      this.env.externalScheduler.after(group.lastCommandWait_ms, () => group.timeOut(envelope.session, envelope.lane));
-    return outcome;
+  isSessionOpen(session: number): boolean {
+    return this.groups.c.machine.hasLane(session);
+  }
+
+  /** Returns [ID, client name] of each open session. */
+  get sessions(): [id: number, client: string][] {
+    return this.groups.c.read('session.list', []).map(([id, client]) => [id, client]);
   }
 
   /** Expires a session in all Raft groups. */
   expireSession(session: number): void {
-    for (const group of Object.values(this.groups)) group.endSession(session);
+    this.groups.c.applyEntry(encodeExpireEntry([session]));
+  }
+
+  #apply(command: Envelope): Outcome {
+    const openAtIndex = this.isSessionOpen(command.session) ? this.groups.c.index : undefined;
+    return this.group(command.group).submit(command, openAtIndex);
+  }
+
+  /** Does the leaders' work after a log entry: pushes outcomes, and removes ended sessions from the shards. */
+  #onApplied(group: StateMachineGroup, { settled, ended }: ApplyResult): void {
+    const leader = this.nodes.find(({ id }) => id === group.leader);
+    for (const { session, lane, outcome } of settled) leader?.pushOutcome(group, session, lane, outcome);
+    if (group === this.groups.c && ended.length > 0)
+      for (const shard of this.shards) shard.applyEntry(encodeSweepEntry(group.index, ended));
   }
 
   /**
@@ -161,7 +177,7 @@ export class FakeCluster {
   #resolveOrphanedProposal(proposal: FakeProposal): void {
     this.proposals.splice(this.proposals.indexOf(proposal), 1);
     if (this.inFlightPolicy === 'carry' || (this.inFlightPolicy === 'random' && this.env.randomBelow(2) === 0))
-      this.apply(proposal.envelope);
+      this.#apply(proposal.envelope);
     if (!proposal.node.stopped && this.env.randomBelow(2) === 0)
       proposal.node.fail(proposal.connection, proposal.correlation, 'TIMEOUT', {}, false);
   }

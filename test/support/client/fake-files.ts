@@ -1,29 +1,16 @@
-/** A fake file service: file versions as the state machine stores them, and the chunks on each node's disk. */
+/** The chunk storage of a fake cluster's nodes. The file versions are in the real state machine of group `c`. */
 import { createHash } from 'node:crypto';
-import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ErrorCode } from '../../../protocol/errors.js';
-import { type ArgumentOf, findOperation } from '../../../protocol/schema/operations.js';
 import { FILE_SERVICE, HASH_BYTES } from '../../../protocol/schema/services/files.js';
 import type { Connection } from '../../../protocol/wire/connection.js';
 import type { MessageOf } from '../../../protocol/wire/messages.js';
 import type { FakeCluster } from './fake-cluster.js';
-import type { FakeOutcome } from './fake-group.js';
 import type { FakeNode } from './fake-node.js';
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 
-interface FileVersionRow {
-  readonly version: number;
-  readonly root: Buffer;
-  readonly size: number;
-  readonly sha256: Buffer;
-  readonly state: Buffer | null;
-  readonly description: ArgumentOf<'file.describe'>[1];
-}
-
-/** Adds the file service to a fake cluster. */
+/** Adds chunk storage to the nodes of a fake cluster. */
 export class FakeFiles {
-  readonly versionsByPath = new Map<string, FileVersionRow[]>();
   /** The chunks on each node's disk, by node ID and then by hash. */
   readonly disks = new Map<string, Map<string, Buffer>>();
   /** One [node, hash] pair for every chunk write that a client has sent. */
@@ -43,25 +30,23 @@ export class FakeFiles {
   readonly isolatedNodes = new Set<string>();
   /** The data of every `file_append` request that clients have sent. */
   readonly appendedData: string[] = [];
-  /** The number of upcoming puts to reject with RESTAGE, the error that makes the client upload its chunks again. */
-  restagesLeft = 0;
   readonly #cluster: FakeCluster;
-  #lastVersion = 0;
   #writesInFlight = 0;
 
   constructor(cluster: FakeCluster) {
     this.#cluster = cluster;
-    cluster.groups.c.onUnknownOperation = (name, body) => this.#applyCommand(name, body);
     for (const node of cluster.nodes) {
       this.disks.set(node.id, new Map());
       node.intercept = (message, connection) => {
         switch (message.kind) {
-          case 'read':
-            return this.#serveRead(message, connection);
           case 'chunks_have': {
             for (const hash of message.hashes) this.checkedHashes.add(hash.toString('hex'));
             const flags = message.hashes.map((hash) => this.disk(node.id).has(hash.toString('hex')));
-            connection.send({ kind: 'answer', correlation: message.correlation, value: [0, flags] });
+            connection.send({
+              kind: 'answer',
+              correlation: message.correlation,
+              value: [cluster.groups.c.time, flags],
+            });
             return true;
           }
           case 'chunk_write':
@@ -140,7 +125,7 @@ export class FakeFiles {
     const holders = this.#cluster.nodes.filter(({ id }) =>
       this.#chunkHashesOf(id, root, size).every((item) => this.disk(id).has(item)),
     );
-    connection.send({ kind: 'answer', correlation, value: [holders.map(({ id }) => id), 0] });
+    connection.send({ kind: 'answer', correlation, value: [holders.map(({ id }) => id), this.#cluster.groups.c.time] });
   }
 
   /** Makes all nodes advertise server-side appends, which the first releases do not support. */
@@ -150,13 +135,15 @@ export class FakeFiles {
 
   #appendToFile({ correlation, path, data }: MessageOf<'file_append'>, connection: Connection): void {
     this.appendedData.push(data.toString());
-    const { version = 0, root, size = 0 } = this.#latestVersion(path) ?? {};
+    const { c } = this.#cluster.groups;
+    const [version = 0, root, size = 0] = c.read('file.find', [path, 0]) ?? [];
     const before =
       root === undefined ? Buffer.alloc(0) : (this.disk('n1').get(root.toString('hex')) ?? Buffer.alloc(0));
     const all = Buffer.concat([before, data]);
     const name = createHash('sha256').update(all).digest();
     for (const disk of this.disks.values()) disk.set(name.toString('hex'), all);
-    const response = size > CHUNK_BYTES ? null : [version, name, all.length, null, null, [...this.disks.keys()], 0];
+    const response =
+      size > CHUNK_BYTES ? null : [version, name, all.length, null, null, [...this.disks.keys()], c.time];
     this.#afterDiskDelay(() => connection.send({ kind: 'answer', correlation, value: response }));
   }
 
@@ -166,57 +153,5 @@ export class FakeFiles {
     const index = this.disk(id).get(name);
     if (size <= CHUNK_BYTES || index === undefined) return [name];
     return [name, ...(index.toString('hex').match(new RegExp(`.{${2 * HASH_BYTES}}`, 'g')) ?? [])];
-  }
-
-  #latestVersion(path: string): FileVersionRow | undefined {
-    return this.versionsByPath.get(path)?.[0];
-  }
-
-  #applyCommand(name: string, body: Buffer): FakeOutcome | undefined {
-    if (name !== 'file.put' && name !== 'file.describe') return undefined;
-    const argument = decode(body);
-    const [file, description] =
-      name === 'file.put' ? [argument as ArgumentOf<'file.put'>, undefined] : (argument as ArgumentOf<'file.describe'>);
-    const [path, root, size, sha256, state, , , condition] = file;
-    const version = this.#latestVersion(path)?.version ?? 0;
-    if (this.restagesLeft > 0) {
-      this.restagesLeft--;
-      return { ok: false, result: encode(['RESTAGE', 'too late in the fake', {}]) };
-    }
-    if (condition !== null && condition[1] !== version)
-      return { ok: false, result: encode(['CONFLICT', 'another version in the fake', { version }]) };
-    const row = {
-      version: ++this.#lastVersion,
-      root,
-      size,
-      sha256: sha256 ?? root,
-      state,
-      description: description ?? ['', []],
-    } as const;
-    this.versionsByPath.set(path, [row, ...(this.versionsByPath.get(path) ?? [])]);
-    return { ok: true, result: encode([row.version]) };
-  }
-
-  #serveRead({ operation, body, correlation }: MessageOf<'read'>, connection: Connection): boolean {
-    const name = findOperation(operation)?.name;
-    if (name !== 'file.find' && name !== 'file.look') return false;
-    const [path, wanted] = decode(body) as ArgumentOf<'file.find'>;
-    const row =
-      wanted === 0
-        ? this.#latestVersion(path)
-        : this.versionsByPath.get(path)?.find(({ version }) => version === wanted);
-    const nodes = this.#cluster.nodes.map(({ id }) => id);
-    const found = row && [row.version, row.root, row.size, row.sha256, row.state, 0, nodes, []];
-    const { term, index } = this.#cluster.groups.c;
-    connection.send({
-      kind: 'reply',
-      correlation,
-      group: 'c',
-      term,
-      index,
-      ok: true,
-      result: encode(found === undefined ? null : name === 'file.find' ? found : [found, row?.description]),
-    });
-    return true;
   }
 }

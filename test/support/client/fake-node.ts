@@ -1,13 +1,13 @@
 /** One node of the fake cluster: its responses to clients, and the faults that tests can inject into it. */
 
+import type { Outcome } from '../../../node/engine/service.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../../protocol/errors.js';
-import { OPERATIONS } from '../../../protocol/schema/operations.js';
 import { Connection } from '../../../protocol/wire/connection.js';
 import { decodeEnvelope, type Envelope } from '../../../protocol/wire/envelope.js';
 import { type MessageOf, PROTOCOL_VERSION, type WireMessage } from '../../../protocol/wire/messages.js';
 import type { FakeCluster, LeaderView } from './fake-cluster.js';
-import type { FakeGroup, FakeOutcome } from './fake-group.js';
+import type { StateMachineGroup } from './machine-group.js';
 
 export class FakeNode {
   readonly id: string;
@@ -107,23 +107,23 @@ export class FakeNode {
     for (const connection of this.connections) this.#sendLeaders(connection);
   }
 
-  reply(connection: Connection, correlation: number, envelope: Envelope, outcome: FakeOutcome): void {
+  reply(connection: Connection, correlation: number, envelope: Envelope, outcome: Outcome): void {
     if (this.dropsResponses) return;
     const { group } = envelope;
     const { term, index } = this.cluster.group(group);
-    if (outcome === 'pending') connection.send({ kind: 'pending', correlation, group, term, index });
-    else connection.send({ kind: 'reply', correlation, group, term, index, ...outcome });
+    if (outcome.form === 'pending') connection.send({ kind: 'pending', correlation, group, term, index });
+    else connection.send({ kind: 'reply', correlation, group, term, index, ...encodeOutcome(outcome) });
   }
 
   fail(connection: Connection, correlation: number, code: ErrorCode, details: object = {}, definite = true): void {
     connection.send({ kind: 'failure', correlation, code, message: `${code} in the fake`, definite, details });
   }
 
-  pushOutcome(group: FakeGroup, session: number, lane: number, outcome: FakeOutcome): void {
+  pushOutcome(group: StateMachineGroup, session: number, lane: number, outcome: Outcome): void {
     const connection = this.#sessionConnections.get(`${group.name} ${session}`);
-    if (outcome === 'pending' || this.dropsResponses || this.stopped) return;
+    if (outcome.form === 'pending' || this.dropsResponses || this.stopped) return;
     const { name, term, index } = group;
-    connection?.send({ kind: 'outcome', group: name, session, lane, term, index, ...outcome });
+    connection?.send({ kind: 'outcome', group: name, session, lane, term, index, ...encodeOutcome(outcome) });
   }
 
   /** Pushes a status update to all subscribers. */
@@ -176,7 +176,7 @@ export class FakeNode {
         return;
       case 'keepalive':
         if (!this.#rejectUnlessLeader(connection, message.correlation, 'c')) {
-          if (this.cluster.groups.c.sessions.has(message.session))
+          if (this.cluster.isSessionOpen(message.session))
             connection.send({ kind: 'answer', correlation: message.correlation, value: true });
           else this.fail(connection, message.correlation, 'SESSION_EXPIRED');
         }
@@ -208,8 +208,7 @@ export class FakeNode {
     const envelope = decodeEnvelope(message.envelope);
     const { group, session } = envelope;
     if (this.#rejectUnlessLeader(connection, message.correlation, group)) return;
-    const { c } = this.cluster.groups;
-    if (session !== 0 && !c.sessions.has(session)) {
+    if (session !== 0 && !this.cluster.isSessionOpen(session)) {
       this.fail(connection, message.correlation, 'SESSION_EXPIRED');
       return;
     }
@@ -233,16 +232,15 @@ export class FakeNode {
       return;
     }
     const { name, term, index } = group;
-    const size = group.queue(message.name).messages.length;
-    const isFind = message.operation === OPERATIONS['queue.find'].number;
+    const outcome = group.serveRead(message);
+    if (outcome.form === 'pending') throw new Error('a read cannot wait');
     connection.send({
       kind: 'reply',
       correlation: message.correlation,
       group: name,
       term,
       index,
-      ok: true,
-      result: encode(isFind ? [size, 0, 0, 0, 0, 0, [1_000_000, 5, 30_000, 300_000, false], 0, 0] : size),
+      ...encodeOutcome(outcome),
     });
   }
 
@@ -268,4 +266,10 @@ export class FakeNode {
   #addressOf(id: string): string {
     return this.cluster.nodes.find((node) => node.id === id)?.address ?? '';
   }
+}
+
+function encodeOutcome(outcome: Exclude<Outcome, { form: 'pending' }>): { ok: boolean; result: Buffer } {
+  return outcome.form === 'result'
+    ? { ok: true, result: outcome.batch?.firstResponse ?? outcome.bytes }
+    : { ok: false, result: encode([outcome.code, outcome.message, outcome.details]) };
 }

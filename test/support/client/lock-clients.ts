@@ -1,20 +1,23 @@
 /** Connects two clients to one fake cluster, for tests of locks and semaphores. */
 import { afterEach, beforeEach } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../../protocol/client/index.js';
+import { DirectSession } from './direct-session.js';
 import { FakeCluster } from './fake-cluster.js';
 import { FakeEnv } from './fake-env.js';
-import type { FakeLockService } from './fake-lock-service.js';
+import { LockState } from './lock-state.js';
 
 export interface LockClients {
   readonly env: FakeEnv;
   readonly fake: FakeCluster;
-  readonly service: FakeLockService;
+  readonly service: LockState;
   readonly cluster: Cluster;
   readonly otherClient: Cluster;
   /** Resolves to the error of a call that is expected to fail. */
   failure(promise: Promise<unknown>): Promise<ConcordError>;
   /** Returns the number of `lock.release` commands that have run. */
   releaseCount(): number;
+  /** Revokes a lock, and drops the event that would notify its holder. */
+  revokeUnnoticed(lock: string): Promise<void>;
 }
 
 /**
@@ -27,7 +30,7 @@ export function useLockClients(): () => LockClients {
   beforeEach(async () => {
     const env = new FakeEnv(23);
     const fake = new FakeCluster(env);
-    const service = fake.groups.c.locks;
+    const service = new LockState(fake.groups.c);
     const connectClient = () => env.result(connect({ nodes: fake.addresses, env }));
     clients = {
       env,
@@ -36,7 +39,13 @@ export function useLockClients(): () => LockClients {
       cluster: await connectClient(),
       otherClient: await connectClient(),
       failure: (promise) => env.failure<ConcordError>(promise),
-      releaseCount: () => service.executedCommands.filter(([name]) => name === 'lock.release').length,
+      releaseCount: () => fake.groups.c.argumentsOf('lock.release').length,
+      async revokeUnnoticed(lock) {
+        // Once the holder's poll for lock events is waiting, only a push can deliver the event.
+        await env.until(() => fake.groups.c.executedNames.includes('lock.news'));
+        for (const node of fake.nodes) node.pushOutcome = () => {};
+        new DirectSession(fake).run(fake.groups.c, 'lock.revoke', [lock, 0]);
+      },
     };
   });
 

@@ -1,78 +1,152 @@
-/** A fake cluster's coordination group, backed by the real state machine for sessions, lanes, locks and semaphores. */
-import { encodeCommandEntry, encodeExpireEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
-import type { Outcome } from '../../../node/engine/service.js';
-import { createCoordinationMachine } from '../../../node/state-machine/create-machines.js';
+/** One Raft group of a fake cluster: the real state machine, with a log that commits every entry at once. */
+import {
+  encodeCommandEntry,
+  encodeFirstCommandEntry,
+  encodeTickEntry,
+  encodeTimestampEntry,
+} from '../../../node/engine/log-entries.js';
+import { type Outcome, rejection } from '../../../node/engine/service.js';
+import { validateArgument } from '../../../node/engine/validate.js';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
+import { encodeLaneVoid } from '../../../node/requests/rejection.js';
+import type { ApplyResult, GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
-import type { Scheduler } from '../../../protocol/platform/env.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../protocol/schema/operations.js';
+import type { ErrorCode } from '../../../protocol/errors.js';
+import {
+  type ArgumentOf,
+  findOperation,
+  OPERATIONS,
+  type OperationName,
+  type ResultOf,
+} from '../../../protocol/schema/operations.js';
 import { type Envelope, encodeEnvelope } from '../../../protocol/wire/envelope.js';
-import { FakeGroup, type FakeOutcome } from './fake-group.js';
 
-/** A coordination group whose cluster time is the time of the given scheduler. */
-export class StateMachineGroup extends FakeGroup {
-  readonly #machine = createCoordinationMachine().machine;
-  readonly #scheduler: Scheduler;
+/** The Unix time at cluster time 0, in ms. */
+const WALL_CLOCK_START_MS = Date.UTC(2030, 0, 1);
+
+/** The source of a group's cluster time, and of the timers for its ticks. */
+interface GroupClock {
+  now(): number;
+  after(delay_ms: number, task: () => void): void;
+}
+
+/** A client's command that has consumed its sequence number, whether it succeeded, failed or began to wait. */
+export interface ExecutedCommand extends Envelope {
+  readonly operationName: OperationName | undefined;
+  readonly outcome: Outcome;
+}
+
+export class StateMachineGroup {
+  readonly machine: GroupMachine;
+  term = 0;
+  leader = '';
+  index = 0;
+  /** The format version of new log entries. To imitate an older release, lower it: newer commands are then unknown. */
+  entryVersion = NEWEST_ENTRY_VERSION;
+  /** The commands of clients in log order. A retry that gets a cached response is not listed again. */
+  readonly executedCommands: ExecutedCommand[] = [];
+  /** Fault injection: returns the error with which the leader rejects a command, or undefined to run the command. */
+  rejectWith: (operationName: OperationName | undefined) => ErrorCode | undefined = () => undefined;
+  /** Called after each log entry. */
+  onApplied: (applied: ApplyResult) => void = () => {};
+  readonly #clock: GroupClock;
   #nextTickAt_ms = Number.POSITIVE_INFINITY;
 
-  constructor(scheduler: Scheduler) {
-    super('c');
-    this.#scheduler = scheduler;
+  constructor(machine: GroupMachine, clock: GroupClock) {
+    this.machine = machine;
+    this.#clock = clock;
+    // A real leader's first entry is a timestamp, which switches the group to the rules of the current release.
+    this.applyEntry(encodeTimestampEntry(WALL_CLOCK_START_MS + this.time, false));
   }
 
-  override apply(command: Envelope): FakeOutcome {
-    const outcome = this.#applyEntry(encodeCommandEntry(encodeEnvelope(command)));
-    if (command.session === 0 && outcome !== 'pending' && outcome.ok)
-      this.sessions.set(decode(outcome.result) as number, 'client');
+  get name(): string {
+    return this.machine.group;
+  }
+
+  /** The current cluster time, in ms. */
+  get time(): number {
+    return Math.floor(this.#clock.now());
+  }
+
+  /** The operation names of `executedCommands`. */
+  get executedNames(): (OperationName | undefined)[] {
+    return this.executedCommands.map(({ operationName }) => operationName);
+  }
+
+  /** The number of commands that are waiting, or that have waited and whose outcome is not yet confirmed. */
+  get pendingCount(): number {
+    return [...this.machine.sessions()].reduce((sum, session) => sum + this.machine.pendingCount(session), 0);
+  }
+
+  /** Returns the arguments of the executed commands of one operation in log order, optionally of one session. */
+  argumentsOf<N extends OperationName>(name: N, sender?: number): ArgumentOf<N>[] {
+    return this.executedCommands
+      .filter(({ operationName, session }) => operationName === name && session === (sender ?? session))
+      .map(({ body }) => OPERATIONS[name].argument.check(decode(body)) as ArgumentOf<N>);
+  }
+
+  /** Applies a client's command. `openAtIndex` is as in `applyCommand`. */
+  submit(command: Envelope, openAtIndex: number | undefined): Outcome {
+    const { session, lane, operation, body } = command;
+    const operationName = findOperation(operation)?.name;
+    const isExecuted = () => this.machine.cachedResponse(session, lane) !== undefined;
+    const isRetry = isExecuted();
+    const code = isRetry ? undefined : (this.rejectWith(operationName) ?? validateArgument(operation, body)?.code);
+    // Like a real leader, replace a rejected command with `lane.void`, so that its sequence number is consumed.
+    const bytes = code === undefined ? encodeEnvelope(command) : encodeLaneVoid(command);
+    const applied = this.applyCommand(session, bytes, openAtIndex);
+    const isVoided = code !== undefined && applied.form === 'rejection' && applied.code === 'VOID';
+    const outcome = isVoided ? rejection(code) : applied;
+    if (session !== 0 && !isRetry && (lane === 0 || isExecuted()))
+      this.executedCommands.push({ ...command, operationName, outcome });
     return outcome;
   }
 
-  override endSession(session: number): void {
-    this.#applyEntry(encodeExpireEntry([session]));
+  /** Applies an encoded envelope. `openAtIndex` is an index of group `c` at which the session is open, if it is. */
+  applyCommand(session: number, envelope: Buffer, openAtIndex: number | undefined): Outcome {
+    const { outcome } = this.applyEntry(
+      openAtIndex === undefined || this.machine.hasLane(session)
+        ? encodeCommandEntry(envelope)
+        : encodeFirstCommandEntry(openAtIndex, envelope),
+    );
+    if (outcome === undefined) throw new Error(`Raft group ${this.name} ignored a command of session ${session}`);
+    return outcome;
   }
 
-  /**
-   * Does nothing, because the real state machine times out waiting requests when it applies a tick (an entry that
-   * advances time).
-   */
-  override timeOut(): void {}
-
-  read<N extends OperationName>(name: N, argument: ArgumentOf<N>): unknown {
-    const outcome = this.#machine.read(OPERATIONS[name].number, encode(argument));
-    if (outcome.form !== 'result') throw new Error(`${name}: ${JSON.stringify(outcome)}`);
-    return decode(outcome.bytes);
-  }
-
-  #applyEntry(entry: Buffer): FakeOutcome {
-    const { outcome, settled, ended } = this.#machine.applyEntry(entry, {
-      index: ++this.index,
-      term: this.term,
-      time: Math.floor(this.#scheduler.now()),
-    });
-    for (const session of ended) this.sessions.delete(session);
-    for (const command of settled) this.onWaiterSettled(command.session, command.lane, toFakeOutcome(command.outcome));
+  applyEntry(entry: Buffer): ApplyResult {
+    const { term, time, entryVersion: version } = this;
+    const applied = this.machine.applyEntry(entry, { index: ++this.index, term, time, version });
     this.#scheduleTick();
-    return outcome === undefined ? { ok: true, result: encode(null) } : toFakeOutcome(outcome);
+    this.onApplied(applied);
+    return applied;
   }
 
+  serveRead({ operation, body, name }: Pick<Envelope, 'operation' | 'body' | 'name'>): Outcome {
+    return this.machine.read(operation, body, name, this.time);
+  }
+
+  /** Runs a read operation and returns its result. `target` is the queue or key, if the operation has one. */
+  read<N extends OperationName>(name: N, argument: ArgumentOf<N>, target = ''): ResultOf<N> {
+    const operation = OPERATIONS[name].number;
+    return decodeResult(name, this.serveRead({ operation, body: encode(argument), name: target }));
+  }
+
+  /** Appends a tick (an entry that only advances time) when the state machine next has due work. */
   #scheduleTick(): void {
-    const due_ms = this.#machine.deadline();
+    const due_ms = this.machine.deadline();
     if (due_ms >= this.#nextTickAt_ms) return;
     this.#nextTickAt_ms = due_ms;
-    this.#scheduler.after(Math.max(1, Math.ceil(due_ms - this.#scheduler.now())), () => {
+    this.#clock.after(Math.max(1, Math.ceil(due_ms - this.#clock.now())), () => {
       if (this.#nextTickAt_ms !== due_ms) return;
       this.#nextTickAt_ms = Number.POSITIVE_INFINITY;
-      this.#applyEntry(encodeTickEntry());
+      if (this.machine.deadline() <= this.time) this.applyEntry(encodeTickEntry());
+      else this.#scheduleTick();
     });
   }
 }
 
-function toFakeOutcome(outcome: Outcome): FakeOutcome {
-  switch (outcome.form) {
-    case 'result':
-      return { ok: true, result: Buffer.from(outcome.bytes) };
-    case 'rejection':
-      return { ok: false, result: encode([outcome.code, outcome.message, outcome.details]) };
-    case 'pending':
-      return 'pending';
-  }
+/** Decodes the result of an operation, and checks it against the declaration. Throws if the outcome is no result. */
+export function decodeResult<N extends OperationName>(name: N, outcome: Outcome): ResultOf<N> {
+  if (outcome.form !== 'result') throw new Error(`${name} returned no result: ${JSON.stringify(outcome)}`);
+  return OPERATIONS[name].result.check(decode(outcome.bytes)) as ResultOf<N>;
 }

@@ -11,6 +11,7 @@ import {
 } from '../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
+import { queuedValues } from '../../../support/client/queue-state.js';
 
 describe('the client API', () => {
   let env: FakeEnv;
@@ -288,7 +289,7 @@ describe('the client API', () => {
       await env.result(client.queue().enqueue(0));
       fake.node('n1').dropsResponses = true;
       const sent = errorOf(client.queue().enqueue(1));
-      await env.until(() => fake.groups.s0.enqueued.length === 2);
+      await env.until(() => queuedValues(fake.groups.s0).length === 2);
       fake.node('n1').dropsResponses = false;
       const read = errorOf(client.queue().size());
       const closed = client.close();
@@ -297,7 +298,7 @@ describe('the client API', () => {
       expect(await read).to.include({ code: 'CLOSED' });
       expect(await late).to.include({ code: 'CLOSED', definite: true });
       await env.result(closed);
-      expect(fake.groups.c.sessions.size).to.equal(0);
+      expect(fake.sessions.length).to.equal(0);
       await env.until(() => fake.nodes.every(({ connections }) => connections.size === 0));
       expect(client.close()).to.equal(closed);
     });

@@ -14,6 +14,8 @@ import {
 } from '../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
+import { LockState } from '../../../support/client/lock-state.js';
+import { queuedValues } from '../../../support/client/queue-state.js';
 
 describe('client argument validation', () => {
   let env: FakeEnv;
@@ -23,7 +25,7 @@ describe('client argument validation', () => {
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
   /** Bypasses type checking, as a plain JavaScript caller would. */
   const untyped = (value: unknown) => value as never;
-  const enqueued = () => fake.groups.s0.enqueued;
+  const enqueued = () => queuedValues(fake.groups.s0);
 
   beforeEach(async () => {
     env = new FakeEnv(31);
@@ -109,7 +111,7 @@ describe('client argument validation', () => {
     expect(() => cluster.observe(untyped(undefined))).to.throw('the listener must be a function');
     expect(() => cluster.onLockNews(untyped({}))).to.throw('the listener must be a function');
     expect(await errorOf(cluster.withLock('k', untyped(undefined)))).to.include({ code: 'INVALID' });
-    expect(fake.groups.c.locks.holdCount('k')).to.equal(0);
+    expect(new LockState(fake.groups.c).holdCount('k')).to.equal(0);
   });
 
   it('accepts durations with fractions of a millisecond, but not negative durations', async () => {
@@ -175,7 +177,7 @@ describe('client argument validation', () => {
       expect(await errorOf(cluster.lock('k').acquire(throwing))).to.be.instanceOf(RangeError);
       expect(await errorOf(cluster.semaphore('k').acquire(1, throwing))).to.be.an('error');
       await env.pass(100);
-      expect(fake.groups.c.locks.holdCount('k')).to.equal(0);
+      expect(new LockState(fake.groups.c).holdCount('k')).to.equal(0);
     });
 
     it('keeps the mode of a lock if its conversion has invalid options', async () => {

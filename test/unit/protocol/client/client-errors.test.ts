@@ -7,6 +7,7 @@ import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { decodeEnvelope } from '../../../../protocol/wire/envelope.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
+import { queuedValues } from '../../../support/client/queue-state.js';
 
 describe('client errors', () => {
   let env: FakeEnv;
@@ -44,7 +45,7 @@ describe('client errors', () => {
     expect(env.scheduler.now() - before).to.be.within(500, 510);
     for (const node of fake.nodes) node.kill();
     expect(await errorOf(enqueue('nobody there'))).to.include({ code: 'UNREACHABLE', definite: true });
-    expect(fake.groups.s0.enqueued).to.deep.equal([0]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0]);
   });
 
   it('fails with a definite error if every attempt was rejected without being proposed', async () => {
@@ -58,7 +59,7 @@ describe('client errors', () => {
     expect(await errorOf(enqueue(1))).to.include({ code: 'DEADLINE', definite: true });
     leader.intercept = () => false;
     expect(await env.result(enqueue(2))).to.equal(2);
-    expect(fake.groups.s0.enqueued).to.deep.equal([0, 2]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 2]);
   });
 
   it('names the resource and the possible effect in the message of a call that got no response', async () => {
@@ -115,7 +116,7 @@ describe('client errors', () => {
     fake.node('n1').dropsResponses = false;
     fake.commitsBlocked = true;
     expect(await errorOf(enqueue('hangs'))).to.include({ code: 'TIMEOUT', definite: false });
-    expect(fake.groups.s0.enqueued).to.deep.equal([0, 'ran']);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 'ran']);
   });
 
   it('cancels the sequence number of a timed-out command, so that later commands are not blocked', async () => {
@@ -130,12 +131,8 @@ describe('client errors', () => {
     leader.intercept = () => false;
     leader.resetConnections();
     await env.result(laterCall);
-    expect(fake.groups.s0.enqueued).to.deep.equal([0, 'kept']);
-    expect(fake.groups.s0.executedCommands.map(([name]) => name)).to.deep.equal([
-      'queue.enqueue',
-      'lane.void',
-      'queue.enqueue',
-    ]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 'kept']);
+    expect(fake.groups.s0.executedNames).to.deep.equal(['queue.enqueue', 'lane.void', 'queue.enqueue']);
   });
 
   it('returns a non-retryable rejection as a definite error, and continues with the next command', async () => {
@@ -152,7 +149,7 @@ describe('client errors', () => {
     const next = enqueue('next');
     expect(await rejection).to.include({ code: 'NO_SPACE', definite: true });
     await env.result(next);
-    expect(fake.groups.s0.enqueued).to.deep.equal([0, 'next']);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 'next']);
   });
 
   for (const code of ['FORBIDDEN', 'INVALID', 'TOO_BIG'] as const)
@@ -193,7 +190,7 @@ describe('client errors', () => {
       fake.elect('s0', 'n2');
       if (ran) expect(await env.result(call)).to.equal(2);
       else expect(await errorOf(call)).to.include({ code: 'NO_SPACE', definite: true });
-      expect(fake.groups.s0.enqueued).to.deep.equal(ran ? [0, 1] : [0]);
+      expect(queuedValues(fake.groups.s0)).to.deep.equal(ran ? [0, 1] : [0]);
       await env.result(cluster.close());
     }
   });
@@ -216,7 +213,7 @@ describe('client errors', () => {
     fake.commitsBlocked = false;
     fake.commit();
     await env.result(enqueue(3));
-    expect(fake.groups.s0.enqueued).to.deep.equal([0, 2, 3]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 2, 3]);
   });
 
   it('returns the result of a read that is aborted just as its response arrives', async () => {
@@ -273,9 +270,9 @@ describe('client errors', () => {
       fake.elect('s0', 'n1');
       await env.pass(20);
       expect(await env.result(enqueue(4))).to.equal(3);
-      expect(fake.groups.s0.enqueued).to.deep.equal([0, 2, 4]);
+      expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 2, 4]);
       // The next command reuses the sequence number of a command that definitely did not run.
-      expect(fake.groups.s0.executedCommands.map(([name]) => name)).not.to.include('lane.void');
+      expect(fake.groups.s0.executedNames).not.to.include('lane.void');
     });
 
     it('fails with UNREACHABLE immediately if all nodes are down', async () => {

@@ -7,6 +7,7 @@ import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
+import { queuedValues } from '../../../support/client/queue-state.js';
 
 describe('client calls with a fencing token (`fence`)', () => {
   let env: FakeEnv;
@@ -26,6 +27,7 @@ describe('client calls with a fencing token (`fence`)', () => {
 
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
   const queue = () => cluster.queue();
+  const fences = () => fake.groups.s0.executedCommands.map(({ fence }) => fence);
   const readsReceived = () => fake.nodes.flatMap(({ received }) => received).filter(({ kind }) => kind === 'read');
 
   it('sends the fence only with the calls that specify it', async () => {
@@ -33,26 +35,23 @@ describe('client calls with a fencing token (`fence`)', () => {
     await env.result(queue().enqueue(2));
     await env.result(queue().dequeue({ fence: 'a:b:6' }));
     await env.result(cluster.command('queue.dequeue', [0], { fence: 'deploy:7' }));
-    expect(fake.groups.s0.fences).to.deep.equal(['deploy:5', '', 'a:b:6', 'deploy:7']);
+    expect(fences()).to.deep.equal(['deploy:5', '', 'a:b:6', 'deploy:7']);
   });
 
   it('fails with a definite FENCED error once the shard has seen a newer token', async () => {
     await env.result(queue().enqueue(1, { fence: 'deploy:9' }));
     expect(await errorOf(queue().enqueue(2, { fence: 'deploy:5' }))).to.include({ code: 'FENCED', definite: true });
-    expect(fake.groups.s0.enqueued).to.deep.equal([1]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([1]);
   });
 
   it('sends a fenced read through the Raft log as a command, so that the shard records its token', async () => {
     await env.result(queue().enqueue(1));
+    const indexBefore = fake.groups.s0.index;
     expect(await env.result(queue().size({ fence: 'deploy:9' }))).to.equal(1);
     const receipt = await env.result(cluster.read('queue.size', [], { fence: 'deploy:9', node: 'n3' }));
-    expect(receipt).to.include({ value: 1, node: 'n1', group: 's0', index: 3 });
+    expect(receipt).to.include({ value: 1, node: 'n1', group: 's0', index: indexBefore + 2 });
     expect(readsReceived()).to.have.length(0);
-    expect(fake.groups.s0.executedCommands.map(([name]) => name)).to.deep.equal([
-      'queue.enqueue',
-      'queue.size',
-      'queue.size',
-    ]);
+    expect(fake.groups.s0.executedNames).to.deep.equal(['queue.enqueue', 'queue.size', 'queue.size']);
     expect(await errorOf(queue().size({ fence: 'deploy:5' }))).to.include({ code: 'FENCED' });
     expect(await env.result(queue().size()), 'without a fence, the call is a plain read').to.equal(1);
     expect(readsReceived()).to.have.length(1);
@@ -84,7 +83,7 @@ describe('client calls with a fencing token (`fence`)', () => {
     expect(await env.result(calls)).to.deep.equal([2, 2]);
     const sent = fake.nodes.flatMap(({ received }) => received).filter(({ kind }) => kind === 'command');
     expect(sent.length, 'sent again').to.be.above(5);
-    expect(fake.groups.s0.fences).to.deep.equal(['', 'deploy:5', 'deploy:5']);
+    expect(fences()).to.deep.equal(['', 'deploy:5', 'deploy:5']);
   });
 
   it('keeps the fence on a retry if the first attempt was lost before it ran', async () => {
@@ -96,7 +95,7 @@ describe('client calls with a fencing token (`fence`)', () => {
     fake.elect('s0', 'n2');
     fake.commitsBlocked = false;
     expect(await env.result(call)).to.equal(1);
-    expect(fake.groups.s0.fences).to.deep.equal(['', 'deploy:5']);
+    expect(fences()).to.deep.equal(['', 'deploy:5']);
   });
 
   it('cancels the sequence number of a timed-out call without sending its fence', async () => {
@@ -109,12 +108,8 @@ describe('client calls with a fencing token (`fence`)', () => {
     fake.elect('s0', 'n2');
     fake.commitsBlocked = false;
     await env.result(queue().enqueue('next'));
-    expect(fake.groups.s0.executedCommands.map(([name]) => name)).to.deep.equal([
-      'queue.enqueue',
-      'lane.void',
-      'queue.enqueue',
-    ]);
-    expect(fake.groups.s0.fences).to.deep.equal(['deploy:9', '', '']);
+    expect(fake.groups.s0.executedNames).to.deep.equal(['queue.enqueue', 'lane.void', 'queue.enqueue']);
+    expect(fences()).to.deep.equal(['deploy:9', '', '']);
   });
 
   it('rejects a malformed fence with INVALID before sending anything', async () => {

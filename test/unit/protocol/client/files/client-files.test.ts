@@ -153,8 +153,10 @@ describe('client file storage', () => {
   });
 
   it('replicates the chunks again if they expired before the file was committed', async () => {
-    files.restagesLeft = 2;
+    let restagesLeft = 2;
+    fake.groups.c.rejectWith = (name) => (name === 'file.put' && restagesLeft-- > 0 ? 'RESTAGE' : undefined);
     expect(await put('a', pseudoRandomBytes(10))).to.include({ version: 1 });
+    expect(fake.groups.c.argumentsOf('file.put')).to.have.length(3);
   });
 
   it('cancels an upload immediately, even while its source is idle', async () => {
@@ -167,7 +169,7 @@ describe('client file storage', () => {
     await env.pass(100);
     aborter.abort();
     expect(await errorOf(stored)).to.include({ code: 'CANCELLED', definite: true });
-    expect(files.versionsByPath.size).to.equal(0);
+    expect(fake.groups.c.read('file.versions', ['a'])).to.deep.equal([]);
   });
 
   it('cancels an upload immediately, even during retry backoff', async () => {
@@ -189,7 +191,7 @@ describe('client file storage', () => {
     await env.until(() => files.chunkWrites.length > 2);
     await env.result(cluster.close());
     expect(await failed).to.include({ code: 'CLOSED', definite: true });
-    expect(files.versionsByPath.size).to.equal(0);
+    expect(fake.groups.c.read('file.versions', ['a'])).to.deep.equal([]);
   });
 
   for (const method of ['put', 'append', 'get'] as const)
@@ -347,7 +349,7 @@ describe('client file storage', () => {
       throw new Error('the tape is torn');
     };
     expect((await errorOf(cluster.files.put('a', broken()))).message).to.equal('the tape is torn');
-    expect(files.versionsByPath.size).to.equal(0);
+    expect(fake.groups.c.read('file.versions', ['a'])).to.deep.equal([]);
   });
 
   it('fails with the error of a source stream that failed before reading began', async () => {

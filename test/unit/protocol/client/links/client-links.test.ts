@@ -8,6 +8,7 @@ import { type Cluster, type ConcordError, connect } from '../../../../../protoco
 import type { Socket, SocketHandlers } from '../../../../../protocol/platform/env.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
+import { queuedValues } from '../../../../support/client/queue-state.js';
 
 const BALANCER_ADDRESS = 'balancer:7100';
 /** Replaces the client's socket handlers, so that its connection attempt never completes. */
@@ -90,7 +91,7 @@ describe('client connections to nodes', () => {
       expect(error).to.include({ code: 'UNREACHABLE', definite: true });
       expect(error.message).to.contain('WRONG_CLUSTER');
       expect(error.details).to.include({ reason: 'WRONG_CLUSTER' });
-      expect(fake.groups.s0.enqueued).to.deep.equal(['old']);
+      expect(queuedValues(fake.groups.s0)).to.deep.equal(['old']);
     });
 
     it('does not connect while the cluster has not finished bootstrapping', async () => {
@@ -161,7 +162,7 @@ describe('client connections to nodes', () => {
     fake.name = 'fake#2';
     for (const node of fake.nodes) node.resetConnections();
     await errorOf(cluster.queue().enqueue('late'));
-    expect(fake.groups.s0.enqueued).to.deep.equal(['first']);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal(['first']);
     expect(down.sort()).to.deep.equal(['n1', 'n2', 'n3']);
   });
 

@@ -42,19 +42,28 @@ describe('client locks of one owner', () => {
     });
 
     it('reuses its start index (`birth`) in retries after a deadlock, until it has released all locks', async () => {
-      const { env, service, cluster, failure } = clients();
+      const { env, fake, service, cluster, otherClient, failure } = clients();
+      // The rival is the older owner, so the cluster resolves the deadlock by failing the request of `context`.
+      const rival = otherClient.lockContext();
+      await env.result(rival.acquire('b'));
       const context = cluster.lockContext();
       const [a] = await env.result(context.acquire('a'));
-      service.rejectNextWith = { code: 'DEADLOCK', details: { reason: 'cycle', birth: 17, cycle: [] } };
-      expect(await failure(context.acquire('b'))).to.include({ code: 'DEADLOCK' });
+      const rivalRequest = rival.acquire('a');
+      await env.until(() => service.waiterCount === 1);
+      const deadlock = await failure(context.acquire('b'));
+      expect(deadlock).to.include({ code: 'DEADLOCK' });
+      const { birth } = deadlock.details;
+      expect(birth).to.be.above(0);
       if (a !== undefined) await env.result(a.release());
-      service.rejectNextWith = { code: 'LOCK_TIMEOUT', details: {} };
-      await failure(context.acquire('a'));
+      await env.result(rivalRequest);
+      expect(await failure(context.acquire('a', { wait_ms: 100 }))).to.include({ code: 'LOCK_TIMEOUT' });
+      await env.result(Promise.all(rival.held.map((lock) => lock.release())));
       const [reacquired] = await env.result(context.acquire('a'));
       await env.result(cluster.lock('z').acquire());
       if (reacquired !== undefined) await env.result(reacquired.release());
       await env.result(context.acquire('a'));
-      expect(service.birthArguments).to.deep.equal([0, 0, 17, 17, 0, 0]);
+      const births = fake.groups.c.argumentsOf('lock.acquire', cluster.session.id).map(([, , , , , sent]) => sent);
+      expect(births).to.deep.equal([0, 0, birth, birth, 0, 0]);
     });
   });
 
@@ -92,7 +101,7 @@ describe('client locks of one owner', () => {
       fake.node('n1').resetConnections();
       await env.until(() => service.mode('k') === LOCK_MODES.s);
       await env.pass(50);
-      expect(lock).to.include({ mode: 's', state: 'held', token: service.rows.get('k')?.token });
+      expect(lock).to.include({ mode: 's', state: 'held', token: service.token('k') });
     });
 
     it('applies a downgrade immediately, and completes it even after the call times out', async () => {
@@ -104,12 +113,12 @@ describe('client locks of one owner', () => {
       fake.node('n1').dropsResponses = false;
       fake.node('n1').resetConnections();
       await env.pass(500);
-      expect(lock).to.include({ mode: 's', token: service.rows.get('k')?.token });
+      expect(lock).to.include({ mode: 's', token: service.token('k') });
     });
 
     it('fails with LOCK_LOST if the cluster no longer has the lock', async () => {
-      const { service, failure } = clients();
-      service.rows.clear();
+      const { revokeUnnoticed, failure } = clients();
+      await revokeUnnoticed('k');
       expect(await failure(lock.convert('x'))).to.include({ code: 'LOCK_LOST' });
       expect(lock.state).to.equal('lost');
     });

@@ -8,25 +8,35 @@ import {
   type Lock,
   type LockNews,
 } from '../../../../../protocol/client/index.js';
+import { DirectSession } from '../../../../support/client/direct-session.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
-import type { FakeLockService } from '../../../../support/client/fake-lock-service.js';
+import { LockState } from '../../../../support/client/lock-state.js';
+
+/** A grace period that does not end during any test. */
+const GRACE_MS = 600_000;
 
 describe('client lock events', () => {
   let env: FakeEnv;
   let fake: FakeCluster;
-  let service: FakeLockService;
+  let service: LockState;
+  let operator: DirectSession;
   let cluster: Cluster;
   let events: LockNews[];
 
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
-  const pollCount = () => fake.groups.c.executedCommands.filter(([name]) => name === 'lock.news').length;
+  const pollCount = () => fake.groups.c.executedNames.filter((name) => name === 'lock.news').length;
   const acquire = (name: string): Promise<Lock> => env.result(cluster.lock(name).acquire());
+  const revoke = (name: string) => operator.run(fake.groups.c, 'lock.revoke', [name, 0]);
+  /** Asks the holder to release a lock. A later request can shorten the grace period, but not extend it. */
+  const askToRelease = (name: string, grace_ms = GRACE_MS) =>
+    operator.run(fake.groups.c, 'lock.revoke', [name, grace_ms]);
 
   beforeEach(async () => {
     env = new FakeEnv(31);
     fake = new FakeCluster(env);
-    service = fake.groups.c.locks;
+    service = new LockState(fake.groups.c);
+    operator = new DirectSession(fake);
     cluster = await env.result(connect({ nodes: fake.addresses, env }));
     events = [];
     cluster.onLockNews((event) => events.push(event));
@@ -38,20 +48,21 @@ describe('client lock events', () => {
 
   for (const kind of ['held_too_long', 'revoked'] as const)
     it(`marks the lock as lost on a ${kind} event`, async () => {
-      const lock = await acquire('k');
+      const lock = await env.result(cluster.lock('k').acquire(kind === 'held_too_long' ? { hold_ms: 100 } : {}));
       const { token } = lock;
-      await env.pass(100);
-      service.injectEvent(kind, 'k');
+      const grantedAt = fake.groups.c.machine.time;
+      await env.pass(grantedAt + 100 - fake.groups.c.time);
+      if (kind === 'revoked') revoke('k');
       await env.until(() => lock.signal.aborted);
       expect(await errorOf(lock.release())).to.include({ code: 'LOCK_LOST' });
-      expect(events).to.deep.equal([{ kind, lock: 'k', token, owner: 1, ms: 0 }]);
+      expect(events).to.deep.equal([{ kind, lock: 'k', token, owner: 1, ms: 100 }]);
       expect(cluster.session.state).to.equal('open');
     });
 
   it('keeps the lock held if another owner only requests it', async () => {
     const lock = await acquire('k');
     await env.pass(100);
-    service.injectEvent('asked', 'k', 4000);
+    askToRelease('k', 4000);
     await env.until(() => events.length === 1);
     expect(events[0]).to.include({ kind: 'asked', lock: 'k', ms: 4000 });
     expect(lock.state).to.equal('held');
@@ -60,7 +71,7 @@ describe('client lock events', () => {
   it('marks only the affected lock as lost if several are held', async () => {
     const locks = [await acquire('a'), await acquire('b'), await acquire('c')];
     await env.pass(100);
-    service.injectEvent('revoked', 'b');
+    revoke('b');
     await env.until(() => events.length === 1);
     expect(locks.map(({ state }) => state)).to.deep.equal(['held', 'lost', 'held']);
   });
@@ -78,7 +89,7 @@ describe('client lock events', () => {
     expect(pollCount()).to.equal(before);
     const reacquired = await acquire('a');
     await env.pass(100);
-    service.injectEvent('revoked', 'a');
+    revoke('a');
     await env.until(() => reacquired.state === 'lost');
   });
 
@@ -87,44 +98,41 @@ describe('client lock events', () => {
     await acquire('b');
     await env.pass(100);
     fake.node('n1').dropsResponses = true;
-    service.injectEvent('asked', 'a', 1);
-    service.injectEvent('asked', 'b', 2);
+    askToRelease('a', 500_000);
+    askToRelease('b', 400_000);
     await env.pass(100);
     fake.elect('c', 'n2');
     fake.node('n1').kill();
     await env.until(() => events.length === 2);
-    service.injectEvent('asked', 'a', 3);
+    askToRelease('a', 300_000);
     await env.until(() => events.length === 3);
     await env.pass(2 * 60_000);
-    expect(events.map(({ ms }) => ms)).to.deep.equal([1, 2, 3]);
+    expect(events.map(({ ms }) => ms)).to.deep.equal([500_000, 400_000, 300_000]);
     expect(pollCount(), 'received events are confirmed and not resent').to.be.below(8);
   });
 
   it('keeps delivering events in the next session', async () => {
     await acquire('k');
-    service.injectEvent('asked', 'k', 1);
+    askToRelease('k');
     await env.until(() => events.length === 1);
     fake.expireSession(cluster.session.id);
     await env.until(() => cluster.session.state === 'ended');
     await acquire('k');
-    service.injectEvent('asked', 'k', 2);
+    askToRelease('k');
     await env.until(() => events.length === 3);
     expect(events.map(({ kind }) => kind)).to.deep.equal(['asked', 'lost', 'asked']);
   });
 
   it('polls again after a rejected poll', async () => {
     await acquire('warm');
-    const apply = service.apply.bind(service);
+    await env.until(() => pollCount() === 1);
     let rejectionsLeft = 2;
-    service.apply = (name, session, lane, body) => {
-      if (name !== 'lock.news' || rejectionsLeft === 0) return apply(name, session, lane, body);
-      rejectionsLeft--;
-      return undefined;
-    };
-    service.injectEvent('asked', 'warm', 1);
+    fake.groups.c.rejectWith = (name) => (name === 'lock.news' && rejectionsLeft-- > 0 ? 'UNKNOWN_COMMAND' : undefined);
+    askToRelease('warm');
     await env.until(() => events.length === 1);
-    service.injectEvent('asked', 'warm', 2);
+    askToRelease('warm');
     await env.until(() => events.length === 2, 10_000);
+    expect(rejectionsLeft, 'a third poll followed the two rejected polls').to.be.below(0);
   });
 
   describe('a revoked lock that its owner re-acquires before the revocation event arrives', () => {
@@ -139,7 +147,7 @@ describe('client lock events', () => {
       leader.pushOutcome = (...sent) => {
         delayedSends.push(() => push(...sent));
       };
-      service.injectEvent('revoked', 'k');
+      revoke('k');
       const [second] = await env.result(context.acquire('k', { mode: after }));
       const deliverEvent = async () => {
         leader.pushOutcome = push;
@@ -165,11 +173,9 @@ describe('client lock events', () => {
   });
 
   it('sends a release after a shared lock is lost, in case its owner was granted the lock again with the same token', async () => {
-    const [lock] = await env.result(cluster.lockContext().acquire('k', { mode: 's' }));
-    await env.pass(100);
-    service.injectEvent('held_too_long', 'k');
+    const [lock] = await env.result(cluster.lockContext().acquire('k', { mode: 's', hold_ms: 100 }));
     await env.until(() => lock?.state === 'lost');
-    await env.until(() => service.executedCommands.at(-1)?.[0] === 'lock.release');
+    await env.until(() => service.operations.at(-1) === 'lock.release k');
   });
 
   it("fails an acquire with LOCK_LOST if the lock's revocation event arrives before the grant response", async () => {
@@ -184,7 +190,7 @@ describe('client lock events', () => {
     };
     const call = errorOf(context.acquire(['k', 'j']));
     await env.until(() => service.holdCount('k') === 1);
-    service.injectEvent('revoked', 'k');
+    revoke('k');
     await env.until(() => events.length === 1);
     leader.reply = reply;
     for (const send of delayedSends) send();
@@ -192,9 +198,7 @@ describe('client lock events', () => {
     await env.until(() => service.holdCount('j') === 0);
     // Shared holders have the same token, so the grant may be newer than the revocation. The client must therefore
     // release the lock.
-    await env.until(() =>
-      service.executedCommands.some(([name, , lockName]) => name === 'lock.release' && lockName === 'k'),
-    );
+    await env.until(() => service.operations.includes('lock.release k'));
     expect(context.held.map(({ name }) => name)).to.deep.equal(['other']);
   });
 
@@ -203,10 +207,10 @@ describe('client lock events', () => {
     const otherEvents: LockNews[] = [];
     const unsubscribe = cluster.onLockNews((event) => otherEvents.push(event));
     await env.pass(100);
-    service.injectEvent('asked', 'k', 1);
+    askToRelease('k');
     await env.until(() => otherEvents.length === 1);
     unsubscribe();
-    service.injectEvent('asked', 'k', 2);
+    askToRelease('k');
     await env.until(() => events.length === 2);
     expect(otherEvents).to.have.length(1);
   });

@@ -14,7 +14,7 @@ import {
 } from '../../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
-import type { FakeLockService } from '../../../../support/client/fake-lock-service.js';
+import { LockState } from '../../../../support/client/lock-state.js';
 
 const TTL_MS = 10_000;
 /** How long a holder can rely on one keepalive: the session TTL minus the allowed clock drift. */
@@ -23,7 +23,7 @@ const LEASE_MS = (TTL_MS * 0.95) / 1.05;
 describe('client lock loss', () => {
   let env: FakeEnv;
   let fake: FakeCluster;
-  let service: FakeLockService;
+  let service: LockState;
   let cluster: Cluster;
   let lock: Lock;
 
@@ -31,13 +31,11 @@ describe('client lock loss', () => {
     env.result(connect({ nodes: fake.addresses, env, ttl_ms: TTL_MS, ...options }));
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
   const LOCK_LOST_ERROR = { code: 'LOCK_LOST', definite: true };
-  /** Lists the lock operations that ran, in order, with their lock names. */
-  const lockOperations = () => service.executedCommands.map(([name, , lockName]) => `${name} ${String(lockName)}`);
 
   beforeEach(async () => {
     env = new FakeEnv(29);
     fake = new FakeCluster(env);
-    service = fake.groups.c.locks;
+    service = new LockState(fake.groups.c);
     cluster = await connectClient();
     lock = await env.result(cluster.lock('k').acquire());
   });
@@ -125,7 +123,7 @@ describe('client lock loss', () => {
     it('releases the lost lock before acquiring a new lock, if the session has survived', async () => {
       await resumeAfterLease();
       await env.result(cluster.lock('next').acquire());
-      expect(lockOperations()).to.deep.equal(['lock.acquire k', 'lock.release k', 'lock.acquire next']);
+      expect(service.operations).to.deep.equal(['lock.acquire k', 'lock.release k', 'lock.acquire next']);
     });
 
     it('keeps the lock if the pause turns out to be shorter than the lease', async () => {
@@ -149,7 +147,7 @@ describe('client lock loss', () => {
       await env.pass(1000);
       fake.elect('c', 'n2');
       const [a, k] = await env.result(next);
-      const tail = lockOperations().slice(-5);
+      const tail = service.operations.slice(-5);
       expect(tail.slice(0, 4).sort()).to.deep.equal(
         ['lock.release k', 'lock.release a', 'lock.release b', 'lock.release a'].sort(),
       );
@@ -228,7 +226,7 @@ describe('client lock loss', () => {
       expect(cluster.session.id).to.be.above(id);
       expect(next.state).to.equal('held');
       expect(lock.state).to.equal('lost');
-      expect(lockOperations().filter((item) => item.startsWith('lock.release'))).to.deep.equal([]);
+      expect(service.operations.filter((item) => item.startsWith('lock.release'))).to.deep.equal([]);
     });
 
     it('fails waiting lock requests with SESSION_EXPIRED', async () => {

@@ -14,7 +14,7 @@ import {
 } from '../../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
-import { StateMachineGroup } from '../../../../support/client/machine-group.js';
+import type { StateMachineGroup } from '../../../../support/client/machine-group.js';
 
 const LOCK_NAMES = ['a', 'b', 'c'] as const;
 const ROUNDS_PER_WORKER = 12;
@@ -41,8 +41,8 @@ class LockStressRun {
 
   constructor(seed: number) {
     this.env = new FakeEnv(seed);
-    this.coordinationGroup = new StateMachineGroup(this.env.scheduler);
-    this.fakeCluster = new FakeCluster(this.env, 3, this.coordinationGroup);
+    this.fakeCluster = new FakeCluster(this.env);
+    this.coordinationGroup = this.fakeCluster.groups.c;
   }
 
   randomBelow(limit: number): number {
@@ -210,7 +210,7 @@ describe('client locks on the real state machine', () => {
       for (const node of fakeCluster.nodes) node.dropsResponses = false;
       fakeCluster.elect('c', 'n2');
       // The locks must be gone well before a session could expire and release them.
-      await env.until(() => (coordinationGroup.read('lock.list', ['*', 0, 100]) as unknown[]).length === 0, 5000);
+      await env.until(() => coordinationGroup.read('lock.list', ['*', 0, 100]).length === 0, 5000);
       expect(coordinationGroup.read('lock.waits', [100])).to.deep.equal([]);
       expect(run.outcomeCounts.get('ok'), JSON.stringify([...run.outcomeCounts])).to.be.above(
         WORKERS_PER_CLIENT * ROUNDS_PER_WORKER * 0.25,

@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
 import type { Lock } from '../../../../../protocol/client/index.js';
+import { DirectSession } from '../../../../support/client/direct-session.js';
 import { useLockClients } from '../../../../support/client/lock-clients.js';
 
 describe('client locks', () => {
@@ -12,15 +13,15 @@ describe('client locks', () => {
       const { env, service, cluster } = clients();
       const lock = await env.result(cluster.lock('k').acquire());
       expect(lock).to.include({ name: 'k', mode: 'x', state: 'held', fence: `k:${lock.token}` });
-      expect(lock.token).to.equal(service.rows.get('k')?.token);
+      expect(lock.token).to.equal(service.token('k'));
       expect(lock.signal.aborted).to.equal(false);
     });
 
     it('uses a new owner for each call, so that two calls in one process exclude each other', async () => {
-      const { env, service, cluster, failure } = clients();
+      const { env, fake, cluster, failure } = clients();
       await env.result(cluster.lock('k').acquire());
       expect(await failure(cluster.lock('k').acquire({ wait_ms: 0 }))).to.include({ code: 'WOULD_BLOCK' });
-      const owners = service.executedCommands.map(([, owner]) => owner);
+      const owners = fake.groups.c.argumentsOf('lock.acquire').map(([owner]) => owner);
       expect(new Set(owners).size).to.equal(owners.length);
     });
 
@@ -45,7 +46,7 @@ describe('client locks', () => {
         expect(await failure(cluster.lock('k').acquire(options))).to.include({ code: 'INVALID', definite: true });
       const context = otherClient.lockContext();
       expect(await failure(cluster.lock('k').acquire({ context }))).to.include({ code: 'INVALID' });
-      expect(service.executedCommands).to.deep.equal([]);
+      expect(service.operations).to.deep.equal([]);
     });
   });
 
@@ -212,7 +213,7 @@ describe('client locks', () => {
 
     it('keeps the lock held if the release is rejected, so that the caller can retry', async () => {
       const { env, fake, service, failure } = clients();
-      fake.groups.c.highestTokens.set('guard', 9);
+      new DirectSession(fake).run(fake.groups.c, 'lock.find', ['guard'], { fence: 'guard:9' });
       expect(await failure(lock.release({ fence: 'guard:8' }))).to.include({ code: 'FENCED' });
       expect(lock.state).to.equal('held');
       await env.result(lock.release());
@@ -220,8 +221,8 @@ describe('client locks', () => {
     });
 
     it('fails with LOCK_LOST if the cluster no longer has the lock', async () => {
-      const { service, failure } = clients();
-      service.rows.clear();
+      const { revokeUnnoticed, failure } = clients();
+      await revokeUnnoticed('k');
       expect(await failure(lock.release())).to.include({ code: 'LOCK_LOST', definite: true });
       expect(lock.state).to.equal('lost');
       expect(lock.signal.aborted).to.equal(true);

@@ -1,26 +1,30 @@
 /** Tests client semaphores: permits are granted up to the limit, can be released, and are lost with the session. */
 import { expect } from 'chai';
 import { beforeEach, describe, it } from 'mocha';
+import { DirectSession } from '../../../../support/client/direct-session.js';
 import { useLockClients } from '../../../../support/client/lock-clients.js';
 
 describe('client semaphores', () => {
   const clients = useLockClients();
 
   beforeEach(() => {
-    const { service } = clients();
-    service.permits.set('s', { limit: 3, held: new Map() });
+    const { fake } = clients();
+    new DirectSession(fake).run(fake.groups.c, 'sem.set', ['s', 3]);
   });
 
-  const heldPermits = () =>
-    [...(clients().service.permits.get('s')?.held.values() ?? [])].reduce((sum, count) => sum + count, 0);
+  const findSemaphore = () => {
+    const [, , holders = [], waiterCount = 0] = clients().fake.groups.c.read('sem.find', ['s']) ?? [];
+    return { holders, waiterCount };
+  };
+  const heldPermits = () => findSemaphore().holders.reduce((sum, [, , , permits]) => sum + permits, 0);
 
   it('grants permits up to the limit, and serves a waiter once permits are released', async () => {
-    const { env, service, cluster, failure } = clients();
+    const { env, cluster, failure } = clients();
     const two = await env.result(cluster.semaphore('s').acquire(2));
     expect(two).to.include({ name: 's', permits: 2, state: 'held' });
     expect(await failure(cluster.semaphore('s').acquire(2, { wait_ms: 0 }))).to.include({ code: 'WOULD_BLOCK' });
     const next = cluster.semaphore('s').acquire(2);
-    await env.until(() => service.waiterCount === 1);
+    await env.until(() => findSemaphore().waiterCount === 1);
     await env.result(two.release());
     const runInScope = async () => {
       await using permits = await next;

@@ -3,9 +3,12 @@
  * stays in the queue.
  */
 import { expect } from 'chai';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { type Cluster, connect } from '../../../../../protocol/client/index.js';
+import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
+import { acceptedValues, messagesOf } from '../../../../support/client/queue-state.js';
 
 describe('client dequeue', () => {
   let env: FakeEnv;
@@ -21,10 +24,9 @@ describe('client dequeue', () => {
 
   afterEach(() => env.result(cluster.close()));
 
-  const queueLength = () => fake.groups.s0.queue('').messages.length;
-  const unconfirmedCount = () =>
-    [...fake.groups.s0.laneBySession.values()].reduce((sum, lane) => sum + lane.unconfirmedDeliveries.size, 0);
-  const runCount = (name: string) => fake.groups.s0.executedCommands.filter(([operation]) => operation === name).length;
+  const queueLength = () => fake.groups.s0.read('queue.size', []);
+  const unconfirmedCount = () => messagesOf(fake.groups.s0).filter(({ state }) => state === 'taken').length;
+  const runCount = (name: string) => fake.groups.s0.executedNames.filter((operation) => operation === name).length;
 
   it('returns the message to the queue if the call is cancelled after the shard has reserved it', async () => {
     const controller = new AbortController();
@@ -65,7 +67,7 @@ describe('client dequeue', () => {
     await env.until(() => runCount('queue.take') === 2);
     const other = await env.result(connect({ nodes: fake.addresses, env }));
     const enqueued = other.queue().enqueue('next');
-    await env.until(() => fake.groups.s0.enqueued.length === 2);
+    await env.until(() => acceptedValues(fake.groups.s0).length === 2);
     controller.abort();
     expect(await env.result(call)).to.equal('CANCELLED');
     await env.result(enqueued);
@@ -116,16 +118,14 @@ describe('client dequeue', () => {
 
   it('falls back to `queue.dequeue` if the cluster does not support `queue.take`', async () => {
     const { s0 } = fake.groups;
-    const apply = s0.apply.bind(s0);
-    // Simulate an older release, in which operation number 19 (`queue.take`) was unassigned.
-    s0.apply = (command) => apply(command.operation === 19 ? { ...command, operation: 9999 } : command);
+    s0.entryVersion = OPERATIONS['queue.take'].since - 1;
     expect((await env.result(cluster.queue().dequeue()))?.body).to.equal('job');
     expect(await env.result(cluster.queue().dequeue())).to.equal(undefined);
     expect(runCount('queue.dequeue')).to.equal(2);
-    expect(runCount(''), 'the unsupported operation is tried only once').to.equal(1);
-    s0.apply = apply;
+    expect(runCount('queue.take'), 'the unsupported operation is tried only once').to.equal(1);
+    s0.entryVersion = NEWEST_ENTRY_VERSION;
     await env.pass(10_000);
     await env.result(cluster.queue().dequeue());
-    expect(runCount('queue.take'), 'the operation is retried later, in case the cluster was upgraded').to.equal(1);
+    expect(runCount('queue.take'), 'the operation is retried later, in case the cluster was upgraded').to.equal(2);
   });
 });

@@ -1,16 +1,19 @@
 /** Tests job queues in the client library: message acknowledgement, and workers that never lose a message. */
 import { once } from 'node:events';
 import { expect } from 'chai';
+import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
 import { type Cluster, connect } from '../../../../../protocol/client/index.js';
 import type { Task, WorkFailure } from '../../../../../protocol/client/types.js';
-import { decode, encode } from '../../../../../protocol/encoding/codec.js';
-import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
+import { decode } from '../../../../../protocol/encoding/codec.js';
+import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import { formatReceipt, parseReceipt } from '../../../../../protocol/schema/receipt.js';
 import { decodeEnvelope } from '../../../../../protocol/wire/envelope.js';
+import { addDeliveries } from '../../../../support/client/delivery-count.js';
+import { DirectSession } from '../../../../support/client/direct-session.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
+import { acceptedValues, messagesOf } from '../../../../support/client/queue-state.js';
 
-const FETCH_OPERATIONS = [OPERATIONS['queue.work'].number, OPERATIONS['queue.consume'].number];
 const EMPTY_ENVELOPE = { operation: 0, body: Buffer.alloc(0) };
 
 interface ResizeJob {
@@ -30,12 +33,27 @@ describe('client job queues', () => {
 
   afterEach(() => env.result(cluster.close()));
 
-  const queueService = () => fake.groups.s0.workQueues;
-  const messageStates = () =>
-    queueService()
-      .queue('jobs')
-      .map(({ state }) => state);
-  const commandsNamed = (name: string) => queueService().executedCommands.filter(([operation]) => operation === name);
+  const queuedMessages = () => messagesOf(fake.groups.s0, 'jobs');
+  /** Lists the state of each produced message. A message that has left the queue is 'done'. */
+  const messageStates = () => {
+    const stateById = new Map(queuedMessages().map(({ id, state }) => [id, state]));
+    return acceptedValues(fake.groups.s0).map((_, i) => stateById.get(i + 1) ?? 'done');
+  };
+  const argumentsOf = <N extends OperationName>(name: N) => fake.groups.s0.argumentsOf(name);
+  const queueCommands = () => fake.groups.s0.executedNames.filter((name) => name?.startsWith('queue.'));
+  /** Asserts that the only message has left the queue, and that every acknowledgement named the given delivery. */
+  const expectDoneInDelivery = (delivery: number) => {
+    const acks = [...argumentsOf('queue.ack'), ...argumentsOf('queue.work')].flatMap(([receipts]) =>
+      receipts.map(([, acknowledged]) => acknowledged),
+    );
+    expect([messageStates(), [...new Set(acks)]]).to.deep.equal([['done'], [delivery]]);
+  };
+  /** Delivers message 1 to another worker. After the loss of a worker, its messages are delayed by up to 1 s. */
+  const consumeElsewhere = async () => {
+    await env.pass(1000);
+    const delivered = new DirectSession(fake).run(fake.groups.s0, 'queue.consume', [1, 0, 0, false], { name: 'jobs' });
+    expect(delivered.map(([id]) => id)).to.deep.equal([1]);
+  };
   const produce = (...files: string[]) =>
     env.result(cluster.queue<ResizeJob>('jobs').produceMany(files.map((resize) => ({ resize }))));
 
@@ -68,7 +86,7 @@ describe('client job queues', () => {
       await produce('a', 'b', 'c');
       const messages = await env.result(cluster.queue<ResizeJob>('jobs').consume({ n: 10 }));
       await env.result(Promise.all(messages.map((message) => message.ack())));
-      expect([messageStates(), commandsNamed('queue.ack').length]).to.deep.equal([['done', 'done', 'done'], 1]);
+      expect([messageStates(), argumentsOf('queue.ack').length]).to.deep.equal([['done', 'done', 'done'], 1]);
     });
 
     it('sends pending acknowledgements before a later consume, because a queue can limit messages in flight', async () => {
@@ -77,12 +95,7 @@ describe('client job queues', () => {
       const messages = await env.result(jobs.consume({ n: 2 }));
       const acks = messages.map((message) => message.ack());
       await env.result(Promise.all([...acks, jobs.consume()]));
-      expect(queueService().executedCommands.map(([name]) => name)).to.deep.equal([
-        'queue.produce',
-        'queue.consume',
-        'queue.ack',
-        'queue.consume',
-      ]);
+      expect(queueCommands()).to.deep.equal(['queue.produce', 'queue.consume', 'queue.ack', 'queue.consume']);
     });
 
     it('returns a separate result for each acknowledgement in a batch', async () => {
@@ -96,24 +109,24 @@ describe('client job queues', () => {
       const [done, failed] = [kept.ack(), env.failure(lost.ack())];
       expect(await env.result(done)).to.deep.equal({ late: false });
       expect(await failed).to.include({ code: 'STALE_RECEIPT' });
-      expect(commandsNamed('queue.ack').length).to.equal(1);
+      expect(argumentsOf('queue.ack').length).to.equal(1);
     });
 
     it('requeues the message of a cancelled consume without counting a failure', async () => {
       await produce('a');
       const controller = new AbortController();
       const call = env.failure(cluster.queue('jobs').consume({ signal: controller.signal }));
-      await env.until(() => commandsNamed('queue.consume').length === 1);
+      await env.until(() => argumentsOf('queue.consume').length === 1);
       expect(messageStates()).to.deep.equal(['taken']);
       controller.abort();
       expect(await call).to.include({ code: 'CANCELLED' });
       await env.until(() => messageStates()[0] === 'ready');
-      expect(queueService().queue('jobs')[0]?.failures).to.equal(0);
+      expect(queuedMessages()[0]?.failures).to.equal(0);
     });
 
     it('supports delivery counts close to 2^32', async () => {
       await produce('a', 'b', 'c');
-      for (const message of queueService().queue('jobs')) message.deliveries = 2 ** 32 - 3;
+      for (const { id } of queuedMessages()) addDeliveries(fake.groups.s0, 'jobs', id, 2 ** 32 - 3);
       const jobs = cluster.queue<ResizeJob>('jobs');
       const [first, second, third] = await env.result(jobs.consume({ n: 3 }));
       expect(first?.receipt).to.equal(`s0.jobs.1.${2 ** 32 - 2}`);
@@ -126,7 +139,7 @@ describe('client job queues', () => {
       await produce('a');
       await env.result(cluster.queue('jobs').consume());
       await env.result(cluster.close());
-      expect(queueService().queue('jobs')[0]).to.include({ state: 'ready', failures: 0 });
+      expect(queuedMessages()[0]).to.include({ state: 'ready', failures: 0 });
     });
 
     it('rejects an invalid option before sending anything', async () => {
@@ -136,7 +149,7 @@ describe('client job queues', () => {
         .and.have.property('message', '`priority` must be an integer from 0 to 9, got 10');
       expect(await env.failure(jobs.consume({ n: 0 }))).to.include({ code: 'INVALID' });
       expect(await env.failure(jobs.work(() => {}, { limit_ms: 10 }))).to.include({ code: 'INVALID' });
-      expect(queueService().executedCommands).to.deep.equal([]);
+      expect(queueCommands()).to.deep.equal([]);
     });
   });
 
@@ -175,14 +188,14 @@ describe('client job queues', () => {
       await produce(...Array.from({ length: 100 }, (_, i) => `${i}`));
       const { progress } = await runWorker(100, () => {}, 50);
       expect(progress.done).to.equal(100);
-      expect(commandsNamed('queue.consume').length).to.be.at.most(4);
-      expect(commandsNamed('queue.ack').length).to.be.at.most(4);
+      expect(argumentsOf('queue.consume').length).to.be.at.most(4);
+      expect(argumentsOf('queue.ack').length).to.be.at.most(4);
     });
 
     it('prevents the redelivery of a message for as long as its handler runs', async () => {
       await produce('a');
       await runWorker(1, () => new Promise((resolve) => env.scheduler.after(50_000, () => resolve(undefined))));
-      expect(queueService().queue('jobs')[0]).to.include({ state: 'done', deliveries: 1 });
+      expectDoneInDelivery(1);
     });
 
     it('sends the delivery confirmation before it calls a handler, which may block the event loop', async () => {
@@ -228,7 +241,7 @@ describe('client job queues', () => {
           }),
         );
       });
-      expect(queueService().queue('jobs')[0]).to.include({ state: 'done', deliveries: 1 });
+      expectDoneInDelivery(1);
     });
 
     describe('with a job timeout (`limit_ms`)', () => {
@@ -277,6 +290,7 @@ describe('client job queues', () => {
     });
 
     it('retries a failed message later, and reports the error and the delay', async () => {
+      new DirectSession(fake).run(fake.groups.s0, 'queue.configure', [[['jitter_percent', 0]]], { name: 'jobs' });
       await produce('a');
       const { progress, failures } = await runWorker(2, (_, { deliveries }) => {
         if (deliveries === 1) throw new Error('no such file');
@@ -293,10 +307,10 @@ describe('client job queues', () => {
         if (deliveries === 1) throw thrown[id - 1];
       };
       await runWorker(2 * thrown.length, once);
-      const failureReasons = commandsNamed('queue.fail').map(([, [id, , , reason, stack]]) => [
+      const failureReasons = argumentsOf('queue.fail').map(([id, , , reason, stack]) => [
         id,
         reason,
-        String(stack).split('\n')[0],
+        stack.split('\n')[0],
       ]);
       expect(failureReasons).to.deep.equal([
         [1, 'no such file', 'Error: no such file'],
@@ -304,13 +318,13 @@ describe('client job queues', () => {
         [3, '[object Object]', ''],
         [4, 'the thrown value cannot be converted to a string', ''],
       ]);
-      expect(commandsNamed('queue.nack').map(([, argument]) => argument)).to.deep.equal([[5, 1, null, false]]);
-      queueService().isPreviousRelease = true;
+      expect(argumentsOf('queue.nack')).to.deep.equal([[5, 1, null, false]]);
+      fake.groups.s0.entryVersion = OPERATIONS['queue.fail'].since - 1;
       await produce('old');
       await runWorker(2, (_, { deliveries }) => {
         if (deliveries === 1) throw new Error('no such file');
       });
-      expect(commandsNamed('queue.nack').at(-1)?.[1]).to.deep.equal([6, 1, null, false]);
+      expect(argumentsOf('queue.nack').at(-1)).to.deep.equal([6, 1, null, false]);
     });
 
     it('lets the handler reject a message explicitly', async () => {
@@ -319,7 +333,7 @@ describe('client job queues', () => {
         if (job.resize === 'a') await task.reject('no picture');
       });
       expect(messageStates()).to.deep.equal(['dead', 'done']);
-      expect(commandsNamed('queue.reject').map(([, argument]) => argument)).to.deep.equal([[1, 1, 'no picture']]);
+      expect(argumentsOf('queue.reject')).to.deep.equal([[1, 1, 'no picture']]);
     });
 
     it('dead-letters or delays a message even if the handler did not await its reject or nack', async () => {
@@ -346,7 +360,7 @@ describe('client job queues', () => {
       });
       await env.pass(1000);
       expect(messageStates()).to.deep.equal(['dead', 'done']);
-      expect([progress, commandsNamed('queue.extend')]).to.deep.equal([{ running: 0, done: 1, failed: 1 }, []]);
+      expect([progress, argumentsOf('queue.extend')]).to.deep.equal([{ running: 0, done: 1, failed: 1 }, []]);
     });
 
     it('reports the outcome of a message that its handler nacked or rejected before throwing', async () => {
@@ -403,18 +417,17 @@ describe('client job queues', () => {
         { signal: controller.signal, onFailure: (failure) => failures.push(failure) },
       );
       await env.until(() => task !== undefined);
-      const other = fake.groups.s0.workQueues;
       env.pauseClient();
       await env.pass(20_000);
       fake.expireSession(cluster.session.id);
-      other.apply('queue.consume', 'jobs', 999, 1, encode([1, 0, 0, false]));
+      await consumeElsewhere();
       env.resumeClient();
       await env.until(() => task?.signal.aborted === true);
       controller.abort();
       await env.result(workerDone);
       expect(task?.signal.reason).to.include({ code: 'STALE_RECEIPT' });
       expect(failures.map(({ error }) => error)).to.deep.equal([task?.signal.reason]);
-      expect(queueService().queue('jobs')[0]).to.include({ state: 'taken', deliveries: 2, session: 999 });
+      expect(queuedMessages()[0]).to.include({ state: 'taken', deliveries: 2 });
     });
 
     it('aborts the handler of a redelivered message soon after the session ends', async () => {
@@ -430,8 +443,8 @@ describe('client job queues', () => {
       );
       await env.until(() => tasks.length === 2);
       fake.expireSession(cluster.session.id);
-      queueService().apply('queue.consume', 'jobs', 999, 1, encode([1, 0, 0, false]));
-      await env.pass(10_000);
+      await consumeElsewhere();
+      await env.pass(9000);
       // The second message was not delivered to another worker, so its handler continues.
       expect(tasks.map(({ signal }) => signal.aborted)).to.deep.equal([true, false]);
       controller.abort();
@@ -476,7 +489,7 @@ describe('client job queues', () => {
         { signal: controller.signal, drain_ms: 3000 },
       );
       await env.result(workerDone);
-      expect(queueService().queue('jobs')[0]).to.include({ state: 'ready', failures: 0 });
+      expect(queuedMessages()[0]).to.include({ state: 'ready', failures: 0 });
     });
 
     it('requeues a message whose handler returned only because the shutdown aborted it', async () => {
@@ -491,7 +504,7 @@ describe('client job queues', () => {
       );
       await env.result(workerDone);
       await env.pass(1000);
-      expect(queueService().queue('jobs')[0]).to.include({ state: 'ready', failures: 0 });
+      expect(queuedMessages()[0]).to.include({ state: 'ready', failures: 0 });
     });
 
     it('aborts the handler if ownership of the message cannot be confirmed for a long time', async () => {
@@ -511,7 +524,7 @@ describe('client job queues', () => {
       });
       expect(progress).to.include({ done: 1, failed: 1 });
       expect(failures.find(({ task }) => task !== undefined)?.error).to.include({ code: 'STALE_RECEIPT' });
-      expect(queueService().queue('jobs')[0]).to.include({ state: 'done', deliveries: 2 });
+      expectDoneInDelivery(2);
     });
 
     it('does not requeue completed messages whose acknowledgements are still pending when `drain_ms` expires', async () => {
@@ -531,7 +544,7 @@ describe('client job queues', () => {
       fake.commitsBlocked = false;
       fake.commit();
       await env.until(() => messageStates().every((state) => state === 'done'));
-      expect(commandsNamed('queue.nack')).to.deep.equal([]);
+      expect(argumentsOf('queue.nack')).to.deep.equal([]);
     });
 
     it('stops when its client closes, and leaves its messages ready for other workers', async () => {
@@ -547,7 +560,7 @@ describe('client job queues', () => {
       await env.result(cluster.close());
       await env.result(workerDone);
       expect(process.listenerCount('SIGTERM')).to.equal(listenersBefore);
-      expect(queueService().queue('jobs')[0]).to.include({ state: 'ready', failures: 0 });
+      expect(queuedMessages()[0]).to.include({ state: 'ready', failures: 0 });
     });
 
     it('reports no failure for a message that its client requeued on close', async () => {
@@ -565,7 +578,7 @@ describe('client job queues', () => {
       finish?.();
       await env.pass(100);
       expect(failures).to.deep.equal([]);
-      expect(queueService().queue('jobs')[0]).to.include({ state: 'ready', failures: 0 });
+      expect(queuedMessages()[0]).to.include({ state: 'ready', failures: 0 });
     });
 
     it('retries an acknowledgement while the cluster does not respond', async () => {
@@ -578,7 +591,7 @@ describe('client job queues', () => {
         });
       });
       expect(progress).to.include({ done: 1, failed: 0 });
-      expect(queueService().queue('jobs')[0]).to.include({ state: 'done', deliveries: 1 });
+      expectDoneInDelivery(1);
     });
 
     it('continues after a leader change', async () => {
@@ -593,10 +606,7 @@ describe('client job queues', () => {
     });
 
     it('fails immediately if the cluster rejects its consume with a permanent error', async () => {
-      const { s0 } = fake.groups;
-      const apply = s0.apply.bind(s0);
-      const rejection = { ok: false, result: encode(['INVALID', 'no such name', {}]) };
-      s0.apply = (command) => (FETCH_OPERATIONS.includes(command.operation) ? rejection : apply(command));
+      fake.groups.s0.rejectWith = (name) => (name === 'queue.work' || name === 'queue.consume' ? 'INVALID' : undefined);
       expect(await env.failure(cluster.queue('jobs').work(() => {}))).to.include({ code: 'INVALID' });
     });
 
@@ -615,12 +625,10 @@ describe('client job queues', () => {
     it('retries while a cluster that is being upgraded does not know the consume command', async () => {
       await produce('a');
       const { s0 } = fake.groups;
-      const apply = s0.apply.bind(s0);
-      const until_ms = env.scheduler.now() + 3000;
-      s0.apply = (command) => {
-        const isOld = FETCH_OPERATIONS.includes(command.operation) && env.scheduler.now() < until_ms;
-        return apply(isOld ? { ...command, operation: 99 } : command);
-      };
+      s0.entryVersion = OPERATIONS['queue.consume'].since - 1;
+      env.externalScheduler.after(3000, () => {
+        s0.entryVersion = NEWEST_ENTRY_VERSION;
+      });
       const { progress, failures } = await runWorker(1, () => {});
       expect(progress.done).to.equal(1);
       expect(failures[0]?.error).to.include({ code: 'UNKNOWN_COMMAND' });
@@ -657,7 +665,7 @@ describe('client job queues', () => {
         done.toSorted((a, b) => Number(a) - Number(b)),
         `seed ${seed}`,
       ).to.deep.equal(Array.from({ length: 60 }, (_, i) => i));
-      const unfinished = nodes.groups.s0.workQueues.queue('jobs').filter(({ state }) => state !== 'done');
+      const unfinished = messagesOf(nodes.groups.s0, 'jobs');
       expect(unfinished, `seed ${seed}`).to.deep.equal([]);
       await chaosEnv.result(Promise.all(clients.map((client) => client.close())));
     }

@@ -3,6 +3,7 @@ import * as api from '@opentelemetry/api';
 import { W3CTraceContextPropagator } from '@opentelemetry/core';
 import { BasicTracerProvider } from '@opentelemetry/sdk-trace-base';
 import { expect } from 'chai';
+import { RULES_V3 } from '../../../../../node/engine/rules.js';
 import { connect } from '../../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
@@ -25,7 +26,7 @@ describe('a client with telemetry, while a node runs 0.2.0', () => {
     it(`produces and consumes a job without a trace context if it ${condition}`, async () => {
       const env = new FakeEnv(7);
       const fake = new FakeCluster(env);
-      fake.groups.s0.workQueues.isPreviousRelease = true;
+      fake.groups.s0.entryVersion = RULES_V3;
       for (const node of fake.nodes) node.features = [...features];
       const cluster = await env.result(connect({ nodes: fake.addresses, env, telemetry: api }));
       const jobs = cluster.queue('jobs');

@@ -20,7 +20,7 @@ describe('client backpressure on a full connection', () => {
 
   beforeEach(async () => {
     env = new FakeEnv(23);
-    fake = new FakeCluster(env, 1, undefined, { shards: SHARD_COUNT, replicas: 1 });
+    fake = new FakeCluster(env, 1, { shards: SHARD_COUNT, replicas: 1 });
     cluster = await env.result(connect({ nodes: fake.addresses, env }));
   });
 

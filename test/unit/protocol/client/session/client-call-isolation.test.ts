@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
+import { queuedValues } from '../../../../support/client/queue-state.js';
 
 describe('individual client calls', () => {
   let env: FakeEnv;
@@ -28,7 +29,7 @@ describe('individual client calls', () => {
     const calls = [cluster.queue().enqueue('named', { node: 'n3' }), cluster.queue().enqueue('behind')];
     expect(await env.result(Promise.all(calls))).to.deep.equal([2, 3]);
     expect(env.scheduler.now() - before).to.be.below(300);
-    expect(fake.groups.s0.enqueued).to.deep.equal(['first', 'named', 'behind']);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal(['first', 'named', 'behind']);
   });
 
   it('includes the caller in the stack trace of an error that is created asynchronously', async () => {

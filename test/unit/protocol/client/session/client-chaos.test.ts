@@ -7,8 +7,9 @@ import { describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../../../../protocol/client/index.js';
 import { FakeCluster, type FakePlacement } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
-import type { FakeGroup } from '../../../../support/client/fake-group.js';
 import type { FakeNode } from '../../../../support/client/fake-node.js';
+import type { StateMachineGroup } from '../../../../support/client/machine-group.js';
+import { acceptedValues, messagesOf, queuedValues } from '../../../../support/client/queue-state.js';
 
 const COMMANDS_PER_CLIENT = 150;
 
@@ -127,7 +128,7 @@ async function enqueueAll(
 
 async function runProducerScenario(seed: number, { nodeCount, placement, queueNames }: ClusterLayout): Promise<void> {
   const env = new FakeEnv(seed);
-  const fake = new FakeCluster(env, nodeCount, undefined, placement);
+  const fake = new FakeCluster(env, nodeCount, placement);
   const clusters = await env.result(
     Promise.all(['a', 'b'].map((clientId) => connect({ nodes: fake.addresses, env, clientId }))),
   );
@@ -145,15 +146,17 @@ async function runProducerScenario(seed: number, { nodeCount, placement, queueNa
   }
   await work;
   clearFaults(fake);
-  const enqueued = () => fake.shards.flatMap((shard) => shard.enqueued);
+  const enqueued = () => fake.shards.flatMap(queuedValues);
+  const values = enqueued();
+  const messagesByQueue = new Map(
+    queueNames.map((name) => [name, messagesOf(fake.group(clusters[0]?.groupOf(name) ?? ''), name)]),
+  );
   expect(results.length).to.equal(2 * COMMANDS_PER_CLIENT);
-  expect(new Set(enqueued()).size, 'nothing runs twice').to.equal(enqueued().length);
+  expect(new Set(values).size, 'nothing runs twice').to.equal(values.length);
   for (const { queue, value, id, error } of results) {
-    const group = fake.group(clusters[0]?.groupOf(queue) ?? '');
-    if (id !== undefined)
-      expect(group.queue(queue).enqueued[id - 1], 'the returned ID belongs to this command').to.equal(value);
-    if (error?.definite)
-      expect(enqueued(), `${value} ran despite the definite error ${error.code}`).not.to.include(value);
+    const message = messagesByQueue.get(queue)?.find((candidate) => candidate.id === id);
+    if (id !== undefined) expect(message?.value, 'the returned ID belongs to this command').to.equal(value);
+    if (error?.definite) expect(values, `${value} ran despite the definite error ${error.code}`).not.to.include(value);
   }
   for (const { clientId } of clusters) for (const shard of fake.shards) expectCallOrder(shard, clientId);
   // Each client must still be able to run commands on every shard, even after earlier calls timed out.
@@ -162,46 +165,45 @@ async function runProducerScenario(seed: number, { nodeCount, placement, queueNa
   );
   await env.result(Promise.all(finalCalls));
   await env.pass(10_000);
-  const before = enqueued().length;
+  const finalValues = enqueued();
   for (const { value, error } of results) {
     if (error?.definite)
-      expect(enqueued(), `${value} ran later despite the definite error ${error.code}`).not.to.include(value);
+      expect(finalValues, `${value} ran later despite the definite error ${error.code}`).not.to.include(value);
   }
   await env.result(Promise.all(clusters.map((cluster) => cluster.close())));
-  expect(enqueued().length).to.equal(before);
+  expect(enqueued().length).to.equal(finalValues.length);
 }
 
-function expectCallOrder({ enqueued }: FakeGroup, clientId: string): void {
-  const ownValues = enqueued.map(String).filter((value) => value.startsWith(clientId));
+function expectCallOrder(shard: StateMachineGroup, clientId: string): void {
+  const ownValues = acceptedValues(shard)
+    .map(String)
+    .filter((value) => value.startsWith(clientId));
   const order = ownValues.map((value) => Number(value.slice(2)));
   expect(order, 'commands run in call order').to.deep.equal([...order].sort((a, b) => a - b));
 }
 
-/**
- * Runs four dequeue loops until `stop` returns true. Returns the received bodies and the number of indefinite errors.
- */
-async function consumeUntilStopped(
-  env: FakeEnv,
-  cluster: Cluster,
-  stop: () => boolean,
-): Promise<{ bodies: unknown[]; indefiniteErrors: number }> {
-  const bodies: unknown[] = [];
-  let indefiniteErrors = 0;
+interface Delivery {
+  readonly body: unknown;
+  readonly session: number;
+}
+
+/** Runs four dequeue loops until `stop` returns true. Returns the received messages. */
+async function consumeUntilStopped(env: FakeEnv, cluster: Cluster, stop: () => boolean): Promise<Delivery[]> {
+  const deliveries: Delivery[] = [];
   const consumeLoop = async () => {
     while (!stop()) {
       try {
         const wait_ms = env.randomBelow(3) * 1000;
         const message = await cluster.queue().dequeue({ wait_ms, timeout_ms: 300 + env.randomBelow(6000) });
-        if (message !== undefined) bodies.push(message.body);
+        if (message !== undefined) deliveries.push({ body: message.body, session: cluster.session.id });
         else await sleep(env, 20);
-      } catch (error) {
-        if (!(error as ConcordError).definite) indefiniteErrors++;
+      } catch {
         await sleep(env, 20);
       }
     }
   };
   await Promise.all([consumeLoop(), consumeLoop(), consumeLoop(), consumeLoop()]);
-  return { bodies, indefiniteErrors };
+  return deliveries;
 }
 
 async function runConsumerScenario(seed: number): Promise<void> {
@@ -222,11 +224,21 @@ async function runConsumerScenario(seed: number): Promise<void> {
   void consumption.then(() => {
     done = true;
   });
+  // If a session expires before it has confirmed a message, the shard requeues the message, even if it was received.
+  const unconfirmedByExpiredSession = new Map<number, unknown[]>();
+  const expireSession = (session: number) => {
+    if (!fake.isSessionOpen(session)) return;
+    const unconfirmed = messagesOf(fake.groups.s0).filter(({ state }) => state === 'taken');
+    unconfirmedByExpiredSession.set(
+      session,
+      unconfirmed.map(({ value }) => value),
+    );
+    fake.expireSession(session);
+  };
   while (!produced || env.scheduler.now() < 8000) {
     await env.pass(env.randomBelow(300));
     if (env.scheduler.now() >= 30_000) clearFaults(fake);
-    else if (env.randomBelow(12) === 0)
-      fake.expireSession(consumers[env.randomBelow(consumers.length)]?.session.id ?? 0);
+    else if (env.randomBelow(12) === 0) expireSession(consumers[env.randomBelow(consumers.length)]?.session.id ?? 0);
     else injectRandomFault(env, fake);
   }
   clearFaults(fake);
@@ -234,18 +246,21 @@ async function runConsumerScenario(seed: number): Promise<void> {
   await env.pass(5000);
   stop = true;
   await env.until(() => done);
-  const all = await consumption;
-  const bodies = all.flatMap((result) => result.bodies);
-  const indefiniteErrors = all.reduce((sum, result) => sum + result.indefiniteErrors, 0);
-  const { enqueued, laneBySession } = fake.groups.s0;
-  expect(new Set(bodies).size, 'nothing is delivered twice').to.equal(bodies.length);
+  const deliveries = (await consumption).flat();
+  const bodies = [...new Set(deliveries.map(({ body }) => body))];
+  const confirmed = deliveries
+    .filter(({ body, session }) => !unconfirmedByExpiredSession.get(session)?.includes(body))
+    .map(({ body }) => body);
+  const { s0 } = fake.groups;
+  const enqueued = acceptedValues(s0);
+  const distinct = new Set(deliveries.map(({ body, session }) => `${session} ${body}`));
+  expect(distinct.size, 'nothing is delivered twice in one session').to.equal(deliveries.length);
+  expect(new Set(confirmed).size, 'no confirmed message is delivered again').to.equal(confirmed.length);
   expect(enqueued).to.include.members(bodies);
-  const missing = enqueued.length - fake.groups.s0.queue('').messages.length - bodies.length;
-  expect(missing, 'only calls with an indefinite error can lose a message').to.be.within(0, indefiniteErrors);
+  expect([...bodies, ...queuedValues(s0)], 'no message is lost').to.include.members(enqueued);
   for (const { value, error } of results) if (error?.definite) expect(enqueued).not.to.include(value);
   await env.pass(5000);
-  const unconfirmedOutcomes = [...laneBySession.values()].reduce((sum, lane) => sum + lane.waiterOutcomes.size, 0);
-  expect(unconfirmedOutcomes, 'every outcome is confirmed').to.equal(0);
+  expect(s0.pendingCount, 'every outcome is confirmed').to.equal(0);
   await env.result(Promise.all(clusters.map((cluster) => cluster.close())));
 }
 

@@ -8,6 +8,7 @@ import { type Cluster, type ConnectOptions, connect } from '../../../../../proto
 import type { WireMessage } from '../../../../../protocol/wire/messages.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
+import { queuedValues } from '../../../../support/client/queue-state.js';
 
 const range = (count: number, first = 0): number[] => Array.from({ length: count }, (_, i) => first + i);
 
@@ -40,13 +41,14 @@ describe('client command ordering and retries', () => {
     await connectClient();
     const ids = await env.result(enqueueAll(range(200)));
     expect(ids).to.deep.equal(range(200, 1));
-    expect(fake.groups.s0.enqueued).to.deep.equal(range(200));
+    expect(queuedValues(fake.groups.s0)).to.deep.equal(range(200));
   });
 
   it('returns the node, Raft group, term and index of a response', async () => {
     await connectClient();
+    const index = fake.groups.s0.index + 1;
     const receipt = await env.result(cluster.command('queue.dequeue', [0]));
-    expect(receipt).to.include({ value: null, node: 'n1', group: 's0', term: 1, index: 1 });
+    expect(receipt).to.include({ value: null, node: 'n1', group: 's0', term: 1, index });
     expect(receipt.ms).to.be.above(0);
   });
 
@@ -61,7 +63,7 @@ describe('client command ordering and retries', () => {
     fake.commitsBlocked = false;
     fake.commit();
     await env.result(calls);
-    expect(fake.groups.s0.enqueued.slice(1)).to.deep.equal(range(3000));
+    expect(queuedValues(fake.groups.s0).slice(1)).to.deep.equal(range(3000));
   });
 
   it('rejects calls with OVERLOADED when the send queue is full, and completes the queued calls', async () => {
@@ -74,19 +76,19 @@ describe('client command ordering and retries', () => {
     fake.commitsBlocked = false;
     fake.commit();
     await env.result(Promise.all(calls));
-    expect(fake.groups.s0.enqueued).to.have.length(1 + calls.length);
+    expect(queuedValues(fake.groups.s0)).to.have.length(1 + calls.length);
   });
 
   it('switches to the new leader if the leader changes while commands are in flight', async () => {
     await connectClient();
     for (const fate of ['carry', 'lose'] as const) {
       fake.inFlightPolicy = fate;
-      const before = fake.groups.s0.enqueued.length;
+      const before = queuedValues(fake.groups.s0).length;
       const calls = enqueueAll(range(100, before));
       await env.until(() => fake.proposals.length > 0);
       fake.elect('s0', fake.groups.s0.leader === 'n1' ? 'n2' : 'n1');
       await env.result(calls);
-      expect(fake.groups.s0.enqueued, fate).to.deep.equal(range(before + 100));
+      expect(queuedValues(fake.groups.s0), fate).to.deep.equal(range(before + 100));
     }
   });
 
@@ -98,7 +100,7 @@ describe('client command ordering and retries', () => {
     fake.elect('s0', 'n2');
     for (const id of ['n1', 'n2']) fake.node(id).leaderViews.set('s0', { term: 2, leader: 'n2' });
     await env.result(enqueueAll([1, 2, 3]));
-    expect(fake.groups.s0.enqueued).to.deep.equal([0, 1, 2, 3]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 1, 2, 3]);
     expect(cluster.leaderOf('s0')).to.equal('n2');
   });
 
@@ -107,11 +109,11 @@ describe('client command ordering and retries', () => {
     await env.result(enqueue(0));
     fake.node('n1').dropsResponses = true;
     const calls = enqueueAll(range(50, 1));
-    await env.until(() => fake.groups.s0.enqueued.length === 20 + 1 || fake.groups.s0.enqueued.length === 51);
+    await env.until(() => queuedValues(fake.groups.s0).length === 20 + 1 || queuedValues(fake.groups.s0).length === 51);
     fake.node('n1').resetConnections();
     fake.node('n1').dropsResponses = false;
     await env.result(calls);
-    expect(fake.groups.s0.enqueued).to.deep.equal(range(51));
+    expect(queuedValues(fake.groups.s0)).to.deep.equal(range(51));
   });
 
   it('switches away from a paused leader as soon as another node reports a new leader', async () => {
@@ -127,7 +129,7 @@ describe('client command ordering and retries', () => {
     // The stale commands that the old leader reads when it resumes must have no effect.
     fake.node('n1').resume();
     await env.pass(100);
-    expect(fake.groups.s0.enqueued).to.deep.equal([0, 1, 2, 3]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 1, 2, 3]);
   });
 
   it('closes the connection to a leader that is unresponsive for several seconds', async () => {
@@ -138,7 +140,7 @@ describe('client command ordering and retries', () => {
     await env.until(() => cluster.members.find(({ id }) => id === 'n1')?.connected === false, 5000);
     fake.node('n1').resume();
     await env.result(call);
-    expect(fake.groups.s0.enqueued).to.deep.equal([0, 1]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 1]);
   });
 
   it('does not count a pause of its own process towards the idle timeout of a node', async () => {
@@ -166,12 +168,12 @@ describe('client command ordering and retries', () => {
     fake.elect('s0', '');
     const calls = enqueueAll([1, 2]);
     await env.pass(2000);
-    expect(fake.groups.s0.enqueued).to.deep.equal([0]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0]);
     const before = env.scheduler.now();
     fake.elect('s0', 'n2');
     await env.result(calls);
     expect(env.scheduler.now() - before).to.be.below(20);
-    expect(fake.groups.s0.enqueued).to.deep.equal([0, 1, 2]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 1, 2]);
   });
 
   it('polls the nodes to find a leader that no status push has reported', async () => {
@@ -198,9 +200,9 @@ describe('client command ordering and retries', () => {
         leader.fail(connection, message.correlation, code);
         return true;
       };
-      const before = fake.groups.s0.enqueued.length;
+      const before = queuedValues(fake.groups.s0).length;
       await env.result(enqueueAll(range(20, before)));
-      expect(fake.groups.s0.enqueued, code).to.deep.equal(range(before + 20));
+      expect(queuedValues(fake.groups.s0), code).to.deep.equal(range(before + 20));
     }
   });
 
@@ -214,7 +216,7 @@ describe('client command ordering and retries', () => {
       return true;
     };
     await env.result(enqueueAll([0, 1, 2, 3]));
-    expect(fake.groups.s0.enqueued).to.deep.equal([0, 1, 2, 3]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 1, 2, 3]);
   });
 
   it('ignores a late response to an earlier attempt', async () => {
@@ -248,7 +250,7 @@ describe('client command ordering and retries', () => {
       await env.result(call);
       expect(env.scheduler.now() - before).to.be.below(50);
     }
-    expect(fake.groups.s0.enqueued).to.deep.equal([0, 1, 2, 3, 4, 5]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0, 1, 2, 3, 4, 5]);
   });
 
   it('sends a command to the named node first, and then follows the redirect to the leader', async () => {

@@ -4,9 +4,12 @@
  */
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
+import { result } from '../../../../../node/engine/service.js';
 import { type Cluster, type ConcordError, connect } from '../../../../../protocol/client/index.js';
+import { encode } from '../../../../../protocol/encoding/codec.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
+import { acceptedValues } from '../../../../support/client/queue-state.js';
 
 describe('client commands that wait on the server', () => {
   let env: FakeEnv;
@@ -16,8 +19,7 @@ describe('client commands that wait on the server', () => {
 
   const connectClient = () => env.result(connect({ nodes: fake.addresses, env }));
   const dequeue = (wait_ms: number, timeout_ms = 5000) => cluster.queue().dequeue({ wait_ms, timeout_ms });
-  const unconfirmedCount = () =>
-    [...fake.groups.s0.laneBySession.values()].reduce((sum, lane) => sum + lane.waiterOutcomes.size, 0);
+  const unconfirmedCount = () => fake.groups.s0.pendingCount;
 
   beforeEach(async () => {
     env = new FakeEnv(13);
@@ -64,7 +66,7 @@ describe('client commands that wait on the server', () => {
     await env.pass(20);
     fake.node('n1').dropsResponses = true;
     const producer = otherClient.queue().enqueue('hello');
-    await env.until(() => fake.groups.s0.enqueued.length === 1);
+    await env.until(() => acceptedValues(fake.groups.s0).length === 1);
     fake.node('n1').resetConnections();
     fake.node('n1').dropsResponses = false;
     await env.result(producer);
@@ -107,7 +109,7 @@ describe('client commands that wait on the server', () => {
     const leader = fake.node('n1');
     const send = leader.reply.bind(leader);
     leader.reply = (connection, correlation, envelope, outcome) => {
-      if (outcome !== 'pending') send(connection, correlation, envelope, outcome);
+      if (outcome.form !== 'pending') send(connection, correlation, envelope, outcome);
     };
     const call = dequeue(300);
     expect(await env.result(call)).to.equal(undefined);
@@ -119,10 +121,10 @@ describe('client commands that wait on the server', () => {
     await env.result(dequeue(100));
     await env.until(hasUnconfirmed(0));
     const { s0 } = fake.groups;
-    const [session] = [...s0.laneBySession.keys()];
-    s0.laneBySession.get(session ?? 0)?.waiterOutcomes.set(1, { ok: true, result: Buffer.from([0xc0]) });
-    fake.node('n1').pushOutcome(s0, session ?? 0, 1, { ok: true, result: Buffer.from([0xc0]) });
-    await env.until(hasUnconfirmed(0));
+    expect(s0.argumentsOf('lane.confirm')).to.deep.equal([[[1]]]);
+    fake.node('n1').pushOutcome(s0, cluster.session.id, 1, result(encode(null)));
+    await env.pass(100);
+    expect(s0.argumentsOf('lane.confirm')).to.deep.equal([[[1]], [[1]]]);
   });
 
   it('ignores an outcome that belongs to another session', async () => {
@@ -158,29 +160,29 @@ describe('client commands that wait on the server', () => {
     fake.commitsBlocked = false;
     fake.commit();
     await env.until(hasUnconfirmed(0));
-    expect(fake.groups.s0.executedCommands.filter(([name]) => name === 'lane.confirm').length).to.be.below(3);
+    expect(fake.groups.s0.executedNames.filter((name) => name === 'lane.confirm').length).to.be.below(3);
   });
 
   it('does not send the confirmations of an ended session in the next session', async () => {
     await env.result(dequeue(50));
     fake.commitsBlocked = true;
     await env.until(() => fake.proposals.length === 1);
-    const [session] = [...fake.groups.s0.laneBySession.keys()];
-    fake.expireSession(session ?? 0);
+    const { id } = cluster.session;
+    fake.expireSession(id);
     fake.commitsBlocked = false;
     fake.commit();
     await env.until(() => cluster.session.state === 'ended');
     await env.result(cluster.queue().enqueue('next'));
     await env.pass(200);
-    const ran = fake.groups.s0.executedCommands.filter(([, sessionId]) => sessionId !== session).map(([name]) => name);
-    expect(ran).to.deep.equal(['queue.enqueue']);
+    const ran = fake.groups.s0.executedCommands.filter(({ session }) => session !== id);
+    expect(ran.map(({ operationName }) => operationName)).to.deep.equal(['queue.enqueue']);
   });
 
   it('confirms many outcomes with one command', async () => {
     const calls = Promise.all(Array.from({ length: 100 }, () => dequeue(500)));
     await env.result(calls);
     await env.until(hasUnconfirmed(0));
-    expect(fake.groups.s0.executedCommands.filter(([name]) => name === 'lane.confirm').length).to.be.below(5);
+    expect(fake.groups.s0.executedNames.filter((name) => name === 'lane.confirm').length).to.be.below(5);
   });
 
   it('cancels the wait on the server when the call is aborted, so that no message is lost', async () => {

@@ -7,6 +7,7 @@ import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, type ConnectOptions, connect } from '../../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
+import { acceptedValues, queuedValues } from '../../../../support/client/queue-state.js';
 
 describe('the client session', () => {
   let env: FakeEnv;
@@ -34,11 +35,13 @@ describe('the client session', () => {
   it('opens on the first command, under the client ID', async () => {
     await connectClient();
     expect(cluster.session).to.deep.equal({ id: 0, state: 'none' });
+    // A session's ID is the index of the log entry that opens it.
+    const id = fake.groups.c.index + 1;
     const call = enqueue(1);
     expect(cluster.session.state).to.equal('opening');
     await env.result(call);
-    expect(cluster.session).to.deep.equal({ id: 1, state: 'open' });
-    expect([...fake.groups.c.sessions]).to.deep.equal([[1, 'tester']]);
+    expect(cluster.session).to.deep.equal({ id, state: 'open' });
+    expect(fake.sessions).to.deep.equal([[id, 'tester']]);
   });
 
   it('ends when the client is closed', async () => {
@@ -52,13 +55,13 @@ describe('the client session', () => {
     await connectClient();
     fake.node('n1').dropsResponses = true;
     const calls = Promise.all([1, 2, 3].map(enqueue));
-    await env.until(() => fake.groups.c.sessions.size === 1);
+    await env.until(() => fake.sessions.length === 1);
     fake.node('n1').resetConnections();
     fake.node('n1').dropsResponses = false;
     await env.result(calls);
-    expect(fake.groups.c.sessions.size).to.equal(2);
-    expect(cluster.session.id).to.equal(2);
-    expect(fake.groups.s0.enqueued).to.deep.equal([1, 2, 3]);
+    expect(fake.sessions.length).to.equal(2);
+    expect(cluster.session.id).to.equal(fake.sessions.map(([id]) => id).at(1));
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([1, 2, 3]);
   });
 
   for (const code of ['NOT_LEADER', 'STOPPING', 'OVERLOADED'] as const)
@@ -127,21 +130,23 @@ describe('the client session', () => {
   it('ends when a keepalive reports its expiry, and is replaced on the next command', async () => {
     await connectClient();
     await env.result(enqueue(1));
-    fake.expireSession(1);
+    const { id } = cluster.session;
+    fake.expireSession(id);
     await env.until(() => cluster.session.state === 'ended');
-    expect(cluster.session.id).to.equal(1);
+    expect(cluster.session.id).to.equal(id);
     await env.result(enqueue(2));
     expect(cluster.session.state).to.equal('open');
-    expect(cluster.session.id).to.be.above(1);
-    expect(fake.groups.s0.enqueued).to.deep.equal([1, 2]);
+    expect(cluster.session.id).to.be.above(id);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([1, 2]);
   });
 
   describe('after it expired without the client noticing', () => {
     /** Blocks the event loop for twice the TTL, during which the cluster expires the session. */
     async function blockUntilExpired(): Promise<void> {
+      const { id } = cluster.session;
       env.pauseClient();
       await env.pass(20_000);
-      fake.expireSession(1);
+      fake.expireSession(id);
       await env.pass(100);
       env.resumeClient();
     }
@@ -155,12 +160,12 @@ describe('the client session', () => {
       await blockUntilExpired();
       const calls = [enqueue('a'), enqueue('b'), cluster.lock('k').acquire(), cluster.queue().dequeue(), enqueue('c')];
       await env.result(Promise.all(calls));
-      expect(fake.groups.s0.enqueued).to.deep.equal(['first', 'a', 'b', 'c']);
-      expect(fake.groups.c.sessions.size).to.equal(1);
+      expect(acceptedValues(fake.groups.s0)).to.deep.equal(['first', 'a', 'b', 'c']);
+      expect(fake.sessions.length).to.equal(1);
     });
 
     it('retries the command that discovers the expiry in a new session', async () => {
-      fake.expireSession(1);
+      fake.expireSession(cluster.session.id);
       expect(await env.result(enqueue('next'))).to.equal(2);
     });
 
@@ -199,7 +204,7 @@ describe('the client session', () => {
     const sent = Promise.allSettled(Array.from({ length: 1030 }, (_, i) => enqueue(i)));
     await env.until(() => fake.proposals.length === 1024);
     fake.proposals.length = 0;
-    fake.expireSession(1);
+    fake.expireSession(cluster.session.id);
     fake.node('n1').resetConnections();
     fake.commitsBlocked = false;
     const results = await env.result(sent);
@@ -208,7 +213,7 @@ describe('the client session', () => {
     );
     expect(new Set(errors.map((error) => error?.code))).to.deep.equal(new Set(['SESSION_EXPIRED']));
     expect(errors.map((error) => error?.definite)).to.deep.equal(Array.from({ length: 1030 }, (_, i) => i >= 1024));
-    expect(fake.groups.s0.enqueued).to.deep.equal([0]);
+    expect(queuedValues(fake.groups.s0)).to.deep.equal([0]);
   });
 
   it('fails a waiting command with an indefinite error when it expires', async () => {

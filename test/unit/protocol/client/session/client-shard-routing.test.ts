@@ -7,6 +7,7 @@ import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, type ConnectOptions, connect } from '../../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
+import { messagesOf, queuedValues } from '../../../../support/client/queue-state.js';
 
 const QUEUE_NAMES = Array.from({ length: 16 }, (_, i) => `q${i}`);
 const range = (count: number, first = 0): number[] => Array.from({ length: count }, (_, i) => first + i);
@@ -31,10 +32,11 @@ describe('client shard routing', () => {
   const findRemoteQueue = () =>
     QUEUE_NAMES.find((name) => !fake.node('n1').replicaGroups.has(cluster.groupOf(name))) ?? '';
   const shardOf = (queue: string) => fake.group(cluster.groupOf(queue));
+  const valuesOf = (queue: string) => messagesOf(shardOf(queue), queue).map(({ value }) => value);
 
   beforeEach(() => {
     env = new FakeEnv(23);
-    fake = new FakeCluster(env, 5, undefined, { shards: 8, replicas: 3 });
+    fake = new FakeCluster(env, 5, { shards: 8, replicas: 3 });
   });
 
   afterEach(async () => {
@@ -46,10 +48,9 @@ describe('client shard routing', () => {
     const calls = range(320).map((i) => cluster.queue(QUEUE_NAMES[i % QUEUE_NAMES.length]).enqueue(i));
     await env.result(Promise.all(calls));
     for (const [i, name] of QUEUE_NAMES.entries()) {
-      const { enqueued } = shardOf(name).queue(name);
-      expect(enqueued, name).to.deep.equal(range(20).map((round) => round * QUEUE_NAMES.length + i));
+      expect(valuesOf(name), name).to.deep.equal(range(20).map((round) => round * QUEUE_NAMES.length + i));
     }
-    expect(fake.shards.filter(({ enqueued }) => enqueued.length > 0).length, 'shards in use').to.be.greaterThan(4);
+    expect(fake.shards.filter((shard) => queuedValues(shard).length > 0).length, 'shards in use').to.be.greaterThan(4);
     expect(await env.result(cluster.queue('q3').dequeue())).to.deep.equal({ id: 1, body: 3 });
     expect(await env.result(cluster.read('queue.size', [], { queue: 'q3' }))).to.include({
       value: 19,
@@ -103,19 +104,19 @@ describe('client shard routing', () => {
 
   it('tries every node without backoff in between if no node knows the leader', async () => {
     env = new FakeEnv(23);
-    fake = new FakeCluster(env, 5, undefined, { shards: 8, replicas: 1 });
+    fake = new FakeCluster(env, 5, { shards: 8, replicas: 1 });
     fake.knowsAllLeaders = false;
     await connectClient();
     for (const node of fake.nodes) node.learnLeader = () => {};
     for (const queue of QUEUE_NAMES) {
-      const { name, enqueued } = shardOf(queue);
+      const { name } = shardOf(queue);
       for (const to of ['n5', 'n1', 'n4', 'n2']) {
         fake.moveReplica(name, shardOf(queue).leader, to);
         fake.node(to).leaderViews.set(name, { term: shardOf(queue).term, leader: to });
         const [start_ms, before] = [env.scheduler.now(), total(receivedCounts('command'))];
-        const value = enqueued.length;
+        const value = valuesOf(queue).length;
         await enqueueAll(queue, [value]);
-        expect(enqueued[value]).to.equal(value);
+        expect(valuesOf(queue)[value]).to.equal(value);
         expect(env.scheduler.now() - start_ms, `${queue} to ${to}`).to.be.below(100);
         expect(total(receivedCounts('command')) - before, `${queue} to ${to}`).to.be.at.most(7);
       }
@@ -127,7 +128,7 @@ describe('client shard routing', () => {
     await connectClient();
     const queue = findRemoteQueue();
     await enqueueAll(queue, [0]);
-    const { name, enqueued } = shardOf(queue);
+    const { name } = shardOf(queue);
     const holders = fake.nodes.filter(({ replicaGroups }) => replicaGroups.delete(name));
     const before = total(receivedCounts('command'));
     const call = cluster.queue(queue).enqueue(1, { timeout_ms: 20_000 });
@@ -135,7 +136,7 @@ describe('client shard routing', () => {
     expect(total(receivedCounts('command')) - before, 'rounds of five').to.be.within(10, 5 * 12);
     for (const { replicaGroups } of holders) replicaGroups.add(name);
     await env.result(call);
-    expect(enqueued).to.deep.equal([0, 1]);
+    expect(valuesOf(queue)).to.deep.equal([0, 1]);
   });
 
   it('runs commands exactly once and in order while their shard moves to other nodes', async () => {
@@ -146,13 +147,13 @@ describe('client shard routing', () => {
       fake.knowsAllLeaders = informed;
       for (const fate of ['carry', 'lose'] as const) {
         fake.inFlightPolicy = fate;
-        const { leader, enqueued } = shardOf(queue);
-        const first = enqueued.length;
+        const { leader } = shardOf(queue);
+        const first = valuesOf(queue).length;
         const calls = enqueueAll(queue, range(100, first));
         await env.until(() => fake.proposals.length > 0);
         fake.moveReplica(name, leader, fake.nodes.find(({ replicaGroups }) => !replicaGroups.has(name))?.id ?? '');
         await calls;
-        expect(enqueued, `${fate}, ${informed}`).to.deep.equal(range(first + 100));
+        expect(valuesOf(queue), `${fate}, ${informed}`).to.deep.equal(range(first + 100));
       }
     }
   });
