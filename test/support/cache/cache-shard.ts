@@ -45,6 +45,8 @@ export class CacheShard {
   readonly #lastSequenceBySession = new Map<number, number>();
   readonly #endedSessions = new Set<number>();
   #waitingTakes: WaitingTake[] = [];
+  /** The backup replicas that the shard has asked to recover cache lines, and that may not have finished. */
+  readonly #recoveringBackups = new Set<number>();
   #now_ms = 0;
 
   /** `sharers_max` is the maximum number of caches that can share one cache line. */
@@ -81,7 +83,7 @@ export class CacheShard {
   /** Sends the recalls for a request early, before the request is committed to the log. */
   recallEarly(session: number, key: string, mode: TakeMode): void {
     const command = { session, operation: OPERATIONS['line.take'].number, name: key, body: encodeTake(mode, 0) };
-    this.#sendRecalls(this.#group.machine.predictNotices(command));
+    this.#sendNotices(this.#group.machine.predictNotices(command));
   }
 
   /** A backup replica recovers the cache lines of a failed owner from its records. */
@@ -104,8 +106,9 @@ export class CacheShard {
 
   /** Returns the cache lines whose owners have ended, each with the backup replica that must recover it. */
   orphanedLines(): { key: string; owner: number; backup: number }[] {
-    return [...this.#group.machine.sessions()].flatMap((backup) => {
+    return [...this.#recoveringBackups].flatMap((backup) => {
       const [, orphans] = this.#group.read('line.watch', [backup]);
+      if (orphans.length === 0) this.#recoveringBackups.delete(backup);
       return orphans.map(([owner, key]) => ({ key, owner, backup }));
     });
   }
@@ -156,16 +159,19 @@ export class CacheShard {
       this.#waitingTakes = this.#waitingTakes.filter((waiting) => waiting !== take);
       if (take !== undefined) this.#sendGrant(session, take.key, outcome);
     }
-    this.#sendRecalls(notices);
+    this.#sendNotices(notices);
   }
 
   #sendGrant(session: number, key: string, outcome: Outcome): void {
     this.#notify(session, { kind: 'grant', key, grant: decodeGrant(decodeResult('line.take', outcome)) });
   }
 
-  #sendRecalls(notices: readonly CacheNotice[]): void {
+  #sendNotices(notices: readonly CacheNotice[]): void {
     for (const notice of notices) {
-      if (!('recall' in notice)) continue;
+      if ('orphan' in notice) {
+        this.#recoveringBackups.add(notice.session);
+        continue;
+      }
       const [key, grant, keep] = notice.recall;
       this.#notify(notice.session, { kind: 'recall', key, grant, to: keep === HELD_LINE_STATE.I ? 'I' : 'S' });
     }
