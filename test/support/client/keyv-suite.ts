@@ -38,5 +38,5 @@ function defineTest(title: string, body: (context: unknown) => unknown): void {
 
 /** Defines the tests of one part of the suite in the current `describe` block. */
 export function defineKeyvTests(suite: typeof keyvTestSuite, createStore: () => unknown): void {
-  suite({ it: defineTest, beforeEach, afterEach } as never, Keyv, createStore);
+  suite({ it: defineTest, beforeEach, afterEach }, Keyv, createStore);
 }

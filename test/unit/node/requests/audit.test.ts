@@ -14,7 +14,17 @@ import { FakeEnv } from '../../../support/client/fake-env.js';
 const CLIENT_ADDRESS = '127.0.0.1:5000';
 const SECRET_RANDOM_PART = 'R'.repeat(43);
 const USER_SECRET = `bob@concord/${SECRET_RANDOM_PART}`;
-const AUDITED_CLIENT = { number: 1, user: 'ann', address: CLIENT_ADDRESS, respond() {} } as unknown as Requester;
+const AUDITED_CLIENT: Requester = {
+  number: 1,
+  user: 'ann',
+  address: CLIENT_ADDRESS,
+  respond() {},
+  flushIfIdle() {},
+  queueLargeResponse() {},
+  push() {},
+  startTrace() {},
+  traceOf: () => undefined,
+};
 const SUCCESS_RESPONSE: WireMessage = { kind: 'answer', correlation: 1, value: null };
 const FORBIDDEN_ERROR = new ConcordError('FORBIDDEN');
 

@@ -277,7 +277,7 @@ describe('the client API', () => {
         kind: 'status',
         node: 'n2',
         whole: true,
-        state: { node: 'n2', leads: 1, groups: { s0: { role: 'follower' }, c: { role: 'leader' } } } as never,
+        state: { node: 'n2', leads: 1, groups: { s0: { role: 'follower' }, c: { role: 'leader' } } },
       });
       expect(observations.find(({ kind }) => kind === 'down')).to.include({ node: 'n3' });
     });

@@ -16,6 +16,7 @@ import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 import { LockState } from '../../../support/client/lock-state.js';
 import { queuedValues } from '../../../support/client/queue-state.js';
+import { untyped } from '../../../support/client/untyped.js';
 
 describe('client argument validation', () => {
   let env: FakeEnv;
@@ -23,8 +24,6 @@ describe('client argument validation', () => {
   let cluster: Cluster;
 
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
-  /** Bypasses type checking, as a plain JavaScript caller would. */
-  const untyped = (value: unknown) => value as never;
   const enqueued = () => queuedValues(fake.groups.s0);
 
   beforeEach(async () => {
@@ -127,7 +126,7 @@ describe('client argument validation', () => {
     const values = [new Uint8Array([1, 2]), { inside: [new Uint8Array([3])] }, runInNewContext('({ a: [{ b: 1 }] })')];
     for (const value of values) await env.result(cluster.queue().enqueue(value));
     expect(enqueued()).to.deep.equal([Buffer.from([1, 2]), { inside: [Buffer.from([3])] }, { a: [{ b: 1 }] }]);
-    await env.result(cluster.command('queue.enqueue', [untyped(new Uint8Array([7]))]));
+    await env.result(cluster.command('queue.enqueue', [untyped<Buffer>(new Uint8Array([7]))]));
     expect(enqueued()[3]).to.equal(7);
   });
 

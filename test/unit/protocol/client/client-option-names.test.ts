@@ -6,6 +6,7 @@ import { tryAsync } from '../../../../protocol/client/session/arguments.js';
 import { CALL_KEYS, OptionNames } from '../../../../protocol/client/session/option-names.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
+import { untyped } from '../../../support/client/untyped.js';
 
 /** Captures and returns the process warnings that `run` emits, instead of printing them. */
 async function captureWarnings(run: () => unknown): Promise<string[]> {
@@ -153,7 +154,7 @@ describe('unknown options in client calls', () => {
   } satisfies Record<string, Call>;
 
   async function expectRejection(call: Call, options: object, advice: string, label = ''): Promise<void> {
-    const error = await env.failure<ConcordError>(call(options as never));
+    const error = await env.failure<ConcordError>(call(untyped(options)));
     expect([error.code, error.message.split(': use ')[1]], label).to.deep.equal(['INVALID', advice]);
   }
 
@@ -198,14 +199,16 @@ describe('unknown options in client calls', () => {
   it('runs a call that has an unrelated key, with one warning', async () => {
     const warnings = await captureWarnings(async () => {
       for (const id of [1, 2])
-        expect(await env.result(cluster.queue().enqueue(1, { tenant: 'a' } as never))).to.equal(id);
+        expect(await env.result(cluster.queue().enqueue(1, untyped({ tenant: 'a' })))).to.equal(id);
     });
     expect(warnings).to.have.length(1);
   });
 
   it('warns about options passed to `cache()`, which takes none, but not about the index that Array.map passes to `queue()`', async () => {
-    const untyped = cluster as unknown as Record<'queue' | 'cache', (...values: unknown[]) => unknown>;
-    const warnings = await captureWarnings(() => [untyped.queue('q', 0), untyped.cache({ keyPrefix: 'p:' })]);
+    const warnings = await captureWarnings(() => [
+      Reflect.apply(cluster.queue, cluster, ['q', 0]),
+      Reflect.apply(cluster.cache, cluster, [{ keyPrefix: 'p:' }]),
+    ]);
     expect(warnings).to.deep.equal(['cluster.cache ignores the unknown option "keyPrefix". It accepts: no options']);
   });
 
@@ -217,7 +220,7 @@ describe('unknown options in client calls', () => {
 
   it('rejects file metadata that is not an object of strings', async () => {
     const put = async (metadata: unknown) =>
-      (await env.failure<ConcordError>(cluster.files.put('a', bytes, { metadata } as never))).message;
+      (await env.failure<ConcordError>(cluster.files.put('a', bytes, untyped({ metadata })))).message;
     expect(await put(new Map([['a', 'b']]))).to.contain('must be an object of strings, got a value of type Map');
     expect(await put({ width: 1 })).to.equal('metadata "width" must be a string, got 1');
   });

@@ -5,7 +5,6 @@ import { readConfig } from '../../../../node/config/config.js';
 import { ZoneReporter } from '../../../../node/placement/zone-reporter.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
-import type { NodeState } from '../../../../protocol/schema/node-state.js';
 import { formatToleranceLines } from '../../../../tui/commands/definitions/tolerance-text.js';
 import { parseCommand } from '../../../../tui/commands/parser/index.js';
 import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
@@ -18,6 +17,7 @@ import { ClusterMapFixture } from '../../../support/services/cluster-map-fixture
 import {
   createCommandContext,
   FakeCluster,
+  nodeState,
   runForErrorCode,
   runForResult,
   runLine,
@@ -125,12 +125,18 @@ describe('failure tolerance reported by `status`', () => {
     zones = '-----',
     downNodes = '',
   }: ToleranceScenario): ClusterStatus {
-    const members = FIVE_NODES.map((id, i) => ({ id, ...(zones[i] !== '-' && { zone: zones[i] }) }));
+    const members = FIVE_NODES.map((id, i) => ({
+      id,
+      address: '',
+      connected: true,
+      leaving: false,
+      ...(zones[i] !== '-' && { zone: zones[i] }),
+    }));
     const groups = {
       c: groupState({ voters: coordinationVoters.split(' ') }),
       s0: groupState({ voters: shardVoters.split(' ') }),
     };
-    const state = { replicas, members, groups } as unknown as NodeState;
+    const state = nodeState('n1', { replicas, members, groups });
     return {
       cluster: 'demo',
       groups: ['c', 's0'],

@@ -8,6 +8,7 @@ import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import type { ApplyResult } from '../../../../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
+import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
 import { CacheLineModel, type LineRequest } from '../../../../support/cache/cache-line-model.js';
 import { rebuildingTable } from '../../../../support/services/rebuilding-table.js';
@@ -100,6 +101,12 @@ const anyCacheStep: fc.Arbitrary<CacheStep> = fc.oneof(
 );
 
 const encodeValue = (number: number | null): Buffer | null => (number === null ? null : encode(number));
+const encodeRecord = (value: number | null, version: number): [Buffer | null, number, number, []] => [
+  encodeValue(value),
+  version,
+  0,
+  [],
+];
 
 /** Decodes the values in an outcome to numbers. */
 function decodeOutcome(outcome: unknown): unknown {
@@ -150,10 +157,10 @@ class ShardAndModel {
         const grant = item.stale ? held - 1 : held;
         const record =
           item.value === undefined ? null : ([item.value, Math.max(1, model.version + item.ahead)] as const);
-        const payload = record === null ? null : ([encodeValue(record[0]), record[1], 0, []] as const);
+        const payload = record === null ? null : encodeRecord(...record);
         const backupId = this.sessionIdInSlot(item.backup);
         const applied = replica.run(id, this.#nextSequence(id), 'line.give', [
-          [CACHE_KEY, grant, item.keep, backupId, payload as never],
+          [CACHE_KEY, grant, item.keep, backupId, payload],
         ]);
         this.#expectMatchesModel(applied, [model.relinquish(id, grant, item.keep, backupId, record)]);
         break;
@@ -161,16 +168,16 @@ class ShardAndModel {
       case 'save': {
         const [id, owner] = [this.sessionIdInSlot(item.of), this.sessionIdInSlot(item.owner)];
         const record = [8, model.version + item.ahead] as const;
-        const payload = [CACHE_KEY, [encode(8), record[1], 0, []]] as const;
-        const applied = replica.run(id, this.#nextSequence(id), 'line.save', [owner, [payload as never]]);
+        const payload = [CACHE_KEY, encodeRecord(...record)] as const;
+        const applied = replica.run(id, this.#nextSequence(id), 'line.save', [owner, [payload]]);
         this.#expectMatchesModel(applied, model.save(id, owner, record));
         break;
       }
       case 'recover': {
         const [id, owner] = [this.sessionIdInSlot(item.of), this.sessionIdInSlot(item.owner)];
         const record = [7, model.version + item.ahead] as const;
-        const payload = [CACHE_KEY, [encode(7), record[1], 0, []]] as const;
-        const applied = replica.run(id, this.#nextSequence(id), 'line.recover', [owner, true, [payload as never]]);
+        const payload = [CACHE_KEY, encodeRecord(...record)] as const;
+        const applied = replica.run(id, this.#nextSequence(id), 'line.recover', [owner, true, [payload]]);
         this.#expectMatchesModel(applied, model.recover(id, owner, record));
         break;
       }
@@ -248,7 +255,7 @@ class ShardAndModel {
         : ['orphan', notice.session, notice.orphan[0]],
     );
     expect(payload).to.deep.equal(model.notifications);
-    const row = replica.query('line.find', [], CACHE_KEY) as unknown[] | null;
+    const row = OPERATIONS['line.find'].result.check(replica.query('line.find', [], CACHE_KEY));
     if (row === null) expect(model.state).to.deep.equal([0, 0, 0, [], 0]);
     else {
       expect(row.slice(1, 6)).to.deep.equal(model.state);

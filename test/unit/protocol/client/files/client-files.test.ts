@@ -22,6 +22,7 @@ import { pseudoRandomBytes, sha256 } from '../../../../simulation/file-client.js
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { FakeFiles } from '../../../../support/client/fake-files.js';
+import { untyped } from '../../../../support/client/untyped.js';
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 
@@ -279,7 +280,7 @@ describe('client file storage', () => {
       [{ metadata: { text: 'x'.repeat(1001) } }, 'TOO_BIG'],
       [{ contentType: 'x'.repeat(256) }, 'TOO_BIG'],
     ] as const)
-      expect(await errorOf(cluster.files.put('a', pseudoRandomBytes(1), invalid as never))).to.include({ code });
+      expect(await errorOf(cluster.files.put('a', pseudoRandomBytes(1), untyped(invalid)))).to.include({ code });
   });
 
   for (const [input, expected] of [
@@ -581,7 +582,7 @@ describe('client file storage', () => {
   });
 
   it('accepts null in place of options', async () => {
-    const nullOptions = null as never;
+    const nullOptions = untyped(null);
     await put('a', pseudoRandomBytes(10), nullOptions);
     await env.result(cluster.files.append('a', pseudoRandomBytes(5), nullOptions));
     expect(await read('a', nullOptions)).to.have.length(15);

@@ -13,6 +13,7 @@ import { DirectSession } from '../../../../support/client/direct-session.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { acceptedValues, messagesOf } from '../../../../support/client/queue-state.js';
+import { untyped } from '../../../../support/client/untyped.js';
 
 const EMPTY_ENVELOPE = { operation: 0, body: Buffer.alloc(0) };
 
@@ -614,7 +615,7 @@ describe('client job queues', () => {
       await produce('a');
       const longTimeoutClient = await env.result(connect({ nodes: fake.addresses, env, timeout_ms: 2 ** 31 - 1 }));
       const controller = new AbortController();
-      const nullCallbacks = { onFailure: null as never, onProgress: null as never };
+      const nullCallbacks = { onFailure: untyped(null), onProgress: untyped(null) };
       const workerDone = longTimeoutClient
         .queue<ResizeJob>('jobs')
         .work(() => controller.abort(), { signal: controller.signal, ...nullCallbacks });
