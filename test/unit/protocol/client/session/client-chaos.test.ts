@@ -261,6 +261,8 @@ async function runConsumerScenario(seed: number): Promise<void> {
   for (const { value, error } of results) if (error?.definite) expect(enqueued).not.to.include(value);
   await env.pass(5000);
   expect(s0.pendingCount, 'every outcome is confirmed').to.equal(0);
+  const inFlight = messagesOf(s0).filter(({ state }) => state !== 'ready');
+  expect(inFlight, 'every delivery is confirmed or cancelled').to.deep.equal([]);
   await env.result(Promise.all(clusters.map((cluster) => cluster.close())));
 }
 
