@@ -14,6 +14,9 @@ import {
 } from '../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
+import { LockState } from '../../../support/client/lock-state.js';
+import { queuedValues } from '../../../support/client/queue-state.js';
+import { untyped } from '../../../support/client/untyped.js';
 
 describe('client argument validation', () => {
   let env: FakeEnv;
@@ -21,9 +24,7 @@ describe('client argument validation', () => {
   let cluster: Cluster;
 
   const errorOf = (promise: Promise<unknown>) => env.failure<ConcordError>(promise);
-  /** Bypasses type checking, as a plain JavaScript caller would. */
-  const untyped = (value: unknown) => value as never;
-  const enqueued = () => fake.groups.s0.enqueued;
+  const enqueued = () => queuedValues(fake.groups.s0);
 
   beforeEach(async () => {
     env = new FakeEnv(31);
@@ -109,7 +110,7 @@ describe('client argument validation', () => {
     expect(() => cluster.observe(untyped(undefined))).to.throw('the listener must be a function');
     expect(() => cluster.onLockNews(untyped({}))).to.throw('the listener must be a function');
     expect(await errorOf(cluster.withLock('k', untyped(undefined)))).to.include({ code: 'INVALID' });
-    expect(fake.groups.c.locks.holdCount('k')).to.equal(0);
+    expect(new LockState(fake.groups.c).holdCount('k')).to.equal(0);
   });
 
   it('accepts durations with fractions of a millisecond, but not negative durations', async () => {
@@ -125,7 +126,7 @@ describe('client argument validation', () => {
     const values = [new Uint8Array([1, 2]), { inside: [new Uint8Array([3])] }, runInNewContext('({ a: [{ b: 1 }] })')];
     for (const value of values) await env.result(cluster.queue().enqueue(value));
     expect(enqueued()).to.deep.equal([Buffer.from([1, 2]), { inside: [Buffer.from([3])] }, { a: [{ b: 1 }] }]);
-    await env.result(cluster.command('queue.enqueue', [untyped(new Uint8Array([7]))]));
+    await env.result(cluster.command('queue.enqueue', [untyped<Buffer>(new Uint8Array([7]))]));
     expect(enqueued()[3]).to.equal(7);
   });
 
@@ -175,7 +176,7 @@ describe('client argument validation', () => {
       expect(await errorOf(cluster.lock('k').acquire(throwing))).to.be.instanceOf(RangeError);
       expect(await errorOf(cluster.semaphore('k').acquire(1, throwing))).to.be.an('error');
       await env.pass(100);
-      expect(fake.groups.c.locks.holdCount('k')).to.equal(0);
+      expect(new LockState(fake.groups.c).holdCount('k')).to.equal(0);
     });
 
     it('keeps the mode of a lock if its conversion has invalid options', async () => {

@@ -22,6 +22,7 @@ import { pseudoRandomBytes, sha256 } from '../../../../simulation/file-client.js
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { FakeFiles } from '../../../../support/client/fake-files.js';
+import { untyped } from '../../../../support/client/untyped.js';
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 
@@ -153,8 +154,10 @@ describe('client file storage', () => {
   });
 
   it('replicates the chunks again if they expired before the file was committed', async () => {
-    files.restagesLeft = 2;
+    let restagesLeft = 2;
+    fake.groups.c.rejectWith = (name) => (name === 'file.put' && restagesLeft-- > 0 ? 'RESTAGE' : undefined);
     expect(await put('a', pseudoRandomBytes(10))).to.include({ version: 1 });
+    expect(fake.groups.c.argumentsOf('file.put')).to.have.length(3);
   });
 
   it('cancels an upload immediately, even while its source is idle', async () => {
@@ -167,7 +170,7 @@ describe('client file storage', () => {
     await env.pass(100);
     aborter.abort();
     expect(await errorOf(stored)).to.include({ code: 'CANCELLED', definite: true });
-    expect(files.versionsByPath.size).to.equal(0);
+    expect(fake.groups.c.read('file.versions', ['a'])).to.deep.equal([]);
   });
 
   it('cancels an upload immediately, even during retry backoff', async () => {
@@ -189,7 +192,7 @@ describe('client file storage', () => {
     await env.until(() => files.chunkWrites.length > 2);
     await env.result(cluster.close());
     expect(await failed).to.include({ code: 'CLOSED', definite: true });
-    expect(files.versionsByPath.size).to.equal(0);
+    expect(fake.groups.c.read('file.versions', ['a'])).to.deep.equal([]);
   });
 
   for (const method of ['put', 'append', 'get'] as const)
@@ -277,7 +280,7 @@ describe('client file storage', () => {
       [{ metadata: { text: 'x'.repeat(1001) } }, 'TOO_BIG'],
       [{ contentType: 'x'.repeat(256) }, 'TOO_BIG'],
     ] as const)
-      expect(await errorOf(cluster.files.put('a', pseudoRandomBytes(1), invalid as never))).to.include({ code });
+      expect(await errorOf(cluster.files.put('a', pseudoRandomBytes(1), untyped(invalid)))).to.include({ code });
   });
 
   for (const [input, expected] of [
@@ -347,7 +350,7 @@ describe('client file storage', () => {
       throw new Error('the tape is torn');
     };
     expect((await errorOf(cluster.files.put('a', broken()))).message).to.equal('the tape is torn');
-    expect(files.versionsByPath.size).to.equal(0);
+    expect(fake.groups.c.read('file.versions', ['a'])).to.deep.equal([]);
   });
 
   it('fails with the error of a source stream that failed before reading began', async () => {
@@ -579,7 +582,7 @@ describe('client file storage', () => {
   });
 
   it('accepts null in place of options', async () => {
-    const nullOptions = null as never;
+    const nullOptions = untyped(null);
     await put('a', pseudoRandomBytes(10), nullOptions);
     await env.result(cluster.files.append('a', pseudoRandomBytes(5), nullOptions));
     expect(await read('a', nullOptions)).to.have.length(15);
