@@ -14,12 +14,12 @@ const files = [
   'dist/test/unit/node/config/node-config.test.js',
   'dist/test/unit/node/runtime/v8-flags.test.js',
   'dist/test/unit/node/environment/packed-rows.test.js',
-  'dist/test/unit/node/storage/state-store.test.js',
+  'dist/test/unit/node/storage/state-store.full.test.js',
   'dist/test/unit/node/engine/tables/table.test.js',
   'dist/test/unit/protocol/platform/real-env.test.js',
-  'dist/test/integration/supervisor-commands.test.js',
-  'dist/test/integration/line-mode.test.js',
-  'dist/test/integration/with-lock.test.js',
+  'dist/test/integration/supervisor-commands.full.test.js',
+  'dist/test/integration/line-mode.full.test.js',
+  'dist/test/integration/with-lock.full.test.js',
 ];
 
 /** Returns true if that version of Node.js exits with status 0 for these arguments. */

@@ -1,5 +1,6 @@
 /** Tests that a replica that is rebuilt from its stored rows matches a replica that only replays the log. */
 import { expect } from 'chai';
+import { omitStackTraces } from '../support/stack-traces.js';
 import { canGrowState } from './bulk.js';
 import {
   ALL_OPERATIONS,
@@ -28,13 +29,7 @@ describe('a replica that is rebuilt from its stored rows', function () {
 
   // Rejected values throw thousands of errors, and source-mapping their stacks is slow. To see the stack of a failure,
   // run the command in its message.
-  const { stackTraceLimit } = Error;
-  before(() => {
-    Error.stackTraceLimit = 0;
-  });
-  after(() => {
-    Error.stackTraceLimit = stackTraceLimit;
-  });
+  omitStackTraces();
 
   it('matches a replica that only replays the log, for random sequences in which every operation succeeds', () => {
     const notSucceeded = new Set<string>(ALL_OPERATIONS.map(({ name }) => name));

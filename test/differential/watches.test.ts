@@ -105,7 +105,7 @@ describe('a replica that is rebuilt while it has watches and ephemeral keys', ()
     expect([...runWatches(3, { watch_prefix_depth_max: 2 })]).to.include('watch.open WAIT_LIMIT');
   });
 
-  it('continues the recall of owned cache lines for a new watch @long', () => {
+  it('continues the recall of owned cache lines for a new watch', () => {
     const shard = createShard(0);
     shard.pair.withoutComparing(() => {
       for (let i = 0; i < 2100; i++) shard.send('line.take', `k${i}`, [TAKE_MODE.X, 0], 1);
@@ -116,7 +116,7 @@ describe('a replica that is rebuilt while it has watches and ephemeral keys', ()
     expect(directory.keysRecalledFrom(1, 3000)).to.have.length(2100);
   });
 
-  it("continues to delete an ended session's ephemeral keys, and then the changes of its watch @long", () => {
+  it("continues to delete an ended session's ephemeral keys, and then the changes of its watch", () => {
     const shard = createShard(0);
     const { pair, workload, send } = shard;
     pair.withoutComparing(() => {

@@ -67,7 +67,7 @@ describe('the commands events and result', function () {
     expect(await runForResult(context(), 'events jobs --wait 10ms')).to.deep.equal([]);
   });
 
-  it('prints each event as a line of JSON until it is interrupted @long', async () => {
+  it('prints each event as a line of JSON until it is interrupted', async () => {
     const program = new ChildProgram(CLI_PROGRAM, '--connect', nodes.addresses.join(), 'events', 'jobs');
     try {
       await until(

@@ -86,7 +86,7 @@ describe('the permissions and limits of leader elections', () => {
     expect(errors[0]).to.include({ code: 'WAIT_LIMIT' });
   });
 
-  it('fails an observer beyond the subscription limit of a connection @long', async () => {
+  it('fails an observer beyond the subscription limit of a connection', async () => {
     const election = operator.election('popular');
     const observers = Array.from({ length: LIMITS.subscriptions_max }, () => election.observe());
     await cluster.result(Promise.all(observers.map(({ ready }) => ready)));

@@ -83,7 +83,7 @@ describe('the iterator of job events', () => {
       expect(await cluster.result(read(events, ids.length))).to.deep.equal(ids);
     });
 
-  it('reports the events that expired before a slow consumer read them @long', async () => {
+  it('reports the events that expired before a slow consumer read them', async () => {
     await cluster.result(jobs.settings({ keep_ms: 1000 }));
     const events = await subscribe();
     const buffered = await complete(1000);

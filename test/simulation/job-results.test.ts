@@ -183,7 +183,7 @@ describe('job results and events', () => {
     expect(names).to.have.members(['a listener', 'onFailure', 'onProgress']);
   });
 
-  it('enforces the rate limit across a pause, redeliveries, dequeues and a restart of all nodes @long', async () => {
+  it('enforces the rate limit across a pause, redeliveries, dequeues and a restart of all nodes', async () => {
     await cluster.result(jobs.settings({ rate: 10 }));
     await cluster.result(jobs.produceMany(Array(100).fill(1)));
     const times: number[] = [];

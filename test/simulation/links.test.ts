@@ -1,17 +1,12 @@
 /** Tests blackholed links, long partitions, slow links and address changes. All times are simulated. */
 import { expect } from 'chai';
 import type { SimulatedCluster } from './cluster.js';
+import { forEachPair, RECOVERY_MS_MAX, startWithClient } from './link-fixture.js';
 import { findPlacementProblem } from './placement-checks.js';
 import { makeLeader, membersOf, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
-/** Service must resume within this time after the network recovers, in ms. */
-const RECOVERY_MS_MAX = 3000;
 /** Bandwidth of a slow link: 500 kbit/s. */
 const SLOW_BYTES_PER_MS = 62.5;
-
-function forEachPair(names: readonly string[], task: (from: string, to: string) => void): void {
-  for (const from of names) for (const to of names) if (from !== to) task(from, to);
-}
 
 function findLostLinkLines({ trace }: SimulatedCluster): string[] {
   return trace.filter((line) => line.includes('lost its link'));
@@ -25,35 +20,10 @@ function memberAsSeenBy(cluster: SimulatedCluster, observer: string, member: str
 }
 
 describe('network links', () => {
-  async function startWithClient() {
-    const cluster = await startCluster();
-    const client = await cluster.result(cluster.client('a'));
-    const enqueue = (body: unknown = 1) => client.queue().enqueue(body, { timeout_ms: 120_000 });
-    await cluster.result(enqueue());
-    const timeToEnqueue = async () => {
-      const startedAt = cluster.time.now();
-      await cluster.result(enqueue());
-      return cluster.time.now() - startedAt;
-    };
-    return { cluster, client, enqueue, timeToEnqueue };
-  }
-
   it('replaces blackholed connections between nodes within 3 s', async () => {
     const { cluster, timeToEnqueue } = await startWithClient();
     forEachPair(cluster.ids, (a, b) => cluster.network.blackhole(a, b));
     expect(await timeToEnqueue()).to.be.below(RECOVERY_MS_MAX);
-  });
-
-  it('accepts an enqueue within 3 s after a partition of any length heals @long', async () => {
-    for (let duration_ms = 1500; duration_ms < 30_000; duration_ms += 730) {
-      const { cluster, timeToEnqueue } = await startWithClient();
-      const endpoints = [...cluster.ids, 'a'];
-      forEachPair(endpoints, (a, b) => cluster.network.block(a, b));
-      await cluster.advance(duration_ms);
-      forEachPair(endpoints, (a, b) => cluster.network.blackhole(a, b));
-      cluster.heal();
-      expect(await timeToEnqueue(), `after ${duration_ms} ms`).to.be.below(RECOVERY_MS_MAX);
-    }
   });
 
   it('does not wait for the handshake timeout if a connection attempt to a member is blackholed', async () => {
@@ -173,7 +143,7 @@ describe('address changes', () => {
     expect(value).to.include({ node: 'n3', address: '127.0.0.1:7203' });
   });
 
-  it('reconnects two non-initial members that change their addresses at the same time, even without a quorum @long', async () => {
+  it('reconnects two non-initial members that change their addresses at the same time, even without a quorum', async () => {
     const cluster = await startFiveNodeCluster();
     for (const id of ['n2', 'n3']) cluster.kill(id);
     restartAt(cluster, { n4: '127.0.0.1:7204', n5: '127.0.0.1:7205' });
@@ -183,7 +153,7 @@ describe('address changes', () => {
     await waitUntilAddressesKnown(cluster);
   });
 
-  it('reconnects members that swap addresses while all initial members also change address @long', async () => {
+  it('reconnects members that swap addresses while all initial members also change address', async () => {
     const cluster = await startFiveNodeCluster();
     const [n4, n5] = [cluster.address('n5'), cluster.address('n4')];
     restartAt(cluster, { n1: '127.0.0.1:7201', n2: '127.0.0.1:7202', n3: '127.0.0.1:7203', n4, n5 });

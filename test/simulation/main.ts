@@ -8,7 +8,7 @@ import { readRecordedTotals, recordRun } from './run-history.js';
 import { WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
 import { runSeeds } from './seed-pool.js';
 import { runSeed, SeedFailure } from './seed-run.js';
-import { formatTotals, SeedTally, type SeedTotals, sumTotals } from './tally.js';
+import { formatTotals, SeedTally, sumTotals } from './tally.js';
 import { recordSeed } from './tui-recorder.js';
 
 interface SimulateOptions {
@@ -18,6 +18,7 @@ interface SimulateOptions {
   readonly seed?: number;
   readonly work?: WorkloadName;
   readonly eachWork?: true;
+  readonly short?: true;
   readonly trace?: true;
   readonly screen?: true;
   readonly stop?: true;
@@ -37,6 +38,7 @@ const program = new Command('simulate')
   .option('--seed <seed>', 'run only this seed', parsePositiveInteger)
   .addOption(new Option('--work <workload>', 'use this workload in every seed').choices(WORKLOAD_NAMES))
   .addOption(new Option('--each-work', 'run the seeds once with each workload').conflicts(['work', 'seed']))
+  .addOption(new Option('--short', 'with --seed: shorten the run as `npm test` does').conflicts('screen'))
   .option('--trace', 'with --seed: print the trace of the run')
   .option('--screen', 'with --seed: open the run in the TUI, to step forward and backward')
   .option('--stop', 'stop at the first failing seed')
@@ -45,16 +47,14 @@ const program = new Command('simulate')
   .option('--total', 'print the totals of the recorded runs of the current release, without running any seed');
 
 const options = program.parse().opts<SimulateOptions>();
-const cpuAtStart = process.cpuUsage();
 if (options.total) for (const line of formatTotals(readRecordedTotals())) console.log(line);
 else if (options.seed !== undefined && options.screen) await showSeedInTui(options.seed);
 else if (options.seed !== undefined) await runSingleSeed(options.seed);
-else if (options.eachWork) await runEachWorkload();
-else printTotals(await runSeedRange(options.work));
+else await runSeedRange();
 
 async function runSingleSeed(seed: number): Promise<void> {
   try {
-    const run = await runSeed(seed, options.work);
+    const run = await runSeed(seed, options.work, { length: options.short ? 'short' : 'normal' });
     if (options.trace) for (const line of run.trace) console.log(line);
     console.log(`seed ${seed} passed${run.isInconclusive ? ', but is inconclusive: too few commands succeeded' : ''}`);
   } catch (error) {
@@ -73,48 +73,40 @@ async function showSeedInTui(seed: number): Promise<void> {
   process.exit(await showRecording(recording, false));
 }
 
-async function runEachWorkload(): Promise<void> {
-  const all: SeedTotals[] = [];
-  for (const work of WORKLOAD_NAMES) {
-    const totals = await runSeedRange(work);
-    console.log(`${work}: ${formatTotals(totals)[0]}`);
-    all.push(totals);
-    if (options.stop && totals.failed.length > 0) break;
-  }
-  printTotals(sumTotals(all));
-}
-
-async function runSeedRange(work: WorkloadName | undefined): Promise<SeedTotals> {
+async function runSeedRange(): Promise<void> {
   const { first, jobs } = options;
-  const workFlag = work === undefined ? '' : ` --work ${work}`;
-  const tally = new SeedTally();
-  const seeds = Array.from({ length: options.seeds }, (_, i) => first + i);
+  const workloads = options.eachWork ? WORKLOAD_NAMES : [options.work];
+  const tallyByWorkload = new Map(workloads.map((work) => [work, new SeedTally()]));
+  const seeds = workloads.flatMap((work) =>
+    Array.from({ length: options.seeds }, (_, i) => ({ seed: first + i, work })),
+  );
+  const cpuAtStart = process.cpuUsage();
+  let completed = 0;
   await runSeeds({
     seeds,
     jobs,
-    work,
     stop: options.stop ?? false,
     onOutcome: (outcome) => {
-      tally.add(outcome);
-      if (outcome.broken !== null) {
-        console.log(outcome.broken.story);
-        console.log(`to reproduce: npm run simulate -- --seed ${outcome.seed}${workFlag} --trace\n`);
+      const { seed, work, broken } = outcome;
+      tallyByWorkload.get(work)?.add(outcome);
+      if (broken !== null) {
+        console.log(broken.story);
+        console.log(`to reproduce: npm run simulate -- --seed ${seed}${work ? ` --work ${work}` : ''} --trace\n`);
       }
-      const { seeds: completed } = tally.totals;
-      if (completed % PROGRESS_INTERVAL_SEEDS === 0 && !options.json)
+      if (++completed % PROGRESS_INTERVAL_SEEDS === 0 && !options.json)
         console.log(`${completed} of ${seeds.length} seeds`);
     },
   });
-  if (options.ledger) recordRun(first, tally.totals, work);
-  return tally.totals;
-}
-
-function printTotals(totals: SeedTotals): void {
+  for (const [work, { totals }] of tallyByWorkload) {
+    if (options.eachWork) console.log(`${work}: ${formatTotals(totals)[0]}`);
+    if (options.ledger) recordRun(first, totals, work);
+  }
+  const totals = sumTotals([...tallyByWorkload.values()].map((tally) => tally.totals));
   const { user, system } = process.cpuUsage(cpuAtStart);
   const pace = (totals.simulated_hours * 3600) / ((user + system) / 1e6);
   for (const line of formatTotals(totals)) console.log(line);
   console.log(`${pace.toFixed(0)} simulated seconds per CPU second`);
-  if (options.json) console.log(JSON.stringify({ first: options.first, pace, ...totals }));
+  if (options.json) console.log(JSON.stringify({ first, pace, ...totals }));
   if (totals.failed.length > 0) process.exitCode = 1;
 }
 

@@ -72,7 +72,7 @@ describe('cache line recall timeout', () => {
     expect(await cluster.result(reader.nearCache().get(KEY))).to.equal(1);
   });
 
-  it('revokes all cache lines of an unresponsive holder with a long TTL, without ending its session @long', async () => {
+  it('revokes all cache lines of an unresponsive holder with a long TTL, without ending its session', async () => {
     const holder = await login('read key=conf:*', { ttl_ms: 60_000 });
     const keys = Array.from({ length: 1100 }, (_, i) => `conf:${i}`);
     await cluster.result(Promise.all(keys.map((key) => holder.command('line.take', [TAKE_MODE.S, 0], { key }))));

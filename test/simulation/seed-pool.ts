@@ -2,9 +2,14 @@
 import { Worker } from 'node:worker_threads';
 import type { WorkloadName } from './seed-config.js';
 
-/** The result of a seed, in a form that can be passed between threads. */
-export interface SeedOutcome {
+export interface SeedRequest {
   readonly seed: number;
+  /** The workload. Default: the seed chooses its own. */
+  readonly work?: WorkloadName | undefined;
+}
+
+/** The result of a seed, in a form that can be passed between threads. */
+export interface SeedOutcome extends SeedRequest {
   /** True if the seed is inconclusive, because too few calls were made or succeeded. */
   readonly void: boolean;
   /** Number of commands and reads that the simulated clients sent. */
@@ -18,13 +23,13 @@ export interface SeedOutcome {
 }
 
 export interface SeedPoolOptions {
-  readonly seeds: readonly number[];
-  /** The workload for all seeds. Default: each seed chooses its own. */
-  readonly work?: WorkloadName | undefined;
+  readonly seeds: readonly SeedRequest[];
   /** Number of threads, at least 1. */
   readonly jobs: number;
   /** If true, no more seeds are started after one has failed. */
   readonly stop?: boolean;
+  /** If true, the threads get the lowest CPU priority on Linux, so that they do not delay tests of real processes. */
+  readonly isBackground?: boolean;
   readonly onOutcome: (outcome: SeedOutcome) => void;
 }
 
@@ -37,9 +42,9 @@ const YOUNG_GENERATION_MB = 64;
 /** Runs the seeds, or with `stop` only until the first failure. Rejects if a worker thread crashes. */
 export async function runSeeds({
   seeds,
-  work: workerData,
   jobs,
   stop = false,
+  isBackground = false,
   onOutcome,
 }: SeedPoolOptions): Promise<void> {
   let next = 0;
@@ -47,7 +52,7 @@ export async function runSeeds({
   const runThread = (): Promise<void> =>
     new Promise((resolve, reject) => {
       const worker = new Worker(new URL('./worker.js', import.meta.url), {
-        workerData,
+        workerData: { isBackground },
         resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MB },
       });
       const sendNextSeed = () => {

@@ -60,15 +60,16 @@ import { WorkerWorkload } from './worker-workload.js';
 import { type ClientWorkload, WorkloadRunner } from './workload-runner.js';
 import { drawZones } from './zone-faults.js';
 
-/** Minimum duration of the fault phase, in ms. After it, the phase ends once clients have made enough calls. */
-const FAULT_PHASE_MS_MIN = 30_000;
-const FAULT_PHASE_MS_MAX = 150_000;
 /**
- * A seed is inconclusive if clients make fewer than `ATTEMPTED_CALLS_MIN` calls, or fewer than `SUCCESSFUL_CALLS_MIN`
- * succeed.
+ * The length of a run's fault phase. After `duration_ms_min`, the phase ends once the clients have attempted
+ * `attempted_min` calls and `succeeded_min` have succeeded. If that takes more than `duration_ms_max`, the seed is
+ * inconclusive.
  */
-const ATTEMPTED_CALLS_MIN = 1000;
-const SUCCESSFUL_CALLS_MIN = 300;
+const FAULT_PHASES = {
+  normal: { duration_ms_min: 30_000, duration_ms_max: 150_000, attempted_min: 1000, succeeded_min: 300 },
+  short: { duration_ms_min: 6000, duration_ms_max: 30_000, attempted_min: 200, succeeded_min: 60 },
+} as const;
+type RunLength = keyof typeof FAULT_PHASES;
 /**
  * Timeout for each step of recovery (election, serving, convergence), in ms. It is long because a node that has missed
  * everything may catch up in small appends.
@@ -179,22 +180,29 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
   return drawZones(seed, dice(ZONES_SALT), withFeatures);
 }
 
-/** Runs a seed to its end. `onCreated` receives the cluster before any node has started. @throws SeedFailure */
+interface SeedOptions {
+  /** The length of the fault phase. Default: 'normal'. */
+  readonly length?: RunLength;
+  /** Receives the cluster before any node has started. */
+  readonly onCreated?: (cluster: SimulatedCluster) => void;
+}
+
+/** Runs a seed to its end. @throws SeedFailure */
 export async function runSeed(
   seed: number,
   work?: WorkloadName,
-  onCreated: (cluster: SimulatedCluster) => void = () => {},
+  { length = 'normal', onCreated }: SeedOptions = {},
 ): Promise<SeedResult> {
   const config = generateSeedConfig(seed, work);
   const cluster = new SimulatedCluster(seed, config);
   if (config.wrongClockError_ms !== undefined) cluster.machine(config.astray).clockError_ms = config.wrongClockError_ms;
-  onCreated(cluster);
+  onCreated?.(cluster);
   const { stackTraceLimit } = Error;
   // Workers send the stack traces of failed jobs. Those depend on the caller and on file paths, which would make the
   // run nondeterministic.
   if (['jobs', 'workers', 'flows', 'transactions'].includes(config.workload)) Error.stackTraceLimit = 0;
   try {
-    return await new SeedRun(seed, cluster, config).run();
+    return await new SeedRun(seed, cluster, config).run(length);
   } catch (error) {
     throw new SeedFailure(seed, cluster.trace, { cause: error });
   } finally {
@@ -233,13 +241,13 @@ class SeedRun {
     this.#nemesis = new Nemesis({ cluster, config, dice, clients: () => this.#runner.clients });
   }
 
-  async run(): Promise<SeedResult> {
+  async run(length: RunLength): Promise<SeedResult> {
     const cluster = this.#cluster;
     cluster.network.delay_ms = SHORT_NETWORK_DELAY;
     cluster.start(...cluster.ids);
     await this.#checkConvergence(() => cluster.ids, 'are bootstrapped');
     await this.#runner.prepare(RECOVERY_MS_MAX);
-    const isConclusive = await this.#runSafetyPhase();
+    const isConclusive = await this.#runSafetyPhase(length);
     const { attempted: commands, succeeded } = this.#workload.calls;
     await this.#runLivenessPhase();
     await this.#runRecoveryPhase();
@@ -261,7 +269,7 @@ class SeedRun {
   }
 
   /** Runs the workload under faults. Returns true if clients made enough calls for a conclusive result. */
-  async #runSafetyPhase(): Promise<boolean> {
+  async #runSafetyPhase(length: RunLength): Promise<boolean> {
     const cluster = this.#cluster;
     const runner = this.#runner;
     const { network, time } = cluster;
@@ -270,13 +278,11 @@ class SeedRun {
     network.frameFaults = this.#config.frameFaults;
     const startedAt = time.now();
     const { calls } = this.#workload;
-    const isConclusive = () => calls.attempted >= ATTEMPTED_CALLS_MIN && calls.succeeded >= SUCCESSFUL_CALLS_MIN;
+    const { duration_ms_min, duration_ms_max, attempted_min, succeeded_min } = FAULT_PHASES[length];
+    const isConclusive = () => calls.attempted >= attempted_min && calls.succeeded >= succeeded_min;
     runner.start();
     this.#nemesis.start();
-    while (
-      time.now() < startedAt + FAULT_PHASE_MS_MIN ||
-      (!isConclusive() && time.now() < startedAt + FAULT_PHASE_MS_MAX)
-    ) {
+    while (time.now() < startedAt + duration_ms_min || (!isConclusive() && time.now() < startedAt + duration_ms_max)) {
       await cluster.advance(POLL_INTERVAL_MS);
       // Reading `inFlightCount` throws any invariant violation that a client has detected.
       void runner.inFlightCount;

@@ -33,8 +33,8 @@ const VERBOSE_TRACE_LINE = /^\S+ (?:\d|c |s\d+ )|^\S+ increments the counter wit
 /** Runs a seed and returns its recording, which opens at the start, or at the failure if an invariant was violated. */
 export async function recordSeed(seed: number, work?: WorkloadName): Promise<Recording> {
   const recorders: TuiRecorder[] = [];
-  const attach = (cluster: SimulatedCluster) => void recorders.push(new TuiRecorder(cluster));
-  const violation = await runSeed(seed, work, attach).then(
+  const onCreated = (cluster: SimulatedCluster) => void recorders.push(new TuiRecorder(cluster));
+  const violation = await runSeed(seed, work, { onCreated }).then(
     () => null,
     (error: unknown) => {
       if (error instanceof SeedFailure) return error.violation;

@@ -120,7 +120,7 @@ describe('key registrations in edge cases', () => {
 describe('forwarded writes', () => {
   beforeEach(start);
 
-  it('keep their order if more of them wait for a recall than all caches can have pending @long', async () => {
+  it('keep their order if more of them wait for a recall than all caches can have pending', async () => {
     await run(watcher.cache().watch('k').ready);
     await run(watcher.nearCache().get('k'));
     cluster.processOf('watcher').pause();

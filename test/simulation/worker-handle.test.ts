@@ -155,7 +155,7 @@ describe("a worker's handle", () => {
       expect([worker.state, worker.progress.running]).to.deep.equal(['running', 1]);
     });
 
-    it('pauses and resumes while the cluster is unavailable @long', async () => {
+    it('pauses and resumes while the cluster is unavailable', async () => {
       await cluster.result(start(blockingHandler, { onFailure: () => {} }).ready);
       for (const id of cluster.ids) cluster.kill(id);
       await cluster.result(worker.pause());

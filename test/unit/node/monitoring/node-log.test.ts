@@ -76,7 +76,7 @@ describe('node log output', () => {
     expect(readLogFile('node.log.old')).to.equal('older\n'.repeat(30));
   });
 
-  describe('in a child process @long', () => {
+  describe('in a child process', () => {
     /** Spawns a process that runs the code `before`, opens the log, and then runs the code `body`. */
     function spawnWithLog(body: string, before = '', settings = {}) {
       const program = `

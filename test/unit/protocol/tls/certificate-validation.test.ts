@@ -171,7 +171,7 @@ describe('certificate file validation', () => {
       expect(reloader.rejectionReason).to.equal(null);
     });
 
-    it('loads a not-yet-valid certificate automatically once it becomes valid @long', async () => {
+    it('loads a not-yet-valid certificate automatically once it becomes valid', async () => {
       const { reloader, events } = startReloader();
       const futureFiles = root.issueNodeCertificate(TLS_NAME, { notBefore_days: 3000 / DAY_MS });
       writeFiles(futureFiles);

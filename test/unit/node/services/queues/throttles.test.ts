@@ -142,7 +142,7 @@ describe('rate limit per message group', () => {
     expect(workAll()).to.deep.equal(['a', 'a']);
   });
 
-  it("lets one worker reach a new tenant's job after group_rate jobs of a tenant with 100,000 jobs @long", () => {
+  it("lets one worker reach a new tenant's job after group_rate jobs of a tenant with 100,000 jobs", () => {
     const { add, take, ack } = setUpQueue({ ...ONE_PER_MINUTE, group_rate: 3 });
     for (let i = 0; i < 100; i++) add('big', 1000);
     add('small');

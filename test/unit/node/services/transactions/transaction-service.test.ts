@@ -129,7 +129,7 @@ describe('transactions in a shard', () => {
     expect(waitingBytes()).to.equal(0);
   });
 
-  it('leaves no row of an expired key if it is rejected at a limit @long', () => {
+  it('leaves no row of an expired key if it is rejected at a limit', () => {
     createShard({ transaction_waiting_bytes_max: 1 });
     shard.apply(encodeTimestampEntry(10 ** 12, false));
     // One entry expires 1,000 keys by itself, and the transaction's key sorts after them.
@@ -154,7 +154,7 @@ describe('transactions in a shard', () => {
     return counts;
   }
 
-  it('spreads a chain of 3,000 waiting transactions over several log entries @long', () => {
+  it('spreads a chain of 3,000 waiting transactions over several log entries', () => {
     const give = take('0{t}', 'X');
     for (let i = 0; i < 3000; i++) commit(writing(i, `${i}{t}`, `${i + 1}{t}`), CLIENT + (i % 3));
     expect(completionsPerEntry(give())).to.deep.equal([500, 500, 500, 500, 500, 500]);

@@ -1,0 +1,105 @@
+/**
+ * Runs the JavaScript examples of README.md and of the library's pages. An example that connects or starts a cluster
+ * runs as a separate program. The other examples of a page run in order as one program, with `cluster` already
+ * connected. A comment `// Prints: TEXT` states a line that the program must print.
+ */
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { projectRoot } from '../mutations/project-files.js';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import { ChildProgram } from '../support/processes/program.js';
+import { until } from '../support/until.js';
+
+const GUIDE_DIRECTORY = 'protocol/client/docs';
+/** example.full.test.ts runs the migration guide, and the API reference has signatures instead of programs. */
+const EXCLUDED_GUIDES = ['migrating.md', 'api.md'];
+const MANUAL_PAGES = [
+  'README.md',
+  'protocol/client/README.md',
+  ...readdirSync(join(projectRoot(), GUIDE_DIRECTORY))
+    .filter((name) => !EXCLUDED_GUIDES.includes(name))
+    .map((name) => join(GUIDE_DIRECTORY, name)),
+];
+const SECRET_FILE = '/run/secrets/concord';
+const IMPORT_LINE = /^import .*\n/gm;
+const FINISHED_MARKER = 'all examples have finished';
+
+function extractPrograms(page: string): string[] {
+  const text = readFileSync(join(projectRoot(), page), 'utf8');
+  const examples = [...text.matchAll(/^```js\n(.*?)^```/gms)].map(([, code = '']) => code);
+  const isProgram = (code: string) => /\b(connect|startTestCluster)\(/.test(code);
+  const fragments = examples.filter((code) => !isProgram(code));
+  return [...examples.filter(isProgram), ...(fragments.length > 0 ? [joinFragments(fragments)] : [])];
+}
+
+/** Nests each fragment in the scope of the previous one, so that it can use or redeclare earlier names. */
+function joinFragments(fragments: readonly string[]): string {
+  return [
+    ...new Set(fragments.join('').match(IMPORT_LINE)),
+    "import { connect } from 'concord';",
+    "const cluster = await connect({ nodes: ['127.0.0.1:7101'], timeout_ms: 30_000 });",
+    "process.once('SIGTERM', () => cluster.close());",
+    ...fragments.map((code) => `{\n${code.replace(IMPORT_LINE, '')}`),
+    '}'.repeat(fragments.length),
+    `console.log('${FINISHED_MARKER}'); // Prints: ${FINISHED_MARKER}`,
+  ].join('\n');
+}
+
+describe('the JavaScript examples of the manual', function () {
+  this.timeout(120_000);
+  let cluster: TestCluster;
+  let directory = '';
+
+  before(async () => {
+    directory = mkdtempSync(join(tmpdir(), 'concord-examples-'));
+    mkdirSync(join(directory, 'node_modules'));
+    symlinkSync(projectRoot(), join(directory, 'node_modules', 'concord'));
+    for (const name of ['@opentelemetry', 'express', 'express-rate-limit', 'express-session', 'keyv'])
+      symlinkSync(join(projectRoot(), 'node_modules', name), join(directory, 'node_modules', name));
+    cluster = await startTestCluster();
+  });
+
+  after(async () => {
+    await cluster?.close();
+    rmSync(directory, { recursive: true, force: true });
+  });
+
+  async function runExample(code: string, addresses: readonly string[]): Promise<void> {
+    const file = join(directory, 'example.mjs');
+    const withAddresses = code.replace(/127\.0\.0\.1:710(\d)/g, (_, n) => addresses[(n - 1) % addresses.length] ?? '');
+    writeFileSync(file, `process.chdir(${JSON.stringify(directory)});\n${withAddresses}`);
+    const expected = [...code.matchAll(/\/\/ Prints: (.*)/g)].map(([, line = '']) => line);
+    const program = new ChildProgram(file);
+    try {
+      if (code.includes(FINISHED_MARKER) || code.includes('.work(')) {
+        const hasPrinted = () => program.stdout !== '' && expected.every((line) => program.lines.includes(line));
+        const output = () => program.stdout + program.stderr;
+        await until('the expected output', () => hasPrinted() || program.process.exitCode !== null, output);
+        program.process.kill('SIGTERM');
+      }
+      expect([await program.ended, program.stderr], program.stdout).to.deep.equal([0, '']);
+      expect(program.lines).to.include.members(expected);
+    } finally {
+      program.process.kill('SIGKILL');
+    }
+  }
+
+  async function runWithSecret(code: string): Promise<void> {
+    const certified = await CertifiedCluster.make({ nodes: 1, election_ms: null });
+    try {
+      const file = join(directory, 'secret');
+      writeFileSync(file, await certified.createUser('ada', 'operate'));
+      await runExample(code.replace(SECRET_FILE, file), certified.cluster.addresses);
+    } finally {
+      await certified[Symbol.asyncDispose]();
+    }
+  }
+
+  for (const page of MANUAL_PAGES)
+    for (const [i, code] of extractPrograms(page).entries())
+      it(`runs program ${i + 1} of ${page} with the stated output and no warnings`, () =>
+        code.includes(SECRET_FILE) ? runWithSecret(code) : runExample(code, cluster.addresses));
+});

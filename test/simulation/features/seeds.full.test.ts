@@ -1,0 +1,181 @@
+/** Runs a few seeds of each feature workload. Together, they must exercise every guarantee of that workload. */
+import { expect } from 'chai';
+import { omitStackTraces } from '../../support/stack-traces.js';
+import { FEATURE_NAMES, type FeatureName } from '../seed-config.js';
+import { generateSeedConfig, runSeed } from '../seed-run.js';
+
+/** Timeout for the seeds of one workload on a busy machine, in ms. */
+const TEST_TIMEOUT_MS = 300_000;
+
+const IDLE_TIMER_CHECK_NAMES = [
+  'delayed job',
+  'expiring job',
+  'expiring key',
+  'expiring job event',
+  'interval schedule',
+  'cron schedule',
+  'rate-limited waiter',
+].map((timer) => `${timer} in an idle cluster`);
+
+/** Fast three-node seeds for each workload, and the checks that they must exercise. */
+const SEEDS_BY_WORKLOAD: Readonly<
+  Record<FeatureName, { readonly seeds: readonly number[]; readonly checks: readonly string[] }>
+> = {
+  jobs: {
+    seeds: [8, 289],
+    checks: [
+      'delivery at the rate limit',
+      'delivery ahead of its message group',
+      'job event',
+      'gap in job events',
+      'job result',
+      'result of a handler',
+      'removal of a running job of a message group',
+      'event of a removed job',
+      'event of a purged job',
+      'event of a redriven job',
+      'job read by its ID',
+      'listed completed job',
+      'retried dead letter',
+      'promoted job',
+      'rescheduled job',
+    ],
+  },
+  schedules: {
+    seeds: [56, 239],
+    checks: [
+      'run of an interval schedule',
+      'run of a cron schedule',
+      'run skipped for an unfinished job',
+      'run between a start and an end',
+      'ended schedule',
+      'delayed job',
+      'expired key',
+    ],
+  },
+  batches: {
+    seeds: [189, 208],
+    checks: ['batch of enqueues', 'batch at a nearly full queue', 'headers of a retried job'],
+  },
+  throttles: {
+    seeds: [239],
+    checks: [
+      'delivery at the rate limit of a period',
+      'delivery at the rate limit of a message group',
+      'delivery after the pause of a queue',
+      'delivery after the pause of a message group',
+    ],
+  },
+  flows: {
+    seeds: [154],
+    checks: [
+      'completed child of a delivered parent',
+      'dead child of a delivered parent',
+      'removed child of a delivered parent',
+      'root of a nested flow',
+      'parent that a child has failed',
+      'job of a flow in a worker',
+    ],
+  },
+  elections: {
+    seeds: [154],
+    checks: [
+      'write of a new leader',
+      'rejected write of a former leader',
+      'run that leads again after a loss',
+      'read leader',
+      'observed leader',
+      'converged observer',
+    ],
+  },
+  watches: {
+    seeds: [154],
+    checks: [
+      'initial value',
+      'set event',
+      'deleted event',
+      'expired event',
+      'converged watcher',
+      'write in memory',
+      'forwarded write',
+      'registered key',
+      'read of an ephemeral key',
+      'ephemeral key of an ended session',
+    ],
+  },
+  'watched-caches': { seeds: [154], checks: ['forwarded write', 'refused ownership'] },
+  unique: {
+    seeds: [189],
+    checks: [
+      'ignored duplicate',
+      'replaced job',
+      'successor of a running job',
+      'replaced successor',
+      'run of a debounced job',
+      'removal of a running unique job',
+      'redrive of a job whose key is held',
+    ],
+  },
+  transactions: {
+    seeds: [3],
+    checks: [
+      'transfer in a function',
+      'transfer with checks',
+      'cancelled transfer',
+      'sum of the accounts',
+      'waiting transaction that committed',
+      'waiting transaction that did not commit',
+      'booked message',
+      'booked task',
+      'booking with a stale receipt',
+      'single memory increment',
+      'single quorum increment',
+      'batched memory increment',
+      'batched quorum increment',
+      'increment in a transaction',
+      'counter without a lost cache line',
+      'TTL after a change of the expiry',
+    ],
+  },
+  users: {
+    seeds: [207, 248],
+    checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],
+  },
+  backups: { seeds: [193, 218], checks: ['restored backup', 'fencing token from before a restore'] },
+  retries: {
+    seeds: [193],
+    checks: [
+      'fixed backoff',
+      'exponential backoff',
+      'retry after its backoff',
+      'dead letter after the attempts of its job',
+      'redrive of a job with a retry policy',
+    ],
+  },
+};
+
+describe('feature workloads under faults', function () {
+  this.timeout(TEST_TIMEOUT_MS);
+  omitStackTraces();
+
+  for (const workload of FEATURE_NAMES)
+    it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster`, async () => {
+      const { seeds, checks } = SEEDS_BY_WORKLOAD[workload];
+      const counted = new Set<string>();
+      for (const seed of seeds) {
+        const run = await runSeed(seed, workload);
+        expect(run.isInconclusive, `seed ${seed} is inconclusive`).to.equal(false);
+        for (const name of run.faults.keys()) counted.add(name);
+      }
+      const unexercised = [...checks, ...IDLE_TIMER_CHECK_NAMES].filter((check) => !counted.has(`checked: ${check}`));
+      expect(unexercised, 'never exercised').to.deep.equal([]);
+    });
+
+  it('includes seeds with a slow clock, with a fast clock, and with and without replica comparison', () => {
+    const configs = FEATURE_NAMES.flatMap((workload) =>
+      SEEDS_BY_WORKLOAD[workload].seeds.map((seed) => generateSeedConfig(seed, workload)),
+    );
+    expect(configs.map(({ wrongClockError_ms = 0 }) => Math.sign(wrongClockError_ms))).to.include.members([-1, 1]);
+    expect(configs.map(({ compare_ms = 0 }) => compare_ms > 0)).to.include.members([false, true]);
+  });
+});
