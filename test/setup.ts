@@ -1,11 +1,15 @@
 /** Global mocha setup: enables source maps in stack traces, and makes an unhandled rejection fail the current test. */
 import { config } from 'chai';
+import fc from 'fast-check';
 
 const collectedErrors = new Set<unknown>();
 
 // The compiler already rejects misspelled assertions. Chai's proxies, which do the same, cost 10 % of the unit test
 // time.
 config.useProxy = false;
+
+// With a fixed seed, a property test fails only if the code has changed. The nightly workflow sets other seeds.
+fc.configureGlobal({ seed: Number(process.env['PROPERTY_SEED'] ?? 1) });
 
 process.setSourceMapsEnabled(true);
 // Keep the tests from connecting to the developer's own cluster.
