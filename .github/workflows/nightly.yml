@@ -1,0 +1,50 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  check:
+    name: ${{ matrix.name }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: Rolling upgrade
+            run: npm run upgrade -- b0681a1 bb9b011 1c86feaa 9ab543ee
+          - name: Packages
+            run: npm run test:packages && npm run test:install
+          - name: Minimum Node.js versions
+            run: npm run test:versions
+          - name: Python client
+            run: npm run test:python
+          - name: Cache model
+            run: npm run test:models
+          - name: Mutations
+            run: npm run mutations
+          - name: New simulator seeds
+            run: npm run simulate -- --each-work --seeds 100 --first "$FIRST_SEED"
+          - name: New differential seeds
+            run: npm run differential -- --minutes 20 --first "$FIRST_SEED"
+          - name: New property test seeds
+            run: PROPERTY_SEED="$FIRST_SEED" npx mocha 'dist/test/unit/**/*.test.js'
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade test builds the commits of earlier releases.
+          fetch-depth: 0
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+          cache: npm
+      - run: npm ci
+      - name: Choose seeds that no earlier run has used
+        run: echo "FIRST_SEED=$((10000000 + GITHUB_RUN_NUMBER * 100000))" >> "$GITHUB_ENV"
+      - run: ${{ matrix.run }}
