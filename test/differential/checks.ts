@@ -26,7 +26,8 @@ export function formatOutcome(outcome: Outcome | undefined): string {
   return formatBytes(outcome.bytes);
 }
 
-function formatBytes(bytes: Buffer | undefined): string {
+/** Formats a MessagePack value as one short line. */
+export function formatBytes(bytes: Buffer | undefined): string {
   try {
     return bytes === undefined ? 'missing' : formatValue(decode(bytes));
   } catch {
@@ -103,12 +104,19 @@ export function checkReadsEqual(name: string, replayed: Outcome, rebuilt: Outcom
     return;
   }
   if (replayed.bytes.equals(rebuilt.bytes)) return;
-  const [a, b] = [replayed, rebuilt].map(({ bytes }) => decode(bytes)) as [unknown[], unknown[]];
-  const withoutAges = (rows: unknown[]) => rows.map((row) => (row as unknown[]).with(5, 0));
+  const [a, b] = [replayed, rebuilt].map(({ bytes }) => decode(withoutQueueAges(name, bytes))) as [
+    unknown[],
+    unknown[],
+  ];
   const commonLength = Math.max(1, Math.min(a.length, b.length));
-  if (name === 'queue.find') checkEqual(name, a.with(4, 0), b.with(4, 0));
-  else if (name === 'queue.list' || name === 'queue.list_scoped') checkEqual(name, withoutAges(a), withoutAges(b));
-  else if (name === 'queue.look' || name === 'queue.peek')
+  if (name === 'queue.look' || name === 'queue.peek')
     checkEqual(name, a.slice(0, commonLength), b.slice(0, commonLength));
   else checkEqual(name, a, b);
+}
+
+/** Sets the age of each queue's oldest message to 0 in the result of a read, because a replica only estimates it. */
+export function withoutQueueAges(name: string, result: Buffer): Buffer {
+  if (name === 'queue.find') return encode((decode(result) as unknown[]).with(4, 0));
+  if (name !== 'queue.list' && name !== 'queue.list_scoped') return result;
+  return encode((decode(result) as unknown[][]).map((row) => row.with(5, 0)));
 }

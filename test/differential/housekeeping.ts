@@ -26,7 +26,7 @@ import type { ReplicaPair } from './replica-pair.js';
 export const NODE_IDS = ['n1', 'n2', 'n3'] as const;
 
 /** The wall-clock time at cluster time 0, in ms since 1970. */
-const WALL_CLOCK_START_MS = 1_800_000_000_000;
+export const WALL_CLOCK_START_MS = 1_800_000_000_000;
 const CLOCK_STEPS_MS = [0, 0, 0, 1, -1, 1000, -1000, 50_000, -50_000, 86_400_000, -7_200_000, 10 ** 12];
 
 export class HousekeepingGenerator {

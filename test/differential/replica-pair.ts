@@ -4,7 +4,7 @@
  */
 
 import { RULES_V3 } from '../../node/engine/rules.js';
-import type { Outcome } from '../../node/engine/service.js';
+import type { LogPosition, Outcome } from '../../node/engine/service.js';
 import { createRowTransform, initialRows, RESTORE_COUNTER_OFFSET } from '../../node/startup/new-cluster.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
@@ -17,13 +17,24 @@ import type { Row } from './row-store.js';
 const PREVIOUS_ROWS_VERSION = 4;
 const TRACE_LINES = 25;
 
+/** Receives every input of a `ReplicaPair`'s state machines. */
+export interface InputObserver {
+  onEntry(entry: Buffer, position: LogPosition): void;
+  onRead(operation: number, name: string, body: Buffer, time: number): void;
+  /** The state was replaced by `rows`, as of the cluster time `time`. */
+  onRestore(rows: readonly Row[], time: number): void;
+}
+
 export class ReplicaPair {
+  /** If set, each new pair gets an observer. The recorder of the golden replay captures whole tests this way. */
+  static createObserver: ((group: string, limits: MachineLimits) => InputObserver) | undefined;
   readonly group: string;
   /** The log position of the last entry. The workload advances `time` and `version`. */
   index = 0;
   time = 0;
   rulesVersion = RULES_V3;
   readonly #limits: MachineLimits;
+  readonly #observer: InputObserver | undefined;
   #replayedReplica: TestReplica;
   /** The replica that restarts from its stored rows. Undefined during `withoutComparing`. */
   #rebuiltReplica: TestReplica | undefined;
@@ -33,6 +44,7 @@ export class ReplicaPair {
   constructor(group: string, limits: MachineLimits) {
     this.group = group;
     this.#limits = limits;
+    this.#observer = ReplicaPair.createObserver?.(group, limits);
     this.#replayedReplica = new TestReplica(group, limits);
     this.#rebuiltReplica = new TestReplica(group, limits);
   }
@@ -57,6 +69,7 @@ export class ReplicaPair {
     this.#recordEvent(
       () => `${position.index} t=${position.time} v${position.version} ${describe()} -> ${formatApplied(applied)}`,
     );
+    this.#observer?.onEntry(entry, position);
     applied = this.#replayedReplica.apply(entry, position);
     if (this.#rebuiltReplica !== undefined)
       checkEqual('a response', applied, this.#rebuiltReplica.apply(entry, position), formatApplied);
@@ -70,6 +83,7 @@ export class ReplicaPair {
     describe: () => string,
   ): Outcome {
     this.#recordEvent(() => `read ${describe()}`);
+    this.#observer?.onRead(operation.number, name, body, this.time);
     const outcome = this.machine.read(operation.number, body, name, this.time);
     const rebuiltOutcome = this.#rebuiltReplica?.machine.read(operation.number, body, name, this.time);
     if (rebuiltOutcome !== undefined) checkReadsEqual(operationName, outcome, rebuiltOutcome);
@@ -131,6 +145,7 @@ export class ReplicaPair {
       if (row !== null) rows.push(row);
     }
     const { time } = this.machine;
+    this.#observer?.onRestore(rows, time);
     this.#replayedReplica = new TestReplica(this.group, this.#limits, rows, time);
     this.#rebuiltReplica = new TestReplica(this.group, this.#limits, rows, time);
   }

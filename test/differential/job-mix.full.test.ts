@@ -1,0 +1,13 @@
+/** Random arguments rarely combine job features, so this test runs producers and workers that use several at once. */
+import { expect } from 'chai';
+import { runJobMix } from './job-mix.js';
+
+describe('a replica that is rebuilt while jobs combine several features', () => {
+  it('matches a replica that only replays the log', () => {
+    const observed = new Set(Array.from({ length: 24 }, (_, seed) => [...runJobMix(seed)]).flat());
+    expect([...observed]).to.include.members([
+      ...['ready', 'delayed', 'blocked', 'taken', 'dead'],
+      ...['event progress', 'event completed', 'event failed', 'event dead'],
+    ]);
+  });
+});
