@@ -1,0 +1,56 @@
+/** Registers the tests that replay a part of each release's fixture. */
+import { expect } from 'chai';
+import { findDifference } from './differences.js';
+import { type Fixture, listRecordedReleases, type RecordedRun, readFixture } from './fixture.js';
+import { Replayer } from './replayer.js';
+
+const REPORTED_RUNS_MAX = 3;
+
+export interface ReplayResult {
+  readonly fixture: Fixture;
+  /** The union of the runs' `Replayer.successes`. */
+  readonly successes: ReadonlySet<string>;
+}
+
+/** `addTests` can register further tests for each release, which get the result of the replay. */
+export function describeReplay(
+  title: string,
+  selectRuns: (fixture: Fixture) => readonly RecordedRun[],
+  addTests: (getResult: () => ReplayResult) => void = () => {},
+): void {
+  const releases = listRecordedReleases();
+  if (releases.length === 0) throw new Error('test/golden/replay has no fixture');
+  for (const release of releases)
+    describe(`${title} of release ${release}`, () => {
+      let fixture: Fixture;
+      const differences: string[] = [];
+      const successes = new Set<string>();
+
+      before(() => {
+        fixture = readFixture(release);
+        // Rejected values throw thousands of errors, whose stacks are slow to collect and source-map.
+        const { stackTraceLimit } = Error;
+        Error.stackTraceLimit = 0;
+        try {
+          for (const run of selectRuns(fixture)) {
+            const replayer = new Replayer(run, fixture.defaultLimits);
+            const difference = findDifference(run, replayer);
+            if (difference !== undefined) differences.push(difference);
+            for (const success of replayer.successes) successes.add(success);
+          }
+        } finally {
+          Error.stackTraceLimit = stackTraceLimit;
+        }
+      });
+
+      it('returns the recorded responses and stores the recorded rows', () => {
+        const { length } = selectRuns(fixture);
+        expect(length, 'replayed runs').to.be.above(0);
+        if (differences.length === 0) return;
+        const summary = `${differences.length} of ${length} runs differ from release ${release} (see test/golden/replay/README.md)`;
+        expect.fail([summary, ...differences.slice(0, REPORTED_RUNS_MAX)].join('\n'));
+      });
+
+      addTests(() => ({ fixture, successes }));
+    });
+}
