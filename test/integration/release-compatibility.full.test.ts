@@ -125,7 +125,7 @@ describe('the recording of release 0.3.0', () => {
   });
 });
 
-/** Expects `texts` and `lateText` on the recording's last screen, and then rewinds 3 s to a screen without `lateText`. */
+/** Expects `texts` and `lateText` on the last screen, and then rewinds 3 s to a screen without `lateText`. */
 async function replayRecording(commit: string, texts: readonly string[], lateText: string): Promise<void> {
   const main = join(projectRoot(), 'dist/tui/main.js');
   const terminal = new PseudoTerminal(main, ['replay', fixturePath(`${commit}.recording`)], { columns: 120, rows: 40 });
