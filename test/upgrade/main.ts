@@ -3,7 +3,7 @@
  * `npm run upgrade -- bb9b011`. Each argument is a commit, which is built first, or a directory with a built release.
  */
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -27,6 +27,8 @@ const UPGRADE_STEP_MS = 2000;
  * Matches the error with which an older release rejects newer log entries or checkpoint rows, whichever it reads first.
  */
 const NEWER_FORMAT_ERROR = /run a newer version of Concord|rows (are )?of version \d+, .* or a newer one/;
+/** The oldest release that can read everything that this release stores. It must be raised when a format changes. */
+const OLDEST_RELEASE_WITH_SAME_FORMATS = '0.3.0';
 const print = (text: string) => void process.stdout.write(`${text}\n`);
 
 function verify(condition: boolean, description: string): void {
@@ -44,6 +46,11 @@ function buildRelease(release: string, workDirectory: string): string {
   execFileSync('tar', ['x', '-C', directory], { input: archive });
   execFileSync('npm', ['ci', '--no-audit', '--no-fund'], { cwd: directory, stdio: ['ignore', 'ignore', 'inherit'] });
   return directory;
+}
+
+function hasSameFormats(release: string): boolean {
+  const { version } = JSON.parse(readFileSync(join(release, 'package.json'), 'utf8')) as { version: string };
+  return version.localeCompare(OLDEST_RELEASE_WITH_SAME_FORMATS, 'en', { numeric: true }) >= 0;
 }
 
 async function testUpgradeFrom(release: string): Promise<void> {
@@ -89,17 +96,25 @@ async function testUpgradeFrom(release: string): Promise<void> {
   verify(missing === 0 && duplicated === 0, 'each message was dequeued exactly once');
   for (const [holds, statement] of jobChecks) verify(holds, statement);
 
-  // By now the cluster has stored data that only this release can read.
+  // By now the cluster has stored data in the newest formats of this release.
   await cluster.stop('n3');
-  const { stderr } = await cluster.node('n3').startExpectingExit({ main });
-  print(`  ${stderr.trim()}`);
-  verify(NEWER_FORMAT_ERROR.test(stderr), 'the earlier release no longer starts, and its error explains why');
+  if (hasSameFormats(release)) {
+    await startNode('n3', false);
+    print('✓ the earlier release still starts and catches up, because no format has changed');
+    await cluster.stop('n3');
+  } else {
+    const { stderr } = await cluster.node('n3').startExpectingExit({ main });
+    print(`  ${stderr.trim()}`);
+    verify(NEWER_FORMAT_ERROR.test(stderr), 'the earlier release no longer starts, and its error explains why');
+  }
   await startNode('n3', true);
 }
 
+const releases = process.argv.slice(2);
+if (releases.length === 0) throw new Error('no release to upgrade from: pass its commit or its directory');
 const workDirectory = mkdtempSync(join(tmpdir(), 'concord-upgrade-'));
 try {
-  for (const release of process.argv.slice(2)) {
+  for (const release of releases) {
     print(`upgrading from ${release}`);
     await testUpgradeFrom(buildRelease(release, workDirectory));
   }
