@@ -143,11 +143,12 @@ const FAULT_SCENARIOS: readonly FaultScenario[] = [
 
 let hasPassed = true;
 try {
+  const scenarios = selectScenarios(process.argv.slice(2));
   await sleep(FAULT_DURATION_MS / 2);
   const problems = await checkDashboardQueries(prometheus);
   print(`${problems.length === 0 ? '✓' : '✗'} the dashboard's queries return data ${problems.join('\n  ')}`);
   hasPassed &&= problems.length === 0;
-  for (const { drillNames, inject, expected } of FAULT_SCENARIOS.filter(isFaultSelected)) {
+  for (const { drillNames, inject, expected } of scenarios) {
     // An alert still pending from the previous fault would keep its start time and fire too early.
     const hasNoAlerts = async () => formatAlerts(await prometheus.alerts(IGNORED_ALERTS)) === formatAlerts(NO_ALERTS);
     await until('no alert is firing or pending', hasNoAlerts, undefined, ALERTS_CLEAR_TIMEOUT_MS);
@@ -167,10 +168,15 @@ try {
 }
 process.exitCode = hasPassed ? 0 : 1;
 
-/** True if a command-line argument names the fault, or if there are no arguments. */
-function isFaultSelected({ drillNames }: FaultScenario): boolean {
-  const names = process.argv.slice(2);
-  return names.length === 0 || names.some((name) => drillNames.includes(name));
+/** Returns the scenarios of the named drills, or all scenarios if there are no names. */
+function selectScenarios(names: readonly string[]): readonly FaultScenario[] {
+  const drillsOf = ({ drillNames }: FaultScenario) => drillNames.split(', ');
+  const drills = FAULT_SCENARIOS.flatMap(drillsOf);
+  const unknown = names.find((name) => !drills.includes(name));
+  if (unknown !== undefined) throw new Error(`unknown drill ${unknown}: use ${drills.join(', ')}`);
+  return FAULT_SCENARIOS.filter(
+    (scenario) => names.length === 0 || drillsOf(scenario).some((drill) => names.includes(drill)),
+  );
 }
 
 function formatAlerts({ firing, pending }: ActiveAlerts): string {
