@@ -4,12 +4,19 @@
  */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { Command } from 'commander';
+import { parsePositiveInteger } from '../soak/arguments.js';
 import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 import { TestCluster } from '../support/processes/cluster.js';
 
 const CLI_PATH = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
-const ROUNDS = 3;
-const RUN_SECONDS = 5;
+
+const { rounds, seconds } = new Command('certificates')
+  .description('compare queue throughput with and without TLS and authentication')
+  .option('--rounds <n>', 'number of runs on each cluster', parsePositiveInteger, 3)
+  .option('--seconds <n>', 'duration of each measurement', parsePositiveInteger, 5)
+  .parse()
+  .opts<{ rounds: number; seconds: number }>();
 
 const clusterOptions = { shards: 32, election_ms: null };
 await using plainCluster = await TestCluster.make(clusterOptions);
@@ -23,7 +30,7 @@ interface QueueThroughput {
 }
 
 function runBench({ addresses }: TestCluster, CONCORD_SECRET: string): Promise<QueueThroughput[]> {
-  const args = ['bench', 'queue', '--connect', addresses.join(','), '--seconds', `${RUN_SECONDS}`, '--json'];
+  const args = ['bench', 'queue', '--connect', addresses.join(','), '--seconds', `${seconds}`, '--json'];
   return new Promise((resolve, reject) => {
     execFile(
       process.execPath,
@@ -43,7 +50,7 @@ function runBench({ addresses }: TestCluster, CONCORD_SECRET: string): Promise<Q
   });
 }
 
-for (let round = 1; round <= ROUNDS; round++) {
+for (let round = 1; round <= rounds; round++) {
   const [plainResults, tlsResults] = [await runBench(plainCluster, ''), await runBench(tlsCluster.cluster, secret)];
   for (const [i, plainResult] of plainResults.entries()) {
     const tlsRate = tlsResults[i]?.per_second ?? 0;

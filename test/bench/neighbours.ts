@@ -7,14 +7,21 @@ import { once } from 'node:events';
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { Command } from 'commander';
 import { parseAddress } from '../../protocol/platform/address.js';
+import { parsePositiveInteger } from '../soak/arguments.js';
 import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 
-const MEASURED_SECONDS = 6;
 const FLOOD_IN_FLIGHT = 800;
 /** The number of processes that a flood keeps busy: the flooding client and the three nodes. */
 const BUSY_PROCESSES = 4;
 const FLOOD_SCRIPT = fileURLToPath(new URL('./flood.js', import.meta.url));
+
+const { seconds } = new Command('neighbours')
+  .description('measure how much a user who floods the nodes slows down another user')
+  .option('--seconds <n>', 'duration of each measurement', parsePositiveInteger, 6)
+  .parse()
+  .opts<{ seconds: number }>();
 
 await using tlsCluster = await CertifiedCluster.make({ shards: 32, election_ms: null });
 const { cluster } = tlsCluster;
@@ -30,7 +37,7 @@ const queueName = Array.from({ length: 500 }, (_, i) => `calm-${i}`).find(
 /** Enqueues one message at a time, and returns the p50 and p99 latency in ms. */
 async function measureLatency(): Promise<{ p50: number; p99: number }> {
   const latencies: number[] = [];
-  const end = performance.now() + MEASURED_SECONDS * 1000;
+  const end = performance.now() + seconds * 1000;
   while (performance.now() < end) {
     const startedAt = performance.now();
     await measuredClient.queue(queueName).produce('x', { timeout_ms: 60_000 });

@@ -2,6 +2,7 @@
  * Measures whether the CPU time and memory per job stay constant from 10,000 to 100,000 unique keys, rate-limited
  * message groups and flow children. Runs only a shard's state machine. Needs `node --expose-gc`.
  */
+import { Command } from 'commander';
 import { encodeTickEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
 import { RULES_V4 } from '../../node/engine/rules.js';
 import { keyPrefixOf } from '../../node/engine/tables/checkpoint-view.js';
@@ -13,10 +14,9 @@ import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/
 import type { JobOptionEntry } from '../../protocol/schema/services/job-options.js';
 import type { AddressedJob } from '../../protocol/schema/services/jobs.js';
 import { RowStore } from '../differential/row-store.js';
+import { parsePositiveInteger } from '../soak/arguments.js';
 import { TestReplica } from '../support/services/test-replica.js';
 
-const SIZES = [10_000, 100_000] as const;
-const ROUNDS = 3;
 const BATCH_SIZE = 100;
 const CHILDREN_PER_FLOW = 500;
 const RATE_PERIOD_MS = 60_000;
@@ -25,6 +25,16 @@ const QUEUE = 'jobs{a}';
 const PARENT_QUEUE = 'parents{a}';
 const JOB_BODY = encode({ file: 'a.png' });
 const JOB_RESULT = encode({ path: 'thumb/a.png' });
+
+const program = new Command('bench:scaling')
+  .description('measure the CPU time and memory per job at two sizes, the second ten times the first')
+  .option('--size <n>', `the first size; must be a multiple of ${CHILDREN_PER_FLOW}`, parsePositiveInteger, 10_000)
+  .option('--rounds <n>', 'number of CPU measurements at each size', parsePositiveInteger, 3)
+  .parse();
+const options = program.opts<{ size: number; rounds: number }>();
+if (options.size % CHILDREN_PER_FLOW !== 0)
+  program.error(`--size must be a multiple of ${CHILDREN_PER_FLOW}, got ${options.size}`);
+const SIZES = [options.size, 10 * options.size] as const;
 
 /** A shard whose state store is in memory. */
 class BenchShard {
@@ -202,8 +212,8 @@ printRow(['Per job', ...['CPU', 'Memory'].flatMap((cost) => SIZES.map((n) => `${
 for (const [name, scenario] of Object.entries(SCENARIOS)) {
   // JIT compilation would make the smaller size look more expensive. So warm up, alternate the sizes, and measure memory
   // last, because a forced garbage collection discards compiled code.
-  for (let round = 0; round < ROUNDS; round++) measureCpu(scenario, SIZES[0]);
-  const rounds = Array.from({ length: ROUNDS }, () => SIZES.map((size) => measureCpu(scenario, size)));
+  for (let round = 0; round < options.rounds; round++) measureCpu(scenario, SIZES[0]);
+  const rounds = Array.from({ length: options.rounds }, () => SIZES.map((size) => measureCpu(scenario, size)));
   printRow([
     name,
     ...SIZES.map((_, i) => `${median(rounds.map((round) => round[i] ?? 0)).toFixed(1)} µs`),
