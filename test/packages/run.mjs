@@ -1,9 +1,11 @@
 // Installs both packages from their tarballs into an empty project and uses them with each common tool in its default
 // configuration. It needs the npm registry, so it is not part of `npm test`.
+// `--only <pattern>` runs only the cases whose titles match that regular expression, ignoring case.
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { parseArgs } from 'node:util';
 
 const TOOLS = [
   'jest@30.5.2',
@@ -118,11 +120,15 @@ function runCase(root, name, { file, text, commands }) {
   return commands.reduce((failure, words) => failure ?? failureOf(process.execPath, words, project), undefined);
 }
 
+const { only } = parseArgs({ options: { only: { type: 'string', default: '' } } }).values;
+const cases = Object.entries(CASES).filter(([title]) => new RegExp(only, 'i').test(title));
+if (cases.length === 0) throw new Error(`--only ${only} matches no case: use ${Object.keys(CASES).join('; ')}`);
+
 const root = mkdtempSync(join(tmpdir(), 'concord-packages-'));
 try {
   install(root);
   for (const name of PACKAGES)
-    for (const [title, testCase] of Object.entries(CASES)) {
+    for (const [title, testCase] of cases) {
       const failure = runCase(root, name, testCase);
       process.stdout.write(`${failure === undefined ? 'ok    ' : 'FAILED'} ${name}: ${title}\n${failure ?? ''}`);
       if (failure !== undefined) process.exitCode = 1;

@@ -1,14 +1,21 @@
 /**
  * `npm run test:python`: runs client.py, which was written from the protocol specification alone, against three real
- * nodes. It is not part of `npm test`, which needs only Node.js. The argument is the build directory (default: dist).
+ * nodes. It is not part of `npm test`, which needs only Node.js.
  */
-import { spawnSync } from 'node:child_process';
-import { resolve } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { projectRoot } from '../mutations/project-files.js';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import { TestCluster } from '../support/processes/cluster.js';
 
-const CLIENT = fileURLToPath(new URL('./client.py', import.meta.url));
-const build = resolve(fileURLToPath(new URL('../..', import.meta.url)), process.argv[2] ?? 'dist');
-const { TestCluster } = await import(pathToFileURL(resolve(build, 'test/support/processes/cluster.js')).href);
+const CLIENT = join(projectRoot(), 'test/python/client.py');
+
+type ClientRun = SpawnSyncReturns<string>;
+
+interface ClientReport {
+  readonly ok: boolean;
+  readonly redirects: number;
+}
 
 const python = spawnSync('python3', ['--version'], { encoding: 'utf8' });
 if (python.status !== 0) {
@@ -31,30 +38,26 @@ try {
   check('a secret', await runAuthenticated(), () => true);
   failed = false;
 } catch (error) {
-  process.stderr.write(`${error.message}\n${cluster.tail()}\n`);
+  process.stderr.write(`${(error as Error).message}\n${cluster.tail()}\n`);
 } finally {
   await cluster[Symbol.asyncDispose]();
 }
 process.exit(failed ? 1 : 0);
 
-function run(...addresses) {
+function run(...addresses: string[]): ClientRun {
   return runWith({}, addresses);
 }
 
-function runWith(env, addresses) {
-  const { status, stdout, stderr } = spawnSync('python3', [CLIENT, ...addresses], {
+function runWith(env: NodeJS.ProcessEnv, addresses: readonly string[]): ClientRun {
+  return spawnSync('python3', [CLIENT, ...addresses], {
     encoding: 'utf8',
     timeout: 60_000,
     env: { ...process.env, ...env },
   });
-  return { status, stdout, stderr };
 }
 
 /** Runs the client against a TLS cluster, as a user with write permission. */
-async function runAuthenticated() {
-  const { CertifiedCluster } = await import(
-    pathToFileURL(resolve(build, 'test/support/processes/certified-cluster.js')).href
-  );
+async function runAuthenticated(): Promise<ClientRun> {
   const certified = await CertifiedCluster.make();
   try {
     const CONCORD_SECRET = await certified.createUser('python', 'write all');
@@ -64,9 +67,13 @@ async function runAuthenticated() {
   }
 }
 
-function check(what, { status, stdout, stderr }, isExpected) {
+function check(
+  what: string,
+  { status, stdout, stderr }: ClientRun,
+  isExpected: (report: ClientReport) => boolean,
+): void {
   if (status !== 0) throw new Error(`client.py with ${what} exited with ${status}: ${stdout}${stderr}`);
-  const result = JSON.parse(stdout);
+  const result = JSON.parse(stdout) as ClientReport;
   if (result.ok !== true || !isExpected(result)) throw new Error(`client.py with ${what} printed ${stdout}`);
   process.stdout.write(`client.py with ${what}: ${stdout}`);
 }
