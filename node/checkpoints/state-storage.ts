@@ -11,6 +11,7 @@ import type { Replica } from '../replicas/replica.js';
 import { isConfinedToReplica } from '../replicas/stop.js';
 import { SnapshotReceiver } from '../snapshots/receiver.js';
 import { REBUILD_TERM, SnapshotSender } from '../snapshots/sender.js';
+import type { NodeEvent } from '../stats/node-event.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { BackupExporter } from './backup-exporter.js';
 import { Checkpoints, type StorageBudgets } from './checkpoints.js';
@@ -39,7 +40,7 @@ export interface StateStorageHost {
   send(to: NodeId, message: WireMessage): void;
   ensureConnected(to: NodeId): void;
   peers(): readonly NodeId[];
-  event(event: string, fields: Readonly<Record<string, unknown>>): void;
+  event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   /** True if the group's replica is stopped and has requested its state from `member`. */
   isRebuildSource(group: GroupId, member: NodeId): boolean;
   onRebuilt(replica: Replica): void;

@@ -7,6 +7,7 @@ import type { NetworkOptions } from '../network/network.js';
 import type { PlacementSettings } from '../placement/placement-controller.js';
 import type { RaftSettings } from '../raft/types.js';
 import type { MachineLimits } from '../state-machine/create-machines.js';
+import type { NodeEvent } from '../stats/node-event.js';
 import type { Identity } from '../storage/identity.js';
 
 export interface NodeOptions extends NetworkOptions, PlacementSettings {
@@ -34,7 +35,7 @@ export interface NodeOptions extends NetworkOptions, PlacementSettings {
 }
 
 export interface NodeHandlers {
-  event(event: string, fields: Readonly<Record<string, unknown>>): void;
+  event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   /** Persists the node's changed identity. The node waits for `done`. */
   saveIdentity(identity: Identity, done: () => void): void;
   onStateLoaded(): void;

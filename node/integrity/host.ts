@@ -5,6 +5,7 @@ import type { Groups } from '../groups/groups.js';
 import { allMembers } from '../raft/quorum.js';
 import type { NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
+import type { NodeEvent } from '../stats/node-event.js';
 
 export interface IntegrityHost {
   readonly self: NodeId;
@@ -13,7 +14,7 @@ export interface IntegrityHost {
   now(): number;
   /** Signals that the node's status may have changed, or that the next loop iteration has work. */
   notifyChanged(): void;
-  logEvent(event: string, fields: Readonly<Record<string, unknown>>): void;
+  logEvent(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   /** Returns the connected members whose release supports the integrity messages. */
   peers(): NodeId[];
   /** Returns true if the member is connected but its release does not support the integrity messages. */

@@ -5,10 +5,11 @@ import { type Logger, pino } from 'pino';
 import { SETTINGS, type SettingValues } from '../../protocol/config/settings.js';
 import { createDirectory } from '../../protocol/platform/durable-directory.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
+import type { NodeEvent } from '../stats/node-event.js';
 import { openLogDestination } from './log-destination.js';
 
 export interface NodeLog {
-  event(event: string, fields: Readonly<Record<string, unknown>>): void;
+  event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   error(error: Error, message: string): void;
   /** Reopens the log file after a tool such as logrotate has moved it. */
   reopen(): void;
@@ -18,10 +19,10 @@ export interface NodeLog {
 export type LogSettings = Partial<Pick<SettingValues, 'log_level' | 'log_file' | 'log_file_bytes'>>;
 
 /** Events that indicate a bug in Concord. */
-const ERROR_EVENTS: ReadonlySet<string> = new Set(['replica stopped', 'replicas differ', 'internal error']);
+const ERROR_EVENTS: ReadonlySet<NodeEvent> = new Set(['replica stopped', 'replicas differ', 'internal error']);
 
 /** Events that can require action by an operator. */
-const WARNING_EVENTS: ReadonlySet<string> = new Set([
+const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'certificate locks users out',
   'certificate not taken',
   'damaged',
@@ -60,7 +61,7 @@ export function openNodeLog(directory: string, node: string, settings: LogSettin
   };
 }
 
-function levelOf(event: string): 'error' | 'warn' | 'info' {
+function levelOf(event: NodeEvent): 'error' | 'warn' | 'info' {
   if (ERROR_EVENTS.has(event)) return 'error';
   return WARNING_EVENTS.has(event) ? 'warn' : 'info';
 }

@@ -9,6 +9,7 @@ import type { Envelope } from '../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
 import { observeResponse, type Requester } from '../network/client.js';
 import { hostOf } from '../network/peer-links.js';
+import type { NodeEvent } from '../stats/node-event.js';
 import { type AuditAction, auditActionOf, auditActionOfCommand } from './audit-actions.js';
 import { LogRateLimiter } from './log-rate-limiter.js';
 import { rejectionCodeOf } from './rejection.js';
@@ -61,7 +62,7 @@ export class AuditLog {
   readonly #failureLimiter: LogRateLimiter;
   readonly #recentCommands = new Set<string>();
 
-  constructor(scheduler: Scheduler, event: (event: string, fields: AuditLine) => void) {
+  constructor(scheduler: Scheduler, event: (event: NodeEvent, fields: AuditLine) => void) {
     this.#write = (line) => event('audit', line);
     const reportSuppressed = (action: string) => (suppressed: number) =>
       this.#write({ ...EMPTY_FIELDS, action, outcome: 'suppressed', suppressed });

@@ -2,9 +2,10 @@
 import { chmod, rename, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { MEMBER_ADDRESSES_FILE } from '../../protocol/config/member-addresses.js';
+import type { NodeEvent } from '../stats/node-event.js';
 
 /** The log events after which the members or their addresses may have changed. */
-const MEMBERSHIP_EVENTS: ReadonlySet<string> = new Set(['member', 'peer up', 'peer down']);
+const MEMBERSHIP_EVENTS: ReadonlySet<NodeEvent> = new Set(['member', 'peer up', 'peer down']);
 /** Delay before the address file is written: events come in bursts, and some precede the change they announce. */
 const WRITE_DELAY_MS = 200;
 
@@ -23,7 +24,7 @@ export class MemberAddressWriter {
     this.#addresses = addresses;
   }
 
-  onEvent(event: string): void {
+  onEvent(event: NodeEvent): void {
     if (!this.#isEnabled || !MEMBERSHIP_EVENTS.has(event)) return;
     this.#timer ??= setTimeout(() => {
       this.#timer = undefined;

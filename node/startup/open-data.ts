@@ -8,6 +8,7 @@ import { allGroupNames } from '../../protocol/schema/routing.js';
 import type { Callback, Environment, FileError } from '../environment/environment.js';
 import type { StateStore } from '../environment/state-store.js';
 import { describeEntryBatch, type RecoveredEntryBatch, type RecoveredStorage } from '../groups/create-raft-group.js';
+import type { NodeEvent } from '../stats/node-event.js';
 import { readCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { beginOpenAttempt, type StoreOpenAttempt } from '../storage/crash-guard.js';
 import { quarantineDirectory } from '../storage/durable-directory.js';
@@ -21,7 +22,7 @@ import { undoQuarantine } from './undo-quarantine.js';
 export interface OpenDataOptions {
   readonly data: string;
   readonly segment_bytes: number;
-  readonly event: (event: string, fields: Readonly<Record<string, unknown>>) => void;
+  readonly event: (event: NodeEvent, fields: Readonly<Record<string, unknown>>) => void;
   readonly fatal: (error: Error) => void;
 }
 

@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { TestCluster } from '../support/processes/cluster.js';
+import type { NodeLogLine } from '../support/processes/real-node.js';
 import { until } from '../support/until.js';
 import { CheckedQueueLoad } from './checked-queue-load.js';
 import { formatCount, MIB } from './measurements.js';
@@ -101,7 +102,7 @@ export async function runPowerFailures(
   );
   const minOf = (values: readonly number[]) => Math.min(...values);
   const logs = [...cluster.nodes.values()].flatMap((node) => node.log().map((line) => ({ ...line, id: node.id })));
-  const logsWithMessage = (message: string) => logs.filter(({ msg }) => msg === message);
+  const logsWithMessage = (message: NodeLogLine['msg']) => logs.filter(({ msg }) => msg === message);
   const errorLogs = [...logsWithMessage('damaged'), ...logsWithMessage('fatal error')];
   const violations = [...errors, ...errorLogs.map((line) => JSON.stringify(line))];
   if (errors.length === 0) violations.push(...load.violations());

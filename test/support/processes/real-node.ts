@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { NodeEvent } from '../../../node/stats/node-event.js';
 import { heapFlags, nodeEnvironment } from '../../../tui/supervisor/node-process.js';
 import { until } from '../until.js';
 
@@ -40,7 +41,7 @@ export interface NodeExit {
 export interface NodeLogLine {
   /** Timestamp in ISO 8601 format. */
   readonly time: string;
-  readonly msg: string;
+  readonly msg: NodeEvent | 'fatal error' | 'log not reopened';
   readonly [field: string]: unknown;
 }
 

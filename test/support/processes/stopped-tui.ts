@@ -114,7 +114,7 @@ async function measureThroughput(load: QueueLoad, duration_ms: number): Promise<
 }
 
 /** Returns the log lines with the given message from all nodes of the temporary cluster. */
-function findLogLines(directory: string, msg: string): NodeLogLine[] {
+function findLogLines(directory: string, msg: NodeLogLine['msg']): NodeLogLine[] {
   return readdirSync(directory, { recursive: true, encoding: 'utf8' })
     .filter((path) => path.endsWith('node.log'))
     .flatMap((path) => readFileSync(join(directory, path), 'utf8').split('\n'))

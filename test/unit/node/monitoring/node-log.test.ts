@@ -5,9 +5,11 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { openNodeLog } from '../../../../node/monitoring/log.js';
 import { validateLogDestination } from '../../../../node/monitoring/log-destination.js';
+import type { LogWriterMode } from '../../../support/processes/log-writer.js';
 import { until } from '../../../support/until.js';
 
 describe('node log output', () => {
@@ -28,7 +30,7 @@ describe('node log output', () => {
   ] as const)
     it(`writes audit records, and events at level ${log_level} or above`, () => {
       const log = openNodeLog(directory, 'n1', { log_level });
-      for (const event of ['role', 'peer down', 'internal error', 'audit']) log.event(event, {});
+      for (const event of ['role', 'peer down', 'internal error', 'audit'] as const) log.event(event, {});
       log.flush();
       expect(loggedEvents('node.log')).to.deep.equal(expected);
     });
@@ -58,54 +60,42 @@ describe('node log output', () => {
 
   it('writes to a new file after the old one was moved and the log reopened', async () => {
     const log = openNodeLog(directory, 'n1');
-    log.event('before', {});
+    log.event('stopped', {});
     log.flush();
     fs.renameSync(join(directory, 'node.log'), join(directory, 'node.log.1'));
     log.reopen();
-    log.event('after', {});
+    log.event('starting', {});
     await until('the new file has the line', () => loggedEvents('node.log').length === 1);
-    expect(loggedEvents('node.log.1')).to.deep.equal(['before']);
+    expect(loggedEvents('node.log.1')).to.deep.equal(['stopped']);
   });
 
   it('rotates node.log to node.log.old at the maximum size, replacing the previous node.log.old', async () => {
     fs.writeFileSync(join(directory, 'node.log.old'), 'oldest\n');
     fs.writeFileSync(join(directory, 'node.log'), 'older\n'.repeat(30));
-    openNodeLog(directory, 'n1', { log_file_bytes: 200 }).event('new', {});
+    openNodeLog(directory, 'n1', { log_file_bytes: 200 }).event('starting', {});
     await until('the line is written', () => loggedEvents('node.log').length === 1);
     expect(readLogFile('node.log')).not.to.contain('older');
     expect(readLogFile('node.log.old')).to.equal('older\n'.repeat(30));
   });
 
   describe('in a child process @long', () => {
-    /** Spawns a process that runs the code `before`, opens the log, and then runs the code `body`. */
-    function spawnWithLog(body: string, before = '', settings = {}) {
-      const program = `
-        const { openNodeLog } = await import(${JSON.stringify(import.meta.resolve('../../../../node/monitoring/log.js'))});
-        ${before};
-        const log = openNodeLog(${JSON.stringify(directory)}, 'n1', ${JSON.stringify(settings)});
-        ${body}`;
-      return spawn(process.execPath, ['--input-type=module', '-e', program], { stdio: ['ignore', 'pipe', 'inherit'] });
-    }
-    const LOG_ONE_LINE = "log.event('starting', {}); log.flush()";
+    const WRITER_PATH = fileURLToPath(new URL('../../../support/processes/log-writer.js', import.meta.url));
+    const spawnWriter = (mode: LogWriterMode) =>
+      spawn(process.execPath, [WRITER_PATH, directory, mode], { stdio: ['ignore', 'pipe', 'inherit'] });
 
     it('writes to standard output if that is the systemd journal', async () => {
-      const journal = `const { dev, ino } = (await import('node:fs')).fstatSync(1, { bigint: true });
-        process.env.JOURNAL_STREAM = dev + ':' + ino`;
-      expect(await text(spawnWithLog(LOG_ONE_LINE, journal).stdout)).to.contain('"msg":"starting"');
+      expect(await text(spawnWriter('journal').stdout)).to.contain('"msg":"starting"');
       expect(fs.readdirSync(directory)).to.deep.equal([]);
     });
 
     it('writes to node.log, not to the journal, if the systemd environment variables were only inherited from a parent', async () => {
-      const inherited = "Object.assign(process.env, { JOURNAL_STREAM: '8:1', SYSTEMD_EXEC_PID: process.ppid })";
-      expect(await text(spawnWithLog(LOG_ONE_LINE, inherited).stdout)).to.equal('');
+      expect(await text(spawnWriter('inherited').stdout)).to.equal('');
       expect(loggedEvents('node.log')).to.deep.equal(['starting']);
     });
 
     for (const state of ['blocked', 'closed'])
       it(`lets the process run and exit if standard output is ${state}`, async () => {
-        const flood = `setInterval(() => { for (let i = 0; i < 100; i++) log.event('x'.repeat(1000), {}); }, 10);
-          setTimeout(() => { log.flush(); process.exit(0); }, 900)`;
-        const child = spawnWithLog(flood, '', { log_file: 'stdout' });
+        const child = spawnWriter('flood');
         if (state === 'closed') child.stdout.destroy();
         expect(await once(child, 'exit')).to.deep.equal([0, null]);
       });
