@@ -8,6 +8,8 @@ import { compile } from '../../../../node/runtime/code-cache.js';
 import { heapFlags } from '../../../../tui/supervisor/node-process.js';
 import { projectRoot } from '../../../mutations/project-files.js';
 
+const PROBE_PATH = fileURLToPath(new URL('../../../support/processes/code-cache-probe.js', import.meta.url));
+
 describe('V8 code cache for bundles', () => {
   const directory = mkdtempSync(join(tmpdir(), 'concord-compiled-'));
   const global = globalThis as { output?: unknown };
@@ -85,9 +87,8 @@ describe('V8 code cache for bundles', () => {
   });
 
   it('ignores a code cache that was written with other V8 flags', () => {
-    const script = `import { compile } from './dist/node/runtime/code-cache.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').isCacheAccepted)`;
-    const args = [...heapFlags(null), '--no-lazy-feedback-allocation', '--input-type=module', '-e', script];
-    expect(execFileSync(process.execPath, args, { cwd: projectRoot(), encoding: 'utf8' })).to.equal('false\n');
+    const args = [...heapFlags(null), '--no-lazy-feedback-allocation', PROBE_PATH];
+    expect(execFileSync(process.execPath, args, { encoding: 'utf8' })).to.equal('false\n');
   });
 
   it("accepts the node bundle's code cache with the V8 flags of both a manual and a supervised start", () => {
@@ -95,12 +96,9 @@ describe('V8 code cache for bundles', () => {
     const manualFlags = /exec node (.*) "\$0"/
       .exec(readFileSync(join(root, 'dist/node/main.js'), 'utf8'))?.[1]
       ?.split(' ');
-    const script = `import { compile } from './dist/node/runtime/code-cache.js'; console.log(compile(process.cwd() + '/dist/node/program.bundle.js').isCacheAccepted)`;
     for (const options of [manualFlags ?? [], heapFlags(null)]) {
-      const args = [...options, '--input-type=module', '-e', script];
-      expect(execFileSync(process.execPath, args, { cwd: root, encoding: 'utf8' }), options.join(' ')).to.equal(
-        'true\n',
-      );
+      const args = [...options, PROBE_PATH];
+      expect(execFileSync(process.execPath, args, { encoding: 'utf8' }), options.join(' ')).to.equal('true\n');
     }
   });
 });

@@ -4,21 +4,11 @@ import { once } from 'node:events';
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { isDirectoryLocked, lockDirectory } from '../../../../protocol/platform/directory-lock.js';
 
-const LOCK_MODULE_URL = new URL('../../../../protocol/platform/directory-lock.js', import.meta.url).href;
-
-/**
- * A script that tries to lock the directory in its first argument, prints the result, and runs until it is killed. Its
- * second argument is the platform to emulate.
- */
-const LOCKER_SCRIPT = `
-  Object.defineProperty(process, 'platform', { value: process.argv[2] });
-  const { lockDirectory } = await import('${LOCK_MODULE_URL}');
-  console.log(await lockDirectory(process.argv[1], 'node').catch((error) => error.message));
-  setInterval(() => {}, 1000);
-`;
+const LOCKER_PATH = fileURLToPath(new URL('../../../support/processes/directory-locker.js', import.meta.url));
 
 describe('directory lock', () => {
   let tempRoot: string;
@@ -29,15 +19,7 @@ describe('directory lock', () => {
    * Starts a locking process that emulates `platform`, optionally under a `wrapper` command, and returns its output.
    */
   async function tryLockOn(platform: NodeJS.Platform, path: string, ...wrapper: string[]): Promise<string> {
-    const [program = '', ...args] = [
-      ...wrapper,
-      process.execPath,
-      '--input-type=module',
-      '-e',
-      LOCKER_SCRIPT,
-      path,
-      platform,
-    ];
+    const [program = '', ...args] = [...wrapper, process.execPath, LOCKER_PATH, path, platform];
     const locker = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] });
     lockingProcesses.push(locker);
     const [line] = await once(locker.stdout, 'data');
@@ -100,11 +82,8 @@ describe('directory lock', () => {
   });
 
   it('leaves a regular file instead of a socket on a normal exit, so that the directory can be copied', async () => {
-    const program = `const { lockDirectory } = await import('${LOCK_MODULE_URL}');
-      console.log(await lockDirectory(process.argv[1], 'node'));
-      process.exit(0);`;
     const tryLock = (path: string) =>
-      String(execFileSync(process.execPath, ['--input-type=module', '-e', program, path]));
+      String(execFileSync(process.execPath, [LOCKER_PATH, path, process.platform, 'exit']));
     expect(tryLock(directory)).to.equal('true\n');
     const copy = join(tempRoot, 'copy');
     cpSync(directory, copy, { recursive: true });

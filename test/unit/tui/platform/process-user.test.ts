@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { currentUid, homeDirectory } from '../../../../tui/supervisor/user-directory.js';
 
@@ -14,15 +15,10 @@ describe('user of the current process', () => {
 
   it('derives a data directory and a short socket path for a UID without a name', function () {
     const uid = 54_321;
-    const modules = [
-      import.meta.resolve('../../../../tui/supervisor/socket-path.js'),
-      import.meta.resolve('../../../../tui/supervisor/locate.js'),
-    ];
-    const program = `const [{ chooseSocketPath }, { resolveConfigFile, resolveDataDirectory }] = await Promise.all(${JSON.stringify(modules)}.map((url) => import(url)));
-      console.log(chooseSocketPath('/${'x'.repeat(100)}'), await resolveDataDirectory(resolveConfigFile(null), null));`;
+    const program = fileURLToPath(new URL('../../../support/processes/user-paths.js', import.meta.url));
     const { HOME: _, ...env } = process.env;
     const options = { uid, gid: uid, env: { ...env, TMPDIR: tmpdir() }, cwd: '/', encoding: 'utf8' } as const;
-    const { stdout, stderr, error } = spawnSync(process.execPath, ['--input-type=module', '-e', program], options);
+    const { stdout, stderr, error } = spawnSync(process.execPath, [program], options);
     // Only root can spawn a process as another user.
     if (error !== undefined) this.skip();
     const directory = join(tmpdir(), `concord-${uid}`);

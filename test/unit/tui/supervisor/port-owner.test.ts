@@ -2,24 +2,13 @@
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
+import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { describePortOwner, findPortOwner, type PortOwner } from '../../../../tui/supervisor/port-owner.js';
 import { frameMessage } from '../../../support/processes/raw-client.js';
 import { welcome } from '../../../support/protocol/handshake-messages.js';
 
-const PORT_OWNER_MODULE_URL = new URL('../../../../tui/supervisor/port-owner.js', import.meta.url).href;
-
-/**
- * A script that listens on a port and prints whether it is identified as the port's owner. Its argument is the platform
- * to simulate.
- */
-const LISTENER_SCRIPT = `
-  Object.defineProperty(process, 'platform', { value: process.argv[1] });
-  const { findPortOwner } = await import('${PORT_OWNER_MODULE_URL}');
-  const server = require('node:net').createServer((socket) => socket.destroy()).listen(0, '127.0.0.1', async () => {
-    console.log(process.pid === (await findPortOwner('127.0.0.1:' + server.address().port)).pid);
-    process.exit();
-  });`;
+const LISTENER_PATH = fileURLToPath(new URL('../../../support/processes/port-listener.js', import.meta.url));
 
 describe('identifying the owner of a port', () => {
   const other: PortOwner = {
@@ -49,9 +38,7 @@ describe('identifying the owner of a port', () => {
       this.skip();
     }
     for (const platform of ['linux', 'darwin'])
-      expect(
-        execFileSync(process.execPath, ['-e', `(async () => {${LISTENER_SCRIPT}})()`, platform], { encoding: 'utf8' }),
-      ).to.equal('true\n');
+      expect(execFileSync(process.execPath, [LISTENER_PATH, platform], { encoding: 'utf8' })).to.equal('true\n');
   });
 
   it('describes the owner, with the command to connect if it is another cluster', () => {

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import {
   acquireSupervisorLock,
@@ -13,14 +14,7 @@ import {
 } from '../../../../tui/supervisor/supervisor-lock.js';
 import { expectRejection } from '../../../support/processes/local-cluster.js';
 
-const LOCK_MODULE_URL = new URL('../../../../tui/supervisor/supervisor-lock.js', import.meta.url).href;
-
-/** Script of a stub supervisor that does nothing but lock the data directory, which is its last argument. */
-const SUPERVISOR_SCRIPT = `
-  const { acquireSupervisorLock } = await import('${LOCK_MODULE_URL}');
-  console.log(await acquireSupervisorLock(process.argv.at(-1), '/socket'));
-  setInterval(() => {}, 1000);
-`;
+const SUPERVISOR_PATH = fileURLToPath(new URL('../../../support/processes/supervisor-locker.js', import.meta.url));
 
 const UNSHARE_COMMAND = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount-proc'];
 
@@ -30,7 +24,7 @@ describe('supervisor lock on a data directory', () => {
   let supervisor: ChildProcess;
 
   async function start(...prefix: string[]): Promise<void> {
-    const [program = '', ...args] = [...prefix, process.execPath, '--input-type=module', '-e', SUPERVISOR_SCRIPT, '--'];
+    const [program = '', ...args] = [...prefix, process.execPath, SUPERVISOR_PATH];
     supervisor = spawn(program, [...args, ...supervisorArgs(directory)], { stdio: ['ignore', 'pipe', 'inherit'] });
     expect(String(await once(supervisor.stdout as NodeJS.ReadableStream, 'data'))).to.equal('true\n');
   }
