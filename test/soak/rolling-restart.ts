@@ -38,14 +38,16 @@ const LOOPS_PER_CALL_KIND = 4;
 const RESTART_INTERVAL_MS = 3000;
 
 /** The calls that make up the load. `n` is different for each call. */
-const LOAD_CALLS: Readonly<Record<string, (client: Cluster, n: number) => Promise<unknown>>> = {
+const LOAD_CALLS: Readonly<
+  Record<string, (client: Cluster, n: number, config: RollingRestartConfig) => Promise<unknown>>
+> = {
   enqueue: (client, n) => client.queue().enqueue(n),
   dequeue: (client) => client.queue().dequeue(),
   lock: async (client, n) => (await client.lock(`lock-${n % 9}`).acquire()).release(),
   'cache, read': (client, n) => client.cache().get(`key-${(n * 7919) % 10_000}`),
   'cache, write': (client, n) => client.cache().set(`key-${(n * 7907) % 10_000}`, n),
   'file, put': (client, n) => client.files.put(`new/${n % 100}`, Buffer.from(`${n}`)),
-  'file, get': (client, n) => buffer(client.files.get(`some/${n % 100}`)),
+  'file, get': (client, n, { files }) => buffer(client.files.get(`some/${n % Math.min(files, 100)}`)),
 };
 
 export async function runRollingRestart(
@@ -58,7 +60,9 @@ export async function runRollingRestart(
   const client = await cluster.client({ timeout_ms: 30_000 });
   await fillCluster(client, config, report);
   using memory = PeakUsage.ofMemory(cluster);
-  const loads = Object.entries(LOAD_CALLS).map(([name, call]) => new RepeatedCall(name, client, call));
+  const loads = Object.entries(LOAD_CALLS).map(
+    ([name, call]) => new RepeatedCall(name, (n) => call(client, n, config)),
+  );
   await sleep(RESTART_INTERVAL_MS);
   for (let round = 0; round < config.rounds; round++)
     for (const node of cluster.nodes.values()) {
@@ -118,13 +122,13 @@ class RepeatedCall {
   #isStopped = false;
   readonly #loopsDone: Promise<void>;
 
-  constructor(name: string, client: Cluster, call: (client: Cluster, n: number) => Promise<unknown>) {
+  constructor(name: string, call: (n: number) => Promise<unknown>) {
     this.name = name;
     let n = 0;
     const run = async () => {
       while (!this.#isStopped) {
         const startedAt = performance.now();
-        await call(client, n++).catch((error: Error) => this.failures.push(error.message));
+        await call(n++).catch((error: Error) => this.failures.push(error.message));
         this.latencies.record(performance.now() - startedAt);
         await sleep(CALL_INTERVAL_MS);
       }

@@ -192,9 +192,10 @@ program
 program
   .command('guests')
   .description('run short-lived clients, and check that memory use, disk use and latency do not grow')
-  .option('--minutes <n>', 'duration of the run', parsePositiveInteger, CLIENT_CHURN_DEFAULTS.minutes)
+  .option('--minutes <n>', 'duration of the run; at least 2', parsePositiveInteger, CLIENT_CHURN_DEFAULTS.minutes)
   .option('--rate <n>', 'commands per second', parsePositiveInteger, CLIENT_CHURN_DEFAULTS.commands_per_s)
   .action(({ minutes, rate }: { readonly minutes: number; readonly rate: number }) => {
+    if (minutes < 2) program.error(`--minutes must be at least 2, to compare two periods, got ${minutes}`);
     const config: ClientChurnConfig = { ...CLIENT_CHURN_DEFAULTS, minutes, commands_per_s: rate };
     return runAndReport(async (report) => evaluateClientChurn(config, await runClientChurn(config, report)));
   });
