@@ -4,7 +4,9 @@
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ScrubProgress } from '../../node/files/file-admin.js';
 import type { Cluster } from '../../protocol/client/index.js';
+import type { MetricName, MetricRow } from '../../protocol/schema/metrics.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { until } from '../support/until.js';
@@ -219,8 +221,8 @@ async function joinAndAwaitFiles(
 /** Reads a node's file metrics: chunk bytes fetched, bytes pushed to it, chunk bytes stored, and versions missing. */
 async function readFileMetrics(client: Cluster, node: string) {
   const { value } = await client.admin('metrics', { pattern: 'concord_*' }, { node });
-  const rows = value as readonly (readonly [string, unknown, number])[];
-  const metric = (name: string) => rows.find(([metricName]) => metricName === `concord_${name}`)?.[2] ?? Number.NaN;
+  const rows = value as readonly MetricRow[];
+  const metric = (name: MetricName) => rows.find(([metricName]) => metricName === `concord_${name}`)?.[2] ?? Number.NaN;
   return {
     fetched: metric('file_fetched_bytes_total'),
     pushed: metric('client_received_bytes_total'),
@@ -232,7 +234,7 @@ async function readFileMetrics(client: Cluster, node: string) {
 async function verifyChunks(client: Cluster, node: string): Promise<{ checked: number; bad: number }> {
   for (;;) {
     const { value } = await client.admin('verify', {}, { node, timeout_ms: CALL_TIMEOUT_MS });
-    const progress = value as { readonly checked: number; readonly bad: number; readonly done: boolean };
+    const progress = value as ScrubProgress;
     if (progress.done) return progress;
   }
 }

@@ -2,7 +2,7 @@
  * Soak test `scale`: measures the cost of many held locks and many waiters on one lock, and the effect on other
  * clients.
  */
-import type { Cluster, Lock } from '../../protocol/client/index.js';
+import type { Cluster, Lock, NodeState } from '../../protocol/client/index.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { until } from '../support/until.js';
 import { now } from './journal.js';
@@ -91,11 +91,9 @@ export async function runLockScale(locks: number, waiters: number, report: (line
     ]);
     return own !== null && own.applied >= leaderReplica.commit;
   });
-  const bytes = (await probeClient.admin('status', {}, { node: leader })).value as {
-    readonly bytes: { readonly log: number };
-  };
+  const { bytes } = (await probeClient.admin('status', {}, { node: leader })).value as NodeState;
   report(
-    `restart of ${leader} with ${(bytes.bytes.log / MIB).toFixed(0)} MiB of log: listening after ${formatSeconds(listening_ms)}, caught up after ${formatSeconds(now() - restartedAt)}; ${formatMemory()}`,
+    `restart of ${leader} with ${(bytes.log / MIB).toFixed(0)} MiB of log: listening after ${formatSeconds(listening_ms)}, caught up after ${formatSeconds(now() - restartedAt)}; ${formatMemory()}`,
   );
 
   grants.startTiming();

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
-import type { MetricRow } from '../../protocol/schema/metrics.js';
+import type { MetricName, MetricRow } from '../../protocol/schema/metrics.js';
 import { type DelaySamples, SAMPLE_INTERVAL_MS } from './loop-probe.js';
 import { percentile } from './measurements.js';
 
@@ -70,7 +70,11 @@ export class CheckpointTracker {
 
   async #readMetrics(): Promise<{ requestedAt: number; respondedAt: number; count: number; seconds: number }> {
     const requestedAt = now();
-    const { value } = await this.#client.admin('metrics', { pattern: 'checkpoint_seconds_*' }, { node: this.#node });
+    const { value } = await this.#client.admin(
+      'metrics',
+      { pattern: `${'checkpoint_seconds' satisfies MetricName}_*` },
+      { node: this.#node },
+    );
     const rows = value as readonly MetricRow[];
     const metric = (suffix: string) => rows.find(([name]) => name.endsWith(suffix))?.[2] ?? 0;
     return { requestedAt, respondedAt: now(), count: metric('_count'), seconds: metric('_sum') };

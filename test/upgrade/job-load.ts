@@ -1,6 +1,6 @@
 /** A load of message groups, job results, a rate limit and schedules: the queue features that release 0.2.0 added. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Cluster } from '../../protocol/client/index.js';
+import type { Cluster, Queue } from '../../protocol/client/index.js';
 import { ScheduleLoad } from './schedule-load.js';
 
 const MESSAGE_GROUPS_PER_CLIENT = 3;
@@ -38,7 +38,7 @@ export class JobLoad {
 
   /** True if the client's release supports message groups, job results, rate limits and schedules. */
   static isSupportedBy(client: Cluster): boolean {
-    return 'schedule' in client.queue();
+    return ('schedule' satisfies keyof Queue) in client.queue();
   }
 
   /** `admin` configures the queues and checks the outcome. Each of the `clients` produces and processes jobs. */
