@@ -41,12 +41,14 @@ const WITHOUT_MSGPACKR = {
   },
 };
 
+const THREAD_SOURCE = 'protocol/client/keepalive/thread-source';
+
 /** Bundles the keepalive thread's text as build.mjs generated it, instead of the module's source. */
 const GENERATED_TEXT = {
   name: 'generated text',
   setup({ onLoad }) {
-    onLoad({ filter: /\/protocol\/client\/keepalive\/thread-source\.ts$/ }, async () => {
-      return { contents: await readFile('dist/protocol/client/keepalive/thread-source.js', 'utf8') };
+    onLoad({ filter: new RegExp(`/${THREAD_SOURCE}\\.ts$`) }, async () => {
+      return { contents: await readFile(`dist/${THREAD_SOURCE}.js`, 'utf8') };
     });
   },
 };
@@ -62,10 +64,16 @@ const inputs = [];
 
 /** The paths of all files written, including the chunks that programs share. */
 export const outputs = (await Promise.all([...PROGRAMS.map(bundleProgram), bundleNode()])).flat();
+if (!inputs.includes(`${THREAD_SOURCE}.ts`))
+  throw new Error(`no program imports ${THREAD_SOURCE}.ts: update its path here and in .ci/build.mjs`);
 await writeFile('dist/THIRD-PARTY-NOTICES.txt', formatNotices(inputs));
 
-// A failure is ignored: without the code cache, a node only starts more slowly.
-spawnSync(process.execPath, [...NODE.options, '.ci/keep-compiled.mjs', resolve(NODE.bundle)], { stdio: 'ignore' });
+// A failure does not stop the build: without a complete code cache, a node only starts more slowly.
+const warmUp = spawnSync(process.execPath, [...NODE.options, '.ci/keep-compiled.mjs', resolve(NODE.bundle)], {
+  stdio: ['ignore', 'ignore', 'pipe'],
+});
+if (warmUp.status !== 0)
+  process.stderr.write(`.ci/keep-compiled.mjs failed, so nodes start more slowly.\n${warmUp.stderr ?? ''}`);
 
 async function bundleProgram(program) {
   return bundle(program, {

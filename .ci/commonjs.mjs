@@ -54,16 +54,27 @@ const NODE_ONLY_MEMBER =
 const METRICS = /^( +)metrics: \{\n(?:\1 .*\n)*\1\},\n/gm;
 const LIMIT_DESCRIPTION = /( limit\([^'"`\n]+), (['"`]).*\2\),$/gm;
 
+const SCHEMA_EDITS = new Map([
+  [NODE_ONLY_MEMBER, ''],
+  [METRICS, '$1metrics: {},\n'],
+  [LIMIT_DESCRIPTION, '$1),'],
+]);
+
 /** Removes the parts of the service declarations that only nodes and the reference pages use, which add 80 kB. */
 const CLIENT_SCHEMA = {
   name: 'client schema',
-  setup({ onLoad }) {
-    onLoad({ filter: /\/protocol\/schema\/services\/[\w-]+\.js$/ }, ({ path }) => ({
-      contents: readFileSync(path, 'utf8')
-        .replace(NODE_ONLY_MEMBER, '')
-        .replace(METRICS, '$1metrics: {},\n')
-        .replace(LIMIT_DESCRIPTION, '$1),'),
-    }));
+  setup({ onLoad, onEnd }) {
+    const unmatched = new Set(SCHEMA_EDITS.keys());
+    onLoad({ filter: /\/protocol\/schema\/services\/[\w-]+\.js$/ }, ({ path }) => {
+      let contents = readFileSync(path, 'utf8');
+      for (const [pattern, replacement] of SCHEMA_EDITS) {
+        const edited = contents.replace(pattern, replacement);
+        if (edited !== contents) unmatched.delete(pattern);
+        contents = edited;
+      }
+      return { contents };
+    });
+    onEnd(() => ({ errors: [...unmatched].map((pattern) => ({ text: `${pattern} matches no service declaration` })) }));
   },
 };
 
