@@ -72,7 +72,7 @@ function arbitraryFieldValue(field: Field<unknown>): fc.Arbitrary<unknown> {
 export function arbitraryMessage(kind: MessageName): fc.Arbitrary<WireMessage> {
   const fields: Record<string, Field<unknown>> = MESSAGES[kind].fields;
   const values = Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, arbitraryFieldValue(field)]));
-  return fc.record(values).map((record) => ({ kind, ...record }) as unknown as WireMessage);
+  return fc.record(values).map((record) => ({ kind, ...record }) as WireMessage);
 }
 
 export const anyMessage: fc.Arbitrary<WireMessage> = fc

@@ -1,6 +1,7 @@
 /** A simulated Raft cluster for tests, with methods to inject faults, drive the nodes and inspect their state. */
 import { allMembers } from '../../../node/raft/quorum.js';
 import type { Members, NodeId } from '../../../node/raft/types.js';
+import { patch } from '../stub.js';
 import type { DataLossKind } from './raft-disk.js';
 import { GROUP, textEntry } from './raft-harness.js';
 import { RaftViolation } from './raft-safety-checker.js';
@@ -98,7 +99,7 @@ export class RaftCluster extends RaftSimulation {
   heal(): void {
     this.blockedDirections.clear();
     this.severedLinks.clear();
-    Object.assign(this.network, { lossPercent: 0, duplicationPercent: 0, latency_ms: 1 });
+    patch(this.network, { lossPercent: 0, duplicationPercent: 0, latency_ms: 1 });
     for (const id of this.ids) {
       this.setDiskLatency(id, 1);
       this.resume(id);

@@ -1,9 +1,11 @@
 /** A shard together with a leader that plans its cron schedules, on clocks that the test controls. */
 import { decodeEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
 import { CronPlanner } from '../../../node/leader/cron-planner.js';
+import type { Replica } from '../../../node/replicas/replica.js';
 import { findCronProblem } from '../../../node/requests/cron-check.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
+import { patch, stub } from '../stub.js';
 import { createQueueShard, PRODUCER } from './queue-shard-fixture.js';
 
 export const MIDNIGHT_MS = Date.parse('2027-01-05T00:00:00Z');
@@ -14,20 +16,21 @@ export function createShardWithLeader(start: number, version = 4) {
   const { machine } = replica;
   const proposals: Buffer[] = [];
   const problems: string[] = [];
-  const leader = {
-    raft: { isEstablishedLeader: true, term: 1, id: 's0' },
+  const leader = stub<Replica>({
+    raft: stub({ isEstablishedLeader: true, term: 1, id: 's0' }),
     get applied() {
       return replica.index;
     },
     wall: MIDNIGHT_MS + start,
     time: 0,
     stopped: null,
+    suspended: false,
     machine,
     findOutdatedMember: () => (version < 4 ? 'n3' : ''),
     propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
       proposals.push(Buffer.concat([Buffer.of(kind), payload])),
-  };
-  const planner = new CronPlanner(leader as never, ({ problem }) => problems.push(problem));
+  });
+  const planner = new CronPlanner(leader, ({ problem }) => problems.push(problem));
   const apply = (entry: Buffer) =>
     machine.applyEntry(entry, { index: ++replica.index, term: 1, time: replica.time, version });
   /** Runs the leader until no schedule is due and every schedule has its next run time. */
@@ -40,7 +43,7 @@ export function createShardWithLeader(start: number, version = 4) {
   };
   const advanceClocks = (cluster_ms: number, wall: number, isSet: boolean) => {
     replica.time += cluster_ms;
-    leader.wall += wall;
+    patch(leader, { wall: leader.wall + wall });
     apply(encodeTimestampEntry(leader.wall, isSet));
     settle();
   };
@@ -72,13 +75,13 @@ export function createShardWithLeader(start: number, version = 4) {
       ask(PRODUCER, 'queue.schedule', argumentOf(...args));
       settle();
     },
-    check: (...args: Parameters<typeof argumentOf>) => findCronProblem(leader as never, 'jobs', argumentOf(...args)),
+    check: (...args: Parameters<typeof argumentOf>) => findCronProblem(leader, 'jobs', argumentOf(...args)),
     pass: (ms: number) => advanceClocks(ms, ms, false),
     /** Sets the clocks forward, or back if `ms` is negative. */
     jump: (ms: number) => advanceClocks(0, ms, true),
     elect(newVersion = version) {
       version = newVersion;
-      leader.raft.term++;
+      patch(leader.raft, { term: leader.raft.term + 1 });
       advanceClocks(0, 0, false);
     },
     jobs: () => replica.query('queue.size', [], 'jobs'),

@@ -26,16 +26,18 @@ const MESSAGE_PREFIXES = [MESSAGES_TABLE, VALUES_TABLE, DEDUP_IDS_TABLE].map((na
 );
 const isMessageKey = (key: string) => MESSAGE_PREFIXES.some((store) => key.startsWith(store));
 
+type CheckedTable = Pick<StrictTable<unknown, unknown>, 'check'>;
+
 export class StrictTables extends Tables {
   /** The expected state store contents: the loaded rows plus the changes of all flushed checkpoint views. */
   store = new Map<string, string>();
-  readonly #strictTables: StrictTable<unknown, unknown>[];
+  readonly #strictTables: CheckedTable[];
 
   constructor() {
-    const strict: StrictTable<unknown, unknown>[] = [];
+    const strict: CheckedTable[] = [];
     super((key, row) => {
       const table = new StrictTable(key, row);
-      strict.push(table as unknown as StrictTable<unknown, unknown>);
+      strict.push(table);
       return table;
     });
     this.#strictTables = strict;

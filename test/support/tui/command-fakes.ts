@@ -25,13 +25,15 @@ import type {
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../../protocol/schema/node-state.js';
-import { type RequestDestination, routeQueue } from '../../../protocol/schema/routing.js';
+import { routeQueue } from '../../../protocol/schema/routing.js';
 import { executeLine } from '../../../tui/commands/runtime/execute.js';
 import type { Reply } from '../../../tui/commands/runtime/reply.js';
 import type { CommandContext } from '../../../tui/connection/command-call.js';
 import { OwnLocks } from '../../../tui/connection/own-locks.js';
 import { TargetSelection } from '../../../tui/connection/selection.js';
 import type { LocalNode, NodeAction, Supervisor } from '../../../tui/supervisor/types.js';
+import { stubConnection } from '../protocol/stub-connection.js';
+import { stub } from '../stub.js';
 import { GrantedLocks } from './granted-locks.js';
 
 export interface RecordedRequest {
@@ -46,7 +48,7 @@ export type PresetResponses = Record<string, unknown>;
 /** A fake cluster client with the nodes n1, n2 and n3. */
 export class FakeCluster implements Cluster {
   readonly clientId = 'test';
-  readonly session = { id: 7, state: 'open' } as const;
+  readonly session: Cluster['session'] = { id: 7, state: 'open' };
   readonly requests: RecordedRequest[] = [];
   members: Member[] = ['n1', 'n2', 'n3'].map((id, i) => ({ id, address: `127.0.0.1:710${i + 1}`, connected: true }));
   readonly locks = new GrantedLocks();
@@ -95,24 +97,13 @@ export class FakeCluster implements Cluster {
   /** Implements only what CLI commands use. Queue administration runs the real library code on the preset responses. */
   queue<Job>(queue = ''): Queue<Job> {
     const destination = { group: this.groupOf(queue), name: queue };
-    const sendRequest = (
-      { name: queueName }: RequestDestination,
-      name: string,
-      argument: unknown,
-      options: CallOptions | undefined,
-      take: (receipt: Receipt) => unknown,
-    ) =>
-      this.#respond(
-        { name, argument, options: queueName === '' ? options : { ...options, queue: queueName } },
-        destination.group,
-      ).then((receipt) => {
-        options?.onReceipt?.(receipt);
-        return take(receipt);
-      });
-    const queueAdmin = new RemoteQueueAdmin<Job>(
-      { runAt: sendRequest, readAt: sendRequest } as never,
-      () => destination,
-    );
+    const connection = stubConnection(async ({ name: queueName }, name, argument, options) => {
+      const request = { name, argument, options: queueName === '' ? options : { ...options, queue: queueName } };
+      const receipt = await this.#respond(request, destination.group);
+      options?.onReceipt?.(receipt);
+      return receipt;
+    });
+    const queueAdmin = new RemoteQueueAdmin<Job>(connection, () => destination);
     const consume = async (options: ConsumeOptions = {}) => {
       const { n, wait_ms, visibility_ms } = options;
       const argument = [n, wait_ms, visibility_ms, false];
@@ -122,13 +113,12 @@ export class FakeCluster implements Cluster {
       return [];
     };
     const schedules: Pick<Queue, 'schedule' | 'schedules' | 'unschedule'> = {
-      schedule: (name, body, options) =>
-        setSchedule({ runAt: sendRequest, readAt: sendRequest } as never, destination, name, body, options),
-      schedules: (options) => listSchedules({ runAt: sendRequest, readAt: sendRequest } as never, destination, options),
+      schedule: (name, body, options) => setSchedule(connection, destination, name, body, options),
+      schedules: (options) => listSchedules(connection, destination, options),
       unschedule: (name, options) =>
-        sendRequest(destination, 'queue.unschedule', [name], options, ({ value }) => value) as Promise<boolean>,
+        connection.runAt(destination, 'queue.unschedule', [name], options, ({ value }) => value as boolean),
     };
-    const jobAdmin = new RemoteJobAdmin({ runAt: sendRequest, readAt: sendRequest } as never, () => destination);
+    const jobAdmin = new RemoteJobAdmin(connection, () => destination);
     return Object.assign(queueAdmin, jobAdmin, schedules, { consume }) as Partial<Queue<Job>> as Queue<Job>;
   }
 
@@ -138,9 +128,11 @@ export class FakeCluster implements Cluster {
 
   /** Runs the real library code on the preset response to `queue.commit`. */
   flow(root: FlowJob, options?: CallOptions): Promise<FlowResult> {
-    const runAt = async ({ name: queue }: RequestDestination, name: string, argument: unknown) =>
-      (await this.command(name, argument, { ...options, queue })).value;
-    return addFlow({ runAt, settings: {}, links: { shards: this.groups.length - 1 } } as never, root, options);
+    const connection = stubConnection(
+      ({ name: queue }, name, argument) => this.command(name, argument, { ...options, queue }),
+      { settings: stub({ telemetry: undefined }), links: stub({ shards: this.groups.length - 1 }) },
+    );
+    return addFlow(connection, root, options);
   }
 
   lock(name: string): NamedLock {

@@ -1,5 +1,5 @@
 /** Generates tui/docs/commands.md from the declarations of the commands. UPDATE=1 writes the page. */
-import type { EventEmitter } from 'node:events';
+import { EventEmitter } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -184,7 +184,8 @@ function renderSyntax(path: string, command: Command, program: Command): string[
 /** Returns the text that `--help` prints below the options. */
 function trailingHelpText(command: Command): string {
   let text = '';
-  (command as unknown as EventEmitter).emit('afterHelp', {
+  if (!(command instanceof EventEmitter)) throw new Error('a commander command is no longer an event emitter');
+  command.emit('afterHelp', {
     error: false,
     command,
     write: (chunk: string) => (text += chunk),

@@ -3,18 +3,20 @@ import { expect } from 'chai';
 import { StateLoader } from '../../../../node/checkpoints/state-loader.js';
 import type { Replica } from '../../../../node/replicas/replica.js';
 import type { CheckpointMetadata } from '../../../../node/storage/checkpoint-metadata.js';
+import { patch, stub } from '../../../support/stub.js';
 
 const CHECKPOINT_METADATA = {} as CheckpointMetadata;
 
-class FakeReplica {
-  readonly raft = { id: '', isLeader: false };
-  readonly machine = {};
+class FakeReplica implements Partial<Replica> {
+  readonly raft: Replica['raft'];
+  readonly machine = stub<Replica['machine']>();
   suspended = false;
   commandsWaiting = 0;
   readsWaiting = 0;
+  readonly replica: Replica = stub<Replica>(this);
 
   constructor(id: string) {
-    this.raft.id = id;
+    this.raft = stub({ id, isLeader: false });
   }
 
   suspend(): void {
@@ -31,7 +33,7 @@ describe('state loading at startup', () => {
   let isDone: boolean;
 
   const fakeReplica = (id: string) => replicas[id] as FakeReplica;
-  const asReplica = (id: string) => fakeReplica(id) as unknown as Replica;
+  const asReplica = (id: string) => fakeReplica(id).replica;
 
   beforeEach(() => {
     replicas = Object.fromEntries(ids.map((id) => [id, new FakeReplica(id)]));
@@ -60,7 +62,7 @@ describe('state loading at startup', () => {
   });
 
   it('prioritizes Raft groups with the most waiting requests, then those that the node leads', () => {
-    fakeReplica('s1').raft.isLeader = true;
+    patch(fakeReplica('s1').raft, { isLeader: true });
     fakeReplica('s2').readsWaiting = 2;
     fakeReplica('s3').commandsWaiting = 3;
     for (let i = 1; i < ids.length; i++) finishCurrent();

@@ -61,7 +61,7 @@ describe('real file system without free file descriptors', () => {
     Object.assign(fs, {
       open: (...args: Parameters<typeof open>) => {
         if (attempts++ % 2 === 1) return open(...args);
-        const done = args.at(-1) as unknown as (error: Error) => void;
+        const done = args.at(-1) as (error: Error) => void;
         return setImmediate(done, Object.assign(new Error('too many open files'), { code: 'EMFILE' }));
       },
     });

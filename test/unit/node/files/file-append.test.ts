@@ -9,6 +9,7 @@ import { hashToString, type VersionRow } from '../../../../node/services/files/r
 import { ResumableSha256 } from '../../../../protocol/client/files/resumable-sha256.js';
 import { HASH_BYTES } from '../../../../protocol/schema/services/files.js';
 import { pseudoRandomBytes, sha256, splitIntoChunks } from '../../../simulation/file-client.js';
+import { stub } from '../../../support/stub.js';
 
 /** An in-memory chunk store that represents the chunks on all nodes. */
 class FakeChunkStore {
@@ -36,7 +37,7 @@ class FakeChunkStore {
 
 function createAppender(chunks: FakeChunkStore): Appender {
   const hashes = new IncrementalHashes((chunk, done) => chunks.read(chunk, (_, data) => done(data)));
-  return new Appender({ read: chunks.read } as never, hashes);
+  return new Appender(stub({ read: chunks.read }), hashes);
 }
 
 /** Builds the stored version of a file. `hasState` adds the incremental hash state that only appends record. */

@@ -1,10 +1,13 @@
 /** Tests the garbage collection of chunks that no file references, and their grace period. */
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
+import type { ChunkStore } from '../../../../node/files/chunk-store.js';
 import { GarbageCollector } from '../../../../node/files/garbage-collector.js';
 import { GracePeriods } from '../../../../node/files/grace-periods.js';
 import { MaintenanceScheduler } from '../../../../node/files/maintenance-scheduler.js';
+import type { FileService } from '../../../../node/services/files/file-service.js';
 import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
+import { stub } from '../../../support/stub.js';
 import { VirtualTime } from '../../../support/virtual-time.js';
 
 const GRACE_PERIOD_MS = 3000;
@@ -12,27 +15,22 @@ const GRACE_PERIOD_MS = 3000;
 describe('chunk garbage collection', () => {
   it('aborts a pass if cluster time jumps, because a file stored since then may reference the chunks', () => {
     const chunks = new Set(Array.from({ length: 5000 }, (_, i) => `${i}`.padStart(32, '-')));
-    const store = {
+    const store = stub<ChunkStore>({
       chunkCount: chunks.size,
       hashes: () => chunks.keys(),
       remove: (chunk: string) => chunks.delete(chunk),
       compact() {},
-    };
-    const names = { totalChunks: 0, versionsAfter: () => [] };
+    });
+    const names = stub<FileService>({ totalChunks: 0, versionsAfter: () => [].values() });
     const tasks: (() => void)[] = [];
     const results: (number | null)[] = [];
     let time = GRACE_PERIOD_MS;
     const host = {
-      metadata: () => names as never,
+      metadata: () => names,
       clusterTime: () => time,
       defer: (task: () => void) => tasks.push(task),
     };
-    const collector = new GarbageCollector(
-      host,
-      { store } as never,
-      new GracePeriods(GRACE_PERIOD_MS),
-      GRACE_PERIOD_MS,
-    );
+    const collector = new GarbageCollector(host, stub({ store }), new GracePeriods(GRACE_PERIOD_MS), GRACE_PERIOD_MS);
     const run = () => collector.collect((unneeded) => results.push(unneeded));
     run();
     const remaining = chunks.size;
@@ -49,20 +47,14 @@ describe('chunk garbage collection', () => {
     const timers = new TimerHeap(clock);
     let time = 0;
     const runs: number[] = [];
-    const collector = {
-      collect(done: (unneeded: number) => void) {
+    const collector = stub<GarbageCollector>({
+      collect(done) {
         runs.push(clock.now());
         done(0);
       },
-    };
-    const host = { metadata: () => ({ fileAfter: () => undefined }) as never, clusterTime: () => time };
-    const scheduler = new MaintenanceScheduler(
-      host,
-      timers,
-      collector as never,
-      { scrubAll() {} } as never,
-      GRACE_PERIOD_MS,
-    );
+    });
+    const host = { metadata: () => stub<FileService>({ fileAfter: () => undefined }), clusterTime: () => time };
+    const scheduler = new MaintenanceScheduler(host, timers, collector, stub({ scrubAll() {} }), GRACE_PERIOD_MS);
     scheduler.start();
     clock.after(GRACE_PERIOD_MS / 100, () => {
       time = 100 * GRACE_PERIOD_MS;

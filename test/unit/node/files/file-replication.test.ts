@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { ChunkHolders } from '../../../../node/files/chunk-holders.js';
 import { ChunkReplicator } from '../../../../node/files/chunk-replicator.js';
+import { stub } from '../../../support/stub.js';
 
 describe('chunk replication', () => {
   it('fails with TOO_FEW_COPIES on a node that has just started and knows no members', () => {
@@ -12,9 +13,8 @@ describe('chunk replication', () => {
       quorumOf: () => ({ nodes: 0, zones: 1, isMetBy: () => true }),
       clusterTime: () => 0,
     };
-    const unused = {} as never;
     const errorCodes: (string | undefined)[] = [];
-    new ChunkReplicator(host, unused, unused, unused, unused).write('a', Buffer.alloc(1), (error) =>
+    new ChunkReplicator(host, stub(), stub(), stub(), stub()).write('a', Buffer.alloc(1), (error) =>
       errorCodes.push(error?.code),
     );
     expect(errorCodes).to.deep.equal(['TOO_FEW_COPIES']);

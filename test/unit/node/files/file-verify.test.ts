@@ -4,7 +4,9 @@ import { describe, it } from 'mocha';
 import { FileAdmin, type ScrubProgress } from '../../../../node/files/file-admin.js';
 import { Scrubber } from '../../../../node/files/scrubber.js';
 import type { FileService } from '../../../../node/services/files/file-service.js';
+import type { VersionRow } from '../../../../node/services/files/rows.js';
 import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
+import { stub } from '../../../support/stub.js';
 import { VirtualTime } from '../../../support/virtual-time.js';
 
 /**
@@ -14,19 +16,22 @@ function createNode() {
   const clock = new VirtualTime();
   const timers = new TimerHeap(clock);
   const paths = ['a', 'b'];
-  const all = {
+  const versionsOf = (path: string) => [stub<VersionRow>({ number: 1, root: path, size: 5 })];
+  const all = stub<FileService>({
     fileAfter: (after: string) => {
       const path = paths.find((candidate) => candidate > after);
-      return path === undefined ? undefined : [path, { versions: [{ number: 1, root: path, size: 5 }] }];
+      return path === undefined ? undefined : [path, stub({ versions: versionsOf(path) })];
     },
-    versionsOf: (path: string) => (paths.includes(path) ? [{ number: 1, root: path, size: 5 }] : undefined),
-  } as unknown as FileService;
-  const localChunks = {
-    read: (_: string, done: (data: Buffer) => void) => clock.defer(() => done(Buffer.from('hello'))),
-  };
+    versionsOf: (path: string) => (paths.includes(path) ? versionsOf(path) : undefined),
+  });
   const fixture = { names: all as FileService | null, all, clock };
-  const scrubber = new Scrubber(localChunks as never, {} as never, () => {}, timers);
-  const requests = new FileAdmin(timers, scrubber, () => fixture.names, {} as never);
+  const scrubber = new Scrubber(
+    stub({ read: (_, done) => clock.defer(() => done(Buffer.from('hello'), false)) }),
+    stub(),
+    () => {},
+    timers,
+  );
+  const requests = new FileAdmin(timers, scrubber, () => fixture.names, stub());
   const ask = (command: string, path?: string) => {
     const results: (ScrubProgress | string)[] = [];
     requests.runAdminRequest(command, path === undefined ? {} : { path }, (error, value) =>

@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { GroupCommit } from '../../../../node/groups/group-commit.js';
 import type { RaftGroup } from '../../../../node/raft/group.js';
 import type { WriteAheadLog } from '../../../../node/storage/write-ahead-log.js';
+import { stub } from '../../../support/stub.js';
 
 /** Runs one write for each duration, and returns whether the disk then counts as slow. */
 function isSlowAfter(syncTimes_ms: readonly number[]): boolean {
@@ -13,7 +14,7 @@ function isSlowAfter(syncTimes_ms: readonly number[]): boolean {
     done([]);
   };
   const takeWrite = () => ({ sequence: 1, hardState: null, start: null, batches: [] });
-  const group = { takeWrite, onWriteDurable() {} } as unknown as RaftGroup;
+  const group = stub<RaftGroup>({ takeWrite, onWriteDurable() {} });
   const commit = new GroupCommit(
     { append } as WriteAheadLog,
     () => now,

@@ -41,7 +41,8 @@ describe('log replay after a restart', () => {
     now = 1000;
     isSlow = false;
     reads = [];
-    const found = runs.map(({ place, run }) => ({ ...run, location: place }));
+    // `Groups` only passes a location back to its storage, so the batch's bytes can stand in for it.
+    const found = runs.map(({ place, run }) => ({ ...run, location: place as never }));
     groups = new Groups(
       {
         self: 'n1',
@@ -56,7 +57,7 @@ describe('log replay after a restart', () => {
             { id: 's0', runs: found },
             { id: 's1', runs: found.slice(0, SHORT_LOG_ENTRY_COUNT) },
             { id: 'c', runs: found },
-          ].map(({ id, runs }) => [id, { term: 1, vote: 'n1', batches: runs as never }]),
+          ].map(({ id, runs }) => [id, { term: 1, vote: 'n1', batches: runs }]),
         ),
         checkpointMetadata: new Map(),
         groupsUnderRepair: [],

@@ -13,6 +13,7 @@ import { createShardMachine } from '../../../../node/state-machine/create-machin
 import { nextCronTime } from '../../../../protocol/cron/search.js';
 import { TimeZone } from '../../../../protocol/cron/time-zone.js';
 import { TestReplica } from '../../../support/services/test-replica.js';
+import { stub } from '../../../support/stub.js';
 
 const WALL_TIME_MS = Date.parse('2026-12-01T00:00:00Z');
 
@@ -58,20 +59,23 @@ describe('the cron planner', () => {
       replica.run(1, i + 1, 'queue.schedule', [name, Buffer.from([1]), 4, '* * * * * *', '', 0, false]);
     const proposals: Buffer[] = [];
     let clock = 0;
-    const planner = new CronPlanner({
-      raft: { isEstablishedLeader: true, term: 1 },
-      machine: replica.machine,
-      wall: WALL_TIME_MS,
-      get applied() {
-        return replica.index;
-      },
-      get time() {
-        clock += 10;
-        return clock;
-      },
-      propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
-        proposals.push(Buffer.concat([Buffer.from([kind]), payload])),
-    } as never);
+    const planner = new CronPlanner(
+      stub({
+        raft: stub({ isEstablishedLeader: true, term: 1 }),
+        machine: replica.machine,
+        suspended: false,
+        wall: WALL_TIME_MS,
+        get applied() {
+          return replica.index;
+        },
+        get time() {
+          clock += 10;
+          return clock;
+        },
+        propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
+          proposals.push(Buffer.concat([Buffer.from([kind]), payload])),
+      }),
+    );
     const planned: string[] = [];
     for (let round = 0; round < 4; round++) {
       planner.onIterationEnd(0);

@@ -43,10 +43,10 @@ describe('diagnostic log file', () => {
     beforeEach(() => {
       free_bytes = 8;
       Object.assign(fs, {
-        write: (...call: Parameters<typeof write>) => {
+        write: (...call: [number, Buffer, (error: Error | null, written: number) => void]) => {
           // Writes to other files in this process are not affected.
           if (call[0] !== fd) return write(...call);
-          const [, bytes, done] = call as unknown as [number, Buffer, (error: Error | null, written: number) => void];
+          const [, bytes, done] = call;
           if (free_bytes === 0) return setImmediate(done, Object.assign(new Error('no space'), { code: 'ENOSPC' }), 0);
           const part = bytes.subarray(0, free_bytes);
           free_bytes -= part.length;

@@ -4,7 +4,7 @@ import { DELAYED_MESSAGES_MAX, LinkFaultInjector } from '../../../../node/networ
 import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 
-const HEARTBEAT: WireMessage = { kind: 'heartbeat', round: 1, groups: [] } as unknown as WireMessage;
+const HEARTBEAT: WireMessage = { kind: 'heartbeat', round: 1, groups: [] };
 const PEER_INTRODUCTION: WireMessage = {
   kind: 'introduction',
   cluster: 'c',

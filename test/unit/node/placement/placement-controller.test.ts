@@ -7,6 +7,7 @@ import { PlacementController } from '../../../../node/placement/placement-contro
 import type { Members } from '../../../../node/raft/types.js';
 import type { Replica, toProposal } from '../../../../node/replicas/replica.js';
 import { ClusterMapFixture, INITIAL_MEMBERS, testMember } from '../../../support/services/cluster-map-fixture.js';
+import { stub } from '../../../support/stub.js';
 
 const REPLACE_MEMBER_AFTER_MS = 60_000;
 
@@ -38,10 +39,10 @@ class PlacementFixture {
   #targetMembers: Members = { voters: INITIAL_MEMBERS, learners: [] };
 
   constructor(copies: number) {
-    const raft = {
+    const raft = stub<Replica['raft']>({
       isEstablishedLeader: true,
       commit: 0,
-      view: () => ({ configuration: { ...this.#targetMembers, outgoing: [] }, targetMembers: null }),
+      view: () => stub({ configuration: { ...this.#targetMembers, outgoing: [] }, targetMembers: null }),
       lastContactAt: (id: string) => {
         const since = this.#joinedAtByNode.get(id);
         return since === undefined ? undefined : Math.max(this.#downSinceByNode.get(id) ?? this.#now, since);
@@ -54,11 +55,11 @@ class PlacementFixture {
         this.#targetMembers = to;
         this.requestedVoterSets.push(to.voters.join());
       },
-    };
+    });
     const propose = ({ kind, payload }: ReturnType<typeof toProposal>) =>
       this.coordination.applyEntry(Buffer.concat([Buffer.from([kind]), payload]));
     const plan = { shards: 8, copies, replace_ms: REPLACE_MEMBER_AFTER_MS };
-    this.#controller = new PlacementController({ raft, readableIndex: 0, propose } as unknown as Replica, plan, {
+    this.#controller = new PlacementController(stub({ raft, readableIndex: 0, propose }), plan, {
       now: () => this.#now,
       map: () => this.coordination.map,
       clusterName: () => 'test#1',

@@ -6,6 +6,7 @@ import { ShardMover } from '../../../../node/placement/shard-mover.js';
 import type { Configuration, Members } from '../../../../node/raft/types.js';
 import type { Replica } from '../../../../node/replicas/replica.js';
 import { ClusterMapFixture } from '../../../support/services/cluster-map-fixture.js';
+import { stub } from '../../../support/stub.js';
 
 const configurationOf = (...voters: string[]): Configuration => ({ voters, outgoing: [], learners: [] });
 
@@ -16,20 +17,21 @@ describe("shard move on the shard's leader", () => {
     coordination.placeShards(['s0', 1, ['n1', 'n2', 'n4'], '']);
     let committed = configurationOf('n1', 'n2', 'n3');
     const targets: Members[] = [];
-    const raft = {
+    const raft = stub<Replica['raft']>({
       id: 's0',
       isLeader: true,
+      term: 1,
       commit: 9,
-      log: { last: 9 },
+      log: stub({ last: 9 }),
       configurationAt: () => committed,
       setTargetMembers: (to: Members) => targets.push(to),
-    };
+    });
     const reports: (readonly (readonly [string, number])[])[] = [];
     const mover = new ShardMover({
       self: 'n1',
       now: () => 0,
       map: () => coordination.map,
-      shards: () => [{ raft } as unknown as Replica],
+      shards: () => [stub({ raft })],
       timeInRole: () => 0,
       canLead: () => true,
       refreshMap: (done) => done(true),
@@ -42,6 +44,8 @@ describe("shard move on the shard's leader", () => {
       return due;
     };
 
+    runAtDeadline();
+    expect(targets, 'the first check of a term only refreshes the cluster map').to.deep.equal([]);
     runAtDeadline();
     expect([targets.at(-1), reports]).to.deep.equal([{ voters: ['n1', 'n2', 'n4'], learners: [] }, []]);
     committed = configurationOf('n1', 'n2', 'n4');

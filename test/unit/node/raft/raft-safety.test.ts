@@ -9,6 +9,7 @@ import { CONFIGURATION_ENTRY, type Members } from '../../../../node/raft/types.j
 import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 import { DATA_LOSS_KINDS } from '../../../support/raft/raft-disk.js';
 import { GROUP } from '../../../support/raft/raft-harness.js';
+import { patch } from '../../../support/stub.js';
 
 const SEED_COUNT = 200;
 const STEPS_PER_SEED = 200;
@@ -218,7 +219,7 @@ function injectRandomFault(cluster: RaftCluster, randomNode: () => string): void
       if (cluster.leader() !== '') cluster.transferLeadership(cluster.leader(), id);
       break;
     case 9:
-      Object.assign(cluster.network, {
+      patch(cluster.network, {
         lossPercent: cluster.randomBelow(30),
         duplicationPercent: cluster.randomBelow(30),
         latency_ms: 1 + cluster.randomBelow(30),

@@ -12,6 +12,7 @@ import { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { encodeEnvelope } from '../../../../protocol/wire/envelope.js';
+import { stub } from '../../../support/stub.js';
 
 describe('recover: choice of a surviving replica', () => {
   const replica = (lastTerm: number, lastIndex: number, index = 0) => ({ lastTerm, lastIndex, checkpoint: { index } });
@@ -65,10 +66,17 @@ describe('recover: replay of a surviving log', () => {
     const open = { ...header, operation: OPERATIONS['session.open'].number, body: encode(['client', 10_000]) };
     const proposals = Array.from({ length: 20 }, () => toProposal(encodeCommandEntry(encodeEnvelope(open))));
     const run = encodeEntryBatch('c', 1, 1, 0, proposals);
-    const write = { add() {}, commit: (_: unknown, done: (error: null) => void) => done(null) };
-    const survivor = { scratchStore: { begin: () => write }, readEntryBatch: async () => run.bytes };
-    const replica = { survivor, group: 'c', batches: [run], checkpoint: { space: 1, index: 0 } };
-    return replayReplica(createRealEnvironment(), replica as unknown as SurvivingReplica, () => false);
+    const replica = stub<SurvivingReplica>({
+      survivor: stub({
+        scratchStore: stub({ begin: () => stub({ add() {}, commit: (_, done) => done(null) }) }),
+        readEntryBatch: async () => run.bytes as Buffer,
+      }),
+      group: 'c',
+      configuration: stub(),
+      batches: [{ ...run, configuration: null, location: stub() }],
+      checkpoint: stub({ space: 1, index: 0 }),
+    });
+    return replayReplica(createRealEnvironment(), replica, () => false);
   }
 
   it('skips and reports an entry that throws, discards its effect, and applies the later entries', async () => {

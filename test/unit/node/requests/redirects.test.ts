@@ -3,6 +3,9 @@ import { expect } from 'chai';
 import type { Groups } from '../../../../node/groups/groups.js';
 import type { NodeNetwork } from '../../../../node/network/network.js';
 import { Redirects } from '../../../../node/requests/redirects.js';
+import type { ClusterMember } from '../../../../node/services/cluster/members.js';
+import type { MessageOf } from '../../../../protocol/wire/messages.js';
+import { stub } from '../../../support/stub.js';
 
 describe('member list that a node reports to clients', () => {
   /**
@@ -10,17 +13,25 @@ describe('member list that a node reports to clients', () => {
    * cluster map, and the node's identity file already reflects that removal.
    */
   function reportedAt(applied: number): { ids: string[]; map: unknown } {
-    const old = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '' }));
-    const clusterMap =
-      applied < 30 ? { changedIndex: 20, members: () => old } : { changedIndex: 30, members: () => old.slice(1) };
-    const groups = { clusterMap, coordination: { suspended: false, applied }, replicas: () => [] };
-    const members = { identity: { asOf: 30 }, allIds: () => ['n2', 'n3'], addressOf: (id: string) => `${id}:1` };
-    const redirects = new Redirects(
-      'n2',
-      groups as unknown as Groups,
-      { members, shards: 1 } as unknown as NodeNetwork,
-    );
-    return { ids: redirects.members().map(([id]) => id), map: Object(redirects.leadersMessage()).map };
+    const old = ['n1', 'n2', 'n3'].map((id) => stub<ClusterMember>({ id, address: '' }));
+    const groups = stub<Groups>({
+      clusterMap: stub(
+        applied < 30
+          ? { changedIndex: 20, members: () => old.values() }
+          : { changedIndex: 30, members: () => old.slice(1).values() },
+      ),
+      coordination: stub({ suspended: false, applied }),
+      replicas: () => [].values(),
+    });
+    const network = stub<NodeNetwork>({
+      members: stub({ identity: stub({ asOf: 30 }), allIds: () => ['n2', 'n3'], addressOf: (id) => `${id}:1` }),
+      shards: 1,
+    });
+    const redirects = new Redirects('n2', groups, network);
+    return {
+      ids: redirects.members().map(([id]) => id),
+      map: (redirects.leadersMessage() as MessageOf<'leaders'>).map,
+    };
   }
 
   it('comes from the cluster map if that is current', () => {

@@ -1,11 +1,11 @@
 /** Tests how a node responds to clients before it has loaded its state and caught up. */
 import { expect } from 'chai';
-import type { ClientConnection } from '../../../../node/network/clients.js';
-import { type RequestHandlers, serveRequest } from '../../../../node/requests/dispatch.js';
+import { serveRequest } from '../../../../node/requests/dispatch.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import type { MessageOf } from '../../../../protocol/wire/messages.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
+import { stub } from '../../../support/stub.js';
 
 describe('a node that has just started', () => {
   const CHUNK_READ: MessageOf<'chunk_read'> = {
@@ -25,11 +25,22 @@ describe('a node that has just started', () => {
 
   /** Returns the node's response to a chunk request. */
   function respondTo(message: typeof CHUNK_READ | typeof CHUNK_WRITE, notReadyError: ConcordError | null): unknown {
-    const client = Object.assign(new RecordingClient(), { login: null, beginRequest() {}, tryStart: () => true });
-    const files = { serve: () => client.respond({ kind: 'answer', correlation: 1, value: 'served' }) };
+    const client = new RecordingClient();
+    const respond = client.respond.bind(client);
     serveRequest(
-      { checkFilesReady: () => notReadyError, files } as unknown as RequestHandlers,
-      client as unknown as ClientConnection,
+      stub({
+        checkFilesReady: () => notReadyError,
+        reportException(_, error) {
+          throw error;
+        },
+        groups: stub(),
+        reads: stub(),
+        commands: stub(),
+        admin: stub(),
+        status: stub(),
+        files: stub({ serve: () => respond({ kind: 'answer', correlation: 1, value: 'served' }) }),
+      }),
+      stub({ login: null, beginRequest() {}, tryStart: () => true, respond }),
       message,
     );
     return client.outcomes[1];

@@ -6,6 +6,7 @@ import type { StateStore, StoredRow, StoreTransaction } from '../../../../node/e
 import { SnapshotReceiver } from '../../../../node/snapshots/receiver.js';
 import { SnapshotSender } from '../../../../node/snapshots/sender.js';
 import type { MessageOf, WireMessage } from '../../../../protocol/wire/messages.js';
+import { stub } from '../../../support/stub.js';
 
 const ROW_BYTES = 100_000;
 const ROW_COUNT = 5;
@@ -15,7 +16,7 @@ const PAST_TRANSFER_TIMEOUT_MS = 40_000;
 const PAST_PROBE_DELAY_MS = 5000;
 
 /** A state store with a few rows that records which key spaces were written and dropped. */
-class FakeStore {
+class FakeStore implements Pick<StateStore, 'bytes' | 'read' | 'begin' | 'drop'> {
   readonly writtenSpaces: number[] = [];
   readonly droppedSpaces: number[] = [];
 
@@ -54,7 +55,7 @@ describe('snapshot transfer', () => {
   function newSender(): SnapshotSender {
     const configuration = { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] };
     const metadata = { space: 1, index: 9, term: 1, time: 0, configuration, rows: ROWS_VERSION.oldest };
-    return new SnapshotSender(new FakeStore() as unknown as StateStore, {
+    return new SnapshotSender(stub(new FakeStore()), {
       now: () => now,
       term: () => term,
       checkpoint: () => metadata,
@@ -76,7 +77,7 @@ describe('snapshot transfer', () => {
     receiverStore = new FakeStore();
     let space = 0;
     sender = newSender();
-    receiver = new SnapshotReceiver(receiverStore as unknown as StateStore, {
+    receiver = new SnapshotReceiver(stub(receiverStore), {
       now: () => now,
       send: (_, message) => toSender.push(message),
       acceptLeader: () => true,

@@ -1,6 +1,7 @@
 /** Tests how the rows of a backup are transformed when a new cluster is restored from it. */
 import { expect } from 'chai';
 import { FencingTokens } from '../../../../node/engine/fences.js';
+import type { Position } from '../../../../node/engine/service.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
 import { KeyStore, ValueStore } from '../../../../node/services/cache/key-store.js';
 import { MessageIds } from '../../../../node/services/messages/message-ids.js';
@@ -14,6 +15,7 @@ import {
 import { createCoordinationMachine } from '../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { responseOf, TestReplica } from '../../../support/services/test-replica.js';
+import { stub } from '../../../support/stub.js';
 
 const RESTORED_LOG_INDEX = RESTORE_COUNTER_OFFSET + 9;
 const NEW_CLUSTER: RestoredCluster = {
@@ -45,9 +47,17 @@ describe('restoring a backup to a new cluster', () => {
     const { cluster: map, sessions } = createCoordinationMachine(before);
     const old = (id: string) => [id, `${id}:1`, `${id}-data`] as const;
     const found = { kind: 'found', cluster: 'shop#1', shards: 2, copies: 3, members: [old('n1'), old('n2')] } as const;
-    const at = { index: 5, term: 1, time: 0, date: 0, dated: false, moved: false } as never;
+    const at: Position = {
+      index: 5,
+      term: 1,
+      time: 0,
+      date: 0,
+      hasTimestamp: false,
+      rulesVersion: 1,
+      lastJumpIndex: 0,
+    };
     map.applyInternalEntry(found, at);
-    sessions.handlers['session.open'](['worker', 10_000], { session: 0 } as never, at, {} as never);
+    sessions.handlers['session.open'](['worker', 10_000], stub({ session: 0, principal: '' }), at, stub());
 
     const after = new Tables();
     const { machine: next, cluster, sessions: restoredSessions } = createCoordinationMachine(after);

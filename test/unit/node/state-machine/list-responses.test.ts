@@ -4,6 +4,7 @@
 import { expect } from 'chai';
 import { encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
 import { PAGE_BYTES_MAX, PAGE_ITEMS_MAX } from '../../../../node/engine/paging.js';
+import type { ClusterMember } from '../../../../node/services/cluster/members.js';
 import { MemberTable } from '../../../../node/services/cluster/members.js';
 import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { listMembers, listUsers } from '../../../../protocol/client/admin/listings.js';
@@ -19,6 +20,7 @@ import {
   type ResultOf,
 } from '../../../../protocol/schema/operations.js';
 import { TestReplica } from '../../../support/services/test-replica.js';
+import { patch, stub } from '../../../support/stub.js';
 
 const LONG_NAME = '€'.repeat(250);
 const MESSAGE_BODY = Buffer.alloc(490);
@@ -96,13 +98,13 @@ class SingleSessionGroup extends TestReplica {
    * would.
    */
   asCluster(...unsupported: readonly OperationName[]): Pick<Cluster, 'read'> {
-    const read = async (name: OperationName, argument: never) => {
+    const read: Cluster['read'] = async (name, argument) => {
       const value = unsupported.includes(name) ? 'UNKNOWN_COMMAND' : this.query(name, argument);
       if (typeof value === 'string') throw new ConcordError(value as ErrorCode);
       expect(encode(value).length).to.be.below(PAGE_BYTES_MAX + 16);
-      return { value };
+      return stub({ value: value as never });
     };
-    return { read } as unknown as Pick<Cluster, 'read'>;
+    return { read };
   }
 }
 
@@ -134,11 +136,11 @@ describe('size of list responses', () => {
 
   it('lists all members even if they exceed one response', async () => {
     const { machine } = createCoordinationMachine();
-    const members = Array.from({ length: 5000 }, (_, i) => {
+    const members = Array.from({ length: 5000 }, (_, i): ClusterMember => {
       return { id: `n${1000 + i}`, address: 'a'.repeat(255), incarnation: 'i', state: 'removed', since: 1 };
     });
     const { all } = MemberTable.prototype;
-    Object.assign(MemberTable.prototype, { all: () => members });
+    patch(MemberTable.prototype, { all: () => members.values() });
     try {
       const group = new SingleSessionGroup(machine);
       expect(group.query('member.list', [])).to.equal('TOO_BIG');

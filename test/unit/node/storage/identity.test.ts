@@ -5,11 +5,12 @@ import { type LoadedIdentity, loadIdentity, persistIdentity } from '../../../../
 import { StorageError } from '../../../../node/storage/errors.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../../../../node/storage/identity.js';
 import { SimulatedDisk } from '../../../simulation/disk.js';
+import { stub } from '../../../support/stub.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 
 const DIRECTORY = '/data/n1';
 const IDENTITY_PATH = `${DIRECTORY}/identity.json`;
-const env = { random: xorshiftRandom(7) } as unknown as Environment;
+const env = stub<Environment>({ random: xorshiftRandom(7) });
 
 const initialIdentity = newIdentity('demo', 'n1', 'a1');
 const updatedIdentity: Identity = {

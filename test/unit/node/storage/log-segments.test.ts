@@ -4,6 +4,7 @@
 import { expect } from 'chai';
 import type { LogLocation } from '../../../../node/storage/write-ahead-log.js';
 import { entryBatch, LogFixture, summarizeRecovery, vote } from '../../../support/storage/log-fixture.js';
+import { patch } from '../../../support/stub.js';
 
 describe('write-ahead log segments', () => {
   let fixture: LogFixture;
@@ -85,7 +86,7 @@ describe('write-ahead log segments', () => {
     fixture.open();
     fixture.append([entryBatch('c', 1)]);
     const larger = new LogFixture(16_384);
-    Object.assign(larger, { disk: fixture.disk, files: fixture.crash().files, time: fixture.time });
+    patch(larger, { disk: fixture.disk, files: fixture.crash().files, time: fixture.time });
     larger.open();
     for (let i = 2; i < 40; i++) larger.append([entryBatch('c', i, 1, { fill: 900 })]);
     expect([1, 2, 3].map((id) => larger.segmentContents(id).length)).to.deep.equal([8192, 8192, 16_384]);

@@ -50,11 +50,11 @@ const envelopeToArray = (e: Envelope): unknown[] => [
 const envelopeSchema = tuple(u32, ...Object.values(ENVELOPE_FIELDS));
 
 /** The reference decoder: uses the general codec, then validates the fields. */
-function decodeWithCodec(bytes: Buffer): Envelope | 'refused' {
+function decodeWithCodec(bytes: Buffer): Record<string, unknown> | 'refused' {
   try {
     const [version, ...values] = envelopeSchema.check(decode(bytes));
     if (version !== ENVELOPE_VERSION) return 'refused';
-    return Object.fromEntries(Object.keys(ENVELOPE_FIELDS).map((name, i) => [name, values[i]])) as unknown as Envelope;
+    return Object.fromEntries(Object.keys(ENVELOPE_FIELDS).map((name, i) => [name, values[i]]));
   } catch {
     return 'refused';
   }

@@ -1,6 +1,7 @@
 /** Tests that a table whose rows stay in the state store behaves as a sorted map across checkpoints and restarts. */
 import { expect } from 'chai';
 import fc from 'fast-check';
+import { PagedTable } from '../../../../../node/engine/tables/paged-table.js';
 import { ReadBudget } from '../../../../../node/engine/tables/read-cache.js';
 import { InMemoryRows } from '../../../../../node/engine/tables/stored-rows.js';
 import { numberRow } from '../../../../../node/engine/tables/stored-table.js';
@@ -71,7 +72,8 @@ class TableFixture {
 
   /** Makes the table store its row count, as a large table does. */
   enableRowCounts(): void {
-    (this.table as unknown as { enableRowCounts(): void }).enableRowCounts();
+    if (!(this.table instanceof PagedTable)) throw new Error('the table is not paged');
+    this.table.enableRowCounts();
   }
 
   /** Simulates a restart: feeds stored rows to a new table until it needs no more. Returns the number of rows fed. */

@@ -19,6 +19,7 @@ import {
   arbitraryMostlyU32,
   arbitraryText,
 } from '../../../../support/protocol/wire-arbitraries.js';
+import { stub } from '../../../../support/stub.js';
 
 const anyUint53 = arbitraryInteger(2 ** 53 - 1);
 const anyName = fc.oneof(
@@ -55,7 +56,12 @@ describe('fast-path encoding of lock results', () => {
       fc.property(fc.array(fc.tuple(arbitraryText(255), anyUint53), { minLength: 1, maxLength: 64 }), (list) => {
         const items = list.map(([lock, token], i) => ({ lock: newLock(lock, token), mode: ((i % 3) + 1) as Mode }));
         const values = items.map(({ lock, mode }) => [lock.name, mode, lock.token]);
-        expect(encodeGrants(items as unknown as RequestItem[], ({ mode }) => mode)).to.deep.equal(encode(values));
+        expect(
+          encodeGrants(
+            items.map((item) => stub<RequestItem>(item)),
+            ({ mode }) => mode,
+          ),
+        ).to.deep.equal(encode(values));
         const [first] = items;
         if (first !== undefined) expect(encodeGrant(first.lock, first.mode)).to.deep.equal(encode(values[0]));
         const tokens = list.map(([, token]) => token).slice(0, 3);

@@ -15,6 +15,7 @@ import {
 } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
+import { patch } from '../../../../support/stub.js';
 
 const HOUR_MS = 3_600_000;
 const START_WALL_TIME = 1_700_000_000_000;
@@ -162,7 +163,7 @@ describe('queue.get', () => {
     const copy = new TestReplica(createShardMachine('s0'));
     loadRows(rowsOf(tables), copy.machine);
     copy.machine.onRestored(replica.time);
-    Object.assign(copy, { time: replica.time, index: replica.index });
+    patch(copy, { time: replica.time, index: replica.index });
     expect(ids.map((id) => readJob(copy, id)?.body)).to.deep.equal(['small', 'x'.repeat(600), 'waiting']);
     expect(ids.map((id) => readJob(copy, id))).to.deep.equal(ids.map(get));
   });

@@ -12,6 +12,7 @@ import { encode } from '../../../../../protocol/encoding/codec.js';
 import { createQueueShard, PRODUCER, WORKER_A } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import { patch } from '../../../../support/stub.js';
 
 const LISTENER_SESSION = 100;
 type QueueShard = ReturnType<typeof createQueueShard>;
@@ -73,7 +74,7 @@ function restoreReplica({ tables, replica }: QueueShard): TestReplica {
   const copy = new TestReplica(createShardMachine('s0'));
   loadRows(rowsOf(tables), copy.machine);
   copy.machine.onRestored(replica.time);
-  return Object.assign(copy, { time: replica.time, index: replica.index });
+  return patch(copy, { time: replica.time, index: replica.index });
 }
 
 describe('job event limits', () => {

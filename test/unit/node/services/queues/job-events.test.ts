@@ -7,6 +7,7 @@ import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import { createQueueShard, PRODUCER, WORKER_A, WORKER_B } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import { patch } from '../../../../support/stub.js';
 
 const HOUR_MS = 3_600_000;
 const LISTENER_SESSION = 14;
@@ -100,7 +101,7 @@ describe('job events and results', () => {
     const copy = new TestReplica(createShardMachine('s0', copies));
     loadRows(rowsOf(tables), copies);
     copy.machine.onRestored(replica.time);
-    Object.assign(copy, { time: replica.time, index: replica.index });
+    patch(copy, { time: replica.time, index: replica.index });
     expect(copy.query('queue.recall', [1], 'jobs')).to.deep.equal(replica.query('queue.recall', [1], 'jobs'));
     expect([copy.machine.deadline(), copy.machine.fingerprint()]).to.deep.equal([
       replica.machine.deadline(),

@@ -20,6 +20,7 @@ import {
 } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import { patch } from '../../../../support/stub.js';
 
 const LISTENER_SESSION = 100;
 const HOUR_MS = 3_600_000;
@@ -60,7 +61,7 @@ function setUpShard(limits: Partial<QueueLimits> = {}, isSwitched = true) {
       const copy = new TestReplica(createShardMachine('s0', undefined, { queue: { ...QUEUE_LIMITS, ...limits } }));
       loadRows(rowsOf(jobs.tables), copy.machine);
       copy.machine.onRestored(replica.time);
-      return Object.assign(copy, { time: replica.time, index: replica.index });
+      return patch(copy, { time: replica.time, index: replica.index });
     },
   };
 }

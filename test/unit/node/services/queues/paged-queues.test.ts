@@ -14,6 +14,7 @@ import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../../../../protocol/schema/operations.js';
 import { RowStore } from '../../../../differential/row-store.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
+import { patch } from '../../../../support/stub.js';
 
 const SESSION_ID = 11;
 const HOUR_MS = 3_600_000;
@@ -147,7 +148,7 @@ class TestShard {
     const machine = createShardMachine('s0', this.tables, { queue: this.#limits });
     stateStore.load(this.tables);
     machine.onRestored(replica.time);
-    this.replica = Object.assign(new TestReplica(machine), { index: replica.index, time: replica.time });
+    this.replica = patch(new TestReplica(machine), { index: replica.index, time: replica.time });
     return stateStore.bytesRead;
   }
 

@@ -16,12 +16,14 @@ import { ConcordError, type ErrorCode } from '../../../../../protocol/errors.js'
 import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import { readAccess, writeAccess } from '../../../../../protocol/schema/primitives/permissions.js';
 import { SETTING_ENTRIES } from '../../../../../protocol/schema/services/queue-settings.js';
+import { type Responder, stubConnection } from '../../../../support/protocol/stub-connection.js';
 import {
   createQueueShard,
   PRODUCER,
   servedWaiters,
   WORKER_A,
 } from '../../../../support/services/queue-shard-fixture.js';
+import { stub } from '../../../../support/stub.js';
 
 const HOUR_MS = 3_600_000;
 const SETTINGS_CHANGE = { concurrency: 3, keep_ms: HOUR_MS, rate: 10 };
@@ -32,15 +34,15 @@ const SETTINGS_CHANGE = { concurrency: 3, keep_ms: HOUR_MS, rate: 10 };
 function setUpQueue(limits: Partial<QueueLimits> = {}, version = 4) {
   const jobs = createQueueShard(limits);
   const accepted: OperationName[] = [];
-  const call = async (_: unknown, name: OperationName, argument: never, __: unknown, take: (r: unknown) => unknown) => {
+  const call: Responder = (_, name, argument) => {
     const { since, kind } = OPERATIONS[name];
     if (since > version) throw new ConcordError('UNKNOWN_COMMAND');
     accepted.push(name);
     const value = kind === 'read' ? jobs.replica.query(name, argument, 'jobs') : jobs.ask(PRODUCER, name, argument);
     if (typeof value === 'string') throw new ConcordError(value as ErrorCode);
-    return take({ value });
+    return stub({ value });
   };
-  const queue = new RemoteQueueAdmin({ runAt: call, readAt: call } as never, () => ({ group: 's0', name: 'jobs' }));
+  const queue = new RemoteQueueAdmin(stubConnection(call), () => ({ group: 's0', name: 'jobs' }));
   const configure = (change: object, name = 'jobs') =>
     jobs.ask(PRODUCER, 'queue.configure', [Object.entries(change)] as never, name);
   return { ...jobs, accepted, queue, configure };

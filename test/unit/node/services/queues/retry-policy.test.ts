@@ -14,6 +14,7 @@ import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../../protocol/schema/operations.js';
 import { QUEUE_DEFAULTS } from '../../../../../protocol/schema/services/queue-settings.js';
 import { createQueueShard, PRODUCER, WORKER_A, WORKER_B } from '../../../../support/services/queue-shard-fixture.js';
+import { stub } from '../../../../support/stub.js';
 
 const DAY_MS = 86_400_000;
 const FIXED_MINUTE = { backoff: 'fixed', backoff_ms: 60_000, jitter_percent: 0 } as const;
@@ -145,7 +146,7 @@ describe('the retry options of a job', () => {
   });
 
   it("are the job's properties in its details", () => {
-    const policies = new RetryPolicies(new JobTables(new Tables(), 1000), undefined as never);
+    const policies = new RetryPolicies(new JobTables(new Tables(), 1000), stub());
     policies.onAdded([
       { queue: 'jobs', id: 1, body: encode(0), options: { priority: 1, max_deliver: 0, ...FIXED_MINUTE } },
     ]);

@@ -3,14 +3,17 @@ import { expect } from 'chai';
 import { decodeEntry, encodePlanEntry, type PlannedRun } from '../../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { CronPlanner } from '../../../../../node/leader/cron-planner.js';
+import type { Replica } from '../../../../../node/replicas/replica.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { listSchedules, setSchedule } from '../../../../../protocol/client/queues/schedules.js';
 import type { ScheduleOptions } from '../../../../../protocol/client/types.js';
 import { decode } from '../../../../../protocol/encoding/codec.js';
-import type { OperationName } from '../../../../../protocol/schema/operations.js';
+import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
+import { stubConnection } from '../../../../support/protocol/stub-connection.js';
 import { createQueueShard, PRODUCER } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
+import { stub } from '../../../../support/stub.js';
 
 const HOUR_MS = 3_600_000;
 const QUEUE_ADDRESS = { group: 's0', name: 'jobs' };
@@ -21,8 +24,8 @@ describe('queue scheduling', () => {
     const jobs = createQueueShard();
     const clock = { wall };
     const proposals: Buffer[] = [];
-    const leader = {
-      raft: { isEstablishedLeader: true, term: 1 },
+    const leader = stub<Replica>({
+      raft: stub({ isEstablishedLeader: true, term: 1 }),
       get applied() {
         return jobs.replica.index;
       },
@@ -30,16 +33,20 @@ describe('queue scheduling', () => {
         return clock.wall;
       },
       machine: jobs.replica.machine,
+      suspended: false,
+      time: 0,
       propose: ({ kind, payload }: { kind: number; payload: Buffer }) =>
         proposals.push(Buffer.concat([Buffer.of(kind), payload])),
-    };
-    const planner = new CronPlanner(leader as never);
-    const connection = {
-      runAt: async (_: object, name: OperationName, argument: never, __: object, take: (receipt: object) => unknown) =>
-        take({ value: jobs.ask(PRODUCER, name, argument) }),
-      readAt: async (_: object, name: OperationName, argument: never, __: object, take: (receipt: object) => unknown) =>
-        take({ value: jobs.replica.query(name, argument, 'jobs') }),
-    } as never;
+    });
+    const planner = new CronPlanner(leader);
+    const connection = stubConnection((_, name, argument) =>
+      stub({
+        value:
+          OPERATIONS[name].kind === 'read'
+            ? jobs.replica.query(name, argument, 'jobs')
+            : jobs.ask(PRODUCER, name, argument),
+      }),
+    );
     const plan = () => {
       planner.onIterationEnd(clock.wall);
       for (const entry of proposals.splice(0)) jobs.replica.apply(entry);

@@ -20,6 +20,7 @@ import {
 } from '../../../../support/services/queue-shard-fixture.js';
 import { loadRows, rowsOf } from '../../../../support/services/strict-tables.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import { patch } from '../../../../support/stub.js';
 
 describe('a work queue', () => {
   it('redelivers a message after its visibility timeout until a worker acknowledges it', () => {
@@ -419,7 +420,7 @@ describe('a work queue', () => {
       const copy = new TestReplica(createShardMachine('s0', copies));
       loadRows(rowsOf(tables), copies);
       copy.machine.onRestored(replica.time);
-      Object.assign(copy, { time: replica.time, index: replica.index });
+      patch(copy, { time: replica.time, index: replica.index });
       for (const target of [replica, copy]) target.run(WORKER_A, 3, 'queue.ack', [[[1, 1]], []], { name: 'jobs' });
       expect(copy.query('queue.look', ['', 9, 0, 9], 'jobs')).to.deep.equal([
         [2, 'ready', encode('a2'), 0, 0, 0, '', 4],

@@ -9,9 +9,11 @@ import { listKeys } from '../../../../../protocol/client/cache/key-listing.js';
 import type { KeysOptions } from '../../../../../protocol/client/types.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
-import { type RequestDestination, routeQueue } from '../../../../../protocol/schema/routing.js';
+import { routeQueue } from '../../../../../protocol/schema/routing.js';
 import { CACHE_SERVICE, TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
+import { stubConnection } from '../../../../support/protocol/stub-connection.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import { stub } from '../../../../support/stub.js';
 
 const SHARD_COUNT = 3;
 
@@ -34,26 +36,17 @@ describe('client listing of keys by prefix', () => {
       return shards.get(group)?.run(session, lane, name, argument, { name: key, confirmed: lane - 1 });
     };
     const cacheLookups: (readonly string[])[] = [];
-    const connection = {
-      checkCall() {},
-      links: { shards: SHARD_COUNT },
-      async readAt(
-        { group }: RequestDestination,
-        _: string,
-        argument: ArgumentOf<'line.keys'>,
-        __: unknown,
-        onResponse: (r: object) => unknown,
-      ) {
-        return onResponse({ value: shards.get(group)?.query('line.keys', argument) });
-      },
-    };
+    const connection = stubConnection(
+      ({ group }, name, argument) => stub({ value: shards.get(group)?.query(name, argument) }),
+      { checkCall: () => stub(), links: stub({ shards: SHARD_COUNT }) },
+    );
     const collectKeys = async (prefix: string, options?: KeysOptions, cachedKeys: readonly string[] = []) => {
       const has = async (keys: readonly string[]) => {
         cacheLookups.push(keys);
         return new Set(keys.filter((key) => cachedKeys.includes(key)));
       };
       const keys: string[] = [];
-      for await (const key of listKeys(connection as never, prefix, options, has)) keys.push(key);
+      for await (const key of listKeys(connection, prefix, options, has)) keys.push(key);
       return keys;
     };
     return {

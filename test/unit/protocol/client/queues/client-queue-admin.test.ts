@@ -1,10 +1,12 @@
 /** Tests the client's queue administration (peek, redrive, purge, pause, settings) against a shard's state machine. */
 import { expect } from 'chai';
 import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-admin.js';
+import type { CallResponse } from '../../../../../protocol/client/session/types.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
-import type { RequestDestination } from '../../../../../protocol/schema/routing.js';
+import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
+import { stubConnection } from '../../../../support/protocol/stub-connection.js';
 import { createQueueShard, PRODUCER, WORKER_A } from '../../../../support/services/queue-shard-fixture.js';
+import { stub } from '../../../../support/stub.js';
 
 describe('client: queue administration', () => {
   function createQueueAdmin(name = 'jobs') {
@@ -17,36 +19,20 @@ describe('client: queue administration', () => {
     const toResult = (response: unknown) => {
       if (response === 'UNKNOWN_COMMAND') throw new ConcordError(response);
       if (typeof response === 'string' && /^[A-Z_]+$/.test(response)) throw new Error(response);
-      return { value: response };
+      return stub<CallResponse>({ value: response });
     };
-    const connection = {
-      async runAt(
-        _: RequestDestination,
-        operation: OperationName,
-        argument: never,
-        __: unknown,
-        convert: (r: unknown) => unknown,
-      ) {
-        requests.push(operation);
-        return convert(toResult(jobs.ask(PRODUCER, operation, argument, name)));
-      },
-      async readAt(
-        { name: queueName }: RequestDestination,
-        operation: OperationName,
-        argument: ArgumentOf<'queue.look'>,
-        __: unknown,
-        convert: (r: unknown) => unknown,
-      ) {
-        requests.push(operation);
-        if (isOldRelease && OPERATIONS[operation].since > 2) throw new ConcordError('UNKNOWN_COMMAND');
-        return convert(toResult(jobs.replica.query(operation, argument, queueName)));
-      },
-    };
+    const connection = stubConnection(({ name: queueName }, operation, argument) => {
+      requests.push(operation);
+      const { kind, since } = OPERATIONS[operation];
+      if (kind !== 'read') return toResult(jobs.ask(PRODUCER, operation, argument, name));
+      if (isOldRelease && since > 2) throw new ConcordError('UNKNOWN_COMMAND');
+      return toResult(jobs.replica.query(operation, argument, queueName));
+    });
     return {
       ...jobs,
       requests,
       useOldRelease,
-      queue: new RemoteQueueAdmin<unknown>(connection as never, () => ({ group: 's0', name })),
+      queue: new RemoteQueueAdmin<unknown>(connection, () => ({ group: 's0', name })),
     };
   }
 

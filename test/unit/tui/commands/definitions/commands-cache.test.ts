@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import type { Cache, WriteOptions } from '../../../../../protocol/client/types.js';
 import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
+import { stub } from '../../../../support/stub.js';
 import { createCommandContext, FakeCluster, runForResult, runLine } from '../../../../support/tui/command-fakes.js';
 
 const CACHE_ENTRY = { value: 11 as never, version: 3, state: 'E', source: 'hit', node: 'n1' } as const;
@@ -32,7 +33,7 @@ describe('CLI cache commands', () => {
   });
 
   it('explains that `keys` takes a prefix if a pattern matches nothing', async () => {
-    const cache = { async *keys() {} } as unknown as Cache;
+    const cache = stub<Cache>({ async *keys() {} });
     const context = createCommandContext(Object.assign(new FakeCluster(), { cache: () => cache }));
     expect((await runLine(context, 'keys user:*')).notes).to.deep.equal([
       '`keys` takes a prefix, not a pattern: omit the *',

@@ -29,6 +29,7 @@ import { ProgressMeter } from '../../../../../tui/commands/definitions/progress-
 import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
 import type { CommandContext, RawStreams } from '../../../../../tui/connection/command-call.js';
 import { renderText } from '../../../../../tui/line-mode/render.js';
+import { stub } from '../../../../support/stub.js';
 import { createCommandContext, FakeCluster } from '../../../../support/tui/command-fakes.js';
 
 const NEVER_ABORTED = new AbortController().signal;
@@ -134,7 +135,7 @@ describe('CLI file commands', () => {
 
   it('suggests `write` if the local file of `put` does not exist and has no extension', async () => {
     const put = () => Promise.reject(new ConcordError('LOCAL_FILE', 'unreadable'));
-    const context = createCommandContext(Object.assign(new FakeCluster(), { files: { put } as unknown as Files }));
+    const context = createCommandContext(Object.assign(new FakeCluster(), { files: stub<Files>({ put }) }));
     const errorOf = async (line: string) => (await executeLine(line, context, NEVER_ABORTED)).error;
     const error = await errorOf('put city Oslo');
     expect(error?.code).to.equal('LOCAL_FILE');

@@ -14,6 +14,7 @@ import { runLines } from '../../../../../tui/line-mode/run-lines.js';
 import { replyRows } from '../../../../../tui/screen/view/output-rows.js';
 import { rowText } from '../../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';
+import { patch } from '../../../../support/stub.js';
 import {
   createCommandContext,
   FakeCluster,
@@ -243,7 +244,7 @@ describe('lock inspection commands', () => {
 
   it('sends no query for `holds` if there is no session yet', async () => {
     const cluster = new FakeCluster({ 'lock.list': LOCK_LIST_RESPONSE });
-    Object.assign(cluster, { session: { id: 0, state: 'none' } });
+    patch(cluster, { session: { id: 0, state: 'none' } });
     expect(await runForResult(createCommandContext(cluster), 'holds')).to.deep.equal([]);
     expect(cluster.requests).to.deep.equal([]);
   });

@@ -3,8 +3,11 @@ import { expect } from 'chai';
 import { listKeys } from '../../../../../protocol/client/cache/key-listing.js';
 import type { KeysOptions } from '../../../../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../../../../protocol/errors.js';
+import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
 import { exitCodeOf } from '../../../../../tui/line-mode/exit-code.js';
 import { renderJson } from '../../../../../tui/line-mode/render.js';
+import { stubConnection } from '../../../../support/protocol/stub-connection.js';
+import { stub } from '../../../../support/stub.js';
 import {
   createCommandContext,
   FakeCluster,
@@ -26,14 +29,17 @@ describe('cache.keys', () => {
         ['d', null],
       ],
     };
-    const readAt = async ({ group }: { group: string }, _name: string, [, after]: string[]) => {
-      if (group === 's1') throw new ConcordError(failure);
-      return after === '' ? pages[group] : [];
-    };
-    const connection = { links: { shards: 3 }, checkCall() {}, readAt };
+    const connection = stubConnection(
+      ({ group }, _, argument) => {
+        if (group === 's1') throw new ConcordError(failure);
+        const [, after] = argument as ArgumentOf<'line.keys'>;
+        return stub({ value: after === '' ? pages[group] : [] });
+      },
+      { links: stub({ shards: 3 }), checkCall: () => stub() },
+    );
     const keys: string[] = [];
     const has = () => Promise.reject(new ConcordError('DEADLINE'));
-    for await (const key of listKeys(connection as never, '', options, has)) keys.push(key);
+    for await (const key of listKeys(connection, '', options, has)) keys.push(key);
     return keys;
   }
   const codeOf = (listing: Promise<unknown>) => listing.catch((error: ConcordError) => error.code);

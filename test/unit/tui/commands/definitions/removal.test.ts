@@ -6,6 +6,7 @@ import { ConcordError } from '../../../../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../../../../protocol/schema/node-state.js';
 import { awaitRemoval } from '../../../../../tui/commands/definitions/removal.js';
 import { CommandCall } from '../../../../../tui/connection/command-call.js';
+import { patch, stub } from '../../../../support/stub.js';
 import {
   createCommandContext,
   FakeCluster,
@@ -118,7 +119,11 @@ describe('remove command: checks before any change', () => {
 
   it('fails if a file cannot get enough replicas on other nodes', async () => {
     const cluster = createCluster({ fullDiskNode: 'n2' });
-    Object.assign(cluster.files, { list: () => [{ path: 'a.txt', on: ['n1', 'n3'] }] });
+    patch(cluster.files, {
+      async *list() {
+        yield stub({ path: 'a.txt', on: ['n1', 'n3'] });
+      },
+    });
     expect(await expectRejection(cluster, 'remove n3')).to.contain('last copies of the file a.txt');
   });
 

@@ -7,9 +7,7 @@ import { drawWaitGraph, type WaitGraphEdge } from '../../../../../tui/commands/d
  * mode s.
  */
 function parseEdge(text: string): WaitGraphEdge {
-  const [, waiter, lock, requestedMode, holder, heldMode] = /^(\S+) (\S+)\((.)\) (.+)\((.)\)$/.exec(
-    text,
-  ) as unknown as string[];
+  const [, waiter, lock, requestedMode, holder, heldMode] = /^(\S+) (\S+)\((.)\) (.+)\((.)\)$/.exec(text) ?? [];
   const createOwner = (name = '', mode = '') => {
     const [session, owner] = name.split('/').map(Number);
     return { session: session ?? 0, client: null, owner: owner ?? 0, mode: mode === '-' ? null : mode };

@@ -1,5 +1,6 @@
 /** Tests the browser within the TUI: opening and closing it, its refreshes, and errors from the cluster. */
 import { expect } from 'chai';
+import type { Queue } from '../../../../../protocol/client/index.js';
 import type { Cluster } from '../../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { BrowserLoader } from '../../../../../tui/screen/browser/browser-loader.js';
@@ -9,6 +10,7 @@ import { reduceScreen } from '../../../../../tui/screen/state/reducer.js';
 import type { ScreenState } from '../../../../../tui/screen/state/screen-state.js';
 import { ReducerStore } from '../../../../../tui/screen/state/store.js';
 import { TtyKeyReader } from '../../../../../tui/terminal/key-reader.js';
+import { stub } from '../../../../support/stub.js';
 import { BrowserDriver, deadJob } from '../../../../support/tui/browser-driver.js';
 import { FakeClock } from '../../../../support/tui/fake-clock.js';
 
@@ -21,19 +23,24 @@ async function createScreen(error: ConcordError, change = (state: ScreenState) =
     requests.push(name);
     throw error;
   };
-  const queue = () => ({
-    counts: fail('counts'),
-    settings: fail('settings'),
-    throttling: fail('throttling'),
-    retry: fail('retry'),
-  });
-  const cluster = async () => ({ groups: [], read: fail('read'), queue }) as unknown as Cluster;
+  const queue = <Job, Result>() =>
+    stub<Queue<Job, Result>>({
+      counts: fail('counts'),
+      settings: fail('settings'),
+      throttling: fail('throttling'),
+      retry: fail('retry'),
+    });
+  const cluster = async () => stub<Cluster>({ groups: [], read: fail('read'), queue });
   const clock = new FakeClock();
   const initial = change((await new BrowserDriver([deadJob(7)]).refresh()).state);
   const store: ScreenStore = new ReducerStore(initial, reduceScreen, clock);
   new BrowserLoader(cluster, store, clock);
-  const context = { recording: {}, ...(isReplay ? {} : { cluster }) };
-  const input = new InputHandler({ context, store } as unknown as InputDependencies);
+  const context = stub<InputDependencies['context']>({
+    recording: stub({ endTime: 0 }),
+    isReplay: isReplay || undefined,
+    cluster: isReplay ? undefined : cluster,
+  });
+  const input = new InputHandler(stub({ context, store }));
   const type = async (text: string) => {
     input.onKeys(new TtyKeyReader().push(Buffer.from(text)));
     store.dispatch({ kind: 'tick' });

@@ -4,13 +4,17 @@ import fc from 'fast-check';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import type { ListRequest } from '../../../../../tui/screen/browser/collection.js';
 import { matchingShardPages } from '../../../../../tui/screen/browser/paged-rows.js';
+import { stub } from '../../../../support/stub.js';
 
 async function listAll(readPage: (shard: string, after: string) => string[], pageRows: number, after = '') {
   const unavailable: string[] = [];
-  const request = {
-    ...{ cluster: { groups: ['c', 's0', 's1', 's2'] }, after, pageRows, matches: () => true },
-    onUnavailable: (shard: string) => unavailable.push(shard),
-  } as unknown as ListRequest;
+  const request = stub<ListRequest>({
+    cluster: stub({ groups: ['c', 's0', 's1', 's2'] }),
+    after,
+    pageRows,
+    matches: () => true,
+    onUnavailable: (shard) => unavailable.push(shard),
+  });
   const names: string[] = [];
   const pages = matchingShardPages(request, async (...page) => readPage(...page).map((name) => [name] as const));
   for await (const page of pages) names.push(...page.map(([name]) => name));

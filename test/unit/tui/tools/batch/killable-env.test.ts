@@ -1,14 +1,15 @@
 /** Tests the environment that simulates a client crash: its connections close, and new connections fail. */
 import { expect } from 'chai';
-import type { SocketHandlers } from '../../../../../protocol/platform/env.js';
+import type { Random, Scheduler, SocketHandlers } from '../../../../../protocol/platform/env.js';
 import { createKillableEnv } from '../../../../../tui/tools/batch/killable-env.js';
+import { stub } from '../../../../support/stub.js';
 
 /** Creates an environment that tracks its open sockets. A destroyed socket closes asynchronously. */
 function createTrackingEnv() {
   const open = new Set<string>();
   const env = {
-    scheduler: {} as never,
-    random: {} as never,
+    scheduler: stub<Scheduler>(),
+    random: stub<Random>(),
     network: {
       listen: () => {},
       connect(address: string, handlers: SocketHandlers) {

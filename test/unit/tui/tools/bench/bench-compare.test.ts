@@ -29,11 +29,25 @@ import { WriteWorkload } from '../../../../../tui/tools/bench/load/write-workloa
 import { PIPELINE_FAILURES_MAX } from '../../../../../tui/tools/bench/measurement/pipeline.js';
 import type { LoadResult } from '../../../../../tui/tools/bench/measurement/results.js';
 import { formatBenchReport } from '../../../../../tui/tools/bench/report.js';
+import { stub } from '../../../../support/stub.js';
 
-const BASE_LOAD_RESULT = {
-  ...{ interrupted: false, clients: 8, size: 256, seconds: 3, p50_ms: 1234.5, p99_ms: 2345.6, client_core_share: 0.5 },
-  ...{ other_cores: 0.25, elections: 0, errors: 0, error_codes: {}, load_before: 1, load_after: 2 },
-};
+const loadResult = (members: Partial<LoadResult>) =>
+  stub<LoadResult>({
+    interrupted: false,
+    clients: 8,
+    size: 256,
+    seconds: 3,
+    p50_ms: 1234.5,
+    p99_ms: 2345.6,
+    client_core_share: 0.5,
+    other_cores: 0.25,
+    elections: 0,
+    errors: 0,
+    error_codes: {},
+    load_before: 1,
+    load_after: 2,
+    ...members,
+  });
 
 /**
  * Creates a fake server to compare, with results for 1 and 64 calls in flight. `rates` has its throughput at 64, one
@@ -46,8 +60,8 @@ function createContender(name: string, rates: number[], measured: string[] = [])
       const per_second = rates.shift();
       if (per_second === undefined) throw new Error(`${name} is gone`);
       measured.push(name);
-      report({ ...BASE_LOAD_RESULT, in_flight: 1, per_second: 7 } as unknown as LoadResult);
-      report({ ...BASE_LOAD_RESULT, in_flight: 64, per_second } as unknown as LoadResult);
+      report(loadResult({ in_flight: 1, per_second: 7 }));
+      report(loadResult({ in_flight: 64, per_second }));
     },
   };
 }
@@ -84,7 +98,7 @@ describe('benchmark comparison of servers', () => {
     ).catch(String);
     expect(failure).to.contain('b is gone');
     const last = createContender('c', []);
-    runs.add(last, { ...BASE_LOAD_RESULT, in_flight: 64, per_second: 1, interrupted: true } as unknown as LoadResult);
+    runs.add(last, loadResult({ in_flight: 64, per_second: 1, interrupted: true }));
     const rates = runs.medians().filter(({ in_flight }) => in_flight === 64);
     expect(rates.map(({ server, per_second }) => [server, per_second])).to.deep.equal([
       ['a', 20],
@@ -96,17 +110,21 @@ describe('benchmark comparison of servers', () => {
     const runs = new ComparisonRuns();
     const redis: Contender = { ...createContender('Redis', []), version: '7.0.15', nodes: 1, durable: 'memory' };
     const failed = { errors: 3, error_codes: { UNREACHABLE: 1, INVALID: 2 }, elections: 2, client_core_share: 0.97 };
-    runs.add(createContender('Concord', []), {
-      ...BASE_LOAD_RESULT,
-      in_flight: 65_536,
-      per_second: 87_500,
-    } as unknown as LoadResult);
-    runs.add(redis, {
-      ...BASE_LOAD_RESULT,
-      in_flight: 65_536,
-      per_second: 1_234_567,
-      ...failed,
-    } as unknown as LoadResult);
+    runs.add(
+      createContender('Concord', []),
+      loadResult({
+        in_flight: 65_536,
+        per_second: 87_500,
+      }),
+    );
+    runs.add(
+      redis,
+      loadResult({
+        in_flight: 65_536,
+        per_second: 1_234_567,
+        ...failed,
+      }),
+    );
     const report = formatBenchReport(runs.medians(), false);
     for (const line of report.split('\n')) expect(line.length, line).to.be.at.most(80);
     expect(report).to.match(/^ +65536 +Concord +87500 +1235 +2346 +0\.5 +0\.25 +0$/m);
@@ -229,7 +247,7 @@ describe('the benchmark client for etcd', () => {
         stream.end(Buffer.alloc(5));
       });
     });
-    await withListeningServer(server as unknown as Server, async (address) => {
+    await withListeningServer(server, async (address) => {
       const writer = await connectEtcd(address, 300);
       await writer.write('key');
       const rejection = await writer.write('full').catch((error) => error);

@@ -1,7 +1,9 @@
 /** Tests the lock workload of `concord bench`: how locks are shared, and how the handover between holders is timed. */
 import { expect } from 'chai';
+import type { Lock } from '../../../../../protocol/client/index.js';
 import type { Cluster } from '../../../../../protocol/client/types.js';
 import { LockWorkload } from '../../../../../tui/tools/bench/load/lock-load.js';
+import { stub } from '../../../../support/stub.js';
 
 /** A fake cluster whose lock grants and releases complete only when the test triggers them. */
 class FakeLocks {
@@ -12,13 +14,13 @@ class FakeLocks {
 
   /** The subset of `Cluster` that the workload uses. */
   get cluster(): Cluster {
-    const defer = (pending: (() => void)[], value?: unknown) =>
-      new Promise((resolve) => pending.push(() => resolve(value)));
+    const defer = <T>(pending: (() => void)[], value: T) =>
+      new Promise<T>((resolve) => pending.push(() => resolve(value)));
     const acquire = (name: string) => {
       this.requestedNames.push(name);
-      return defer(this.#pendingGrants, { release: () => defer(this.#pendingReleases) });
+      return defer(this.#pendingGrants, stub<Lock>({ release: () => defer(this.#pendingReleases, undefined) }));
     };
-    return { lock: (name: string) => ({ acquire: () => acquire(name) }) } as unknown as Cluster;
+    return stub({ lock: (name) => stub({ acquire: () => acquire(name) }) });
   }
 
   grantOldest(): Promise<void> {

@@ -1,8 +1,10 @@
 /** Tests the queues of `concord bench`: how messages are distributed, and the check for lost messages. */
 import { expect } from 'chai';
+import type { Queue } from '../../../../../protocol/client/index.js';
 import type { Cluster } from '../../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { BenchQueues } from '../../../../../tui/tools/bench/load/bench-queues.js';
+import { stub } from '../../../../support/stub.js';
 
 /** In-memory queues that any number of fake clients share. */
 class FakeQueues {
@@ -19,16 +21,20 @@ class FakeQueues {
 
   createClients(count: number): Cluster[] {
     return Array.from({ length: count }, (_, client) => {
-      const queue = (name: string) => ({
-        enqueue: async (value: unknown) => {
-          this.enqueueCountByClient[client] = (this.enqueueCountByClient[client] ?? 0) + 1;
-          if (name === this.fullQueueName) throw new ConcordError('QUEUE_FULL');
-          return this.messagesOf(name).push(value);
-        },
-        dequeue: async () => this.messagesOf(name).shift(),
-        size: async () => this.messagesOf(name).length,
-      });
-      return { queue, groupOf: (name: string) => `group of ${name}` } as unknown as Cluster;
+      const queue = <Job, Result>(name = '') =>
+        stub<Queue<Job, Result>>({
+          enqueue: async (value: unknown) => {
+            this.enqueueCountByClient[client] = (this.enqueueCountByClient[client] ?? 0) + 1;
+            if (name === this.fullQueueName) throw new ConcordError('QUEUE_FULL');
+            return this.messagesOf(name).push(value);
+          },
+          dequeue: async () => {
+            const body = this.messagesOf(name).shift();
+            return body === undefined ? undefined : { id: 1, body: body as Job };
+          },
+          size: async () => this.messagesOf(name).length,
+        });
+      return stub<Cluster>({ queue, groupOf: (name) => `group of ${name}` });
     });
   }
 }

@@ -2,6 +2,7 @@
 import { readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
+import type { Queue } from '../../../../../protocol/client/index.js';
 import type { CallOptions } from '../../../../../protocol/client/session/types.js';
 import type { Cluster } from '../../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
@@ -17,6 +18,7 @@ import {
   hasPassed,
   listFailures,
 } from '../../../../../tui/tools/drill/report.js';
+import { stub } from '../../../../support/stub.js';
 
 /** Builds a successful call that starts at `started_ms` and returns `value` 1 ms later. */
 function completedCall(
@@ -190,17 +192,17 @@ describe('drill workload', () => {
     const dequeue = ({ signal }: CallOptions = {}) =>
       isAvailable
         ? Promise.resolve(undefined)
-        : new Promise((_, reject) => {
+        : new Promise<never>((_, reject) => {
             const cancelled = () => reject(new ConcordError('CANCELLED', 'cancelled'));
             if (signal?.aborted) cancelled();
             signal?.addEventListener('abort', cancelled);
           });
-    const cluster = {
+    const cluster = stub<Cluster>({
       members: [],
-      queue: () => ({ dequeue, produce: () => respond(null) }),
-      cache: () => ({ set: () => respond(null), get: () => respond(0), delete: () => respond(null) }),
-      lock: () => ({ acquire: () => respond({ token: 1, release: () => respond(null) }) }),
-    } as unknown as Cluster;
+      queue: <Job, Result>() => stub<Queue<Job, Result>>({ dequeue, produce: () => respond(stub()) }),
+      cache: () => stub({ set: () => respond(stub()), get: <V>() => respond(0 as V), delete: () => respond(stub()) }),
+      lock: () => stub({ acquire: () => respond(stub({ token: 1, release: () => respond(undefined) })) }),
+    });
     const clock = { now: () => 0, sleep: () => new Promise<void>((resolve) => setImmediate(resolve)) };
     const load = new DrillLoad(
       [cluster],
