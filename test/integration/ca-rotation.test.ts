@@ -10,6 +10,7 @@ import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import type { NodeEvent } from '../../node/stats/node-event.js';
 import { type Cluster, connect } from '../../protocol/client/index.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import { generateSecret, hashSecret } from '../../protocol/secrets/secret.js';
@@ -182,6 +183,6 @@ describe('certificate rotation under load @long', () => {
           .node(id)
           .log()
           .map(({ msg }) => msg),
-      ).not.to.include('certificate locks users out');
+      ).not.to.include('certificate locks users out' satisfies NodeEvent);
   });
 });

@@ -63,5 +63,6 @@ describe('documentation links in installed packages', () => {
     expect(findDeadLinks(directory, listFiles(directory))).to.deep.equal([]);
     const readme = readFileSync(join(directory, 'README.md'), 'utf8');
     expect(readme).to.include('(`node/docs/security.md` in the `concord` package)');
+    expect(readFileSync(join(directory, 'example.mjs'), 'utf8')).to.include("from 'concord-client';");
   });
 });

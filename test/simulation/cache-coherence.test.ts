@@ -477,14 +477,14 @@ describe('coherent cache', () => {
   });
 
   it('treats null options as no options', async () => {
-    const none = null as unknown as undefined;
+    const none = null as never;
     await cluster.result(cache.set('city', 'Balikpapan', none));
     await cluster.result(cache.cas('city', 'Balikpapan', 'Samarinda', none));
     expect((await cluster.result(cache.delete('city', none))).version).to.equal(3);
   });
 
   it("enforces the near cache's size limit, and rejects a limit that is not a positive integer", async () => {
-    const sizes = [0, -1, 0.5, Number.NaN, Number.POSITIVE_INFINITY, '5' as unknown as number];
+    const sizes = [0, -1, 0.5, Number.NaN, Number.POSITIVE_INFINITY, '5' as never];
     for (const size of sizes) {
       expect(() => client.nearCache({ lines: size }), `${size} lines`).to.throw(/`lines` must be a positive integer/);
       expect(() => client.nearCache({ bytes: size }), `${size} bytes`).to.throw(/`bytes` must be a positive integer/);

@@ -5,6 +5,7 @@ import { operationNameOf } from '../../node/state-machine/explain.js';
 import type { Cluster, Message } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { hashSecret } from '../../protocol/secrets/secret.js';
+import { patch } from '../support/stub.js';
 import { SimulatedCluster } from './cluster.js';
 import { drainQueue, expectFailure, leaderOf, makeLeader, STEP_TIMEOUT_MS } from './scenario-helpers.js';
 
@@ -167,7 +168,7 @@ describe('client batching of queue commands', () => {
   });
 
   it('rejects only the forbidden calls of a batch', async () => {
-    await start(() => Object.assign(cluster.network, { hasCertificates: true }));
+    await start(() => patch(cluster.network, { hasCertificates: true }));
     const secret = `ann@sim/${'x'.repeat(43)}`;
     await cluster.result(client.command('user.set', ['ann', [['write', 'queue', 'jobs']], 0, hashSecret(secret), 0]));
     client = await cluster.result(
@@ -190,7 +191,7 @@ describe('client batching of queue commands', () => {
   });
 
   it('sends each call alone while a member runs release 0.2.0', async () => {
-    await start(() => Object.assign(cluster.machine('n3'), { entriesVersion: 3 }));
+    await start(() => patch(cluster.machine('n3'), { entriesVersion: 3 }));
     // The simulated member reports its old version only to its peers, so it still offers batches to the client.
     const calls = [produce(1), produce(2), produce(3, { node: 'n1' }), produce(4), produce(5)];
     expect(await outcomesOf(...calls)).to.deep.equal([1, 2, 3, 4, 5]);

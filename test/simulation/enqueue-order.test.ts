@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
+import { patch } from '../support/stub.js';
 import type { SimulatedCluster } from './cluster.js';
 import { startCluster } from './scenario-helpers.js';
 
@@ -16,12 +17,12 @@ describe('synchronously issued calls to a nearly full queue', () => {
     cluster.result(Promise.all(calls.map((call) => call.catch(({ code }: ConcordError) => code))));
 
   beforeEach(async () => {
-    Object.assign(QUEUE_LIMITS, { messages_max: QUEUE_CAPACITY });
+    patch(QUEUE_LIMITS, { messages_max: QUEUE_CAPACITY });
     cluster = await startCluster({ nodeIds: ['n1'] });
     client = await cluster.result(cluster.client('a'));
   });
 
-  afterEach(() => Object.assign(QUEUE_LIMITS, { messages_max }));
+  afterEach(() => patch(QUEUE_LIMITS, { messages_max }));
 
   const fillQueue = (freeSlots: number) =>
     collectOutcomes(Array.from({ length: QUEUE_CAPACITY - freeSlots }, () => client.queue().enqueue(0)));

@@ -3,6 +3,7 @@
  * resume.
  */
 import { expect } from 'chai';
+import type { Role } from '../../node/raft/types.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
 import {
@@ -41,7 +42,9 @@ describe('paused nodes', () => {
       const traceLength = cluster.trace.length;
       cluster.resume('n3');
       await cluster.advance(500);
-      expect(cluster.trace.slice(traceLength + 1).filter((line) => line.includes('candidate'))).to.deep.equal([]);
+      expect(
+        cluster.trace.slice(traceLength + 1).filter((line) => line.includes('candidate' satisfies Role)),
+      ).to.deep.equal([]);
     }
     expect(cluster.replica('n3', 's0')?.raft.term).to.equal(term);
     expect(load.failures).to.deep.equal([]);

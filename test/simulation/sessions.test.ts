@@ -8,6 +8,7 @@ import { decode, encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { encodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
+import { patch } from '../support/stub.js';
 import type { SimulatedCluster } from './cluster.js';
 import { leaderOf, makeLeader, RawClient, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './scenario-helpers.js';
 
@@ -95,7 +96,7 @@ describe('client sessions', () => {
     // all nodes restart.
     for (const node of cluster.ids) cluster.replica(node, 's0')?.raft.resign('for the test', cluster.machine(node).now);
     const mutedReplicas = cluster.ids.map((node) => cluster.replica(node, 's0')?.raft);
-    for (const raft of mutedReplicas) Object.assign(raft ?? {}, { receive() {}, onHeartbeat: () => null });
+    for (const raft of mutedReplicas) patch(raft ?? {}, { receive() {}, onHeartbeat: () => null });
     await cluster.until(
       () => cluster.ids.every((node) => !cluster.node(node).groups.sessions.isOpen(id)),
       3 * SESSION_TTL_MS,
@@ -198,7 +199,7 @@ describe('client sessions', () => {
     for (const node of cluster.ids)
       cluster.node(node).groups.coordination.raft.resign('for the test', cluster.machine(node).now);
     const mutedReplicas = new Set(cluster.ids.map((node) => cluster.node(node).groups.coordination.raft));
-    for (const raft of mutedReplicas) Object.assign(raft, { receive() {}, onHeartbeat: () => null });
+    for (const raft of mutedReplicas) patch(raft, { receive() {}, onHeartbeat: () => null });
     await cluster.advance(3 * SESSION_TTL_MS);
     expect(cluster.leaders('c')).to.deep.equal([]);
     expect(await cluster.result(client.queue().enqueue('goes on'))).to.equal(2);
