@@ -31,6 +31,8 @@ const print = (text: string) => void process.stdout.write(`${text}\n`);
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1));
 
 const directory = mkdtempSync(join(tmpdir(), 'concord-alerts-'));
+// Prometheus uses the directory until it is disposed, which happens after the last statement of this module.
+process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
 const httpAddresses = new Map(
   (await findFreeAddresses(NODE_IDS.length)).map((address, i) => [NODE_IDS[i] ?? '', address]),
 );
@@ -164,7 +166,6 @@ try {
   }
 } finally {
   await workloads.stop();
-  rmSync(directory, { recursive: true, force: true });
 }
 process.exitCode = hasPassed ? 0 : 1;
 
