@@ -31,6 +31,8 @@ const print = (text: string) => void process.stdout.write(`${text}\n`);
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1));
 
 const directory = mkdtempSync(join(tmpdir(), 'concord-alerts-'));
+// Prometheus uses the directory until it is disposed, which happens after the last statement of this module.
+process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
 const httpAddresses = new Map(
   (await findFreeAddresses(NODE_IDS.length)).map((address, i) => [NODE_IDS[i] ?? '', address]),
 );
@@ -143,11 +145,12 @@ const FAULT_SCENARIOS: readonly FaultScenario[] = [
 
 let hasPassed = true;
 try {
+  const scenarios = selectScenarios(process.argv.slice(2));
   await sleep(FAULT_DURATION_MS / 2);
   const problems = await checkDashboardQueries(prometheus);
   print(`${problems.length === 0 ? '✓' : '✗'} the dashboard's queries return data ${problems.join('\n  ')}`);
   hasPassed &&= problems.length === 0;
-  for (const { drillNames, inject, expected } of FAULT_SCENARIOS.filter(isFaultSelected)) {
+  for (const { drillNames, inject, expected } of scenarios) {
     // An alert still pending from the previous fault would keep its start time and fire too early.
     const hasNoAlerts = async () => formatAlerts(await prometheus.alerts(IGNORED_ALERTS)) === formatAlerts(NO_ALERTS);
     await until('no alert is firing or pending', hasNoAlerts, undefined, ALERTS_CLEAR_TIMEOUT_MS);
@@ -163,14 +166,18 @@ try {
   }
 } finally {
   await workloads.stop();
-  rmSync(directory, { recursive: true, force: true });
 }
 process.exitCode = hasPassed ? 0 : 1;
 
-/** True if a command-line argument names the fault, or if there are no arguments. */
-function isFaultSelected({ drillNames }: FaultScenario): boolean {
-  const names = process.argv.slice(2);
-  return names.length === 0 || names.some((name) => drillNames.includes(name));
+/** Returns the scenarios of the named drills, or all scenarios if there are no names. */
+function selectScenarios(names: readonly string[]): readonly FaultScenario[] {
+  const drillsOf = ({ drillNames }: FaultScenario) => drillNames.split(', ');
+  const drills = FAULT_SCENARIOS.flatMap(drillsOf);
+  const unknown = names.find((name) => !drills.includes(name));
+  if (unknown !== undefined) throw new Error(`unknown drill ${unknown}: use ${drills.join(', ')}`);
+  return FAULT_SCENARIOS.filter(
+    (scenario) => names.length === 0 || drillsOf(scenario).some((drill) => names.includes(drill)),
+  );
 }
 
 function formatAlerts({ firing, pending }: ActiveAlerts): string {
