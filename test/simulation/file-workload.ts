@@ -2,6 +2,8 @@
  * Workload that puts, gets and removes a few files through any node, and appends to one more file. Each path must
  * behave as a linearizable register, and must return exactly the bytes that were put.
  */
+
+import type { ScrubProgress } from '../../node/files/file-admin.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { AppendChecker } from './append-checker.js';
@@ -153,7 +155,7 @@ export class FileWorkload implements ClientWorkload {
   async #runMaintenance(client: Cluster, command: string, node: string, timeout_ms: number): Promise<number> {
     for (;;) {
       const { value } = await client.admin(command, {}, { node, timeout_ms });
-      const { bad, done } = value as { readonly bad: number; readonly done: boolean };
+      const { bad, done } = value as ScrubProgress;
       if (done) return bad;
     }
   }

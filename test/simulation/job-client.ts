@@ -4,6 +4,7 @@
  */
 import { visibilityForJobTimeout, type WorkerTask } from '../../protocol/client/queues/worker-task.js';
 import type { CallOptions, Cluster, Message, Task } from '../../protocol/client/types.js';
+import { patch } from '../support/stub.js';
 import type { DeliveryRecord, ProduceRecord, RequestOutcome, WorkerAction } from './job-checker.js';
 import type { JobJournalLine } from './job-journal.js';
 import type { Dice } from './seed-config.js';
@@ -305,12 +306,13 @@ export class JobClient {
     };
     const finished = () =>
       new Promise<{ late: boolean }>((resolve, reject) => finish.call(message as WorkerTask<string>, resolve, reject));
-    Object.assign(message, actions, {
+    patch(message as WorkerTask<string>, {
+      ...actions,
       finish: (...callbacks: Parameters<typeof finish>) => void recordAction('ack', null, finished).then(...callbacks),
     });
     // A worker's combined ack and fetch. Its outcome stays unknown if the worker has to send the ack again separately.
     const combinedAckRow = { table: 'word', key: this.#nextJournalKey() } as const;
-    Object.assign(message, {
+    patch(message as WorkerTask<string>, {
       beginCombinedAck: () => {
         write({ ...combinedAckRow, fields: { kind: 'ack', delivery: key, ms: null, effects: [], requestedAt: now() } });
         beginCombinedAck.call(message);

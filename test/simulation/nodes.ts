@@ -15,6 +15,7 @@ import type { Node } from '../../node/server/node.js';
 import { bootNode } from '../../node/startup/boot.js';
 import { type JoinOptions, join } from '../../node/startup/join.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
+import type { NodeEvent } from '../../node/stats/node-event.js';
 import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
@@ -77,7 +78,7 @@ const DISK_LATENCY_MS = 0.2;
 const SHUTDOWN_MS_MAX = 4500;
 
 /** The events by which a node reports a bug that it has contained. */
-const BUG_EVENTS: ReadonlySet<string> = new Set(['replica stopped', 'replicas differ', 'internal error']);
+const BUG_EVENTS: ReadonlySet<NodeEvent> = new Set(['replica stopped', 'replicas differ', 'internal error']);
 
 /** The nodes of a simulated cluster, with methods to start them and to inject faults. */
 export class SimulatedNodes extends SimulatedEnvironment {
@@ -329,7 +330,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     const fatal = (error: Error) => {
       if (process.alive) this.#onFatalError(machine, error);
     };
-    const event = (eventName: string, fields: Readonly<Record<string, unknown>>) =>
+    const event = (eventName: NodeEvent, fields: Readonly<Record<string, unknown>>) =>
       this.#onNodeEvent(id, eventName, fields);
     const startNode = () =>
       bootNode(env, options, { fatal, event }, (error, node) => {
@@ -386,7 +387,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     for (const action of this.#snapshotListeners.splice(0)) action(from, to, message.group);
   }
 
-  #onNodeEvent(id: string, eventName: string, fields: Readonly<Record<string, unknown>>): void {
+  #onNodeEvent(id: string, eventName: NodeEvent, fields: Readonly<Record<string, unknown>>): void {
     if (BUG_EVENTS.has(eventName) && !this.options.injectsBugs) {
       const { err: cause, ...others } = fields;
       const error = cause === undefined ? '' : ` ${cause}`;

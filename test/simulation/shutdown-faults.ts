@@ -3,6 +3,8 @@
  * by that of its backup replica. All other faults are healed first, and the guarantee applies only if no other fault
  * interferes.
  */
+
+import { patch } from '../support/stub.js';
 import { type FaultContext, type FaultInjector, noCleanup, pickCacheOwner } from './fault-context.js';
 
 /** Interval between checks of whether the cluster is healthy, in ms. */
@@ -72,10 +74,8 @@ function healThenRun(context: FaultContext, action: (ids: readonly string[]) => 
   const ids = cluster.ids.filter((id) => !cluster.isRetired(id) && !cluster.isRemoved(id));
   const { network } = cluster;
   const { networkDelay_ms, frameFaults } = config;
-  Object.assign(network, { delay_ms: SHORT_NETWORK_DELAY, frameFaults: null });
-  after(HEALTHY_WAIT_MS_MAX + RESTART_DELAY_MS, () =>
-    Object.assign(network, { delay_ms: networkDelay_ms, frameFaults }),
-  );
+  patch(network, { delay_ms: SHORT_NETWORK_DELAY, frameFaults: null });
+  after(HEALTHY_WAIT_MS_MAX + RESTART_DELAY_MS, () => patch(network, { delay_ms: networkDelay_ms, frameFaults }));
   cluster.heal();
   for (const id of ids) {
     cluster.disk(id).faults.heal();
