@@ -151,3 +151,21 @@ describe('a cluster with one member on an older release that supports log entry 
     expect(cluster.time.now() - startedAt).to.be.below(500);
   });
 });
+
+describe('a client that connected while a member was not known to run the current release', () => {
+  it('receives the headers of a consumed job once all members are upgraded', async () => {
+    const cluster = new SimulatedCluster(1);
+    cluster.machine('n3').entriesVersion = 3;
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', 'c', 's0');
+    const jobs = (await cluster.result(cluster.client('worker'))).queue('jobs');
+    await cluster.result(jobs.size());
+    cluster.kill('n3');
+    cluster.machine('n3').entriesVersion = NEWEST_ENTRY_VERSION;
+    cluster.start('n3');
+    await cluster.advance(STEP_TIMEOUT_MS);
+    await cluster.result(jobs.produce('job', { headers: { tenant: 'a' } }));
+    const messages = await cluster.result(jobs.consume());
+    expect(messages.map(({ headers }) => headers)).to.deep.equal([{ tenant: 'a' }]);
+  });
+});

@@ -4,6 +4,10 @@ import { isUnknownCommand } from '../../errors.js';
 import type { ClusterConnection } from './connection.js';
 import type { CallOptions } from './types.js';
 
+/**
+ * True if a connected node did not know at the handshake that all members run 0.3.0. That can outlast an upgrade or a
+ * node's join for as long as the connection, so it must not select a call that loses data, such as job headers.
+ */
 export function hasOutdatedNode(links: ClusterConnection['links']): boolean {
   return links.all.some((link) => link.isUp && !link.hasFeature('batches'));
 }
@@ -16,7 +20,8 @@ export async function withUpgradeFallback<T, O extends CallOptions | undefined>(
   legacy: (options: O) => Promise<T>,
   canFallBack: (error: unknown) => boolean = isUnknownCommand,
 ): Promise<T> {
-  if (hasOutdatedNode(links)) return await legacy(options);
+  // Unlike `batches`, the feature `subscriptions` describes only the node itself.
+  if (links.all.some((link) => link.isUp && !link.hasFeature('subscriptions'))) return await legacy(options);
   const start_ms = timers.now();
   try {
     return await current(options);

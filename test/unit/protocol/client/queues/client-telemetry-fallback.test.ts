@@ -21,7 +21,7 @@ describe('a client with telemetry, while a node runs 0.2.0', () => {
 
   for (const [condition, features] of [
     ['is connected to that node', ['life:1']],
-    ['learns of that node only from a rejection', ['life:1', 'batches:1']],
+    ['learns of that node only from a rejection', ['life:1', 'subscriptions:1']],
   ] as const)
     it(`produces and consumes a job without a trace context if it ${condition}`, async () => {
       const env = new FakeEnv(7);
