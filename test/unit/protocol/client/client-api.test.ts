@@ -12,6 +12,7 @@ import {
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 import { queuedValues } from '../../../support/client/queue-state.js';
+import { patch } from '../../../support/stub.js';
 
 describe('the client API', () => {
   let env: FakeEnv;
@@ -253,7 +254,7 @@ describe('the client API', () => {
       await env.until(() => observations.filter(({ kind }) => kind === 'status').length === 3);
       observations.length = 0;
       for (const node of fake.nodes) node.mapVersion = 8;
-      Object.assign(fake.node('n1'), { mapVersion: 9, reportedMembers: ['n1', 'n2'] });
+      patch(fake.node('n1'), { mapVersion: 9, reportedMembers: ['n1', 'n2'] });
       fake.elect('s0', 'n2');
       await env.until(() => observations.length > 0);
       await env.pass(5000);

@@ -9,6 +9,7 @@ import type { Socket, SocketHandlers } from '../../../../../protocol/platform/en
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { queuedValues } from '../../../../support/client/queue-state.js';
+import { patch } from '../../../../support/stub.js';
 
 const BALANCER_ADDRESS = 'balancer:7100';
 /** Replaces the client's socket handlers, so that its connection attempt never completes. */
@@ -60,7 +61,7 @@ describe('client connections to nodes', () => {
     it('keeps working after the first node that it reached is removed', async () => {
       backends = ['n2', 'n3'];
       const removedNode = fake.node('n1');
-      for (const node of fake.nodes) Object.assign(node, { mapVersion: 9, reportedMembers: ['n2', 'n3'] });
+      for (const node of fake.nodes) patch(node, { mapVersion: 9, reportedMembers: ['n2', 'n3'] });
       for (const connection of removedNode.connections) connection.destroy();
       for (const name of ['c', 's0']) fake.elect(name, 'n2');
       expect(await env.result(cluster.queue().enqueue(1, { timeout_ms: 60_000 }))).to.equal(1);

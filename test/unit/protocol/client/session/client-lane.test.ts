@@ -9,6 +9,7 @@ import type { WireMessage } from '../../../../../protocol/wire/messages.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { queuedValues } from '../../../../support/client/queue-state.js';
+import { patch } from '../../../../support/stub.js';
 
 const range = (count: number, first = 0): number[] => Array.from({ length: count }, (_, i) => first + i);
 
@@ -150,7 +151,7 @@ describe('client command ordering and retries', () => {
     const connections = [...leader.connections];
     const now = env.scheduler.now;
     let paused_ms = 0;
-    Object.assign(env.scheduler, { now: () => now() + paused_ms });
+    patch(env.scheduler, { now: () => now() + paused_ms });
     // Simulate a client pause just before the idle timeout. After the pause, the client's timers run before it reads
     // the node's data.
     leader.stop();
