@@ -7,7 +7,7 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync,
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { startTestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/project-files.js';
 import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 import { ChildProgram } from '../support/processes/program.js';
@@ -50,22 +50,17 @@ function joinFragments(fragments: readonly string[]): string {
 
 describe('the JavaScript examples of the manual', function () {
   this.timeout(120_000);
-  let cluster: TestCluster;
   let directory = '';
 
-  before(async () => {
+  before(() => {
     directory = mkdtempSync(join(tmpdir(), 'concord-examples-'));
     mkdirSync(join(directory, 'node_modules'));
     symlinkSync(projectRoot(), join(directory, 'node_modules', 'concord'));
     for (const name of ['@opentelemetry', 'express', 'express-rate-limit', 'express-session', 'keyv'])
       symlinkSync(join(projectRoot(), 'node_modules', name), join(directory, 'node_modules', name));
-    cluster = await startTestCluster();
   });
 
-  after(async () => {
-    await cluster?.close();
-    rmSync(directory, { recursive: true, force: true });
-  });
+  after(() => rmSync(directory, { recursive: true, force: true }));
 
   async function runExample(code: string, addresses: readonly string[]): Promise<void> {
     const file = join(directory, 'example.mjs');
@@ -87,6 +82,12 @@ describe('the JavaScript examples of the manual', function () {
     }
   }
 
+  /** Pages use the same queue names, so each program gets an empty cluster. One node starts fastest. */
+  async function runOnNewCluster(code: string): Promise<void> {
+    await using cluster = await startTestCluster({ nodes: /'n[23]'/.test(code) ? 3 : 1 });
+    await runExample(code, cluster.addresses);
+  }
+
   async function runWithSecret(code: string): Promise<void> {
     const certified = await CertifiedCluster.make({ nodes: 1, election_ms: null });
     try {
@@ -101,5 +102,5 @@ describe('the JavaScript examples of the manual', function () {
   for (const page of MANUAL_PAGES)
     for (const [i, code] of extractPrograms(page).entries())
       it(`runs program ${i + 1} of ${page} with the stated output and no warnings`, () =>
-        code.includes(SECRET_FILE) ? runWithSecret(code) : runExample(code, cluster.addresses));
+        code.includes(SECRET_FILE) ? runWithSecret(code) : runOnNewCluster(code));
 });
