@@ -5,6 +5,7 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { decodeMessage } from '../../protocol/wire/message-codec.js';
 import type { SimulatedCluster } from './cluster.js';
 import { EnqueueLoad, leaderOf, makeLeader, STEP_TIMEOUT_MS, startCluster, waitForLeader } from './scenario-helpers.js';
 
@@ -67,6 +68,19 @@ describe('linearizable reads', () => {
     await load.stop();
     expect(readers.failures).to.deep.equal([]);
     expect(readers.responseCount).to.be.above(100);
+  });
+
+  it('gives each ReadIndex request of a follower a new ID, so that a late response confirms no later read', async () => {
+    const contexts: number[] = [];
+    const { tap } = cluster.network;
+    cluster.network.tap = (from, to, body) => {
+      tap?.(from, to, body);
+      const message = decodeMessage(body);
+      if (message.kind === 'read_index' && from === 'n2') contexts.push(message.context);
+    };
+    for (let i = 0; i < 20; i++) await cluster.result(reader.queue().size({ node: 'n2' }));
+    expect(contexts).to.have.length.of.at.least(20);
+    expect(new Set(contexts).size).to.equal(contexts.length);
   });
 
   it('stays consistent and available during leadership transfers', async () => {

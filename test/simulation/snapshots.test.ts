@@ -202,6 +202,23 @@ describe('snapshot transfer to a lagging follower', () => {
     await expectConverged();
   });
 
+  it('lets the follower serve the sessions that the snapshot of the coordination group contains', async () => {
+    await load.stop();
+    const lastKnownIndex = cluster.replica('n3', 'c')?.raft.log.last ?? 0;
+    cluster.kill('n3');
+    const late = await cluster.result(cluster.client('late'));
+    const lock = late.lock('x'.repeat(200));
+    while ((cluster.replica('n1', 'c')?.raft.log.start.index ?? 0) <= lastKnownIndex + 20) {
+      await cluster.result((await cluster.result(lock.acquire())).release());
+      await cluster.result(client.queue().enqueue(LARGE_BODY));
+    }
+    cluster.start('n3');
+    await cluster.until(() => installedCount() === 2, STEP_TIMEOUT_MS);
+    await makeLeader(cluster, 'n3', 's0');
+    await cluster.result(late.queue('late').enqueue(1));
+    expect(await cluster.result(late.queue('late').size())).to.equal(1);
+  });
+
   it('blocks only the affected Raft group on the follower, while the other replicas keep serving', async () => {
     await makeLeader(cluster, 'n2', 'c');
     await killUntilCompacted();

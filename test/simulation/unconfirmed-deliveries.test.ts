@@ -42,6 +42,22 @@ describe('message delivery before the client confirms receipt', () => {
     }
   });
 
+  it('requeues a message that arrives for an aborted waiting dequeue, even if the cancellation is lost', async () => {
+    const stop = new AbortController();
+    const dequeue = worker.queue('jobs').dequeue({ wait_ms: 60_000, signal: stop.signal });
+    await cluster.advance(100);
+    cluster.network.block('worker', 'n1');
+    stop.abort();
+    await expectFailure(cluster, dequeue);
+    await cluster.result(other.queue('jobs').enqueue('job'));
+    await cluster.advance(10);
+    expect(countUnconfirmed()).to.equal(1);
+    cluster.network.reset('worker', 'n1');
+    cluster.heal();
+    await cluster.advance(STEP_TIMEOUT_MS);
+    expect(await drainQueue(cluster, other.queue('jobs'))).to.deep.equal(['job']);
+  });
+
   it('redelivers a message if the consumer is killed before it receives the response', async () => {
     await cluster.result(other.queue('jobs').enqueue('job'));
     void worker.queue('jobs').dequeue();

@@ -16,6 +16,14 @@ describe('pending requests by correlation ID', () => {
     expect([requests.size, requests.take(ids[0] ?? 0), requests.clear()]).to.deep.equal([0, undefined, []]);
   });
 
+  it('does not match the late response of a removed request to the next request', () => {
+    const requests = new RequestTable<string>();
+    const cancelled = requests.add('cancelled');
+    requests.take(cancelled);
+    requests.add('next');
+    expect(requests.get(cancelled)).to.equal(undefined);
+  });
+
   it('behaves like a Map under random additions and removals', () => {
     const steps = fc.array(fc.oneof(fc.constant('add' as const), fc.nat()), { maxLength: 600 });
     fc.assert(

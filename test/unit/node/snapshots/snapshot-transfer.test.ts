@@ -132,6 +132,22 @@ describe('snapshot transfer', () => {
       expect(new Set(receiverStore.writtenSpaces), 'into one space').to.deep.equal(new Set([1]));
     });
 
+  it('writes every chunk even if a chunk arrives after its predecessor was lost', () => {
+    const sent = new Set<number>();
+    sender.start('s0', 'n2');
+    const isFirstAttemptOfChunk2 = (message: WireMessage) => {
+      if (message.kind !== 'snapshot_rows' || sent.has(message.sequence)) return false;
+      sent.add(message.sequence);
+      return message.sequence === 2;
+    };
+    exchangeMessages(isFirstAttemptOfChunk2);
+    expect(sent).to.include(3);
+    now += PAST_PROBE_DELAY_MS;
+    exchangeMessages();
+    expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+    expect(receiverStore.writtenSpaces, 'one write for each row').to.have.length(ROW_COUNT);
+  });
+
   it('fails after a long timeout if the receiver is unresponsive, so that other transfers can start', () => {
     sender.start('s0', 'n2');
     exchangeMessages(() => true);
