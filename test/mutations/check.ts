@@ -2,10 +2,11 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { applyEdit, countOccurrences, type Mutation, type SourceEdit } from './mutation.js';
+import { applyEdits, countOccurrences, type DirectedTest, isSeed, type Mutation } from './mutation.js';
+import { importsOf } from './project-files.js';
 
 /** Compiler flags that tolerate unused and unreachable code, which a mutation can leave behind. */
-export const RELAXED_COMPILER_OPTIONS = [
+const RELAXED_COMPILER_OPTIONS = [
   ...['--declaration', 'false', '--allowUnreachableCode', 'true'],
   ...['--noUnusedLocals', 'false', '--noUnusedParameters', 'false'],
 ];
@@ -19,17 +20,13 @@ const COMPILER_ERROR = /^([\w-]+)\/(.+)\(\d+,\d+\): (error TS\d+: .*)$/;
  * not compile, or the directed test does not exist. The project in `root` must be built.
  *
  * To take only seconds, one compiler run checks the mutated files of all mutations against the declarations in dist/.
- * If a mutation breaks only a file that it does not edit, only `npm run mutations` reports that.
  */
 export function checkMutations(root: string, mutations: readonly Mutation[]): string[] {
   const problems: string[] = [];
   const mutants = new Map<string, Map<string, string>>();
-  for (const { name, edits, test } of mutations) {
-    if (test !== undefined) {
-      const path = join(root, test.file);
-      // The formatter uses double quotes for a title that contains an apostrophe.
-      const literal = test.title.includes("'") ? `"${test.title}"` : `'${test.title}'`;
-      const count = existsSync(path) ? countOccurrences(readFileSync(path, 'utf8'), literal) : 0;
+  for (const { name, edits, caughtBy: test } of mutations) {
+    if (!isSeed(test)) {
+      const count = countTests(root, test);
       if (count !== 1) problems.push(`${name}: ${test.file} has ${count} tests titled '${test.title}', expected 1`);
     }
     try {
@@ -41,12 +38,14 @@ export function checkMutations(root: string, mutations: readonly Mutation[]): st
   return [...problems, ...typeCheck(root, mutants)];
 }
 
-/** Returns the new text of each edited file, keyed by its path relative to `root`. */
-function applyEdits(root: string, edits: readonly SourceEdit[]): Map<string, string> {
-  const texts = new Map<string, string>();
-  for (const edit of edits)
-    texts.set(edit.file, applyEdit(texts.get(edit.file) ?? readFileSync(join(root, edit.file), 'utf8'), edit));
-  return texts;
+/** Counts the occurrences of a test's title in its file, and in the imported files that can define tests for it. */
+function countTests(root: string, { file, title }: DirectedTest): number {
+  if (!existsSync(join(root, file))) return 0;
+  // The formatter uses double quotes for a title that contains an apostrophe.
+  const literal = title.includes("'") ? `"${title}"` : `'${title}'`;
+  const files = [file, ...importsOf(root, file).filter((path) => path.startsWith('test/'))];
+  const text = files.map((path) => readFileSync(join(root, path), 'utf8')).join('');
+  return countOccurrences(text, literal) || countOccurrences(text, title);
 }
 
 /** Returns one message per compiler error. `mutants` maps the name of each mutation to its edited files. */

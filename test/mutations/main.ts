@@ -1,44 +1,41 @@
 /**
- * `npm run mutations`: injects each known bug into a copy of the source and runs the simulator to detect it. A mutation
- * that survives is a bug that could be introduced unnoticed.
+ * `npm run mutations`: injects each known bug, and runs the one seed or test that must catch it. A mutation that
+ * survives is a bug that could be introduced unnoticed.
  */
 import { createHash } from 'node:crypto';
-import { cpus } from 'node:os';
+import { availableParallelism } from 'node:os';
 import { Command, InvalidArgumentError } from 'commander';
 import { MUTATIONS } from './all-mutations.js';
-import { buildMutant, type MutantBuild } from './mutant-build.js';
-import type { DirectedTest, Mutation, SourceEdit } from './mutation.js';
+import { type Detector, describeDetector, isSeed, type Mutation } from './mutation.js';
 import { projectRoot } from './project-files.js';
 import { formatHeader, formatResultRow, formatSummary, type MutationResult } from './report.js';
-import { type DetectionResult, runDirectedTest, runSeeds } from './runner.js';
-
-/**
- * Seeds to run on the unmutated source, so that a harness that always fails is not mistaken for one that finds bugs.
- */
-const BASELINE_SEEDS = 8;
+import { runDetector, type Verdict } from './runner.js';
+import { findCatchingSeed, listCandidateSeeds, saveSeed } from './search.js';
 
 interface MutationOptions {
   readonly only?: readonly string[];
   readonly sample?: number;
   readonly sampleSeed: number;
+  readonly search: boolean;
   readonly seedsMax: number;
   readonly jobs: number;
   readonly json: boolean;
-  readonly keep: boolean;
 }
 
-const root = projectRoot();
+const detectorByName = new Map(MUTATIONS.map(({ name, caughtBy }) => [name, caughtBy]));
+/** The verdict of each detector on the unchanged source. Many mutations name the same seed, which runs only once. */
+const baselineByDetector = new Map<string, Promise<Verdict>>();
 
 function parseOptions(argv: readonly string[]): MutationOptions {
   return new Command('mutations')
-    .description('inject each known bug into a copy of the source and run the simulator; exit 1 unless all are caught')
+    .description('inject each known bug and run the seed or test that it names; exit 1 unless all are caught')
     .option('--only <name...>', 'run only these mutations')
     .option('--sample <n>', 'run a random sample of n mutations', parsePositiveInteger)
     .option('--sample-seed <n>', 'choose the sample with this seed', parsePositiveInteger, 1)
-    .option('--seeds-max <n>', 'maximum number of seeds to run for each mutation', parsePositiveInteger, 400)
-    .option('--jobs <n>', 'number of mutations to run in parallel', parsePositiveInteger, cpus().length)
+    .option('--search', 'if a seed no longer catches its mutation, find one that does and save it', false)
+    .option('--seeds-max <n>', 'with --search: number of seeds to try for each mutation', parsePositiveInteger, 400)
+    .option('--jobs <n>', 'number of mutations to run in parallel', parsePositiveInteger, availableParallelism())
     .option('--json', 'print only the results, as one JSON array', false)
-    .option('--keep', 'keep the mutated copies in .build/mutations', false)
     .parse(argv)
     .opts<MutationOptions>();
 }
@@ -65,82 +62,56 @@ function selectSample(mutations: readonly Mutation[], { sample, sampleSeed }: Mu
   return mutations.toSorted((a, b) => rank(a) - rank(b)).slice(0, sample);
 }
 
-/** Builds a copy of the source with `edits` and `tests`, passes it to `use`, and removes it unless `keep` is true. */
-async function withMutant<T>(
-  name: string,
-  edits: readonly SourceEdit[],
-  tests: readonly DirectedTest[],
-  keep: boolean,
-  use: (build: MutantBuild) => Promise<T>,
-): Promise<T> {
-  const build = await buildMutant(root, name, edits, [...new Set(tests.map(({ file }) => file))]);
-  try {
-    return await use(build);
-  } finally {
-    if (!keep) build.remove();
-  }
+function runBaseline(detector: Detector): Promise<Verdict> {
+  const key = describeDetector(detector);
+  const verdict = baselineByDetector.get(key) ?? runDetector(detector, []);
+  baselineByDetector.set(key, verdict);
+  return verdict;
 }
 
-/** Tries to detect a bug in a build: runs the mutation's directed test if it has one, and otherwise simulator seeds. */
-function runDetector(
-  build: MutantBuild,
-  { workload, test }: Pick<Mutation, 'workload' | 'test'>,
-  seeds_max: number,
-  seed_ms: number | null,
-): Promise<DetectionResult> {
-  return test === undefined
-    ? runSeeds(build.main, seeds_max, seed_ms, workload)
-    : runDirectedTest(root, build.compiledPathOf(test.file), test);
-}
-
-/** Runs the unmutated source, and returns the time per seed in ms. @throws Error if a seed or a directed test fails */
-function checkHarness(mutations: readonly Mutation[], { keep }: MutationOptions): Promise<number> {
-  const detectors = [
-    ...new Map(mutations.map((mutation) => [mutation.test?.title ?? mutation.workload, mutation])).values(),
-  ];
-  const tests = detectors.flatMap(({ test }) => test ?? []);
-  return withMutant('unmutated', [], tests, keep, async (build) => {
-    let seed_ms = 0;
-    for (const detector of detectors) {
-      const { caughtBy, duration_ms } = await runDetector(build, detector, BASELINE_SEEDS, null);
-      if (caughtBy !== '')
-        throw new Error(`the unmutated source fails too, so mutations cannot be tested: ${caughtBy}`);
-      if (detector.test === undefined) seed_ms = Math.max(seed_ms, duration_ms / BASELINE_SEEDS);
-    }
-    return seed_ms;
-  });
-}
-
-async function runMutation(
-  mutation: Mutation,
-  { seedsMax, keep }: MutationOptions,
-  seed_ms: number,
-): Promise<MutationResult> {
-  const { name, edits, test } = mutation;
+async function runMutation(mutation: Mutation, { search, seedsMax }: MutationOptions): Promise<MutationResult> {
+  const { name, edits } = mutation;
   const startedAt = performance.now();
-  const seconds = () => (performance.now() - startedAt) / 1000;
-  try {
-    const { caughtBy, seeds } = await withMutant(name, edits, test === undefined ? [] : [test], keep, (build) =>
-      runDetector(build, mutation, seedsMax, seed_ms),
+  let detector = mutation.caughtBy;
+  const toResult = (isCaught: boolean, reason: string) => {
+    const seconds = (performance.now() - startedAt) / 1000;
+    return { name, detector: describeDetector(detector), isCaught, reason, seconds };
+  };
+  let verdict = await runDetector(detector, edits);
+  if (verdict.kind !== 'failed' && search && isSeed(detector)) {
+    const { workload, seed: oldSeed } = detector;
+    const candidates = listCandidateSeeds(workload, [...detectorByName.values()], seedsMax);
+    const found = await findCatchingSeed(
+      mutation,
+      workload,
+      candidates.filter((seed) => seed !== oldSeed),
     );
-    return { name, seeds, caught: caughtBy, trouble: '', seconds: seconds() };
-  } catch (error) {
-    return { name, seeds: 0, caught: '', trouble: (error as Error).message, seconds: seconds() };
+    if (found === undefined) return toResult(false, `none of ${seedsMax} seeds fails`);
+    detector = found.detector;
+    verdict = { kind: 'failed', reason: found.reason };
   }
+  if (verdict.kind === 'passed') return toResult(false, 'it passes');
+  if (verdict.kind === 'aborted') return toResult(false, verdict.reason);
+  const baseline = await runBaseline(detector);
+  if (baseline.kind !== 'passed') return toResult(false, `it also fails without the mutation: ${baseline.reason}`);
+  if (detector !== mutation.caughtBy && isSeed(detector)) {
+    detectorByName.set(name, detector);
+    saveSeed(projectRoot(), name, detector.seed);
+  }
+  return toResult(true, verdict.reason);
 }
 
 /** Runs all mutations, `options.jobs` at a time. Returns the results in the order of `mutations`. */
 async function runMutations(
   mutations: readonly Mutation[],
   options: MutationOptions,
-  seed_ms: number,
   onResult: (row: MutationResult) => void,
 ): Promise<MutationResult[]> {
   const rows = new Map<string, MutationResult>();
   const remaining = [...mutations];
   const runWorker = async () => {
     for (let mutation = remaining.shift(); mutation !== undefined; mutation = remaining.shift()) {
-      const row = await runMutation(mutation, options, seed_ms);
+      const row = await runMutation(mutation, options);
       rows.set(row.name, row);
       onResult(row);
     }
@@ -154,15 +125,11 @@ async function main(): Promise<void> {
   const mutations = selectSample(selectByName(options.only), options);
   const print = options.json ? () => {} : (line: string) => console.log(line);
   const width = Math.max(...mutations.map(({ name }) => name.length));
-  const seed_ms = await checkHarness(mutations, options);
-  print(
-    `${mutations.length} mutations, at most ${options.seedsMax} seeds each; ${Math.round(seed_ms)} ms per unmutated seed`,
-  );
   print(formatHeader(width));
-  const rows = await runMutations(mutations, options, seed_ms, (row) => print(formatResultRow(row, width)));
+  const rows = await runMutations(mutations, options, (row) => print(formatResultRow(row, width)));
   print(formatSummary(rows));
   if (options.json) console.log(JSON.stringify(rows));
-  process.exitCode = rows.every(({ caught }) => caught !== '') ? 0 : 1;
+  process.exitCode = rows.every(({ isCaught }) => isCaught) ? 0 : 1;
 }
 
 try {

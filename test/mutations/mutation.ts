@@ -1,4 +1,6 @@
-/** Defines a mutation: a known bug, expressed as text replacements in a copy of the source. */
+/** Defines a mutation: a known bug, expressed as text replacements in the source. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import type { WorkloadName } from '../simulation/seed-config.js';
 
 /** A text replacement in one source file. `before` must occur exactly once in the file. */
@@ -10,10 +12,10 @@ export interface SourceEdit {
   readonly after: string;
 }
 
-/** A specific test that catches a mutation whose trigger is too rare in random simulator runs. */
+/** A test that catches a mutation. Unlike a seed, it keeps doing so after unrelated changes to the source. */
 export interface DirectedTest {
   readonly file: string;
-  /** The test's title, exactly as written in the test file. */
+  /** The test's title as written in the test file, or a constant part of a generated title. */
   readonly title: string;
 }
 
@@ -26,10 +28,33 @@ export interface Mutation {
   /** Where the bug is known from: the Raft paper or thesis, a public bug of another system, or analysis of Concord. */
   readonly source: string;
   readonly edits: readonly SourceEdit[];
-  /** The simulator workload to run, if no other workload can expose the bug. */
-  readonly workload?: WorkloadName;
-  /** If set, this test must fail for the mutation, and no simulator seeds are run. */
-  readonly test?: DirectedTest;
+  readonly caughtBy: Detector;
+}
+
+/** A simulator run that catches a mutation. */
+export interface DetectingSeed {
+  /** `npm run mutations -- --search` rewrites this number if the seed no longer catches the mutation. */
+  readonly seed: number;
+  readonly workload: WorkloadName;
+}
+
+/** The seed or test that must pass on the unchanged source, and fail with the mutation. */
+export type Detector = DetectingSeed | DirectedTest;
+
+export function isSeed(detector: Detector): detector is DetectingSeed {
+  return 'seed' in detector;
+}
+
+export function describeDetector(detector: Detector): string {
+  return isSeed(detector) ? `${detector.workload} seed ${detector.seed}` : `${detector.file}: ${detector.title}`;
+}
+
+/** Returns the new text of each edited file, keyed by its path relative to `root`. @throws Error if an edit fails */
+export function applyEdits(root: string, edits: readonly SourceEdit[]): Map<string, string> {
+  const texts = new Map<string, string>();
+  for (const edit of edits)
+    texts.set(edit.file, applyEdit(texts.get(edit.file) ?? readFileSync(join(root, edit.file), 'utf8'), edit));
+  return texts;
 }
 
 export function countOccurrences(text: string, substring: string): number {
@@ -37,7 +62,7 @@ export function countOccurrences(text: string, substring: string): number {
 }
 
 /** Returns `text` with the edit applied. @throws Error unless the text to replace occurs exactly once */
-export function applyEdit(text: string, { file, before, after }: SourceEdit): string {
+function applyEdit(text: string, { file, before, after }: SourceEdit): string {
   const count = countOccurrences(text, before);
   if (count !== 1)
     throw new Error(`the text to replace occurs ${count} times in ${file}, expected once: ${firstLine(before)}`);

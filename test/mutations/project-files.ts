@@ -13,14 +13,12 @@ export function projectRoot(): string {
 }
 
 /**
- * Returns the sorted paths, relative to `root`, of the simulator's non-test files, of `tests`, and of all files that
- * they import.
+ * Returns the sorted paths, relative to `root`, of the simulator's non-test files and of all files that they import.
  */
-export function simulatorFiles(root: string, tests: readonly string[] = []): string[] {
+export function simulatorFiles(root: string): string[] {
   const pending = readdirSync(join(root, SIMULATOR_DIRECTORY), { encoding: 'utf8', recursive: true })
     .filter((path) => path.endsWith('.ts') && !path.endsWith('.test.ts'))
     .map((path) => join(SIMULATOR_DIRECTORY, path));
-  pending.push(...tests);
   const visited = new Set<string>();
   for (let path = pending.pop(); path !== undefined; path = pending.pop()) {
     if (visited.has(path)) continue;
@@ -30,10 +28,16 @@ export function simulatorFiles(root: string, tests: readonly string[] = []): str
   return [...visited].sort();
 }
 
-function importsOf(root: string, path: string): string[] {
+/** Returns the source files that the file `path` imports. All paths are relative to `root`. */
+export function importsOf(root: string, path: string): string[] {
   const text = readFileSync(join(root, path), 'utf8');
   return [...text.matchAll(/\b(?:from |import |import\()'(\.[^']+)\.js'/g)].map((match) => {
     const source = join(dirname(path), `${match[1]}.ts`);
     return existsSync(join(root, source)) ? source : `${source}x`;
   });
+}
+
+/** Returns the path of a source file's compiled output. Both paths are relative to the project root. */
+export function compiledPathOf(path: string): string {
+  return join('dist', path.replace(/\.tsx?$/, '.js'));
 }

@@ -2,31 +2,31 @@
 
 export interface MutationResult {
   readonly name: string;
-  /** The number of seeds until the mutation was caught, or the number of seeds that it survived. */
-  readonly seeds: number;
-  /** How the mutation was caught. Empty if it survived. */
-  readonly caught: string;
-  /** The error that prevented the mutation from being run. Empty if there was none. */
-  readonly trouble: string;
+  /** The seed or test that ran. */
+  readonly detector: string;
+  readonly isCaught: boolean;
+  /** The check that failed, or the reason why the mutation does not count as caught. */
+  readonly reason: string;
   readonly seconds: number;
 }
 
-const OUTCOME_TEXT_LENGTH_MAX = 96;
+const REASON_LENGTH_MAX = 96;
 
-export function formatResultRow({ name, seeds, caught, trouble, seconds }: MutationResult, width: number): string {
-  const outcome = trouble !== '' ? `NOT RUN: ${trouble}` : caught !== '' ? caught : 'NOT CAUGHT';
-  const truncated =
-    outcome.length > OUTCOME_TEXT_LENGTH_MAX ? `${outcome.slice(0, OUTCOME_TEXT_LENGTH_MAX - 1)}…` : outcome;
-  return `${name.padEnd(width)}  ${String(seeds).padStart(5)}  ${seconds.toFixed(1).padStart(7)}  ${truncated}`;
+export function formatResultRow({ name, detector, isCaught, reason, seconds }: MutationResult, width: number): string {
+  const line = reason.trim().replaceAll(/\s+/g, ' ');
+  const shortened = line.length > REASON_LENGTH_MAX ? `${line.slice(0, REASON_LENGTH_MAX - 1)}…` : line;
+  const outcome = isCaught ? `${detector.split(':', 1)[0]}: ${shortened}` : `NOT CAUGHT by ${detector}: ${line}`;
+  return `${name.padEnd(width)}  ${seconds.toFixed(1).padStart(7)}  ${outcome}`;
 }
 
 export function formatHeader(width: number): string {
-  return `${'mutation'.padEnd(width)}  ${'seeds'.padStart(5)}  ${'seconds'.padStart(7)}  caught by`;
+  return `${'mutation'.padEnd(width)}  ${'seconds'.padStart(7)}  caught by`;
 }
 
-/** Formats the number of caught mutations and the names of those that survived. */
+/** Formats the number of caught mutations and the names of the others. */
 export function formatSummary(rows: readonly MutationResult[]): string {
-  const survivors = rows.filter(({ caught }) => caught === '').map(({ name }) => name);
+  const survivors = rows.filter(({ isCaught }) => !isCaught).map(({ name }) => name);
   const summary = `${rows.length - survivors.length} of ${rows.length} mutations caught`;
-  return survivors.length === 0 ? summary : `${summary}; survived: ${survivors.join(', ')}`;
+  if (survivors.length === 0) return summary;
+  return `${summary}\nTo look for new seeds, run: npm run mutations -- --search --only ${survivors.join(' ')}`;
 }

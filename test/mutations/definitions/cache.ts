@@ -14,15 +14,17 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'shutdown-breaks-quorum-before-flush',
     description:
       'A stopping node exits as soon as its own cache is flushed, so a slower node has no majority to flush its acknowledged writes.',
-    workload: 'caches',
     source: 'a past Concord bug',
     edits: [{ file: 'node/cache/node-cache.ts', before: '() => !replication.canStop()', after: '() => false' }],
+    caughtBy: {
+      file: 'test/simulation/cache-coherence.test.ts',
+      title: 'nodes stop gracefully at about the same time',
+    },
   },
   {
     name: 'orphan-flush-waits-for-session-end',
     description:
       "The acknowledged writes of a dead node stay only in its backup replica's memory until its session ends, and the backup replica can die first.",
-    workload: 'caches',
     source: 'a past Concord bug',
     edits: [
       {
@@ -31,12 +33,17 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/cache/cache-backup-replication.test.ts',
+      title:
+        'flushes the backed-up writes of a disconnected cache once per disconnect, and does not retry a rejected flush',
+    },
   },
   {
     name: 'late-flush-overwrites-recovered-write',
     description:
       "A flush that was in flight when its cache died is applied after the backup replica's newer write and replaces it, so the row has an older value.",
-    test: {
+    caughtBy: {
       file: 'test/unit/node/services/cache/cache-shard-backup-save.test.ts',
       title: 'keeps the saved value if the owner relinquishes the cache line with an older version',
     },
@@ -53,7 +60,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'minority-acknowledges-cache-writes',
     description:
       'Two nodes without a majority acknowledge writes that the Raft log cannot accept, so the writes are lost when both nodes stop.',
-    test: directedTest('keeps all writes if the nodes stop one by one while writes continue'),
+    caughtBy: directedTest('keeps all writes if the nodes stop one by one while writes continue'),
     source: 'analysis of a shutdown of all nodes',
     edits: [{ file: REPLICATION_FILE, before: 'hasQuorum && available.includes(id)', after: 'available.includes(id)' }],
   },
@@ -61,7 +68,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'backup-not-sealed',
     description:
       "A backup replica still accepts writes from an owner after reporting that owner's final writes, so the new writes are acknowledged and lost.",
-    test: {
+    caughtBy: {
       file: 'test/unit/node/cache/backup-records.test.ts',
       title: 'rejects further writes of an owner whose records were sealed for recovery, but not of other owners',
     },
@@ -71,7 +78,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
   {
     name: 'cache-write-acknowledged-early',
     description: 'A write is acknowledged while only one cache has it, so it is lost if that node dies.',
-    test: directedTest('does not show readers a write that is not replicated yet'),
+    caughtBy: directedTest('does not show readers a write that is not replicated yet'),
     source: "Concord's cache model",
     edits: [
       {
@@ -85,7 +92,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'cache-hit-returns-unreplicated-write',
     description:
       'A cache hit returns a write that only this cache has, so the next reader sees the previous value if the node dies.',
-    test: directedTest('does not show readers a write that is not replicated yet'),
+    caughtBy: directedTest('does not show readers a write that is not replicated yet'),
     source: "Concord's cache model",
     edits: [
       {
@@ -99,7 +106,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'stale-cache-grant-serves-later-readers',
     description:
       'A grant that was requested before another cache wrote is used to serve readers that arrived after that write.',
-    test: {
+    caughtBy: {
       file: 'test/unit/protocol/coherence/cache-controller.test.ts',
       title: 'does not serve a new read from a grant that was requested for an earlier read, which was then abandoned',
     },
@@ -118,6 +125,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
         after: "const record = keep === 'E' && line.newestRecord.version > line.flushedVersion ?",
       },
     ],
+    caughtBy: { workload: 'caches', seed: 16 },
   },
   {
     name: 'cache-line-granted-during-recall',
@@ -131,6 +139,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
         after: '        this.#recall(key, line, session, request, at, effects);\n',
       },
     ],
+    caughtBy: { workload: 'caches', seed: 16 },
   },
   {
     name: 'relinquish-applied-to-newer-grant',
@@ -144,6 +153,10 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
         after: 'holdOf(line, session) === undefined',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/cache/coherence-service.test.ts',
+      title: "ignores a cache's release (`line.give`) that refers to an earlier grant of the cache line",
+    },
   },
   {
     name: 'early-recall-ignored',
@@ -157,6 +170,10 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
         after: '|| grant !== line.grantId)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/coherence/cache-linearizability.full.test.ts',
+      title: 'holds for three caches with messages arriving in any order',
+    },
   },
   {
     name: 'cache-hits-after-lease-expiry',
@@ -174,6 +191,10 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
         after: 'now_ms >= line.safeRecord.expiresAt_ms)',
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/recall-and-revocation.test.ts',
+      title: 'never lets a near cache that cannot receive recalls serve an overwritten value',
+    },
   },
   {
     name: 'live-cache-session-ended-immediately',
@@ -187,6 +208,10 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
         after: 'if (!canDefer || id > 0)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/sessions/sessions.test.ts',
+      title: "lets a cache's session expire by TTL if another client closes it, because the cache may still serve hits",
+    },
   },
   {
     name: 'cache-lines-dropped-on-suspension',
@@ -208,6 +233,10 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
 `,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/coherence/cache-linearizability.full.test.ts',
+      title: 'holds when caches crash, pause and lose their sessions',
+    },
   },
   {
     name: 'dead-owner-cache-line-freed-early',
@@ -215,12 +244,16 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       "A dead owner's cache line is freed before its backup replica has responded, so writes that only the backup replica had are lost.",
     source: "Concord's cache model",
     edits: [{ file: COHERENCE_FILE, before: 'else if (line.backup === 0) {', after: 'else if (line.backup >= 0) {' }],
+    caughtBy: {
+      file: 'test/unit/node/services/cache/coherence-service.test.ts',
+      title: "waits for the backup replica to supply newer writes after the owner's session ends",
+    },
   },
   {
     name: 'old-record-written',
     description:
       "A backup replica's record of a dead owner's write is stored although the row is newer, which undoes acknowledged writes.",
-    test: directedTest('keeps a write that reached the Raft log but not the backup replica'),
+    caughtBy: directedTest('keeps a write that reached the Raft log but not the backup replica'),
     source: "Concord's cache model",
     edits: [{ file: COHERENCE_FILE, before: ' || versionOf(record) <= this.#keys.versionOf(key)', after: '' }],
   },
@@ -235,6 +268,10 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
         after: 'const entry = number === 0 ? writer.writesBySequence.get(number) : undefined;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/cache/cache-write-deduplication.test.ts',
+      title: 'applies a write once, and returns the cached response to a retry',
+    },
   },
   {
     name: 'cache-write-sent-to-another-node',
@@ -248,12 +285,16 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
         after: '{ hasEffect: true, atMostOnce: false,',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/cache/client-cache-node-loss.test.ts',
+      title: 'fails as soon as the node refuses connections, and is never sent to another node',
+    },
   },
   {
     name: 'backup-replica-keeps-last-arrival',
     description:
       'A backup replica keeps the write that arrived last instead of the newest one, although frames can be reordered.',
-    test: directedTest('keeps the latest write if writes are reordered on the way to the backup replica'),
+    caughtBy: directedTest('keeps the latest write if writes are reordered on the way to the backup replica'),
     source: "Concord's cache model",
     edits: [
       {
@@ -267,7 +308,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'former-backup-replica-ack-counted',
     description:
       "The former backup replica's acknowledgement still counts while the row is switched to a new one, so its writes are not recovered if the owner dies.",
-    test: directedTest(
+    caughtBy: directedTest(
       'does not acknowledge writes if the owner switches back to its old backup replica while the shard registers a new one',
     ),
     source: "Concord's cache model",
@@ -277,7 +318,9 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'backup-writes-for-previous-session-accepted',
     description:
       'A restarted node accepts backup writes that were addressed to its previous session, which no row refers to any more.',
-    test: directedTest('does not acknowledge a write if the backup replica has restarted and lost its earlier copies'),
+    caughtBy: directedTest(
+      'does not acknowledge a write if the backup replica has restarted and lost its earlier copies',
+    ),
     source: "Concord's cache model",
     edits: [{ file: REPLICATION_FILE, before: 'backup !== this.#host.session.id || ', after: '' }],
   },
@@ -285,7 +328,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'backup-writes-accepted-after-lease-expiry',
     description:
       'A backup replica accepts writes although its own session may have ended, in which case shards no longer recover writes from it.',
-    test: directedTest(
+    caughtBy: directedTest(
       "does not acknowledge a write if the backup replica's session has expired without the owner's knowledge",
     ),
     source: "Concord's cache model",
@@ -295,7 +338,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'backup-replica-not-notified-by-all-shards',
     description:
       'A backup replica is notified of dead owners only by shards in which it held a cache line, so cache lines in other shards stay blocked forever.',
-    test: directedTest('recovers the cache lines of a dead owner whose backup replica has never used their shard'),
+    caughtBy: directedTest('recovers the cache lines of a dead owner whose backup replica has never used their shard'),
     source: 'a past Concord bug',
     edits: [{ file: REPLICATION_FILE, before: '    this.#host.watchAllShards();\n', after: '' }],
   },
@@ -303,7 +346,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'cache-session-closed-before-log-applied',
     description:
       "A leader that has not yet applied its log treats a request to close a cache's session like any other, and ends the session immediately.",
-    test: directedTest(
+    caughtBy: directedTest(
       "keeps a node cache's session open on a client's session.close, even if the leader has not yet applied the entry that opened it",
     ),
     source: 'a past Concord bug',
@@ -320,7 +363,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'backup-replica-discards-unflushed-write',
     description:
       'When notified that a write was flushed, a backup replica also discards a newer write, which is then lost if the owner dies.',
-    test: directedTest('keeps a write that arrives while the previous write is being flushed'),
+    caughtBy: directedTest('keeps a write that arrives while the previous write is being flushed'),
     source: "Concord's cache model: a write is retained until it is flushed",
     edits: [{ file: BACKUP_RECORDS_FILE, before: ' || existing.version > version) return;', after: ') return;' }],
   },
@@ -328,7 +371,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'cache-version-reused-after-recovery',
     description:
       'A cache line that is recovered from its last flush continues from that version, so a version that a client has seen gets a different value.',
-    test: directedTest(
+    caughtBy: directedTest(
       'records the loss and reverts to the last flushed value if the owner and its backup replica die together',
     ),
     source: "Concord's cache model: versions that clients may have seen",
@@ -340,7 +383,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'cache-version-reused-after-delete',
     description:
       'Deleting a key also discards its version, so the next value reuses an old version and a stale condition can match.',
-    test: directedTest("continues a key's version numbers after the key is deleted"),
+    caughtBy: directedTest("continues a key's version numbers after the key is deleted"),
     source: 'the ABA problem',
     edits: [
       {

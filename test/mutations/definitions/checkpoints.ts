@@ -27,6 +27,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
 `,
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/checkpoints.test.ts',
+      title: 'applies only the entries after the checkpoint on restart',
+    },
   },
   {
     name: 'checkpoint-ahead-of-its-rows',
@@ -41,6 +45,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
           'bytes: encodeCheckpointMetadata({ ...metadata, index: replica.applied, term: replica.raft.log.termAt(replica.applied) ?? 0 }) }',
       },
     ],
+    caughtBy: { workload: 'queue', seed: 1 },
   },
   {
     name: 'checkpoint-flushed-before-its-term',
@@ -54,6 +59,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/checkpoints/checkpoints.test.ts',
+      title: 'commits only after the term in which it began is durable',
+    },
   },
   {
     name: 'checkpoint-records-newest-configuration',
@@ -67,6 +76,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
         after: 'configuration: raft.view().configuration,',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/checkpoints/checkpoints.test.ts',
+      title: 'records the configuration at its index, and not a later one that can be rolled back',
+    },
   },
   {
     name: 'changed-row-missing-from-checkpoint',
@@ -80,6 +93,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: { workload: 'queue', seed: 1 },
   },
   {
     name: 'removed-message-missing-from-checkpoint',
@@ -87,6 +101,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       'A message that is removed while a checkpoint is written is missing from that checkpoint, so the replayed entry removes the next message instead.',
     source: "Concord's checklist: a checkpoint contains the rows as they were when it began",
     edits: [{ file: MESSAGE_PAGE_FILE, before: '      this.#pendingChanges?.captureStates();\n', after: '' }],
+    caughtBy: {
+      file: 'test/unit/node/services/messages/message-store-model.test.ts',
+      title: "matches a list model, and writes each checkpoint's state to the state store",
+    },
   },
   {
     name: 'deleted-row-left-in-state-store',
@@ -99,6 +117,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/engine/tables/stored-table.test.ts',
+      title: 'includes a deletion only if the state store has the row',
+    },
   },
   {
     name: 'consumed-message-left-in-state-store',
@@ -106,6 +128,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       'Consuming a message of an already stored message page is not recorded in the next checkpoint, so a restart redelivers the message.',
     source: 'NATS and RabbitMQ: acknowledged messages that reappear after a restart',
     edits: [{ file: MESSAGE_PAGE_FILE, before: '      this.#hasChangedStates = true;\n', after: '' }],
+    caughtBy: {
+      file: 'test/unit/node/services/messages/message-paging.test.ts',
+      title: 'does not restore deleted messages',
+    },
   },
   {
     name: 'stale-message-states-kept-on-page-rewrite',
@@ -119,6 +145,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
         after: "const emptyStatesChange = 'none';",
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/messages/message-paging.test.ts',
+      title: 'does not restore deleted messages',
+    },
   },
   {
     name: 'lane-marked-dirty-only-once',
@@ -132,6 +162,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
         after: 'if (lane.touchedGeneration > 0) return;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/state-machine/digest.test.ts',
+      title: 'is equal for equal states, even if checkpoints at different times stored different rows',
+    },
   },
   {
     name: 'changed-hold-not-marked-dirty',
@@ -145,6 +179,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
         after: '    hold.count = count;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-rows.test.ts',
+      title: 'rewrites a row when the hold count, mode, deadline or token changes',
+    },
   },
   {
     name: 'pending-commands-not-restored',
@@ -152,6 +190,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       'Lane rows are restored but their derived state is not, so a command that was waiting before the restart is reported as unknown.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: GROUP_MACHINE_FILE, before: '    this.#lanes.onRestored();\n', after: '' }],
+    caughtBy: {
+      file: 'test/unit/node/state-machine/checkpoint-restore.test.ts',
+      title: 'behaves like the original for sessions, locks, semaphores, fences and lock events',
+    },
   },
   {
     name: 'fencing-token-order-not-restored',
@@ -159,6 +201,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       'Fencing tokens are restored but their order is not, so this replica discards different tokens than the other replicas, and later none.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: GROUP_MACHINE_FILE, before: '    this.fences.onRestored();\n', after: '' }],
+    caughtBy: {
+      file: 'test/unit/node/state-machine/checkpoint-restore.test.ts',
+      title: 'behaves like the original for queues, waiters, cached responses, fences and session sweeps',
+    },
   },
   {
     name: 'hard-state-lost-on-segment-deletion',
@@ -168,6 +214,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       { file: WAL_FILE, before: 'hardStates: [...this.#hardStates.values()],\n      endMarkers', after: 'endMarkers' },
     ],
+    caughtBy: {
+      file: 'test/unit/node/storage/log-segments.test.ts',
+      title: 'starts each segment with the latest hard state of every Raft group',
+    },
   },
   {
     name: 'conflicting-log-kept-after-checkpoint',
@@ -181,6 +231,10 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
         after: 'if (extent.lastIndex >= index)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/storage/log-checkpoints.test.ts',
+      title: 'if it has another term at the checkpoint index',
+    },
   },
   {
     name: 'cluster-time-resumed-ahead-of-log',
@@ -194,5 +248,9 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
         after: 's.time = Math.max(s.time, time);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-cluster-time.test.ts',
+      title: 'ignores a higher time from an earlier leader if a later leader has appended entries',
+    },
   },
 ];

@@ -18,7 +18,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
         after: '    this.#pipeline.sendQueue.push(call);',
       },
     ],
-    test: {
+    caughtBy: {
       file: 'test/simulation/command-batching.test.ts',
       title: 'runs batched calls in call order with other commands and before the client closes',
     },
@@ -28,7 +28,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     description: 'A call that is aborted while its batch is in flight fails with a definite error, although it runs.',
     source: 'Maelstrom: a timeout is indefinite',
     edits: [{ file: 'protocol/client/session/call.ts', before: ' || this.batch?.mayHaveRun === true', after: '' }],
-    test: {
+    caughtBy: {
       file: 'test/simulation/command-batching.test.ts',
       title: 'fails an aborted call with a definite error only if its batch was not sent',
     },
@@ -44,7 +44,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
         after: 'return isExempt ? denial : undefined;',
       },
     ],
-    test: { file: 'test/simulation/command-batching.test.ts', title: 'rejects only the forbidden calls of a batch' },
+    caughtBy: {
+      file: 'test/simulation/command-batching.test.ts',
+      title: 'rejects only the forbidden calls of a batch',
+    },
   },
   {
     name: 'retry-with-new-sequence-number',
@@ -62,6 +65,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       }) as Promise<T>;`,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/session/client-blocked-event-loop.test.ts',
+      title: 'fails with TIMEOUT about a second after resuming if no response arrives',
+    },
   },
   {
     name: 'cancelled-sequence-number-reused',
@@ -77,6 +84,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
 `,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/session/client-pending.test.ts',
+      title: 'cancels the wait on the server even if the call is aborted before the "pending" response',
+    },
   },
   {
     name: 'watermark-ahead-of-replies',
@@ -90,6 +101,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
         after: 'return this.#nextSequence - 1;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/session/client-pending.test.ts',
+      title: 'resends the command to recover an outcome that was lost with the connection',
+    },
   },
   {
     name: 'lost-connection-reported-as-definite',
@@ -105,6 +120,11 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
         after: '    this.#pipeline.clearBarrier(call);\n    this.#pipeline.scheduleResend(call);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/session/client-session.test.ts',
+      title:
+        'fails commands on expiry, with a definite error if they were never sent and an indefinite error otherwise',
+    },
   },
   {
     name: 'request-id-reused-immediately',
@@ -117,6 +137,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
         after: '    this.#size--;\n    this.#lastId = id - 1;\n    return value;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/replicas/ring-buffers.test.ts',
+      title: 'does not match the late response of a removed request to the next request',
+    },
   },
   {
     name: 'pending-outcome-not-requested-again',
@@ -130,6 +154,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/session/client-pending.test.ts',
+      title: 'resends the command to recover an outcome that was lost with the connection',
+    },
   },
   {
     name: 'lease-counted-from-keepalive-response',
@@ -143,6 +171,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
         after: 'this.#timers.now() + this.#leaseDuration_ms',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/session/client-session.test.ts',
+      title: 'measures its lease from when a keepalive was sent, not from when the response arrived',
+    },
   },
   {
     name: 'lease-ignores-clock-drift',
@@ -155,6 +187,10 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
         after: 'this.#settings.ttl_ms',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/session/client-session.test.ts',
+      title: 'is suspended if no keepalive succeeds within the TTL minus clock drift, and resumes after the next one',
+    },
   },
   {
     name: 'no-keepalives-while-event-loop-blocked',
@@ -162,7 +198,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       'No keepalives are sent while an application blocks its event loop, so it loses its locks and its jobs are redelivered repeatedly.',
     source: 'Kafka KIP-62: heartbeats from a separate thread',
     edits: [{ file: RENEWER_FILE, before: '    if (untilDue_ms <= 0) sendKeepalives(renewal);\n', after: '' }],
-    test: {
+    caughtBy: {
       file: 'test/simulation/sessions.test.ts',
       title: "keeps the session and its locks while the client's event loop is blocked",
     },
@@ -179,7 +215,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
         after: 'bestRoute !== undefined',
       },
     ],
-    test: {
+    caughtBy: {
       file: 'test/simulation/sessions.test.ts',
       title: "keeps the session and its locks while the client's event loop is blocked",
     },
@@ -190,7 +226,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       'A dequeue returns a message that arrived while its process was paused, although the message has since been redelivered to another worker.',
     source: 'a message that was delivered to two processes, one of which was paused while it waited',
     edits: [{ file: LANE_FILE, before: 'if (this.#session.hasValidLease()) {', after: 'if (call.reservesMessages) {' }],
-    test: {
+    caughtBy: {
       file: 'test/simulation/unconfirmed-deliveries.test.ts',
       title: "fails a paused consumer's dequeue with SESSION_EXPIRED if the message has gone to another client",
     },
@@ -202,7 +238,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source:
       'a message that was delivered to two processes, one of which blocked its event loop immediately on receiving it',
     edits: [{ file: LANE_FILE, before: '      this.flush();\n', after: '' }],
-    test: {
+    caughtBy: {
       file: 'test/simulation/unconfirmed-deliveries.test.ts',
       title: 'does not redeliver a consumed message if the worker blocks its event loop right after receiving it',
     },
@@ -219,7 +255,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
         after: '&& true) this.abandon',
       },
     ],
-    test: {
+    caughtBy: {
       file: 'test/simulation/client-close.test.ts',
       title: 'completes pending enqueues and lock releases, and fails a waiting dequeue with CLOSED',
     },

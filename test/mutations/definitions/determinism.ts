@@ -23,7 +23,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     description:
       'The rate limiter reads a clock that is not stored in any row, so a restarted replica delivers different jobs.',
     source: BUG_SOURCE,
-    test: SEQUENCE_TEST,
+    caughtBy: SEQUENCE_TEST,
     edits: [
       {
         file: 'node/services/queues/dispatch.ts',
@@ -37,7 +37,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     description:
       'A restarted replica has rate timers that the others have already fired, so only it serves those queues.',
     source: BUG_SOURCE,
-    test: regressionTest('has no deadline after a restart for a queue that is below its rate limit'),
+    caughtBy: regressionTest('has no deadline after a restart for a queue that is below its rate limit'),
     edits: [
       {
         file: 'node/services/queues/rate-limiter.ts',
@@ -51,7 +51,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     description:
       'A queue.listen returns as many events as requested, with no limit, and encoding them throws on every replica.',
     source: BUG_SOURCE,
-    test: {
+    caughtBy: {
       file: 'test/unit/node/services/queues/job-event-limits.test.ts',
       title:
         'returns more than 1,000 events per response only before the v4 rules, and only if the response can be encoded',
@@ -68,7 +68,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     name: 'priority-above-nine-unreadable',
     description: 'A message that a schedule produced with priority 10 is stored in a row that no node can load.',
     source: BUG_SOURCE,
-    test: BOUNDARY_TEST,
+    caughtBy: BOUNDARY_TEST,
     edits: [
       {
         file: 'node/services/messages/message-queue.ts',
@@ -81,7 +81,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     name: 'huge-ttl-unreadable',
     description: 'The expiry time of a user with a huge TTL is stored in a row that no node can load.',
     source: BUG_SOURCE,
-    test: BOUNDARY_TEST,
+    caughtBy: BOUNDARY_TEST,
     edits: [
       {
         file: 'node/services/users/users.ts',
@@ -95,9 +95,26 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     name: 'huge-key-version-unreadable',
     description: 'A write to a key with the highest version is stored in a row that no node can load.',
     source: BUG_SOURCE,
-    test: regressionTest('loads if the key has a value, and increments its version again under the v4 rules'),
+    caughtBy: regressionTest('loads if the key has a value, and increments its version again under the v4 rules'),
     edits: [
       { file: 'node/services/cache/rows.ts', before: 'Number.isInteger(value)', after: 'Number.isSafeInteger(value)' },
     ],
+  },
+  {
+    name: 'released-result-changed',
+    description:
+      'A retry delay is rounded down instead of up, so replicas of two releases give the same log entry different results.',
+    source: "Concord's compatibility rules: an existing log entry keeps its result",
+    edits: [
+      {
+        file: 'node/services/queues/backoff.ts',
+        before: 'Math.ceil(delayBeforeJitter',
+        after: 'Math.floor(delayBeforeJitter',
+      },
+    ],
+    caughtBy: {
+      file: 'test/replay/replay.test.ts',
+      title: 'returns the recorded responses and stores the recorded rows',
+    },
   },
 ];

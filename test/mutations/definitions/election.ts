@@ -19,6 +19,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: 'send(s, from, makeReply(true, s.term));',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'currentTerm, votedFor: sends a vote only after both are on disk',
+    },
   },
   {
     name: 'vote-not-persisted',
@@ -32,6 +36,7 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: "{ term: s.term, vote: '' } : null",
       },
     ],
+    caughtBy: { workload: 'queue', seed: 1 },
   },
   {
     name: 'term-not-persisted',
@@ -41,6 +46,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       { file: RAFT_STATE_FILE, before: '  s.isHardStateDirty = true;', after: "  s.isHardStateDirty ||= vote !== '';" },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'votedFor "candidateId that received vote in current term (or null if none)": is cleared in a new term',
+    },
   },
   {
     name: 'entries-saved-before-their-term',
@@ -58,6 +67,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
   s.isHardStateDirty &&= hardState === null;`,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-checkpoints.test.ts',
+      title: "first persists the new start of the log if the log does not contain the checkpoint's entry",
+    },
   },
   {
     name: 'candidacy-before-durable',
@@ -72,6 +85,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: 's.out.hasStateChanged = true;\n  startVoteRound(s);\n  s.votes.set(s.self, true);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: "currentTerm, votedFor: requests votes only after the candidate's term and own vote are on disk",
+    },
   },
   {
     name: 'logs-not-compared',
@@ -85,6 +102,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: 'return lastTerm >= ownTerm || lastIndex >= 0;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'receiver 2: "candidate’s log is at least as up-to-date": compares last terms, then log lengths (5.4.1)',
+    },
   },
   {
     name: 'length-compared-before-term',
@@ -98,6 +119,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: 'return lastIndex > s.log.durable || (lastIndex === s.log.durable && lastTerm >= ownTerm);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'receiver 2: "candidate’s log is at least as up-to-date": compares last terms, then log lengths (5.4.1)',
+    },
   },
   {
     name: 'length-not-compared',
@@ -111,6 +136,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: '|| lastTerm === ownTerm;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'receiver 2: "candidate’s log is at least as up-to-date": compares last terms, then log lengths (5.4.1)',
+    },
   },
   {
     name: 'equal-logs-refused',
@@ -118,6 +147,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       'A voter refuses a candidate whose log equals its own, so no leader is elected once all logs are equal.',
     source: 'Raft paper, 5.4.1: at least as up-to-date',
     edits: [{ file: ELECTION_FILE, before: 'lastIndex >= s.log.durable', after: 'lastIndex > s.log.durable' }],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'currentTerm, votedFor: sends a vote only after both are on disk',
+    },
   },
   {
     name: 'two-votes-in-a-term',
@@ -130,6 +163,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: 'const canVote = s.role',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'votedFor "candidateId that received vote in current term (or null if none)": is cleared in a new term',
+    },
   },
   {
     name: 'vote-cleared-within-term',
@@ -143,6 +180,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: "enterTerm(s, term, '');",
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'votedFor "candidateId that received vote in current term (or null if none)": is cleared in a new term',
+    },
   },
   {
     name: 'vote-of-an-older-term-counted',
@@ -150,6 +191,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       'A vote from an older term is counted, although the voter may have voted for another candidate in the current term.',
     source: 'Raft paper, 5.1: messages with a stale term are rejected',
     edits: [{ file: ELECTION_FILE, before: '} else if (reply.term === campaignTerm(s)) {', after: '} else {' }],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-servers.test.ts',
+      title: '"if election timeout elapses: start new election", in the next term',
+    },
   },
   {
     name: 'prevote-counted-as-vote',
@@ -162,6 +207,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: 'if (!isCampaigning(s)) return;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-election.test.ts',
+      title: 'does not count as a real vote for a candidate',
+    },
   },
   {
     name: 'prevote-refused-after-voting',
@@ -176,6 +225,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
           "const granted = request.term > s.term && isLogUpToDate && !protectsLeader && (s.vote === '' || s.vote === from)",
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-configuration.test.ts',
+      title: 'elects no leader until both voter sets have a majority, and then completes the change',
+    },
   },
   {
     name: 'prevote-advances-term',
@@ -191,6 +244,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
     if (granted)`,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-election.test.ts',
+      title: "does not change the voter's term, vote or election timer",
+    },
   },
   {
     name: 'prevote-and-leader-stickiness-disabled',
@@ -205,6 +262,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
       },
       { file: ELECTION_FILE, before: 'hasLeaderContact && !request.transfer;', after: 'false;' },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'leaderId: "so follower can redirect clients"',
+    },
   },
   {
     name: 'election-quorum-off-by-one',
@@ -217,6 +278,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: 'const majority = voters.length >> 1;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'receiver 1: "reply false if term < currentTerm" (5.1), and ignores its contents',
+    },
   },
   {
     name: 'leader-stays-without-a-quorum',
@@ -232,6 +297,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: 'if (s.now - contactAt < election_ms && ',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-configuration.test.ts',
+      title: 'confirms leadership for a read only with majorities of both the old and the new voters',
+    },
   },
   {
     name: 'higher-term-ignored',
@@ -250,6 +319,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: "if (reply.term > s.term && s.role !== 'leader') {",
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'results, term: "currentTerm, for leader to update itself"',
+    },
   },
   {
     name: 'transfer-never-times-out',
@@ -264,6 +337,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
           'if (s.transfer !== null && s.now >= s.transfer.deadline) s.transfer = { ...s.transfer, deadline: s.now + 1000 };',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-membership.test.ts',
+      title: 'starts no change during a leadership transfer, and resumes if the transfer fails',
+    },
   },
   {
     name: 'transfer-outlives-leadership',
@@ -282,6 +359,10 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: '  s.uncommittedBytes = 0;\n',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-configuration.test.ts',
+      title: 'elects no leader until both voter sets have a majority, and then completes the change',
+    },
   },
   {
     name: 'new-leader-skips-no-op',
@@ -295,5 +376,9 @@ export const ELECTION_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'log[]: "term when entry was received by leader (first index is 1)"',
+    },
   },
 ];

@@ -17,6 +17,10 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       { file: COLLECTOR_FILE, before: 'if (this.#gracePeriods.isInGracePeriod(chunk, time)) continue;', after: '' },
     ],
+    caughtBy: {
+      file: 'test/simulation/files.test.ts',
+      title: 'keeps referenced chunks and deletes unreferenced ones after the grace period',
+    },
   },
   {
     name: 'multi-chunk-file-data-collected',
@@ -24,6 +28,10 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       'For a file with several chunks, garbage collection marks only the chunk list as live, so the data chunks are removed.',
     source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
     edits: [{ file: COLLECTOR_FILE, before: 'if (hasIndex(version.size)) multiChunk.push(version);', after: '' }],
+    caughtBy: {
+      file: 'test/simulation/files.test.ts',
+      title: 'keeps referenced chunks and deletes unreferenced ones after the grace period',
+    },
   },
   {
     name: 'file-fetch-not-retried',
@@ -37,6 +45,10 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/files.test.ts',
+      title: 'makes a restarted node fetch only the chunks that it lacks',
+    },
   },
   {
     name: 'file-condition-ignored',
@@ -49,6 +61,10 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
         after: 'if (condition === null || current > 0) return undefined;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/files/file-metadata.test.ts',
+      title: 'moves a file atomically, and keeps its earlier versions at the old path',
+    },
   },
   {
     name: 'removed-file-still-found',
@@ -61,6 +77,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
         after: 'return row;',
       },
     ],
+    caughtBy: { workload: 'files', seed: 21 },
   },
   {
     name: 'file-version-reused',
@@ -74,6 +91,10 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
         after: 'const deletionNumber = this.lastChangeNumber;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/files/file-metadata.test.ts',
+      title: 'puts, finds, lists and removes files, and assigns a new version number to each change',
+    },
   },
   {
     name: 'older-version-found',
@@ -86,6 +107,10 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
         after: 'const versions = [...(previous?.versions ?? []), newest];',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/files/file-metadata.test.ts',
+      title: 'lists the most recently stored files with the nodes that lack them',
+    },
   },
   {
     name: 'missing-file-versions-skipped',
@@ -99,12 +124,20 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
         after: 'this.#lastCheckedVersion = metadata.lastChangeNumber;',
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/files.test.ts',
+      title: 'makes a restarted node fetch only the chunks that it lacks',
+    },
   },
   {
     name: 'chunks-not-synced',
     description: 'A node acknowledges a chunk before the chunk is synced to its disk.',
     source: "Concord's checklist: acknowledged data survives a power failure",
     edits: [{ file: PACKS_FILE, before: 'else file.sync(next);', after: 'else next(null);' }],
+    caughtBy: {
+      file: 'test/unit/node/files/chunk-store.test.ts',
+      title: 'keeps every acknowledged chunk after a power failure at any moment, and never returns a partial chunk',
+    },
   },
   {
     name: 'append-to-any-version',
@@ -118,6 +151,10 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
         after: 'return await this.#catalog.put(write, { root, size, sha256, hashState }, fileCopies, undefined);',
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/files.test.ts',
+      title: 'applies concurrent appends from several clients without a conflict error',
+    },
   },
   {
     name: 'prefix-of-appended-chunk-collected',
@@ -130,6 +167,10 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/files/chunk-store.test.ts',
+      title: 'keeps every acknowledged chunk after a power failure at any moment, and never returns a partial chunk',
+    },
   },
   {
     name: 'file-committed-with-one-replica',
@@ -144,5 +185,9 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
       { file: SERVICE_FILE, before: '!this.quorumOf(memberIds).isMetBy(staged)', after: 'staged.length < 1' },
     ],
+    caughtBy: {
+      file: 'test/simulation/files.test.ts',
+      title: 'does not count a node as a replica of a chunk that it has lost and not yet refetched',
+    },
   },
 ];

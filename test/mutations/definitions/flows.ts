@@ -9,7 +9,7 @@ export const FLOW_MUTATIONS: readonly Mutation[] = [
     description: 'A failed parent that is redriven before its dead child is delivered without waiting for that child.',
     source: 'analysis of Concord',
     edits: [{ file: FLOWS_FILE, before: '?.pendingCount ?? 0) > 0)', after: '?.pendingCount ?? 0) < 0)' }],
-    workload: 'flows',
+    caughtBy: { workload: 'flows', seed: 154 },
   },
   {
     name: 'child-result-not-sent',
@@ -22,7 +22,7 @@ export const FLOW_MUTATIONS: readonly Mutation[] = [
         after: '[]',
       },
     ],
-    test: {
+    caughtBy: {
       file: 'test/simulation/flows.test.ts',
       title: "passes each child's result or error to the parent, although no queue has keep_ms",
     },

@@ -16,7 +16,7 @@ export const JOB_ADMIN_MUTATIONS: readonly Mutation[] = [
         after: "!['delayed', 'blocked'].includes(stateNameAt(location))",
       },
     ],
-    test: { file: TEST_FILE, title: 'rejects a job in any other state, names the state, and changes nothing' },
+    caughtBy: { file: TEST_FILE, title: 'rejects a job in any other state, names the state, and changes nothing' },
   },
   {
     name: 'rescheduled-job-keeps-expiry',
@@ -29,6 +29,6 @@ export const JOB_ADMIN_MUTATIONS: readonly Mutation[] = [
         after: '{ ...record, due, expiry: Math.min(expiry, record.expiry) }',
       },
     ],
-    test: { file: TEST_FILE, title: 'counts the expiry period from the end of the new delay' },
+    caughtBy: { file: TEST_FILE, title: 'counts the expiry period from the end of the new delay' },
   },
 ];

@@ -22,6 +22,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'if (stateOf(bits) === STATES.reserved)',
       },
     ],
+    caughtBy: { workload: 'workers', seed: 14 },
   },
   {
     name: 'visibility-timeout-never-fires',
@@ -34,6 +35,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'this.#firstDueOnClock(TIMER_CLOCKS.cluster, Math.min(time, 0));',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/poison-messages.test.ts',
+      title: 'redelivers the message after at most 30 s without counting a failure',
+    },
   },
   {
     name: 'visibility-extension-ignored',
@@ -48,6 +53,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
           'const record = { bits: withState(bits, STATES.taken), due: location.page.recordAt(location.slot).due || until,',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/work-queue.test.ts',
+      title: 'extends the visibility timeout, even after it expired if the message was not redelivered',
+    },
   },
   {
     name: 'late-acknowledgement-ignored',
@@ -62,6 +71,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
           'if (location !== undefined && code === ACK_STATUS.done) completeJob(this.#lifecycle, queue, location, at);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/work-queue.test.ts',
+      title: 'succeeds with the status "late" and removes a message that timed out but was not yet redelivered',
+    },
   },
   {
     name: 'released-message-lost',
@@ -74,6 +87,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'if (release) completeJob(this.#lifecycle, queue, location, at);',
       },
     ],
+    caughtBy: { workload: 'workers', seed: 14 },
   },
   {
     name: 'follow-ups-produced-on-stale-receipt',
@@ -86,6 +100,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'this.#checkFollowUps(followUps, at)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/work-queue.test.ts',
+      title: 'acknowledges a message and produces its follow-up messages atomically',
+    },
   },
   {
     name: 'follow-ups-produced-on-repeated-ack',
@@ -98,6 +116,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/work-queue.test.ts',
+      title: 'produces no follow-up message for a message that was already acknowledged',
+    },
   },
   {
     name: 'lowest-priority-first',
@@ -112,6 +134,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       const message = this.#backlogsByPriority[priority]?.firstReady();`,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/poison-messages.test.ts',
+      title: 'redelivers a quarantined message in priority order',
+    },
   },
   {
     name: 'message-delay-ignored',
@@ -124,6 +150,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'withExpiryFlag(NEW_MESSAGE_BITS,',
       },
     ],
+    caughtBy: { workload: 'workers', seed: 14 },
   },
   {
     name: 'dedup-id-expires-early',
@@ -141,6 +168,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: '+ this.#windowDurationOf(queue) / 1000;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/dedup-ids.test.ts',
+      title: "drops a duplicate within the queue's deduplication window, even after the original is acknowledged",
+    },
   },
   {
     name: 'concurrency-limit-applied-per-worker',
@@ -153,6 +184,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'concurrency;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/work-queue.test.ts',
+      title: 'enforces the concurrency limit across all workers, and delivers nothing while paused',
+    },
   },
   {
     name: 'unconfirmed-delivery-counted-as-failure',
@@ -166,6 +201,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'if (isUnconfirmed(bits) && location.id < 0) {',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/poison-messages.test.ts',
+      title: 'counts no failure, even after several such deliveries',
+    },
   },
   {
     name: 'all-jobs-of-dead-worker-fail',
@@ -179,6 +218,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: "if (location.id > 0) failJob(lifecycle, queue, location, 'lost', delay_ms, at);",
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/poison-messages.test.ts',
+      title: 'redelivers each message alone, and gives its worker no other message for a minute',
+    },
   },
   {
     name: 'delay-excludes-cluster-downtime',
@@ -197,7 +240,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'return state === STATES.removed ? TIMER_CLOCKS.wall : TIMER_CLOCKS.cluster;',
       },
     ],
-    test: {
+    caughtBy: {
       file: 'test/simulation/worker-crashes.test.ts',
       title: "counts the downtime of all nodes towards a job's delay",
     },
@@ -214,7 +257,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'onLost: () => this.#uncommitted.delete(command),',
       },
     ],
-    test: {
+    caughtBy: {
       file: 'test/simulation/worker-commands.test.ts',
       title: 'is sent again if the leader dies before logging it',
     },
@@ -231,7 +274,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'if (mode === CONSUME_MODES.prefetch && session < 0) return;',
       },
     ],
-    test: {
+    caughtBy: {
       file: 'test/simulation/worker-commands.test.ts',
       title: 'does not start a job that the shard requeued while a handler blocked the event loop',
     },
@@ -248,7 +291,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'call.isInDoubt) && !confirmsNow && !call.confirmsEagerly)',
       },
     ],
-    test: {
+    caughtBy: {
       file: 'test/simulation/worker-commands.test.ts',
       title: 'leaves no record of its empty long polls in the shard',
     },

@@ -15,7 +15,7 @@ export const LEADER_ELECTION_MUTATIONS: readonly Mutation[] = [
         after: 'if (lock.holds.length > 0) this.tokenChanges.report(lock.name);',
       },
     ],
-    workload: 'elections',
+    caughtBy: { workload: 'elections', seed: 154 },
   },
   {
     name: 'leader-signal-ignores-clock',
@@ -28,6 +28,6 @@ export const LEADER_ELECTION_MUTATIONS: readonly Mutation[] = [
         after: 'checkOnRead(this.signal, () => {});',
       },
     ],
-    test: { file: TEST_FILE, title: 'aborts the signal of a paused leader before any of its timers fire' },
+    caughtBy: { file: TEST_FILE, title: 'aborts the signal of a paused leader before any of its timers fire' },
   },
 ];

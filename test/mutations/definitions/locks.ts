@@ -29,6 +29,10 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
         after: 'void time;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-lifecycle.test.ts',
+      title: "releases the session's locks and drops its waiting requests in the same log entry",
+    },
   },
   {
     name: 'locks-kept-when-the-session-ends',
@@ -42,6 +46,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
           'for (const hold of this.#tables.holdsOf(owner)) if (hold.delay_ms > 0) this.#endHoldOfEndedSession(hold, context);',
       },
     ],
+    caughtBy: { workload: 'locks', seed: 3 },
   },
   {
     name: 'multi-lock-granted-when-first-is-free',
@@ -54,6 +59,10 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
         after: 'const [first] = items;\n    return first === undefined || canGrantItem(first);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-lifecycle.test.ts',
+      title: 'grants all locks atomically, and lists them in request order',
+    },
   },
   {
     name: 'update-mode-compatible-with-itself',
@@ -61,6 +70,11 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
       'Update mode is compatible with itself, so two owners can read the same value and both intend to write it.',
     source: 'VMS distributed lock manager: protected write excludes itself',
     edits: [{ file: MODES_FILE, before: '[LOCK_MODES.u]: [UPDATE, EXCLUSIVE]', after: '[LOCK_MODES.u]: [EXCLUSIVE]' }],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-deadlock.test.ts',
+      title:
+        'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
+    },
   },
   {
     name: 'lock-released-by-another-owner',
@@ -74,6 +88,10 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
           'const hold = lock && (findHold(lock, this.#tables.getOrCreateOwner(session, ownerNumber, 0)) ?? lock.holds[0]);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-lifecycle.test.ts',
+      title: 'ends the hold at the limit, invalidates its token, and grants the next waiter in the same log entry',
+    },
   },
   {
     name: 'lock-delay-ignored',
@@ -86,6 +104,10 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
         after: 'this.#grantRules.endHold(hold, context);\n    if (delay_ms < 0)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-rows.test.ts',
+      title: 'keeps the row of an unheld lock during its lock delay',
+    },
   },
   {
     name: 'hold-expires-without-notification',
@@ -98,6 +120,10 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
         after: 'if (kind !== LOCK_EVENT_KINDS.held_too_long) this.#events.add(owner, kind, lock.name',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-lifecycle.test.ts',
+      title: 'fails a pending upgrade if the underlying hold is lost',
+    },
   },
   {
     name: 'reacquire-removes-hold-time-limit',
@@ -110,6 +136,10 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
         after: 'this.state.deadlines.removeExpiry(hold);\n    if (mode <= hold.mode) return;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-lifecycle.test.ts',
+      title: 'does not extend the limit on a reentrant acquire',
+    },
   },
 ];
 
@@ -120,6 +150,10 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       'A cancelled request stays in the wait queue, and is granted the lock although its caller is no longer waiting.',
     source: 'Jepsen, etcd lock test: the lock of a client that timed out is held until its lease expires',
     edits: [{ file: LOCKS_FILE, before: '      this.#grantRules.removeRequest(request, at.time);\n', after: '' }],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-rows.test.ts',
+      title: 'stores waiting requests and the ages of their owners',
+    },
   },
   {
     name: 'wait-queue-not-scanned-after-timeout',
@@ -143,6 +177,10 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
         after: '  }\n\n  endHold',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks.test.ts',
+      title: 'grants the next waiter when an earlier waiter cancels or times out',
+    },
   },
   {
     name: 'wait-queue-not-scanned-after-downgrade',
@@ -156,6 +194,10 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
         after: 'if (wasExclusive) this.state.renewToken(lock, context.at.index);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-lifecycle.test.ts',
+      title: 'grants compatible waiters immediately after a downgrade',
+    },
   },
   {
     name: 'lock-barged-past-an-earlier-waiter',
@@ -170,6 +212,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
         after: 'return lock.queue === undefined || order >= 0;',
       },
     ],
+    caughtBy: { workload: 'locks', seed: 10 },
   },
   {
     name: 'upgrade-queued-after-all-waiters',
@@ -182,6 +225,10 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
         after: 'return converts && index === 0 ? index : NON_HOLDER_ORDER_OFFSET + index;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-lifecycle.test.ts',
+      title: 'queues an upgrade ahead of earlier waiters that do not hold the lock',
+    },
   },
   {
     name: 'second-upgrade-not-rejected',
@@ -195,6 +242,10 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
         after: 'if (mode !== EXCLUSIVE || !isUpgrade(item) || mode === EXCLUSIVE) continue;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-deadlock.test.ts',
+      title: 'immediately fails the second of two shared holders that both request an upgrade',
+    },
   },
   {
     name: 'deadlock-detection-ignores-wait-queue',
@@ -208,6 +259,11 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
         after: 'const end = order < 0 ? 1 : 0;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-deadlock.test.ts',
+      title:
+        'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
+    },
   },
   {
     name: 'deadlock-detection-skips-upgrades',
@@ -221,6 +277,11 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
         after: 'return firstHold?.nextOfOwner !== undefined || requests.length > 1;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-deadlock.test.ts',
+      title:
+        'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
+    },
   },
   {
     name: 'deadlock-victim-is-oldest-owner',
@@ -234,6 +295,11 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
         after: 'a.owner.birthIndex - b.owner.birthIndex ||',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-deadlock.test.ts',
+      title:
+        'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
+    },
   },
   {
     name: 'permits-lost-with-the-session',
@@ -247,6 +313,10 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
         names.add(name);`,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/semaphores/semaphores.test.ts',
+      title: 'releases the permits of an expired session in the same log entry',
+    },
   },
   {
     name: 'permits-barged-past-an-earlier-waiter',
@@ -260,6 +330,10 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
         after: 'if (permits <= freePermits(semaphore)) {',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/semaphores/semaphores.test.ts',
+      title: 'does not let a small request overtake an earlier, larger request',
+    },
   },
 ];
 
@@ -276,6 +350,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
         after: 'if (index < 0) this.renewToken(lock, index);',
       },
     ],
+    caughtBy: { workload: 'locks', seed: 10 },
   },
   {
     name: 'token-not-raised-on-upgrade',
@@ -285,6 +360,10 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     edits: [
       { file: GRANT_RULES_FILE, before: 'if (mode === EXCLUSIVE) this.state.renewToken(lock, index);', after: '' },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-rows.test.ts',
+      title: 'rewrites a row when the hold count, mode, deadline or token changes',
+    },
   },
   {
     name: 'token-raised-on-reentrant-acquire',
@@ -298,6 +377,10 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
         after: 'if (mode <= hold.mode) {\n      this.state.renewToken(lock, index);\n      return;\n    }',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-rows.test.ts',
+      title: 'rewrites a row when the hold count, mode, deadline or token changes',
+    },
   },
   {
     name: 'fence-checked-after-the-command-ran',
@@ -314,6 +397,10 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     if (isOutcome(fence)) return fence;`,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/engine/fences.test.ts',
+      title: 'rejects a token below the highest seen for its lock, and accepts equal or higher tokens',
+    },
   },
   {
     name: 'fenced-read-does-not-raise-highest-token',
@@ -331,6 +418,10 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     const outcome = this.#execute(envelope, at, envelope.fence !== '');`,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/engine/fences-locks.test.ts',
+      title: "accepts the current holder's token, and rejects a previous holder's token",
+    },
   },
   {
     name: 'highest-fencing-token-dropped-early',
@@ -344,6 +435,10 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
         after: 'if (token < 0 || floor < 0) return;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/engine/fences.test.ts',
+      title: 'restores seen tokens, the low-water mark and fenced waiters from stored rows',
+    },
   },
   {
     name: 'fence-low-water-mark-above-held-token',
@@ -357,6 +452,10 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
         after: 'return appliedIndex + 1;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/locks/locks-queries.test.ts',
+      title: 'reports the lowest held token, so that shards can discard older fences',
+    },
   },
   {
     name: 'fence-rejects-repeated-token',
@@ -370,6 +469,10 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
         after: 'if (token <= highest || token < floor)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/engine/fences-locks.test.ts',
+      title: 'rejects all waiters with a stale token together, so that removing one does not grant the lock to another',
+    },
   },
 ];
 
@@ -386,6 +489,10 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/locks/client-locks-lost.test.ts',
+      title: 'reports the loss no later than the earliest time at which the lease can expire',
+    },
   },
   {
     name: 'signal-not-aborted-on-loss',
@@ -399,6 +506,10 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
         after: '      for (const { holdState } of handles.slice(0, -1)) holdState.triggerAbort();',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/locks/client-locks-lost.test.ts',
+      title: 'reports the loss no later than the earliest time at which the lease can expire',
+    },
   },
   {
     name: 'late-grant-not-released',
@@ -412,6 +523,10 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
         after: 'acceptOrDefer, {});',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/locks/client-semaphores.test.ts',
+      title: 'releases permits that were granted to a cancelled request',
+    },
   },
   {
     name: 'lost-locks-not-released',
@@ -421,6 +536,10 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       { file: SESSION_HOLDS_FILE, before: '    for (const handle of handles) handle.sendRelease();\n', after: '' },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/locks/client-locks-lost.test.ts',
+      title: 'releases the lost lock before acquiring a new lock, if the session has survived',
+    },
   },
   {
     name: 'grant-accepted-while-session-suspended',
@@ -434,6 +553,10 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
         after: 'if (this.checkLease() || deadline_ms > 0) return accept(response);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/locks/client-locks-lost.test.ts',
+      title: 'returns the lock once the session lease is confirmed',
+    },
   },
   {
     name: 'release-not-retried-after-timeout',
@@ -450,6 +573,10 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
           "return this.#connection.runAtCoordination(name, argument, options, toResult, { mustRun: name === 'lock.convert', onLateResult: toResult });",
       },
     ],
+    caughtBy: {
+      file: 'test/unit/protocol/client/locks/client-with-lock.test.ts',
+      title: 'resolves even if the release cannot be confirmed, because the lock was held throughout the callback',
+    },
   },
 ];
 

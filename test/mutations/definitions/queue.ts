@@ -19,6 +19,10 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
         after: '    this.#deferredOutcomes.delete([session, sequence]);\n    this.#addOutcomeBytes(',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/engine/lanes.test.ts',
+      title: 'counts deferred outcomes towards the byte limit, but always admits a command that frees space',
+    },
   },
   {
     name: 'waiter-served-twice',
@@ -34,6 +38,10 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
       this.#waiters.remove(waiter);`,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/queue-enqueue-many.test.ts',
+      title: 'delivers to a waiting consumer',
+    },
   },
   {
     name: 'message-delivered-to-ended-session',
@@ -47,6 +55,10 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/unconfirmed-deliveries.test.ts',
+      title: 'redelivers the message when the session ends, to the first waiter whose session is still alive',
+    },
   },
   {
     name: 'cancelled-dequeue-still-served',
@@ -60,6 +72,11 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/state-machine/exactly-once.test.ts',
+      title:
+        'runs each command at most once and in order, repeats its response, and neither loses nor duplicates a message',
+    },
   },
   {
     name: 'second-message-delivered-first',
@@ -73,6 +90,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     return {`,
       },
     ],
+    caughtBy: { workload: 'queue', seed: 1 },
   },
   {
     name: 'state-machine-reads-the-clock',
@@ -85,13 +103,17 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'openedAt: performance.now() }',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/sessions/sessions.test.ts',
+      title: 'uses the index of the opening log entry as the session ID',
+    },
   },
   {
     name: 'deferred-entries-sent-per-group',
     description: 'Each Raft group sends its deferred entries separately, so they do not share a disk sync.',
     source: 'Analysis of Concord: all Raft groups of a node share its links and disk syncs',
     edits: [{ file: 'node/groups/groups.ts', before: 'this.multiRaft.sendDeferredEntriesIfDue(now);', after: '' }],
-    test: {
+    caughtBy: {
       file: 'test/unit/node/raft/raft-thrift-schedule.test.ts',
       title: 'defers all groups to the same follower, and sends their deferred entries in one loop iteration',
     },
@@ -107,6 +129,10 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'this.#applied >= 0 ||',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/replicas/ticks.test.ts',
+      title: 'times out automatically with a single log entry',
+    },
   },
   {
     name: 'queue-accepted-by-wrong-shard',
@@ -119,6 +145,10 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'if (shardCount > 0) return body',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/shards/shard-check.test.ts',
+      title: 'rejects a queue of another shard, and names the correct shard',
+    },
   },
   {
     name: 'reservation-kept-after-cancellation',
@@ -131,6 +161,10 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'of toPairs(messages)) if (id < 0) cancelDelivery(this.lifecycle, queue, id, delivery, at);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/unconfirmed-deliveries.test.ts',
+      title: 'requeues the message at its old position if the take is cancelled, and responds to retries with VOID',
+    },
   },
   {
     name: 'unconfirmed-delivery-lost-with-session',
@@ -143,6 +177,10 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'of toPairs(messages)) if (delivery > 0) confirmAndDelete(lifecycle, queue, id, at);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/unconfirmed-deliveries.test.ts',
+      title: 'redelivers the message when the session ends, to the first waiter whose session is still alive',
+    },
   },
   {
     name: 'confirmed-message-redelivered',
@@ -156,6 +194,10 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'cancelDelivery(this.lifecycle, queue, id, delivery, at);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/unconfirmed-deliveries.test.ts',
+      title: 'deletes the message when a later command confirms all earlier responses',
+    },
   },
   {
     name: 'cancelled-dequeue-confirmed',
@@ -167,6 +209,21 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
         before: 'if (hasMessages && call.isVoided) {',
         after: 'if (hasMessages && call.sequence < 0) {',
       },
+      // Each of these two checks would also requeue the message.
+      {
+        file: 'protocol/client/session/lane.ts',
+        before: 'call.reservesMessages && outcome.ok) return;',
+        after: 'outcome.lane < 0) return;',
+      },
+      {
+        file: 'protocol/client/session/lane.ts',
+        before: 'if (!isDelivered) {',
+        after: 'if (!isDelivered && !call.isVoided) {',
+      },
     ],
+    caughtBy: {
+      file: 'test/simulation/unconfirmed-deliveries.test.ts',
+      title: 'requeues a message that arrives for an aborted waiting dequeue, even if the cancellation is lost',
+    },
   },
 ];

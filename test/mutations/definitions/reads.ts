@@ -13,7 +13,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     name: 'subscription-without-read-barrier',
     description: 'A leader serves a subscription without confirming its leadership, so it can send a stale job status.',
     source: 'Raft thesis 6.4',
-    test: {
+    caughtBy: {
       file: SUBSCRIPTIONS_TEST,
       title: 'are not served by a partitioned leader, which ends them when it steps down',
     },
@@ -29,7 +29,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     name: 'subscription-without-backpressure',
     description: 'A leader keeps sending pages to a subscriber that does not read them, and buffers them all.',
     source: 'analysis of Concord',
-    test: {
+    caughtBy: {
       file: SUBSCRIPTIONS_TEST,
       title: 'buffer a limited amount for a slow subscriber, which later receives every event',
     },
@@ -46,7 +46,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     description:
       'A client reopens a subscription with its first argument, so a listener skips events after a failover.',
     source: 'analysis of Concord',
-    test: {
+    caughtBy: {
       file: SUBSCRIPTIONS_TEST,
       title: 'deliver each event once and in order across lost connections and a failover',
     },
@@ -64,6 +64,10 @@ export const READ_MUTATIONS: readonly Mutation[] = [
       'A leader serves reads without confirming its leadership, so a leader that was paused returns stale data.',
     source: 'Raft thesis 6.4; redisraft issue 19, stale reads after a pause',
     edits: [{ file: READS_FILE, before: 'read.round > round || read.index < 0', after: 'read.index < 0' }],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-membership.test.ts',
+      title: 'commits and confirms reads only with majorities of both the old and the new voters',
+    },
   },
   {
     name: 'read-confirmed-by-an-older-round',
@@ -77,6 +81,10 @@ export const READ_MUTATIONS: readonly Mutation[] = [
         after: 'return Math.max(1, this.#round - 1);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-reads.test.ts',
+      title: 'is rejected on an isolated leader, and on followers that forwarded it to that leader',
+    },
   },
   {
     name: 'read-before-a-commit-of-its-term',
@@ -90,6 +98,10 @@ export const READ_MUTATIONS: readonly Mutation[] = [
         after: 'index: s.commit',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-reads.test.ts',
+      title: 'waits until an entry of the leader’s own term is committed',
+    },
   },
   {
     name: 'read-before-it-is-applied',
@@ -103,6 +115,10 @@ export const READ_MUTATIONS: readonly Mutation[] = [
         after: 'else if (!this.#replica.suspended)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/groups/log-replay.test.ts',
+      title: 'rejects a read with NO_LEADER if it would have to wait long for the replay',
+    },
   },
   {
     name: 'read-index-request-id-reused',
@@ -116,6 +132,10 @@ export const READ_MUTATIONS: readonly Mutation[] = [
         after: 'nextContext: () => (this.#lastReadContext = (this.#lastReadContext + 1) % 4),',
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/reads.test.ts',
+      title: 'gives each ReadIndex request of a follower a new ID, so that a late response confirms no later read',
+    },
   },
   {
     name: 'follower-serves-reads-locally',
@@ -129,6 +149,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
         after: '  onReadIndexReply(s, { context, index: s.commit, refused: false } as ReadIndexReply);',
       },
     ],
+    caughtBy: { workload: 'queue', seed: 1 },
   },
   {
     name: 'forwarded-read-not-retried-on-failover',
@@ -143,6 +164,10 @@ export const READ_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-non-members.test.ts',
+      title: 'forgets an unresponsive leader, and rejects the reads that it had forwarded',
+    },
   },
   {
     name: 'lost-forwarded-read-not-resent',
@@ -150,5 +175,9 @@ export const READ_MUTATIONS: readonly Mutation[] = [
       'A forwarded read that was lost in the network is not resent, so it gets no response until the leader changes.',
     source: "Concord's simulator, seed 245",
     edits: [{ file: HEARTBEAT_FILE, before: '  resendForwardedReads(s);\n', after: '' }],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-reads.test.ts',
+      title: 'is resent, oldest first and at most once per resend_ms, if an active leader has not replied',
+    },
   },
 ];

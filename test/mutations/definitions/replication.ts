@@ -23,6 +23,11 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
         after: 'if (index > s.commit)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-servers.test.ts',
+      title:
+        '"and log[N].term == currentTerm: set commitIndex = N" (5.4.2): commits earlier terms only with an entry of its own term',
+    },
   },
   {
     name: 'commit-quorum-off-by-one',
@@ -35,6 +40,10 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
         after: 'return values[Math.max(0, (voters.length >> 1) - 1)] ?? 0;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-repair.test.ts',
+      title: 'does not count the lost entries towards a commit',
+    },
   },
   {
     name: 'own-log-counted-before-its-sync',
@@ -42,6 +51,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       'The leader counts its own unsynced entries toward the quorum, so a power failure can lose an entry that only one follower has.',
     source: 'Raft thesis 10.2.1: the leader counts itself only when its own write is durable',
     edits: [{ file: REPLICATION_FILE, before: 'id === s.self ? s.log.durable', after: 'id === s.self ? s.log.last' }],
+    caughtBy: { workload: 'queue', seed: 4 },
   },
   {
     name: 'append-acknowledged-before-its-sync',
@@ -55,6 +65,10 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       },
       { file: FOLLOWER_FILE, before: 'Math.min(s.log.durable, s.leaderMatchIndex);', after: 's.leaderMatchIndex;' },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'log[]: acknowledges entries only after they are on disk',
+    },
   },
   {
     name: 'commit-beyond-verified-index',
@@ -75,6 +89,10 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
         after: 'sendProbe(s, from, Math.max(1, possibleMatch - 8));',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'set commitIndex = min(leaderCommit, index of last new entry)',
+    },
   },
   {
     name: 'heartbeat-commits-beyond-match',
@@ -94,6 +112,10 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       },
       { file: HEARTBEAT_FILE, before: 'if (commit > s.log.last)', after: 'if (commit < 0)' },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-non-members.test.ts',
+      title: 'causes no election, learns of its removal from the leader, and stops campaigning (thesis 4.2.3)',
+    },
   },
   {
     name: 'match-raised-by-a-rejection',
@@ -107,6 +129,10 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
   if (possibleMatch >= s.log.start.index) sendProbe`,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-repair.test.ts',
+      title: "resets the match index, and probes for the end of the follower's log",
+    },
   },
   {
     name: 'next-index-lowered-to-match-index',
@@ -117,6 +143,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       { file: PROGRESS_FILE, before: 'this.next = Math.max(next, this.match + 1);', after: 'this.next = next;' },
       { file: PROGRESS_FILE, before: 'return previous <= this.match || (this', after: 'return (this' },
     ],
+    caughtBy: { file: 'test/unit/node/raft/raft-progress.test.ts', title: 'never probes below the match index' },
   },
   {
     name: 'matching-entries-truncated',
@@ -130,6 +157,10 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
         after: 'if (existing === undefined || index <= s.log.last) break;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'receiver 3: keeps later entries if there is no conflict, because the message may be delayed (5.3)',
+    },
   },
   {
     name: 'conflict-kept',
@@ -143,6 +174,11 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
         after: 'if (existing === undefined) break;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title:
+        'receiver 3: "if an existing entry conflicts with a new one, delete the existing entry and all that follow it" (5.3)',
+    },
   },
   {
     name: 'previous-term-not-compared',
@@ -156,6 +192,7 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
         after: 's.log.termAt(message.previousIndex) === undefined) {',
       },
     ],
+    caughtBy: { file: 'test/unit/node/raft/raft-paper-rpcs.test.ts', title: 'the entry has a higher term' },
   },
   {
     name: 'append-of-an-older-term-accepted',
@@ -163,6 +200,10 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       'A follower accepts appends from a deposed leader, which truncate entries that the new leader has committed.',
     source: 'Raft paper, figure 2: reply false if term < currentTerm',
     edits: [{ file: FOLLOWER_FILE, before: 'if (message.term < s.term) {', after: 'if (message.term < 0) {' }],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'currentTerm "initialized to 0 on first boot, increases monotonically"',
+    },
   },
   {
     name: 'verified-index-not-reset-in-new-term',
@@ -173,6 +214,10 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       { file: RAFT_STATE_FILE, before: '  s.leaderMatchIndex = 0;\n', after: '' },
       { file: ENTRIES_FILE, before: '  invariant(\n    index > s.leaderMatchIndex,', after: '  invariant(index > 0,' },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-repair.test.ts',
+      title: 'notifies the leader immediately, which can then promote the replica or transfer leadership to it',
+    },
   },
   {
     name: 'durable-index-not-lowered-on-truncation',
@@ -180,6 +225,11 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
       'The durable index is not lowered when the log is truncated, so the replacement entries are acknowledged before they are synced.',
     source: 'etcd/raft: the ABA race of asynchronous writes',
     edits: [{ file: RAFT_LOG_FILE, before: '    this.#durable = Math.min(this.#durable, this.last);\n', after: '' }],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title:
+        'receiver 3: "if an existing entry conflicts with a new one, delete the existing entry and all that follow it" (5.3)',
+    },
   },
   {
     name: 'in-flight-write-survives-truncation',
@@ -193,6 +243,10 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-follower.test.ts',
+      title: 'does not mark truncated entries as durable when the write completes',
+    },
   },
   {
     name: 'sync-marks-later-entries-durable',
@@ -202,6 +256,10 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
     edits: [
       { file: DURABILITY_FILE, before: 's.log.markDurable(write.last);', after: 's.log.markDurable(s.log.last);' },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-paper-rpcs.test.ts',
+      title: 'log[]: acknowledges entries only after they are on disk',
+    },
   },
   {
     name: 'lost-append-not-resent',
@@ -216,5 +274,9 @@ export const REPLICATION_MUTATIONS: readonly Mutation[] = [
         after: 'if (needsProgress && isOverdue && progress.next === 0)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-snapshots.test.ts',
+      title: 'probes again after a delay if a snapshot transfer fails',
+    },
   },
 ];

@@ -14,11 +14,13 @@ export const RETRY_MUTATIONS: readonly Mutation[] = [
         after: '{ ...options, ...settings }',
       },
     ],
+    caughtBy: { workload: 'retries', seed: 193 },
   },
   {
     name: 'backoff-one-failure-behind',
     description: 'Exponential backoff starts to grow one failure too late, so a job is retried too early.',
     source: 'analysis of Concord',
     edits: [{ file: 'node/services/queues/backoff.ts', before: 'let failure = 1;', after: 'let failure = 2;' }],
+    caughtBy: { workload: 'retries', seed: 193 },
   },
 ];

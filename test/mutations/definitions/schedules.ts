@@ -14,7 +14,7 @@ export const SCHEDULE_MUTATIONS: readonly Mutation[] = [
         after: 'skipsMissed, skipsOverlap, lastJobId: 0 * lastJobId, skippedCount },',
       },
     ],
-    test: {
+    caughtBy: {
       file: 'test/unit/node/leader/schedule-options.test.ts',
       title: 'keeps its previous job and its next run when it is set again',
     },

@@ -21,6 +21,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     if (sequence === responses.last) responses.last--;`,
       },
     ],
+    caughtBy: { workload: 'queue', seed: 1 },
   },
   {
     name: 'response-not-cached',
@@ -34,6 +35,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'lane.responses.append(RESPONSE_DEFERRED, NO_BYTES);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/engine/lanes.test.ts',
+      title: 'returns the cached response for a duplicate sequence number, even if the payload differs',
+    },
   },
   {
     name: 'unconfirmed-response-discarded',
@@ -47,6 +52,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'this.dropConfirmed(lane, confirmed + 1);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/engine/lanes.test.ts',
+      title: 'leaves the state unchanged if a command arrives after a gap',
+    },
   },
   {
     name: 'lane-gap-not-rejected',
@@ -60,6 +69,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'if (sequence > responses.last + 1024)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/engine/lanes.test.ts',
+      title: 'runs a sequence number only after its predecessor',
+    },
   },
   {
     name: 'ended-session-gets-a-lane-again',
@@ -74,6 +87,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'if (openAtIndex === undefined) return undefined;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/requests/commands.test.ts',
+      title: 'rejects a command of an expired session with an indefinite SESSION_EXPIRED error',
+    },
   },
   {
     name: 'unknown-session-reported-as-ended',
@@ -87,6 +104,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'Math.max(0, machine.sessionSweepIndex)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/requests/commands.test.ts',
+      title: 'holds (parks) commands until the session is known, then runs them in sequence order',
+    },
   },
   {
     name: 'ended-session-served',
@@ -94,6 +115,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       'A shard leader creates a lane for a session that it knows has ended, so the session stays usable forever.',
     source: 'Raft thesis 6.3; Jepsen: etcd locks held by ended sessions',
     edits: [{ file: COMMANDS_FILE, before: 'if (this.#groups.sessions.isOpen(session))', after: 'if (session > 0)' }],
+    caughtBy: {
+      file: 'test/unit/node/requests/commands.test.ts',
+      title: 'rejects a command of an expired session with an indefinite SESSION_EXPIRED error',
+    },
   },
   {
     name: 'unknown-session-lanes-removed',
@@ -108,6 +133,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'encodeSweepEntry(Math.max(readableIndex, ...ended) + 1, ended)',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/leader/session-sweeper.test.ts',
+      title: "advances the shard's `sweptIndex` to at least the coordination log index of the session's end",
+    },
   },
   {
     name: 'cancel-does-not-consume-sequence-number',
@@ -121,6 +150,11 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'if (!this.#endedSessions.includes(session) && operation !== LANE_VOID_OPERATION) this.#lanes',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/state-machine/group-machine.test.ts',
+      title:
+        'responds to `lane.void` by cancelling a command that has not arrived, or with the response of one that has run',
+    },
   },
   {
     name: 'cancel-hides-executed-command',
@@ -134,6 +168,11 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: ": isVoid && cached.form === 'result' ? CANCELLED : cached;\n    if (!isVoid",
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/state-machine/group-machine.test.ts',
+      title:
+        'responds to `lane.void` by cancelling a command that has not arrived, or with the response of one that has run',
+    },
   },
   {
     name: 'lost-leadership-reported-as-definite',
@@ -147,6 +186,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: "new ConcordError('NOT_LEADER')",
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/requests/commands.test.ts',
+      title: 'fails in-flight commands immediately with an indefinite error when the node loses leadership',
+    },
   },
   {
     name: 'waiters-outlive-leadership',
@@ -160,6 +203,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'for (const waiter of new Array<CommandWaiter>())',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/requests/commands.test.ts',
+      title: 'fails in-flight commands immediately with an indefinite error when the node loses leadership',
+    },
   },
   {
     name: 'keepalive-not-confirmed',
@@ -173,6 +220,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'onConfirmed(null);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/leader/session-expiry.test.ts',
+      title: 'starts an immediate heartbeat round only for a first keepalive or after a long idle period',
+    },
   },
   {
     name: 'keepalive-acknowledged-while-ending',
@@ -180,6 +231,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       "A keepalive is acknowledged while the session's expiry is being committed, so the session ends while its client holds a valid lease.",
     source: 'etcd pull request 12531: a lease renewed and revoked concurrently',
     edits: [{ file: SESSION_EXPIRY_FILE, before: 'this.#expiryProposedAt.has(session) ||', after: 'false ||' }],
+    caughtBy: {
+      file: 'test/unit/node/leader/session-expiry.test.ts',
+      title: "responds to a keepalive with RETRY while the session's expiry is uncommitted",
+    },
   },
   {
     name: 'ttl-counted-from-session-start',
@@ -193,6 +248,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'this.#renewedAtBySession.set(session.id, session.openedAt);\n    this.#nextCheckAt = now;',
       },
     ],
+    caughtBy: { file: 'test/unit/node/leader/session-expiry.test.ts', title: 'restarts the TTL under a new leader' },
   },
   {
     name: 'isolated-leader-keeps-shards',
@@ -207,5 +263,10 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'if (inContact.length >= 0) return;',
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/sessions.test.ts',
+      title:
+        'transfers shard leadership away from a node that cannot reach the coordination leader, so that closed sessions are cleaned up',
+    },
   },
 ];

@@ -22,6 +22,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: 'store.get(checkpointMetadata.get(group)?.space ?? spaceOf(group), key)',
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/snapshots.test.ts',
+      title: 'lets the follower become leader and serve messages that were enqueued while it was down',
+    },
   },
   {
     name: 'new-key-space-dropped-instead-of-old',
@@ -39,6 +43,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
 `,
       },
     ],
+    caughtBy: { workload: 'queue', seed: 5 },
   },
   {
     name: 'old-key-space-not-dropped',
@@ -51,6 +56,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/checkpoints/checkpoints.test.ts',
+      title: 'is dropped from the state store once a snapshot has replaced it',
+    },
   },
   {
     name: 'key-space-used-for-two-snapshots',
@@ -64,6 +73,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: 'return Math.max(0, ...[...this.#latestFlushedByGroup.values()].map(({ space }) => space)) + 1;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/checkpoints/checkpoints.test.ts',
+      title: 'shares its key space with no snapshot, even if two snapshots are received together',
+    },
   },
   {
     name: 'state-not-reset-for-second-snapshot',
@@ -79,6 +92,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     this.checkpoints.onSnapshotInstalled(`,
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/snapshots.test.ts',
+      title: "keeps the leader's log within twice its budget if the follower dies during the transfer",
+    },
   },
   {
     name: 'conflicting-log-kept-after-snapshot',
@@ -92,6 +109,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: 'const hasMatchingEntry = this.termAt(start.index) !== undefined;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-snapshots.test.ts',
+      title: 'discards its whole log, including later entries and configurations, if it conflicts with the snapshot',
+    },
   },
   {
     name: 'snapshot-installed-before-term-durable',
@@ -102,6 +123,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       { file: RAFT_SNAPSHOTS_FILE, before: ' && s.durableTerm >= leaderTerm;', after: ';' },
       { file: RAFT_SNAPSHOTS_FILE, before: ' || s.durableTerm < leaderTerm ||', after: ' ||' },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-snapshots.test.ts',
+      title: "rejects a snapshot until the leader's term is durable",
+    },
   },
   {
     name: 'checkpoint-started-during-snapshot-install',
@@ -115,6 +140,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: '!this.#running.has(group)',
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/snapshots.test.ts',
+      title: 'does not replace the snapshot with the older state',
+    },
   },
   {
     name: 'snapshot-chunk-accepted-after-gap',
@@ -127,6 +156,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: 'if (sequence <= incoming.receivedChunks) return;',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/snapshots/snapshot-transfer.test.ts',
+      title: 'writes every chunk even if a chunk arrives after its predecessor was lost',
+    },
   },
   {
     name: 'sessions-read-from-pre-snapshot-state',
@@ -141,6 +174,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: 'return this.#createServices().machine;',
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/snapshots.test.ts',
+      title: 'lets the follower serve the sessions that the snapshot of the coordination group contains',
+    },
   },
   {
     name: 'repair-continues-in-stored-term',
@@ -155,6 +192,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: 'becomeFollower(s, s.term,',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-repair.test.ts',
+      title: 'persists the highest term of its peers with a vote for itself, so that it cannot vote twice',
+    },
   },
   {
     name: 'repair-starts-after-one-peer-term',
@@ -162,6 +203,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       "A corrupt member starts its repair after learning only one peer's term, although it may have voted for another peer in a later term.",
     source: 'protocol-aware recovery, FAST 2018',
     edits: [{ file: NODE_REPAIR_FILE, before: '    if (this.membersYetToReport.length > 0) return;\n', after: '' }],
+    caughtBy: {
+      file: 'test/simulation/repair.test.ts',
+      title: 'acknowledges nothing while a second member is down, and completes the repair when that member returns',
+    },
   },
   {
     name: 'repair-ends-before-catch-up',
@@ -175,6 +220,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-repair.test.ts',
+      title: 'occurs when the durable log reaches a read index requested during the repair',
+    },
   },
   {
     name: 'match-index-of-corrupt-member-trusted',
@@ -188,6 +237,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-repair.test.ts',
+      title: "resets the match index, and probes for the end of the follower's log",
+    },
   },
   {
     name: 'vote-granted-during-repair',
@@ -201,6 +254,10 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: "= (s.vote === '' || s.vote === from) && s.role !== 'leader';",
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-repair.test.ts',
+      title: 'refuses all votes and pre-votes, even for an up-to-date candidate',
+    },
   },
   {
     name: 'repair-flag-not-persisted',
@@ -214,5 +271,9 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
         after: 'writeIdentity(this.#env.files, data, { ...this.#identity, repairing: [] }, (writeError) => {',
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/repair.test.ts',
+      title: 'resumes the repair after repeated power cuts during it',
+    },
   },
 ];

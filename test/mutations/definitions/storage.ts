@@ -18,6 +18,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
       { file: SEGMENT_FILE, before: '{ exclusive: true, durable: true, direct: true }', after: '{ exclusive: true }' },
       { file: SEGMENT_FILE, before: '{ durable: true }', after: '{}' },
     ],
+    caughtBy: { workload: 'queue', seed: 1 },
   },
   {
     name: 'failed-sync-retried',
@@ -32,12 +33,16 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
       else if`,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/storage/log-copy-on-write.test.ts',
+      title: 'treats an I/O error during a retried write as fatal',
+    },
   },
   {
     name: 'only-sync-retried-on-full-disk',
     description:
       'After ENOSPC only the sync is retried, not the write, so the batch is acknowledged but lost in a power failure.',
-    test: {
+    caughtBy: {
       file: 'test/unit/node/storage/log-copy-on-write.test.ts',
       title: 'acknowledges an append only once it is durable, after a sync failed for lack of space',
     },
@@ -55,7 +60,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     name: 'torn-batch-not-zeroed',
     description:
       'The remains of a torn write batch are not zeroed, so they follow the next, shorter batch and are mistaken for corruption.',
-    test: {
+    caughtBy: {
       file: 'test/unit/node/storage/log-recovery.test.ts',
       title: 'keeps exactly the earlier write batches, for any truncation point',
     },
@@ -84,6 +89,10 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
   };`,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/storage/log-recovery.test.ts',
+      title: 'keeps exactly the earlier write batches, for any set of missing sectors',
+    },
   },
   {
     name: 'corruption-treated-as-torn-tail',
@@ -98,6 +107,10 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
         after: 'if (badOffset >= 0) finish(size);\n    else checkTail(',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/storage/quarantine.test.ts',
+      title: 'keeps the files unchanged and lets a new log start',
+    },
   },
   {
     name: 'record-checksum-not-verified',
@@ -111,6 +124,11 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/storage/log-checkpoints.test.ts',
+      title:
+        'fails to open if the first segment has lost its first write batch, which stores the latest terms and votes',
+    },
   },
   {
     name: 'segment-directory-not-synced',
@@ -127,6 +145,10 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
         after: '        done(null, { id, size, path, file });',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/storage/quarantine.test.ts',
+      title: 'keeps the files unchanged and lets a new log start',
+    },
   },
   {
     name: 'recovered-batch-not-made-durable',
@@ -141,6 +163,10 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
         after: 'this.#zeroTail(scanned, scan.endOffset < 0 ? () => file.read(0, 0, rewrite) : done);',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/storage/log-copy-on-write.test.ts',
+      title: ', and makes the recovered batch durable',
+    },
   },
   {
     name: 'replay-keeps-truncated-entries',
@@ -154,6 +180,10 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
         after: '    if (batches.some((run) => first < run.first + run.count)) return null;\n',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/storage/log-checkpoints.test.ts',
+      title: 'trims an entry batch both at the checkpoint and where a later batch overwrites it',
+    },
   },
   {
     name: 'replay-restores-stale-tail',
@@ -175,6 +205,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
         after: 'batches.push({ ...header, location: record.location }, ...ghosts);',
       },
     ],
+    caughtBy: { file: 'test/unit/node/storage/write-ahead-log.test.ts', title: 'discards several entry batches' },
   },
   {
     name: 'older-hard-state-wins',
@@ -187,5 +218,9 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
         after: '        group.vote = group.term === 0 ? vote : group.vote;\n        group.term = group.term || term;\n',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/storage/write-ahead-log.test.ts',
+      title: 'recovers the latest term and vote of each Raft group',
+    },
   },
 ];

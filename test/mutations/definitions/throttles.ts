@@ -15,6 +15,7 @@ export const THROTTLE_MUTATIONS: readonly Mutation[] = [
         after: '',
       },
     ],
+    caughtBy: { workload: 'throttles', seed: 239 },
   },
   {
     name: 'later-pause-shortens-pause',
@@ -27,6 +28,7 @@ export const THROTTLE_MUTATIONS: readonly Mutation[] = [
         after: 'date + pause_ms',
       },
     ],
+    caughtBy: { workload: 'throttles', seed: 239 },
   },
   {
     name: 'rate-period-resets-at-timer',
@@ -39,5 +41,6 @@ export const THROTTLE_MUTATIONS: readonly Mutation[] = [
         after: 'const window = rate === 0 || (throttle.closedUntil > 0 && throttle.closedUntil <= date) ? [] :',
       },
     ],
+    caughtBy: { workload: 'throttles', seed: 239 },
   },
 ];

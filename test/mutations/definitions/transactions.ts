@@ -13,7 +13,7 @@ export const TRANSACTION_MUTATIONS: readonly Mutation[] = [
         after: 'expire_ms: write.expire_ms || null',
       },
     ],
-    workload: 'transactions',
+    caughtBy: { workload: 'transactions', seed: 3 },
   },
   {
     name: 'batched-increments-share-value',
@@ -26,7 +26,7 @@ export const TRANSACTION_MUTATIONS: readonly Mutation[] = [
         after: 'value',
       },
     ],
-    workload: 'transactions',
+    caughtBy: { workload: 'transactions', seed: 3 },
   },
   {
     name: 'transaction-waits-for-one-key',
@@ -40,7 +40,7 @@ export const TRANSACTION_MUTATIONS: readonly Mutation[] = [
         after: 'return (decodeLineRequest(first) as LineRequest | undefined) !== undefined;',
       },
     ],
-    workload: 'transactions',
+    caughtBy: { workload: 'transactions', seed: 3 },
   },
   {
     name: 'transaction-writes-despite-stale-receipt',
@@ -58,6 +58,6 @@ export const TRANSACTION_MUTATIONS: readonly Mutation[] = [
         after: "return 'form' in added ? added : result(encode([versions, added]));",
       },
     ],
-    workload: 'transactions',
+    caughtBy: { workload: 'transactions', seed: 3 },
   },
 ];

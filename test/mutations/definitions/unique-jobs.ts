@@ -15,6 +15,7 @@ export const UNIQUE_JOB_MUTATIONS: readonly Mutation[] = [
         after: "const due = previousId !== 0 && group === '' && !isNew ? this.#block(queue, id) : 0;",
       },
     ],
+    caughtBy: { workload: 'unique', seed: 189 },
   },
   {
     name: 'debounce-dropped-while-running',
@@ -27,6 +28,7 @@ export const UNIQUE_JOB_MUTATIONS: readonly Mutation[] = [
         after: "return holder.isInFlight ? 'ignore' : 'replace';",
       },
     ],
+    caughtBy: { workload: 'unique', seed: 189 },
   },
   {
     name: 'removed-unique-job-unblocks-early',
@@ -39,5 +41,6 @@ export const UNIQUE_JOB_MUTATIONS: readonly Mutation[] = [
         after: 'if (!isStillRunning || id > 0) this.release(queue, id);',
       },
     ],
+    caughtBy: { workload: 'unique', seed: 189 },
   },
 ];

@@ -18,6 +18,7 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
         after: 'return clocks[0];',
       },
     ],
+    caughtBy: { file: 'test/simulation/wall-time.test.ts', title: 'stays correct if the clock of' },
   },
   {
     name: 'first-batch-without-timestamp',
@@ -31,6 +32,11 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
         after: '    if (last === undefined) return false;\n    if (this.hasClockJumped) return true;\n',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/replicas/timestamp-entries.test.ts',
+      title:
+        'logs the wall-clock time before the first batch, and again once the clocks differ from the logged time by 100 ms',
+    },
   },
   {
     name: 'deadlines-fire-early-once-wall-clock-known',
@@ -46,6 +52,10 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
 `,
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/engine/timeline.test.ts',
+      title: 'follows cluster time while the wall-clock time is unknown, and continues without a jump once it is known',
+    },
   },
   {
     name: 'wall-clock-runs-backwards',
@@ -59,5 +69,9 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
         after: 'return [byClocks, 0];',
       },
     ],
+    caughtBy: {
+      file: 'test/unit/node/engine/timeline.test.ts',
+      title: 'slows down instead of going backwards if it is ahead of the wall clocks, until they catch up',
+    },
   },
 ];

@@ -10,7 +10,7 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
       "A listing returns the shard's value of a key that a cache still owns, and so misses acknowledged writes.",
     source: 'analysis of Concord',
     edits: [{ file: 'node/services/cache/watch-pages.ts', before: ' || (lines.get(key)?.owner ?? 0) > 0', after: '' }],
-    workload: 'watches',
+    caughtBy: { workload: 'watches', seed: 154 },
   },
   {
     name: 'watch-keeps-unlisted-keys',
@@ -23,7 +23,7 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
         after: 'new Set()',
       },
     ],
-    test: {
+    caughtBy: {
       file: 'test/simulation/watches.test.ts',
       title: 'lists again after the loss of its session, and reports only the differences',
     },
@@ -39,7 +39,7 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
         after: 'this.applyChange(key, { value: null, expire_ms: 0 }, at);',
       },
     ],
-    workload: 'watches',
+    caughtBy: { workload: 'watches', seed: 1 },
   },
   {
     name: 'ephemeral-key-keeps-first-session',
@@ -52,6 +52,6 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
         after: 'if (boundSession > 0 && !bindings.has(key)) bindings.set(',
       },
     ],
-    workload: 'watches',
+    caughtBy: { workload: 'watches', seed: 4 },
   },
 ];

@@ -8,7 +8,6 @@ export const WORKER_HANDLE_MUTATIONS: readonly Mutation[] = [
     name: 'pause-ignores-running-handlers',
     description: 'A pause resolves while a handler is running, so the application closes resources that are in use.',
     source: 'analysis of Concord',
-    workload: 'workers',
     edits: [
       {
         file: WORKER_FILE,
@@ -16,6 +15,10 @@ export const WORKER_HANDLE_MUTATIONS: readonly Mutation[] = [
         after: 'this.#pause?.update(0, this.#inFlightTasks.size - this.#running.size);',
       },
     ],
+    caughtBy: {
+      file: 'test/simulation/worker-handle.test.ts',
+      title: 'returns prefetched jobs immediately and without a failure, and waits for the running handler',
+    },
   },
   {
     name: 'pause-keeps-prefetched-jobs',
@@ -28,7 +31,7 @@ export const WORKER_HANDLE_MUTATIONS: readonly Mutation[] = [
         after: 'this.#fetcher.withdraw();',
       },
     ],
-    test: {
+    caughtBy: {
       file: 'test/simulation/worker-handle.test.ts',
       title: 'returns prefetched jobs immediately and without a failure, and waits for the running handler',
     },

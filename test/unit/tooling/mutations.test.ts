@@ -1,9 +1,12 @@
 /** Tests that every mutation (a deliberately injected bug) still applies to the source code. */
+import { readdirSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { MUTATIONS } from '../../mutations/all-mutations.js';
 import { checkMutations } from '../../mutations/check.js';
-import type { Mutation } from '../../mutations/mutation.js';
+import { isSeed, type Mutation } from '../../mutations/mutation.js';
 import { projectRoot, simulatorFiles } from '../../mutations/project-files.js';
+import { listCandidateSeeds, replaceSeed } from '../../mutations/search.js';
 
 describe('list of mutations (injected bugs)', () => {
   const root = projectRoot();
@@ -52,6 +55,7 @@ describe('checkMutations', () => {
     description: '',
     source: '',
     edits: [],
+    caughtBy: { workload: 'queue', seed: 1 } as const,
     ...fields,
   });
 
@@ -76,12 +80,37 @@ describe('checkMutations', () => {
 
   it('reports a mutation that names a test which does not exist', () => {
     const problems = checkMutations(root, [
-      mutation('no-title', { test: { file, title: 'removed' } }),
-      mutation('no-file', { test: { file: 'removed.test.ts', title: 'removed' } }),
+      mutation('no-title', { caughtBy: { file, title: 'removed' } }),
+      mutation('no-file', { caughtBy: { file: 'removed.test.ts', title: 'removed' } }),
     ]);
     expect(problems).to.deep.equal([
       `no-title: ${file} has 0 tests titled 'removed', expected 1`,
       "no-file: removed.test.ts has 0 tests titled 'removed', expected 1",
     ]);
+  });
+});
+
+describe('the search for a seed that catches a mutation', () => {
+  it('tries the seeds that catch other mutations of the workload first', () => {
+    const detectors = [
+      ...[900, 2, 900].map((seed) => ({ workload: 'locks', seed }) as const),
+      { workload: 'queue', seed: 3 } as const,
+    ];
+    expect(listCandidateSeeds('locks', detectors, 4)).to.deep.equal([900, 2, 1, 3]);
+  });
+
+  it('can rewrite the seed of each mutation in its definition, and changes no other line', () => {
+    const directory = join(projectRoot(), 'test/mutations/definitions');
+    const text = readdirSync(directory)
+      .map((file) => readFileSync(join(directory, file), 'utf8'))
+      .join('');
+    const lines = text.split('\n');
+    for (const { name, caughtBy } of MUTATIONS) {
+      if (!isSeed(caughtBy)) continue;
+      const start = lines.indexOf(`    name: '${name}',`);
+      const index = lines.findIndex((line, i) => i > start && line.startsWith('    caughtBy: '));
+      const expected = lines.with(index, `    caughtBy: { workload: '${caughtBy.workload}', seed: 0 },`);
+      expect(replaceSeed(text, name, 0) === expected.join('\n'), name).to.equal(true);
+    }
   });
 });
