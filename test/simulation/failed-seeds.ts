@@ -189,4 +189,9 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
   },
   { seed: 16, work: 'users', bug: 'a restarted node enforced the permissions in its checkpoint until it caught up' },
   { seed: 25, work: 'users', bug: 'same as seed 16' },
+  {
+    seed: 1_000_012,
+    work: 'batches',
+    bug: "a client took a node that did not know a new member's release for an old node, and consumed jobs without headers",
+  },
 ];

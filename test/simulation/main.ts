@@ -37,7 +37,12 @@ const program = new Command('simulate')
   .option('--jobs <n>', 'number of seeds to run in parallel', parsePositiveInteger, availableParallelism())
   .option('--seed <seed>', 'run only this seed', parsePositiveInteger)
   .addOption(new Option('--work <workload>', 'use this workload in every seed').choices(WORKLOAD_NAMES))
-  .addOption(new Option('--each-work', 'run the seeds once with each workload').conflicts(['work', 'seed']))
+  .addOption(
+    new Option('--each-work', 'run --seeds seeds for each workload, one range after another').conflicts([
+      'work',
+      'seed',
+    ]),
+  )
   .addOption(new Option('--short', 'with --seed: shorten the run as `npm test` does').conflicts('screen'))
   .option('--trace', 'with --seed: print the trace of the run')
   .option('--screen', 'with --seed: open the run in the TUI, to step forward and backward')
@@ -75,10 +80,12 @@ async function showSeedInTui(seed: number): Promise<void> {
 
 async function runSeedRange(): Promise<void> {
   const { first, jobs } = options;
-  const workloads = options.eachWork ? WORKLOAD_NAMES : [options.work];
+  const workloads: readonly (WorkloadName | undefined)[] = options.eachWork ? WORKLOAD_NAMES : [options.work];
   const tallyByWorkload = new Map(workloads.map((work) => [work, new SeedTally()]));
+  // A seed also decides the cluster and its faults, so each workload gets its own range of seeds.
+  const firstOf = (work: WorkloadName | undefined) => first + workloads.indexOf(work) * options.seeds;
   const seeds = workloads.flatMap((work) =>
-    Array.from({ length: options.seeds }, (_, i) => ({ seed: first + i, work })),
+    Array.from({ length: options.seeds }, (_, i) => ({ seed: firstOf(work) + i, work })),
   );
   const cpuAtStart = process.cpuUsage();
   let completed = 0;
@@ -99,7 +106,7 @@ async function runSeedRange(): Promise<void> {
   });
   for (const [work, { totals }] of tallyByWorkload) {
     if (options.eachWork) console.log(`${work}: ${formatTotals(totals)[0]}`);
-    if (options.ledger) recordRun(first, totals, work);
+    if (options.ledger) recordRun(firstOf(work), totals, work);
   }
   const totals = sumTotals([...tallyByWorkload.values()].map((tally) => tally.totals));
   const { user, system } = process.cpuUsage(cpuAtStart);
