@@ -1,7 +1,7 @@
 /** Checks the simulation results and the number of mutations in test/README.md. UPDATE=1 rewrites the results. */
 import { expect } from 'chai';
 import { MUTATIONS } from '../../mutations/all-mutations.js';
-import { readRecordedTotals } from '../../simulation/run-history.js';
+import { currentRelease, readRecordedTotals } from '../../simulation/run-history.js';
 import { readGeneratedPage, replaceSection } from '../../support/docs/doc-pages.js';
 import { FAULT_LABELS } from '../../support/docs/fault-labels.js';
 
@@ -13,11 +13,13 @@ const formatNumber = (value: number) => value.toLocaleString('en');
 function formatSimulationResults(): string {
   const totals = readRecordedTotals();
   const summary = [
-    `- Seeds: ${formatNumber(totals.seeds)}, of which ${formatNumber(totals.void)} were inconclusive and ${totals.failed.length} failed.`,
+    `- Seeds of release ${currentRelease()}: ${formatNumber(totals.seeds)}, of which ${formatNumber(totals.void)} were inconclusive and ${totals.failed.length} failed.`,
     `- Simulated time in the seeds that passed: ${totals.simulated_hours.toFixed(1)} hours.`,
     `- Commands checked: ${formatNumber(totals.commands)}, of which ${formatNumber(totals.succeeded)} succeeded.`,
   ];
   const cells = Object.entries(totals.faults)
+    // Feature workloads also count how often each of their checks ran.
+    .filter(([name]) => !name.startsWith('checked: '))
     .map(([name, times]) => `${FAULT_LABELS[name] ?? name} | ${formatNumber(times)}`)
     .sort();
   while (cells.length % FAULTS_PER_ROW !== 0) cells.push(' | ');
