@@ -3,12 +3,13 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';
+import { heapFlags } from '../../tui/supervisor/node-process.js';
 import { MIB } from '../soak/measurements.js';
 import { PeakUsage } from '../soak/peak-usage.js';
 import { TestCluster } from '../support/processes/cluster.js';
 
 const BUDGET_BYTES = 16 * MIB;
-/** A node needs about 100 MB in addition to its memory budget, and 100 MB more while it writes or replays its log. */
+/** A node needs about 100 MB in addition to its memory budget, and keeps up to 100 MB more while it writes or replays. */
 const MEMORY_OVERHEAD_BYTES = 220 * MIB;
 const QUEUE_NAMES = Array.from({ length: 32 }, (_, i) => `q${i}`);
 const JOB_RESULT = encode(Buffer.alloc(60_000, 1));
@@ -35,7 +36,10 @@ describe('memory_budget', function () {
 
   it('limits the memory for job results, message groups and schedules of 32 shards, while writing and after a restart', async () => {
     const flags = ['--memory-budget', `${BUDGET_BYTES}`, '--segment-bytes', `${16 * MIB}`];
-    await using cluster = await TestCluster.make({ nodes: 1, shards: 32, election_ms: null, flags });
+    // Without regular collections, the peak would depend on when V8 frees garbage, and not only on what the node keeps.
+    const collector = import.meta.resolve('../support/processes/collect-garbage.js');
+    const runtimeFlags = () => [...heapFlags(BUDGET_BYTES), '--expose-gc', '--import', collector];
+    await using cluster = await TestCluster.make({ nodes: 1, shards: 32, election_ms: null, flags, runtimeFlags });
     using memory = PeakUsage.ofMemory(cluster);
     await cluster.start();
     const client = await cluster.client({ timeout_ms: 60_000 });
