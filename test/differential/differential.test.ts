@@ -1,55 +1,11 @@
-/** Tests that a replica that is rebuilt from its stored rows matches a replica that only replays the log. */
-import { expect } from 'chai';
+/** A sample of the differential test. `differential.full.test.ts` covers every operation, boundaries and bulk data. */
 import { omitStackTraces } from '../support/stack-traces.js';
-import { canGrowState } from './bulk.js';
-import {
-  ALL_OPERATIONS,
-  DifferentialFailure,
-  FOCUS_COMMANDS,
-  focusCommandOf,
-  runBoundaries,
-  runBulk,
-  runSequence,
-} from './run.js';
+import { FOCUS_COMMANDS, runSequence, withTrace } from './run.js';
 
-/** Each round has one seed for each command. Later rounds run only the seeds for operations that have not succeeded. */
-const SEED_ROUNDS_MAX = 30;
-
-/** Calls `run`. If it throws a `DifferentialFailure`, rethrows the failure with its trace in the message. */
-function withTrace<T>(run: () => T): T {
-  try {
-    return run();
-  } catch (error) {
-    throw error instanceof DifferentialFailure ? new Error([error.message, ...error.trace].join('\n')) : error;
-  }
-}
-
-describe('a replica that is rebuilt from its stored rows', function () {
-  this.timeout(300_000);
-
-  // Rejected values throw thousands of errors, and source-mapping their stacks is slow. To see the stack of a failure,
-  // run the command in its message.
+describe('a replica that is rebuilt from its stored rows', () => {
   omitStackTraces();
 
-  it('matches a replica that only replays the log, for random sequences in which every operation succeeds', () => {
-    const notSucceeded = new Set<string>(ALL_OPERATIONS.map(({ name }) => name));
-    for (let seed = 0; seed < SEED_ROUNDS_MAX * FOCUS_COMMANDS.length; seed++) {
-      const { name: focus, service } = focusCommandOf(seed);
-      const isWanted = (name: string) => name === focus || service.operations[name]?.kind === 'read';
-      if (seed >= FOCUS_COMMANDS.length && ![...notSucceeded].some(isWanted)) continue;
-      for (const name of withTrace(() => runSequence(seed))) notSucceeded.delete(name);
-    }
-    expect([...notSucceeded], 'operations that never succeeded').to.eql([]);
-  });
-
-  it('loads after any command that has a numeric argument at a boundary value', () => {
-    for (let seed = 0; seed < 3 * FOCUS_COMMANDS.length; seed++) withTrace(() => runBoundaries(seed));
-  });
-
-  it('matches a replica that only replays the log, and keeps responses within limits, if the state exceeds one response', () => {
-    // Test the row limit for all commands, and the byte limit for those that store data. `npm run differential` covers
-    // the other cases.
-    for (let seed = 0; seed < 2 * FOCUS_COMMANDS.length; seed++)
-      if (seed < FOCUS_COMMANDS.length || canGrowState(focusCommandOf(seed))) withTrace(() => runBulk(seed));
+  it('matches a replica that only replays the log, for random sequences that focus on every fifth command', () => {
+    for (let seed = 0; seed < FOCUS_COMMANDS.length; seed += 5) withTrace(() => runSequence(seed));
   });
 });

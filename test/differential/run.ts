@@ -45,6 +45,15 @@ export class DifferentialFailure extends Error {
   }
 }
 
+/** Calls `run`. If it throws a `DifferentialFailure`, rethrows the failure with its trace in the message. */
+export function withTrace<T>(run: () => T): T {
+  try {
+    return run();
+  } catch (error) {
+    throw error instanceof DifferentialFailure ? new Error([error.message, ...error.trace].join('\n')) : error;
+  }
+}
+
 /** Returns the command that a seed's run sends most often. */
 export function focusCommandOf(seed: number): DeclaredOperation {
   return FOCUS_COMMANDS[seed % FOCUS_COMMANDS.length] as DeclaredOperation;

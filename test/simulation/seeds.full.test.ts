@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os';
 import { expect } from 'chai';
 import { omitStackTraces } from '../support/stack-traces.js';
 import { FAILED_SEEDS } from './failed-seeds.js';
-import { type FeatureName, type WorkloadName } from './seed-config.js';
+import type { FeatureName, WorkloadName } from './seed-config.js';
 import { runSeeds, type SeedOutcome } from './seed-pool.js';
 import { generateSeedConfig, runSeed } from './seed-run.js';
 

@@ -204,7 +204,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: 'protocol-aware recovery, FAST 2018',
     edits: [{ file: NODE_REPAIR_FILE, before: '    if (this.membersYetToReport.length > 0) return;\n', after: '' }],
     caughtBy: {
-      file: 'test/simulation/repair.test.ts',
+      file: 'test/simulation/repair.full.test.ts',
       title: 'acknowledges nothing while a second member is down, and completes the repair when that member returns',
     },
   },
@@ -272,7 +272,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/repair.test.ts',
+      file: 'test/simulation/repair.full.test.ts',
       title: 'resumes the repair after repeated power cuts during it',
     },
   },

@@ -61,7 +61,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     description:
       'The remains of a torn write batch are not zeroed, so they follow the next, shorter batch and are mistaken for corruption.',
     caughtBy: {
-      file: 'test/unit/node/storage/log-recovery.test.ts',
+      file: 'test/unit/node/storage/log-recovery.full.test.ts',
       title: 'keeps exactly the earlier write batches, for any truncation point',
     },
     source: 'etcd: the tail of the log is zeroed before new writes',
@@ -90,7 +90,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/storage/log-recovery.test.ts',
+      file: 'test/unit/node/storage/log-recovery.full.test.ts',
       title: 'keeps exactly the earlier write batches, for any set of missing sectors',
     },
   },
