@@ -42,7 +42,8 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          # The seeds that the mutations name were chosen with this version.
+          node-version: 20
           cache: npm
       - run: npm ci
       - name: Choose seeds that no earlier run has used
