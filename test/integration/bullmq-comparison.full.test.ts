@@ -9,6 +9,7 @@ import { expect } from 'chai';
 import { tryOr } from '../../tui/platform/control-flow.js';
 import { ARRIVAL_LOADS } from '../bench/bullmq/arrival-loads.js';
 import { THROUGHPUT_LOADS } from '../bench/bullmq/throughput-loads.js';
+import { canRun } from '../support/conditional-tests.js';
 import { until } from '../support/until.js';
 
 const PROGRAM = fileURLToPath(new URL('../bench/bullmq/main.js', import.meta.url));
@@ -20,7 +21,7 @@ describe('comparison with BullMQ', () => {
     expect(status).to.equal(1);
   });
 
-  if (process.platform !== 'linux' || spawnSync('redis-server', ['--version']).status !== 0) return;
+  if (process.platform !== 'linux' || !canRun('redis-server', '--version')) return;
 
   describe('with Redis installed', () => {
     /** The benchmark's TMPDIR. Every server has its data and its working directory in it. */

@@ -10,6 +10,7 @@ import { routeQueue } from '../../protocol/schema/routing.js';
 import { SHARDS_DEFAULT } from '../../protocol/schema/shards.js';
 import type { Reply } from '../../tui/commands/runtime/reply.js';
 import { startTestCluster } from '../../tui/testing.js';
+import { itIf } from '../support/conditional-tests.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
@@ -116,8 +117,7 @@ describe('line mode without a cluster', () => {
     }
   });
 
-  it('rejects an argument that is not valid UTF-8', async function () {
-    if (process.platform !== 'linux') this.skip();
+  itIf(process.platform === 'linux', 'rejects an argument that is not valid UTF-8', async () => {
     const { code, err } = await runShell(`"$0" "$1" help "$(printf 'caf\\351')"`);
     expect(code).to.equal(2);
     expect(err).to.contain('not valid UTF-8');

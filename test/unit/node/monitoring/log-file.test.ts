@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { LogFile } from '../../../../node/monitoring/log-file.js';
+import { itIf } from '../../../support/conditional-tests.js';
 import { until } from '../../../support/until.js';
 
 describe('diagnostic log file', () => {
@@ -73,8 +74,7 @@ describe('diagnostic log file', () => {
     });
   });
 
-  it('returns from a flush even if the disk is full', function () {
-    if (!fs.existsSync('/dev/full')) this.skip();
+  itIf(fs.existsSync('/dev/full'), 'returns from a flush even if the disk is full', () => {
     const full = fs.openSync('/dev/full', 'a');
     const log = new LogFile(full);
     log.write('last words\n');

@@ -146,7 +146,7 @@ describe('the systemd unit', () => {
   });
 
   if (existsSync(SYSTEMD_ANALYZE_PATH))
-    it('passes systemd-analyze with an exposure score of at most 3, even with a privileged port and an extra writable directory', function () {
+    it('passes systemd-analyze with an exposure score of at most 3, even with a privileged port and an extra writable directory', () => {
       const directory = mkdtempSync(join(tmpdir(), 'concord-unit-'));
       const unit = join(directory, 'concord-node.service');
       const program = [process.execPath, '/home/my tools/main.js'];
@@ -159,7 +159,7 @@ describe('the systemd unit', () => {
       rmSync(directory, { recursive: true });
       expect({ status: verified.status, stderr: verified.stderr }).to.deep.equal({ status: 0, stderr: '' });
       // `systemd-analyze` supports `--offline` only since systemd 250.
-      if (/unrecognized option/.test(scored.stderr)) this.skip();
+      if (/unrecognized option/.test(scored.stderr)) return;
       expect(scored.status, scored.stdout).to.equal(0);
     });
 });

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { isDirectoryLocked, lockDirectory } from '../../../../protocol/platform/directory-lock.js';
+import { canRun, itIf } from '../../../support/conditional-tests.js';
 
 const LOCKER_PATH = fileURLToPath(new URL('../../../support/processes/directory-locker.js', import.meta.url));
 
@@ -101,42 +102,39 @@ describe('directory lock', () => {
     }
   });
 
-  it('fails with a clear error on macOS if no lock file can be created', async function () {
-    // A disk with one free inode fits the guard file but not the socket. A full disk fits neither.
-    const mountSmallDisk = (files: number) => [
-      'sh',
-      '-c',
-      `mount -t tmpfs -o nr_inodes=${files + 1} none "$0" && exec "$@"`,
-      directory,
-    ];
-    const unshare = ['unshare', '--mount', '--kill-child'];
-    try {
-      execFileSync(unshare[0] ?? '', [...unshare.slice(1), ...mountSmallDisk(0), 'true'], { stdio: 'ignore' });
-    } catch {
-      // Mount namespaces require root on Linux.
-      this.skip();
-    }
-    expect(await tryLockOn('darwin', directory, ...unshare, ...mountSmallDisk(0))).to.match(
-      /^cannot use \S+: a lock file cannot be created there/,
-    );
-    expect(await tryLockOn('darwin', directory, ...unshare, ...mountSmallDisk(1))).to.equal('true');
-  });
+  // Namespaces require root on Linux.
+  itIf(
+    canRun('unshare', '--mount', 'mount', '-t', 'tmpfs', 'none', tmpdir()),
+    'fails with a clear error on macOS if no lock file can be created',
+    async () => {
+      // A disk with one free inode fits the guard file but not the socket. A full disk fits neither.
+      const mountSmallDisk = (files: number) => [
+        'sh',
+        '-c',
+        `mount -t tmpfs -o nr_inodes=${files + 1} none "$0" && exec "$@"`,
+        directory,
+      ];
+      const unshare = ['unshare', '--mount', '--kill-child'];
+      expect(await tryLockOn('darwin', directory, ...unshare, ...mountSmallDisk(0))).to.match(
+        /^cannot use \S+: a lock file cannot be created there/,
+      );
+      expect(await tryLockOn('darwin', directory, ...unshare, ...mountSmallDisk(1))).to.equal('true');
+    },
+  );
 
-  it('excludes a process in another container that mounts the directory at another path', async function () {
-    const unshare = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount', '--mount-proc'];
-    try {
-      execFileSync(unshare[0] ?? '', [...unshare.slice(1), 'true'], { stdio: 'ignore' });
-    } catch {
-      // Namespaces require root on Linux.
-      this.skip();
-    }
-    const mounted = join(tempRoot, 'mounted');
-    mkdirSync(mounted);
-    const mount = ['sh', '-c', 'mount --bind "$0" "$1" && shift && exec "$@"', directory, mounted];
-    expect(await tryLock(directory)).to.equal(true);
-    expect(await tryLock(mounted, ...unshare, ...mount)).to.equal(false);
-    await killAll();
-    expect(await tryLock(mounted, ...unshare, ...mount)).to.equal(true);
-    expect(await lockDirectory(directory, 'node')).to.equal(false);
-  });
+  itIf(
+    canRun('unshare', '--net', '--pid', '--fork', '--mount-proc', 'true'),
+    'excludes a process in another container that mounts the directory at another path',
+    async () => {
+      const unshare = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount', '--mount-proc'];
+      const mounted = join(tempRoot, 'mounted');
+      mkdirSync(mounted);
+      const mount = ['sh', '-c', 'mount --bind "$0" "$1" && shift && exec "$@"', directory, mounted];
+      expect(await tryLock(directory)).to.equal(true);
+      expect(await tryLock(mounted, ...unshare, ...mount)).to.equal(false);
+      await killAll();
+      expect(await tryLock(mounted, ...unshare, ...mount)).to.equal(true);
+      expect(await lockDirectory(directory, 'node')).to.equal(false);
+    },
+  );
 });

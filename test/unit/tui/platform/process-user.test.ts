@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { currentUid, homeDirectory } from '../../../../tui/supervisor/user-directory.js';
+import { itIf } from '../../../support/conditional-tests.js';
 
 describe('user of the current process', () => {
   it('returns the UID and the home directory', () => {
@@ -13,14 +14,13 @@ describe('user of the current process', () => {
     expect(homeDirectory()).to.match(/^\//);
   });
 
-  it('derives a data directory and a short socket path for a UID without a name', function () {
+  // Only root can spawn a process as another user.
+  itIf(process.getuid?.() === 0, 'derives a data directory and a short socket path for a UID without a name', () => {
     const uid = 54_321;
     const program = fileURLToPath(new URL('../../../support/processes/user-paths.js', import.meta.url));
     const { HOME: _, ...env } = process.env;
     const options = { uid, gid: uid, env: { ...env, TMPDIR: tmpdir() }, cwd: '/', encoding: 'utf8' } as const;
-    const { stdout, stderr, error } = spawnSync(process.execPath, [program], options);
-    // Only root can spawn a process as another user.
-    if (error !== undefined) this.skip();
+    const { stdout, stderr } = spawnSync(process.execPath, [program], options);
     const directory = join(tmpdir(), `concord-${uid}`);
     rmSync(directory, { recursive: true, force: true });
     expect(stderr).to.equal('');

@@ -5,6 +5,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { describePortOwner, findPortOwner, type PortOwner } from '../../../../tui/supervisor/port-owner.js';
+import { canRun, itIf } from '../../../support/conditional-tests.js';
 import { frameMessage } from '../../../support/processes/raw-client.js';
 import { welcome } from '../../../support/protocol/handshake-messages.js';
 
@@ -30,13 +31,8 @@ describe('identifying the owner of a port', () => {
     server.close();
   });
 
-  it('finds the owning process on Linux and on macOS', function () {
-    try {
-      execFileSync('lsof', ['-v'], { stdio: 'ignore' });
-    } catch {
-      // Skips the test without `lsof`, which is always installed on macOS.
-      this.skip();
-    }
+  // `lsof` is always installed on macOS.
+  itIf(canRun('lsof', '-v'), 'finds the owning process on Linux and on macOS', () => {
     for (const platform of ['linux', 'darwin'])
       expect(execFileSync(process.execPath, [LISTENER_PATH, platform], { encoding: 'utf8' })).to.equal('true\n');
   });

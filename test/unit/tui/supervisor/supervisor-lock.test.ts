@@ -1,5 +1,5 @@
 /** Tests how the CLI detects the supervisor of a data directory, also across containers and directory renames. */
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, renameSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -12,6 +12,7 @@ import {
   hasDeadSupervisor,
   supervisorArgs,
 } from '../../../../tui/supervisor/supervisor-lock.js';
+import { canRun, itIf } from '../../../support/conditional-tests.js';
 import { expectRejection } from '../../../support/processes/local-cluster.js';
 
 const SUPERVISOR_PATH = fileURLToPath(new URL('../../../support/processes/supervisor-locker.js', import.meta.url));
@@ -68,18 +69,17 @@ describe('supervisor lock on a data directory', () => {
     expect(await findUsableHolder(directory)).to.include({ pid: supervisor.pid });
   });
 
-  it('stays in effect if the supervisor runs in another container', async function () {
-    try {
-      execFileSync(UNSHARE_COMMAND[0] ?? '', [...UNSHARE_COMMAND.slice(1), 'true'], { stdio: 'ignore' });
-    } catch {
-      // `unshare` requires Linux and root.
-      this.skip();
-    }
-    await start(...UNSHARE_COMMAND);
-    const { message } = await expectRejection(findUsableHolder(directory), 'START_FAILED');
-    expect(message).to.contain(`${directory} is in use`).and.contain('another container').and.contain('--data');
-    expect(await acquireSupervisorLock(directory, '/other')).to.equal(false);
-    await kill();
-    expect(await findUsableHolder(directory)).to.equal(null);
-  });
+  // `unshare` requires Linux and root.
+  itIf(
+    canRun('env', ...UNSHARE_COMMAND, 'true'),
+    'stays in effect if the supervisor runs in another container',
+    async () => {
+      await start(...UNSHARE_COMMAND);
+      const { message } = await expectRejection(findUsableHolder(directory), 'START_FAILED');
+      expect(message).to.contain(`${directory} is in use`).and.contain('another container').and.contain('--data');
+      expect(await acquireSupervisorLock(directory, '/other')).to.equal(false);
+      await kill();
+      expect(await findUsableHolder(directory)).to.equal(null);
+    },
+  );
 });

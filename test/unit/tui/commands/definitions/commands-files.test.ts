@@ -221,8 +221,7 @@ describe('CLI file commands', () => {
     expect(modes).to.deep.equal([0o640, 0o640]);
   });
 
-  it('writes `get` output to a FIFO once it has a reader, and can be cancelled until then', async function () {
-    if (process.platform === 'win32') this.skip();
+  it('writes `get` output to a FIFO once it has a reader, and can be cancelled until then', async () => {
     execFileSync('mkfifo', [localPath('pipe')]);
     const { run } = createCli(helloContent);
     const controller = new AbortController();
