@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import { Command, InvalidArgumentError } from 'commander';
 import { MUTATIONS } from './all-mutations.js';
-import { type Detector, describeDetector, isSeed, type Mutation } from './mutation.js';
+import { applyEdits, type Detector, describeDetector, isSeed, type Mutation } from './mutation.js';
 import { projectRoot } from './project-files.js';
 import { formatHeader, formatResultRow, formatSummary, type MutationResult } from './report.js';
 import { runDetector, type Verdict } from './runner.js';
@@ -27,7 +27,7 @@ const detectorByName = new Map(MUTATIONS.map(({ name, caughtBy }) => [name, caug
 const baselineByDetector = new Map<string, Promise<Verdict>>();
 
 function parseOptions(argv: readonly string[]): MutationOptions {
-  return new Command('mutations')
+  const program = new Command('mutations')
     .description('inject each known bug and run the seed or test that it names; exit 1 unless all are caught')
     .option('--only <name...>', 'run only these mutations')
     .option('--sample <n>', 'run a random sample of n mutations', parsePositiveInteger)
@@ -36,8 +36,12 @@ function parseOptions(argv: readonly string[]): MutationOptions {
     .option('--seeds-max <n>', 'with --search: number of seeds to try for each mutation', parsePositiveInteger, 400)
     .option('--jobs <n>', 'number of mutations to run in parallel', parsePositiveInteger, availableParallelism())
     .option('--json', 'print only the results, as one JSON array', false)
-    .parse(argv)
-    .opts<MutationOptions>();
+    .parse(argv);
+  const options = program.opts<MutationOptions>();
+  const isGiven = (name: keyof MutationOptions) => program.getOptionValueSource(name) === 'cli';
+  if (isGiven('seedsMax') && !options.search) program.error('error: --seeds-max needs --search');
+  if (isGiven('sampleSeed') && !isGiven('sample')) program.error('error: --sample-seed needs --sample');
+  return options;
 }
 
 function parsePositiveInteger(text: string): number {
@@ -48,7 +52,8 @@ function parsePositiveInteger(text: string): number {
 
 function selectByName(only: readonly string[] | undefined): readonly Mutation[] {
   const unknown = only?.find((name) => !MUTATIONS.some((mutation) => mutation.name === name));
-  if (unknown !== undefined) throw new Error(`unknown mutation ${unknown}`);
+  if (unknown !== undefined)
+    throw new Error(`unknown mutation ${unknown}: the names are in test/mutations/definitions`);
   return only === undefined ? MUTATIONS : MUTATIONS.filter(({ name }) => only.includes(name));
 }
 
@@ -77,6 +82,11 @@ async function runMutation(mutation: Mutation, { search, seedsMax }: MutationOpt
     const seconds = (performance.now() - startedAt) / 1000;
     return { name, detector: describeDetector(detector), isCaught, reason, seconds };
   };
+  try {
+    applyEdits(projectRoot(), edits);
+  } catch (error) {
+    return toResult(false, `the mutation does not apply: ${(error as Error).message}`);
+  }
   let verdict = await runDetector(detector, edits);
   if (verdict.kind !== 'failed' && search && isSeed(detector)) {
     const { workload, seed: oldSeed } = detector;
@@ -86,11 +96,16 @@ async function runMutation(mutation: Mutation, { search, seedsMax }: MutationOpt
       workload,
       candidates.filter((seed) => seed !== oldSeed),
     );
-    if (found === undefined) return toResult(false, `none of ${seedsMax} seeds fails`);
+    if (found === undefined)
+      return toResult(false, `none of ${seedsMax} seeds fails; raise --seeds-max, or name a test`);
     detector = found.detector;
     verdict = { kind: 'failed', reason: found.reason };
   }
-  if (verdict.kind === 'passed') return toResult(false, 'it passes');
+  if (verdict.kind === 'passed')
+    return toResult(
+      false,
+      `it passes; ${isSeed(detector) ? 'look for another seed with --search' : 'extend the test, or name another one'}`,
+    );
   if (verdict.kind === 'aborted') return toResult(false, verdict.reason);
   const baseline = await runBaseline(detector);
   if (baseline.kind !== 'passed') return toResult(false, `it also fails without the mutation: ${baseline.reason}`);

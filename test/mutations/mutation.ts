@@ -46,7 +46,7 @@ export function isSeed(detector: Detector): detector is DetectingSeed {
 }
 
 export function describeDetector(detector: Detector): string {
-  return isSeed(detector) ? `${detector.workload} seed ${detector.seed}` : `${detector.file}: ${detector.title}`;
+  return isSeed(detector) ? `${detector.workload} seed ${detector.seed}` : `${detector.file}: "${detector.title}"`;
 }
 
 /** Returns the new text of each edited file, keyed by its path relative to `root`. @throws Error if an edit fails */

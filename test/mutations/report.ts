@@ -27,6 +27,5 @@ export function formatHeader(width: number): string {
 export function formatSummary(rows: readonly MutationResult[]): string {
   const survivors = rows.filter(({ isCaught }) => !isCaught).map(({ name }) => name);
   const summary = `${rows.length - survivors.length} of ${rows.length} mutations caught`;
-  if (survivors.length === 0) return summary;
-  return `${summary}\nTo look for new seeds, run: npm run mutations -- --search --only ${survivors.join(' ')}`;
+  return survivors.length === 0 ? summary : `${summary}; not caught: ${survivors.join(' ')}`;
 }

@@ -47,7 +47,7 @@ export function describeReplay(
         const { length } = selectRuns(fixture);
         expect(length, 'replayed runs').to.be.above(0);
         if (differences.length === 0) return;
-        const summary = `${differences.length} of ${length} runs differ from release ${release} (see test/golden/replay/README.md)`;
+        const summary = `${differences.length} of ${length} runs differ from release ${release} (see test/golden/replay/README.md); the first ones are:`;
         expect.fail([summary, ...differences.slice(0, REPORTED_RUNS_MAX)].join('\n'));
       });
 

@@ -35,7 +35,11 @@ const program = new Command('simulate')
   .option('--first <seed>', 'first seed to run', parsePositiveInteger, 1)
   .option('--seeds <n>', 'number of seeds to run', parsePositiveInteger, 100)
   .option('--jobs <n>', 'number of seeds to run in parallel', parsePositiveInteger, availableParallelism())
-  .option('--seed <seed>', 'run only this seed', parsePositiveInteger)
+  .addOption(
+    new Option('--seed <seed>', 'run only this seed')
+      .argParser(parsePositiveInteger)
+      .conflicts(['first', 'seeds', 'total', 'ledger', 'json']),
+  )
   .addOption(new Option('--work <workload>', 'use this workload in every seed').choices(WORKLOAD_NAMES))
   .addOption(
     new Option('--each-work', 'run --seeds seeds for each workload, one range after another').conflicts([
@@ -52,6 +56,8 @@ const program = new Command('simulate')
   .option('--total', 'print the totals of the recorded runs of the current release, without running any seed');
 
 const options = program.parse().opts<SimulateOptions>();
+for (const flag of ['short', 'trace', 'screen'] as const)
+  if (options[flag] && options.seed === undefined) program.error(`error: --${flag} needs --seed`);
 if (options.total) for (const line of formatTotals(readRecordedTotals())) console.log(line);
 else if (options.seed !== undefined && options.screen) await showSeedInTui(options.seed);
 else if (options.seed !== undefined) await runSingleSeed(options.seed);

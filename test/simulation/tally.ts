@@ -1,4 +1,5 @@
 /** Sums the results of seeds, and formats the totals. */
+import { FAULT_LABELS } from './fault-labels.js';
 import type { SeedOutcome } from './seed-pool.js';
 
 const MS_PER_HOUR = 3_600_000;
@@ -68,12 +69,13 @@ export function sumTotals(all: readonly SeedTotals[]): SeedTotals {
 /** Formats the totals as human-readable lines. */
 export function formatTotals(totals: SeedTotals): string[] {
   const { seeds, failed, simulated_hours, commands, succeeded, faults } = totals;
-  const width = Math.max(0, ...Object.keys(faults).map((name) => name.length));
+  const rows = Object.entries(faults).map(([name, count]) => [FAULT_LABELS[name] ?? name, count] as const);
+  const width = Math.max(0, ...rows.map(([label]) => label.length));
   return [
     `${formatNumber(seeds)} seeds, ${totals.void} inconclusive, ${failed.length} failed`,
     `${simulated_hours.toFixed(1)} simulated hours, ${formatNumber(commands)} commands checked, ${formatNumber(succeeded)} succeeded`,
     'faults and events:',
-    ...Object.entries(faults).map(([name, count]) => `  ${name.padEnd(width)} ${formatNumber(count).padStart(12)}`),
+    ...rows.sort().map(([label, count]) => `  ${label.padEnd(width)} ${formatNumber(count).padStart(12)}`),
   ];
 }
 

@@ -1,9 +1,9 @@
 /** Checks the simulation results and the number of mutations in test/README.md. UPDATE=1 rewrites the results. */
 import { expect } from 'chai';
 import { MUTATIONS } from '../../mutations/all-mutations.js';
+import { FAULT_LABELS } from '../../simulation/fault-labels.js';
 import { currentRelease, readRecordedTotals } from '../../simulation/run-history.js';
 import { readGeneratedPage, replaceSection } from '../../support/docs/doc-pages.js';
-import { FAULT_LABELS } from '../../support/docs/fault-labels.js';
 
 /** Number of faults per row of the generated table. */
 const FAULTS_PER_ROW = 2;

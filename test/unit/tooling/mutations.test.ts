@@ -26,7 +26,8 @@ describe('list of mutations (injected bugs)', () => {
 
   it('contains no two mutations with the same edits', () => {
     const edits = MUTATIONS.map((mutation) => JSON.stringify(mutation.edits));
-    expect(new Set(edits).size).to.equal(edits.length);
+    const duplicates = MUTATIONS.filter((_, i) => edits.indexOf(edits[i] ?? '') < i).map(({ name }) => name);
+    expect(duplicates, 'mutations that repeat an earlier one').to.deep.equal([]);
   });
 
   it('changes at least one file in each mutation, and only files that the simulator imports', () => {

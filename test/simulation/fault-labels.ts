@@ -1,6 +1,6 @@
 /**
- * Readable labels for the fault table in test/README.md, keyed by the simulator's fault name. A fault without a label
- * is shown by its name.
+ * Readable labels for the simulator's totals and for test/README.md, keyed by the simulator's fault name. A fault
+ * without a label is shown by its name.
  */
 export const FAULT_LABELS: Readonly<Record<string, string>> = {
   'ENOSPC on commit': 'ENOSPC on a state store commit',
@@ -74,6 +74,7 @@ export const FAULT_LABELS: Readonly<Record<string, string>> = {
   'rows of a snapshot sent': 'snapshot chunk sent',
   'segment lost': 'log segment lost',
   'session of a cache ended by somebody': 'cache session closed by another client',
+  'restart of all, one late': 'restart of all nodes, one of them late',
   'slow base': 'slow state store',
   'slow disks everywhere': 'slow disks on all nodes',
   stop: 'node stopped',
