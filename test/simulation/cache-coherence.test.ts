@@ -541,7 +541,11 @@ describe('coherent cache', () => {
     cluster.replica('n1', 'c')?.raft.transferLeadership('n2', cluster.machine('n1').now);
     await cluster.until(() => cluster.leaders('c').includes('n2'), STEP_TIMEOUT_MS);
     for (const other of ['n1', 'n3']) cluster.disk(other).faults.slow({ operation: 'sync', ms: 500 });
-    await cluster.result(client.command('session.close', [id]));
+    // A new leader's first entry batch has a timestamp, which would give the close the newest entry version anyway.
+    const first = client.lock('other').acquire();
+    await cluster.advance(100);
+    expect(cluster.node('n2').groups.sessions.isOpen(id), 'n2 has applied the entry').to.equal(false);
+    await cluster.result(Promise.all([first, client.command('session.close', [id])]));
     expect(cluster.node('n2').groups.sessions.isOpen(id)).to.equal(true);
   });
 

@@ -3,7 +3,7 @@
  */
 import { expect } from 'chai';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
-import type { Cluster } from '../../protocol/client/types.js';
+import type { Cluster, Queue } from '../../protocol/client/types.js';
 import { SimulatedCluster } from './cluster.js';
 import { expectFailure, makeLeader, STEP_TIMEOUT_MS, waitForLeader } from './scenario-helpers.js';
 
@@ -152,14 +152,29 @@ describe('a cluster with one member on an older release that supports log entry 
   });
 });
 
-describe('a client that connected while a member was not known to run the current release', () => {
-  it('receives the headers of a consumed job once all members are upgraded', async () => {
-    const cluster = new SimulatedCluster(1);
+describe('a client that connected while a member ran release 0.2.0', () => {
+  let cluster: SimulatedCluster;
+  let jobs: Queue;
+
+  beforeEach(async () => {
+    cluster = new SimulatedCluster(1);
     cluster.machine('n3').entriesVersion = 3;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c', 's0');
-    const jobs = (await cluster.result(cluster.client('worker'))).queue('jobs');
+    jobs = (await cluster.result(cluster.client('worker', { ttl_ms: 2000 }))).queue('jobs');
     await cluster.result(jobs.size());
+  });
+
+  it('does not redeliver a consumed message if the worker blocks its event loop, although the shard lacks queue.work', async () => {
+    const other = await cluster.result(cluster.client('other'));
+    await cluster.result(jobs.produce('job'));
+    const consumed = jobs.consume({ visibility_ms: 60_000 });
+    await cluster.result(consumed.then(() => cluster.processOf('worker').blockEventLoop()));
+    expect(await consumed).to.have.length(1);
+    expect(await cluster.result(other.queue('jobs').consume({ wait_ms: 40_000 }))).to.deep.equal([]);
+  });
+
+  it('receives the headers of a consumed job once all members are upgraded', async () => {
     cluster.kill('n3');
     cluster.machine('n3').entriesVersion = NEWEST_ENTRY_VERSION;
     cluster.start('n3');

@@ -237,10 +237,24 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       'A handler starts before the delivery confirmation is sent, so it can block the event loop until the unconfirmed delivery times out.',
     source:
       'a message that was delivered to two processes, one of which blocked its event loop immediately on receiving it',
-    edits: [{ file: LANE_FILE, before: '      this.flush();\n', after: '' }],
+    edits: [
+      { file: 'protocol/client/session/unsequenced-commands.ts', before: '    command.link?.flush();\n', after: '' },
+    ],
     caughtBy: {
       file: 'test/simulation/unconfirmed-deliveries.test.ts',
       title: 'does not redeliver a consumed message if the worker blocks its event loop right after receiving it',
+    },
+  },
+  {
+    name: 'legacy-confirmation-not-flushed',
+    description:
+      'During a rolling upgrade, a delivery confirmation waits for the end of the loop iteration, which a handler can block.',
+    source: 'analysis of Concord',
+    edits: [{ file: LANE_FILE, before: '      this.flush();\n', after: '' }],
+    caughtBy: {
+      file: 'test/simulation/rolling-upgrade.test.ts',
+      title:
+        'does not redeliver a consumed message if the worker blocks its event loop, although the shard lacks queue.work',
     },
   },
   {
