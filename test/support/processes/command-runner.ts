@@ -7,7 +7,7 @@ import type { CommandContext } from '../../../tui/connection/command-call.js';
 import { OwnLocks } from '../../../tui/connection/own-locks.js';
 import { TargetSelection } from '../../../tui/connection/selection.js';
 import type { Supervisor } from '../../../tui/supervisor/types.js';
-import { type LocalCluster } from './local-cluster.js';
+import type { LocalCluster } from './local-cluster.js';
 
 const NODE_PROGRAM = fileURLToPath(new URL('../../../node/main.js', import.meta.url));
 
