@@ -190,7 +190,8 @@ export class NodeNetwork {
       this.#handlers.authenticate(hello.auth, (result) => {
         if (result instanceof ConcordError) {
           response = result;
-          this.failedLogins++;
+          // Other errors mean that this node could not check the secret, for example during an election.
+          if (result.code === 'LOGIN_FAILED') this.failedLogins++;
           this.#handlers.audit?.logFailedLogin(socket.remote, secret, result);
         } else if (!connection.isHandshaking) {
           // The connection closed during the login, so there is nothing to accept or proxy.
