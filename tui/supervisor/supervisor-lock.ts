@@ -24,12 +24,15 @@ export function supervisorArgs(directory: string): readonly [string, string] {
 
 export async function findLiveLockHolder(directory: string): Promise<SupervisorRecord | null> {
   const holder = readNewestRecord(directory);
-  if (holder === null || holder.pid === process.pid) return null;
+  if (holder === null) return null;
   const isAlive =
-    holder.place === readNamespaces()
-      ? isRunningWithArgs(holder.pid, supervisorArgs(holder.folder))
-      : await isDirectoryLocked(directory, DIRECTORY_LOCK_NAME);
+    holder.place === readNamespaces() ? isRunningHere(holder) : await isDirectoryLocked(directory, DIRECTORY_LOCK_NAME);
   return isAlive ? holder : null;
+}
+
+/** True if the supervisor is another running process in this process's namespaces. */
+function isRunningHere({ pid, place, folder }: SupervisorRecord): boolean {
+  return place === readNamespaces() && pid !== process.pid && isRunningWithArgs(pid, supervisorArgs(folder));
 }
 
 /** Finds the live supervisor. @throws ConcordError START_FAILED if it runs in another container or via another path */
@@ -48,8 +51,10 @@ export async function hasDeadSupervisor(directory: string): Promise<boolean> {
 
 /** Locks the directory until this process exits. Resolves to false if another supervisor holds the lock. */
 export async function acquireSupervisorLock(directory: string, socket: string): Promise<boolean> {
-  if (!(await lockDirectory(directory, DIRECTORY_LOCK_NAME)) || (await findLiveLockHolder(directory)) !== null)
-    return false;
+  if (!(await lockDirectory(directory, DIRECTORY_LOCK_NAME))) return false;
+  // The directory lock is now this process's own, so it no longer shows that a supervisor in another container is alive.
+  const previous = readNewestRecord(directory);
+  if (previous !== null && isRunningHere(previous)) return false;
   const holder: SupervisorRecord = { pid: process.pid, socket, folder: directory, place: readNamespaces() };
   const newest = newestLockNumber(directory);
   const file = lockFilePath(directory, newest + 1);

@@ -82,4 +82,15 @@ describe('supervisor lock on a data directory', () => {
       expect(await findUsableHolder(directory)).to.equal(null);
     },
   );
+
+  itIf(
+    canRun('env', ...UNSHARE_COMMAND, 'true'),
+    'is taken over from a supervisor whose container is gone',
+    async () => {
+      await start(...UNSHARE_COMMAND);
+      await kill();
+      await start();
+      expect(await findUsableHolder(directory)).to.include({ pid: supervisor.pid });
+    },
+  );
 });
