@@ -274,16 +274,14 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
     const idOf = ({ session, lane }: CommandId) => `${session} ${lane}`;
+    const [sessions, ids] = [new Set(commands.map(({ session }) => session)), new Set(commands.map(idOf))];
+    const isCancelled = (waiter: CommandId) => sessions.has(waiter.session) && ids.has(idOf(waiter));
     // Keys are served in the order of their commands, as in release 0.2.0.
-    const keysByCommand = new Map(commands.map((command) => [idOf(command), new Set<string>()]));
-    for (const session of new Set(commands.map(({ session }) => session)))
-      for (const key of this.#directory.keysAwaitedBy(session)) {
-        const line = this.#lines.get(key);
-        const claim = (waiter: CommandId) =>
-          waiter.session === session && keysByCommand.get(idOf(waiter))?.add(key) !== undefined;
-        if (line !== undefined) this.#directory.removeWaiters(key, line, claim);
-      }
-    const changed = new Set([...keysByCommand.values()].flatMap((keys) => [...keys]));
+    const changed = new Set(commands.flatMap((command) => this.#directory.keysAwaitedByCommand(command)));
+    for (const key of changed) {
+      const line = this.#lines.get(key);
+      if (line !== undefined) this.#directory.removeWaiters(key, line, isCancelled);
+    }
     for (const key of changed) this.arbiter.serveWaiters(key, at, effects);
   }
 

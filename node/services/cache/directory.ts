@@ -1,5 +1,6 @@
 /** A shard's coherence directory: its cache line rows and their indexes. `LineArbiter` serves the requests. */
 
+import type { CommandId } from '../../engine/service.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
@@ -29,6 +30,9 @@ export class CoherenceDirectory {
   readonly #heldKeysBySession: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   /** (session, key) -> the number of that session's requests that wait for the key. */
   readonly #waiterCounts: SessionKeyIndex<number> = createIndex(compareSessionKeys);
+  /** (session, sequence number, key) -> the number of that command's requests that wait for the key. */
+  readonly #commandWaiterCounts: SortedIndex<readonly [session: number, lane: number, key: string], number> =
+    createIndex(tupleKey('number', 'number', 'string').compare);
   readonly #orphanedKeysByBackup: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   /**
    * For each session, the keys of its recalled holds, oldest first, with the cluster time of the recall in ms. The
@@ -97,6 +101,14 @@ export class CoherenceDirectory {
 
   keysAwaitedBy(session: number): string[] {
     return keysOf(this.#waiterCounts, session);
+  }
+
+  /** Returns the keys for which a command waits, in ascending order. */
+  keysAwaitedByCommand({ session, lane }: CommandId): string[] {
+    return Array.from(
+      this.#commandWaiterCounts.scan([session, lane, ''], [session, lane + 1, '']),
+      ([[, , key]]) => key,
+    );
   }
 
   orphanedKeysOf(session: number, count_max?: number): string[] {
@@ -219,12 +231,17 @@ export class CoherenceDirectory {
     this.#recalledHolds.delete([session, key]);
   }
 
-  #countRequest(key: string, { session, body }: WaitingRequest, delta: 1 | -1): void {
-    const requests = (this.#waiterCounts.get([session, key]) ?? 0) + delta;
-    if (requests === 0) this.#waiterCounts.delete([session, key]);
-    else this.#waiterCounts.put([session, key], requests);
+  #countRequest(key: string, { session, lane, body }: WaitingRequest, delta: 1 | -1): void {
+    addToCount(this.#waiterCounts, [session, key], delta);
+    addToCount(this.#commandWaiterCounts, [session, lane, key], delta);
     this.waitingBytes += delta * body.length;
   }
+}
+
+function addToCount<K>(counts: SortedIndex<K, number>, key: K, delta: number): void {
+  const count = (counts.get(key) ?? 0) + delta;
+  if (count === 0) counts.delete(key);
+  else counts.put(key, count);
 }
 
 function holdsExcept({ holds }: LineRow, session: number): readonly LineHold[] {

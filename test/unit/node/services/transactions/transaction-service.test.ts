@@ -11,6 +11,7 @@ import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
+import { patch } from '../../../../support/stub.js';
 
 /** Session IDs. */
 const [CACHE, OTHER_CACHE, READER, CLIENT, OTHER_CLIENT] = [1, 2, 3, 4, 5] as const;
@@ -111,6 +112,24 @@ describe('transactions in a shard', () => {
       expect(outcomesOf(end())).to.deep.include([READER, 'ok']);
       expect([outcomesOf(give()), read(A), read(B), jobCount(), waitingBytes()]).to.deep.equal([[], null, null, 0, 0]);
     });
+
+  it("visits only a cancelled transaction's own keys, however many others its session waits for", () => {
+    take(A, 'X');
+    const responses = Array.from({ length: 50 }, (_, i) => responseOf(commit(writing(1, A, `own${i}{t}`)).outcome));
+    expect(new Set(responses)).to.deep.equal(new Set(['PENDING']));
+    const { lines } = directory();
+    const get = lines.get.bind(lines);
+    const visited = new Set<string>();
+    patch(lines, {
+      get(key) {
+        visited.add(key);
+        return get(key);
+      },
+    });
+    shard.run(CLIENT, 8, 'lane.void', []);
+    expect([...visited]).to.have.members([A, 'own7{t}']);
+    expect(get(A)?.waiting).to.have.length(49);
+  });
 
   it('joins no wait queue if one of them is full', () => {
     createShard({ key_waiters_max: 1 });
