@@ -28,7 +28,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/checkpoints.test.ts',
+      file: 'test/simulation/checkpoints.full.test.ts',
       title: 'applies only the entries after the checkpoint on restart',
     },
   },
@@ -191,7 +191,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: GROUP_MACHINE_FILE, before: '    this.#lanes.onRestored();\n', after: '' }],
     caughtBy: {
-      file: 'test/unit/node/state-machine/checkpoint-restore.test.ts',
+      file: 'test/unit/node/state-machine/checkpoint-restore.full.test.ts',
       title: 'behaves like the original for sessions, locks, semaphores, fences and lock events',
     },
   },
@@ -202,7 +202,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: GROUP_MACHINE_FILE, before: '    this.fences.onRestored();\n', after: '' }],
     caughtBy: {
-      file: 'test/unit/node/state-machine/checkpoint-restore.test.ts',
+      file: 'test/unit/node/state-machine/checkpoint-restore.full.test.ts',
       title: 'behaves like the original for queues, waiters, cached responses, fences and session sweeps',
     },
   },

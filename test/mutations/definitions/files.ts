@@ -18,7 +18,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       { file: COLLECTOR_FILE, before: 'if (this.#gracePeriods.isInGracePeriod(chunk, time)) continue;', after: '' },
     ],
     caughtBy: {
-      file: 'test/simulation/files.test.ts',
+      file: 'test/simulation/files.full.test.ts',
       title: 'keeps referenced chunks and deletes unreferenced ones after the grace period',
     },
   },
@@ -29,7 +29,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
     edits: [{ file: COLLECTOR_FILE, before: 'if (hasIndex(version.size)) multiChunk.push(version);', after: '' }],
     caughtBy: {
-      file: 'test/simulation/files.test.ts',
+      file: 'test/simulation/files.full.test.ts',
       title: 'keeps referenced chunks and deletes unreferenced ones after the grace period',
     },
   },
@@ -46,7 +46,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/files.test.ts',
+      file: 'test/simulation/files.full.test.ts',
       title: 'makes a restarted node fetch only the chunks that it lacks',
     },
   },
@@ -125,7 +125,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/files.test.ts',
+      file: 'test/simulation/files.full.test.ts',
       title: 'makes a restarted node fetch only the chunks that it lacks',
     },
   },
@@ -152,7 +152,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/files.test.ts',
+      file: 'test/simulation/files.full.test.ts',
       title: 'applies concurrent appends from several clients without a conflict error',
     },
   },
@@ -186,7 +186,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       { file: SERVICE_FILE, before: '!this.quorumOf(memberIds).isMetBy(staged)', after: 'staged.length < 1' },
     ],
     caughtBy: {
-      file: 'test/simulation/files.test.ts',
+      file: 'test/simulation/files.full.test.ts',
       title: 'does not count a node as a replica of a chunk that it has lost and not yet refetched',
     },
   },

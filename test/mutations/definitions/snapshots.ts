@@ -23,7 +23,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/snapshots.test.ts',
+      file: 'test/simulation/snapshots.full.test.ts',
       title: 'lets the follower become leader and serve messages that were enqueued while it was down',
     },
   },
@@ -93,7 +93,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/snapshots.test.ts',
+      file: 'test/simulation/snapshots.full.test.ts',
       title: "keeps the leader's log within twice its budget if the follower dies during the transfer",
     },
   },
@@ -141,7 +141,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/snapshots.test.ts',
+      file: 'test/simulation/snapshots.full.test.ts',
       title: 'does not replace the snapshot with the older state',
     },
   },
@@ -175,7 +175,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/snapshots.test.ts',
+      file: 'test/simulation/snapshots.full.test.ts',
       title: 'lets the follower serve the sessions that the snapshot of the coordination group contains',
     },
   },
