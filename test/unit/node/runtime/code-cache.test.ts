@@ -87,7 +87,7 @@ describe('V8 code cache for bundles', () => {
   });
 
   it('ignores a code cache that was written with other V8 flags', () => {
-    const args = [...heapFlags(null), '--no-lazy-feedback-allocation', PROBE_PATH];
+    const args = [...heapFlags(null), '--no-use-ic', PROBE_PATH];
     expect(execFileSync(process.execPath, args, { encoding: 'utf8' })).to.equal('false\n');
   });
 

@@ -176,10 +176,13 @@ describe('frame writer', () => {
   it('does not reuse the buffer of a large flush for its next small flush', () => {
     const writer = new FrameWriter();
     writer.add(Buffer.alloc(10_000, 1));
-    const large = writer.take();
+    const large = writer.take() as Buffer;
+    const copy = Buffer.from(large);
     writer.reuse();
     writer.add(Buffer.from('small'));
-    expect(writer.take()?.buffer).to.not.equal(large?.buffer);
+    writer.take();
+    // Compare the contents, because Node.js 24 can allocate both buffers from one pool.
+    expect(large.equals(copy), 'the large buffer is unchanged').to.equal(true);
   });
 
   it('passes the buffer of a large flush to another writer after reuse()', () => {
@@ -206,11 +209,13 @@ describe('frame writer', () => {
       const writers = Array.from({ length: 20 }, () => new FrameWriter());
       const flush = (writer: FrameWriter) => {
         writer.add(Buffer.alloc(bytes));
-        return writer.take()?.buffer;
+        return writer.take() as Buffer;
       };
       const first = writers.map(flush);
+      const isReused = ({ buffer, byteOffset }: Buffer) =>
+        first.some((earlier) => earlier.buffer === buffer && earlier.byteOffset === byteOffset);
       for (const writer of writers) writer.reuse();
-      return writers.map(() => flush(new FrameWriter())).filter((memory) => first.includes(memory)).length;
+      return writers.map(() => flush(new FrameWriter())).filter(isReused).length;
     };
     expect([pooledCount(20_000), pooledCount(100_000)]).to.deep.equal([8, 0]);
   });
