@@ -240,12 +240,15 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     return hits + misses + writes;
   }
 
-  /** Relinquishes all cache lines and ends the session, once no acknowledged write depends on this node. */
-  close(done: () => void): void {
+  /**
+   * Relinquishes all cache lines and ends the session, once no acknowledged write depends on this node. A removed node
+   * has no peers, but its cache can still write to the Raft log, as any client can.
+   */
+  close(done: () => void, isRemoved = false): void {
     const replication = this.#replication;
     this.host.close(done, {
       isNeededByPeers: () => !replication.canStop(),
-      isLogUnwritable: () => replication.isCutOffFromQuorum,
+      isLogUnwritable: () => !isRemoved && replication.isCutOffFromQuorum,
       timeout_ms: SHUTDOWN_FLUSH_MS_MAX,
     });
   }

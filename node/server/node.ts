@@ -51,6 +51,8 @@ export class Node {
   /** When the maintenance tasks next have timed work, in monotonic ms. */
   #maintenanceDueAt = Number.POSITIVE_INFINITY;
   #isBootstrapped = false;
+  /** True from the start of a graceful shutdown. `#isStopping` follows once the cache is closed. */
+  #isClosingCache = false;
   #isStopping = false;
   #lastCacheWriteAt = Number.NEGATIVE_INFINITY;
 
@@ -68,6 +70,7 @@ export class Node {
       onClientClosed: (client) => this.#onClientDown(client),
       onClientMessage: (client, message) => this.#onClientMessage(client, message),
       onOutputQueued: (connection) => this.#scheduleFlush(connection),
+      stop: (error) => this.#onMembershipLost(error),
     });
     this.#subsystems = subsystems;
     this.groups = subsystems.groups;
@@ -98,7 +101,21 @@ export class Node {
   stop(done: () => void): void {
     // Relinquish the cache lines first, so that other caches need not wait for this cache's session to expire. That may
     // need this node's vote, so the node keeps serving until the cache is closed.
-    this.cache.close(() => this.#drain(done));
+    this.#closeCacheAndDrain(false, () => this.#close(done));
+  }
+
+  /** A removed node first completes its cache writes in flight, because no other node could report their outcomes. */
+  #onMembershipLost(error: Error): void {
+    const { fatal } = this.#subsystems;
+    if (error instanceof ConcordError && error.code === 'REMOVED') this.#closeCacheAndDrain(true, () => fatal(error));
+    else fatal(error);
+  }
+
+  /** Does nothing if a shutdown is already in progress, because that shutdown ends the process. */
+  #closeCacheAndDrain(isRemoved: boolean, done: () => void): void {
+    if (this.#isClosingCache) return;
+    this.#isClosingCache = true;
+    this.cache.close(() => this.#drain(done), isRemoved);
   }
 
   #drain(done: () => void): void {
@@ -115,7 +132,10 @@ export class Node {
         hasRecentWrites;
       this.#subsystems.loop.wake();
       if (mustWait) this.#subsystems.env.scheduler.after(5, poll);
-      else this.#close(done);
+      else {
+        this.#flushConnections();
+        done();
+      }
     };
     poll();
   }

@@ -66,6 +66,7 @@ export type NetworkInput = Pick<
   | 'onClientClosed'
   | 'onClientMessage'
   | 'onOutputQueued'
+  | 'stop'
 >;
 
 /**
@@ -383,7 +384,6 @@ export class Subsystems {
     return new NodeNetwork(this.env, this.options, {
       ...input,
       audit: this.audit,
-      stop: this.fatal,
       onLinkFailureChanged: this.notifyStatusChanged,
       saveIdentity: (identity, onSaved) =>
         handlers.saveIdentity(identity, () => {

@@ -56,6 +56,8 @@ export type PushMessage = MessageOf<'leaders'> | MessageOf<'outcome'> | MessageO
 
 /** A request on a link. Each send ends in `onResponse` or `onLost`, unless the sender calls `Link.forget`. */
 export interface LinkRequest {
+  /** True if no other node could report the request's outcome, so that `Link.retire` waits for its response. */
+  readonly isAtMostOnce?: boolean;
   onResponse(response: NodeResponse, link: Link): void;
   /** Defined only for a subscription, which receives any number of pages before its response. */
   onPage?(page: MessageOf<'subscription_page'>, link: Link): void;
@@ -68,6 +70,7 @@ export interface LinkOwner {
   buildHello(to: string): MessageOf<'hello'>;
   /** Returns the address of a node that can relay to the link's member, or ''. Each `attempt` picks the next one. */
   relayAddress(link: Link, attempt: number): string;
+  connectedLink(node: string): Link | undefined;
   /** Validates a node's handshake response. Returns the error with which to refuse the node, or undefined. */
   checkWelcome(welcome: MessageOf<'welcome'>): ConcordError | undefined;
   /** Called after the handshake. Returns false if the node already has a connection, which closes the new link. */
@@ -286,6 +289,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   forget(correlation: number): void {
     this.#requests.take(correlation);
+    if (this.#isClosed) this.#stopIfIdle();
   }
 
   /** If the send buffer is full, returns false and calls `onDrain` when it drains, unless the connection closes. */
@@ -345,12 +349,29 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     connection?.end();
   }
 
+  /** Like `stop`, but the connection stays open until the at-most-once requests on it have their responses. */
+  retire(): void {
+    this.#isClosed = true;
+    this.#isUp = false;
+    this.flush();
+    const { flushCount } = this;
+    for (const request of this.#requests.takeWhere(({ isAtMostOnce }) => isAtMostOnce !== true))
+      request.onLost(this, flushCount);
+    this.#stopIfIdle();
+  }
+
+  #stopIfIdle(): void {
+    if (this.#requests.size === 0) this.stop();
+  }
+
   /** From here on, the public methods are callbacks that only the link's `Connection` calls. */
   onReady(connection: Connection, welcome: MessageOf<'welcome'>): void {
     if (connection === this.#hedge?.connection) this.#promoteHedge(connection, this.#hedge.route);
     if (connection !== this.#connection) return;
     this.#stopHedging();
-    if (this.isRelayed && welcome.id !== this.node) {
+    // A seed address can lead to any node. A member's address leads to another member after the address was reused.
+    const mustMatch = this.isRelayed || (!this.isSeed && this.#owner.connectedLink(welcome.id) !== undefined);
+    if (mustMatch && welcome.id !== this.node) {
       connection.refuse('WRONG_NODE', `expected node ${this.node}, but reached node ${welcome.id}`);
       return;
     }
@@ -389,6 +410,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       case 'answer': {
         if (message.kind === 'failure' && message.code === 'STOPPING') this.isStopping = true;
         this.#requests.take(message.correlation)?.onResponse(message, this);
+        if (this.#isClosed) this.#stopIfIdle();
         return;
       }
       case 'subscription_page':
@@ -398,7 +420,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       case 'outcome':
       case 'status':
       case 'recalls':
-        this.#owner.onPush(this, message);
+        if (!this.#isClosed) this.#owner.onPush(this, message);
         return;
       default:
     }

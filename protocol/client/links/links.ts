@@ -15,6 +15,8 @@ const LINKS_MAX = 2 * LIMITS.members_max;
 const NO_LINKS: ReadonlySet<Link> = new Set();
 const NO_GROUPS: readonly string[] = [];
 const NO_SECRET = Buffer.alloc(0);
+/** The errors of a handshake with a node other than the one that the client dialled. */
+const OTHER_NODE_CODES: ReadonlySet<ErrorCode | undefined> = new Set(['WRONG_NODE', 'WRONG_CLUSTER']);
 
 export interface LinksWatcher {
   onLinkUp?(link: Link): void;
@@ -25,7 +27,7 @@ export interface LinksWatcher {
   /** Called when a link has come up or gone down, so that waiting requests can look for a route again. */
   onLinksChanged?(): void;
   onLeaderChanged?(group: string): void;
-  /** Called when a node is no longer a member, after its link was closed permanently. */
+  /** Called when a node is no longer a member, after its link was retired. */
   onMemberRemoved?(node: string): void;
 }
 
@@ -53,6 +55,7 @@ export class LinkPool implements LinkOwner {
   /** The addresses from `connect()`. Never dropped or tied to a member: a proxy or DNS name can lead to any node. */
   #seeds: readonly string[] = [];
   readonly #addressByMember = new Map<string, string>();
+  readonly #removedMembers = new Set<string>();
   /** The log index of the newest cluster map that a node has reported, or 0. The member list comes from that map. */
   #mapIndex = 0;
   #isClosed = false;
@@ -109,6 +112,17 @@ export class LinkPool implements LinkOwner {
 
   isMember(node: string): boolean {
     return this.#addressByMember.has(node);
+  }
+
+  /** True if this client has seen the node leave the cluster. */
+  wasRemoved(node: string): boolean {
+    return this.#removedMembers.has(node);
+  }
+
+  /** True if the last connection attempt showed that no process of the node listens at its address. */
+  isAddressVacated(node: string): boolean {
+    const failure = this.#links.find((link) => link.node === node)?.lastFailure;
+    return failure?.isPortClosed === true || OTHER_NODE_CODES.has(failure?.error?.code);
   }
 
   connectedLink(node: string): Link | undefined {
@@ -341,9 +355,10 @@ export class LinkPool implements LinkOwner {
 
   #removeMember(id: string): void {
     this.#addressByMember.delete(id);
+    this.#removedMembers.add(id);
     for (const link of this.#links.filter(({ node }) => node === id)) {
       this.#links.splice(this.#links.indexOf(link), 1);
-      link.stop();
+      link.retire();
     }
     this.#dialMissingMembers();
     for (const watcher of this.#watchers) watcher.onMemberRemoved?.(id);
@@ -355,6 +370,7 @@ export class LinkPool implements LinkOwner {
     if (!this.#addressByMember.has(id) && this.#addressByMember.size >= LIMITS.members_max) return;
     const previous = this.#addressByMember.get(id);
     this.#addressByMember.set(id, address);
+    this.#removedMembers.delete(id);
     const link =
       this.#links.find((candidate) => candidate.node === id) ??
       this.#links.find((candidate) => candidate.address === address);

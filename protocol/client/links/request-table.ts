@@ -44,6 +44,13 @@ export class RequestTable<T> {
     return value;
   }
 
+  /** Removes the values that match `predicate`, and returns them in id order. */
+  takeWhere(predicate: (value: T) => boolean): T[] {
+    const entries = this.#entries().filter(([, value]) => predicate(value));
+    for (const [id] of entries) this.take(id);
+    return entries.map(([, value]) => value);
+  }
+
   /** Removes all values and returns them in id order. */
   clear(): T[] {
     const values = this.#entries().map(([, value]) => value);

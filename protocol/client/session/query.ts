@@ -103,7 +103,8 @@ export class Query implements HeapTimer, LinkRequest {
   #canProbeForLeader = false;
   #leaderHint = '';
   #lastLink: Link | undefined;
-  /** The instance ID of the node process that received the last attempt. */
+  /** The node that received the last attempt, and the instance ID of its process. */
+  #lastNode = '';
   #instanceId = '';
   #correlation = 0;
   #flushCountAtSend = 0;
@@ -126,6 +127,10 @@ export class Query implements HeapTimer, LinkRequest {
 
   dependsOnGroup(group: string): boolean {
     return this.#spec.group === group || this.#spec.group === '';
+  }
+
+  get isAtMostOnce(): boolean {
+    return this.#spec.atMostOnce === true;
   }
 
   get hasEffect(): boolean {
@@ -216,7 +221,7 @@ export class Query implements HeapTimer, LinkRequest {
     // A request that was never flushed to the socket cannot have run, so it is safe to send it to another node.
     if (flushCount !== this.#flushCountAtSend) this.#isInDoubt = true;
     const { hasEffect, node } = this.#spec;
-    if (hasEffect && node !== '' && this.#spec.atMostOnce !== true)
+    if (hasEffect && node !== '' && !this.isAtMostOnce)
       this.#fail(new ConcordError('UNREACHABLE', `lost the connection to ${node}`));
     else this.#trySend();
   }
@@ -226,7 +231,7 @@ export class Query implements HeapTimer, LinkRequest {
     if (!error.definite) this.#isInDoubt = true;
     const cannotRedirect = action === 'elsewhere' && (!this.#spec.followsRedirects || this.#isPinnedToWrongNode(error));
     // After an indefinite error, a retry of an at-most-once query would only get the same error from the same node.
-    const isFinal = this.#spec.atMostOnce === true && !error.definite;
+    const isFinal = this.isAtMostOnce && !error.definite;
     if (isFinal || cannotRedirect || (action !== 'elsewhere' && action !== 'again')) {
       const { code, message, details } = error;
       this.#fail(new ConcordError(code, message, { details }));
@@ -248,13 +253,17 @@ export class Query implements HeapTimer, LinkRequest {
 
   /** Sends the query to the next eligible node, or backs off if there is none. */
   #trySend(): void {
-    const { timers } = this.#queries;
+    const { timers, links } = this.#queries;
     const lostReason = this.#isBoundToInstance() ? this.#outcomeLostReason() : '';
     if (lostReason !== '') {
       this.#fail(new ConcordError('TIMEOUT', `${lostReason}; the call may have taken effect`));
       return;
     }
     const link = this.#chooseLink();
+    if (link === undefined && links.wasRemoved(this.#spec.node)) {
+      this.#fail(new ConcordError('UNREACHABLE', `node ${this.#spec.node} was removed from the cluster`));
+      return;
+    }
     if (link === undefined) {
       this.#triedLinks.clear();
       const blocker = this.#spec.followsRedirects ? undefined : this.#routingError();
@@ -270,6 +279,7 @@ export class Query implements HeapTimer, LinkRequest {
     const { group, needsLeader } = this.#spec;
     this.#triedLinks.add(link);
     this.#lastLink = link;
+    this.#lastNode = link.node;
     this.#instanceId = link.instanceId;
     this.#sent_ms = timers.now();
     if (!this.#isInDoubt) this.#inDoubtSince_ms = this.#sent_ms;
@@ -282,15 +292,17 @@ export class Query implements HeapTimer, LinkRequest {
 
   /** True if an at-most-once query may have run, so that only the node process that received it knows the outcome. */
   #isBoundToInstance(): boolean {
-    return this.#spec.atMostOnce === true && this.#isInDoubt;
+    return this.isAtMostOnce && this.#isInDoubt;
   }
 
   /** Returns why the query's outcome can no longer be learned, or '' if its node can still report the outcome. */
   #outcomeLostReason(): string {
-    const node = this.#lastLink?.node ?? '';
-    if (this.#lastLink?.isUp && this.#lastLink.instanceId !== this.#instanceId)
-      return `node ${node} restarted before it responded`;
-    if (this.#lastLink?.lastFailure?.isPortClosed)
+    const { links } = this.#queries;
+    const node = this.#lastNode;
+    const link = links.connectedLink(node);
+    if (link !== undefined && link.instanceId !== this.#instanceId) return `node ${node} restarted before it responded`;
+    if (links.wasRemoved(node)) return `node ${node} was removed from the cluster before it responded`;
+    if (link === undefined && links.isAddressVacated(node))
       return `lost the connection to ${node}, which no longer accepts connections`;
     const isExpired = this.#queries.timers.now() - this.#inDoubtSince_ms >= AT_MOST_ONCE_RETRY_WINDOW_MS;
     return isExpired ? `no response from ${node} within ${AT_MOST_ONCE_RETRY_WINDOW_MS / 1000} s` : '';
@@ -301,7 +313,7 @@ export class Query implements HeapTimer, LinkRequest {
     const { node, group } = this.#spec;
     const ifUntried = (link: Link | undefined) =>
       link !== undefined && !this.#triedLinks.has(link) ? link : undefined;
-    if (this.#isBoundToInstance()) return ifUntried(this.#lastLink?.isUp ? this.#lastLink : undefined);
+    if (this.#isBoundToInstance()) return ifUntried(links.connectedLink(this.#lastNode));
     if (node !== '') return ifUntried(links.connectedLink(node));
     if (!this.#spec.needsLeader) {
       const preferred = ifUntried(links.connectedLink(this.#leaderHint)) ?? ifUntried(links.readLink(group));

@@ -274,4 +274,40 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       title: 'completes pending enqueues and lock releases, and fails a waiting dequeue with CLOSED',
     },
   },
+  {
+    name: 'write-outlives-removed-node',
+    description: 'A cache write whose node was removed from the cluster waits for that node until its timeout.',
+    source: 'a past Concord bug',
+    edits: [{ file: 'protocol/client/session/query.ts', before: 'if (links.wasRemoved(node))', after: 'if (false)' }],
+    caughtBy: {
+      file: 'test/simulation/node-removal.test.ts',
+      title: 'ends with an indefinite error when the unresponsive node is removed',
+    },
+  },
+  {
+    name: 'removal-drops-writes-in-flight',
+    description: 'A client closes its connection to a removed node, although cache writes on it have no response yet.',
+    source: 'a past Concord bug',
+    edits: [{ file: 'protocol/client/links/links.ts', before: 'link.retire();', after: 'link.stop();' }],
+    caughtBy: {
+      file: 'test/simulation/node-removal.test.ts',
+      title: 'fails and stalls none of the cache writes that the node has in flight',
+    },
+  },
+  {
+    name: 'removed-node-exits-at-once',
+    description: 'A removed node exits without completing its cache writes in flight.',
+    source: 'a past Concord bug',
+    edits: [
+      {
+        file: 'node/server/node.ts',
+        before: 'this.#closeCacheAndDrain(true, () => fatal(error));',
+        after: 'fatal(error);',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/node-removal.test.ts',
+      title: 'fails and stalls none of the cache writes that the node has in flight',
+    },
+  },
 ];
