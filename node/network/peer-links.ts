@@ -59,7 +59,7 @@ interface PeerLink {
   readonly id: string;
   readonly addresses: PeerAddresses;
   connection: Connection | null;
-  /** The primary connection attempt. It gets the full handshake timeout, in case the member is only slow. */
+  /** The primary connection attempt. It waits even for a late welcome, in case the member is only slow. */
   dialling: Connection | null;
   /** The latest parallel connection attempt, needed because TCP backs off the first attempt during an outage. */
   hedge: Connection | null;
@@ -352,6 +352,12 @@ export class PeerLinks {
         const isCurrent = connection === peer.dialling || connection === peer.hedge;
         if (isCurrent && !isWelcomed) this.#onDialFailed(peer, address, connection, reason);
         this.onClosed(peer.id, connection, reason);
+      },
+      onWelcomeLate: (connection, reason) => {
+        // Only the regular dialler hedges for as long as it waits, and so notices if the attempt was lost instead.
+        if (connection === peer.dialling && this.#isDialler(peer))
+          this.#onDialFailed(peer, address, connection, reason);
+        else connection.destroy(reason.error);
       },
       onFlushNeeded: (connection) => this.#handlers.onOutputQueued(connection),
     });

@@ -25,6 +25,8 @@ export interface Scheduler {
 export interface SocketHandlers {
   /** Called when an outgoing connection opens. `secret` is the credential that the network chose for it, if any. */
   open(secret?: Buffer): void;
+  /** The TCP handshake of an outgoing TLS connection is complete. `open` follows after the TLS handshake. */
+  established?(): void;
   /** The DNS lookup for an outgoing connection has started (true) or ended (false). */
   resolving?(isResolving: boolean): void;
   /** Receives incoming bytes. `chunk` is overwritten after the call, so copy any data that must be retained. */

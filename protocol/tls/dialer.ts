@@ -34,6 +34,8 @@ export interface DialerModules {
 }
 
 export interface DialHandlers {
+  /** Called when a TCP handshake is complete. One dial can open several connections. */
+  established?(): void;
   /** Called when the node is verified, so that `secret` can be sent to it. */
   open(socket: tlsModule.TLSSocket, secret: string | undefined): void;
   failed(error: Error | null): void;
@@ -105,6 +107,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
       socket.once('close', () => {
         if (!isKept) (isCancelled ? handlers.failed : onClose)(failure);
       });
+      socket.once('connect', () => handlers.established?.());
       socket.once('secureConnect', () => {
         isKept = onOpen(socket);
         if (!isKept) socket.destroySoon();

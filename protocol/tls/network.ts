@@ -173,6 +173,7 @@ export function connectTls(
   // The plain network reports an invalid address through the handlers.
   if (!isAddress(address)) return realNetwork().connect(address, handlers);
   const socket = tls.connect({ ...connectOptionsFor(address, handlers), ...tlsClientOptions(name, secureContext) });
+  socket.once('connect', () => handlers.established?.());
   socket.once('secureConnect', () => handlers.open());
   socket.on('data', (chunk) => handlers.data(chunk));
   forwardSocketEvents(socket, {

@@ -51,6 +51,7 @@ export class SecretNetwork implements Network {
         deferred.attach(wrapSocket(socket, address));
         handlers.open(secret === undefined ? undefined : Buffer.from(secret));
       },
+      established: () => handlers.established?.(),
       failed: close,
     });
     const deferred = new DeferredSocket(address, cancel);

@@ -20,6 +20,8 @@ const PROGRESS_PONG_INTERVAL_MS = 500;
 /** The correlation ID of an unsolicited progress pong. No ping uses this ID. */
 const PROGRESS_PONG_ID = 0xffff_ffff;
 const SLOW_AFTER_PONG_MS = 5000;
+/** How much longer a connection waits for a late welcome, if its owner handles `onWelcomeLate`. */
+const LATE_WELCOME_MS_MAX = 60_000;
 
 export interface CloseReason {
   /** `us`: this side closed. `them`: the other side refused. `network`: the other side is gone or unreachable. */
@@ -39,6 +41,11 @@ export interface ConnectionHandlers<G extends WireMessage = WireMessage> {
   onMessage(connection: Connection, message: WireMessage): void;
   /** Called exactly once, as the last callback, even if the handshake never completed. */
   onClose(connection: Connection, reason: CloseReason): void;
+  /**
+   * Called instead of closing the connection if it `isAwaitingWelcome` after the handshake timeout. A busy node accepts
+   * one connection per event loop iteration, in order, so a new attempt would only join the end of its accept queue.
+   */
+  onWelcomeLate?(connection: Connection, reason: CloseReason): void;
   /** All flushed data has been passed to the operating system, either immediately or after buffering. */
   onDrain?(connection: Connection): void;
   /** Output is waiting for `flush`. Without this handler, the connection flushes itself via `Scheduler.defer`. */
@@ -79,6 +86,7 @@ export class Connection {
   #timeoutTimer: Timer | null = null;
   #closeReason: CloseReason | null = null;
   #handoffHandlers: SocketHandlers | null = null;
+  #isTcpEstablished = false;
   #needsFlush = false;
   #flushCount = 0;
   #writeCount = 0;
@@ -128,6 +136,9 @@ export class Connection {
     connection.#socket = env.network.connect(address, {
       ...connection.#createSocketHandlers(onOpen),
       resolving: (isResolving) => connection.#startDialTimeout(isResolving),
+      established: () => {
+        connection.#isTcpEstablished = true;
+      },
     });
     return connection;
   }
@@ -170,6 +181,11 @@ export class Connection {
 
   get isConnecting(): boolean {
     return this.#state === 'connecting';
+  }
+
+  /** True if the other side's operating system has accepted this outgoing connection, but the node has not responded. */
+  get isAwaitingWelcome(): boolean {
+    return this.#state === 'greeting' || (this.#state === 'connecting' && this.#isTcpEstablished);
   }
 
   /** Why an outgoing connection could not be made. Undefined if it was made, or if a side rejected or closed it. */
@@ -302,9 +318,12 @@ export class Connection {
     this.#timeoutTimer?.cancel();
     this.#timeoutTimer = startDeadline(this.#scheduler, timeout_ms, () => {
       this.#failureCause = isResolving ? 'dns' : 'timeout';
-      this.destroy(
-        new ConcordError('UNREACHABLE', `no ${isResolving ? 'DNS answer' : 'welcome'} within ${timeout_ms} ms`),
-      );
+      const message = `no ${isResolving ? 'DNS answer' : 'welcome'} within ${timeout_ms} ms`;
+      const error = new ConcordError('UNREACHABLE', message);
+      if (this.isAwaitingWelcome && this.#owner.onWelcomeLate !== undefined) {
+        this.#timeoutTimer = this.#scheduler.after(LATE_WELCOME_MS_MAX, () => this.destroy(error));
+        this.#owner.onWelcomeLate(this, { by: 'us', error, message });
+      } else this.destroy(error);
     });
   }
 
@@ -401,6 +420,7 @@ export class Connection {
 
   #completeHandshake(remoteRole: SenderRole): void {
     this.#state = 'open';
+    this.#failureCause = undefined;
     this.#remoteRole = remoteRole;
     this.#decoder.limit = LIMITS.frame_bytes_max;
     this.#timeoutTimer?.cancel();

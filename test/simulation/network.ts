@@ -56,6 +56,8 @@ export class SimulatedNetwork {
   readonly #blockedDirections = new Set<string>();
   /** Bandwidth limit of each throttled direction, in bytes per ms. */
   readonly #bandwidthLimits = new Map<string, number>();
+  /** For each process that accepts connections slowly: the time per connection, and when its accept queue is empty. */
+  readonly #acceptQueues = new Map<string, { readonly interval_ms: number; emptyAt: number }>();
   /** Names of the processes whose machines have no power. */
   readonly #poweredOff = new Set<string>();
   #nextPort = 50_000;
@@ -106,6 +108,11 @@ export class SimulatedNetwork {
   /** Limits the bandwidth from `from` to `to`. Infinity removes the limit. */
   throttle(from: string, to: string, bytes_per_ms: number): void {
     this.#bandwidthLimits.set(directionKey(from, to), bytes_per_ms);
+  }
+
+  /** Makes a process accept one connection per interval, as Node.js accepts one per iteration of a busy event loop. */
+  throttleAccepts(name: string, interval_ms: number): void {
+    this.#acceptQueues.set(name, { interval_ms, emptyAt: 0 });
   }
 
   /** Returns the time that a bandwidth limit adds to the delay of `bytes`, in ms. */
@@ -201,12 +208,18 @@ export class SimulatedNetwork {
       return;
     }
     acceptor.process = host.process;
-    host.process.run(() => {
+    const accept = () => {
       if (acceptor.isClosed) return;
       acceptor.handlers = host.accept(acceptor);
       // Deliver any bytes that arrived before the connection was accepted.
       initiator.deliver();
-    });
+    };
+    const queue = this.#acceptQueues.get(machine);
+    if (queue === undefined) host.process.run(accept);
+    else {
+      queue.emptyAt = Math.max(queue.emptyAt, this.time.now()) + queue.interval_ms;
+      this.time.schedule(queue.emptyAt - this.time.now(), accept, host.process);
+    }
     this.time.schedule(this.drawDelay(), () => initiator.emitOpen(), null);
   }
 

@@ -18,7 +18,9 @@ const REDIAL_MS_MAX = 1500;
  */
 const HEDGE_INTERVAL_MS = 1000;
 const HEDGE_INITIAL_INTERVAL_MS = 2000;
-/** Timeout for a direct connection to a member, if another member could relay to it instead. */
+/** While a slow node has an attempt in its accept queue, the interval of hedged attempts grows up to this value. */
+const QUEUED_HEDGE_MS_MAX = 10_000;
+/** Timeout for a direct TCP connect to a member, if another member could relay to it instead. */
 const DIRECT_CONNECT_TIMEOUT_MS = 2000;
 /** A TCP connect that has had no response for this long may have been lost in the network. */
 const CONNECT_STALLED_MS = 100;
@@ -110,10 +112,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly #backoff: Backoff;
   readonly #redialTimer = new CallbackTimer(() => this.connect());
   readonly #idleTimer = new CallbackTimer(() => this.#checkIdle());
-  readonly #directTimeoutTimer = new CallbackTimer(
-    () => this.drop(`no response within ${DIRECT_CONNECT_TIMEOUT_MS / 1000} s`),
-    false,
-  );
+  readonly #directTimeoutTimer = new CallbackTimer(() => {
+    if (!this.#isQueuedAtNode) this.drop(`no response within ${DIRECT_CONNECT_TIMEOUT_MS / 1000} s`);
+  }, false);
   readonly #hedgeTimer = new CallbackTimer(() => this.#startHedge());
   readonly #requests = new RequestTable<LinkRequest>();
   readonly #drainCallbacks = new Set<() => void>();
@@ -173,6 +174,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return this.#dialRoute;
   }
 
+  /** True if the direct connection attempt waits in the node's accept queue, where it must keep its place. */
+  get #isQueuedAtNode(): boolean {
+    return !this.isRelayed && this.#connection?.isAwaitingWelcome === true;
+  }
+
   connect(): void {
     if (this.#isClosed || this.#connection !== undefined || this.#secretRefresh !== undefined) return;
     this.#timers.clear(this.#redialTimer);
@@ -206,7 +212,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
    */
   reconnectNow(): void {
     const connection = this.#connection;
-    if (connection?.isConnecting !== true || this.isRelayed || this.#timers.now() < this.#stalledAt_ms) {
+    const isLost = connection?.isConnecting === true && !connection.isAwaitingWelcome;
+    if (!isLost || this.isRelayed || this.#timers.now() < this.#stalledAt_ms) {
       this.connect();
       return;
     }
@@ -233,15 +240,29 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     );
   }
 
-  /** If relays are in use, hedged attempts alternate between the member and a relay, as either can recover first. */
+  /**
+   * If relays are in use, hedged attempts alternate between the member and a relay, as either can recover first. They
+   * also alternate while the direct attempt is queued, in case the address leads to something other than the node.
+   */
   #startHedge(): void {
+    const hedge = this.#hedge;
+    if (!this.#isQueuedAtNode && hedge?.route.to === '' && hedge.connection.isAwaitingWelcome)
+      this.#promoteHedge(hedge.connection, hedge.route);
     this.#stopHedging();
+    const isQueued = this.#isQueuedAtNode;
     const useRelay =
-      (this.isRelayed || this.#wasRelayed) && this.#hedgeCount++ % 2 === 0 ? !this.isRelayed : this.isRelayed;
+      (this.isRelayed || this.#wasRelayed || isQueued) && this.#hedgeCount++ % 2 === 0
+        ? !this.isRelayed
+        : this.isRelayed;
     const relay = useRelay ? this.#owner.relayAddress(this, this.#relayAttempts++) : '';
     const route = relay === '' ? { address: this.#address, to: '' } : { address: relay, to: this.node };
+    const age_ms = this.#timers.now() - this.#dialedAt_ms;
+    // Each attempt costs a slow node one loop iteration, and so delays the clients behind it in the accept queue.
+    this.#timers.set(this.#hedgeTimer, isQueued ? Math.min(2 * age_ms, QUEUED_HEDGE_MS_MAX) : HEDGE_INTERVAL_MS);
+    // A client's first TLS connection passes through that queue twice, because it first reads the node's certificates.
+    const isFirstConnection = this.incarnation === '';
+    if (isQueued && relay === '' && isFirstConnection && age_ms < QUEUED_HEDGE_MS_MAX) return;
     this.#hedge = { connection: dial(this.#env, route.address, this.#owner.buildHello(route.to), this), route };
-    this.#timers.set(this.#hedgeTimer, HEDGE_INTERVAL_MS);
   }
 
   #stopHedging(): void {
@@ -250,7 +271,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#hedge = undefined;
   }
 
-  /** Replaces the original connection attempt with the hedged attempt, which completed its handshake first. */
+  /** Replaces the original connection attempt with the hedged attempt, which has got further. */
   #promoteHedge(connection: Connection, route: DialRoute): void {
     this.#hedge = undefined;
     this.#connection?.destroy();
@@ -398,6 +419,16 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     if (this.#owner.onLinkUp(this, welcome)) return;
     this.#isUp = false;
     this.stop();
+  }
+
+  onWelcomeLate(connection: Connection, reason: CloseReason): void {
+    if (connection !== this.#connection) return;
+    if (this.isRelayed) {
+      this.drop(reason.message);
+      return;
+    }
+    this.lastFailure = reason;
+    this.#owner.onLinkDown(this, false, reason);
   }
 
   onMessage(connection: Connection, message: WireMessage): void {
