@@ -1,6 +1,7 @@
 /** A load of message groups, job results, a rate limit and schedules: the queue features that release 0.2.0 added. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, Queue } from '../../protocol/client/index.js';
+import type { CallTimer } from './call-timer.js';
 import { ScheduleLoad } from './schedule-load.js';
 
 const MESSAGE_GROUPS_PER_CLIENT = 3;
@@ -24,6 +25,7 @@ interface OrderedJob {
 export class JobLoad {
   readonly #clients: readonly Cluster[];
   readonly #admin: Cluster;
+  readonly #timer: CallTimer;
   readonly #schedules: ScheduleLoad;
   readonly #failures: string[] = [];
   readonly #producers: Promise<void>[] = [];
@@ -42,8 +44,9 @@ export class JobLoad {
   }
 
   /** `admin` configures the queues and checks the outcome. Each of the `clients` produces and processes jobs. */
-  constructor(admin: Cluster, clients: readonly Cluster[]) {
+  constructor(admin: Cluster, clients: readonly Cluster[], timer: CallTimer) {
     this.#admin = admin;
+    this.#timer = timer;
     this.#clients = clients;
     this.#schedules = new ScheduleLoad(admin);
   }
@@ -90,7 +93,7 @@ export class JobLoad {
       const group = `${name}-${i}`;
       const record = { produced: 0, delivered: [] };
       this.#progressByGroup.set(group, record);
-      this.#startProducer(async (n) => {
+      this.#startProducer(`produce() to a message group of ${client.clientId}`, async (n) => {
         await queue.produce({ group, n }, { group });
         record.produced++;
       });
@@ -105,7 +108,7 @@ export class JobLoad {
 
   #startResultLoad(client: Cluster, name: string): void {
     const queue = client.queue<string>('results');
-    this.#startProducer(async (n) => {
+    this.#startProducer(`produce() and result() of ${client.clientId}`, async (n) => {
       const body = `${name} ${n}`;
       const { id } = await queue.produce(body);
       this.#expectedResultById.set(id, expectedResultOf(body));
@@ -116,7 +119,7 @@ export class JobLoad {
   }
 
   #startRateLimitedLoad(client: Cluster, name: string): void {
-    this.#startProducer(async (n) => {
+    this.#startProducer(`produce() to a rate-limited queue of ${client.clientId}`, async (n) => {
       await client.queue('limited').produce(`${name} ${n}`);
       this.#rateLimitedJobs.produced.add(`${name} ${n}`);
     });
@@ -153,10 +156,10 @@ export class JobLoad {
     ];
   }
 
-  #startProducer(produce: (n: number) => Promise<void>): void {
+  #startProducer(name: string, produce: (n: number) => Promise<void>): void {
     const loop = async () => {
       for (let n = 0; this.#isProducing; n++) {
-        await produce(n).catch((error: Error) => this.#failures.push(error.message));
+        await this.#timer.measure(name, () => produce(n)).catch((error: Error) => this.#failures.push(error.message));
         await sleep(PRODUCE_INTERVAL_MS);
       }
     };

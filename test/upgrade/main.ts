@@ -14,6 +14,7 @@ import { hasNodeCaughtUp } from '../soak/ready.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { until } from '../support/until.js';
 import { BasicLoad } from './basic-load.js';
+import { CallTimer } from './call-timer.js';
 import { JobLoad } from './job-load.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
@@ -61,10 +62,11 @@ async function testUpgradeFrom(release: string): Promise<void> {
     pathToFileURL(join(release, 'dist/protocol/client/index.js')).href
   )) as typeof import('../../protocol/client/index.js');
   // Use both client versions, because applications can be upgraded before or after the nodes.
-  await using oldClient = await connect({ nodes: cluster.addresses, timeout_ms: 30_000 });
-  const newClient = await cluster.client();
-  const basicLoad = new BasicLoad([oldClient, newClient]);
-  const jobs = JobLoad.isSupportedBy(oldClient) ? new JobLoad(oldClient, [oldClient, newClient]) : null;
+  await using oldClient = await connect({ nodes: cluster.addresses, clientId: 'earlier-client', timeout_ms: 30_000 });
+  const newClient = await cluster.client({ clientId: 'current-client' });
+  const timer = new CallTimer();
+  const basicLoad = new BasicLoad([oldClient, newClient], timer);
+  const jobs = JobLoad.isSupportedBy(oldClient) ? new JobLoad(oldClient, [oldClient, newClient], timer) : null;
   await jobs?.start();
   await sleep(UPGRADE_STEP_MS);
 
@@ -80,19 +82,21 @@ async function testUpgradeFrom(release: string): Promise<void> {
     print(`${id} runs ${isNew ? 'this release' : 'the earlier release'}`);
   };
   const replaceNode = async (id: string, isNew: boolean) => {
+    const step = `${isNew ? 'upgrade' : 'rollback'} of ${id}`;
+    timer.beginStep(`the shutdown for the ${step}`);
     await cluster.stop(id);
+    timer.beginStep(`the start for the ${step}`);
     await startNode(id, isNew);
+    timer.beginStep(`the pause after the ${step}`);
     await sleep(UPGRADE_STEP_MS);
   };
   for (const id of ['n1', 'n2']) await replaceNode(id, true);
   for (const id of ['n2', 'n1']) await replaceNode(id, false);
   for (const id of NODE_IDS) await replaceNode(id, true);
   const jobChecks = (await jobs?.stop()) ?? [];
-  const { calls, failures, missing, duplicated, longest_ms } = await basicLoad.stop();
-  verify(
-    failures.length === 0,
-    `none of ${calls} calls failed, and the longest took ${(longest_ms / 1000).toFixed(1)} s ${failures.slice(0, 3)}`,
-  );
+  const { failures, missing, duplicated } = await basicLoad.stop();
+  print(`  the slowest of ${timer.count} calls took ${timer.slowestCall}`);
+  verify(failures.length === 0, `no enqueue, dequeue or lock call failed ${failures.slice(0, 3)}`);
   verify(missing === 0 && duplicated === 0, 'each message was dequeued exactly once');
   for (const [holds, statement] of jobChecks) verify(holds, statement);
 
