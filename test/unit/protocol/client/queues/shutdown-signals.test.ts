@@ -20,7 +20,8 @@ describe('graceful shutdown of a process with workers', () => {
   }
 
   /** Waits until a repeated signal no longer counts as a duplicate. */
-  const waitForSignalDebounce = () => new Promise((resolve) => setTimeout(resolve, SIGNAL_DEBOUNCE_MS + 50));
+  const waitForSignalDebounce = () =>
+    new Promise((resolve) => setTimeout(() => setImmediate(resolve), SIGNAL_DEBOUNCE_MS + 50));
 
   it('notifies all workers on the first signal, and restores the default handling for a second signal', async () => {
     const process = new FakeProcess();
