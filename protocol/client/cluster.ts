@@ -26,9 +26,20 @@ import { listQueues } from './queues/queue-listing.js';
 import type { Queue, QueueSummary } from './queues/types.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
+import { ConnectionMonitor } from './session/connection-monitor.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
+import { ping } from './session/ping.js';
 import { fullResponse } from './session/results.js';
-import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
+import type {
+  CallOptions,
+  CallResponse,
+  ConnectionInfo,
+  NodeEvent,
+  OperationOptions,
+  PingOptions,
+  SessionInfo,
+  Trace,
+} from './session/types.js';
 import { CallTrace } from './trace/trace.js';
 import { TransactionRunner } from './transactions/transaction.js';
 import type { Transaction, TransactionResult, TransactionSpec } from './transactions/types.js';
@@ -38,6 +49,7 @@ export class Client implements Cluster {
   readonly clientId: string;
   readonly files: Files;
   readonly #connection: ClusterConnection;
+  readonly #monitor: ConnectionMonitor;
   readonly #observers: NodeObservers;
   readonly #caches: CacheService;
   readonly #locks: LockService;
@@ -48,6 +60,7 @@ export class Client implements Cluster {
   constructor(settings: ClientSettings, env: Env, keepaliveThread: KeepaliveThread | undefined) {
     this.clientId = settings.clientId;
     this.#connection = new ClusterConnection(settings, env, keepaliveThread);
+    this.#monitor = new ConnectionMonitor(this.#connection);
     this.#observers = new NodeObservers(this.#connection);
     this.#caches = new CacheService(this.#connection);
     this.files = new RemoteFiles(this.#connection);
@@ -59,6 +72,18 @@ export class Client implements Cluster {
 
   connect(): Promise<void> {
     return this.#connection.connect();
+  }
+
+  get connection(): ConnectionInfo {
+    return this.#monitor.info;
+  }
+
+  onConnectionChange(listener: (connection: ConnectionInfo) => void): () => void {
+    return this.#monitor.addListener(listener);
+  }
+
+  async ping(options?: PingOptions): Promise<void> {
+    await ping(this.#connection, CLUSTER_OPTIONS.ping.check(options));
   }
 
   get session(): SessionInfo {
@@ -106,9 +131,13 @@ export class Client implements Cluster {
     return tryAsync(() => {
       CLUSTER_OPTIONS.command.check(options);
       const destination = this.#destinationOf(name, options?.key ?? options?.queue);
-      if (name === 'queue.dequeue')
-        return this.#queues.dequeue(destination, argument as [number], options, fullResponse);
-      return this.#connection.runAt(destination, name, argument, options, fullResponse, { isUnbatched: true });
+      const run = () =>
+        name === 'queue.dequeue'
+          ? this.#queues.dequeue(destination, argument as [number], options, fullResponse)
+          : this.#connection.runAt(destination, name, argument, options, fullResponse, { isUnbatched: true });
+      const onError = options?.onError;
+      if (!onError) return run();
+      return this.#connection.longRunningCalls.during({ subject: name, groups: [destination.group], onError }, run);
     });
   }
 

@@ -1,6 +1,6 @@
 /** The option names that `connect()` and the methods of `Cluster` accept. */
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from './session/option-names.js';
-import type { ConnectOptions, OperationOptions } from './types.js';
+import type { ConnectOptions, OperationOptions, PingOptions } from './types.js';
 
 const CONNECT_KEYS: KeysOf<ConnectOptions> = {
   nodes: true,
@@ -29,13 +29,15 @@ const CONNECT_ALIASES = {
   otel: 'telemetry',
   opentelemetry: 'telemetry',
 };
-const OPERATION_KEYS: KeysOf<OperationOptions> = { queue: true, key: true, group: true, ...CALL_KEYS };
+const PING_KEYS: KeysOf<PingOptions> = { timeout_ms: true, signal: true };
+const OPERATION_KEYS: KeysOf<OperationOptions> = { queue: true, key: true, group: true, onError: true, ...CALL_KEYS };
 
 export const CLUSTER_OPTIONS = {
   connect: new OptionNames('connect', CONNECT_KEYS, CONNECT_ALIASES),
   command: new OptionNames('cluster.command', OPERATION_KEYS),
   read: new OptionNames('cluster.read', OPERATION_KEYS),
   admin: callOptionNames('cluster.admin'),
+  ping: new OptionNames('cluster.ping', PING_KEYS),
   queue: new OptionNames('cluster.queue', {}),
   lock: new OptionNames('cluster.lock', {}),
   semaphore: new OptionNames('cluster.semaphore', {}),

@@ -11,7 +11,16 @@ import type { FlowJob, FlowResult } from './queues/flow-types.js';
 import type { QueuesOptions } from './queues/job-types.js';
 import type { Queue, QueueSummary } from './queues/types.js';
 import type { TelemetryApi } from './session/telemetry.js';
-import type { CallOptions, CallResponse, NodeEvent, OperationOptions, SessionInfo, Trace } from './session/types.js';
+import type {
+  CallOptions,
+  CallResponse,
+  ConnectionInfo,
+  NodeEvent,
+  OperationOptions,
+  PingOptions,
+  SessionInfo,
+  Trace,
+} from './session/types.js';
 import type { Transaction, TransactionResult, TransactionSpec } from './transactions/types.js';
 
 export type { LockMode } from '../schema/services/locks.js';
@@ -95,6 +104,16 @@ export interface ConnectOptions {
 export interface Cluster extends AsyncDisposable {
   /** This client's name: the `clientId` option of `connect()`, or a generated name. */
   readonly clientId: string;
+  /** The current state of the client's connection to the cluster. */
+  readonly connection: ConnectionInfo;
+  /** Calls `listener` each time that `connection.state` changes. Returns a function that removes the listener. */
+  onConnectionChange(listener: (connection: ConnectionInfo) => void): () => void;
+  /**
+   * Resolves once a quorum of the coordination group has responded, for example for a readiness probe. It needs no
+   * permission and no session, and writes nothing.
+   * @throws ConcordError NO_LEADER, UNREACHABLE or DEADLINE after `timeout_ms`
+   */
+  ping(options?: PingOptions): Promise<void>;
   /** The client's current session. The first command opens a session. */
   readonly session: SessionInfo;
   /** All cluster members that this client knows of. */

@@ -77,6 +77,11 @@ export class SecretStore {
     return this.#current;
   }
 
+  /** True if the secrets come from a function, so that they can change. */
+  get isReloadable(): boolean {
+    return typeof this.#source === 'function';
+  }
+
   /** Why new connections currently cannot authenticate, or undefined if they can. */
   get problem(): string | undefined {
     return (

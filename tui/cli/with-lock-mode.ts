@@ -7,11 +7,13 @@ import { findStoredUnicodeForm } from '../commands/runtime/stored-names.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { describeLockEvent } from '../connection/own-locks.js';
+import { formatRetryNotice } from '../format/retry-notice.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { createClusterHandle, onInterrupt } from '../line-mode/line-mode.js';
 import type { OutputWriter } from '../line-mode/output-writer.js';
 import { standardError } from '../line-mode/standard-streams.js';
 import { shouldOutliveTerminal } from '../platform/nohup.js';
+import { escapeHidden } from '../syntax/format-value.js';
 import type { WithLockOptions } from '../tools/with-lock/options.js';
 import { runGuarded } from '../tools/with-lock/run-guarded.js';
 import { ignoreSignals, onDirectSignals } from '../tools/with-lock/signals.js';
@@ -65,7 +67,9 @@ async function acquireLock(
       timeout_ms: timeout,
       signal: cancellation.signal,
     });
-    const lock = await cluster.lock(lockName).acquire({ ...lockOptions, signal: cancellation.signal });
+    const onError = (error: ConcordError) =>
+      void standardError().writeLine(escapeHidden(formatRetryNotice(error, Date.now())));
+    const lock = await cluster.lock(lockName).acquire({ ...lockOptions, onError, signal: cancellation.signal });
     return { lock, cluster };
   };
   try {

@@ -4,6 +4,7 @@ import type { CallOptions, Cluster, Receipt, Trace, TraceReport } from '../../pr
 import { ConcordError } from '../../protocol/errors.js';
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';
 import type { SecretTemplate } from '../config/login.js';
+import { formatRetryNotice } from '../format/retry-notice.js';
 import type { Supervisor } from '../supervisor/types.js';
 import { findClosestName } from '../syntax/closest-name.js';
 import { WAIT_MS_MAX } from '../syntax/limits.js';
@@ -170,6 +171,9 @@ export class CommandCall {
     this.#lastProgressText = text;
     this.#context.onProgress?.(text);
   }
+
+  /** The `onError` option for a long-running library call. It reports each temporary error as progress. */
+  readonly onError = (error: ConcordError): void => this.reportProgress(formatRetryNotice(error, Date.now()));
 
   /** Awaits `promise`. If `wait_ms` is positive and `promise` is pending after 250 ms, reports `text` as progress. */
   async withWaitNotice<T>(text: string, wait_ms: number, promise: Promise<T>): Promise<T> {

@@ -6,16 +6,21 @@ import { isDeepStrictEqual } from 'node:util';
 import { decodeCacheValue, encodeCacheValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
-import { Backoff } from '../links/backoff.js';
-import { emitErrorWarning } from '../session/callbacks.js';
+import type { ResultOf } from '../../schema/operations.js';
+import { COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
 import type { ClusterConnection } from '../session/connection.js';
+import type { LongRunningCall } from '../session/long-running-calls.js';
+import { responseValue } from '../session/results.js';
+import { Retrier } from '../session/retrier.js';
 import type { CallOptions } from '../session/types.js';
 import { CACHE_OPTIONS } from './options.js';
 import type { KeyRegistration, RegisterOptions } from './watch-types.js';
 
-const BACKOFF_MS = { first: 100, last: 5000 };
+/** The cluster deletes the key without notice if the user loses the write permission, so the client checks for it. */
+const CHECK_INTERVAL_MS = 3000;
 
 export interface RegisteredKey {
+  readonly shard: RequestDestination;
   /** Writes the key as an ephemeral key, or deletes it if `value` is null. Returns the key's new version. */
   write(value: Buffer | null, ifVersion: number | undefined, options: CallOptions | undefined): Promise<number>;
   onClosed(): void;
@@ -25,8 +30,10 @@ export class Registration<T> implements KeyRegistration<T> {
   readonly key: string;
   readonly #connection: ClusterConnection;
   readonly #target: RegisteredKey;
-  readonly #backoff: Backoff;
-  readonly #retryTimer = new CallbackTimer(() => this.restore());
+  readonly #call: LongRunningCall;
+  readonly #retrier: Retrier;
+  readonly #checkTimer = new CallbackTimer(() => void this.#check());
+  readonly #refused = new AbortController();
   /** The value to write in a new session. Null if the registration has no key to delete. */
   #value: Buffer | null = null;
   /** The version of this registration's last successful write. */
@@ -36,13 +43,23 @@ export class Registration<T> implements KeyRegistration<T> {
   /** Each write starts when the previous one has ended, so that the last value wins. */
   #lastWrite: Promise<unknown> = Promise.resolve();
   #isClosed = false;
-  #hasWarned = false;
 
-  constructor(connection: ClusterConnection, key: string, target: RegisteredKey) {
+  /** @throws ConcordError INVALID */
+  constructor(connection: ClusterConnection, key: string, target: RegisteredKey, onError: RegisterOptions['onError']) {
     this.key = key;
     this.#connection = connection;
     this.#target = target;
-    this.#backoff = new Backoff(connection.random, BACKOFF_MS.first, BACKOFF_MS.last);
+    this.#call = connection.longRunningCalls.open({
+      subject: `the registration of key ${key}`,
+      groups: [COORDINATION_GROUP, target.shard.group],
+      onError,
+      onRefused: (error) => this.#onRefused(error),
+    });
+    this.#retrier = new Retrier(connection, this.#call);
+  }
+
+  get signal(): AbortSignal {
+    return this.#refused.signal;
   }
 
   open(value: T, options: RegisterOptions | undefined): Promise<void> {
@@ -51,6 +68,7 @@ export class Registration<T> implements KeyRegistration<T> {
   }
 
   async update(value: T, options?: CallOptions): Promise<void> {
+    this.signal.throwIfAborted();
     if (this.#isClosed)
       throw new ConcordError('INVALID', `the registration of key ${this.key} is closed: call register() again`);
     CACHE_OPTIONS.registration.check(options);
@@ -59,12 +77,11 @@ export class Registration<T> implements KeyRegistration<T> {
   }
 
   close(options?: CallOptions): Promise<void> {
-    this.#target.onClosed();
-    this.#connection.timers.clear(this.#retryTimer);
-    this.#isClosed = true;
+    this.#stop();
     return this.#afterLastWrite(async () => {
       try {
-        if (this.#value !== null) await this.#writeIfOwn(null, CACHE_OPTIONS.registration.check(options));
+        if (this.#value !== null && !this.signal.aborted)
+          await this.#writeIfOwn(null, CACHE_OPTIONS.registration.check(options));
       } catch (error) {
         // The key is gone or belongs to another client, or the end of this client's session deletes it.
         if (!(error instanceof ConcordError) || (error.code !== 'CONFLICT' && error.code !== 'CLOSED')) throw error;
@@ -77,18 +94,64 @@ export class Registration<T> implements KeyRegistration<T> {
     return this.close();
   }
 
-  /** Writes the key in the client's next session, and retries until that succeeds. */
+  /** Writes the key again until that succeeds. Even FORBIDDEN is retried, because a permission can be given back. */
   restore(): void {
+    this.#connection.timers.clear(this.#checkTimer);
     this.#afterLastWrite(async () => {
       if (!this.#isClosed && this.#value !== null) await this.#writeIfOwn(this.#value, undefined);
-      this.#backoff.reset();
-      this.#hasWarned = false;
-    }).catch((error: ConcordError) => {
-      if (error.code === 'CLOSED' || this.#isClosed) return;
-      if (!this.#hasWarned) emitErrorWarning(`cannot register key ${this.key} again, and keeps retrying`, error);
-      this.#hasWarned = true;
-      this.#connection.timers.set(this.#retryTimer, this.#backoff.nextDelayMs());
-    });
+      this.#retrier.onSuccess();
+    }).catch((error: ConcordError) => this.#retryRestore(error));
+  }
+
+  #retryRestore(error: ConcordError): void {
+    if (error.code !== 'CLOSED' && !this.#isClosed) this.#retrier.schedule(error, () => this.restore());
+  }
+
+  /** Reports if the key is gone. Each successful write starts the checks, and a report ends them. */
+  async #check(): Promise<void> {
+    const { session } = this.#connection;
+    const [sessionId, version] = [session.info.id, this.#version];
+    try {
+      const line = await this.#connection.readAt(
+        this.#target.shard,
+        'line.find',
+        [],
+        undefined,
+        responseValue<ResultOf<'line.find'>>,
+      );
+      const [, , , , , , bytes = 0] = line ?? [];
+      // The version cannot match a missing key, so this write only shows whether the user still has the permission.
+      if (bytes === 0)
+        await this.#afterLastWrite(async () => {
+          if (!this.#isClosed && version === this.#version) await this.#write(this.#value, version, undefined);
+        });
+    } catch (caught) {
+      const error = caught as ConcordError;
+      if (error.code === 'FORBIDDEN') return this.#retryRestore(error);
+      if (error.code === 'CLOSED' || this.#isClosed || this.#retrier.isWaiting) return;
+      // If the session has changed, its end has deleted the key, and `restore` follows.
+      if (error.code === 'CONFLICT' && error.details['version'] === 0 && session.info.id === sessionId)
+        return this.#call.report(missingKeyError(this.key), 'has lost its key');
+    }
+    this.#scheduleCheck();
+  }
+
+  #scheduleCheck(): void {
+    if (!this.#isClosed) this.#connection.timers.setAligned(this.#checkTimer, CHECK_INTERVAL_MS);
+  }
+
+  #onRefused(error: ConcordError): void {
+    this.#stop();
+    this.#call.report(error, 'has ended');
+    this.#refused.abort(error);
+  }
+
+  #stop(): void {
+    this.#isClosed = true;
+    this.#target.onClosed();
+    this.#call.close();
+    this.#retrier.cancel();
+    this.#connection.timers.clear(this.#checkTimer);
   }
 
   /** Writes the key only if it is missing or this registration wrote it last. @throws ConcordError CONFLICT */
@@ -109,6 +172,7 @@ export class Registration<T> implements KeyRegistration<T> {
       this.#version = await this.#target.write(value, ifVersion, options);
       this.#value = value;
       this.#uncertainValues.clear();
+      this.#scheduleCheck();
     } catch (error) {
       if (value !== null && error instanceof ConcordError && !error.definite) {
         this.#value = value;
@@ -123,4 +187,11 @@ export class Registration<T> implements KeyRegistration<T> {
     this.#lastWrite = written.catch(() => {});
     return written;
   }
+}
+
+function missingKeyError(key: string): ConcordError {
+  const cause = "another call has deleted it, or the user's permission was revoked for a while";
+  return new ConcordError('CONFLICT', `key ${key} no longer exists: ${cause}; update() sets it again`, {
+    details: { key, version: 0 },
+  });
 }

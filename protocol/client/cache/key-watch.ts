@@ -3,20 +3,18 @@
  * buffer is full, the watch stops receiving, so a slow consumer uses no more memory and delays no writer.
  */
 import { decodeCacheValue } from '../../coherence/wire.js';
-import type { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { hashedPart, shardGroupName, shardGroupNames, shardOf } from '../../schema/shards.js';
 import { cancelledError, onAbort } from '../session/abort.js';
-import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
+import { checkName, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { Latch } from '../session/latch.js';
+import { DONE, IteratorStatus } from '../session/iterator-status.js';
 import { CACHE_OPTIONS } from './options.js';
 import { type RawKeyEvent, ShardWatch, type ShardWatchOwner, type WatchTarget } from './shard-watch.js';
-import type { KeyEvent, KeyWatch, WatchOptions } from './watch-types.js';
+import type { KeyEvent, KeySetEvent, KeyWatch, WatchOptions } from './watch-types.js';
 
 /** The response that reaches either limit is the last one until the consumer has emptied the buffer. */
 const BUFFER_MAX = { events: 1000, bytes: 1 << 20 };
-const DONE = Object.freeze({ done: true, value: undefined });
 
 type NextResult<T> = IteratorResult<KeyEvent<T>, undefined>;
 
@@ -24,7 +22,7 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   timeout_ms = 0;
   readonly #connection: ClusterConnection;
   readonly #openWatches: Set<ShardWatchOwner>;
-  readonly #loaded = new Latch();
+  readonly #status: IteratorStatus;
   readonly #loadTimer = new CallbackTimer(() => this.#onLoadTimeout(), false);
   #shards: ShardWatch[] = [];
   /** The current values, until all shards have listed their keys. */
@@ -35,10 +33,7 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   #initialEnd = 0;
   #bufferedBytes = 0;
   #isPaused = false;
-  readonly #readers: ((result: NextResult<T> | Promise<never>) => void)[] = [];
-  #hasEnded = false;
-  /** The error to throw after the buffered events. */
-  #failure: { readonly error: unknown } | undefined;
+  readonly #readers: ((result: NextResult<T> | Promise<NextResult<T>>) => void)[] = [];
   #removeAbortListener = () => {};
 
   /**
@@ -52,26 +47,38 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     openWatches: Set<ShardWatchOwner>,
   ) {
     this.#connection = connection;
+    this.#status = new IteratorStatus(connection.longRunningCalls);
     this.#openWatches = openWatches.add(this);
     try {
       const { signal, timeout_ms } = connection.checkCall(CACHE_OPTIONS.watch.check(options));
       const groups = groupsOf(target, connection.links.shards);
+      const call = this.#status.open({
+        subject: `the watch of ${target.isPrefix ? 'prefix' : 'key'} ${describeValue(target.name)}`,
+        groups,
+        onError: options?.onError,
+        onRefused: (error) => this.onError(error),
+      });
       this.timeout_ms = timeout_ms;
       if (signal?.aborted) {
         this.close();
         return;
       }
       this.#removeAbortListener = onAbort(signal, () => this.close());
-      this.#shards = groups.map((group) => new ShardWatch(connection, group, target, this));
+      this.#shards = groups.map((group) => new ShardWatch(connection, group, target, this, call));
       connection.timers.set(this.#loadTimer, timeout_ms);
     } catch (error) {
-      this.#failure = { error };
-      this.#end(error);
+      this.onError(error);
     }
   }
 
   get ready(): Promise<void> {
-    return this.#loaded.promise;
+    return this.#status.ready;
+  }
+
+  async takeInitial(): Promise<KeySetEvent<T>[]> {
+    await this.ready;
+    const events = this.#buffer.slice(this.#readPosition, this.#initialEnd);
+    return events.map((event) => this.#take(event) as KeySetEvent<T>);
   }
 
   get isReady(): boolean {
@@ -96,8 +103,8 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
 
   close(): void {
     this.#clearBuffer();
-    this.#failure = undefined;
-    this.#end(cancelledError('the watch was closed before it had loaded the current values'));
+    this.#status.close(cancelledError('the watch was closed before it had loaded the current values'));
+    this.#end();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -116,10 +123,9 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     if (this.#buffer.length >= BUFFER_MAX.events || this.#bufferedBytes >= BUFFER_MAX.bytes) this.#setPaused(true);
   }
 
-  onError(error: ConcordError): void {
-    // Like a worker, the iteration ends normally when the application closes the client.
-    if (error.code !== 'CLOSED') this.#failure = { error };
-    this.#end(error);
+  onError(error: unknown): void {
+    this.#status.fail(error);
+    this.#end();
   }
 
   #finishLoadingIfListed(values: ReadonlyMap<string, RawKeyEvent>): void {
@@ -132,7 +138,7 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     this.#initialValues = undefined;
     for (const event of [...values.values()].sort((a, b) => (a.key < b.key ? -1 : 1))) this.#append(event);
     this.#initialEnd = this.#buffer.length;
-    this.#loaded.resolve();
+    this.#status.markReady();
   }
 
   /** A shard that is still registering reports its own timeout, with the cause. */
@@ -150,7 +156,7 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   #serveReaders(): void {
     while (this.#readers.length > 0) {
       const event = this.#buffer[this.#readPosition];
-      if (event === undefined && !this.#hasEnded) return;
+      if (event === undefined && !this.#status.hasEnded) return;
       this.#readers.shift()?.(event === undefined ? this.#finalResult() : { done: false, value: this.#take(event) });
     }
   }
@@ -166,10 +172,8 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     return { kind: 'set', key, value: decodeCacheValue(value) as T, version, initial };
   }
 
-  #finalResult(): NextResult<T> | Promise<never> {
-    const failure = this.#failure;
-    this.#failure = undefined;
-    return failure === undefined ? DONE : Promise.reject(failure.error);
+  #finalResult(): Promise<NextResult<T>> {
+    return tryAsync(() => Promise.resolve(this.#status.finish()));
   }
 
   #clearBuffer(): void {
@@ -185,11 +189,8 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
       else shard.resume();
   }
 
-  /** `readyError` rejects `ready`, unless the current values have been loaded. */
-  #end(readyError: unknown): void {
+  #end(): void {
     this.#openWatches.delete(this);
-    this.#hasEnded = true;
-    this.#loaded.reject(readyError);
     this.#connection.timers.clear(this.#loadTimer);
     this.#removeAbortListener();
     for (const shard of this.#shards.splice(0)) shard.close();

@@ -8,6 +8,7 @@ import type { CacheLine, LineRecord } from '../../coherence/cache-line.js';
 import { decodeCacheValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
 import { type HeapTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
+import { allGroupNames } from '../../schema/routing.js';
 import { CACHE_CLIENT_PREFIX, type LineState } from '../../schema/services/cache.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import {
@@ -209,7 +210,19 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     // Wrap the listener, so that the same function can be registered twice.
     const wrapper = (key: string) => listener(key);
     this.#listeners.add(wrapper);
-    return () => this.#listeners.delete(wrapper);
+    const call = this.#connection.longRunningCalls.open({
+      subject: 'an onInvalidate listener',
+      groups: allGroupNames(this.#connection.links.shards),
+      // No recall can arrive, so every key that the application has read may have changed.
+      onRefused: (error) => {
+        this.#host.withController((controller, now_ms) => controller.evictAll(now_ms));
+        call.report(error, 'receives no invalidations');
+      },
+    });
+    return () => {
+      call.close();
+      this.#listeners.delete(wrapper);
+    };
   }
 
   /** Changes the near cache's size limits. An omitted limit keeps its current value. */

@@ -33,7 +33,7 @@ import { hasOutdatedNode } from '../session/upgrade-fallback.js';
 import { IncrementBatcher, type IncrementSettings } from './increment-batcher.js';
 import { forEachConcurrent, listKeys } from './key-listing.js';
 import { KeyExistenceProbe } from './key-probe.js';
-import { Registration } from './key-registration.js';
+import { type RegisteredKey, Registration } from './key-registration.js';
 import { BufferedKeyWatch } from './key-watch.js';
 import { CACHE_OPTIONS } from './options.js';
 import type { ShardWatchOwner } from './shard-watch.js';
@@ -135,7 +135,9 @@ export class RemoteCache<T> implements Cache<T> {
 
   async register(key: string, value: T, options?: RegisterOptions): Promise<KeyRegistration<T>> {
     checkName('the key', key);
-    const registration = new Registration<T>(this.#connection, key, {
+    const { onError } = checkOptions(CACHE_OPTIONS.register.check(options));
+    const target: RegisteredKey = {
+      shard: this.#shardFor(key),
       write: async (bytes, ifVersion, callOptions) => {
         const name = bytes === null ? 'line.write' : 'line.bind';
         const change = [bytes, 0, toVersionCondition(ifVersion)] as const;
@@ -143,10 +145,11 @@ export class RemoteCache<T> implements Cache<T> {
         return decodeWriteResult(await writing.catch((error) => Promise.reject(withDecodedValue(error)))).version;
       },
       onClosed: () => this.#registrations.delete(registration),
-    });
+    };
+    const registration = new Registration<T>(this.#connection, key, target, onError);
     this.#registrations.add(registration);
     try {
-      await registration.open(value, CACHE_OPTIONS.register.check(options));
+      await registration.open(value, options);
     } catch (error) {
       registration.close().catch(() => {});
       throw error;

@@ -1,23 +1,13 @@
 /** Follows a watched key or prefix in one shard, across reconnects, failovers and the loss of the session. */
-import { ConcordError, type ErrorCode } from '../../errors.js';
-import { CallbackTimer } from '../../platform/timer-heap.js';
+import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { WatchCursor } from '../../schema/services/watches.js';
-import { Backoff } from '../links/backoff.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { isPermanent, type LongRunningCall } from '../session/long-running-calls.js';
 import { fullResponse } from '../session/results.js';
+import { Retrier } from '../session/retrier.js';
 import type { Subscription } from '../session/subscriptions.js';
-
-const BACKOFF_MS = { first: 50, last: 5000 };
-const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
-  'INVALID',
-  'NOT_ALLOWED',
-  'FORBIDDEN',
-  'LOGIN_FAILED',
-  'WRONG_CLUSTER',
-  'CLOSED',
-]);
 
 export interface WatchTarget {
   /** Unique in the client. */
@@ -50,6 +40,8 @@ export class ShardWatch {
   readonly #destination: RequestDestination;
   readonly #target: WatchTarget;
   readonly #owner: ShardWatchOwner;
+  readonly #call: LongRunningCall;
+  readonly #retrier: Retrier;
   /** The version of each key whose last event had a value. */
   readonly #versionByKey = new Map<string, number>();
   /** During a listing: the keys of `#versionByKey` that the shard has not mentioned since the listing began. */
@@ -59,13 +51,20 @@ export class ShardWatch {
   #state: 'registering' | 'registered' | 'closed' = 'registering';
   #isPaused = false;
   #isOpenInFlight = false;
-  #retry: { readonly backoff: Backoff; readonly timer: CallbackTimer } | undefined;
 
-  constructor(connection: ClusterConnection, group: string, target: WatchTarget, owner: ShardWatchOwner) {
+  constructor(
+    connection: ClusterConnection,
+    group: string,
+    target: WatchTarget,
+    owner: ShardWatchOwner,
+    call: LongRunningCall,
+  ) {
     this.#connection = connection;
     this.#destination = { group, name: '' };
     this.#target = target;
     this.#owner = owner;
+    this.#call = call;
+    this.#retrier = new Retrier(connection, call);
     this.#register();
   }
 
@@ -93,7 +92,7 @@ export class ShardWatch {
   close(): void {
     this.pause();
     this.#state = 'closed';
-    if (this.#retry !== undefined) this.#connection.timers.clear(this.#retry.timer);
+    this.#retrier.cancel();
     // An unanswered `watch.open` can move to the next session, and a `watch.close` behind it would not follow.
     if (!this.#isOpenInFlight) this.#unregister();
   }
@@ -134,6 +133,7 @@ export class ShardWatch {
       'watch.changes',
       [name, isPrefix, this.#cursor],
       {
+        call: this.#call,
         onPage: (page) => page !== null && this.#onPage(page),
         // A final result means that the shard has dropped the registration, because the session has ended.
         onEnd: (outcome) => this.#onInterrupted(outcome instanceof ConcordError ? outcome : undefined),
@@ -146,22 +146,15 @@ export class ShardWatch {
     this.#subscription = undefined;
     this.#state = 'registering';
     const isFatal = error !== undefined && error.code !== 'SESSION_EXPIRED' && !this.#owner.isReady;
-    if (error !== undefined && (isFatal || PERMANENT_ERROR_CODES.has(error.code))) {
-      this.#owner.onError(error);
-      return;
-    }
-    this.#retry ??= {
-      backoff: new Backoff(this.#connection.random, BACKOFF_MS.first, BACKOFF_MS.last),
-      timer: new CallbackTimer(() => this.#register()),
-    };
-    this.#connection.timers.set(this.#retry.timer, this.#retry.backoff.nextDelayMs());
+    if (error !== undefined && (isFatal || isPermanent(error))) this.#owner.onError(error);
+    else this.#retrier.schedule(error, () => this.#register());
   }
 
   #onPage([cursor, startsListing, rows]: NonNullable<ResultOf<'watch.changes'>>): void {
     const [, , lastListed] = cursor;
     const hasListedMore = lastListed !== this.#cursor?.[2];
     this.#cursor = cursor;
-    this.#retry?.backoff.reset();
+    this.#retrier.onSuccess();
     if (startsListing) this.#unlistedKeys = new Set(this.#versionByKey.keys());
     for (const [key, version, value, hasExpired] of rows) {
       this.#unlistedKeys?.delete(key);

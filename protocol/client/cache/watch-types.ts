@@ -1,8 +1,8 @@
 /** The public types of watches and key registrations. */
-import type { CallOptions } from '../session/types.js';
+import type { CallOptions, LongRunningOptions } from '../session/types.js';
 
 /** Options of `cache.watch()` and `cache.watchPrefix()`. */
-export interface WatchOptions {
+export interface WatchOptions extends LongRunningOptions {
   /** Ends the watch when it is aborted. Default: none. */
   readonly signal?: AbortSignal;
   /**
@@ -52,12 +52,17 @@ export interface KeyWatch<T = unknown> extends AsyncIterableIterator<KeyEvent<T>
    * FORBIDDEN, WAIT_LIMIT or a timeout, or with CANCELLED if the watch is closed first.
    */
   readonly ready: Promise<void>;
+  /**
+   * Waits for `ready`, and returns the initial values that the iteration has not yielded yet, in key order: `[]` if no
+   * key exists. The iteration then continues with the first change.
+   */
+  takeInitial(): Promise<KeySetEvent<T>[]>;
   /** Ends the watch and its iteration, as leaving a `for await` loop does. */
   close(): void;
 }
 
 /** Options of `cache.register()`. */
-export interface RegisterOptions extends CallOptions {
+export interface RegisterOptions extends CallOptions, LongRunningOptions {
   /** The version that the key must have, or 0 if it must not exist. Default: none, which takes over an existing key. */
   readonly ifVersion?: number;
 }
@@ -66,6 +71,11 @@ export interface RegisterOptions extends CallOptions {
 export interface KeyRegistration<T = unknown> extends AsyncDisposable {
   /** The registered key. */
   readonly key: string;
+  /**
+   * Aborted with WRONG_CLUSTER or LOGIN_FAILED if the cluster refuses the client permanently, which ends the
+   * registration. `close()` does not abort it.
+   */
+  readonly signal: AbortSignal;
   /**
    * Replaces the key's value, including the value that the client writes after a loss of its session.
    * @throws ConcordError CONFLICT if the key exists and another call has written it since

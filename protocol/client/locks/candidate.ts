@@ -1,10 +1,13 @@
 /** One candidate of an election: its campaigns, which outlast sessions, and the loop of `election.run()`. */
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
+import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { CallOptions } from '../session/types.js';
+import type { LongRunningCall } from '../session/long-running-calls.js';
+import { Retrier } from '../session/retrier.js';
+import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { Leadership } from './election-types.js';
 import { encodeCandidateValue } from './election-value.js';
 import { LockLeadership } from './leadership.js';
@@ -26,8 +29,6 @@ const TRANSIENT_CODES: ReadonlySet<ErrorCode> = new Set([
   'TIMEOUT',
   'UNREACHABLE',
 ]);
-/** The errors of a campaign that `run` reports and retries, because capacity can become free. */
-const CAPACITY_CODES: ReadonlySet<ErrorCode> = new Set(['WAIT_LIMIT', 'LOCK_LIMIT', 'OVERLOADED', 'NO_SPACE']);
 /** The errors with which calls fail because the leadership has ended. */
 const STOP_CODES: ReadonlySet<ErrorCode> = new Set(['LOCK_LOST', 'CANCELLED', 'CLOSED', 'FENCED', 'SESSION_EXPIRED']);
 
@@ -43,14 +44,25 @@ export class Candidate<Value> {
   readonly #name: string;
   readonly #value: Value;
   readonly #note: string;
+  readonly #call: LongRunningCall;
   readonly #stop = new AbortController();
 
-  /** @throws ConcordError INVALID or TOO_BIG */
-  constructor(host: CandidateHost, name: string, value: Value) {
+  /** The candidate is a long-running call until `close`. @throws ConcordError INVALID or TOO_BIG */
+  constructor(host: CandidateHost, name: string, value: Value, onError: LongRunningOptions['onError']) {
     this.#host = host;
     this.#name = name;
     this.#value = value;
     this.#note = encodeCandidateValue(value);
+    this.#call = host.connection.longRunningCalls.open({
+      subject: `the campaign for election ${name}`,
+      groups: [COORDINATION_GROUP],
+      onError,
+      onRefused: (error) => this.stop(error),
+    });
+  }
+
+  close(): void {
+    this.#call.close();
   }
 
   get stopSignal(): AbortSignal {
@@ -70,17 +82,17 @@ export class Candidate<Value> {
   async run(lead: (leadership: Leadership<Value>) => unknown, report: (error: unknown) => void): Promise<void> {
     const { timers, random } = this.#host.connection;
     const backoff = new Backoff(random, RUN_BACKOFF_MS.first, RUN_BACKOFF_MS.last);
+    const retrier = new Retrier(this.#host.connection, this.#call, RUN_BACKOFF_MS);
     while (!this.stopSignal.aborted) {
       let lock: LockHandle;
       try {
         lock = await this.#acquire({}, Number.POSITIVE_INFINITY);
       } catch (error) {
         if (this.stopSignal.aborted || (error instanceof ConcordError && error.code === 'CLOSED')) return;
-        if (!hasCode(error, CAPACITY_CODES)) throw error;
-        report(error);
-        await this.#sleep(backoff.nextDelayMs());
+        await retrier.wait(error, this.stopSignal);
         continue;
       }
+      retrier.onSuccess();
       const elected_ms = timers.now();
       const outcome = await this.#leadOnce(lock, lead, report);
       if (outcome === 'finished') return;
@@ -120,23 +132,24 @@ export class Candidate<Value> {
   }
 
   async #acquire(options: CallOptions, wait_ms: number): Promise<LockHandle> {
-    const { timers, random } = this.#host.connection;
+    const { timers } = this.#host.connection;
     const signal = this.stopSignal;
-    const backoff = new Backoff(random, CAMPAIGN_BACKOFF_MS.first, CAMPAIGN_BACKOFF_MS.last);
+    const retrier = new Retrier(this.#host.connection, this.#call, CAMPAIGN_BACKOFF_MS);
     const deadline_ms = timers.now() + wait_ms;
     // A later request waits at least 1 ms, so that it fails with LOCK_TIMEOUT instead of WOULD_BLOCK.
     for (let left_ms = wait_ms; ; left_ms = Math.max(1, deadline_ms - timers.now())) {
       signal.throwIfAborted();
       try {
         const request = { ...options, signal, note: this.#note, wait_ms: Math.min(left_ms, REQUEST_WAIT_MS_MAX) };
-        return await this.#host.acquire(this.#name, request);
+        // The candidate reports outages itself, across its lock requests.
+        return await this.#host.acquire(this.#name, { ...request, onError: () => {} });
       } catch (error) {
         signal.throwIfAborted();
         if (!hasCode(error, TRANSIENT_CODES) || timers.now() >= deadline_ms) throw error;
         // The cluster measures the wait with its own clock, which can be faster.
         if (error.code === 'LOCK_TIMEOUT' && left_ms <= REQUEST_WAIT_MS_MAX) throw error;
+        await retrier.wait(error, signal, deadline_ms - timers.now());
       }
-      await this.#sleep(Math.min(backoff.nextDelayMs(), deadline_ms - timers.now()));
     }
   }
 

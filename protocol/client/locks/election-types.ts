@@ -1,5 +1,5 @@
 /** The public types of leader elections. */
-import type { CallOptions } from '../session/types.js';
+import type { CallOptions, LongRunningOptions } from '../session/types.js';
 
 /** A handle for one leader election, returned by `cluster.election()`. `Value` is the type of the candidates' values. */
 export interface Election<Value = unknown> {
@@ -17,7 +17,7 @@ export interface Election<Value = unknown> {
    * of its leadership is aborted. After a loss, or if `lead` throws, the candidate campaigns again. Resolves after
    * resigning if `lead` returns while it leads, if `signal` is aborted, or if the client closes. A client never runs
    * two `lead` functions of one election at the same time.
-   * @throws ConcordError an error that a retry cannot fix, such as FORBIDDEN, INVALID or TOO_BIG
+   * @throws ConcordError an error that a retry cannot fix, such as FORBIDDEN, WRONG_CLUSTER or TOO_BIG
    */
   run(value: Value, lead: (leadership: Leadership<Value>) => unknown, options?: ElectionRunOptions): Promise<void>;
   /** Returns the current leader, or undefined if the election has no leader. The read is linearizable. */
@@ -30,7 +30,7 @@ export interface Election<Value = unknown> {
 }
 
 /** Options for `election.campaign()`. */
-export interface CampaignOptions extends CallOptions {
+export interface CampaignOptions extends CallOptions, LongRunningOptions {
   /**
    * How long to wait for other leaders, in milliseconds, in addition to `timeout_ms`. The call then fails with
    * LOCK_TIMEOUT. With 0, it fails immediately with WOULD_BLOCK. Default: Infinity, with which `timeout_ms` has no effect.
@@ -46,14 +46,14 @@ export interface ElectionRunOptions {
    */
   readonly signal?: AbortSignal;
   /**
-   * Called with each error of the `lead` function, and each error of a campaign that is retried after a backoff.
-   * Default: emit a process warning.
+   * Called with each error of the `lead` function, and with the temporary errors of a campaign that the client retries.
+   * Also called with the error that ends the run, if the promise has no handler. Default: emit a process warning.
    */
   readonly onError?: (error: unknown) => void;
 }
 
 /** Options for `election.observe()`. */
-export interface ObserveLeaderOptions {
+export interface ObserveLeaderOptions extends LongRunningOptions {
   /** Ends the iteration without an error. Default: none. */
   readonly signal?: AbortSignal;
 }

@@ -7,8 +7,10 @@ import { checkFunction, checkName, checkOptions, checkWaitMs } from '../session/
 import { callListener, emitErrorWarning } from '../session/callbacks.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { Latch } from '../session/latch.js';
+import { isRefusal } from '../session/long-running-calls.js';
 import { CALL_KEYS } from '../session/option-names.js';
-import type { CallOptions } from '../session/types.js';
+import { OptionalPromise } from '../session/optional-promise.js';
+import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import { Candidate, type CandidateHost } from './candidate.js';
 import type { CampaignOptions, Election, ElectionLeader, ElectionRunOptions, Leadership } from './election-types.js';
 import { decodeLeader } from './election-value.js';
@@ -41,7 +43,10 @@ export class ElectionService implements ClientService {
     return {
       name,
       campaign: (value, options) => this.#campaign(name, value, options),
-      run: (value, lead, options) => this.#run(name, value, lead, options),
+      run: (value, lead, options) =>
+        OptionalPromise.of(this.#run(name, value, lead, options), (error) =>
+          reportRunError(name, options, 'the run has ended', error),
+        ),
       leader: (options) => this.#readLeader(name, options),
       observe: (options) => new LeaderObserver(this.#connection, name, options),
     };
@@ -77,15 +82,12 @@ export class ElectionService implements ClientService {
   ): Promise<void> {
     checkFunction('the second argument of election.run()', lead);
     const { signal, onError } = checkOptions(ELECTION_OPTIONS.run.check(input));
-    if (onError !== undefined && onError !== null) checkFunction('`onError`', onError);
-    const report = (error: unknown) =>
-      onError
-        ? callListener(`election ${name}: onError`, onError, error)
-        : emitErrorWarning(`election ${name}: campaigning again after an error`, error);
-    await this.#withCandidate(name, value, signal === undefined ? {} : { signal }, async (candidate) => {
+    const report = (error: unknown) => reportRunError(name, input, 'campaigning again after an error', error);
+    const options = { ...(signal !== undefined && { signal }), ...(onError !== undefined && { onError }) };
+    await this.#withCandidate(name, value, options, async (candidate) => {
       await this.#runExclusively(name, candidate.stopSignal, () => candidate.run(lead, report));
       const reason: unknown = candidate.stopSignal.reason;
-      if (reason instanceof ConcordError && reason.code === 'LOGIN_FAILED') throw reason;
+      if (reason instanceof ConcordError && isRefusal(reason)) throw reason;
     });
   }
 
@@ -110,11 +112,11 @@ export class ElectionService implements ClientService {
   async #withCandidate<Value, T>(
     name: string,
     value: Value,
-    options: CallOptions,
+    options: CallOptions & LongRunningOptions,
     use: (candidate: Candidate<Value>) => Promise<T>,
   ): Promise<T> {
     const { signal } = this.#connection.checkCall(options);
-    const candidate = new Candidate(this.#host, checkName('the election name', name), value);
+    const candidate = new Candidate(this.#host, checkName('the election name', name), value, options.onError);
     const cancel = () => candidate.stop(cancelledError(`the campaign for election ${name} was cancelled`));
     if (signal?.aborted) cancel();
     const removeAbortListener = onAbort(signal, cancel);
@@ -122,6 +124,7 @@ export class ElectionService implements ClientService {
     try {
       return await use(candidate);
     } finally {
+      candidate.close();
       this.#candidates.delete(candidate);
       removeAbortListener();
     }
@@ -136,6 +139,11 @@ export class ElectionService implements ClientService {
       ({ value }) => decodeLeader<Value>(value as ResultOf<'election.leader'>),
     );
   }
+}
+
+function reportRunError(name: string, options: ElectionRunOptions | undefined, outcome: string, error: unknown): void {
+  if (typeof options?.onError === 'function') callListener(`election ${name}: onError`, options.onError, error);
+  else emitErrorWarning(`election ${name}: ${outcome}`, error);
 }
 
 /** Drops other keys, which the lock request would treat as its own options, such as `mode`. */

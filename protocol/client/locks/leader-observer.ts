@@ -1,11 +1,11 @@
 /** Implements `election.observe()`. It keeps only the latest leader, so a slow consumer needs no buffer. */
-import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { ResultOf } from '../../schema/operations.js';
-import { COORDINATION_DESTINATION } from '../../schema/routing.js';
+import { COORDINATION_DESTINATION, COORDINATION_GROUP } from '../../schema/routing.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { checkName } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { DONE, IteratorStatus } from '../session/iterator-status.js';
 import { Latch } from '../session/latch.js';
 import type { Subscription } from '../session/subscriptions.js';
 import type { ElectionLeader, LeaderIterator, ObserveLeaderOptions } from './election-types.js';
@@ -14,11 +14,9 @@ import { ELECTION_OPTIONS } from './options.js';
 
 type LeaderRow = ResultOf<'election.leader'>;
 
-const DONE = Object.freeze({ done: true, value: undefined });
-
 export class LeaderObserver<Value> implements LeaderIterator<Value> {
   readonly #connection: ClusterConnection;
-  readonly #subscribed = new Latch();
+  readonly #status: IteratorStatus;
   readonly #firstPageTimer = new CallbackTimer(() => this.#subscription?.end(this.#subscription.delayError), false);
   #subscription: Subscription | undefined;
   /** Undefined before the first page and after `close`. null if the election has no leader. */
@@ -26,29 +24,26 @@ export class LeaderObserver<Value> implements LeaderIterator<Value> {
   /** The token of the last leader that was yielded, or 0 for no leader. */
   #yieldedToken: number | undefined;
   #changed = new Latch();
-  #hasEnded = false;
-  /** The error to throw after the latest leader. */
-  #failure: { readonly error: unknown } | undefined;
   #removeAbortListener = () => {};
 
   /** Subscribes immediately. Invalid arguments fail `ready` and the iteration, as any other error does. */
   constructor(connection: ClusterConnection, name: string, options: ObserveLeaderOptions | undefined) {
     this.#connection = connection;
+    this.#status = new IteratorStatus(connection.longRunningCalls);
     try {
-      const { signal } = ELECTION_OPTIONS.observe.check(options) ?? {};
+      const { signal, onError } = ELECTION_OPTIONS.observe.check(options) ?? {};
       const resolved = connection.checkCall(signal === undefined ? {} : { signal });
       checkName('the election name', name);
       this.#removeAbortListener = onAbort(resolved.signal, () => this.close());
       if (resolved.signal?.aborted) this.close();
-      else this.#subscribe(name);
+      else this.#subscribe(name, onError);
     } catch (error) {
-      this.#failure = { error };
-      this.#end(error);
+      this.#fail(error);
     }
   }
 
   get ready(): Promise<void> {
-    return this.#subscribed.promise;
+    return this.#status.ready;
   }
 
   [Symbol.asyncIterator](): this {
@@ -63,19 +58,15 @@ export class LeaderObserver<Value> implements LeaderIterator<Value> {
         this.#yieldedToken = token;
         return { done: false, value: decodeLeader<Value>(latest) };
       }
-      if (this.#hasEnded) break;
+      if (this.#status.hasEnded) return this.#status.finish();
       await this.#changed.promise;
     }
-    const failure = this.#failure;
-    this.#failure = undefined;
-    if (failure !== undefined) throw failure.error;
-    return DONE;
   }
 
   close(): void {
     this.#latest = undefined;
-    this.#failure = undefined;
-    this.#end(cancelledError('the leader iterator was closed before its subscription became active'));
+    this.#status.close(cancelledError('the leader iterator was closed before its subscription became active'));
+    this.#end();
   }
 
   async return(): Promise<IteratorReturnResult<undefined>> {
@@ -87,28 +78,33 @@ export class LeaderObserver<Value> implements LeaderIterator<Value> {
     this.close();
   }
 
-  #subscribe(name: string): void {
+  #subscribe(name: string, onError: ObserveLeaderOptions['onError']): void {
     const { subscriptions, timers, settings } = this.#connection;
+    const call = this.#status.open({
+      subject: `the observer of election ${name}`,
+      groups: [COORDINATION_GROUP],
+      onError,
+      onRefused: (error) => this.#fail(error),
+    });
     timers.set(this.#firstPageTimer, settings.timeout_ms);
     this.#subscription = subscriptions.open(COORDINATION_DESTINATION, 'election.leader', [name, null], {
+      call,
       onPage: (leader) => {
         timers.clear(this.#firstPageTimer);
         this.#latest = leader;
-        this.#subscribed.resolve();
+        this.#status.markReady();
         this.#wake();
       },
-      onEnd: (error) => {
-        // Like a worker, the iteration ends normally when the application closes the client.
-        if (!(error instanceof ConcordError && error.code === 'CLOSED')) this.#failure = { error };
-        this.#end(error);
-      },
+      onEnd: (error) => this.#fail(error),
     });
   }
 
-  /** `readyError` rejects `ready`, unless the subscription has been active. */
-  #end(readyError: unknown): void {
-    this.#hasEnded = true;
-    this.#subscribed.reject(readyError);
+  #fail(error: unknown): void {
+    this.#status.fail(error);
+    this.#end();
+  }
+
+  #end(): void {
     this.#subscription?.close();
     this.#connection.timers.clear(this.#firstPageTimer);
     this.#removeAbortListener();

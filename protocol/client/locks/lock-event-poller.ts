@@ -1,14 +1,17 @@
 /** Long-polls the cluster for events on the session's locks that the client did not cause, such as revocations. */
-import { CallbackTimer } from '../../platform/timer-heap.js';
+import type { ConcordError } from '../../errors.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../schema/services/locks.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { isPermanent, LongRunningCall } from '../session/long-running-calls.js';
+import { Retrier } from '../session/retrier.js';
 import type { CallResponse } from '../session/types.js';
 import type { LockEvent } from './types.js';
 
 const POLL_WAIT_MS = 60_000;
 /** The client never times out a lock event poll, because waiting is free and another poll would have to follow. */
 const POLL_TIMEOUT_MS = 2 ** 31 - 1;
-const RETRY_DELAY_MS = 1000;
+/** Short, because the client learns of a revoked lock only from a poll. */
+const BACKOFF_MS = { first: 1000, last: 1000 };
 
 const EVENT_KIND_BY_CODE: ReadonlyMap<number, keyof typeof LOCK_EVENT_KINDS> = new Map(
   Object.entries(LOCK_EVENT_KINDS).map(([kind, code]) => [code, kind as keyof typeof LOCK_EVENT_KINDS]),
@@ -19,7 +22,7 @@ export class LockEventPoller {
   readonly #shouldPoll: () => boolean;
   readonly #onEvent: (event: LockEvent) => void;
   readonly #onPermissionRevoked: (owner: number, name: string, token: number) => void;
-  readonly #retryTimer = new CallbackTimer(() => this.start());
+  readonly #retrier: Retrier;
   #isPolling = false;
   #lastEventSequence = 0;
 
@@ -33,21 +36,27 @@ export class LockEventPoller {
     this.#connection = connection;
     this.#shouldPoll = shouldPoll;
     this.#onEvent = onEvent;
+    // Holders learn of an outage or a refusal from their locks' signals, so the call needs neither report.
+    const call = new LongRunningCall(connection.longRunningCalls, {
+      subject: 'the delivery of lock events',
+      groups: [],
+    });
+    this.#retrier = new Retrier(connection, call, BACKOFF_MS);
   }
 
   /** Starts a poll, unless one is in flight or no lock or permit is held or requested. */
   start(): void {
     if (this.#isPolling || !this.#shouldPoll()) return;
     this.#isPolling = true;
-    this.#connection.timers.clear(this.#retryTimer);
+    this.#retrier.cancel();
     this.#poll().then(
       () => {
         this.#isPolling = false;
         this.start();
       },
-      () => {
+      (error: ConcordError) => {
         this.#isPolling = false;
-        if (this.#shouldPoll()) this.#connection.timers.set(this.#retryTimer, RETRY_DELAY_MS);
+        if (this.#shouldPoll()) this.#retrier.schedule(isPermanent(error) ? undefined : error, () => this.start());
       },
     );
   }
@@ -55,7 +64,7 @@ export class LockEventPoller {
   /** Called when the session ends, because the next session numbers its events from 1 again. */
   reset(): void {
     this.#lastEventSequence = 0;
-    this.#connection.timers.clear(this.#retryTimer);
+    this.#retrier.cancel();
   }
 
   #poll(): Promise<void> {

@@ -70,6 +70,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     };
     const handles = await this.#trackRequest(() =>
       this.#sessionHolds.acquire('lock.acquire', buildArgument(), options, wait_ms, {
+        subject: `lock ${requested[0]?.[0]}`,
         accept: (response) => this.#acceptGrants(decodeGrants(response)),
         discard: (response) => {
           for (const grant of decodeGrants(response)) this.#releaseUnused(grant);
@@ -108,6 +109,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
         const discard = (response: CallResponse) => this.#revertUpgrade(hold, decodeGrant(response.value));
         await this.#trackRequest(() =>
           this.#sessionHolds.acquire('lock.convert', buildArgument(), options, wait_ms, {
+            subject: `lock ${hold.name}`,
             accept: onConverted,
             discard,
           }),

@@ -91,8 +91,8 @@ export class LockService implements ClientService {
     this.#sessionHolds.onSessionRenewed();
   }
 
-  onSessionLost(session: number): void {
-    this.#sessionHolds.onSessionLost(session);
+  onSessionLost(session: number, cause?: ConcordError): void {
+    this.#sessionHolds.onSessionLost(session, cause);
     this.#eventPoller.reset();
   }
 

@@ -10,10 +10,11 @@ const ACQUIRE_KEYS: KeysOf<AcquireOptions & { context: unknown }> = {
   delay_ms: true,
   note: true,
   context: true,
+  onError: true,
   ...CALL_KEYS,
 };
 const ACQUIRE_ALIASES = { ttl: 'hold_ms', duration: 'hold_ms', expire: 'hold_ms' };
-const WAIT_KEYS = { wait_ms: true, ...CALL_KEYS } as const;
+const WAIT_KEYS = { wait_ms: true, onError: true, ...CALL_KEYS } as const;
 
 export const LOCK_OPTIONS = {
   acquire: new OptionNames('lock.acquire', ACQUIRE_KEYS, ACQUIRE_ALIASES),
@@ -33,6 +34,6 @@ export const ELECTION_OPTIONS = {
   campaign: new OptionNames('election.campaign', CAMPAIGN_KEYS, CANDIDATE_ALIASES),
   run: new OptionNames('election.run', RUN_KEYS, { ...CANDIDATE_ALIASES, onFailure: 'onError' }),
   leader: callOptionNames('election.leader'),
-  observe: new OptionNames('election.observe', { signal: true }),
+  observe: new OptionNames('election.observe', { signal: true, onError: true }),
   resign: new OptionNames('leadership.resign', { timeout_ms: true }),
 };

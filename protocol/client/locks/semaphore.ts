@@ -30,6 +30,7 @@ export function createSemaphore(
       const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
       const handle = new PermitsHandle(name, permits, nextOwnerId(), sessionHolds, permitsByOwner);
       return await sessionHolds.acquire('sem.acquire', [handle.owner, name, permits, wait_ms], options, wait_ms, {
+        subject: `semaphore ${name}`,
         accept: () => {
           handle.register();
           return handle;

@@ -1,9 +1,10 @@
 /** Acquires, tracks and releases a session's locks and permits, and marks them lost if the session may have ended. */
 import { ConcordError } from '../../errors.js';
 import type { ArgumentOf, OperationName } from '../../schema/operations.js';
+import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { resolveOptions, timeoutWithWait } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { CallOptions, CallResponse } from '../session/types.js';
+import type { CallOptions, CallResponse, LongRunningOptions } from '../session/types.js';
 import { DeferredGrants } from './deferred-grants.js';
 import { type HoldState, PERMISSION_LOST_REASON } from './hold-state.js';
 
@@ -11,6 +12,7 @@ import { type HoldState, PERMISSION_LOST_REASON } from './hold-state.js';
 const { queueMicrotask } = globalThis;
 
 const HOLDS_MAX = 1 << 18;
+const LOCK_GROUPS = [COORDINATION_GROUP];
 
 /** The library's view of an application's handle to a lock or to semaphore permits. */
 export interface HoldHandle {
@@ -30,6 +32,8 @@ export interface HoldListener {
 
 /** Handles a granted lock or permits: `accept` builds the caller's result, and `discard` releases an unused grant. */
 export interface GrantHandler<T> {
+  /** Names the resource in warnings, such as `lock deploy`. */
+  readonly subject: string;
   accept(response: CallResponse): T;
   discard(response: CallResponse): void;
 }
@@ -58,9 +62,9 @@ export class SessionHolds {
   acquire<T, N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
-    options: CallOptions,
+    options: CallOptions & LongRunningOptions,
     wait_ms: number,
-    { accept, discard }: GrantHandler<T>,
+    { subject, accept, discard }: GrantHandler<T>,
   ): Promise<T> {
     // Lost holds must be released before a new request. The lease timer may be late, so check the clock.
     const now_ms = this.#connection.timers.now();
@@ -79,9 +83,13 @@ export class SessionHolds {
         () => discard(response),
       );
     };
-    const result = this.#connection.runAtCoordination(name, argument, { ...options, timeout_ms }, acceptOrDefer, {
-      onLateResult: discard,
-    });
+    const result = this.#connection.longRunningCalls.during(
+      { subject: `the wait for ${subject}`, groups: LOCK_GROUPS, onError: options.onError },
+      () =>
+        this.#connection.runAtCoordination(name, argument, { ...options, timeout_ms }, acceptOrDefer, {
+          onLateResult: discard,
+        }),
+    );
     // The cast is safe, because a promise that is resolved with another promise adopts its value.
     return result as Promise<T>;
   }
@@ -168,9 +176,9 @@ export class SessionHolds {
     this.#deferredGrants.deliverAll();
   }
 
-  onSessionLost(session: number): void {
+  onSessionLost(session: number, cause: ConcordError | undefined): void {
     const handles = [...this.#heldHandles];
-    this.markLost(handles, `session ${session} has ended`);
+    this.markLost(handles, cause?.message ?? `session ${session} has ended`);
     this.#deferredGrants.failAll(
       new ConcordError('LOCK_LOST', `the lock or permits were granted, but session ${session} has since ended`),
     );

@@ -1,9 +1,9 @@
 /** The public types of locks and semaphores. */
 import type { LockMode } from '../../schema/services/locks.js';
-import type { CallOptions } from '../session/types.js';
+import type { CallOptions, LongRunningOptions } from '../session/types.js';
 
 /** Options for acquiring a lock. */
-export interface AcquireOptions extends CallOptions {
+export interface AcquireOptions extends CallOptions, LongRunningOptions {
   /**
    * The lock mode: `s` (shared), `u` (update) or `x` (exclusive). In a list of locks, it applies to those that have no
    * mode of their own. Default: `x`.
@@ -72,10 +72,11 @@ export interface Lock extends Hold {
    */
   convert(
     mode: LockMode,
-    options?: CallOptions & {
-      /** How long to wait for other holders, in milliseconds, in addition to `timeout_ms`. Default: 30,000. */
-      readonly wait_ms?: number;
-    },
+    options?: CallOptions &
+      LongRunningOptions & {
+        /** How long to wait for other holders, in milliseconds, in addition to `timeout_ms`. Default: 30,000. */
+        readonly wait_ms?: number;
+      },
   ): Promise<void>;
 }
 
@@ -126,10 +127,11 @@ export interface Semaphore {
    */
   acquire(
     permits?: number,
-    options?: CallOptions & {
-      /** How long to wait for free permits, in milliseconds, in addition to `timeout_ms`. Default: 30,000. */
-      readonly wait_ms?: number;
-    },
+    options?: CallOptions &
+      LongRunningOptions & {
+        /** How long to wait for free permits, in milliseconds, in addition to `timeout_ms`. Default: 30,000. */
+        readonly wait_ms?: number;
+      },
   ): Promise<Permits>;
   /**
    * Creates the semaphore with `limit` permits, or changes its limit. Holders keep their permits if the limit is lowered,

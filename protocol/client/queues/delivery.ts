@@ -14,6 +14,7 @@ import { checkDuration, checkName, checkOptions, throwInvalid, tryAsync } from '
 import { ACK_POLICY, type CommandPolicy } from '../session/call.js';
 import { emitErrorWarning } from '../session/callbacks.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { OptionalPromise } from '../session/optional-promise.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { type AckBatcher, type AckResults, isLateAck, toAckError } from './ack-batcher.js';
 import { checkVisibility } from './arguments.js';
@@ -24,7 +25,6 @@ import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
 import { decodeHeaders, type JobHeaders } from './job-headers.js';
 import { encodeJob, hasOnlyOptions, optionOf } from './job-options.js';
 import { traceSend } from './job-spans.js';
-import { OptionalPromise } from './optional-promise.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { withLegacyFallback } from './queue-admin.js';
 import { checkJobValueSize } from './results.js';

@@ -2,10 +2,10 @@
  * Implements `queue.events()`. Each iterator has its own cursor. While its buffer is full it unsubscribes, and the queue
  * retains the later events, so a slow consumer neither uses more memory nor delays other listeners.
  */
-import { ConcordError } from '../../errors.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { DONE, IteratorStatus } from '../session/iterator-status.js';
 import { Latch } from '../session/latch.js';
 import { decodeEventPage, type EventPage, JobEventReader, type QueueEvent } from './job-event-reader.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
@@ -13,10 +13,9 @@ import type { JobEventIterator, JobEventsOptions } from './types.js';
 
 /** The page that reaches either limit is the last one until the consumer has emptied the buffer. */
 const BUFFER_MAX = { events: 1000, bytes: 1 << 20 };
-const DONE = Object.freeze({ done: true, value: undefined });
 
 export class BufferedJobEvents implements JobEventIterator {
-  readonly #subscribed = new Latch();
+  readonly #status: IteratorStatus;
   readonly #pages: EventPage[] = [];
   /** The size of `#pages`. */
   readonly #buffered = { events: 0, bytes: 0 };
@@ -26,27 +25,31 @@ export class BufferedJobEvents implements JobEventIterator {
   /** Aborted while the buffer is full, and after the end. */
   #reading = new AbortController();
   #changed = new Latch();
-  #hasEnded = false;
-  /** The error to throw after the buffered events. */
-  #failure: { readonly error: unknown } | undefined;
   #removeAbortListener = () => {};
 
   /** Subscribes immediately. Invalid arguments fail `ready` and the iteration, as any other error does. */
   constructor(connection: ClusterConnection, target: () => RequestDestination, options: JobEventsOptions | undefined) {
+    this.#status = new IteratorStatus(connection.longRunningCalls);
     try {
       const { signal } = connection.checkCall(pickSignal(QUEUE_OPTION_NAMES.events.check(options)));
-      this.#reader = new JobEventReader(connection, target(), (page) => this.#onPage(page));
+      const destination = target();
+      const call = this.#status.open({
+        subject: `the event iterator of queue ${destination.name}`,
+        groups: [destination.group],
+        onError: options?.onError,
+        onRefused: (error) => this.#fail(error),
+      });
+      this.#reader = new JobEventReader(connection, destination, call, (page) => this.#onPage(page));
       this.#removeAbortListener = onAbort(signal, () => void this.return());
       if (signal?.aborted) void this.return();
       else this.#read();
     } catch (error) {
-      this.#failure = { error };
-      this.#end(error);
+      this.#fail(error);
     }
   }
 
   get ready(): Promise<void> {
-    return this.#subscribed.promise;
+    return this.#status.ready;
   }
 
   [Symbol.asyncIterator](): this {
@@ -63,21 +66,17 @@ export class BufferedJobEvents implements JobEventIterator {
         this.#current = decodeEventPage(page);
         continue;
       }
-      if (this.#hasEnded) break;
+      if (this.#status.hasEnded) return this.#status.finish();
       if (this.#reading.signal.aborted) this.#read();
       await this.#changed.promise;
     }
-    const failure = this.#failure;
-    this.#failure = undefined;
-    if (failure !== undefined) throw failure.error;
-    return DONE;
   }
 
   async return(): Promise<IteratorReturnResult<undefined>> {
     this.#pages.length = 0;
     this.#current = undefined;
-    this.#failure = undefined;
-    this.#end(cancelledError('the event iterator was ended before its subscription became active'));
+    this.#status.close(cancelledError('the event iterator was ended before its subscription became active'));
+    this.#end();
     return DONE;
   }
 
@@ -88,15 +87,12 @@ export class BufferedJobEvents implements JobEventIterator {
   #read(): void {
     this.#reading = new AbortController();
     this.#reader?.read(this.#reading.signal).catch((error: unknown) => {
-      if (this.#hasEnded) return;
-      // Like a worker, the iteration ends normally when the application closes the client.
-      if (!(error instanceof ConcordError && error.code === 'CLOSED')) this.#failure = { error };
-      this.#end(error);
+      if (!this.#status.hasEnded) this.#fail(error);
     });
   }
 
   #onPage(page: EventPage): void {
-    this.#subscribed.resolve();
+    this.#status.markReady();
     const [, missed, events] = page;
     if (missed === 0 && events.length === 0) return;
     this.#pages.push(page);
@@ -110,10 +106,12 @@ export class BufferedJobEvents implements JobEventIterator {
     for (const [, , , value] of events) this.#buffered.bytes += sign * (value?.length ?? 0);
   }
 
-  /** `readyError` rejects `ready`, unless the subscription has been active. */
-  #end(readyError: unknown): void {
-    this.#hasEnded = true;
-    this.#subscribed.reject(readyError);
+  #fail(error: unknown): void {
+    this.#status.fail(error);
+    this.#end();
+  }
+
+  #end(): void {
     this.#reading.abort();
     this.#removeAbortListener();
     this.#wake();

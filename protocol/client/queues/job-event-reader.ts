@@ -1,16 +1,17 @@
 /** Reads a queue's job events page by page, and continues after the last page across reconnects and failovers. */
 
-import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
+import { isUnknownCommand } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { decodeIdBitmap, hasIdBitmap } from '../../schema/job-ids.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import { timeoutWithWait } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
+import type { LongRunningCall } from '../session/long-running-calls.js';
 import { responseValue } from '../session/results.js';
+import { Retrier } from '../session/retrier.js';
 import { decodeJobStatus } from './job-status.js';
 import type { JobEvent } from './types.js';
 
@@ -18,28 +19,26 @@ export type EventPage = ResultOf<'queue.events'>;
 export type QueueEvent = Exclude<JobEvent, { kind: 'over' }>;
 
 const LONG_POLL_MS = 30_000;
-const BACKOFF_MS = { first: 100, last: 5000 };
 const EVENTS_PER_POLL_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
-const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
-  'INVALID',
-  'NOT_ALLOWED',
-  'FORBIDDEN',
-  'LOGIN_FAILED',
-  'WRONG_CLUSTER',
-  'CLOSED',
-]);
 
 export class JobEventReader {
   readonly #connection: ClusterConnection;
   readonly #target: RequestDestination;
+  readonly #call: LongRunningCall;
   readonly #onPage: (page: EventPage) => void;
   /** The number of the last event received, or null until the first page. */
   #cursor: number | null = null;
 
   /** `onPage` must not run application code. Its first call means that no later event can be missed. */
-  constructor(connection: ClusterConnection, target: RequestDestination, onPage: (page: EventPage) => void) {
+  constructor(
+    connection: ClusterConnection,
+    target: RequestDestination,
+    call: LongRunningCall,
+    onPage: (page: EventPage) => void,
+  ) {
     this.#connection = connection;
     this.#target = target;
+    this.#call = call;
     this.#onPage = onPage;
   }
 
@@ -48,20 +47,18 @@ export class JobEventReader {
    * @throws ConcordError any error before the first page, and afterwards an error that a retry cannot fix
    */
   async read(signal: AbortSignal): Promise<void> {
-    const { timers, random } = this.#connection;
-    const backoff = new Backoff(random, BACKOFF_MS.first, BACKOFF_MS.last);
+    const retrier = new Retrier(this.#connection, this.#call);
     while (!signal.aborted)
       try {
         const error = await this.#subscribe(signal);
         if (signal.aborted) return;
         if (!isUnknownCommand(error)) throw error;
         await this.#pollOnce(signal);
-        backoff.reset();
+        retrier.onSuccess();
       } catch (error) {
         if (signal.aborted) return;
-        if (this.#cursor === null || (error instanceof ConcordError && PERMANENT_ERROR_CODES.has(error.code)))
-          throw error;
-        await new Promise<void>((resolve) => timers.set(new CallbackTimer(resolve), backoff.nextDelayMs()));
+        if (this.#cursor === null) throw error;
+        await retrier.wait(error, signal);
       }
   }
 
@@ -71,6 +68,7 @@ export class JobEventReader {
     this.#connection.checkCall(undefined);
     return new Promise((resolve) => {
       const subscription = subscriptions.open(this.#target, 'queue.events', [this.#cursor], {
+        call: this.#call,
         onPage: (page) => {
           timers.clear(timeout);
           this.#receive(page);

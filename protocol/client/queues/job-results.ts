@@ -8,7 +8,8 @@ import { onAbort } from '../session/abort.js';
 import { checkOptions, checkWaitMs } from '../session/arguments.js';
 import { abandonedQueryError } from '../session/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { CallOptions } from '../session/types.js';
+import { checkErrorHandler } from '../session/long-running-calls.js';
+import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { JobEventSubscription } from './job-events.js';
 import { decodeJobStatus } from './job-status.js';
 import { withLegacyFallback } from './queue-admin.js';
@@ -42,11 +43,12 @@ export async function getJobResult(
   source: JobEventSource,
   target: RequestDestination,
   id: number,
-  rawOptions: (CallOptions & { readonly wait_ms?: number }) | undefined,
+  rawOptions: (CallOptions & LongRunningOptions & { readonly wait_ms?: number }) | undefined,
 ): Promise<JobStatus | undefined> {
   const { connection } = source;
-  const { wait_ms, ...options } = checkOptions(rawOptions);
+  const { wait_ms, onError, ...options } = checkOptions(rawOptions);
   const wait = checkWaitMs(wait_ms, 0);
+  checkErrorHandler(onError);
   const { signal, node, fence, tracer, onReceipt } = connection.checkCall(options);
   const lookUp = () => lookUpJob(connection, target, id, options);
   // A subscription cannot carry these options, so a read applies them. The read also rejects an aborted signal.
@@ -58,11 +60,18 @@ export async function getJobResult(
   }
   const deadline_ms = connection.timers.now() + wait;
   const isShared = connection.subscriptions.active.size >= OWN_SUBSCRIPTIONS_MAX;
-  let outcome = isShared ? undefined : await waitFor(connection, deadline_ms, signal, watchJob(connection, target, id));
+  let outcome = isShared
+    ? undefined
+    : await waitFor(connection, deadline_ms, signal, watchJob(connection, target, id, onError));
   if (isShared || isUnknownCommand(outcome)) {
     const { status } = await lookUp();
     if (isFinalEvent(status?.kind)) return status;
-    outcome = await waitFor(connection, deadline_ms, signal, watchQueue(source.subscriptionFor(target), id, lookUp));
+    outcome = await waitFor(
+      connection,
+      deadline_ms,
+      signal,
+      watchQueue(source.subscriptionFor(target), id, lookUp, onError),
+    );
   }
   if (!(outcome instanceof ConcordError)) return (outcome ?? (await lookUp())).status;
   // The error was created while a frame was read, so its stack does not show the caller.
@@ -91,31 +100,53 @@ function waitFor(
   });
 }
 
-function watchJob(connection: ClusterConnection, target: RequestDestination, id: number): JobWatch {
+function watchJob(
+  connection: ClusterConnection,
+  target: RequestDestination,
+  id: number,
+  onError: LongRunningOptions['onError'],
+): JobWatch {
   return (settle) => {
+    const subject = `the wait for job ${id} of queue ${target.name}`;
+    const call = connection.longRunningCalls.open({ subject, groups: [target.group], onError, onRefused: settle });
     const subscription = connection.subscriptions.open(target, 'queue.result', [id, false], {
+      call,
       onEnd: (outcome) => settle(outcome instanceof ConcordError ? outcome : decodeLookup(id, outcome)),
     });
-    return () => subscription.close();
+    return () => {
+      call.close();
+      subscription.close();
+    };
   };
 }
 
 /** Watches a job through the events of its whole queue, which also works with nodes of release 0.2.0. */
-function watchQueue(events: JobEventSubscription, id: number, lookUp: () => Promise<JobLookup>): JobWatch {
+function watchQueue(
+  events: JobEventSubscription,
+  id: number,
+  lookUp: () => Promise<JobLookup>,
+  onError: LongRunningOptions['onError'],
+): JobWatch {
   return (settle) => {
     const recheck = (deadEvent?: JobStatus) =>
       lookUp().then(
         ({ hasEnded, status }) => hasEnded && settle({ hasEnded, status: status ?? deadEvent }),
         (error: ConcordError) => settle(deadEvent === undefined ? error : { hasEnded: true, status: deadEvent }),
       );
-    const listening = events.listen((event) => {
-      if (event.kind === 'missed') void recheck();
-      // Deleting a queue purges its jobs and then discards its events, possibly before this client has read them.
-      else if (event.kind === 'over') void recheck().then(() => settle(event.error));
-      // The shared subscription can lag, and deliver a `dead` event for a job that has been redriven since.
-      else if (event.kind === 'dead') void recheck(event);
-      else if (isFinalEvent(event.kind)) settle({ hasEnded: true, status: event });
-    }, id);
+    const listening = events.listen(
+      (event) => {
+        if (event.kind === 'missed') void recheck();
+        // Deleting a queue purges its jobs and then discards its events, possibly before this client has read them.
+        else if (event.kind === 'over' && event.error.code === 'INVALID')
+          void recheck().then(() => settle(event.error));
+        else if (event.kind === 'over') settle(event.error);
+        // The shared subscription can lag, and deliver a `dead` event for a job that has been redriven since.
+        else if (event.kind === 'dead') void recheck(event);
+        else if (isFinalEvent(event.kind)) settle({ hasEnded: true, status: event });
+      },
+      onError,
+      id,
+    );
     // Check the job again, because it may have ended before the subscription began.
     listening.then(() => recheck(), settle);
     return () =>

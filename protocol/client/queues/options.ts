@@ -52,7 +52,7 @@ const ENQUEUE_ALIASES = Object.fromEntries([
   ]),
 ]);
 
-const WAIT_KEYS = { wait_ms: true, ...CALL_KEYS } as const;
+const WAIT_KEYS = { wait_ms: true, onError: true, ...CALL_KEYS } as const;
 const CONSUME_KEYS: KeysOf<ConsumeOptions> = { n: true, visibility_ms: true, ...WAIT_KEYS };
 const COUNT_ALIASES = { count: 'n', limit: 'n', max: 'n' };
 const VISIBILITY_ALIASES = { lockDuration: 'visibility_ms', visibilityTimeout: 'visibility_ms' };
@@ -78,7 +78,7 @@ const WORK_ALIASES = {
   autorun: 'pause() and resume() of the handle that work() returns',
 };
 const CLOSE_WORKER_KEYS: KeysOf<WorkerCloseOptions> = { drain_ms: true };
-const EVENTS_KEYS: KeysOf<JobEventsOptions> = { signal: true };
+const EVENTS_KEYS: KeysOf<JobEventsOptions> = { signal: true, onError: true };
 
 const SCHEDULE_KEYS: KeysOf<ScheduleOptions> = {
   cron: true,
@@ -196,7 +196,7 @@ export const QUEUE_OPTION_NAMES = {
   schedules: callOptionNames('queue.schedules'),
   unschedule: callOptionNames('queue.unschedule'),
   result: new OptionNames('queue.result', WAIT_KEYS, { ttl: 'wait_ms', timeout: 'wait_ms or timeout_ms' }),
-  listen: new OptionNames('queue.listen', {}, { signal: 'the function that listen returns' }),
+  listen: new OptionNames('queue.listen', { onError: true }, { signal: 'the function that listen returns' }),
   counts: callOptionNames('queue.counts'),
   peek: new OptionNames('queue.peek', PEEK_KEYS, { ...STATE_ALIASES, ...COUNT_ALIASES }),
   dead: new OptionNames('queue.dead', DEAD_OPTION_KEYS, COUNT_ALIASES),

@@ -16,7 +16,7 @@ import {
 } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseNumber, responseValue } from '../session/results.js';
-import type { CallOptions, CallResponse } from '../session/types.js';
+import type { CallOptions, CallResponse, LongRunningOptions } from '../session/types.js';
 import { withUpgradeFallback } from '../session/upgrade-fallback.js';
 import { AckBatcher } from './ack-batcher.js';
 import { checkMessageCount, checkMessageId, checkVisibility } from './arguments.js';
@@ -57,6 +57,8 @@ import { startWorker } from './worker-handle.js';
 
 /** If the cluster does not support `queue.take`, try again after this time, because it may have been upgraded. */
 const LEGACY_DEQUEUE_PERIOD_MS = 10_000;
+
+type WaitOptions = CallOptions & LongRunningOptions & { readonly wait_ms?: number };
 
 /** The state that all queue handles of a client share. It must not be used until the number of shards is known. */
 export class QueueService {
@@ -157,12 +159,12 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       return produceJobs(this.#connection, target, [[body, []]], options).then(([produced]) => produced?.id ?? 0);
     });
 
-  readonly dequeue = (
-    rawOptions?: CallOptions & { readonly wait_ms?: number },
-  ): Promise<{ id: number; body: Job } | undefined> =>
+  readonly dequeue = (rawOptions?: WaitOptions): Promise<{ id: number; body: Job } | undefined> =>
     tryAsync(() => {
       const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.dequeue.check(rawOptions));
-      return this.#queues.dequeue(this.#destination(), [wait_ms], options, decodeDequeued<Job>);
+      return this.#waitForMessage(options, () =>
+        this.#queues.dequeue(this.#destination(), [wait_ms], options, decodeDequeued<Job>),
+      );
     });
 
   readonly size = (options?: CallOptions): Promise<number> =>
@@ -218,11 +220,13 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       (value as DeliveryFields[]).map((fields) => new Delivery<Job>(context, fields));
     const policy = { confirmsEagerly: true };
     // Only `queue.work` delivers headers.
-    const receiving = withUpgradeFallback(
-      connection,
-      options,
-      (o) => connection.runAt(target, 'queue.work', [[], n, wait_ms, visibility_ms, false], o, decode, policy),
-      (o) => connection.runAt(target, 'queue.consume', [n, wait_ms, visibility_ms, false], o, decode, policy),
+    const receiving = this.#waitForMessage(options, () =>
+      withUpgradeFallback(
+        connection,
+        options,
+        (o) => connection.runAt(target, 'queue.work', [[], n, wait_ms, visibility_ms, false], o, decode, policy),
+        (o) => connection.runAt(target, 'queue.consume', [n, wait_ms, visibility_ms, false], o, decode, policy),
+      ),
     );
     return await traceReceive(connection, target.name, receiving);
   };
@@ -248,18 +252,15 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       responseValue<boolean>,
     );
 
-  readonly listen = async (listener: (event: JobEvent) => void, unused?: unknown): Promise<() => void> => {
-    QUEUE_OPTION_NAMES.listen.checkSurplusArgument(unused);
-    return await this.#queues.subscriptionFor(this.#destination()).listen(listener);
+  readonly listen = async (listener: (event: JobEvent) => void, options?: LongRunningOptions): Promise<() => void> => {
+    QUEUE_OPTION_NAMES.listen.checkSurplusArgument(options);
+    return await this.#queues.subscriptionFor(this.#destination()).listen(listener, options?.onError);
   };
 
   readonly events = (options?: JobEventsOptions): JobEventIterator =>
     new BufferedJobEvents(this.#connection, this.#destination, options);
 
-  readonly result = async (
-    id: number,
-    options?: CallOptions & { readonly wait_ms?: number },
-  ): Promise<JobStatus | undefined> =>
+  readonly result = async (id: number, options?: WaitOptions): Promise<JobStatus | undefined> =>
     await getJobResult(this.#queues, this.#destination(), checkMessageId(id), QUEUE_OPTION_NAMES.result.check(options));
 
   #context(): QueueContext {
@@ -272,8 +273,15 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     return this.#lazyContext;
   }
 
+  #waitForMessage<T>({ wait_ms, onError }: WaitOptions, receive: () => Promise<T>): Promise<T> {
+    if (!wait_ms) return receive();
+    const { name, group } = this.#destination();
+    const subject = `the wait for a message of queue ${name}`;
+    return this.#connection.longRunningCalls.during({ subject, groups: [group], onError }, receive);
+  }
+
   /** Returns the call options, with a timeout that allows for `wait_ms`, and `wait_ms` itself. */
-  #parseWaitOptions(rawOptions: (CallOptions & { readonly wait_ms?: number }) | undefined): [CallOptions, number] {
+  #parseWaitOptions(rawOptions: WaitOptions | undefined): [WaitOptions, number] {
     const options = checkOptions(rawOptions);
     const wait_ms = checkWaitMs(options.wait_ms, 0);
     return [

@@ -1,7 +1,7 @@
 /** The public types of queues. */
 import type { ConcordError } from '../../errors.js';
 import type { MessageState } from '../../schema/services/queues.js';
-import type { CallOptions } from '../session/types.js';
+import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { ChildJob } from './child-job.js';
 import type { JobAdmin } from './job-types.js';
 import type { RetryPolicy } from './retry-policy.js';
@@ -61,7 +61,7 @@ export interface ProduceOptions extends JobOptions, CallOptions {
 }
 
 /** Options of `queue.consume()`. */
-export interface ConsumeOptions extends CallOptions {
+export interface ConsumeOptions extends CallOptions, LongRunningOptions {
   /** The maximum number of messages to receive, from 1 to 1,000. Default: 1. */
   readonly n?: number;
   /** How long to wait for the first message if none is ready, in milliseconds. Default: 0. */
@@ -277,7 +277,10 @@ export interface WorkOptions<Job = unknown> {
   readonly drain_ms?: number;
   /** Called with the worker's counters after each attempt has ended. Default: none. */
   readonly onProgress?: (progress: WorkProgress) => void;
-  /** Called after each failure. Default: emits a process warning. */
+  /**
+   * Called after each failure of a job, and without `task` if the worker cannot fetch jobs or ends with a permanent
+   * error. Default: emits a process warning.
+   */
   readonly onFailure?: (failure: WorkFailure<Job>) => void;
 }
 
@@ -646,7 +649,7 @@ export type JobEvent<Result = unknown> =
     };
 
 /** Options of `queue.events()`. */
-export interface JobEventsOptions {
+export interface JobEventsOptions extends LongRunningOptions {
   /** Ends the iteration without an error when aborted, and discards unread events. Default: none. */
   readonly signal?: AbortSignal;
 }
@@ -685,10 +688,11 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    * JavaScript cannot represent exactly is returned as a `Buffer` of its MessagePack bytes.
    */
   dequeue(
-    options?: CallOptions & {
-      /** How long to wait for a message if none is ready, in milliseconds. Default: 0. */
-      readonly wait_ms?: number;
-    },
+    options?: CallOptions &
+      LongRunningOptions & {
+        /** How long to wait for a message if none is ready, in milliseconds. Default: 0. */
+        readonly wait_ms?: number;
+      },
   ): Promise<
     | {
         /** The id of the dequeued message. */
@@ -755,7 +759,7 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    * resolves, also across reconnects. Resolves with a function that removes the listener.
    * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
    */
-  listen(listener: (event: JobEvent<Result>) => void): Promise<() => void>;
+  listen(listener: (event: JobEvent<Result>) => void, options?: LongRunningOptions): Promise<() => void>;
   /**
    * Subscribes to the events of all jobs in the queue, and returns them as an async iterator. If the consumer is slow,
    * the iterator buffers about 1,000 events or 1 MiB, and reads the later events from the queue when the buffer is empty.
@@ -770,13 +774,14 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    */
   result(
     id: number,
-    options?: CallOptions & {
-      /**
-       * How long to wait for the job to end (`completed`, `dead`, `removed`, `purged` or `expired`), in milliseconds.
-       * If the job has not ended by then, the call returns its latest event. Default: 0.
-       */
-      readonly wait_ms?: number;
-    },
+    options?: CallOptions &
+      LongRunningOptions & {
+        /**
+         * How long to wait for the job to end (`completed`, `dead`, `removed`, `purged` or `expired`), in milliseconds.
+         * If the job has not ended by then, the call returns its latest event. Default: 0.
+         */
+        readonly wait_ms?: number;
+      },
   ): Promise<JobStatus<Result> | undefined>;
 }
 

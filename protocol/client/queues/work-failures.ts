@@ -3,12 +3,11 @@ import { emitErrorWarning } from '../session/callbacks.js';
 import type { WorkFailure } from './types.js';
 import { WorkerTask } from './worker-task.js';
 
-/** The default `onFailure`. Without a warning, a job that always fails would go unnoticed. */
+/** The default `onFailure` for a job. Without a warning, a job that always fails would go unnoticed. */
 export function warnOfFailure(queue: string, { error, task, outcome, completed }: WorkFailure): void {
-  const subject = task === undefined ? 'fetching messages failed' : `message ${task.id} failed`;
   if (completed)
     emitErrorWarning(`queue ${queue}: message ${task?.id} completed, but its result was not stored`, error);
-  else emitErrorWarning(`queue ${queue}: ${subject} ${describeOutcome(task, outcome)}`, error);
+  else emitErrorWarning(`queue ${queue}: message ${task?.id} failed ${describeOutcome(task, outcome)}`, error);
 }
 
 function describeOutcome(task: WorkFailure['task'], outcome: WorkFailure['outcome']): string {

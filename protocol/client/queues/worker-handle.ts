@@ -1,5 +1,5 @@
 /** Builds the value that `queue.work()` returns: a native promise with additional members that control the worker. */
-import { OptionalPromise } from './optional-promise.js';
+import { OptionalPromise } from '../session/optional-promise.js';
 import type { WorkerHandle, WorkProgress } from './types.js';
 
 export interface ControlledWorker extends Omit<WorkerHandle, keyof Promise<unknown> | typeof Symbol.asyncDispose> {
@@ -18,6 +18,11 @@ export function startWorker(create: () => ControlledWorker): WorkerHandle {
     worker.ready,
     () => {},
     () => void ended.catch(() => {}),
+  );
+  // A worker that fails later reports its error itself, because the application need not await the handle.
+  worker.ready.then(
+    () => ended.catch(() => {}),
+    () => {},
   );
   const members: Omit<WorkerHandle, keyof Promise<unknown>> = {
     ready,

@@ -1,14 +1,15 @@
 /** A worker fetches a queue's messages and runs a handler for each. No message is lost if worker or handler fails. */
 
 import { encodeValue } from '../../encoding/user-value.js';
-import { ConcordError, type ErrorCode } from '../../errors.js';
-import { CallbackTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
+import { ConcordError } from '../../errors.js';
+import { CallbackTimer } from '../../platform/timer-heap.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { Backoff } from '../links/backoff.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { checkDuration, checkFunction, describeValue, resolveOptions, throwInvalid } from '../session/arguments.js';
 import { callListener } from '../session/callbacks.js';
 import { Latch } from '../session/latch.js';
+import { isPermanent, type LongRunningCall } from '../session/long-running-calls.js';
+import { Retrier } from '../session/retrier.js';
 import { AckBatcher } from './ack-batcher.js';
 import { checkInteger, checkMessageCount } from './arguments.js';
 import type { QueueContext } from './delivery.js';
@@ -28,7 +29,6 @@ import { WaitingHandlers, WorkerPause } from './worker-waits.js';
 // Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
 
-const FETCH_BACKOFF_MS = { first: 100, last: 5000 };
 const DEFAULT_DRAIN_MS = 25_000;
 const JOB_TIMEOUT_MS_MIN = 1000;
 /** The longest delay that a timer supports, so that an ack effectively never times out. */
@@ -37,8 +37,6 @@ const ACK_TIMEOUT_MS = 2 ** 31 - 1;
 const PREFETCH_BURST_MS = 1;
 /** The maximum of `concurrency` and of `prefetch`. */
 const JOBS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
-/** Errors that a retry cannot fix. UNKNOWN_COMMAND is not included, because an upgrade may be in progress. */
-const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set(['INVALID', 'NOT_ALLOWED', 'FORBIDDEN', 'CLOSED']);
 
 export class QueueWorker<Job> implements ControlledWorker {
   readonly #context: QueueContext;
@@ -55,9 +53,9 @@ export class QueueWorker<Job> implements ControlledWorker {
   readonly #running = new Set<WorkerTask<Job>>();
   /** The tasks whose handlers have started since the last `#advance`. */
   readonly #newTasks: WorkerTask<Job>[] = [];
-  readonly #backoff: Backoff;
+  readonly #call: LongRunningCall;
+  readonly #retrier: Retrier;
   readonly #removalPoller: RemovalPoller<Job>;
-  readonly #backoffTimer = new CallbackTimer(() => this.#advance());
   readonly #drainTimer = new CallbackTimer(() => this.#onDrainTimeout());
   readonly #waitingHandlers: WaitingHandlers;
   readonly #ready = new Latch();
@@ -123,8 +121,17 @@ export class QueueWorker<Job> implements ControlledWorker {
     this.#onFailure = options.onFailure ?? ((failure) => warnOfFailure(context.target.name, failure));
     this.#removalPoller = new RemovalPoller(context, this.#running);
     this.#waitingHandlers = new WaitingHandlers(context.connection.timers, this.#runHandler, this.#running);
-    this.#backoff = new Backoff(context.connection.random, FETCH_BACKOFF_MS.first, FETCH_BACKOFF_MS.last);
     const { signal } = resolveOptions(options.signal === undefined ? {} : { signal: options.signal }, 1);
+    this.#call = context.connection.longRunningCalls.open({
+      subject: `the worker of queue ${context.target.name}`,
+      groups: [context.target.group],
+      onError: options.onFailure && ((error) => this.#onFailure({ error })),
+      onRefused: (error) => {
+        this.abortHandlers(error);
+        this.#endWith(error);
+      },
+    });
+    this.#retrier = new Retrier(context.connection, this.#call);
     this.#cleanups.push(onAbort(signal, () => this.stop()));
     if (signal?.aborted) this.stop();
   }
@@ -201,7 +208,6 @@ export class QueueWorker<Job> implements ControlledWorker {
     if (this.#hasEnded || drainEndsAt_ms >= this.#drainEndsAt_ms) return;
     this.#drainEndsAt_ms = drainEndsAt_ms;
     this.#stopFetching();
-    timers.clear(this.#backoffTimer);
     timers.set(this.#drainTimer, drain_ms);
     this.#advance();
   }
@@ -240,6 +246,8 @@ export class QueueWorker<Job> implements ControlledWorker {
 
   #stopFetching(): void {
     this.#takesJobs = false;
+    this.#call.close();
+    this.#retrier.cancel();
     this.#fetcher.stop();
     this.#requeueUnstarted(this.#prefetched.clear());
   }
@@ -273,7 +281,7 @@ export class QueueWorker<Job> implements ControlledWorker {
 
   /** A paused worker requests no jobs, but needs one response to be ready and to know that its request is withdrawn. */
   #needsProbe(): boolean {
-    if (this.#pause === undefined || this.#backoffTimer.slot !== UNSET_SLOT) return false;
+    if (this.#pause === undefined || this.#retrier.isWaiting) return false;
     return !this.#isReady || !(this.#pause.isWithdrawn || this.#pause.isComplete);
   }
 
@@ -285,19 +293,19 @@ export class QueueWorker<Job> implements ControlledWorker {
   }
 
   #freeCapacity(canPrefetch: boolean): number {
-    if (!this.#takesJobs || this.#backoffTimer.slot !== UNSET_SLOT) return 0;
+    if (!this.#takesJobs || this.#retrier.isWaiting) return 0;
     const jobs_max = this.#concurrency + (canPrefetch && !this.#isPrefetchPaused ? this.#prefetch : 0);
     // New jobs can arrive while acks are pending, but at most twice as many messages as jobs can be in flight.
     return Math.min(jobs_max - this.#running.size, 2 * jobs_max - this.#inFlightTasks.size) - this.#prefetched.size;
   }
 
   #onDelivered(tasks: readonly WorkerTask<Job>[]): void {
-    this.#backoff.reset();
+    this.#retrier.onSuccess();
     if (tasks.length > 0) this.#startHandlers(tasks, this.#context.connection.timers.now());
   }
 
   #onPrefetched(tasks: readonly WorkerTask<Job>[], requestedAt_ms: number): void {
-    this.#backoff.reset();
+    this.#retrier.onSuccess();
     if (!this.#takesJobs || this.#pendingThrottleCount > 0) this.#requeueUnstarted(tasks);
     else {
       this.#prefetched.add(tasks, requestedAt_ms);
@@ -330,13 +338,15 @@ export class QueueWorker<Job> implements ControlledWorker {
   }
 
   #onFetchError(error: unknown): void {
-    if (error instanceof ConcordError && PERMANENT_ERROR_CODES.has(error.code)) {
-      this.#fatalFetchError = error;
-      this.stop();
-      return;
-    }
-    this.#context.connection.timers.set(this.#backoffTimer, this.#backoff.nextDelayMs());
-    this.#reportFailure({ error });
+    if (isPermanent(error)) this.#endWith(error as ConcordError);
+    else this.#retrier.schedule(error as ConcordError, () => this.#advance());
+  }
+
+  #endWith(error: ConcordError): void {
+    this.#fatalFetchError = error;
+    // The handle rejects only after the handlers have ended, and the application need not await it.
+    if (this.#isReady && error.code !== 'CLOSED') this.#call.report(error, 'is shutting down');
+    this.stop();
   }
 
   #startHandlers(tasks: readonly WorkerTask<Job>[], now_ms: number): void {
@@ -476,7 +486,6 @@ export class QueueWorker<Job> implements ControlledWorker {
   #end(): void {
     this.#removalPoller.stop();
     this.#context.connection.timers.clear(this.#drainTimer);
-    this.#context.connection.timers.clear(this.#backoffTimer);
     this.#removeListeners();
     this.#hasEnded = true;
     this.#pause?.complete();

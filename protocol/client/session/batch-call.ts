@@ -56,6 +56,10 @@ export class BatchCall extends Call implements Carrier {
     );
   }
 
+  get members(): readonly Call[] {
+    return this.#members;
+  }
+
   /** True if the cluster may not support batches. The lane then sends no later command until it has the response. */
   get isTrial(): boolean {
     return !this.#batchOwner.isSupported;

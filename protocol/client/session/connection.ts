@@ -18,6 +18,7 @@ import { createRejecter } from './async-stack.js';
 import type { CommandPolicy, CommandSpec } from './call.js';
 import { IterationEnd } from './iteration-end.js';
 import { Lane } from './lane.js';
+import { LongRunningCalls } from './long-running-calls.js';
 import { Queries, type QuerySpec } from './query.js';
 import { encodeRequestBody } from './request-body.js';
 import { fullResponse, withOnReceipt } from './results.js';
@@ -77,6 +78,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly env: Env;
   readonly queries: Queries;
   readonly subscriptions: Subscriptions;
+  readonly longRunningCalls: LongRunningCalls;
   readonly timers: TimerHeap;
   readonly random: Random;
   readonly links: LinkPool;
@@ -99,7 +101,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.random = this.queries.random;
     this.links = this.queries.links;
     this.links.watch(this);
-    this.subscriptions = new Subscriptions(this.queries);
+    this.subscriptions = new Subscriptions(this.queries, settings);
+    this.longRunningCalls = new LongRunningCalls(this.timers);
     this.iterationEnd = new IterationEnd(this.timers, this.links);
     this.session = new Session(this.queries, settings, keepaliveThread);
     this.session.watch(this);
@@ -254,6 +257,14 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     for (const lane of this.#laneByGroup.values()) lane.failAll('CLOSED', message);
     this.queries.abandonAll();
     this.subscriptions.abandonAll();
+  }
+
+  /** Ends everything that would wait for a cluster that refuses this client. Other calls end at their timeouts. */
+  onRefused(error: ConcordError): void {
+    for (const { spec } of [...this.longRunningCalls.active]) spec.onRefused?.(error);
+    for (const lane of this.#laneByGroup.values()) lane.failLongWaits(error);
+    // The session cannot be renewed, and a restored cluster has already released its locks.
+    this.session.markEnded(this.session.info.id, error);
   }
 
   needsSession(): boolean {

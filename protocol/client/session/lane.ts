@@ -13,6 +13,7 @@ import type { Link, NodeResponse } from '../links/link.js';
 import type { LinkPool } from '../links/links.js';
 import { cancelledError } from './abort.js';
 import type { ResolvedOptions } from './arguments.js';
+import { BatchCall } from './batch-call.js';
 import { type AbandonReason, Call, type CommandSpec } from './call.js';
 import { abandonedCallError, formatCallError, withheldDetails } from './call-errors.js';
 import { type BatchingLane, CommandBatcher } from './command-batcher.js';
@@ -27,6 +28,8 @@ import { UnsequencedCommands, type UnsequencedSpec } from './unsequenced-command
 
 /** Maximum number of a lane's commands that can be in the cluster's wait queues. */
 const PENDING_COMMANDS_MAX = 16_384;
+/** A call with more than this time left, which is the default timeout, counts as waiting. */
+const LONG_WAIT_MS = 5000;
 const WORK_OPERATION = OPERATIONS['queue.work'].number;
 
 /** A lane lives as long as the client. Its sequence numbers restart with each session. */
@@ -224,10 +227,24 @@ export class Lane implements BatchingLane {
   /** Abandons each call that is in a wait queue or would acquire a message, lock or permit. Other calls continue. */
   abandonAcquisitions(reason: AbandonReason): void {
     this.#flushBatch();
+    for (const call of this.#listCalls())
+      if (call.releasesLateResult || call.stage === 'pending') this.abandon(call, reason);
+  }
+
+  /** Fails the application's calls that are far from their timeout, because the cluster refuses the client. */
+  failLongWaits({ code, message, details }: ConcordError): void {
+    const horizon_ms = this.#timers.now() + LONG_WAIT_MS;
+    for (const call of this.#listCalls().flatMap((item) => (item instanceof BatchCall ? item.members : item))) {
+      if (call.isSettled || call.at_ms <= horizon_ms || call.at_ms === Number.POSITIVE_INFINITY) continue;
+      call.reject(new ConcordError(code, formatCallError(call, message), { definite: call.isDefinite, details }));
+      this.abandon(call, 'CANCELLED');
+    }
+  }
+
+  #listCalls(): Call[] {
     const { sendQueue, window, pendingBySequence } = this.#pipeline;
-    const numbered = Array.from({ length: window.next - window.first }, (_, i) => window.at(window.first + i));
-    for (const call of [...sendQueue.toArray(), ...numbered, ...pendingBySequence.values()])
-      if (call !== undefined && (call.releasesLateResult || call.stage === 'pending')) this.abandon(call, reason);
+    const numbered = Array.from({ length: window.next - window.first }, (_, i) => window.at(window.first + i) ?? []);
+    return [...sendQueue.toArray(), ...numbered.flat(), ...pendingBySequence.values()];
   }
 
   /** Ends the backoff and resends immediately, because the cause of the rejections may be gone. */

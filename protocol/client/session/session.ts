@@ -44,7 +44,8 @@ export interface SessionWatcher {
   onSessionRenewed?(): void;
   /** Called when commands can be sent again after they were held back. */
   onSessionReady?(): void;
-  onSessionLost?(session: number): void;
+  /** `cause` is set if the session has ended because the cluster refuses the client. */
+  onSessionLost?(session: number, cause?: ConcordError): void;
 }
 
 /** A client's current session. After a session ends, the same object represents the next one. */
@@ -124,11 +125,11 @@ export class Session {
   }
 
   /** Handles the cluster's report that `session` has ended. Ignores a report about an earlier session. */
-  markEnded(session: number): void {
+  markEnded(session: number, cause?: ConcordError): void {
     if (session !== this.#id || (this.#state !== 'open' && this.#state !== 'suspended')) return;
     this.#state = 'ended';
     this.stopRenewing();
-    for (const watcher of this.#watchers) watcher.onSessionLost?.(session);
+    for (const watcher of this.#watchers) watcher.onSessionLost?.(session, cause);
     if (this.#isNeeded) this.ensureOpen();
   }
 

@@ -13,7 +13,9 @@ import { Backoff } from '../links/backoff.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { isBootstrapped, type LinksWatcher } from '../links/links.js';
 import { abandonedQueryError } from './call-errors.js';
+import type { LongRunningCall } from './long-running-calls.js';
 import type { Queries } from './query.js';
+import { Retrier, type RetrierHost } from './retrier.js';
 import { decodeReply, errorFromFailure, retryActionFor } from './retry-policy.js';
 
 /** Backoff before a rejected subscription is reopened. Learning of a new leader ends the backoff immediately. */
@@ -22,6 +24,8 @@ const BACKOFF_MS_MAX = 1000;
 
 /** Both callbacks run while a frame is being read, so they must not run application code or throw. */
 export interface SubscriptionHandlers<R> {
+  /** The call that learns of the rejections that the subscription retries. */
+  readonly call?: LongRunningCall;
   onPage?(result: R): void;
   /** Called once with the final result or an error that reopening cannot cure, unless the subscription is closed. */
   onEnd(outcome: R | ConcordError): void;
@@ -29,10 +33,12 @@ export interface SubscriptionHandlers<R> {
 
 export class Subscriptions implements LinksWatcher {
   readonly queries: Queries;
+  readonly retrierHost: RetrierHost;
   readonly active = new Set<Subscription>();
 
-  constructor(queries: Queries) {
+  constructor(queries: Queries, settings: RetrierHost['settings']) {
     this.queries = queries;
+    this.retrierHost = { timers: queries.timers, random: queries.random, settings };
     queries.links.watch(this);
   }
 
@@ -74,6 +80,10 @@ export class Subscription implements LinkRequest {
   #lastRejection: ConcordError | undefined;
   /** Allocated at the first retry, because most subscriptions are short and need none. */
   #retry: { readonly backoff: Backoff; readonly timer: CallbackTimer } | undefined;
+  /** Reopens a subscription that no longer fits on its node. Allocated at the first such rejection. */
+  #limitRetrier: Retrier | undefined;
+  /** True once the subscription has had to leave a node that may have accepted it. */
+  #hasMoved = false;
 
   constructor(
     owner: Subscriptions,
@@ -126,6 +136,8 @@ export class Subscription implements LinkRequest {
     this.#argument = this.#operation.subscription?.next(this.#argument, value);
     if (isBootstrapped(link.cluster)) this.#cluster = link.cluster;
     this.#retry?.backoff.reset();
+    this.#limitRetrier?.onSuccess();
+    this.#handlers.call?.onRecovered();
     this.#handlers.onPage?.(value);
   }
 
@@ -139,16 +151,27 @@ export class Subscription implements LinkRequest {
 
   onLost(): void {
     this.#correlation = 0;
+    this.#hasMoved = true;
     this.#backOff();
   }
 
   #onRejected(error: ConcordError, link: Link): void {
+    const { call } = this.#handlers;
+    // After a failover, the subscriptions of the failed node can exceed the limits of the remaining nodes.
+    if (error.code === 'WAIT_LIMIT' && this.#hasMoved && call !== undefined) {
+      this.#lastRejection = error;
+      this.#limitRetrier ??= new Retrier(this.#owner.retrierHost, call);
+      this.#limitRetrier.schedule(error, () => this.#reopen());
+      return;
+    }
     const action = retryActionFor(error.code);
     if (action !== 'elsewhere' && action !== 'again') {
       this.end(error);
       return;
     }
     this.#lastRejection = error;
+    this.#hasMoved = true;
+    call?.onTemporaryError(error);
     if (action === 'elsewhere') this.#owner.queries.links.recordRedirect(this.destination.group, link, error);
     this.#backOff();
   }
@@ -174,20 +197,25 @@ export class Subscription implements LinkRequest {
 
   /** Reopens the subscription after a delay. If no leader is known by then, the next node is asked for it. */
   #backOff(): void {
-    const { links, timers, random } = this.#owner.queries;
+    const { timers, random } = this.#owner.queries;
     this.#retry ??= {
       backoff: new Backoff(random, BACKOFF_MS_MIN, BACKOFF_MS_MAX),
-      timer: new CallbackTimer(() =>
-        this.#sendTo(links.leaderLink(this.destination.group) ?? links.nextAfter(this.#link)),
-      ),
+      timer: new CallbackTimer(() => this.#reopen()),
     };
     timers.set(this.#retry.timer, this.#retry.backoff.nextDelayMs());
+  }
+
+  #reopen(): void {
+    const { links } = this.#owner.queries;
+    this.#sendTo(links.leaderLink(this.destination.group) ?? links.nextAfter(this.#link));
   }
 
   /** Closes the subscription on its current node, whose further pages are then ignored, and cancels any retry. */
   #detach(): void {
     if (this.#retry !== undefined) this.#owner.queries.timers.clear(this.#retry.timer);
+    this.#limitRetrier?.cancel();
     if (this.#correlation === 0) return;
+    this.#hasMoved = true;
     this.#link?.forget(this.#correlation);
     this.#link?.send({ kind: 'subscription_close', correlation: this.#correlation });
     this.#correlation = 0;

@@ -1,5 +1,6 @@
 /** The public types of calls, sessions and node events. */
 
+import type { ConcordError } from '../../errors.js';
 import type { WaitKind } from '../../schema/latency-breakdown.js';
 import type { NodeStateDelta } from '../../schema/node-state.js';
 
@@ -34,6 +35,36 @@ export interface CallOptions {
   readonly onReceipt?: (receipt: CallResponse) => void;
   /** A trace from `cluster.trace()`, which records where the call spends its time. Default: none. */
   readonly trace?: Trace;
+}
+
+/** The option of every long-running call, such as a watch, an election or a wait for a lock. */
+export interface LongRunningOptions {
+  /**
+   * Called with each temporary error that the client retries, at most every 5 s: a reached limit, or an outage that has
+   * lasted 5 s. Also called with the permanent error that ends the call, if no pending promise receives that error.
+   * Default: emit a rate-limited process warning.
+   */
+  readonly onError?: (error: ConcordError) => void;
+}
+
+/** Options of `cluster.ping()`. */
+export interface PingOptions {
+  /** How long to wait for the cluster's response, in milliseconds. Default: the `timeout_ms` of `connect()` (5,000). */
+  readonly timeout_ms?: number;
+  /** Cancels the call when aborted. The call fails with CANCELLED. Default: none. */
+  readonly signal?: AbortSignal;
+}
+
+/** The state of a client's connection to its cluster. */
+export interface ConnectionInfo {
+  /**
+   * `connected`: at least one node has accepted the client; `ping()` also checks for a quorum. `disconnected`: the
+   * client reaches no node, and keeps dialing. `refused`: the nodes refuse the client permanently, as after a restore or
+   * the removal of its user, and its long-running calls have ended. `closed`: the application has closed the client.
+   */
+  readonly state: 'connected' | 'disconnected' | 'refused' | 'closed';
+  /** The cause: UNREACHABLE if `disconnected`, WRONG_CLUSTER or LOGIN_FAILED if `refused`, and otherwise undefined. */
+  readonly error: ConcordError | undefined;
 }
 
 /** Records where the calls that have it as their `trace` option spend their time. Created by `cluster.trace()`. */
@@ -99,6 +130,11 @@ export interface CallResponse<T = unknown> {
 
 /** Options of `cluster.command()` and `cluster.read()`. */
 export interface OperationOptions extends CallOptions {
+  /**
+   * Called every 5 s while an outage of the Raft group delays the command, for example while it waits for a lock. Only
+   * `command()` uses it. Default: none.
+   */
+  readonly onError?: (error: ConcordError) => void;
   /** The queue that the operation applies to. Default: `'default'`. */
   readonly queue?: string;
   /** The cache key that the operation applies to. It takes precedence over `queue`. Default: none. */

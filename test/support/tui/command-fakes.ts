@@ -49,6 +49,7 @@ export type PresetResponses = Record<string, unknown>;
 export class FakeCluster implements Cluster {
   readonly clientId = 'test';
   readonly session: Cluster['session'] = { id: 7, state: 'open' };
+  readonly connection: Cluster['connection'] = { state: 'connected', error: undefined };
   readonly requests: RecordedRequest[] = [];
   members: Member[] = ['n1', 'n2', 'n3'].map((id, i) => ({ id, address: `127.0.0.1:710${i + 1}`, connected: true }));
   readonly locks = new GrantedLocks();
@@ -172,6 +173,12 @@ export class FakeCluster implements Cluster {
   onLockNews(listener: (news: LockNews) => void): () => void {
     return this.locks.onNews(listener);
   }
+
+  onConnectionChange(): () => void {
+    return () => {};
+  }
+
+  async ping(): Promise<void> {}
 
   observe(): () => void {
     return () => {};

@@ -59,7 +59,7 @@ export const ELECTION_COMMANDS = {
     async run({ arguments: { election }, flags }, call): Promise<CommandOutcome<LeaderRow[] | null>> {
       const cluster = await call.cluster();
       const { signal } = call.callOptions(undefined);
-      await using leaders = cluster.election(election).observe(signal === undefined ? {} : { signal });
+      await using leaders = cluster.election(election).observe({ onError: call.onError, ...(signal && { signal }) });
       await leaders.ready;
       call.reportProgress(`following the leader of election ${election}`);
       const result = await followRows(leaders, (leader) => toLeaderRow(election, leader), flags, call);
@@ -91,7 +91,9 @@ export const ELECTION_COMMANDS = {
           `this session already holds the lock of election ${election}: run \`resign ${formatValue(election)}\` first`,
         );
       return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (options) => {
-        const acquiring = call.locks.getLockContext(cluster).acquire(election, { ...options, wait_ms, note });
+        const acquiring = call.locks
+          .getLockContext(cluster)
+          .acquire(election, { ...options, wait_ms, note, onError: call.onError });
         const [lock] = await (wait_ms === 0 ? acquiring : withWaitPosition([election], cluster, call, acquiring));
         return toLeaderRow(election, lock && { value, token: lock.token, clientId: cluster.clientId });
       });

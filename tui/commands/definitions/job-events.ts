@@ -34,7 +34,10 @@ export const JOB_EVENT_COMMANDS = {
     async run({ arguments: { queue }, flags }, call): Promise<CommandOutcome<EventRow[] | null>> {
       const cluster = await call.cluster();
       const { signal } = call.callOptions(undefined);
-      await using events = (await requireRetention(queue, call)).events(signal === undefined ? {} : { signal });
+      await using events = (await requireRetention(queue, call)).events({
+        onError: call.onError,
+        ...(signal && { signal }),
+      });
       await events.ready;
       call.reportProgress(`following the events of queue ${queue}`);
       return { result: await followRows(events, toEventRow, flags, call), group: cluster.groupOf(queue) };
@@ -59,6 +62,7 @@ export const JOB_EVENT_COMMANDS = {
       const waiting = (await requireRetention(queue, call)).result(id, {
         ...call.callOptions(call.node),
         wait_ms: wait,
+        onError: call.onError,
       });
       const status = await call.withWaitNotice(`waiting for job ${id} of queue ${queue}`, wait, waiting);
       if (status === undefined) return { result: null, group, found: false, unwell: true };

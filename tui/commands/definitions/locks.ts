@@ -146,7 +146,7 @@ export const LOCK_COMMANDS = {
         return outcomeOf(receipt, { lock, mode: decodeLockMode(newMode), token, session: cluster.session.id });
       }
       return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
-        const converting = withModeNames(() => hold.convert(mode, { ...callOptions, wait_ms }));
+        const converting = withModeNames(() => hold.convert(mode, { ...callOptions, wait_ms, onError: call.onError }));
         await (wait_ms === 0 ? converting : withWaitPosition([lock], cluster, call, converting));
         return toHeldLockRow(hold, cluster);
       });
@@ -339,6 +339,7 @@ async function acquireLocks(
   const cluster = await call.cluster();
   const options = {
     wait_ms,
+    onError: call.onError,
     ...(hold === undefined ? {} : { hold_ms: hold }),
     ...(delay === undefined ? {} : { delay_ms: delay }),
     ...(note === undefined ? {} : { note }),

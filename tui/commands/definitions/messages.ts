@@ -71,10 +71,16 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
   const { n = 1, wait = 0, visibility = 0 } = flags;
   const cluster = await call.cluster();
   const consuming = flags['auto-ack']
-    ? cluster.command('queue.consume', [n, wait, visibility, true], { ...call.callOptions(call.node, wait), queue })
+    ? cluster.command('queue.consume', [n, wait, visibility, true], {
+        ...call.callOptions(call.node, wait),
+        queue,
+        onError: call.onError,
+      })
     : captureReceipt(call.callOptions(call.node), (options) =>
         // Consume through the client library, which requeues unacknowledged messages when the CLI exits.
-        cluster.queue(queue).consume({ ...options, n, wait_ms: wait, visibility_ms: visibility }),
+        cluster
+          .queue(queue)
+          .consume({ ...options, n, wait_ms: wait, visibility_ms: visibility, onError: call.onError }),
       ).then(({ receipt }) => receipt);
   const receipt = await call.withWaitNotice(`waiting for a message in ${queue}`, wait, consuming);
   if (receipt === undefined) throw new ConcordError('INTERNAL', 'the response to `consume` has no metadata');

@@ -95,7 +95,10 @@ export const QUEUE_COMMANDS = {
     format: 'value',
     async run({ flags: { wait = 0 } }, call) {
       const cluster = await call.cluster();
-      const dequeuing = cluster.command('queue.dequeue', [wait], call.callOptions(call.node, wait));
+      const dequeuing = cluster.command('queue.dequeue', [wait], {
+        ...call.callOptions(call.node, wait),
+        onError: call.onError,
+      });
       const receipt = await call.withWaitNotice('waiting for a message', wait, dequeuing);
       if (receipt.value === null) return { ...outcomeOf(receipt, null), found: false };
       const [, body] = receipt.value as [number, Buffer];

@@ -51,7 +51,10 @@ export const SEMAPHORE_COMMANDS = {
             throw new ConcordError('USAGE', `missing the number of permits, as in \`sem ${name} set 3\``);
           return toSemaphoreChangeOutcome(await cluster.command('sem.set', [name, n], options), name);
         case 'acquire': {
-          const acquiring = cluster.command('sem.acquire', [owner, name, n ?? 1, wait_ms], options);
+          const acquiring = cluster.command('sem.acquire', [owner, name, n ?? 1, wait_ms], {
+            ...options,
+            onError: call.onError,
+          });
           return toSemaphoreChangeOutcome(
             await call.withWaitNotice(`waiting for permits of semaphore ${name}`, wait_ms, acquiring),
             name,

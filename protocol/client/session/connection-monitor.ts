@@ -1,0 +1,145 @@
+/**
+ * Derives the connection state of an application's client from its links, and passes outages and refusals to the
+ * long-running calls.
+ */
+import { ConcordError } from '../../errors.js';
+import { CallbackTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
+import { allGroupNames } from '../../schema/routing.js';
+import { SecretStore } from '../../secrets/secret-store.js';
+import type { CloseReason } from '../../wire/connection.js';
+import type { Link } from '../links/link.js';
+import { checkFunction } from './arguments.js';
+import { callListener } from './callbacks.js';
+import type { ClientService, ClusterConnection } from './connection.js';
+import type { ConnectionInfo } from './types.js';
+
+// Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
+const { queueMicrotask } = globalThis;
+
+const LISTENERS_MAX = 1024;
+/** The interval of the links' idle checks, with which the checks share a wakeup. */
+const CHECK_INTERVAL_MS = 1000;
+/** A refusal counts after this many checks in a row, during which every link has dialed again. */
+const REFUSAL_CHECKS = 4;
+/** From the error of `createDialer` for a node whose CA is not the secret's, as after `concord-node setup --from`. */
+const FOREIGN_CA_TEXT = 'the cluster that this secret is for';
+
+export class ConnectionMonitor implements ClientService {
+  readonly #connection: ClusterConnection;
+  readonly #listeners = new Set<(info: ConnectionInfo) => void>();
+  readonly #checkTimer = new CallbackTimer(() => this.#check());
+  /** The addresses that have refused the client while another node accepted it. They are no sign of a restore. */
+  readonly #strayAddresses = new Set<string>();
+  #info: ConnectionInfo = { state: 'disconnected', error: undefined };
+  #refusedChecks = 0;
+  /** True if a node has reported the removal of the user since the last login. */
+  #isUserRemoved = false;
+
+  constructor(connection: ClusterConnection) {
+    this.#connection = connection;
+    connection.watch(this);
+  }
+
+  get info(): ConnectionInfo {
+    return this.#info;
+  }
+
+  /** @throws RangeError if the client already has `LISTENERS_MAX` listeners */
+  addListener(listener: (info: ConnectionInfo) => void): () => void {
+    checkFunction('the listener', listener);
+    if (this.#listeners.size >= LISTENERS_MAX)
+      throw new RangeError(`cannot add an onConnectionChange listener: the maximum is ${LISTENERS_MAX} per client`);
+    // Wrap the listener, so that one function can be registered twice.
+    const wrapper = (info: ConnectionInfo) => listener(info);
+    this.#listeners.add(wrapper);
+    return () => this.#listeners.delete(wrapper);
+  }
+
+  onLinkUp({ address }: Link): void {
+    this.#strayAddresses.delete(address);
+    this.#refusedChecks = 0;
+    this.#isUserRemoved = false;
+    this.#setState('connected');
+    if (this.#checkTimer.slot === UNSET_SLOT) this.#connection.timers.setAligned(this.#checkTimer, CHECK_INTERVAL_MS);
+  }
+
+  onLinkDown(_link: Link, _wasUp: boolean, { error }: CloseReason): void {
+    this.#isUserRemoved ||= error?.code === 'LOGIN_FAILED' && 'removedAt' in error.details;
+    if (this.#info.state === 'connected' && this.#connection.links.firstAvailable() === undefined)
+      this.#setDisconnected();
+  }
+
+  onClosed(): void {
+    this.#setState('closed');
+  }
+
+  #check(): void {
+    const { timers, links } = this.#connection;
+    timers.setAligned(this.#checkTimer, CHECK_INTERVAL_MS);
+    const isConnected = links.firstAvailable() !== undefined;
+    if (isConnected) for (const link of links.all) if (this.#refusalOf(link)) this.#strayAddresses.add(link.address);
+    const refusal = isConnected ? undefined : this.#findRefusal();
+    this.#refusedChecks = refusal === undefined ? 0 : this.#refusedChecks + 1;
+    if (refusal !== undefined && this.#refusedChecks >= REFUSAL_CHECKS) {
+      this.#setState('refused', refusal);
+      this.#connection.onRefused(refusal);
+      return;
+    }
+    if (!isConnected && this.#info.state !== 'disconnected') this.#setDisconnected();
+    this.#reportOutages();
+  }
+
+  /** A restored cluster can have fewer nodes, so one refusal is enough if the other nodes are unreachable. */
+  #findRefusal(): ConcordError | undefined {
+    const { all } = this.#connection.links;
+    const refusing = all.filter((link) => this.#refusalOf(link) !== undefined);
+    const link = refusing.find(({ address }) => refusing.length === all.length || !this.#strayAddresses.has(address));
+    return link && this.#refusalOf(link);
+  }
+
+  /** Returns the permanent error with which the link's last connection was refused, if any. */
+  #refusalOf({ address, lastFailure }: Link): ConcordError | undefined {
+    if (lastFailure === undefined) return undefined;
+    const { error, message } = lastFailure;
+    const create = (code: 'WRONG_CLUSTER' | 'LOGIN_FAILED', advice: string) =>
+      new ConcordError(code, `${address} refuses this client (${message}); ${advice}`, { details: { address } });
+    const restoreAdvice = 'if the cluster was restored from a backup, restart the application';
+    if (error?.code === 'WRONG_CLUSTER') return create('WRONG_CLUSTER', restoreAdvice);
+    // A `secret` function can still return the next secret, for example when its file is updated after the cluster.
+    const source = this.#connection.links.identity?.source;
+    if (source instanceof SecretStore && source.isReloadable && !this.#isUserRemoved) return undefined;
+    if (error?.code === 'LOGIN_FAILED') return create('LOGIN_FAILED', 'its user was removed or its secret has changed');
+    return message.includes(FOREIGN_CA_TEXT) ? create('WRONG_CLUSTER', restoreAdvice) : undefined;
+  }
+
+  #reportOutages(): void {
+    const { links, longRunningCalls } = this.#connection;
+    if (longRunningCalls.active.size === 0) return;
+    const errorByGroup = new Map<string, ConcordError>();
+    for (const group of allGroupNames(links.shards)) {
+      const blocker = links.sendBlockerFor(group);
+      if (blocker !== undefined) errorByGroup.set(group, new ConcordError(blocker.code, blocker.message, blocker));
+    }
+    if (errorByGroup.size === 0) return;
+    for (const call of longRunningCalls.active) {
+      const error = errorByGroup.get(call.spec.groups.find((group) => errorByGroup.has(group)) ?? '');
+      if (error !== undefined) call.onTemporaryError(error);
+    }
+  }
+
+  #setDisconnected(): void {
+    const { text, details } = this.#connection.links.unreachableReason;
+    this.#setState('disconnected', new ConcordError('UNREACHABLE', `no connection to any node${text}`, { details }));
+  }
+
+  #setState(state: ConnectionInfo['state'], error?: ConcordError): void {
+    if (state === this.#info.state || this.#info.state === 'closed') return;
+    const info = { state, error };
+    this.#info = info;
+    // Listeners are application code, so they must not run while a frame is being read.
+    for (const listener of this.#listeners)
+      queueMicrotask(() => {
+        if (this.#listeners.has(listener)) callListener('an onConnectionChange listener', listener, info);
+      });
+  }
+}
