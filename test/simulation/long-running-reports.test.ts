@@ -1,9 +1,11 @@
 /** Tests how a client reports problems: warnings, its connection state and `ping()`, and what its calls survive. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { generateSecret } from '../../protocol/secrets/secret.js';
 import { SecretStore } from '../../protocol/secrets/secret-store.js';
+import { accept } from '../../protocol/wire/connection.js';
 import {
   ALL_PERMISSIONS,
   collectWarnings,
@@ -37,8 +39,8 @@ describe('the reports of long-running calls', () => {
     it('are warnings instead of unhandled rejections after a restore', async () => {
       await run(client.cache().register('a', 1));
       client.cache().watch('b');
-      client.queue('jobs').work(() => {}, { signals: false });
-      client
+      void client.queue('jobs').work(() => {}, { signals: false });
+      void client
         .election('boss')
         .run(1, ({ signal }) => new Promise((resolve) => signal.addEventListener('abort', resolve)));
       await cluster.advance(500);
@@ -98,6 +100,23 @@ describe('the reports of long-running calls', () => {
       cluster.start('n1', 'n2');
       await run(cluster.operator.cache().set('k', 1, { durability: 'quorum', timeout_ms: 20_000 }));
       expect((await run(watch.next())).value?.value).to.equal(1);
+    });
+
+    it('do not take a seed address of another cluster for a restore', async () => {
+      const { network } = cluster;
+      const stranger = '127.0.0.1:7999';
+      const refuse = () => new ConcordError('WRONG_CLUSTER');
+      const process = cluster.time.createProcess('stranger', false);
+      const handlers = { onReady() {}, onMessage() {}, onClose() {} };
+      network.forProcess(process).listen(
+        stranger,
+        (socket) => accept(socket, process, { authorize: refuse }, handlers),
+        () => {},
+      );
+      const mixed = await run(cluster.client('mixed', { nodes: [stranger, cluster.address('n1')] }));
+      killAll();
+      await cluster.advance(REPORT_LIMIT_MS);
+      expect(mixed.connection.state).to.equal('disconnected');
     });
 
     it('treat a failed login as temporary if a `secret` function can return the next secret', async () => {

@@ -4,6 +4,7 @@ import type { ArgumentOf, OperationName } from '../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { resolveOptions, timeoutWithWait } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { checkErrorHandler } from '../session/long-running-calls.js';
 import type { CallOptions, CallResponse, LongRunningOptions } from '../session/types.js';
 import { DeferredGrants } from './deferred-grants.js';
 import { type HoldState, PERMISSION_LOST_REASON } from './hold-state.js';
@@ -83,15 +84,15 @@ export class SessionHolds {
         () => discard(response),
       );
     };
-    const result = this.#connection.longRunningCalls.during(
-      { subject: `the wait for ${subject}`, groups: LOCK_GROUPS, onError: options.onError },
-      () =>
-        this.#connection.runAtCoordination(name, argument, { ...options, timeout_ms }, acceptOrDefer, {
-          onLateResult: discard,
-        }),
-    );
+    checkErrorHandler(options.onError);
+    const result = this.#connection.runAtCoordination(name, argument, { ...options, timeout_ms }, acceptOrDefer, {
+      onLateResult: discard,
+    });
     // The cast is safe, because a promise that is resolved with another promise adopts its value.
-    return result as Promise<T>;
+    const granted = result as Promise<T>;
+    if (wait_ms === 0) return granted;
+    const call = { subject: `the wait for ${subject}`, groups: LOCK_GROUPS, onError: options.onError };
+    return this.#connection.longRunningCalls.during(call, () => granted);
   }
 
   /** Runs a command to completion even if the caller cancels. `toResult` gets the response even if it is late. */

@@ -4,7 +4,7 @@
  */
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
-import { allGroupNames } from '../../schema/routing.js';
+import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
 import { SecretStore } from '../../secrets/secret-store.js';
 import type { CloseReason } from '../../wire/connection.js';
 import type { Link } from '../links/link.js';
@@ -28,7 +28,7 @@ export class ConnectionMonitor implements ClientService {
   readonly #connection: ClusterConnection;
   readonly #listeners = new Set<(info: ConnectionInfo) => void>();
   readonly #checkTimer = new CallbackTimer(() => this.#check());
-  /** The addresses that have refused the client while another node accepted it. They are no sign of a restore. */
+  /** The addresses that have refused the client while its cluster was working. They are no sign of a restore. */
   readonly #strayAddresses = new Set<string>();
   #info: ConnectionInfo = { state: 'disconnected', error: undefined };
   #refusedChecks = 0;
@@ -63,10 +63,12 @@ export class ConnectionMonitor implements ClientService {
     if (this.#checkTimer.slot === UNSET_SLOT) this.#connection.timers.setAligned(this.#checkTimer, CHECK_INTERVAL_MS);
   }
 
-  onLinkDown(_link: Link, _wasUp: boolean, { error }: CloseReason): void {
+  onLinkDown(link: Link, _wasUp: boolean, { error }: CloseReason): void {
+    const { links } = this.#connection;
     this.#isUserRemoved ||= error?.code === 'LOGIN_FAILED' && 'removedAt' in error.details;
-    if (this.#info.state === 'connected' && this.#connection.links.firstAvailable() === undefined)
-      this.#setDisconnected();
+    if (links.leaderLink(COORDINATION_GROUP) !== undefined && this.#refusalOf(link) !== undefined)
+      this.#strayAddresses.add(link.address);
+    if (this.#info.state === 'connected' && links.firstAvailable() === undefined) this.#setDisconnected();
   }
 
   onClosed(): void {
@@ -77,7 +79,6 @@ export class ConnectionMonitor implements ClientService {
     const { timers, links } = this.#connection;
     timers.setAligned(this.#checkTimer, CHECK_INTERVAL_MS);
     const isConnected = links.firstAvailable() !== undefined;
-    if (isConnected) for (const link of links.all) if (this.#refusalOf(link)) this.#strayAddresses.add(link.address);
     const refusal = isConnected ? undefined : this.#findRefusal();
     this.#refusedChecks = refusal === undefined ? 0 : this.#refusedChecks + 1;
     if (refusal !== undefined && this.#refusedChecks >= REFUSAL_CHECKS) {
@@ -89,11 +90,12 @@ export class ConnectionMonitor implements ClientService {
     this.#reportOutages();
   }
 
-  /** A restored cluster can have fewer nodes, so one refusal is enough if the other nodes are unreachable. */
+  /** A restored cluster can have fewer nodes, so the refusal at one member's address is enough. */
   #findRefusal(): ConcordError | undefined {
     const { all } = this.#connection.links;
     const refusing = all.filter((link) => this.#refusalOf(link) !== undefined);
-    const link = refusing.find(({ address }) => refusing.length === all.length || !this.#strayAddresses.has(address));
+    const isMember = ({ node, address }: Link) => node !== '' && !this.#strayAddresses.has(address);
+    const link = refusing.length === all.length ? refusing[0] : refusing.find(isMember);
     return link && this.#refusalOf(link);
   }
 

@@ -228,23 +228,23 @@ export class Lane implements BatchingLane {
   abandonAcquisitions(reason: AbandonReason): void {
     this.#flushBatch();
     for (const call of this.#listCalls())
-      if (call.releasesLateResult || call.stage === 'pending') this.abandon(call, reason);
+      if (call !== undefined && (call.releasesLateResult || call.stage === 'pending')) this.abandon(call, reason);
   }
 
   /** Fails the application's calls that are far from their timeout, because the cluster refuses the client. */
   failLongWaits({ code, message, details }: ConcordError): void {
     const horizon_ms = this.#timers.now() + LONG_WAIT_MS;
-    for (const call of this.#listCalls().flatMap((item) => (item instanceof BatchCall ? item.members : item))) {
+    for (const call of this.#listCalls().flatMap((item) => (item instanceof BatchCall ? item.members : (item ?? [])))) {
       if (call.isSettled || call.at_ms <= horizon_ms || call.at_ms === Number.POSITIVE_INFINITY) continue;
       call.reject(new ConcordError(code, formatCallError(call, message), { definite: call.isDefinite, details }));
       this.abandon(call, 'CANCELLED');
     }
   }
 
-  #listCalls(): Call[] {
+  #listCalls(): (Call | undefined)[] {
     const { sendQueue, window, pendingBySequence } = this.#pipeline;
-    const numbered = Array.from({ length: window.next - window.first }, (_, i) => window.at(window.first + i) ?? []);
-    return [...sendQueue.toArray(), ...numbered.flat(), ...pendingBySequence.values()];
+    const numbered = Array.from({ length: window.next - window.first }, (_, i) => window.at(window.first + i));
+    return [...sendQueue.toArray(), ...numbered, ...pendingBySequence.values()];
   }
 
   /** Ends the backoff and resends immediately, because the cause of the rejections may be gone. */

@@ -2,8 +2,27 @@
 import type { Mutation } from '../mutation.js';
 
 const ARBITER_FILE = 'node/services/cache/line-arbiter.ts';
+const MONITOR_FILE = 'protocol/client/session/connection-monitor.ts';
 
 export const WATCH_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'restore-needs-all-nodes',
+    description:
+      'A client notices a restore only if every address refuses it, so its calls wait for a smaller cluster.',
+    source: 'analysis of Concord',
+    edits: [{ file: MONITOR_FILE, before: 'refusing.find(isMember)', after: 'refusing.filter(isMember)[all.length]' }],
+    caughtBy: { file: 'test/simulation/long-running-calls.test.ts', title: 'report the other cluster to' },
+  },
+  {
+    name: 'stray-node-counts-as-restore',
+    description: "Another cluster's node at one member's address ends all watches while the right nodes restart.",
+    source: 'analysis of Concord',
+    edits: [{ file: MONITOR_FILE, before: ' && !this.#strayAddresses.has(address)', after: " && address !== ''" }],
+    caughtBy: {
+      file: 'test/simulation/long-running-reports.test.ts',
+      title: 'for a restore, even while the right nodes restart',
+    },
+  },
   {
     name: 'watch-lists-owned-key',
     description:
