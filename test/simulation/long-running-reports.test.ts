@@ -191,7 +191,7 @@ describe('the reports of long-running calls', () => {
   });
 
   describe('the connection state', () => {
-    it('changes when the last node is lost, a node returns, the cluster refuses the client, and it closes', async () => {
+    it('follows an outage, a reconnect, a restore and close(), but not the loss of one node', async () => {
       const changes: unknown[] = [];
       client.onConnectionChange(({ state, error }) => changes.push([state, error?.code]));
       await cluster.advance(200);

@@ -56,6 +56,7 @@ export class LockEventPoller {
       },
       (error: ConcordError) => {
         this.#isPolling = false;
+        // A permanent error, such as CLOSED, also ends the holds, whose signals report it.
         if (this.#shouldPoll()) this.#retrier.schedule(isPermanent(error) ? undefined : error, () => this.start());
       },
     );

@@ -59,8 +59,8 @@ export interface PingOptions {
 export interface ConnectionInfo {
   /**
    * `connected`: at least one node has accepted the client; `ping()` also checks for a quorum. `disconnected`: the
-   * client reaches no node, and keeps dialing. `refused`: the nodes refuse the client permanently, as after a restore or
-   * the removal of its user, and its long-running calls have ended. `closed`: the application has closed the client.
+   * client reaches no node, and keeps dialing. `refused`: the nodes refuse the client permanently, as after a restore
+   * or the removal of its user, and its long-running calls have ended. `closed`: the application has closed the client.
    */
   readonly state: 'connected' | 'disconnected' | 'refused' | 'closed';
   /** The cause: UNREACHABLE if `disconnected`, WRONG_CLUSTER or LOGIN_FAILED if `refused`, and otherwise undefined. */
