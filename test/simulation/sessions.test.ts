@@ -206,4 +206,21 @@ describe('client sessions', () => {
     expect(await cluster.result(client.queue().enqueue('goes on'))).to.equal(2);
     expect(client.session).to.deep.equal({ id, state: 'suspended' });
   });
+
+  it('grants a lock promptly if the former leader reports the wait while the session is being checked', async () => {
+    const other = await cluster.result(cluster.client('b'));
+    await makeLeader(cluster, 'n1', 'c');
+    const held = await cluster.result(other.lock('deploy').acquire());
+    for (const id of cluster.ids) cluster.network.block(id, 'a');
+    const acquiring = client.lock('deploy').acquire();
+    await cluster.until(() => client.session.state === 'suspended', STEP_TIMEOUT_MS);
+    await makeLeader(cluster, 'n2', 'c');
+    // The client learns of the new leader, but cannot resend its request before n1's response arrives.
+    for (const id of ['n2', 'n1', 'n3']) cluster.network.unblock(id, 'a');
+    await cluster.advance(100);
+    await cluster.result(held.release());
+    const releasedAt = cluster.time.now();
+    await cluster.result(acquiring);
+    expect(cluster.time.now() - releasedAt).to.be.below(1000);
+  });
 });

@@ -463,9 +463,7 @@ export class Lane implements BatchingLane {
 
   #onPending(call: Call, response: MessageOf<'pending'>, link: Link): void {
     if (call.stage === 'numbered') {
-      this.#pipeline.window.remove(call);
-      call.stage = 'pending';
-      this.#pipeline.pendingBySequence.set(call.sequence, call);
+      this.#pipeline.markPending(call);
     } else if (call.isVoided) {
       this.#pipeline.route.backOff();
     }

@@ -97,6 +97,15 @@ export class CommandPipeline {
     this.clearBarrier(call);
   }
 
+  /** Moves a call that waits in the cluster out of the window. */
+  markPending(call: Call): void {
+    this.window.remove(call);
+    call.stage = 'pending';
+    this.pendingBySequence.set(call.sequence, call);
+    // A resend that is still due must not be lost: a new leader pushes outcomes only to clients that it has heard from.
+    if (call.sequence >= this.#nextSequenceToSend) this.#resends.add(call);
+  }
+
   scheduleResend(call: Call): void {
     if (call.stage === 'pending') this.#resends.add(call);
     else if (call.stage === 'numbered') this.#nextSequenceToSend = Math.min(this.#nextSequenceToSend, call.sequence);
