@@ -7,6 +7,7 @@
 
 import { LIMITS } from '../../protocol/limits.js';
 import type { Env, Network, Scheduler, Socket, SocketHandlers } from '../../protocol/platform/env.js';
+import { withClaim } from '../../protocol/wire/client-claims.js';
 import type { Connection } from '../../protocol/wire/connection.js';
 import { FrameWriter } from '../../protocol/wire/frame.js';
 import { addMessage } from '../../protocol/wire/message-codec.js';
@@ -34,6 +35,8 @@ export class ClientProxy {
 
   /** Forwards a client's `hello` and connection to the member at `address`, which accepts or rejects the client. */
   forward(client: Connection, hello: MessageOf<'hello'>, address: string): void {
+    // The member sees only this node's address, but its audit log must locate the client.
+    const features = withClaim(hello.features, 'proxied', client.remote);
     let hasResponded = false;
     // Apply backpressure: read no faster than the destination accepts data.
     const pipe = (chunk: Buffer, from: Socket, to: Socket) => {
@@ -51,7 +54,7 @@ export class ClientProxy {
       },
     });
     const handlers: SocketHandlers = {
-      open: () => void upstream.write(encodeFrame({ ...hello, to: '' })),
+      open: () => void upstream.write(encodeFrame({ ...hello, features, to: '' })),
       data: (chunk) => {
         hasResponded = true;
         pipe(chunk, upstream, downstream);

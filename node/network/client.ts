@@ -12,6 +12,15 @@ export interface Login {
   readonly hash: Buffer;
 }
 
+/** How a client has authenticated, and what its `hello` claims about it. Only the audit log uses this. */
+export interface ClientOrigin {
+  readonly credential: 'secret' | 'node certificate' | 'none';
+  /** The operating system user who runs the client, or null if the client names none. Unverified. */
+  readonly claimed_user: string | null;
+  /** The client's address according to the node that proxies its connection, or null. Unverified. */
+  readonly claimed_address: string | null;
+}
+
 export interface RequestDescription {
   readonly description: string;
   readonly needs: readonly AccessRequirement[];
@@ -38,6 +47,7 @@ export interface Requester {
   /** The authenticated user. Undefined for nodes and if authentication is disabled, and then everything is allowed. */
   readonly user?: string | undefined;
   readonly address?: string;
+  readonly origin?: ClientOrigin | undefined;
   respond(message: WireMessage): void;
   /** Flushes responses now if no other request is in flight. Otherwise they leave when the loop iteration ends. */
   flushIfIdle(): void;

@@ -8,7 +8,14 @@ import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
 import { type Connection, createTrafficCounters } from '../../protocol/wire/connection.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
 import { ByteBudget } from './byte-budget.js';
-import { type Login, type RequestDescription, type Requester, type RequestTrace, toFailureFields } from './client.js';
+import {
+  type ClientOrigin,
+  type Login,
+  type RequestDescription,
+  type Requester,
+  type RequestTrace,
+  toFailureFields,
+} from './client.js';
 import { FairScheduler, UserShare } from './fair-scheduler.js';
 import { OpenRequests } from './open-requests.js';
 
@@ -29,6 +36,7 @@ export class ClientConnection implements Requester {
   readonly name: string;
   /** Null if authentication is disabled or the client is a node. */
   readonly login: Login | null;
+  readonly origin: ClientOrigin | undefined;
   /** Called whenever the connection's output has been passed to the operating system. */
   drainObserver: (() => void) | undefined;
   /** The byte budgets that this connection's requests count against: its own, its user's and the node's. */
@@ -58,6 +66,7 @@ export class ClientConnection implements Requester {
     login: Login | null = null,
     sharedBudgets: readonly ByteBudget[] = [],
     share?: UserShare,
+    origin?: ClientOrigin,
   ) {
     this.#share = share;
     this.#budgets = [new ByteBudget(LIMITS.request_bytes_max), ...sharedBudgets];
@@ -65,6 +74,7 @@ export class ClientConnection implements Requester {
     this.number = number;
     this.name = name;
     this.login = login;
+    this.origin = origin;
   }
 
   get user(): string | undefined {
@@ -293,11 +303,19 @@ export class ClientRegistry {
     return this.#clients.size - this.#internalCount;
   }
 
-  add(connection: Connection, name: string, login: Login | null = null): ClientConnection {
+  add(connection: Connection, name: string, login: Login | null = null, origin?: ClientOrigin): ClientConnection {
     const user = login === null ? undefined : this.#getOrCreateUsage(login.user);
     if (user !== undefined) user.connections++;
     const sharedBudgets = user === undefined ? [this.budget] : [user.budget, this.budget];
-    const client = new ClientConnection(connection, name, ++this.openedCount, login, sharedBudgets, user?.share);
+    const client = new ClientConnection(
+      connection,
+      name,
+      ++this.openedCount,
+      login,
+      sharedBudgets,
+      user?.share,
+      origin,
+    );
     this.#clients.add(client);
     if (isInternalClient(name)) this.#internalCount++;
     connection.shareCounters(this.traffic);

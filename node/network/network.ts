@@ -5,6 +5,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Listener, Socket, SocketHandlers } from '../../protocol/platform/env.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { ownValue } from '../../protocol/util/records.js';
+import { findClaim } from '../../protocol/wire/client-claims.js';
 import { accept, type Connection } from '../../protocol/wire/connection.js';
 import { type MessageOf, PROTOCOL_VERSION, type WireMessage } from '../../protocol/wire/messages.js';
 import type { Environment } from '../environment/environment.js';
@@ -55,7 +56,6 @@ export interface NetworkOptions extends MembershipOptions {
 export interface NetworkHandlers extends MembershipHandlers {
   readonly audit?: {
     logFailedLogin(address: string, secret: Buffer, error: ConcordError): void;
-    logRelay(user: string | null, address: string, member: string): void;
   };
   onClientConnected(client: ClientConnection): void;
   onClientClosed(client: ClientConnection): void;
@@ -167,7 +167,7 @@ export class NodeNetwork {
       this.#handshakes.delete(socket);
       const { id } = this.#options;
       if (hello.to === '' || hello.to === id) return this.#respondToHello(hello);
-      if (hello.role === 'client') return this.#proxyToMember(hello, connection, login);
+      if (hello.role === 'client') return this.#proxyToMember(hello, connection);
       // Ignore the rest of the `hello`, because it describes the intended member and not this node.
       return new ConcordError('WRONG_NODE', `expected node ${hello.to} at this address, but found ${id}`, {
         details: { id },
@@ -220,7 +220,11 @@ export class NodeNetwork {
             peer = hello.id;
             this.peers.adopt(peer, hello.address, connection);
           } else {
-            client = this.clients.add(connection, hello.id, login);
+            client = this.clients.add(connection, hello.id, login, {
+              credential: login !== null ? 'secret' : socket.certified ? 'node certificate' : 'none',
+              claimed_user: findClaim(hello.features, 'os_user'),
+              claimed_address: findClaim(hello.features, 'proxied'),
+            });
             if (login !== null) this.#idleTimeout.start();
             this.#handlers.onClientConnected(client);
           }
@@ -288,7 +292,7 @@ export class NodeNetwork {
     return [FEATURE_APPENDS, ...(outdated === '' ? [FEATURE_BATCHES] : []), FEATURE_PONGS, FEATURE_SUBSCRIPTIONS];
   }
 
-  #proxyToMember(hello: MessageOf<'hello'>, connection: Connection, login: Login | null): ConcordError | null {
+  #proxyToMember(hello: MessageOf<'hello'>, connection: Connection): ConcordError | null {
     const { id } = this.#options;
     if (this.#isClosing) return new ConcordError('STOPPING', `${id} is stopping`);
     const address = this.peers.addressOf(hello.to);
@@ -296,7 +300,6 @@ export class NodeNetwork {
       return new ConcordError('UNKNOWN_NODE', `${id} cannot proxy the connection: ${hello.to} is not a known member`);
     const error = this.members.partitionError(hello.to) ?? this.#connectionLimitError();
     if (error !== null) return error;
-    this.#handlers.audit?.logRelay(login?.user ?? null, connection.remote, hello.to);
     this.proxy.forward(connection, hello, address);
     return null;
   }

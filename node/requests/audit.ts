@@ -7,7 +7,7 @@ import { parseSecret } from '../../protocol/secrets/secret.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
-import { observeResponse, type Requester } from '../network/client.js';
+import { type ClientOrigin, observeResponse, type Requester } from '../network/client.js';
 import { hostOf } from '../network/peer-links.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import { type AuditAction, auditActionOf, auditActionOfCommand } from './audit-actions.js';
@@ -18,7 +18,11 @@ import { rejectionCodeOf } from './rejection.js';
 export type AuditLine = {
   /** Null if the client has a node's certificate, or if authentication is disabled. */
   readonly user: string | null;
+  /** Null in the line that reports the number of suppressed lines. */
+  readonly credential: ClientOrigin['credential'] | null;
+  readonly claimed_user: ClientOrigin['claimed_user'];
   readonly address: string | null;
+  readonly claimed_address: ClientOrigin['claimed_address'];
   readonly action: string;
   readonly target: string;
   readonly detail: string;
@@ -30,9 +34,11 @@ export type AuditLine = {
   readonly suppressed: number;
 };
 
+type Actor = Pick<AuditLine, 'user' | keyof ClientOrigin> & { readonly address: string };
+
 const WINDOW_MS = 10_000;
-/** Maximum number of login or relay audit lines per window, for one host and for all hosts. */
-const CONNECTION_LINE_LIMITS = { perSource: 10, total: 100 };
+/** Maximum number of audit lines about failed logins per window, for one host and for all hosts. */
+const LOGIN_LIMITS = { perSource: 10, total: 100 };
 /** Maximum audit lines about failed actions per window, for one user and for all. Successes are never suppressed. */
 const FAILURE_LIMITS = { perSource: 100, total: 500 };
 /** Number of recent commands that are remembered, so that a retry is not logged twice. */
@@ -53,12 +59,12 @@ const TRANSIENT_CODES: ReadonlySet<string> = new Set([
   'WINDOW_FULL',
 ]);
 
-const EMPTY_FIELDS = { user: null, address: null, target: '', detail: '', request: '', suppressed: 0 } as const;
+const NO_ACTOR = { user: null, credential: null, claimed_user: null, address: null, claimed_address: null } as const;
+const EMPTY_FIELDS = { ...NO_ACTOR, target: '', detail: '', request: '', suppressed: 0 } as const;
 
 export class AuditLog {
   readonly #write: (line: AuditLine) => void;
   readonly #loginLimiter: LogRateLimiter;
-  readonly #relayLimiter: LogRateLimiter;
   readonly #failureLimiter: LogRateLimiter;
   readonly #recentCommands = new Set<string>();
 
@@ -66,8 +72,7 @@ export class AuditLog {
     this.#write = (line) => event('audit', line);
     const reportSuppressed = (action: string) => (suppressed: number) =>
       this.#write({ ...EMPTY_FIELDS, action, outcome: 'suppressed', suppressed });
-    this.#loginLimiter = new LogRateLimiter(scheduler, WINDOW_MS, CONNECTION_LINE_LIMITS, reportSuppressed('login'));
-    this.#relayLimiter = new LogRateLimiter(scheduler, WINDOW_MS, CONNECTION_LINE_LIMITS, reportSuppressed('relay'));
+    this.#loginLimiter = new LogRateLimiter(scheduler, WINDOW_MS, LOGIN_LIMITS, reportSuppressed('login'));
     this.#failureLimiter = new LogRateLimiter(scheduler, WINDOW_MS, FAILURE_LIMITS, reportSuppressed('failed actions'));
   }
 
@@ -82,54 +87,46 @@ export class AuditLog {
   }
 
   logRejection(client: Requester, message: WireMessage, { code }: ConcordError): void {
-    const { user = null, address = '' } = client;
-    if (code === 'LOGIN_FAILED') this.#logLogin(user, address, code);
+    if (code === 'LOGIN_FAILED') this.#logLogin(actorOf(client), code);
     else {
       const action = auditActionOf(message);
-      if (action !== undefined) this.#log(user, address, action, code);
+      if (action !== undefined) this.#log(actorOf(client), action, code);
     }
   }
 
   /** Logs a failed login. The logged user is the name in the secret, which is unverified. */
   logFailedLogin(address: string, secret: Buffer, { code }: ConcordError): void {
-    this.#logLogin(parseSecret(secret.toString())?.user ?? null, address, code);
-  }
-
-  /**
-   * Logs a client that this node relays to `member`. That member sees only this node's address: a relay connects
-   * without its certificate, so the member could not trust an address that the relay passed on.
-   */
-  logRelay(user: string | null, address: string, member: string): void {
-    if (this.#relayLimiter.tryAdmit(hostOf(address)))
-      this.#write({ ...EMPTY_FIELDS, user, address, action: 'relay', target: member, outcome: 'ok' });
+    const user = parseSecret(secret.toString())?.user ?? null;
+    this.#logLogin({ ...NO_ACTOR, user, credential: secret.length > 0 ? 'secret' : 'none', address }, code);
   }
 
   /** Logs the counts of suppressed audit lines that have not been reported yet. */
   close(): void {
-    for (const limiter of [this.#loginLimiter, this.#relayLimiter, this.#failureLimiter]) limiter.flush();
+    for (const limiter of [this.#loginLimiter, this.#failureLimiter]) limiter.flush();
   }
 
   #watchRequest(client: Requester, action: AuditAction | undefined): Requester {
     if (action === undefined) return client;
-    // Read the user and address now, because the connection can close before the action ends.
-    const { user = null, address = '' } = client;
-    return observeResponse(client, (response) => this.#log(user, address, action, outcomeOf(response)));
+    // Read the actor now, because the connection can close before the action ends.
+    const actor = actorOf(client);
+    return observeResponse(client, (response) => this.#log(actor, action, outcomeOf(response)));
   }
 
-  #logLogin(user: string | null, address: string, outcome: string): void {
-    if (this.#loginLimiter.tryAdmit(hostOf(address)))
-      this.#write({ ...EMPTY_FIELDS, user, address, action: 'login', outcome });
+  #logLogin(actor: Actor, outcome: string): void {
+    if (this.#loginLimiter.tryAdmit(hostOf(actor.address)))
+      this.#write({ ...EMPTY_FIELDS, ...actor, action: 'login', outcome });
   }
 
-  #log(user: string | null, address: string, audited: AuditAction, outcome: string): void {
+  #log(actor: Actor, audited: AuditAction, outcome: string): void {
     if (TRANSIENT_CODES.has(outcome) || (audited.isRoutine && outcome !== 'FORBIDDEN')) return;
+    const { user } = actor;
     const { request } = audited;
     const isEffective = outcome === 'ok' || outcome === 'unknown';
     const [action, target] = [sanitize(audited.action), sanitize(audited.target)];
     const detail = sanitize(audited.detail, isEffective ? DETAIL_LENGTH_MAX : TEXT_LENGTH_MAX);
     if (request !== '' && this.#isRetry(JSON.stringify([user, request, action, target, outcome]))) return;
     if (isEffective || this.#failureLimiter.tryAdmit(user ?? ''))
-      this.#write({ user, address, action, target, detail, outcome, request, suppressed: 0 });
+      this.#write({ ...actor, action, target, detail, outcome, request, suppressed: 0 });
   }
 
   #isRetry(key: string): boolean {
@@ -139,6 +136,22 @@ export class AuditLog {
     this.#recentCommands.add(key);
     return false;
   }
+}
+
+function actorOf({ user, address = '', origin }: Requester): Actor {
+  const { credential, claimed_user, claimed_address } = origin ?? NO_ACTOR;
+  return {
+    user: user ?? null,
+    credential,
+    claimed_user: sanitizeClaim(claimed_user),
+    address,
+    claimed_address: sanitizeClaim(claimed_address),
+  };
+}
+
+/** A claim can be any text, including terminal escape sequences, which `jq -r` would print unescaped. */
+function sanitizeClaim(claim: string | null): string | null {
+  return claim && sanitize(claim).replace(/[\p{Cc}\p{Cf}]/gu, '\ufffd');
 }
 
 function outcomeOf(response: WireMessage): string {

@@ -15,6 +15,7 @@ import { type Cluster, connect } from '../../protocol/client/index.js';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
+import { invokingUserName } from '../../protocol/platform/os-user.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import type { NodeState } from '../../protocol/schema/node-state.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';
@@ -248,7 +249,7 @@ async function waitForReplicas(cluster: Cluster): Promise<string> {
 }
 
 async function connectWhenJoined(credentials: Credentials, address: string): Promise<Cluster> {
-  const env = { ...realEnv(), network: new TlsNetwork(credentials) };
+  const env = { ...realEnv(), network: new TlsNetwork(credentials), osUser: invokingUserName() };
   const cluster = await connect({ nodes: [address], env, timeout_ms: NODE_START_TIMEOUT_MS });
   // The node can respond to this query only after it has joined.
   await listMembers(cluster, { timeout_ms: NODE_START_TIMEOUT_MS });

@@ -124,4 +124,6 @@ export interface Env {
   readonly scheduler: Scheduler;
   readonly network: Network;
   readonly random: Random;
+  /** The operating system user that a client reports to nodes for their audit logs. Default: none. */
+  readonly osUser?: string | undefined;
 }

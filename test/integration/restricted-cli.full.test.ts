@@ -1,8 +1,10 @@
 /** Tests the CLI as a user with limited permissions, and the audit logs of real nodes. */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { expect } from 'chai';
-import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import type { Network } from '../../protocol/platform/env.js';
+import { CertifiedCluster, createNodeCertificateEnv } from '../support/processes/certified-cluster.js';
 import { expectRejection } from '../support/processes/local-cluster.js';
 import { until } from '../support/until.js';
 
@@ -119,6 +121,33 @@ describe('a cluster with restricted users', () => {
     await tlsCluster.operator.command('lock.revoke', [lock, 0]).catch(() => {});
     await until('the line', () => auditLines().some(({ target }) => target === lock.replace('\u2028', ' ')));
     expect(auditLines().map(({ action }) => action)).not.to.include('forged');
+  });
+
+  it('logs the credential and the invoking user of `sudo concord`', async () => {
+    const env = { ...process.env, ...tlsCluster.nodeVariables, SUDO_USER: 'ann' };
+    await promisify(execFile)(process.execPath, [CLI_PROGRAM, 'user', 'created-by-sudo', 'read', 'all'], { env });
+    const findLine = () => auditLines().find(({ target }) => target === 'created-by-sudo');
+    await until('the line', () => findLine() !== undefined);
+    expect(findLine()).to.include({ user: null, credential: 'node certificate', claimed_user: 'ann' });
+  });
+
+  it('logs the actor of a proxied action, and nothing about the proxied connection', async () => {
+    const leader = tlsCluster.operator.leaderOf('c');
+    const proxy = tlsCluster.operator.members.find(({ id }) => id !== leader)?.address ?? '';
+    const env = createNodeCertificateEnv();
+    const network: Network = {
+      connect: (address, handlers) => env.network.connect(address === proxy ? proxy : 'unreachable', handlers),
+      listen: () => {},
+    };
+    const client = await tlsCluster.cluster.client({ nodes: [proxy], env: { ...env, network, osUser: 'bob' } });
+    await client.command('lock.revoke', ['proxied', 0]);
+    const findLine = () => auditLines().find(({ target }) => target === 'proxied');
+    await until('the line', () => findLine() !== undefined);
+    expect(findLine()).to.include({ action: 'lock.revoke', claimed_user: 'bob' });
+    expect(findLine()?.['claimed_address'])
+      .to.match(/^127\.0\.0\.1:\d+$/)
+      .and.not.equal(findLine()?.['address']);
+    expect(auditLines().map(({ action }) => action)).not.to.include('relay');
   });
 
   it('lets a user with the backup permission take and record a backup, and nothing else', async () => {

@@ -2,6 +2,7 @@
 
 import { ConcordError } from '../../protocol/errors.js';
 import type { Env, Network } from '../../protocol/platform/env.js';
+import { invokingUserName } from '../../protocol/platform/os-user.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import type { Secret } from '../../protocol/secrets/secret.js';
 import { SecretStore } from '../../protocol/secrets/secret-store.js';
@@ -34,7 +35,7 @@ export function createLoginEnv(login: LoginSource): {
 } {
   const env = realEnv();
   const withNetwork = (network: Network, secretTemplate: SecretTemplate) => ({
-    env: { ...env, network },
+    env: { ...env, network, osUser: invokingUserName() },
     secretTemplate,
   });
   if (login.by === 'node') {

@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Cluster } from '../../../protocol/client/index.js';
+import { toEnvVarName } from '../../../protocol/config/settings.js';
 import { realEnv } from '../../../protocol/platform/real-env.js';
 import { parsePermissions } from '../../../protocol/schema/primitives/permissions.js';
 import { packPermissions } from '../../../protocol/schema/services/users.js';
@@ -42,6 +43,12 @@ export class CertifiedCluster implements AsyncDisposable {
   /** The CA certificate that signs the nodes' certificate, in PEM format. */
   get ca(): string {
     return this.#credentials.ca;
+  }
+
+  /** The variables with which the CLI logs in with the nodes' certificate, as `sudo concord` does. */
+  get nodeVariables(): Record<string, string> {
+    const paths = PEM_FILE_NAMES.map((name) => [toEnvVarName(name), join(this.#directory, name)]);
+    return { ...Object.fromEntries(paths), [toEnvVarName('listen')]: this.cluster.addresses[0] };
   }
 
   /** Creates a user or changes their permissions, and returns a new secret for them. */

@@ -14,10 +14,12 @@ import { FakeEnv } from '../../../support/client/fake-env.js';
 const CLIENT_ADDRESS = '127.0.0.1:5000';
 const SECRET_RANDOM_PART = 'R'.repeat(43);
 const USER_SECRET = `bob@concord/${SECRET_RANDOM_PART}`;
+const ORIGIN = { credential: 'secret', claimed_user: 'anna', claimed_address: '127.0.0.9:6000' } as const;
 const AUDITED_CLIENT: Requester = {
   number: 1,
   user: 'ann',
   address: CLIENT_ADDRESS,
+  origin: ORIGIN,
   respond() {},
   flushIfIdle() {},
   queueLargeResponse() {},
@@ -120,8 +122,14 @@ describe('the audit log', () => {
       audit.watchCommand(AUDITED_CLIENT, createEnvelope('queue.clear', ['dead', 0], 'jobs')).respond(response);
     const expectedFields = { action: 'queue.clear', target: 'jobs', detail: 'jobs: purge dead', request: 'c/7/1' };
     expect(lines).to.deep.equal([
-      { user: 'ann', address: CLIENT_ADDRESS, ...expectedFields, outcome: 'ok', suppressed: 0 },
+      { user: 'ann', address: CLIENT_ADDRESS, ...ORIGIN, ...expectedFields, outcome: 'ok', suppressed: 0 },
     ]);
+  });
+
+  it('replaces the control characters in what a client claims about itself', () => {
+    const origin = { ...ORIGIN, claimed_user: 'a\n\u001b[2J\u202e', claimed_address: 'b\u2028' };
+    audit.watchRequest({ ...AUDITED_CLIENT, origin }, createAdminRequest('heal')).respond(SUCCESS_RESPONSE);
+    expect(lines[0]).to.include({ claimed_user: 'a\ufffd\ufffd[2J\ufffd', claimed_address: 'b ' });
   });
 
   it('logs an indefinite error as an unknown outcome', () => {
