@@ -72,6 +72,8 @@ interface HostedReplica {
   readonly replica: Replica;
   /** The monotonic time of the replica's next timed work. */
   dueAt: number;
+  /** True if the replica had caught up, and used up the time budget when it last applied entries. */
+  hasOverrun?: boolean;
 }
 
 /** The combined Raft output of all groups in one loop iteration. */
@@ -244,7 +246,8 @@ export class Groups {
     for (const hosted of this.#busyReplicas) {
       const { replica } = hosted;
       const isUrgent = replica === this.coordination || replica.raft.commit - replica.applied <= SHORT_BACKLOG_ENTRIES;
-      (isUrgent ? urgent : backlogged).push(hosted);
+      // A steady flow of slow entries is a short backlog that never ends, so it must take turns with the long ones.
+      (isUrgent && !hosted.hasOverrun ? urgent : backlogged).push(hosted);
     }
     const advanced: HostedReplica[] = [];
     let hasMore = false;
@@ -252,17 +255,19 @@ export class Groups {
       const { replica } = hosted;
       const { applied: appliedBefore, suspended: wasSuspended } = replica;
       // No checkpoint can begin while a replica replays, so waiting for one would never end.
-      if (appliedBefore < replica.raft.commit && !replica.suspended && this.#dirtyLimit.isExceededBy(replica))
-        replica.deferApply();
-      else if (replica.apply(deadline)) {
-        hasMore = true;
-        if (replica.applied !== appliedBefore || wasSuspended) advanced.push(hosted);
-      }
-      if (replica.applied !== appliedBefore) this.#hasProgress = true;
+      const mustDefer =
+        appliedBefore < replica.raft.commit && !replica.suspended && this.#dirtyLimit.isExceededBy(replica);
+      if (mustDefer) replica.deferApply();
+      const hasBacklog = !mustDefer && replica.apply(deadline);
+      const hasApplied = replica.applied !== appliedBefore;
+      if (hasApplied) hosted.hasOverrun = replica.hasCaughtUp && this.#host.now() >= deadline;
+      if (hasApplied ? hasBacklog || hosted.hasOverrun : hasBacklog && wasSuspended) advanced.push(hosted);
+      hasMore ||= hasBacklog;
+      this.#hasProgress ||= hasApplied;
       if (wasSuspended && !replica.suspended) this.onStateReplaced();
       this.#logCache.update(replica.raft);
     }
-    // Replicas that made progress and still have a backlog go last in the next loop iteration.
+    // Replicas that made progress, and still have a backlog or used up the time, go last in the next loop iteration.
     for (const hosted of advanced) if (this.#busyReplicas.delete(hosted)) this.#busyReplicas.add(hosted);
     this.#logCache.trim(() => this.#groupsIdleFirst());
     return hasMore;

@@ -33,7 +33,6 @@ import { type ClockReading, TimestampProposer } from './timestamp-proposer.js';
 
 /** Limits the entries applied per loop iteration, so that heartbeats are still handled during a long replay. */
 const APPLY_ENTRIES_MAX = 4096;
-const ENTRIES_PER_CLOCK_CHECK = 256;
 /** Limits the entry batches read from disk in one step to be applied. A single batch can be larger than this. */
 const LOAD_BYTES_MAX = 1 << 20;
 /** Minimum delay before proposing a tick entry, as cluster time moves in steps and leader transfers block proposals. */
@@ -425,7 +424,7 @@ export class Replica {
     this.raft.evictUnapplied();
   }
 
-  /** Applies committed entries until the monotonic time `until`. Returns true if more entries remain. */
+  /** Applies committed entries, and starts none after the monotonic time `until`. Returns true if more remain. */
   apply(until: number): boolean {
     if (this.#isLoadingState) {
       this.deferApply();
@@ -434,7 +433,8 @@ export class Replica {
     let budget = APPLY_ENTRIES_MAX;
     const now = this.#applied < this.#applyLimit() ? this.#host.now() : 0;
     if (now >= this.#pausedUntil) this.#pausedUntil = 0;
-    while (this.#canApply() && budget > 0 && this.#host.now() < until) {
+    let hasTime = now < until;
+    while (this.#canApply() && budget > 0 && hasTime) {
       const batch = this.raft.log.batchAt(this.#applied + 1);
       if (batch === undefined) break;
       if (batch.bytes === null) {
@@ -442,11 +442,13 @@ export class Replica {
         break;
       }
       const from = this.#applied + 1;
-      const to = Math.min(this.#applyLimit(), lastIndexOf(batch), from + Math.min(budget, ENTRIES_PER_CLOCK_CHECK) - 1);
+      const to = Math.min(this.#applyLimit(), lastIndexOf(batch), from + budget - 1);
       const { term } = batch;
       forEachEntry(batch.bytes, from, to, (index, entry, time, version) => {
+        // Any entry can be slow, whatever its size, because it also runs the work that is due.
+        hasTime &&= this.#host.now() < until;
         // The previous entry may have stopped or paused the replica.
-        if (!this.#isLoadingState && this.#pausedUntil === 0)
+        if (hasTime && !this.#isLoadingState && this.#pausedUntil === 0)
           this.#applyEntry(entry, { index, term, time, version }, now);
       });
       const count = this.#applied - from + 1;
