@@ -10,6 +10,7 @@ import type { ReadCallback } from '../replicas/pending-reads.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
 import type { UserService } from '../services/users/users.js';
+import { batchSessions } from './session-batches.js';
 
 /** Minimum cluster time between expiry checks. It limits the work if many sessions expire one after another. */
 const CHECK_INTERVAL_MS = 100;
@@ -146,7 +147,8 @@ export class SessionExpirer {
     if (expired.length === 0) return;
     this.expiredCount += expired.length;
     for (const id of expired) this.#expiryProposedAt.set(id, now);
-    this.#replica.propose(toProposal(encodeExpireEntry(expired)), null);
+    for (const batch of batchSessions(expired, this.#replica.machine))
+      this.#replica.propose(toProposal(encodeExpireEntry(batch)), null);
   }
 
   /**

@@ -6,6 +6,7 @@
 import { ENTRY_SESSIONS_MAX, encodeSweepEntry } from '../engine/log-entries.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
+import { batchSessions } from './session-batches.js';
 
 /** Delay before the leader checks that its sweep entry was applied, because a leadership transfer can drop it. */
 const RECHECK_MS = 2000;
@@ -52,6 +53,7 @@ export class SessionSweeper {
       if (ended.length === ENTRY_SESSIONS_MAX) break;
     }
     this.#nextCheckAt = ended.length === 0 ? Number.POSITIVE_INFINITY : now + RECHECK_MS;
-    if (ended.length > 0) this.#shard.propose(toProposal(encodeSweepEntry(readableIndex, ended)), null);
+    for (const batch of batchSessions(ended, this.#shard.machine))
+      this.#shard.propose(toProposal(encodeSweepEntry(readableIndex, batch)), null);
   }
 }

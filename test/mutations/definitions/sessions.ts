@@ -129,8 +129,8 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       { file: SWEEPER_FILE, before: 'if (id <= readableIndex && !', after: 'if (!' },
       {
         file: SWEEPER_FILE,
-        before: 'encodeSweepEntry(readableIndex, ended)',
-        after: 'encodeSweepEntry(Math.max(readableIndex, ...ended) + 1, ended)',
+        before: 'encodeSweepEntry(readableIndex, batch)',
+        after: 'encodeSweepEntry(Math.max(readableIndex, ...batch) + 1, batch)',
       },
     ],
     caughtBy: {

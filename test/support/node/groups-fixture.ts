@@ -11,6 +11,7 @@ import type { EntryBatch } from '../../../node/raft/entry-batch.js';
 import { DEFAULT_RAFT_SETTINGS, type PeerMessage, type RaftSettings } from '../../../node/raft/types.js';
 import { type CommandWaiter, type Replica, toProposal } from '../../../node/replicas/replica.js';
 import { ReadHandler } from '../../../node/requests/reads.js';
+import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import type { RecoveredGroups } from '../../../node/storage/write-ahead-log.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
@@ -73,6 +74,18 @@ function outcomeOf(message: WireMessage): unknown {
     default:
       return message.kind;
   }
+}
+
+/** Returns a list that receives, for each later entry that ends sessions, the number of those sessions. */
+export function recordEndedCounts(machine: GroupMachine): number[] {
+  const counts: number[] = [];
+  const applyEntry = machine.applyEntry.bind(machine);
+  machine.applyEntry = (entry, position) => {
+    const applied = applyEntry(entry, position);
+    if (applied.ended.length > 0) counts.push(applied.ended.length);
+    return applied;
+  };
+  return counts;
 }
 
 export class GroupsFixture {

@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import { encodeCommandEntry } from '../../../../node/engine/log-entries.js';
 import { toProposal } from '../../../../node/replicas/replica.js';
 import { DEFERRED_CLOSE_SINCE } from '../../../../node/services/sessions/sessions.js';
-import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
+import { GroupsFixture, RecordingClient, recordEndedCounts } from '../../../support/node/groups-fixture.js';
 import { commandEnvelope } from '../../../support/services/test-replica.js';
 
 const TTL_MS = 10_000;
@@ -138,6 +138,14 @@ describe('session expiry on the leader', () => {
       expect(isAlive(session)).to.equal(true);
       keepAlive(session);
     }
+  });
+
+  it('divides thousands of expired sessions among several entries', () => {
+    startCluster(['n1']);
+    const sessions = fixture.openSessions('n1', 2500, 1000);
+    const endedCounts = recordEndedCounts(fixture.replica('n1', 'c').machine);
+    fixture.runUntil(() => !sessions.some((session) => isAlive(session)));
+    expect(endedCounts).to.deep.equal([2000, 500]);
   });
 
   it('scans over 10,000 sessions incrementally and expires all of them', () => {
