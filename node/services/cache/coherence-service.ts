@@ -35,6 +35,7 @@ import { expiryOf, LineArbiter } from './line-arbiter.js';
 import { CacheLineQueries } from './line-queries.js';
 import { decodeLineRequest, isLineOperation, needsWriteAccess, toLineRequest } from './line-request.js';
 import { holdOf, type LastWrites, type LineRow, NO_WRITERS, RECALL_LEVEL } from './rows.js';
+import type { KeyRequest } from './waiter-index.js';
 
 /** How many versions a key skips if its owning cache and backup replica are lost, as clients may have seen some. */
 const VERSIONS_SKIPPED_ON_LOSS = 2 ** 32;
@@ -183,8 +184,8 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
-    const keys = new Set([...sessions].flatMap((session) => this.#directory.keysAwaitedBy(session)));
-    for (const key of keys)
+    const requests = [...sessions].flatMap((session) => this.#directory.waiters.ofSession(session));
+    for (const key of new Set(requests.map(([key]) => key)))
       for (const waiter of this.#lines.get(key)?.waiting ?? []) {
         const { session, lane } = waiter;
         const request = sessions.has(session) ? decodeLineRequest(waiter) : undefined;
@@ -273,27 +274,20 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
-    const idOf = ({ session, lane }: CommandId) => `${session} ${lane}`;
-    const [sessions, ids] = [new Set(commands.map(({ session }) => session)), new Set(commands.map(idOf))];
-    const isCancelled = (waiter: CommandId) => sessions.has(waiter.session) && ids.has(idOf(waiter));
     // Keys are served in the order of their commands, as in release 0.2.0.
-    const changed = new Set(commands.flatMap((command) => this.#directory.keysAwaitedByCommand(command)));
-    for (const key of changed) {
-      const line = this.#lines.get(key);
-      if (line !== undefined) this.#directory.removeWaiters(key, line, isCancelled);
-    }
-    for (const key of changed) this.arbiter.serveWaiters(key, at, effects);
+    const requests = commands.flatMap((command) => this.#directory.waiters.ofCommand(command));
+    this.#directory.removeWaiters(requests);
+    for (const key of new Set(requests.map(([key]) => key))) this.arbiter.serveWaiters(key, at, effects);
   }
 
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
     const ended = new Set(sessions);
     const changed = new Set<string>();
+    const requests: KeyRequest[][] = [];
     for (const session of ended) {
-      for (const key of this.#directory.keysAwaitedBy(session)) {
-        const line = this.#lines.get(key);
-        if (line !== undefined && this.#directory.removeWaiters(key, line, (waiter) => waiter.session === session))
-          changed.add(key);
-      }
+      const sessionRequests = this.#directory.waiters.ofSession(session);
+      requests.push(sessionRequests);
+      for (const [key] of sessionRequests) changed.add(key);
       for (const key of this.#directory.keysHeldBy(session)) {
         const line = this.#lines.get(key);
         if (line === undefined) continue;
@@ -309,6 +303,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
         }
       }
     }
+    this.#directory.removeWaiters(requests.flat());
     for (const key of changed) this.arbiter.serveWaiters(key, at, effects);
     for (const session of ended)
       for (const key of this.#directory.orphanedKeysOf(session)) {

@@ -1,5 +1,6 @@
 /** A shard's coherence directory: its cache line rows and their indexes. `LineArbiter` serves the requests. */
 
+import { getOrInsert } from '../../../protocol/util/maps.js';
 import type { CommandId } from '../../engine/service.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
@@ -9,10 +10,11 @@ import { KeyBindings } from './key-bindings.js';
 import { KeyStore, type KeyUpdate, type ValueStore } from './key-store.js';
 import type { CacheLineLimits } from './limits.js';
 import { holdOf, LINE_ROW, type LineHold, type LineRow, RECALL_LEVEL, type WaitingRequest } from './rows.js';
+import { type KeyRequest, WaiterIndex } from './waiter-index.js';
 import { WatchTargets } from './watch-targets.js';
 
-/** The session ID of the internal request that expires a value. */
-const NO_SESSION = 0;
+/** Identifies the internal requests that expire values. */
+const EXPIRY_COMMAND: CommandId = { session: 0, lane: 0 };
 const compareSessionKeys = tupleKey('number', 'string').compare;
 
 type SessionKeyIndex<V> = SortedIndex<readonly [session: number, key: string], V>;
@@ -28,11 +30,7 @@ export class CoherenceDirectory {
    */
   readonly backupFlushedVersions: Table<string, number>;
   readonly #heldKeysBySession: SessionKeyIndex<null> = createIndex(compareSessionKeys);
-  /** (session, key) -> the number of that session's requests that wait for the key. */
-  readonly #waiterCounts: SessionKeyIndex<number> = createIndex(compareSessionKeys);
-  /** (session, sequence number, key) -> the number of that command's requests that wait for the key. */
-  readonly #commandWaiterCounts: SortedIndex<readonly [session: number, lane: number, key: string], number> =
-    createIndex(tupleKey('number', 'number', 'string').compare);
+  readonly waiters = new WaiterIndex();
   readonly #orphanedKeysByBackup: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   /**
    * For each session, the keys of its recalled holds, oldest first, with the cluster time of the recall in ms. The
@@ -57,7 +55,7 @@ export class CoherenceDirectory {
         this.#heldKeysBySession.put([hold.session, key], null);
         if (hold.recallLevel !== RECALL_LEVEL.none) this.#indexRecall(key, hold.session, time);
       }
-      for (const request of line.waiting) this.#countRequest(key, request, 1);
+      for (const request of line.waiting) this.#indexRequest(key, request);
       if (line.isOrphaned) this.#orphanedKeysByBackup.put([line.backup, key], null);
     }
     this.keys.onRestored((key) => this.#isExpirySuspended(key));
@@ -99,24 +97,12 @@ export class CoherenceDirectory {
     for (const [session, times] of this.#recallTimesBySession) yield [session, times.values().next().value ?? 0];
   }
 
-  keysAwaitedBy(session: number): string[] {
-    return keysOf(this.#waiterCounts, session);
-  }
-
-  /** Returns the keys for which a command waits, in ascending order. */
-  keysAwaitedByCommand({ session, lane }: CommandId): string[] {
-    return Array.from(
-      this.#commandWaiterCounts.scan([session, lane, ''], [session, lane + 1, '']),
-      ([[, , key]]) => key,
-    );
-  }
-
   orphanedKeysOf(session: number, count_max?: number): string[] {
     return keysOf(this.#orphanedKeysByBackup, session, count_max);
   }
 
   get contendedKeys(): ReadonlySet<string> {
-    return new Set([...this.#waiterCounts.scan()].map(([[, key]]) => key));
+    return this.waiters.keys();
   }
 
   /** Yields the session of each backup replica that must recover an orphaned cache line, once. */
@@ -137,7 +123,7 @@ export class CoherenceDirectory {
 
   /** True if the key's value has expired or lost its session, and its cached copies are being recalled. */
   isExpiring(key: string): boolean {
-    return this.#waiterCounts.get([NO_SESSION, key]) !== undefined;
+    return this.waiters.has(key, EXPIRY_COMMAND);
   }
 
   /** Must be called after a key's value, owner or cache line changes. Updates whether the shard expires the value. */
@@ -190,24 +176,26 @@ export class CoherenceDirectory {
   enqueue(key: string, line: LineRow, request: WaitingRequest): void {
     this.lines.touch(key);
     line.waiting.push(request);
-    this.#countRequest(key, request, 1);
+    this.#indexRequest(key, request);
   }
 
   dequeue(key: string, line: LineRow): void {
     this.lines.touch(key);
     const request = line.waiting.shift();
-    if (request !== undefined) this.#countRequest(key, request, -1);
+    if (request !== undefined) this.#unindexRequest(key, request);
   }
 
-  /** Removes the matching waiting requests of a cache line. Returns false if none matched. */
-  removeWaiters(key: string, line: LineRow, matches: (request: WaitingRequest) => boolean): boolean {
-    const removed = line.waiting.filter(matches);
-    if (removed.length === 0) return false;
-    this.lines.touch(key);
-    const remaining = line.waiting.filter((request) => !matches(request));
-    line.waiting.splice(0, line.waiting.length, ...remaining);
-    for (const request of removed) this.#countRequest(key, request, -1);
-    return true;
+  /** Removes waiting requests, with one pass over the wait queue of each key. */
+  removeWaiters(requests: readonly KeyRequest[]): void {
+    const removedByKey = new Map<string, WaitingRequest[]>();
+    for (const [key, request] of requests) {
+      getOrInsert(removedByKey, key, () => []).push(request);
+      this.#unindexRequest(key, request);
+    }
+    for (const [key, removed] of removedByKey) {
+      this.lines.touch(key);
+      removeAll((this.lines.get(key) as LineRow).waiting, removed);
+    }
   }
 
   deleteIfUnused(key: string): void {
@@ -231,17 +219,27 @@ export class CoherenceDirectory {
     this.#recalledHolds.delete([session, key]);
   }
 
-  #countRequest(key: string, { session, lane, body }: WaitingRequest, delta: 1 | -1): void {
-    addToCount(this.#waiterCounts, [session, key], delta);
-    addToCount(this.#commandWaiterCounts, [session, lane, key], delta);
-    this.waitingBytes += delta * body.length;
+  #indexRequest(key: string, request: WaitingRequest): void {
+    this.waiters.add(key, request);
+    this.waitingBytes += request.body.length;
+  }
+
+  #unindexRequest(key: string, request: WaitingRequest): void {
+    this.waiters.delete(key, request);
+    this.waitingBytes -= request.body.length;
   }
 }
 
-function addToCount<K>(counts: SortedIndex<K, number>, key: K, delta: number): void {
-  const count = (counts.get(key) ?? 0) + delta;
-  if (count === 0) counts.delete(key);
-  else counts.put(key, count);
+function removeAll(waiting: WaitingRequest[], removed: readonly WaitingRequest[]): void {
+  // Each cancellation is a log entry of its own. `indexOf` is a hundred times faster than a pass with a set.
+  if (removed.length === 1) {
+    waiting.splice(waiting.indexOf(removed[0] as WaitingRequest), 1);
+    return;
+  }
+  const isRemoved = new Set(removed);
+  let length = 0;
+  for (const request of waiting) if (!isRemoved.has(request)) waiting[length++] = request;
+  waiting.length = length;
 }
 
 function holdsExcept({ holds }: LineRow, session: number): readonly LineHold[] {

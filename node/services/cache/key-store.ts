@@ -1,11 +1,13 @@
 /** A shard's keys and values. Values are kept in a message store, so that they can be evicted from memory to disk. */
 
+import { PRIORITY } from '../../../protocol/schema/services/queues.js';
 import { ROWS_VERSION } from '../../engine/tables/row-store.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
 import { lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';
 import { numberKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import { CounterFloor, counterIndexOf } from '../messages/message-ids.js';
+import { NEW_RECORD } from '../messages/message-page.js';
 import { MessageStore } from '../messages/message-store.js';
 import { KEY_ROW, type KeyRow, type LastWrites, NO_WRITERS, VERSION_ROW } from './rows.js';
 
@@ -30,6 +32,8 @@ export class ValueStore extends MessageStore {
 
 export interface KeyUpdate {
   readonly value: Buffer | null;
+  /** True if `value` is the key's stored value, which then need not be copied. */
+  readonly keepsValue?: boolean;
   readonly version: number;
   readonly expires: number;
   readonly writers: LastWrites;
@@ -110,10 +114,10 @@ export class KeyStore {
     this.#table.put(key, { position: 0, version: this.versionOf(key), expires: 0, writers: NO_WRITERS });
   }
 
-  write(key: string, { value, version, expires, writers }: KeyUpdate): void {
+  write(key: string, { value, keepsValue, version, expires, writers }: KeyUpdate): void {
     const previous = this.#table.get(key);
     // Append before removing, because the new value can share memory with the old value.
-    const position = value === null ? 0 : this.#append(key, value);
+    const position = value === null ? 0 : keepsValue ? this.#reappend(previous as KeyRow) : this.#append(key, value);
     this.#removeValue(key, previous);
     this.#table.put(key, { position, version, expires, writers });
     if (expires > 0) this.#expiring.put([expires, key], 0);
@@ -174,10 +178,15 @@ export class KeyStore {
     return this.#appendBody(body);
   }
 
-  #appendBody(body: Buffer): number {
+  /** Gives a stored value the next position. The caller must remove it from its old position. */
+  #reappend({ position }: KeyRow): number {
+    return this.#appendBody(this.#bodyAt(position), true);
+  }
+
+  #appendBody(body: Buffer, isImmutable = false): number {
     const position = this.#lastPosition() + 1;
     this.#positionCounter.put('last', position);
-    this.#values.getOrCreate('').append(position, body);
+    this.#values.getOrCreate('').getOrCreateBacklog(PRIORITY.normal).append(position, body, NEW_RECORD, isImmutable);
     return position;
   }
 
@@ -186,9 +195,14 @@ export class KeyStore {
   }
 
   #valueAt(position: number): Buffer {
+    const body = this.#bodyAt(position);
+    return body.subarray(2 + body.readUInt16BE());
+  }
+
+  #bodyAt(position: number): Buffer {
     const body = this.#values.find('')?.findBody(position);
     if (body === undefined) throw new Error(`the cache value at position ${position} is missing`);
-    return body.subarray(2 + body.readUInt16BE());
+    return body;
   }
 
   #removeValue(key: string, entry: KeyRow | undefined): void {
@@ -204,12 +218,12 @@ export class KeyStore {
       const first = backlog?.firstReady();
       if (backlog === undefined || first === undefined) return;
       if (this.#lastPosition() - first.id < Math.max(COMPACTION_SPAN_MIN, COMPACTION_SPAN_RATIO * backlog.size)) return;
-      const body = Buffer.from(first.body);
+      const { body } = first;
       const key = body.toString('utf8', 2, 2 + body.readUInt16BE());
       const entry = this.#table.get(key);
       if (entry?.position !== first.id)
         throw new Error(`the cache value at position ${first.id} does not belong to its key`);
-      const position = this.#appendBody(body);
+      const position = this.#reappend(entry);
       backlog.remove(first.id);
       this.#table.put(key, { ...entry, position });
     }

@@ -10,6 +10,7 @@ import {
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
+import { getOrInsert } from '../../../protocol/util/maps.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import {
   type CacheNotice,
@@ -64,6 +65,8 @@ export class LineArbiter {
   readonly #counts: { recalls: number };
   readonly #keys: KeyStore;
   readonly #lines: Table<string, LineRow>;
+  /** Set while waiters are served: the outcomes that contain a value, so that equal ones share one copy of it. */
+  #sharedOutcomes: Map<string, Outcome> | undefined;
 
   constructor(directory: CoherenceDirectory, limits: CacheLineLimits, counts: { recalls: number }) {
     this.directory = directory;
@@ -115,11 +118,29 @@ export class LineArbiter {
   /** Serves a key's waiting requests in order, until one of them needs a recall. A transaction frees further keys. */
   serveWaiters(key: string, at: Position, effects: Effects): void {
     const keys = new Set([key]);
+    if ((this.#lines.get(key)?.waiting.length ?? 0) > 1) this.#sharedOutcomes = new Map();
     for (const next of keys) {
       keys.delete(next);
       for (const freed of this.#serveLine(next, at, effects)) keys.add(freed);
       this.directory.deleteIfUnused(next);
     }
+    this.#sharedOutcomes = undefined;
+  }
+
+  /** `fields` must determine the outcome together with the key's value, whose position is never reused. */
+  #shareOutcome(key: string, fields: readonly (string | number)[], create: () => Outcome): Outcome {
+    if (this.#sharedOutcomes === undefined) return create();
+    return getOrInsert(this.#sharedOutcomes, `${this.#keys.find(key)?.position} ${fields} ${key}`, create);
+  }
+
+  /** The rejection of a write whose condition does not hold. A transaction's rejection names the key in its details. */
+  conflictOf(key: string, isTransaction = false): Outcome {
+    const { value, version } = this.#keys.stateOf(key);
+    return this.#shareOutcome(key, ['conflict', version, Number(isTransaction)], () => {
+      const state = { version: value === null ? 0 : version, value: value === null ? null : Buffer.from(value) };
+      const message = `${key} has ${value === null ? 'no value' : 'another value or version'}`;
+      return rejection('CONFLICT', message, isTransaction ? { ...state, key } : state);
+    });
   }
 
   /** Returns the keys of a transaction that has run, or none once no further request can be served. */
@@ -153,6 +174,8 @@ export class LineArbiter {
 
   isBlocked(line: LineRow, requester: number, request: LineRequest): boolean {
     if (line.isOrphaned) return true;
+    // Shared copies never block a reader, and a cache line can have 1,000 of them.
+    if (line.owner === 0 && recallLevelOf(request) === RECALL_LEVEL.share) return false;
     return line.holds.some(({ session }) => isConflicting(line, session, requester, request));
   }
 
@@ -191,8 +214,8 @@ export class LineArbiter {
     if ('take' in request) return this.#grantLine(key, session, request.take, at);
     if ('write' in request) return this.#applyWrite(key, request.write, request.binds ? session : 0, at);
     const { value, version } = this.#keys.stateOf(key);
-    const readsTtl = 'read' in request && request.read === 'ttl';
-    return result(encode(readsTtl ? value && this.#keys.ttlOf(key, at.date) : [value, version]));
+    if ('read' in request && request.read === 'ttl') return result(encode(value && this.#keys.ttlOf(key, at.date)));
+    return this.#shareOutcome(key, ['read', version], () => result(encode([value, version])));
   }
 
   #refusesOwnership(key: string, take: ArgumentOf<'line.take'>): boolean {
@@ -230,7 +253,8 @@ export class LineArbiter {
     const entry = this.#keys.find(key);
     const { value, version } = this.#keys.stateOf(key, entry);
     const record = [value, version, this.#keys.ttlOf(key, at.date, entry), entry?.writers ?? NO_WRITERS];
-    return result(encode([grant, state, record, backup]));
+    const fields = ['grant', version, grant, state, backup];
+    return this.#shareOutcome(key, fields, () => result(encode([grant, state, record, backup])));
   }
 
   /** `boundSession` is the session to which the write binds the key, or 0. */
@@ -240,26 +264,24 @@ export class LineArbiter {
     const current = this.#keys.stateOf(key, entry);
     const change = resolveWrite(write, current);
     if (change === 'conflict')
-      return 'by' in write
-        ? rejection('INVALID', describeFailedIncrement(key, current.value))
-        : conflictOf(key, current);
+      return 'by' in write ? rejection('INVALID', describeFailedIncrement(key, current.value)) : this.conflictOf(key);
     if (change === 'unchanged') return result(encode(toWriteResult(write, current, 0)));
     if (entry === undefined && this.#keys.size >= this.limits.cache_keys_max) return TOO_MANY_KEYS;
     const { ephemeral_keys_max } = this.limits;
     if (boundSession > 0 && bindings.size >= ephemeral_keys_max && !bindings.has(key))
       return rejection('KEY_LIMIT', `ephemeral key limit reached (${ephemeral_keys_max} per shard): delete such a key`);
-    const written = { value: change.value, version: this.applyChange(key, change, at) };
+    const written = { value: change.value, version: this.applyChange(key, change, at, 'keepsValue' in write) };
     if (boundSession > 0) bindings.set(key, boundSession);
     return result(encode(toWriteResult(write, written, 'by' in write ? this.#keys.ttlOf(key, at.date) : 0)));
   }
 
   /** Changes a key of which no cache has a copy, and returns its new version. */
-  applyChange(key: string, { value, expire_ms }: KeyChange, at: Position): number {
+  applyChange(key: string, { value, expire_ms }: KeyChange, at: Position, keepsValue = false): number {
     const entry = this.#keys.find(key);
     const version = (entry?.version ?? this.#keys.versionOf(key)) + 1;
     const storedExpiry = entry === undefined || entry.position === 0 ? 0 : entry.expires;
     const expires = value === null ? 0 : expire_ms === null ? storedExpiry : expiryOf(expire_ms, at);
-    this.directory.writeKey(key, { value, version, expires, writers: entry?.writers ?? NO_WRITERS });
+    this.directory.writeKey(key, { value, keepsValue, version, expires, writers: entry?.writers ?? NO_WRITERS });
     return version;
   }
 
@@ -299,13 +321,6 @@ export class LineArbiter {
     this.#lines.put(key, line);
     return line;
   }
-}
-
-/** The rejection of a write whose condition does not hold for the key's current state. */
-export function conflictOf(key: string, { value, version }: { value: Buffer | null; version: number }, details = {}) {
-  const state = { version: value === null ? 0 : version, value: value === null ? null : Buffer.from(value) };
-  const message = `${key} has ${value === null ? 'no value' : 'another value or version'}`;
-  return rejection('CONFLICT', message, { ...state, ...details });
 }
 
 /** Returns the wall-clock time at which a TTL ends (0: never), capped so that it fits into a row. */

@@ -11,7 +11,7 @@ export class BodyArena {
   usedBytes = 0;
   readonly #memoryUsage: { residentBytes: number };
   readonly #bytes_min: number;
-  #memory = EMPTY_BUFFER;
+  #memory: Buffer = EMPTY_BUFFER;
 
   /** The arena adds its allocated size to `usage`. `expectedBytes` is a hint for the first allocation. */
   constructor(usage: { residentBytes: number }, expectedBytes = 0) {
@@ -31,6 +31,18 @@ export class BodyArena {
     bodies.copy(this.#memory, offset);
     this.usedBytes = end;
     return offset;
+  }
+
+  /** Like `append` for an empty arena, but shares the memory of `body`, which must never change. */
+  adopt(body: Buffer): number {
+    this.clear();
+    // A slice would keep all of a larger buffer in memory, without being counted.
+    const isSlice = body.length < body.buffer.byteLength;
+    this.#memory = isSlice ? Buffer.allocUnsafeSlow(body.length) : body;
+    if (isSlice) body.copy(this.#memory);
+    this.usedBytes = body.length;
+    this.#memoryUsage.residentBytes += body.length;
+    return 0;
   }
 
   slice(offset: number, length: number): Buffer {

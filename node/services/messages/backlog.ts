@@ -44,11 +44,11 @@ export class Backlog {
     this.#totals = totals;
   }
 
-  /** Adds a message and copies its body. `id` must be higher than every ID that the queue has ever had. */
-  append(id: number, body: Buffer, record = NEW_RECORD): void {
+  /** Adds a message as `MessagePage.append` does. `id` must be higher than every ID that the queue has ever had. */
+  append(id: number, body: Buffer, record = NEW_RECORD, isImmutable = false): void {
     const page = this.#pageForAppend(id, body.length);
     const { readyCount } = page;
-    page.append(id, body, record);
+    page.append(id, body, record, isImmutable);
     this.#firstReadyPageIndex = Math.min(this.#firstReadyPageIndex, this.pages.length - 1);
     this.readyCount += page.readyCount - readyCount;
     this.#adjustCounts(1, body.length);

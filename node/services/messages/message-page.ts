@@ -98,11 +98,16 @@ export class MessagePage implements PageSource {
     return slotCount === 0 || (this.isEvicted ? this.bytes : this.arena.usedBytes) + length <= ARENA_BYTES_MAX;
   }
 
-  /** Adds a message and copies its body. `id` must be higher than all other IDs in the page. */
-  append(id: number, body: Buffer, record = NEW_RECORD): void {
+  /**
+   * Adds a message and copies its body. `id` must be higher than all other IDs in the page. A large body that
+   * `isImmutable` becomes the arena of an empty page instead, so a body that moves repeatedly is not copied each time.
+   */
+  append(id: number, body: Buffer, record = NEW_RECORD, isImmutable = false): void {
     const { context } = this;
     this.ensureBodiesLoaded();
-    this.index.add(id - this.baseId, body.length, this.arena.append(body));
+    const isAdopted = isImmutable && this.arena.usedBytes === 0 && body.length >= ARENA_BYTES_MAX * SEAL_FILL_RATIO;
+    this.#isSealed ||= isAdopted;
+    this.index.add(id - this.baseId, body.length, isAdopted ? this.arena.adopt(body) : this.arena.append(body));
     if (this.readyCount === 0) this.#readySince = context.now;
     this.readyCount++;
     this.#counts.add(STATES.ready, 1);

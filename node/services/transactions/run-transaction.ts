@@ -3,7 +3,7 @@ import { isConditionMet } from '../../../protocol/coherence/cache-write.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { type Effects, type Outcome, type Position, result } from '../../engine/service.js';
-import { conflictOf, type LineArbiter, TOO_MANY_KEYS } from '../cache/line-arbiter.js';
+import { type LineArbiter, TOO_MANY_KEYS } from '../cache/line-arbiter.js';
 import type { JobService } from '../queues/jobs.js';
 
 export type Transaction = ArgumentOf<'transaction.commit'>;
@@ -34,7 +34,7 @@ export function runTransaction(
       condition[0] === 'version'
         ? condition[1] === (hasValue(key) ? keys.versionOf(key) : 0)
         : isConditionMet(condition, keys.stateOf(key));
-    if (!isMet) return conflictOf(key, keys.stateOf(key), { key });
+    if (!isMet) return arbiter.conflictOf(key, true);
   }
   const newKeyCount = writes.filter(([key, value]) => value !== null && keys.find(key) === undefined).length;
   if (newKeyCount > 0 && keys.size + newKeyCount > arbiter.limits.cache_keys_max) return TOO_MANY_KEYS;

@@ -74,6 +74,8 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
   /** The waiting transactions that only the budget of a log entry has held back. */
   readonly #deferred: Table<CommandKey, number>;
   readonly #budget = new EntryBudget(ITEMS_PER_ENTRY_MAX);
+  /** The key that last blocked a transaction. Each of its keys tries the transaction, so that key is checked first. */
+  readonly #blockingKeys = new WeakMap<WaitingTransaction, string>();
   #waitingBytes = 0;
 
   constructor(tables: Tables, arbiter: LineArbiter, jobs: JobService) {
@@ -169,9 +171,16 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
 
   #tryRun({ session, lane }: CommandId, at: Position, effects: Effects): readonly string[] {
     const arbiter = this.#arbiter;
-    const { keys, body } = this.#waiting.get([session, lane]) as WaitingTransaction;
+    const waiting = this.#waiting.get([session, lane]) as WaitingTransaction;
+    const { keys, body } = waiting;
     const lineOf = (key: string) => arbiter.directory.lines.get(key) as LineRow;
-    if (!keys.every((key) => this.#canUse(lineOf(key), session, lane))) return [];
+    const isBlocking = (key: string) => !this.#canUse(lineOf(key), session, lane);
+    const previous = this.#blockingKeys.get(waiting);
+    const blockingKey = previous !== undefined && isBlocking(previous) ? previous : keys.find(isBlocking);
+    if (blockingKey !== undefined) {
+      this.#blockingKeys.set(waiting, blockingKey);
+      return [];
+    }
     if (!this.#budget.isAvailable(at)) {
       this.#deferred.put([session, lane], 0);
       return [];

@@ -189,12 +189,12 @@ describe('transactions in a shard', () => {
   it('visits each wait queue once if one entry ends many waiting transactions', () => {
     take(A, 'X');
     for (let i = 0; i < 100; i++) commit(writing(1, A, `${i}{t}`), CLIENT, 'lock:1');
-    const spied = directory();
-    const removeWaiters = spied.removeWaiters.bind(spied);
+    const { lines } = directory();
+    const touch = lines.touch.bind(lines);
     let visits = 0;
-    spied.removeWaiters = (...parameters) => {
+    lines.touch = (key) => {
       visits++;
-      return removeWaiters(...parameters);
+      touch(key);
     };
     expect([run(OTHER_CLIENT, 'line.read', [], B, 'lock:2').settled.length, visits]).to.deep.equal([100, 101]);
   });
