@@ -77,10 +77,10 @@ export class LockChecker {
   onApplied(at: LogPosition, { session, lane, outcome, settled, ended }: ApplyResult): void {
     const locks = [...this.#state.locks.scan()].map(([, lock]) => lock);
     const requests = [...this.#state.requests.scan()].map(([, request]) => request);
-    const owners = [...requests, ...locks.flatMap(({ holds }) => holds)].map(({ owner }) => owner);
+    const owners = [...requests, ...locks.flatMap(({ holds }) => [...holds])].map(({ owner }) => owner);
     const current: LockSnapshot = {
       holdsByLock: new Map(
-        locks.map(({ name, holds }) => [name, new Map(holds.map((hold) => [hold.owner, snapshotHold(hold)]))]),
+        locks.map(({ name, holds }) => [name, new Map([...holds].map((hold) => [hold.owner, snapshotHold(hold)]))]),
       ),
       requests,
       birthIndexByOwner: new Map(owners.map((owner) => [ownerNameOf(owner), owner.birthIndex])),
@@ -113,7 +113,7 @@ export class LockChecker {
         throw new InvariantViolation(`${description}, whose session has ended`);
       if (expiresAt > 0 && expiresAt <= time)
         throw new InvariantViolation(`${description} ${time - expiresAt} ms past its time limit`);
-      const other = holds.find((candidate) => candidate !== hold && !areCompatible(candidate.mode, mode));
+      const other = [...holds].find((candidate) => candidate !== hold && !areCompatible(candidate.mode, mode));
       if (other !== undefined)
         throw new InvariantViolation(`Exclusion: ${description} and by ${ownerNameOf(other.owner)}`);
       const remaining_ms = (this.#lockDelayEnds.get(name) ?? 0) - time;
@@ -131,9 +131,9 @@ export class LockChecker {
     if (holds.length === 0) return;
     this.#lastTokens.set(name, token);
     const before = [...(this.#previousSnapshot.holdsByLock.get(name)?.values() ?? [])];
-    const remaining = before.filter(({ hold }) => holds.includes(hold));
+    const remaining = before.filter(({ hold }) => [...holds].includes(hold));
     const wasExclusive = before.some(({ mode }) => mode === EXCLUSIVE_MODE);
-    const isExclusive = holds.some(({ mode }) => mode === EXCLUSIVE_MODE);
+    const isExclusive = [...holds].some(({ mode }) => mode === EXCLUSIVE_MODE);
     const mustIncrease = wasExclusive !== isExclusive || (isExclusive && remaining.length === 0) || before.length === 0;
     if (token < last) throw new InvariantViolation(`the token of ${name} decreased from ${last} to ${token}`);
     if (mustIncrease && token === last)
@@ -235,7 +235,7 @@ export class LockChecker {
   #findBlockers(item: RequestItem, all: readonly LockRequest[]): LockOwner[] {
     const { request, lock, mode } = item;
     const position = this.#queuePositionOf(item);
-    const holders = lock.holds.filter((hold) => hold.owner !== request.owner && !areCompatible(hold.mode, mode));
+    const holders = [...lock.holds].filter((hold) => hold.owner !== request.owner && !areCompatible(hold.mode, mode));
     const ahead = all.filter(({ items }) =>
       items.some(
         (other) =>

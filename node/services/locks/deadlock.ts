@@ -174,7 +174,7 @@ function* edgesFromWaiters(
   }
 }
 
-function unvisitedConflictingHolds(lock: LockRecord, mode: Mode, visited: VisitedSet): readonly HoldRecord[] {
+function unvisitedConflictingHolds(lock: LockRecord, mode: Mode, visited: VisitedSet): Iterable<HoldRecord> {
   const { holds, updateOrExclusiveHold } = lock;
   if (mode === EXCLUSIVE) return visited.visitHolders(lock) ? holds : [];
   return updateOrExclusiveHold !== undefined && CONFLICTING_MODES[mode].includes(updateOrExclusiveHold.mode)

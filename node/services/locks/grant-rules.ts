@@ -35,6 +35,11 @@ export class GrantRules {
   readonly #rejections: LockRejections;
   /** Locks whose wait queues must be rechecked because a hold has ended or a request has been removed. */
   #locksToServe: LockRecord[] = [];
+  /**
+   * The first two requests that have become grantable since the last `serveWaiters`. A lock can have thousands of
+   * waiters that only another lock blocks, and each timeout or handover would otherwise examine all of them.
+   */
+  readonly #grantable = new Set<LockRequest>();
   /** The current command's lock request, while `wait` runs. Its outcome is returned directly, not via `settle`. */
   #currentRequest: LockRequest | undefined;
   #currentOutcome: Outcome = PENDING;
@@ -77,7 +82,7 @@ export class GrantRules {
   removeRequest(request: LockRequest, time: number): void {
     this.state.dequeue(request);
     this.#counts.recordWait(request, time);
-    for (const { lock } of request.items) this.#markForServing(lock);
+    for (const { lock, mode, order } of request.items) this.#markForServing(lock, mode, order);
   }
 
   /**
@@ -95,7 +100,7 @@ export class GrantRules {
     this.#counts.recordHold(hold, time);
     if (isTokenFromThisEntry) this.state.setDelay(lock, Math.max(lock.blockedUntil, time + 1));
     else if (hold.mode === EXCLUSIVE) this.state.renewToken(lock, index);
-    this.#markForServing(lock);
+    this.#markForServing(lock, hold.mode);
     for (const request of owner.requests) {
       if (request.items.some((item) => item.lock === lock && (item.alreadyHeld || isConversion(item))))
         this.fail(request, this.#rejections.notHolder(lock.name), context);
@@ -122,13 +127,28 @@ export class GrantRules {
   /** Grants waiting requests on all locks that lost a hold or a waiter. Must be called after each such change. */
   serveWaiters(context: ApplyContext): void {
     if (this.#locksToServe.length === 0) return;
+    const isDone = this.#serveWithoutScan(context);
     // Granting or failing a request can append to `#locksToServe` during this loop.
     for (let i = 0; i < this.#locksToServe.length; i++) {
       const lock = this.#locksToServe[i] as LockRecord;
       lock.needsServing = false;
+      if (isDone) continue;
       while (lock.queue !== undefined && lock.blockedUntil === 0 && this.#serveQueueFront(lock, lock.queue, context));
     }
     this.#locksToServe = [];
+    if (this.#grantable.size > 0) this.#grantable.clear();
+  }
+
+  /** Returns false if several requests can be served, because only the wait queues determine their order. */
+  #serveWithoutScan(context: ApplyContext): boolean {
+    if (this.#grantable.size === 0) return true;
+    const request = this.#grantable.values().next().value as LockRequest;
+    const { requests } = request.owner;
+    // A grant can unblock the owner's other requests, and a rejection can unblock any request.
+    const isAlone = this.#grantable.size === 1 && requests.length === 1 && requests[0] === request;
+    if (!isAlone || !context.effects.hasCapacity(request.session)) return false;
+    this.#tryGrant(request, context);
+    return true;
   }
 
   /**
@@ -197,7 +217,14 @@ export class GrantRules {
     if (mode === EXCLUSIVE) this.state.renewToken(lock, index);
   }
 
-  #markForServing(lock: LockRecord): void {
+  /** Called after the end of a hold in `mode`, or of a wait in `mode` at `order` in the lock's wait queue. */
+  #markForServing(lock: LockRecord, mode: Mode = EXCLUSIVE, order = 0): void {
+    if (this.#grantable.size < 2)
+      lock.queue?.someUnblocked(
+        mode,
+        order,
+        ({ request }) => this.canGrant(request) && this.#grantable.add(request).size > 1,
+      );
     if (lock.needsServing) return;
     lock.needsServing = true;
     this.#locksToServe.push(lock);

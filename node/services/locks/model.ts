@@ -3,6 +3,7 @@ import { LIMITS } from '../../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import { isPrintable } from '../../../protocol/util/printable.js';
+import { holdOfOwner, type LockHolds } from './holds.js';
 import { EXCLUSIVE, type Mode, SHARED } from './modes.js';
 import type { LockWaitQueue } from './wait-queue.js';
 
@@ -18,7 +19,7 @@ export interface LockRecord {
   /** The fencing token: the log index at which the lock last became held, or entered or left exclusive mode. */
   token: number;
   /** The lock's holds, sorted by session and owner number. Derived from the table of holds. */
-  holds: HoldRecord[];
+  holds: LockHolds<HoldRecord>;
   /** The hold in update or exclusive mode, if any. Derived from the table of holds. */
   updateOrExclusiveHold: HoldRecord | undefined;
   /** The lock's wait queue, or undefined if no request is waiting. Derived from the table of requests. */
@@ -126,21 +127,7 @@ export function strongestModeOf({ holds, updateOrExclusiveHold }: LockRecord): M
 }
 
 export function findHold({ holds }: LockRecord, owner: LockOwner): HoldRecord | undefined {
-  const hold = holds[holdIndexOf(holds, owner)];
-  return hold?.owner === owner ? hold : undefined;
-}
-
-/** Binary search for the index of the owner's hold, or for its insertion point. */
-export function holdIndexOf(holds: readonly HoldRecord[], owner: LockOwner): number {
-  let low = 0;
-  let high = holds.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    const { session, number } = (holds[middle] as HoldRecord).owner;
-    if (session < owner.session || (session === owner.session && number < owner.number)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return holdOfOwner(holds, owner);
 }
 
 export function hasConflictingHold(lock: LockRecord, mode: Mode, owner: LockOwner): boolean {
@@ -150,7 +137,7 @@ export function hasConflictingHold(lock: LockRecord, mode: Mode, owner: LockOwne
       updateOrExclusiveHold === undefined || (mode === SHARED && updateOrExclusiveHold.mode !== EXCLUSIVE);
     return !isCompatible && updateOrExclusiveHold.owner !== owner;
   }
-  return holds.length > 1 || (holds.length === 1 && holds[0]?.owner !== owner);
+  return holds.length > 1 || (holds.length === 1 && holdOfOwner(holds, owner) === undefined);
 }
 
 /** Returns up to `limit` holds of other owners that conflict with `mode`, sorted by session and owner number. */

@@ -6,9 +6,9 @@ import type { Table } from '../../engine/tables/table.js';
 import { compareStrings, pairKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import { BadRow, type Tables } from '../../engine/tables/tables.js';
 import { LockDeadlines } from './deadlines.js';
+import { deleteHold, withHold } from './holds.js';
 import {
   type HoldRecord,
-  holdIndexOf,
   type LockOwner,
   type LockRecord,
   type LockRequest,
@@ -60,8 +60,7 @@ export class LockTables {
     for (const [[session, number, name], hold] of this.#holdRows.scan()) {
       hold.lock = requireRow(this.locks.get(name), 'a hold refers to a lock');
       hold.owner = requireRow(this.#owners.get([session, number]), 'a hold refers to an owner');
-      // The scan is sorted by session and owner number, which is the order that `lock.holds` requires.
-      hold.lock.holds.push(hold);
+      hold.lock.holds = withHold(hold.lock.holds, hold);
       this.#linkHold(hold);
       this.deadlines.addExpiry(hold);
     }
@@ -154,9 +153,7 @@ export class LockTables {
     };
     this.#storeOwnerIfNew(owner);
     this.#holdRows.put(holdKeyOf(hold), hold);
-    // A one-element array literal takes a fifth of the memory of an array that has grown by insertion.
-    if (lock.holds.length === 0) lock.holds = [hold];
-    else lock.holds.splice(holdIndexOf(lock.holds, owner), 0, hold);
+    lock.holds = withHold(lock.holds, hold);
     this.#linkHold(hold);
     this.deadlines.addExpiry(hold);
     this.recentlyGranted.touch(lock.name);
@@ -167,8 +164,7 @@ export class LockTables {
   removeHold(hold: HoldRecord): void {
     const { lock, owner } = hold;
     this.#holdRows.delete(holdKeyOf(hold));
-    if (lock.holds.length === 1) lock.holds.pop();
-    else lock.holds.splice(holdIndexOf(lock.holds, owner), 1);
+    deleteHold(lock.holds, hold);
     this.deadlines.removeExpiry(hold);
     this.#unlinkHold(hold);
     this.#markDirty(lock);

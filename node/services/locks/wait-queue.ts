@@ -76,6 +76,17 @@ export class LockWaitQueue<Item extends WaitQueueItem> {
     return [...shared.slice(0, position), update, ...shared.slice(position)];
   }
 
+  /** Tests the waiters for which an item in `mode` at `order` can have been the last blocker in this queue. */
+  someUnblocked(mode: Mode, order: number, test: (item: Item) => boolean): boolean {
+    const [update, exclusive] = [this.firstInMode(UPDATE), this.firstInMode(EXCLUSIVE)];
+    if ((exclusive !== undefined && test(exclusive)) || (update !== undefined && test(update))) return true;
+    if (mode !== EXCLUSIVE) return false;
+    const end = this.countAheadInMode(SHARED, exclusive?.order ?? Number.POSITIVE_INFINITY);
+    for (let position = this.countAheadInMode(SHARED, order); position < end; position++)
+      if (test(this.itemInMode(SHARED, position) as Item)) return true;
+    return false;
+  }
+
   firstItems(count: number): Item[] {
     const items = MODES.flatMap((mode) => this.#listsByMode[mode].firstItems(count));
     return items.sort((a, b) => a.order - b.order).slice(0, count);

@@ -85,7 +85,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
         file: RELEASE_HANDLER_FILE,
         before: 'const hold = lock && findHold(lock, this.#tables.getOrCreateOwner(session, ownerNumber, 0));',
         after:
-          'const hold = lock && (findHold(lock, this.#tables.getOrCreateOwner(session, ownerNumber, 0)) ?? lock.holds[0]);',
+          'const hold = lock && (findHold(lock, this.#tables.getOrCreateOwner(session, ownerNumber, 0)) ?? [...lock.holds][0]);',
       },
     ],
     caughtBy: {
@@ -163,7 +163,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: GRANT_RULES_FILE,
-        before: `    for (const { lock } of request.items) this.#markForServing(lock);
+        before: `    for (const { lock, mode, order } of request.items) this.#markForServing(lock, mode, order);
   }
 
   /**

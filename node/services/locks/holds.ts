@@ -1,0 +1,82 @@
+/**
+ * The holds of one lock, sorted by session and owner number. Nearly all locks have a few holds, which take the least
+ * memory in an array. Thousands of shared holds need an index, because each change would shift the rest of an array.
+ */
+import { createIndex, type SortedIndex } from '../../engine/tables/table.js';
+
+const ARRAY_HOLDS_MAX = 512;
+
+interface Owner {
+  readonly session: number;
+  readonly number: number;
+}
+
+interface Hold {
+  readonly owner: Owner;
+}
+
+export type LockHolds<H extends Hold> = H[] | HoldIndex<H>;
+
+/** Can be read like an array of holds. */
+class HoldIndex<H extends Hold> {
+  readonly byOwner: SortedIndex<Owner, H> = createIndex(compareOwners);
+
+  constructor(holds: readonly H[]) {
+    for (const hold of holds) this.byOwner.put(hold.owner, hold);
+  }
+
+  get length(): number {
+    return this.byOwner.size;
+  }
+
+  *[Symbol.iterator](): IterableIterator<H> {
+    for (const [, hold] of this.byOwner.scan()) yield hold;
+  }
+
+  slice(start: number, end: number): H[] {
+    const holds: H[] = [];
+    let position = 0;
+    for (const hold of this) {
+      if (position >= end) break;
+      if (position++ >= start) holds.push(hold);
+    }
+    return holds;
+  }
+}
+
+/** Adds a hold, and returns the collection that replaces `holds`. */
+export function withHold<H extends Hold>(holds: LockHolds<H>, hold: H): LockHolds<H> {
+  // A one-element array literal takes a fifth of the memory of an array that has grown by insertion.
+  if (holds.length === 0) return [hold];
+  if (!Array.isArray(holds)) holds.byOwner.put(hold.owner, hold);
+  else if (holds.length < ARRAY_HOLDS_MAX) holds.splice(positionOf(holds, hold.owner), 0, hold);
+  else return new HoldIndex([...holds, hold]);
+  return holds;
+}
+
+export function deleteHold<H extends Hold>(holds: LockHolds<H>, { owner }: H): void {
+  if (!Array.isArray(holds)) holds.byOwner.delete(owner);
+  else if (holds.length === 1) holds.pop();
+  else holds.splice(positionOf(holds, owner), 1);
+}
+
+export function holdOfOwner<H extends Hold>(holds: LockHolds<H>, owner: Owner): H | undefined {
+  const hold = Array.isArray(holds) ? holds[positionOf(holds, owner)] : holds.byOwner.get(owner);
+  return hold?.owner === owner ? hold : undefined;
+}
+
+/** Binary search for the index of the owner's hold, or for its insertion point. */
+function positionOf(holds: readonly Hold[], owner: Owner): number {
+  let low = 0;
+  let high = holds.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (compareOwners((holds[middle] as Hold).owner, owner) < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+function compareOwners(a: Owner, b: Owner): number {
+  return a.session - b.session || a.number - b.number;
+}
