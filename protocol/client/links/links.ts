@@ -4,6 +4,7 @@ import { ConcordError, type ErrorCode, type ErrorDetails } from '../../errors.js
 import { LIMITS } from '../../limits.js';
 import type { ClientIdentity, Env } from '../../platform/env.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
+import { withClaim } from '../../wire/client-claims.js';
 import type { CloseReason } from '../../wire/connection.js';
 import { type MessageOf, PROTOCOL_VERSION } from '../../wire/messages.js';
 import { LeaderTable } from './leaders.js';
@@ -256,7 +257,7 @@ export class LinkPool implements LinkOwner {
       incarnation: '',
       bootstrapped: false,
       address: '',
-      features: [],
+      features: withClaim([], 'os_user', this.#env.osUser),
       auth: this.#env.network.identity?.secret() ?? NO_SECRET,
       recorded: '',
       as_of: 0,
