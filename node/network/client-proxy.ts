@@ -13,8 +13,11 @@ import { FrameWriter } from '../../protocol/wire/frame.js';
 import { addMessage } from '../../protocol/wire/message-codec.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 
-/** If the target member does not respond within this time, the proxy closes the connection and the client retries. */
-const RESPONSE_TIMEOUT_MS = 2000;
+/**
+ * If the TCP connect to the target member takes longer, the proxy closes the connection and the client retries. After
+ * the connect, the client decides how long it waits, because a slow member serves its accept queue in order.
+ */
+const CONNECT_TIMEOUT_MS = 2000;
 
 export class ClientProxy {
   readonly #network: Network;
@@ -54,7 +57,11 @@ export class ClientProxy {
       },
     });
     const handlers: SocketHandlers = {
-      open: () => void upstream.write(encodeFrame({ ...hello, features, to: '' })),
+      established: () => timeout.cancel(),
+      open: () => {
+        timeout.cancel();
+        upstream.write(encodeFrame({ ...hello, features, to: '' }));
+      },
       data: (chunk) => {
         hasResponded = true;
         pipe(chunk, upstream, downstream);
@@ -69,7 +76,7 @@ export class ClientProxy {
     };
     // A client that presented the cluster's certificate is a node, so the proxy can present its own certificate.
     const upstream = this.#network.connect(address, handlers, { asNobody: downstream.certified !== true });
-    const timeout = this.#scheduler.after(RESPONSE_TIMEOUT_MS, () => hasResponded || upstream.destroy());
+    const timeout = this.#scheduler.after(CONNECT_TIMEOUT_MS, () => upstream.destroy());
     this.#clients.add(downstream);
   }
 

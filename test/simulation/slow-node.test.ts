@@ -1,5 +1,6 @@
 /** Tests connecting to a node that is so busy that it accepts only a few connections per second. */
 import { expect } from 'chai';
+import { LIMITS } from '../../protocol/limits.js';
 import { STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
 const CLIENT_COUNT = 40;
@@ -20,6 +21,20 @@ describe('a node that accepts connections slowly', () => {
       await cluster.until(() => clients.every(({ members }) => members.every(({ connected }) => connected)), 60_000);
       expect(cluster.time.now() - startedAt).to.be.below(CONNECT_MS_MAX);
     });
+
+  it('serves the clients that can reach it only through another node', async () => {
+    const cluster = await startCluster();
+    cluster.network.throttleAccepts('n1', ACCEPT_INTERVAL_MS);
+    const startedAt = cluster.time.now();
+    const connecting = Array.from({ length: CLIENT_COUNT }, (_, i) => {
+      cluster.network.block(`c${i}`, 'n1');
+      return cluster.client(`c${i}`, { timeout_ms: 60_000 });
+    });
+    const clients = await cluster.result(Promise.all(connecting));
+    await cluster.until(() => clients.every(({ members }) => members.every(({ connected }) => connected)), 60_000);
+    // A client first waits for its direct attempt to time out.
+    expect(cluster.time.now() - startedAt).to.be.below(LIMITS.hello_ms_max + CONNECT_MS_MAX);
+  });
 
   it('is reached by a member that has to wait behind clients', async () => {
     const cluster = await startCluster();

@@ -19,7 +19,7 @@ const REDIAL_MS_MAX = 1500;
 const HEDGE_INTERVAL_MS = 1000;
 const HEDGE_INITIAL_INTERVAL_MS = 2000;
 /** While a slow node has an attempt in its accept queue, the interval of hedged attempts grows up to this value. */
-const QUEUED_HEDGE_MS_MAX = 10_000;
+const HEDGE_BACKOFF_MS_MAX = 10_000;
 /** Timeout for a direct TCP connect to a member, if another member could relay to it instead. */
 const DIRECT_CONNECT_TIMEOUT_MS = 2000;
 /** A TCP connect that has had no response for this long may have been lost in the network. */
@@ -121,6 +121,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #connection: Connection | undefined;
   #hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
   #hedgeCount = 0;
+  #hedgeBackoffEnd_ms = 0;
   #wasRelayed = false;
   #dialedAt_ms = 0;
   /** Set while a connection attempt waits for the application's async function to return the secret. */
@@ -202,6 +203,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#dialedAt_ms = this.#timers.now();
     this.#stalledAt_ms = this.#dialedAt_ms + CONNECT_STALLED_MS;
     this.#hedgeCount = 0;
+    this.#hedgeBackoffEnd_ms = 0;
     this.#openConnection(this.#address, '');
     if (this.#owner.relayAddress(this, 0) !== '') this.#timers.set(this.#directTimeoutTimer, DIRECT_CONNECT_TIMEOUT_MS);
   }
@@ -248,20 +250,23 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     const hedge = this.#hedge;
     if (!this.#isQueuedAtNode && hedge?.route.to === '' && hedge.connection.isAwaitingWelcome)
       this.#promoteHedge(hedge.connection, hedge.route);
-    this.#stopHedging();
-    const isQueued = this.#isQueuedAtNode;
-    const useRelay =
-      (this.isRelayed || this.#wasRelayed || isQueued) && this.#hedgeCount++ % 2 === 0
-        ? !this.isRelayed
-        : this.isRelayed;
+    this.#timers.set(this.#hedgeTimer, HEDGE_INTERVAL_MS);
+    // Each attempt that reaches a slow node costs it a loop iteration, and delays the clients behind it in its queue.
+    const now_ms = this.#timers.now();
+    const isWaiting = this.#connection?.isAwaitingWelcome === true;
+    const isBackingOff = isWaiting && now_ms < this.#hedgeBackoffEnd_ms;
+    if (isBackingOff && !this.isRelayed) return;
+    const alternates = this.isRelayed || this.#wasRelayed || isWaiting;
+    const useRelay = !isBackingOff && (alternates && this.#hedgeCount++ % 2 === 0 ? !this.isRelayed : this.isRelayed);
     const relay = useRelay ? this.#owner.relayAddress(this, this.#relayAttempts++) : '';
     const route = relay === '' ? { address: this.#address, to: '' } : { address: relay, to: this.node };
-    const age_ms = this.#timers.now() - this.#dialedAt_ms;
-    // Each attempt costs a slow node one loop iteration, and so delays the clients behind it in the accept queue.
-    this.#timers.set(this.#hedgeTimer, isQueued ? Math.min(2 * age_ms, QUEUED_HEDGE_MS_MAX) : HEDGE_INTERVAL_MS);
+    const age_ms = now_ms - this.#dialedAt_ms;
+    if (isWaiting && (relay !== '' || !this.isRelayed))
+      this.#hedgeBackoffEnd_ms = now_ms + Math.min(2 * age_ms, HEDGE_BACKOFF_MS_MAX);
     // A client's first TLS connection passes through that queue twice, because it first reads the node's certificates.
     const isFirstConnection = this.incarnation === '';
-    if (isQueued && relay === '' && isFirstConnection && age_ms < QUEUED_HEDGE_MS_MAX) return;
+    if (this.#isQueuedAtNode && relay === '' && isFirstConnection && age_ms < HEDGE_BACKOFF_MS_MAX) return;
+    this.#hedge?.connection.destroy();
     this.#hedge = { connection: dial(this.#env, route.address, this.#owner.buildHello(route.to), this), route };
   }
 
@@ -423,12 +428,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   onWelcomeLate(connection: Connection, reason: CloseReason): void {
     if (connection !== this.#connection) return;
-    if (this.isRelayed) {
-      this.drop(reason.message);
-      return;
-    }
-    this.lastFailure = reason;
-    this.#owner.onLinkDown(this, false, reason);
+    this.lastFailure = this.#directFailure ?? reason;
+    this.#owner.onLinkDown(this, false, this.lastFailure);
   }
 
   onMessage(connection: Connection, message: WireMessage): void {
