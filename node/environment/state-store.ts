@@ -28,6 +28,16 @@ export interface StateStoreProvider {
   quarantine(directory: string, done: Callback<string | null>): void;
 }
 
+export interface StoreUsage {
+  /** The size of the state store's file. */
+  readonly fileBytes: number;
+  /**
+   * The part of the file that later writes can reuse. It is an estimate: a value larger than a page needs adjacent free
+   * pages, so a write can grow a fragmented file. It is 0 on a copy-on-write file system, where overwrites need space.
+   */
+  readonly unusedBytes: number;
+}
+
 /** An open state store. Reads are synchronous, and return only flushed rows. */
 export interface StateStore {
   /** Returns the latest flushed checkpoint metadata of each Raft group. */
@@ -46,6 +56,8 @@ export interface StateStore {
   readonly isDiskFull: boolean;
   /** Returns the last known size on disk. Deleting rows frees space inside the file, but the file never shrinks. */
   bytes(): number;
+  /** Returns the file's size and its reusable part, as of the last write. Does no I/O. */
+  usage(): StoreUsage;
   /** Closes the store and its readers after pending work. A write that is blocked by a full disk fails with ENOSPC. */
   close(done: () => void): void;
 }

@@ -10,6 +10,7 @@ import type {
   StoredMetadata,
   StoredRow,
   StoreTransaction,
+  StoreUsage,
 } from '../environment/state-store.js';
 import { isCopyOnWrite, withLockInMemory } from './copy-on-write.js';
 import { makeDurableDirectory, quarantineDirectory } from './durable-directory.js';
@@ -22,6 +23,7 @@ import {
   SharedReadTransaction,
   toFileError,
   toStoreFailure,
+  usedBytesOf,
 } from './lmdb.js';
 import { prepareLmdbFiles } from './lmdb-preflight.js';
 import {
@@ -111,7 +113,10 @@ class LmdbStore implements StateStore {
   readonly #deferredCallbacks: Callback[] = [];
   readonly #metadataByGroup: Map<string, Buffer>;
   readonly #spaces: readonly number[];
-  readonly #readers = new Set<LmdbReader>();
+  /** Each open reader, with the value of `#writtenBytes` at which the pages that were free at its opening run out. */
+  readonly #readers = new Map<LmdbReader, number>();
+  /** The total size of all committed rows since the store was opened. */
+  #writtenBytes = 0;
   #isClosed = false;
 
   constructor(directory: string, copyOnWrite: boolean) {
@@ -121,7 +126,7 @@ class LmdbStore implements StateStore {
       checkFormat(this.#db, this.#path);
       this.#metadataByGroup = readMetadata(this.#db, this.#path);
       this.#spaces = listKeySpaces(this.#db);
-      this.#writer = new StoreWriter(directory, copyOnWrite, () => {
+      this.#writer = new StoreWriter(directory, copyOnWrite, usedBytesOf(this.#db), () => {
         this.#hasPanicked = true;
         this.#reopenIfUnused();
       });
@@ -152,6 +157,15 @@ class LmdbStore implements StateStore {
     return this.#writer.databaseBytes;
   }
 
+  usage(): StoreUsage {
+    const fileBytes = this.#writer.databaseBytes;
+    // On a copy-on-write file system, a reused page needs as much free space as a new page.
+    let unusedBytes = this.#pinnedTransaction === null ? fileBytes - this.#writer.usedBytes : 0;
+    // No page that is freed while a reader is open can be reused before that reader is closed.
+    for (const limit of this.#readers.values()) unusedBytes = Math.min(unusedBytes, limit - this.#writtenBytes);
+    return { fileBytes, unusedBytes: Math.max(0, unusedBytes) };
+  }
+
   get(space: number, key: Buffer): Buffer | undefined {
     const storedKey = rowKey(space, key);
     const options = this.#pinnedTransaction === null ? undefined : { transaction: this.#pinnedTransaction.transaction };
@@ -167,7 +181,7 @@ class LmdbStore implements StateStore {
       // Deferred, because reopening the database calls the callbacks of writes.
       if (this.#hasPanicked) setImmediate(() => this.#reopenIfUnused());
     });
-    this.#readers.add(reader);
+    this.#readers.set(reader, this.#writtenBytes + this.usage().unusedBytes);
     return reader;
   }
 
@@ -179,6 +193,7 @@ class LmdbStore implements StateStore {
         rows.push({ space, packed: toTransferable(packed) });
       },
       commit: (metadata, done) => {
+        for (const { packed } of rows) this.#writtenBytes += packed.byteLength;
         this.#submit(done, (onComplete) => this.#writer.commit(rows, metadata, onComplete), metadata);
         rows = [];
       },
@@ -195,7 +210,7 @@ class LmdbStore implements StateStore {
   close(done: () => void): void {
     this.#isClosed = true;
     this.#writer.close(() => {
-      for (const reader of this.#readers) reader.close();
+      for (const reader of this.#readers.keys()) reader.close();
       this.#releasePinnedTransaction();
       const error = toFileError({ code: 'ENOSPC', message: 'it was closed while the disk was full' }, this.#directory);
       for (const report of this.#deferredCallbacks.splice(0)) report(error);

@@ -124,6 +124,22 @@ export function databaseSize(directory: string): number {
   return statSync(`${directory}/${LMDB_DATA_FILE}`).size;
 }
 
+interface TreeStats {
+  readonly pageSize: number;
+  readonly treeBranchPageCount: number;
+  readonly treeLeafPageCount: number;
+  readonly overflowPages: number;
+}
+
+const META_PAGES = 2;
+
+/** Returns the size of the pages that are in use, including those that list the free pages. */
+export function usedBytesOf(db: Lmdb): number {
+  const rows = db.getStats() as TreeStats & { readonly free: TreeStats };
+  const pagesOf = (tree: TreeStats) => tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages;
+  return (META_PAGES + pagesOf(rows) + pagesOf(rows.free)) * rows.pageSize;
+}
+
 /** An error in a form that can be passed between threads. */
 export interface StoreFailure {
   readonly code: string;

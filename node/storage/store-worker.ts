@@ -12,8 +12,9 @@ import {
   openLmdb,
   type StoreFailure,
   toStoreFailure,
+  usedBytesOf,
 } from './lmdb.js';
-import { addChecksum, checksummedLength, metadataKey, rowKey, rowRangeAfter } from './store-format.js';
+import { addChecksum, checksummedLength, FORMAT_KEY, metadataKey, rowKey, rowRangeAfter } from './store-format.js';
 import {
   lowerThreadPriority,
   rowBuffersOf,
@@ -32,6 +33,9 @@ const DISK_FULL_RETRY_MS = 250;
 /** On a copy-on-write file system, a transaction starts only if these bytes are free in addition to its rows. */
 const FREE_SPACE_BYTES_MIN = 256 << 10;
 const NO_SPACE: StoreFailure = { code: 'ENOSPC', message: 'no space left on device' };
+
+/** Deletions that free this many bytes are worth an extra transaction that makes their pages reusable. */
+const RELEASE_BYTES_MIN = 256 << 10;
 
 /** Thrown to roll back a transaction because the process is exiting. */
 class ExitingError extends Error {
@@ -58,6 +62,7 @@ class StoreWorker {
   #fatalFailure: StoreFailure | null = null;
   #wake: () => void = () => {};
   #scratch = Buffer.alloc(64 << 10);
+  #usedBytes: number;
 
   constructor(db: Lmdb, port: MessagePort, { directory, isCopyOnWrite }: StoreWorkerData, state: Int32Array) {
     this.#db = db;
@@ -65,6 +70,8 @@ class StoreWorker {
     this.#directory = directory;
     this.#sharedState = state;
     this.#port = port;
+    this.#usedBytes = usedBytesOf(db);
+    db.resetReadTxn();
   }
 
   enqueue(request: WriterRequest): void {
@@ -99,7 +106,9 @@ class StoreWorker {
       if (this.#fatalFailure === null) {
         if (this.#handleState === 'reopening') this.#reopen();
         if (this.#handleState === 'closed' || !this.#hasSpaceFor(job)) return NO_SPACE;
+        const usedBefore = this.#usedBytes;
         isComplete = this.#transact(() => (job.kind === 'commit' ? this.#commit(job) : this.#dropKeySpace(job)));
+        if (usedBefore - this.#usedBytes >= RELEASE_BYTES_MIN) this.#releaseFreedPages();
         await this.#db.flushed;
       }
     } catch (error) {
@@ -145,12 +154,32 @@ class StoreWorker {
   #transact(work: () => boolean): boolean {
     return withExitGuard(this.#sharedState, () => {
       let isComplete = false;
+      let usedBytes = 0;
       // The callback must return nothing, because lmdb defers the commit if it gets a promise.
       this.#db.transactionSync(() => {
         isComplete = work();
+        usedBytes = usedBytesOf(this.#db);
       });
+      this.#usedBytes = usedBytes;
       return isComplete;
     });
+  }
+
+  /**
+   * LMDB reuses the pages that a transaction freed only from the second transaction after it, because the older meta
+   * page still refers to them. This minimal transaction therefore keeps the next checkpoint from growing the file.
+   */
+  #releaseFreedPages(): void {
+    // On a copy-on-write file system, a reused page needs as much free space as a new page.
+    if (this.#isCopyOnWrite) return;
+    try {
+      this.#transact(() => {
+        this.#db.putSync(FORMAT_KEY, this.#db.get(FORMAT_KEY) as Buffer);
+        return true;
+      });
+    } catch (error) {
+      if (!isDiskFullFailure(toStoreFailure(error), this.#directory)) throw error;
+    }
   }
 
   #throwIfExiting(): void {
@@ -188,7 +217,8 @@ class StoreWorker {
     if (job === undefined) return;
     const memory = job.kind === 'commit' ? rowBuffersOf(job.rows) : [];
     if (failure === null) this.#reportDiskFull(false);
-    this.#post({ kind: 'done', id: job.id, failure, bytes: databaseSize(this.#directory), memory }, memory);
+    const bytes = databaseSize(this.#directory);
+    this.#post({ kind: 'done', id: job.id, failure, bytes, usedBytes: this.#usedBytes, memory }, memory);
   }
 
   #post(report: WriterReport, transferList: readonly ArrayBuffer[] = []): void {

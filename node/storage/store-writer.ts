@@ -34,13 +34,16 @@ export class StoreWriter {
   #onClosed: () => void = () => {};
   isDiskFull = false;
   databaseBytes: number;
+  /** The size of the database's pages that are in use. */
+  usedBytes: number;
 
   /** `onPanic` is called when LMDB has panicked and the writer thread awaits `reopen`. Only if `isCopyOnWrite`. */
-  constructor(directory: string, isCopyOnWrite: boolean, onPanic: () => void) {
+  constructor(directory: string, isCopyOnWrite: boolean, usedBytes: number, onPanic: () => void) {
     this.#directory = directory;
     this.#isCopyOnWrite = isCopyOnWrite;
     this.#onPanic = onPanic;
     this.databaseBytes = databaseSize(directory);
+    this.usedBytes = usedBytes;
   }
 
   /** Writes rows and checkpoint metadata in one transaction. The rows' buffers are transferred to the thread. */
@@ -117,6 +120,7 @@ export class StoreWriter {
     const done = this.#callbackByRequestId.get(report.id);
     this.#callbackByRequestId.delete(report.id);
     this.databaseBytes = report.bytes;
+    this.usedBytes = report.usedBytes;
     this.bufferPool.recycle(report.memory);
     done?.(report.failure && toFileError(report.failure, this.#directory));
   }

@@ -39,7 +39,7 @@ export type WriterRequest =
 
 /**
  * Reports that a request is complete, or that the disk became full or has space again. `bytes` is the size of the
- * database file, and `memory` returns the buffers of the request's rows.
+ * database file, `usedBytes` the size of its pages in use, and `memory` returns the buffers of the request's rows.
  */
 export type WriterReport =
   | {
@@ -47,6 +47,7 @@ export type WriterReport =
       readonly id: number;
       readonly failure: StoreFailure | null;
       readonly bytes: number;
+      readonly usedBytes: number;
       readonly memory: readonly ArrayBuffer[];
     }
   | { readonly kind: 'full'; readonly full: boolean }

@@ -11,6 +11,7 @@ import type {
   StoredMetadata,
   StoredRow,
   StoreTransaction,
+  StoreUsage,
 } from '../../node/environment/state-store.js';
 import { addChecksum, rowKey } from '../../node/storage/store-format.js';
 import type { Random, Scheduler } from '../../protocol/platform/env.js';
@@ -90,6 +91,8 @@ export class SimulatedStateStore implements StateStore {
   readonly #transactions: QueuedTransaction[] = [];
   /** The content that reads return, which includes only transactions that were flushed. */
   #visibleContent: StoreContent;
+  /** The size of the file's written content. */
+  #usedBytes: number;
   #isProcessing = false;
   #fatalError: FileError | null = null;
   #closeCallback: (() => void) | null = null;
@@ -99,6 +102,7 @@ export class SimulatedStateStore implements StateStore {
     this.#host = host;
     this.#file = file;
     this.#visibleContent = file.flushed;
+    this.#usedBytes = bytesOf(file.written);
     this.#spaces = [...this.#visibleContent.spaces.keys()].sort((a, b) => a - b);
   }
 
@@ -112,6 +116,10 @@ export class SimulatedStateStore implements StateStore {
 
   bytes(): number {
     return this.#file.bytes;
+  }
+
+  usage(): StoreUsage {
+    return { fileBytes: this.#file.bytes, unusedBytes: Math.max(0, this.#file.bytes - this.#usedBytes) };
   }
 
   get(space: number, key: Buffer): Buffer | undefined {
@@ -208,6 +216,7 @@ export class SimulatedStateStore implements StateStore {
     }
     const { next, isComplete } = job.apply(this.#file.written);
     this.#file.written = next;
+    this.#usedBytes = bytesOf(next);
     if (job.metadata !== null) this.#host.onCheckpointWritten?.(job.metadata, next);
     const flush = () => {
       this.#file.flushed = next;
@@ -228,7 +237,7 @@ export class SimulatedStateStore implements StateStore {
    */
   #allocateSpace({ bytes }: QueuedTransaction): boolean {
     const { faults } = this.#host;
-    const growth = Math.max(0, bytesOf(this.#file.written) + bytes - this.#file.bytes);
+    const growth = Math.max(0, this.#usedBytes + bytes - this.#file.bytes);
     if (growth > faults.free_bytes) {
       faults.onFault('ENOSPC on commit');
       return false;

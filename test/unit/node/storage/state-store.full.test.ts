@@ -106,6 +106,43 @@ describe('a state store on a real disk', () => {
     expect(error.message).to.match(/format 9, but this version reads format 1\. Run the version of Concord/);
   });
 
+  describe('after rows are deleted', () => {
+    const ROWS = 200;
+    const VALUE = Buffer.alloc(20_000, 1);
+    let store: StateStore;
+    const writeAll = (value: Buffer | null, count = ROWS) => {
+      const write = store.begin();
+      write.add(2, packRows(Array.from({ length: count }, (_, i) => [`key ${i}`, value])));
+      return toPromise<void>((done) => write.commit(null, done));
+    };
+
+    beforeEach(async () => {
+      store = (await open()) as StateStore;
+      await writeAll(VALUE);
+    });
+    afterEach(() => close(store));
+
+    it('reports their space as unused, also after a restart, and reuses it in the very next write', async () => {
+      expect(store.usage().unusedBytes).to.be.below(100_000);
+      await writeAll(null);
+      const { fileBytes, unusedBytes } = store.usage();
+      expect(unusedBytes).to.be.within(ROWS * VALUE.length, fileBytes);
+      await close(store);
+      store = (await open()) as StateStore;
+      expect(store.usage().unusedBytes).to.be.closeTo(unusedBytes, 20_000);
+      await writeAll(VALUE, ROWS - 10);
+      expect(store.usage().fileBytes).to.equal(fileBytes);
+    });
+
+    it('does not report their space as unused while an older reader is open', async () => {
+      const reader = store.read(2, null);
+      await writeAll(null);
+      expect(store.usage().unusedBytes).to.be.below(100_000);
+      reader.close();
+      expect(store.usage().unusedBytes).to.be.at.least(ROWS * VALUE.length);
+    });
+  });
+
   it('rejects corrupt checkpoint metadata', async () => {
     await tamperWithStore(directory, (get, put) => {
       const checksummed = get(metadataKey('g'));
