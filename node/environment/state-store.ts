@@ -54,10 +54,16 @@ export interface StateStore {
   drop(space: number, done: Callback): void;
   /** True while a write is blocked by a full disk. The write resumes automatically once there is space. */
   readonly isDiskFull: boolean;
-  /** Returns the last known size on disk. Deleting rows frees space inside the file, but the file never shrinks. */
+  /** Returns the last known size on disk. Deleting rows frees space inside the file, and only `compact` shrinks it. */
   bytes(): number;
   /** Returns the file's size and its reusable part, as of the last write. Does no I/O. */
   usage(): StoreUsage;
+  /**
+   * Replaces the file with a copy that has no unused space, while reads and writes continue. A crash at any point loses
+   * nothing. Calls `done` once the previous file's space is free, which waits for the readers that still use that file.
+   * Fails with ENOSPC if the copy does not fit. Only one compaction can run at a time. `onProgress` receives 0 to 1.
+   */
+  compact(onProgress: (fraction: number) => void, done: Callback): void;
   /** Closes the store and its readers after pending work. A write that is blocked by a full disk fails with ENOSPC. */
   close(done: () => void): void;
 }

@@ -1,7 +1,9 @@
 /** The state store on LMDB. The main thread only reads it, and `StoreWriter` runs all writes in a worker thread. */
 
 import { spawn } from 'node:child_process';
+import { rm } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { runInSeries } from '../environment/callbacks.js';
 import type { Callback, FileError, FileSystem } from '../environment/environment.js';
 import type {
   RowReader,
@@ -26,6 +28,7 @@ import {
   usedBytesOf,
 } from './lmdb.js';
 import { prepareLmdbFiles } from './lmdb-preflight.js';
+import { copyDirectoryOf } from './store-copy.js';
 import {
   addChecksum,
   FORMAT_KEY,
@@ -49,9 +52,13 @@ export function createLmdbStores(files: FileSystem, detectCopyOnWrite = isCopyOn
     quarantine: (directory, done) => quarantineDirectory(files, directory, done),
     open(directory, done) {
       const fail = (error: FileError) => done(error, null);
-      makeDurableDirectory(files, directory, (directoryError) => {
-        if (directoryError) return fail(directoryError);
-        prepareLmdbFiles(files, directory, (prepareError) => {
+      runInSeries(
+        [
+          (next) => makeDurableDirectory(files, directory, next),
+          (next) => rm(copyDirectoryOf(directory), { recursive: true, force: true }, (error) => next(error ?? null)),
+          (next) => prepareLmdbFiles(files, directory, next),
+        ],
+        (prepareError) => {
           if (prepareError) return fail(prepareError);
           const copyOnWrite = detectCopyOnWrite(directory);
           let db: Lmdb;
@@ -67,8 +74,8 @@ export function createLmdbStores(files: FileSystem, detectCopyOnWrite = isCopyOn
             if (store instanceof LmdbStore) done(null, store);
             else done(store, null);
           });
-        });
-      });
+        },
+      );
     },
   };
 }
@@ -106,6 +113,8 @@ class LmdbStore implements StateStore {
   readonly #directory: string;
   readonly #writer: StoreWriter;
   #db: Lmdb;
+  /** The file that a compaction has replaced, while readers still use it. */
+  #replacedDb: Lmdb | null = null;
   /** The read transaction that all reads share on a copy-on-write file system. Null on other file systems. */
   #pinnedTransaction: SharedReadTransaction | null = null;
   #hasPanicked = false;
@@ -126,9 +135,12 @@ class LmdbStore implements StateStore {
       checkFormat(this.#db, this.#path);
       this.#metadataByGroup = readMetadata(this.#db, this.#path);
       this.#spaces = listKeySpaces(this.#db);
-      this.#writer = new StoreWriter(directory, copyOnWrite, usedBytesOf(this.#db), () => {
-        this.#hasPanicked = true;
-        this.#reopenIfUnused();
+      this.#writer = new StoreWriter(directory, copyOnWrite, usedBytesOf(this.#db), {
+        onPanic: () => {
+          this.#hasPanicked = true;
+          this.#reopenIfUnused();
+        },
+        onReplaced: () => this.#openReplacement(),
       });
       if (copyOnWrite) this.#pinnedTransaction = new SharedReadTransaction(this.#db);
     } catch (error) {
@@ -178,6 +190,7 @@ class LmdbStore implements StateStore {
       this.#pinnedTransaction?.share() ?? this.#withErrorMapping(() => new SharedReadTransaction(this.#db));
     const reader = new LmdbReader(this.#db, snapshot, this.#directory, space, after, () => {
       this.#readers.delete(reader);
+      this.#closeReplacedIfUnused();
       // Deferred, because reopening the database calls the callbacks of writes.
       if (this.#hasPanicked) setImmediate(() => this.#reopenIfUnused());
     });
@@ -205,6 +218,10 @@ class LmdbStore implements StateStore {
 
   drop(space: number, done: Callback): void {
     this.#submit(done, (onComplete) => this.#writer.drop(space, onComplete), null);
+  }
+
+  compact(onProgress: (fraction: number) => void, done: Callback): void {
+    this.#submit(done, (onComplete) => this.#writer.compact(onProgress, onComplete), null);
   }
 
   close(done: () => void): void {
@@ -255,6 +272,21 @@ class LmdbStore implements StateStore {
     this.#pinnedTransaction = null;
   }
 
+  /** Directs new reads to the compacted file. LMDB finds the writer thread's open database by the file's inode. */
+  #openReplacement(): void {
+    this.#replacedDb = this.#db;
+    this.#db = openLmdb(this.#directory, { readOnly: true });
+    this.#renewPinnedTransaction();
+    this.#closeReplacedIfUnused();
+  }
+
+  #closeReplacedIfUnused(): void {
+    const replaced = this.#replacedDb;
+    if (replaced === null || [...this.#readers.keys()].some(({ db }) => db === replaced)) return;
+    this.#replacedDb = null;
+    void replaced.close().then(() => this.#writer.releaseReplacedFile());
+  }
+
   /** Reopens the database after a panic, once no reader is open. Synchronous, so that no read finds it closed. */
   #reopenIfUnused(): void {
     if (!this.#hasPanicked || this.#isClosed || this.#readers.size > 0) return;
@@ -287,7 +319,7 @@ class LmdbStore implements StateStore {
 
 /** Reads rows from a snapshot of the state store that was taken when the reader was created. */
 class LmdbReader implements RowReader {
-  readonly #db: Lmdb;
+  readonly db: Lmdb;
   readonly #directory: string;
   readonly #space: number;
   readonly #snapshot: SharedReadTransaction;
@@ -303,7 +335,7 @@ class LmdbReader implements RowReader {
     after: Buffer | null,
     onClose: () => void,
   ) {
-    this.#db = db;
+    this.db = db;
     this.#directory = directory;
     this.#space = space;
     this.#lastReadKey = after;
@@ -317,7 +349,7 @@ class LmdbReader implements RowReader {
     const range = { ...rowRangeAfter(this.#space, this.#lastReadKey), transaction: this.#snapshot.transaction };
     let bytes = 0;
     try {
-      for (const { key: storedKey, value: checksummed } of this.#db.getRange(range)) {
+      for (const { key: storedKey, value: checksummed } of this.db.getRange(range)) {
         const key = stripRowPrefix(storedKey);
         const value = verifyChecksum(storedKey, checksummed, `${this.#directory}/${LMDB_DATA_FILE}`);
         rows.push({ key, value });

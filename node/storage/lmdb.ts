@@ -126,6 +126,7 @@ export function databaseSize(directory: string): number {
 
 interface TreeStats {
   readonly pageSize: number;
+  readonly entryCount: number;
   readonly treeBranchPageCount: number;
   readonly treeLeafPageCount: number;
   readonly overflowPages: number;
@@ -138,6 +139,10 @@ export function usedBytesOf(db: Lmdb): number {
   const rows = db.getStats() as TreeStats & { readonly free: TreeStats };
   const pagesOf = (tree: TreeStats) => tree.treeBranchPageCount + tree.treeLeafPageCount + tree.overflowPages;
   return (META_PAGES + pagesOf(rows) + pagesOf(rows.free)) * rows.pageSize;
+}
+
+export function rowCountOf(db: Lmdb): number {
+  return (db.getStats() as TreeStats).entryCount;
 }
 
 /** An error in a form that can be passed between threads. */
@@ -181,12 +186,19 @@ function errnoName(code: number): string | undefined {
   return Object.entries(os.constants.errno).find(([, errno]) => errno === code)?.[0];
 }
 
+export function freeBytesOf(directory: string): number {
+  const { bavail, bsize } = fs.statfsSync(directory);
+  return bavail * bsize;
+}
+
 const SPACE_PROBE_BYTES = 1 << 20;
 
 /** Tests for free space by writing a file, because a quota can run out first. Blocks, so not for the main thread. */
 export function hasFreeSpace(directory: string): boolean {
   const path = `${directory}/room`;
   try {
+    // A probe that cannot fit would briefly take the remaining space from the write-ahead log.
+    if (freeBytesOf(directory) < SPACE_PROBE_BYTES) return false;
     // Use random bytes, because a file system could compress anything else.
     fs.writeFileSync(path, randomBytes(SPACE_PROBE_BYTES));
     return true;

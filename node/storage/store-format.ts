@@ -54,9 +54,13 @@ export function stripRowPrefix(storedKey: Buffer): Buffer {
 
 /** Returns the key range of a space's rows after the key `after`, or of all its rows if `after` is null. */
 export function rowRangeAfter(space: number, after: Buffer | null): KeyRange {
-  // The immediate successor of a key is that key followed by a zero byte.
-  const start = after === null ? rowKey(space, EMPTY_KEY) : Buffer.concat([rowKey(space, after), ZERO_BYTE]);
+  const start = after === null ? rowKey(space, EMPTY_KEY) : keyAfter(rowKey(space, after));
   return { start, end: space === KEY_SPACE_MAX ? ROW_RANGE.end : rowKey(space + 1, EMPTY_KEY) };
+}
+
+/** Returns the immediate successor of a key, which is that key followed by a zero byte. */
+export function keyAfter(storedKey: Buffer): Buffer {
+  return Buffer.concat([storedKey, ZERO_BYTE]);
 }
 
 const EMPTY_KEY = Buffer.alloc(0);

@@ -1,10 +1,12 @@
 /** The state store's only writer thread. It runs the main thread's requests, one transaction at a time. */
-import { closeSync, fdatasyncSync, openSync, statfsSync } from 'node:fs';
+import { closeSync, fdatasyncSync, openSync, rmSync } from 'node:fs';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { isOutOfSpace } from '../environment/environment.js';
 import { forEachPackedRow } from '../environment/packed-rows.js';
 import {
   databaseSize,
+  freeBytesOf,
   hasFreeSpace,
   hasPanicked,
   LMDB_DATA_FILE,
@@ -14,6 +16,7 @@ import {
   toStoreFailure,
   usedBytesOf,
 } from './lmdb.js';
+import { copyDirectoryOf, StoreCopy } from './store-copy.js';
 import { addChecksum, checksummedLength, FORMAT_KEY, metadataKey, rowKey, rowRangeAfter } from './store-format.js';
 import {
   lowerThreadPriority,
@@ -24,15 +27,18 @@ import {
   type WriterRequest,
 } from './writer-messages.js';
 
-type WriteJob = Exclude<WriterRequest, { readonly kind: 'close' | 'reopen' }>;
+type WriteJob = Extract<WriterRequest, { readonly kind: 'commit' | 'drop' }>;
 
 const DROP_BATCH_ROWS = 4_096;
 
 const DISK_FULL_RETRY_MS = 250;
+/** The longest backoff of a failed transaction while the disk stays full. */
+const DISK_FULL_BACKOFF_MS_MAX = 20_000;
 
 /** On a copy-on-write file system, a transaction starts only if these bytes are free in addition to its rows. */
 const FREE_SPACE_BYTES_MIN = 256 << 10;
 const NO_SPACE: StoreFailure = { code: 'ENOSPC', message: 'no space left on device' };
+const CLOSING: StoreFailure = { code: 'EBADF', message: 'the state store is closing' };
 
 /** Deletions that free this many bytes are worth an extra transaction that makes their pages reusable. */
 const RELEASE_BYTES_MIN = 256 << 10;
@@ -55,6 +61,13 @@ class StoreWorker {
   /** Commits run in order. Key space deletions (drops) are interleaved, because no request depends on them. */
   readonly #commitJobs: WriteJob[] = [];
   readonly #dropJobs: WriteJob[] = [];
+  /** For each job that failed for lack of space: its current backoff, and the monotonic time at which that ends. */
+  readonly #backoffs = new Map<WriteJob, { readonly ms: number; readonly until: number }>();
+  /** The compaction whose copy is being built. `copy` is null before the first step. */
+  #compaction: { readonly id: number; copy: StoreCopy | null } | null = null;
+  /** The compaction whose previous file the main thread still reads. */
+  #replaced: { readonly id: number; readonly db: Lmdb } | null = null;
+  #onAdopted: () => void = () => {};
   #isWorking = false;
   #isDiskFull = false;
   #isClosing = false;
@@ -76,6 +89,9 @@ class StoreWorker {
 
   enqueue(request: WriterRequest): void {
     if (request.kind === 'close') this.#isClosing = true;
+    else if (request.kind === 'compact') this.#compaction = { id: request.id, copy: null };
+    else if (request.kind === 'adopted') this.#onAdopted();
+    else if (request.kind === 'released') void this.#closeReplacedFile();
     else if (request.kind === 'reopen') this.#handleState = 'reopening';
     else (request.kind === 'commit' ? this.#commitJobs : this.#dropJobs).push(request);
     this.#wake();
@@ -84,15 +100,17 @@ class StoreWorker {
 
   async #drainQueues(): Promise<void> {
     this.#isWorking = true;
-    while (this.#commitJobs.length + this.#dropJobs.length > 0) {
+    while (this.#commitJobs.length + this.#dropJobs.length > 0 || this.#compaction !== null) {
       const noSpace = [await this.#runNextJob(this.#commitJobs), await this.#runNextJob(this.#dropJobs)].find(
         (failure) => failure,
       );
       this.#reportDiskFull(noSpace !== undefined);
+      await this.#advanceCompaction();
       if (noSpace) await this.#failOrWaitForSpace(noSpace);
     }
     this.#isWorking = false;
     if (!this.#isClosing) return;
+    await this.#closeReplacedFile();
     if (this.#handleState === 'open') await this.#db.close();
     this.#port.close();
   }
@@ -115,6 +133,7 @@ class StoreWorker {
       const failure = toStoreFailure(error);
       if (isDiskFullFailure(failure, this.#directory)) {
         await this.#closeIfPanicked();
+        this.#backOff(job);
         return { ...failure, code: 'ENOSPC' };
       }
       this.#fatalFailure = failure;
@@ -123,12 +142,25 @@ class StoreWorker {
     return null;
   }
 
-  /** On a copy-on-write file system, a futile transaction would use up the space that the write-ahead log needs. */
+  /**
+   * LMDB prints each failed write to stderr, so a failed job runs again only once the disk has space, or after a
+   * backoff: the job may also fit into pages that a reader has released.
+   */
+  #backOff(job: WriteJob): void {
+    const previous = this.#backoffs.get(job);
+    const ms = Math.min(DISK_FULL_BACKOFF_MS_MAX, previous === undefined ? DISK_FULL_RETRY_MS : 4 * previous.ms);
+    this.#backoffs.set(job, { ms, until: performance.now() + ms });
+    if (previous === undefined) this.#releaseFreedPages();
+  }
+
   #hasSpaceFor(job: WriteJob): boolean {
+    if (performance.now() < (this.#backoffs.get(job)?.until ?? 0) && !hasFreeSpace(this.#directory)) return false;
+    // On a copy-on-write file system, a futile transaction would use up the space that the write-ahead log needs.
     if (!this.#isCopyOnWrite) return true;
     const rows = job.kind === 'commit' ? job.rows : [];
-    const { bavail, bsize } = statfsSync(this.#directory);
-    return bavail * bsize >= rows.reduce((sum, { packed }) => sum + packed.byteLength, FREE_SPACE_BYTES_MIN);
+    return (
+      freeBytesOf(this.#directory) >= rows.reduce((sum, { packed }) => sum + packed.byteLength, FREE_SPACE_BYTES_MIN)
+    );
   }
 
   async #closeIfPanicked(): Promise<void> {
@@ -178,8 +210,69 @@ class StoreWorker {
         return true;
       });
     } catch (error) {
-      if (!isDiskFullFailure(toStoreFailure(error), this.#directory)) throw error;
+      const failure = toStoreFailure(error);
+      if (!isDiskFullFailure(failure, this.#directory)) this.#fatalFailure = failure;
     }
+  }
+
+  /** Runs one step of the compaction, if there is one. Discards its copy if the step fails or the store needs space. */
+  async #advanceCompaction(): Promise<void> {
+    const compaction = this.#compaction;
+    if (compaction === null) return;
+    let copy: StoreCopy;
+    try {
+      const obstacle = this.#fatalFailure ?? (this.#isClosing ? CLOSING : this.#isDiskFull ? NO_SPACE : null);
+      if (obstacle !== null) throw obstacle;
+      copy = withExitGuard(this.#sharedState, () => {
+        compaction.copy ??= new StoreCopy(this.#db, this.#directory, this.#usedBytes, this.#isCopyOnWrite);
+        compaction.copy.step();
+        return compaction.copy;
+      });
+      if (copy.isComplete) copy.rename();
+    } catch (error) {
+      const failure = toStoreFailure(error);
+      const code = isDiskFullFailure(failure, this.#directory) ? 'ENOSPC' : failure.code;
+      await compaction.copy?.db.close();
+      this.#endCompaction();
+      this.#post({ kind: 'abandoned', id: compaction.id, failure: { ...failure, code } });
+      return;
+    }
+    this.#post({ kind: 'progress', fraction: copy.progress });
+    if (copy.isComplete) await this.#switchTo(copy, compaction.id);
+    // Lets new requests in.
+    else await nextIteration();
+  }
+
+  async #switchTo(copy: StoreCopy, id: number): Promise<void> {
+    this.#replaced = { id, db: this.#db };
+    this.#db = copy.db;
+    this.#usedBytes = usedBytesOf(copy.db);
+    copy.db.resetReadTxn();
+    try {
+      copy.syncRename();
+    } catch (error) {
+      this.#fatalFailure = toStoreFailure(error);
+    }
+    this.#endCompaction();
+    // A write could make LMDB panic, and this thread would then close the database before the main thread has found it.
+    await new Promise<void>((resolve) => {
+      this.#onAdopted = resolve;
+      this.#post({ kind: 'replaced' });
+    });
+  }
+
+  #endCompaction(): void {
+    this.#compaction = null;
+    // After a rename, this deletes only the name of the lock file, whose memory mapping stays valid.
+    rmSync(copyDirectoryOf(this.#directory), { recursive: true, force: true });
+  }
+
+  async #closeReplacedFile(): Promise<void> {
+    if (this.#replaced === null) return;
+    const { id, db } = this.#replaced;
+    this.#replaced = null;
+    await db.close();
+    this.#reportDone(id, this.#fatalFailure, []);
   }
 
   #throwIfExiting(): void {
@@ -191,7 +284,7 @@ class StoreWorker {
       const bytes = Buffer.from(packed.buffer, packed.byteOffset, packed.byteLength);
       forEachPackedRow(bytes, (key, value) => {
         this.#throwIfExiting();
-        if (value === null) this.#db.removeSync(rowKey(space, key));
+        if (value === null) this.#remove(rowKey(space, key));
         else this.#put(rowKey(space, key), value);
       });
     }
@@ -201,11 +294,17 @@ class StoreWorker {
 
   #dropKeySpace({ space }: Extract<WriteJob, { kind: 'drop' }>): boolean {
     const keys = [...this.#db.getKeys({ ...rowRangeAfter(space, null), limit: DROP_BATCH_ROWS })];
-    for (const key of keys) this.#db.removeSync(key);
+    for (const key of keys) this.#remove(key);
     return keys.length < DROP_BATCH_ROWS;
   }
 
+  #remove(storedKey: Buffer): void {
+    this.#compaction?.copy?.markChanged(storedKey);
+    this.#db.removeSync(storedKey);
+  }
+
   #put(storedKey: Buffer, value: Buffer): void {
+    this.#compaction?.copy?.markChanged(storedKey);
     const bytes = checksummedLength(value);
     if (bytes > this.#scratch.length) this.#scratch = Buffer.alloc(2 * bytes);
     // Inside a transaction LMDB copies the value immediately, so the scratch buffer can be reused.
@@ -215,10 +314,15 @@ class StoreWorker {
   #completeJob(queue: WriteJob[], failure: StoreFailure | null): void {
     const job = queue.shift();
     if (job === undefined) return;
-    const memory = job.kind === 'commit' ? rowBuffersOf(job.rows) : [];
+    // The job may have freed the pages that another job waits for.
+    this.#backoffs.clear();
     if (failure === null) this.#reportDiskFull(false);
+    this.#reportDone(job.id, failure, job.kind === 'commit' ? rowBuffersOf(job.rows) : []);
+  }
+
+  #reportDone(id: number, failure: StoreFailure | null, memory: readonly ArrayBuffer[]): void {
     const bytes = databaseSize(this.#directory);
-    this.#post({ kind: 'done', id: job.id, failure, bytes, usedBytes: this.#usedBytes, memory }, memory);
+    this.#post({ kind: 'done', id, failure, bytes, usedBytes: this.#usedBytes, memory }, memory);
   }
 
   #post(report: WriterReport, transferList: readonly ArrayBuffer[] = []): void {

@@ -3,6 +3,7 @@
  * nodes write nothing for a long time, and starting a thread takes a fifth of a node's startup time.
  */
 import { Worker } from 'node:worker_threads';
+import { fileError } from '../environment/callbacks.js';
 import type { Callback, FileError } from '../environment/environment.js';
 import type { StoredMetadata } from '../environment/state-store.js';
 import { databaseSize, type StoreFailure, toFileError, toStoreFailure } from './lmdb.js';
@@ -19,6 +20,13 @@ import {
 /** How long an exiting process waits for a transaction to roll back. A sync in progress cannot be interrupted. */
 const EXIT_WAIT_MS_MAX = 10_000;
 
+export interface StoreWriterListener {
+  /** Called when LMDB has panicked and the writer thread awaits `reopen`. Only on a copy-on-write file system. */
+  onPanic(): void;
+  /** Called when a compaction has replaced the database file, which the listener must open before it returns. */
+  onReplaced(): void;
+}
+
 /** The database must already be open when this class is constructed. */
 export class StoreWriter {
   readonly bufferPool = new RowBufferPool();
@@ -26,22 +34,22 @@ export class StoreWriter {
   readonly #sharedState = new SharedArrayBuffer(4);
   readonly #directory: string;
   readonly #isCopyOnWrite: boolean;
-  readonly #onPanic: () => void;
+  readonly #listener: StoreWriterListener;
   readonly #callbackByRequestId = new Map<number, Callback>();
   #nextId = 0;
   #fatalError: FileError | null = null;
   #hasExited = false;
   #onClosed: () => void = () => {};
+  #onCompactionProgress: (fraction: number) => void = () => {};
   isDiskFull = false;
   databaseBytes: number;
   /** The size of the database's pages that are in use. */
   usedBytes: number;
 
-  /** `onPanic` is called when LMDB has panicked and the writer thread awaits `reopen`. Only if `isCopyOnWrite`. */
-  constructor(directory: string, isCopyOnWrite: boolean, usedBytes: number, onPanic: () => void) {
+  constructor(directory: string, isCopyOnWrite: boolean, usedBytes: number, listener: StoreWriterListener) {
     this.#directory = directory;
     this.#isCopyOnWrite = isCopyOnWrite;
-    this.#onPanic = onPanic;
+    this.#listener = listener;
     this.databaseBytes = databaseSize(directory);
     this.usedBytes = usedBytes;
   }
@@ -53,6 +61,17 @@ export class StoreWriter {
 
   drop(space: number, done: Callback): void {
     this.#submit({ kind: 'drop', id: this.#nextId++, space }, done, []);
+  }
+
+  /** Calls `done` after `releaseReplacedFile`, or with an error if the file was not replaced. */
+  compact(onProgress: (fraction: number) => void, done: Callback): void {
+    this.#onCompactionProgress = onProgress;
+    this.#submit({ kind: 'compact', id: this.#nextId++ }, done, []);
+  }
+
+  /** Lets the thread close the last handle on the replaced file. That deletes the file, which can take seconds. */
+  releaseReplacedFile(): void {
+    this.#worker?.postMessage({ kind: 'released' } satisfies WriterRequest);
   }
 
   /** Lets the thread continue after an LMDB panic. The database must be open again. */
@@ -115,10 +134,19 @@ export class StoreWriter {
 
   #onReport(report: WriterReport): void {
     if (report.kind === 'full') this.isDiskFull = report.full;
-    if (report.kind === 'panic') this.#onPanic();
-    if (report.kind !== 'done') return;
+    if (report.kind === 'panic') this.#listener.onPanic();
+    if (report.kind === 'progress') this.#onCompactionProgress(report.fraction);
+    if (report.kind === 'replaced') {
+      this.#listener.onReplaced();
+      this.#worker?.postMessage({ kind: 'adopted' } satisfies WriterRequest);
+    }
+    if (report.kind !== 'done' && report.kind !== 'abandoned') return;
     const done = this.#callbackByRequestId.get(report.id);
     this.#callbackByRequestId.delete(report.id);
+    if (report.kind === 'abandoned') {
+      done?.(fileError(report.failure.code, report.failure.message));
+      return;
+    }
     this.databaseBytes = report.bytes;
     this.usedBytes = report.usedBytes;
     this.bufferPool.recycle(report.memory);

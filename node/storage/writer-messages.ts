@@ -33,6 +33,11 @@ export type WriterRequest =
       readonly metadata: { readonly group: string; readonly bytes: Uint8Array } | null;
     }
   | { readonly kind: 'drop'; readonly id: number; readonly space: number }
+  | { readonly kind: 'compact'; readonly id: number }
+  /** The first response to a 'replaced' report: the main thread has opened the new file, so writes can continue. */
+  | { readonly kind: 'adopted' }
+  /** The second response to a 'replaced' report: the main thread has closed the previous file. */
+  | { readonly kind: 'released' }
   /** The response to a 'panic' report: the main thread has reopened the database. */
   | { readonly kind: 'reopen' }
   | { readonly kind: 'close' };
@@ -51,6 +56,11 @@ export type WriterReport =
       readonly memory: readonly ArrayBuffer[];
     }
   | { readonly kind: 'full'; readonly full: boolean }
+  /** A compaction has failed, and the store continues with its previous file. */
+  | { readonly kind: 'abandoned'; readonly id: number; readonly failure: StoreFailure }
+  | { readonly kind: 'progress'; readonly fraction: number }
+  /** A compaction has replaced the database file. */
+  | { readonly kind: 'replaced' }
   /** A write of the meta page failed for lack of space, and the writer thread has closed its database handle. */
   | { readonly kind: 'panic' };
 

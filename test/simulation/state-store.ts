@@ -33,6 +33,9 @@ export type DeliverCallback = (task: () => void) => void;
 const WRITE_LATENCY_MS_MAX = 40;
 const FLUSH_LATENCY_MS_MAX = 20;
 
+/** Maximum time to copy a state store, in ms. */
+const COPY_LATENCY_MS_MAX = 500;
+
 /** Delay before a transaction is retried while the disk is full, in ms. */
 const DISK_FULL_RETRY_MS = 250;
 
@@ -48,8 +51,10 @@ export interface StoreFile {
   /** The content that a restarted process would read, including transactions that are not flushed yet. */
   written: StoreContent;
   flushed: StoreContent;
-  /** Size of the state store's file, which never shrinks. */
+  /** Size of the state store's file, which only a compaction shrinks. */
   bytes: number;
+  /** Size of a compaction's unfinished copy, which stays on the disk if the process dies. */
+  copyBytes: number;
 }
 
 /** What an open state store needs from its machine and its process. */
@@ -69,6 +74,11 @@ export function runAfterRandomDelay(host: StoreHost, ms_max: number, task: () =>
   host.scheduler.after(ms, () => {
     if (host.isAlive()) task();
   });
+}
+
+export function removeCopy(file: StoreFile, faults: DiskFaults): void {
+  faults.free_bytes += file.copyBytes;
+  file.copyBytes = 0;
 }
 
 /** A transaction that is queued, in progress, or waiting for free disk space. */
@@ -170,6 +180,30 @@ export class SimulatedStateStore implements StateStore {
       };
     };
     this.#enqueue({ apply, bytes: 0, metadata: null, done });
+  }
+
+  compact(onProgress: (fraction: number) => void, done: Callback): void {
+    const { faults } = this.#host;
+    const file = this.#file;
+    const finish: Callback = (error) => {
+      removeCopy(file, faults);
+      this.#deliver(() => done(error));
+    };
+    const growCopy = () => {
+      const growth = Math.max(0, this.#usedBytes - file.copyBytes);
+      const fits = growth <= faults.free_bytes && !this.isDiskFull;
+      if (fits) file.copyBytes += faults.allocate(growth);
+      return fits;
+    };
+    const hasStarted = growCopy();
+    runAfterRandomDelay(this.#host, COPY_LATENCY_MS_MAX, () => {
+      if (this.#closeCallback !== null) return finish(new SimulatedFileError('EBADF', file.path));
+      if (!hasStarted || !growCopy()) return finish(new SimulatedFileError('ENOSPC', file.path));
+      // The rename: the previous file is now the one to remove.
+      if (this.#fatalError === null) [file.bytes, file.copyBytes] = [file.copyBytes, file.bytes];
+      this.#deliver(() => onProgress(1));
+      runAfterRandomDelay(this.#host, FLUSH_LATENCY_MS_MAX, () => finish(this.#fatalError));
+    });
   }
 
   close(done: () => void): void {

@@ -11,6 +11,7 @@ import type { Random, Scheduler } from '../../protocol/platform/env.js';
 import type { DiskFaults } from './disk-faults.js';
 import {
   type DeliverCallback,
+  removeCopy,
   runAfterRandomDelay,
   SimulatedStateStore,
   type StoreFile,
@@ -118,14 +119,14 @@ export class SimulatedStateStores {
     return () => {
       this.erase(directory);
       this.#options.faults.free_bytes -= bytes;
-      this.#filesByDirectory.set(directory, { path, written, flushed: written, bytes });
+      this.#filesByDirectory.set(directory, { path, written, flushed: written, bytes, copyBytes: 0 });
     };
   }
 
   /** Deletes the state store in `directory`, and frees its disk space. */
   erase(directory: string): void {
     const file = this.#filesByDirectory.get(directory);
-    if (file !== undefined) this.#options.faults.free_bytes += file.bytes;
+    if (file !== undefined) this.#options.faults.free_bytes += file.bytes + file.copyBytes;
     this.#filesByDirectory.delete(directory);
   }
 
@@ -146,6 +147,7 @@ export class SimulatedStateStores {
       written: EMPTY_CONTENT,
       flushed: EMPTY_CONTENT,
       bytes: 0,
+      copyBytes: 0,
     };
     this.#filesByDirectory.set(directory, found);
     return found;
@@ -157,6 +159,7 @@ function openStore(host: StoreHost, file: StoreFile, done: Callback<StateStore |
   const failure = host.faults.failureOf({ operation: 'open', path: file.path });
   runAfterRandomDelay(host, OPEN_LATENCY_MS_MAX, () => {
     if (failure === null) file.flushed = file.written;
+    removeCopy(file, host.faults);
     host.deliver(() => (failure ? done(failure, null) : done(null, new SimulatedStateStore(host, file))));
   });
 }

@@ -232,6 +232,63 @@ export function describeStoreContract(name: string, make: () => StoreFixture): v
       expect(store.bytes()).to.equal(bytes);
     });
 
+    describe('compaction', () => {
+      const VALUE = 'v'.repeat(10_000);
+      const keys = Array.from({ length: 100 }, (_, i) => `key ${100 + i}`);
+      const compact = () => fixture.call<void>((done) => store.compact(() => {}, done));
+
+      beforeEach(async () => {
+        await commit(
+          beginWrite(
+            1,
+            keys.map((key) => [key, VALUE]),
+          ),
+          ['g', '1'],
+        );
+        await put(1, ...keys.slice(2).map((key) => [key, null] as const));
+      });
+
+      it('shrinks the file, and keeps the rows, the metadata and later writes', async () => {
+        const before = store.usage().fileBytes;
+        await compact();
+        expect(store.usage().fileBytes).to.be.below(before / 4);
+        await put(1, ['later', '1']);
+        const expected = [`key 100=${VALUE}`, `key 101=${VALUE}`, 'later=1'];
+        expect(allRows(1)).to.deep.equal(expected);
+        await compact();
+        await reopen();
+        expect([allRows(1), allMetadata()]).to.deep.equal([expected, ['g=1']]);
+      });
+
+      it('keeps the snapshot of an open reader', async () => {
+        const reader = store.read(1, null);
+        await put(1, ['key 100', null]);
+        let seen: string[] = [];
+        await fixture.call<void>((done) =>
+          store.compact((fraction) => {
+            if (fraction < 1 || seen.length > 0) return;
+            seen = ['waiting'];
+            // This write completes only after the file has been replaced.
+            beginWrite(1, [['key 101', 'new']]).commit(null, () => {
+              seen = [...reader.next(1 << 20).map(({ key, value }) => `${key}=${value}`), `${get(1, 'key 101')}`];
+              reader.close();
+            });
+          }, done),
+        );
+        expect(seen).to.deep.equal([`key 100=${VALUE}`, `key 101=${VALUE}`, 'new']);
+      });
+
+      it('ends with an error if the store is closed, and loses nothing', async () => {
+        const compaction = fixture.call<void>((done) => {
+          store.compact(() => {}, done);
+          store.close(() => {});
+        });
+        expect(await errorCodeOf(compaction)).to.equal('EBADF');
+        await reopen();
+        expect(allRows(1)).to.have.lengthOf(2);
+      });
+    });
+
     it('discards an aborted transaction', async () => {
       const write = beginWrite(1, [['a', '1']]);
       write.abort();
