@@ -17,6 +17,7 @@ import { CONFIGURATION_ENTRY, NOOP_ENTRY } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { explainEntry } from '../state-machine/explain.js';
 import type { SkippedEntry } from '../storage/identity.js';
+import type { Compactor } from './compaction.js';
 import { withLeaderHint } from './redirects.js';
 import { INVITED_COMMAND } from './required-permissions.js';
 import { WorkBudget } from './work-budget.js';
@@ -77,6 +78,7 @@ export interface AdminHost extends ReplicaSource {
   handleCertificate(argument: AdminRequestArgument, done: AdminResponder): void;
   /** Returns a piece of a backup: state of a Raft group, or a chunk of a file. */
   handleBackup(argument: AdminRequestArgument, deadline_ms: number, done: AdminResponder): void;
+  readonly compactor: Pick<Compactor, 'start' | 'state'>;
   wake(): void;
   readonly faults?: FaultInjection | undefined;
   onFaultsChanged?(command: string): void;
@@ -152,7 +154,10 @@ export class AdminHandler {
     else if (command === INVITED_COMMAND) host.handleInvitation(argument, respond);
     else if (command === 'certificate') host.handleCertificate(argument, respond);
     else if (command === 'backup') host.handleBackup(argument, deadline_ms, respond);
-    else if (isCacheAdminRequest(command))
+    else if (command === 'compact' || command === 'compaction') {
+      if (command === 'compact') host.compactor.start();
+      respond(null, host.compactor.state);
+    } else if (isCacheAdminRequest(command))
       host.handleCache(command, argument, deadline_ms, (value) => respond(null, value));
     else if (isFileAdminRequest(command)) host.handleFiles(command, argument, respond);
     else if (isFaultCommand(command)) this.#handleFault(command, argument, respond);

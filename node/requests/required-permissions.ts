@@ -27,6 +27,7 @@ const MONITORING_COMMANDS: ReadonlySet<string> = new Set([
   'ring',
   'lines',
   'faults',
+  'compaction',
 ]);
 
 /** A request that cannot be decoded needs the `operate` permission, so that other users get no further with it. */

@@ -2,6 +2,7 @@
 import { BACKUP_COMMANDS } from './backup.js';
 import { CACHE_COMMANDS } from './cache.js';
 import { CLUSTER_COMMANDS } from './cluster.js';
+import { COMPACT_COMMANDS } from './compact.js';
 import { COUNTER_COMMANDS } from './counters.js';
 import { ELECTION_COMMANDS } from './elections.js';
 import { FAULT_COMMANDS } from './faults.js';
@@ -50,6 +51,7 @@ export const CLI_COMMANDS = {
   ...TRACE_COMMANDS,
   ...USER_COMMANDS,
   ...BACKUP_COMMANDS,
+  ...COMPACT_COMMANDS,
   ...NODE_COMMANDS,
   ...FAULT_COMMANDS,
   ...INTERACTIVE_COMMANDS,

@@ -142,7 +142,7 @@ async function runFileCheck(command: string, argument: object, call: CommandCall
   };
 }
 
-function isNodeUnreachable(error: unknown): boolean {
+export function isNodeUnreachable(error: unknown): boolean {
   return error instanceof ConcordError && ['UNREACHABLE', 'STOPPING', 'TIMEOUT', 'DEADLINE'].includes(error.code);
 }
 

@@ -79,6 +79,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
   ],
   Administration: [
     'backup',
+    'compact',
     'add',
     'invite',
     'remove',

@@ -65,6 +65,7 @@ describe('fault injection', () => {
       describePlacement: unexpectedCall,
       handleCache: unexpectedCall,
       handleFiles: unexpectedCall,
+      compactor: { start: unexpectedCall, state: null },
       wake: () => {},
       onFaultsChanged: (word) => notifications.push(word),
       ...(faults && { faults }),

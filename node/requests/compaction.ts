@@ -1,0 +1,108 @@
+/**
+ * Runs the admin request `compact`, which returns this node's unused disk space to the file system. A compaction can
+ * take longer than any request, so clients poll its state.
+ */
+import type { Scheduler } from '../../protocol/platform/env.js';
+import type { CompactionState, StoredSizes } from '../../protocol/schema/compaction.js';
+import type { Checkpoints } from '../checkpoints/checkpoints.js';
+import { type FileError, isOutOfSpace, runInParallel } from '../environment/callbacks.js';
+import type { StateStore } from '../environment/state-store.js';
+import type { Replica } from '../replicas/replica.js';
+import type { NodeEvent } from '../stats/node-event.js';
+
+/** Maximum wait for a Raft group's leader to confirm that this node has applied all earlier commands. */
+const READ_INDEX_WAIT_MS_MAX = 1000;
+/** Maximum wait for the checkpoints. A stopped replica never writes one. */
+const CHECKPOINT_WAIT_MS_MAX = 30_000;
+
+export interface CompactorHost {
+  readonly scheduler: Pick<Scheduler, 'now' | 'after'>;
+  readonly store: Pick<StateStore, 'compact' | 'usage' | 'isDiskFull'>;
+  readonly checkpoints: Pick<Checkpoints, 'request' | 'indexOf'>;
+  replicas(): Iterable<Replica>;
+  chunkBytes(): number;
+  event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
+  /** Stops the node, which then repairs its corrupt data. */
+  fatal(error: Error): void;
+}
+
+export class Compactor {
+  readonly #host: CompactorHost;
+  #state: CompactionState | null = null;
+
+  constructor(host: CompactorHost) {
+    this.#host = host;
+  }
+
+  /** The running or last compaction; null if there was none since the node started. */
+  get state(): CompactionState | null {
+    return this.#state;
+  }
+
+  /** Starts a compaction, unless one is running. */
+  start(): void {
+    if (this.#state !== null && this.#state.step !== 'done') return;
+    this.#state = { step: 'checkpointing', progress: 0, before: this.#measure(), after: null, error: null };
+    this.#compactStore();
+  }
+
+  #compactStore(): void {
+    this.#writeCheckpoints(() => {
+      this.#update({ step: 'copying' });
+      this.#host.store.compact(
+        (progress) => this.#update({ progress }),
+        (error) => {
+          this.#finish(error && describeFailure(error));
+          if (error?.code === 'ROT') this.#host.fatal(error);
+        },
+      );
+    });
+  }
+
+  /** Deleted data leaves the state store only with the next checkpoint of its Raft group. */
+  #writeCheckpoints(done: () => void): void {
+    const { scheduler, checkpoints, store } = this.#host;
+    let isDone = false;
+    const finish = () => {
+      if (isDone) return;
+      isDone = true;
+      done();
+    };
+    const checkpoint = (replica: Replica, next: () => void) =>
+      // Without a leader, the checkpoint covers what this node has applied.
+      replica.confirmRead(scheduler.now() + READ_INDEX_WAIT_MS_MAX, () => {
+        const { id } = replica.raft;
+        if (store.isDiskFull || replica.suspended || replica.applied <= checkpoints.indexOf(id)) next();
+        else checkpoints.request(id, replica.applied, next);
+      });
+    scheduler.after(CHECKPOINT_WAIT_MS_MAX, finish);
+    runInParallel(
+      [...this.#host.replicas()]
+        .filter(({ raft }) => raft.isMember)
+        .map((replica) => (next) => checkpoint(replica, () => next(null))),
+      finish,
+    );
+  }
+
+  #finish(error: string | null): void {
+    const after = this.#measure();
+    const fields = { before: this.#state?.before, after };
+    if (error === null) this.#host.event('compacted', fields);
+    else this.#host.event('compaction failed', { ...fields, error });
+    this.#update({ step: 'done', after, error });
+  }
+
+  #update(changes: Partial<CompactionState>): void {
+    if (this.#state !== null) this.#state = { ...this.#state, ...changes };
+  }
+
+  #measure(): StoredSizes {
+    return { store: this.#host.store.usage().fileBytes, files: this.#host.chunkBytes() };
+  }
+}
+
+function describeFailure(error: FileError): string {
+  return isOutOfSpace(error)
+    ? `a copy of the state store does not fit on the disk (${error.message}). The store is unchanged: delete more data or add disk space, then retry`
+    : `the state store was not compacted: ${error.message}`;
+}

@@ -1,0 +1,20 @@
+/** The state of a node's latest compaction, which the admin requests `compact` and `compaction` return. */
+
+/** The disk space that a node uses, in bytes. */
+export interface StoredSizes {
+  /** The size of the state store's file. */
+  readonly store: number;
+  /** The total size of the file chunks. */
+  readonly files: number;
+}
+
+export interface CompactionState {
+  readonly step: 'checkpointing' | 'copying' | 'done';
+  /** The fraction of the copy that is done, from 0 to 1. */
+  readonly progress: number;
+  readonly before: StoredSizes;
+  /** Null until the compaction has ended. */
+  readonly after: StoredSizes | null;
+  /** Why the compaction failed, or null. */
+  readonly error: string | null;
+}
