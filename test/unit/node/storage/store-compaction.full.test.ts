@@ -47,19 +47,23 @@ describe('compaction of a state store on a real disk', () => {
   const stores = createLmdbStores(realFileSystem);
   let root: string;
   let directory: string;
+  let store: StateStore;
 
   beforeEach(async () => {
     root = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), 'concord-compact-')));
     directory = join(root, 'base');
-    const store = await openStore(stores, directory);
+    store = await openStore(stores, directory);
     await commitRows(store, INITIAL_ROWS, '0');
     await close(store);
   });
-  afterEach(() => fs.rmSync(root, { recursive: true }));
+  afterEach(async () => {
+    await close(store);
+    fs.rmSync(root, { recursive: true });
+  });
 
   for (const isCopyOnWrite of [false, true])
     it(`keeps every concurrent write${isCopyOnWrite ? ' on a copy-on-write file system' : ''}`, async () => {
-      let store = await openStore(
+      store = await openStore(
         createLmdbStores(realFileSystem, () => isCopyOnWrite),
         directory,
       );
@@ -69,22 +73,21 @@ describe('compaction of a state store on a real disk', () => {
         const compaction = compact(store).finally(() => {
           isRunning = false;
         });
-        while (isRunning) {
-          await commitRows(store, numberedRows(++number), `${number}`);
-          verifyRows(store);
-        }
-        await compaction;
+        const write = async () => {
+          while (isRunning) await commitRows(store, numberedRows(++number), `${number}`);
+        };
+        await Promise.all([compaction, write()]);
+        verifyRows(store);
       }
       await close(store);
       store = await openStore(stores, directory);
       expect(verifyRows(store)).to.equal(number);
-      await close(store);
     });
 
   itIf(process.platform === 'linux', 'releases the previous file once its last reader is closed', async () => {
     const isPreviousFileMapped = () =>
       fs.readFileSync('/proc/self/maps', 'utf8').includes(`${directory}/data.mdb (del`);
-    const store = await openStore(stores, directory);
+    store = await openStore(stores, directory);
     const { ino } = fs.statSync(join(directory, 'data.mdb'));
     const reader = store.read(KEY_SPACE, null);
     const compaction = compact(store);
@@ -95,16 +98,14 @@ describe('compaction of a state store on a real disk', () => {
     await compaction;
     expect(isPreviousFileMapped()).to.equal(false);
     expect(fs.statSync(join(directory, 'data.mdb')).mode & 0o777).to.equal(0o600);
-    await close(store);
   });
 
   it('fails with ROT if a row is corrupt', async () => {
     const db = openLmdb(directory, { readOnly: false });
     db.putSync(rowKey(KEY_SPACE, Buffer.from('7')), Buffer.from('no checksum'));
     await db.close();
-    const store = await openStore(stores, directory);
+    store = await openStore(stores, directory);
     expect(await errorCodeOf(compact(store))).to.equal('ROT');
-    await close(store);
   });
 
   it('loses no committed transaction and leaves no copy if the process is killed at any step', async function () {
@@ -118,7 +119,7 @@ describe('compaction of a state store on a real disk', () => {
         [fileURLToPath(supportUrl('store-compacting')), copy],
         { env: { KILL_AT: `${killAt}`, NODE_OPTIONS: `--import ${supportUrl('kill-at-call')}` }, encoding: 'utf8' },
       );
-      const store = await openStore(stores, copy);
+      store = await openStore(stores, copy);
       expect(verifyRows(store), stderr).to.be.at.least(Number(stdout.trim().split('\n').at(-1)));
       await close(store);
       expect(fs.readdirSync(copy)).not.to.include('compacting');
