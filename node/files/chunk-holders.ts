@@ -10,9 +10,14 @@ export class ChunkHolders {
   readonly #validity_ms: number;
   /** For each chunk (oldest first) and node, the cluster time at which the node confirmed the chunk. */
   readonly #confirmedAtByChunk = new Map<ChunkHash, Map<string, number>>();
+  readonly #purgedAt: () => number;
 
-  /** `keep_ms` is a chunk's grace period. A file must be committed in half of it, so confirmations expire sooner. */
-  constructor(keep_ms: number) {
+  /**
+   * `keep_ms` is a chunk's grace period. A file must be committed in half of it, so confirmations expire sooner.
+   * `purgedAt` returns the cluster time of the last `file.purge`, which voids all earlier confirmations.
+   */
+  constructor(keep_ms: number, purgedAt: () => number) {
+    this.#purgedAt = purgedAt;
     this.#validity_ms = keep_ms / 6;
   }
 
@@ -29,7 +34,7 @@ export class ChunkHolders {
   /** Returns the cluster time at which the node confirmed the chunk; undefined if unknown or before `from`. */
   confirmedAt(chunk: ChunkHash, node: string, from: number): number | undefined {
     const time = this.#confirmedAtByChunk.get(chunk)?.get(node);
-    return time !== undefined && time >= from ? time : undefined;
+    return time !== undefined && time >= Math.max(from, this.#purgedAt()) ? time : undefined;
   }
 
   /** Drops a node's confirmations, because the node may have restarted without its chunks. */

@@ -8,7 +8,7 @@ import { forEachLimited } from '../environment/callbacks.js';
 import type { FileService } from '../services/files/file-service.js';
 import type { VersionRow } from '../services/files/rows.js';
 import { BloomFilter } from './bloom-filter.js';
-import { hasIndex, parseChunkIndex } from './chunks.js';
+import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { GracePeriods } from './grace-periods.js';
 import type { LocalChunks } from './local-chunks.js';
 import { DOWNTIME_FRACTION_MAX } from './settings.js';
@@ -28,6 +28,8 @@ export interface GarbageCollectorHost {
   defer(task: () => void): void;
 }
 
+type ChunkFilter = (chunk: ChunkHash, clusterTime: number) => boolean;
+
 export class GarbageCollector {
   removedCount = 0;
   readonly #host: GarbageCollectorHost;
@@ -45,12 +47,18 @@ export class GarbageCollector {
     this.#collection_ms_max = keep_ms * (1 / 2 - DOWNTIME_FRACTION_MAX);
   }
 
-  /** Runs a collection. `done` receives the number of unreferenced chunks, deleted or not; null if it was aborted. */
-  collect(done: (garbageCount: number | null) => void): void {
+  /**
+   * Runs a collection. `done` receives the number of unreferenced chunks, deleted or not; null if it was aborted.
+   * `mustKeep` selects the unreferenced chunks that stay. Default: those in their grace period.
+   */
+  collect(
+    done: (garbageCount: number | null) => void,
+    mustKeep: ChunkFilter = (chunk, time) => this.#gracePeriods.isInGracePeriod(chunk, time),
+  ): void {
     const deadline = this.#host.clusterTime() + this.#collection_ms_max;
     this.#mark((marked) => {
       if (marked === null) done(null);
-      else this.#sweep(marked, deadline, done);
+      else this.#sweep(marked, mustKeep, deadline, done);
     });
   }
 
@@ -95,7 +103,12 @@ export class GarbageCollector {
   }
 
   /** Removes unmarked chunks, a batch per loop iteration. Aborts at the cluster time `deadline`. */
-  #sweep(marked: BloomFilter, deadline: number, done: (garbageCount: number | null) => void): void {
+  #sweep(
+    marked: BloomFilter,
+    mustKeep: ChunkFilter,
+    deadline: number,
+    done: (garbageCount: number | null) => void,
+  ): void {
     const { store } = this.#local;
     const hashes = store.hashes();
     // Sweep only the chunks that existed at the start, because newer chunks are in use.
@@ -109,7 +122,7 @@ export class GarbageCollector {
         if (chunk === undefined) remaining = 0;
         else if (!marked.has(chunk)) {
           garbageCount++;
-          if (this.#gracePeriods.isInGracePeriod(chunk, time)) continue;
+          if (mustKeep(chunk, time)) continue;
           store.remove(chunk);
           this.removedCount++;
         }

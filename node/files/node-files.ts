@@ -15,6 +15,7 @@ import { AppendQueue } from './append-queue.js';
 import { Appender } from './appender.js';
 import { type ChunkCallback, ChunkFetcher } from './chunk-fetcher.js';
 import { ChunkHolders } from './chunk-holders.js';
+import { ChunkReclaimer, type ChunkReclaimerHost } from './chunk-reclaimer.js';
 import { ChunkReplicator, type ChunkReplicatorHost } from './chunk-replicator.js';
 import { ChunkStore } from './chunk-store.js';
 import { type ChunkHash, formatChunkHash, hasIndex, matchesChunkHash, parseChunkIndex } from './chunks.js';
@@ -44,6 +45,7 @@ interface NodeFilesOptions extends FileSettings {
 export interface NodeFilesHost
   extends ChunkReplicatorHost,
     VersionSyncHost,
+    Pick<ChunkReclaimerHost, 'purgeFiles' | 'catchUp'>,
     Omit<LocalChunksHost, 'onChunkArrived'>,
     Pick<PeerChunksHost, 'nodes' | 'isPartitioned'> {
   /** All members, including those that are leaving, because they may have chunks that the others lack. */
@@ -73,7 +75,11 @@ export class NodeFiles {
   /** Bytes being written locally (`here`) and to peers (`spread`). One shared limit could deadlock two nodes. */
   readonly #incomingBytes = { here: 0, spread: 0 };
   readonly #saveGracePeriods: (done: () => void) => void;
+  readonly #gracePeriods: GracePeriods;
+  /** Called once when `#removedVersions` is next empty. */
+  #onRemovalsRecorded: (() => void) | null = null;
   readonly admin: FileAdmin;
+  readonly reclaimer: ChunkReclaimer;
 
   constructor(
     env: Env & { readonly files: FileSystem },
@@ -82,7 +88,7 @@ export class NodeFiles {
   ) {
     this.#host = host;
     const [bootId = '', previousBootId = ''] = bootIds.slice(-2).reverse();
-    const holders = new ChunkHolders(keep_ms);
+    const holders = new ChunkHolders(keep_ms, () => host.metadata()?.purgedAt ?? 0);
     this.#peers = new PeerChunks(env, {
       ...host,
       onReachabilityChanged: () => this.#versionSync.retryMissing(),
@@ -91,11 +97,13 @@ export class NodeFiles {
     const { timers } = this.#peers;
     const defer = (task: () => void) => timers.defer(task);
     const periods = new GracePeriods(keep_ms);
+    this.#gracePeriods = periods;
     this.store = new ChunkStore(env.files, directory, env.scheduler);
     const onChunkArrived = () => this.#maintenance.markGarbagePossible();
-    this.#local = new LocalChunks(this.store, { ...host, onChunkArrived }, (chunk) =>
-      periods.touch(chunk, host.clusterTime()),
-    );
+    this.#local = new LocalChunks(this.store, { ...host, onChunkArrived }, (chunk) => {
+      periods.touch(chunk, host.clusterTime());
+      this.reclaimer.onChunkUsed(chunk);
+    });
     this.#hashes = new IncrementalHashes((chunk, done) => this.#fetcher.read(chunk, (_, data) => done(data)));
     this.#fetcher = new ChunkFetcher(this.#local, this.#peers, this.#hashes, () => host.allMembers());
     this.#replicator = new ChunkReplicator(host, this.#local, this.#peers, holders, this.#fetcher);
@@ -107,6 +115,11 @@ export class NodeFiles {
     this.admin = new FileAdmin(timers, this.#scrubber, () => host.metadata(), this.store);
     this.#collector = new GarbageCollector({ ...host, defer }, this.#local, periods, keep_ms);
     this.#maintenance = new MaintenanceScheduler(host, timers, this.#collector, this.#scrubber, keep_ms);
+    const whenRemovalsRecorded = (done: () => void) => {
+      if (this.#removedVersions.length === 0) done();
+      else this.#onRemovalsRecorded = done;
+    };
+    this.reclaimer = new ChunkReclaimer({ ...host, whenRemovalsRecorded }, this.#collector, periods, keep_ms);
     loadGracePeriods(env.files, directory, previousBootId, (saved) => {
       if (saved === null) return;
       periods.restore(saved.buckets);
@@ -165,11 +178,19 @@ export class NodeFiles {
 
   #touchRemovedVersions(): void {
     const [version] = this.#removedVersions;
-    if (version === undefined) return;
+    if (version === undefined) {
+      const onRecorded = this.#onRemovalsRecorded;
+      this.#onRemovalsRecorded = null;
+      onRecorded?.();
+      return;
+    }
     this.#listLocalChunks(version, (chunks) => {
-      for (const chunk of chunks) this.#local.touch(chunk);
-      this.#removedVersions.shift();
-      this.#peers.timers.defer(() => this.#touchRemovedVersions());
+      for (const chunk of chunks) this.#gracePeriods.touch(chunk, this.#host.clusterTime());
+      this.reclaimer.onVersionRemoved(chunks);
+      this.#peers.timers.defer(() => {
+        this.#removedVersions.shift();
+        this.#touchRemovedVersions();
+      });
     });
   }
 
@@ -409,10 +430,10 @@ export class NodeFiles {
     task({ finish, isFinished: () => isFinished });
   }
 
-  /** Lists the chunks of a file version, using only the locally stored index chunk. */
+  /** Lists the chunks of a file version from the locally stored index chunk, without recording a use of that chunk. */
   #listLocalChunks({ root, size }: VersionRow, done: (chunks: readonly ChunkHash[]) => void): void {
     if (!hasIndex(size)) done(size === 0 ? [] : [root]);
-    else this.#local.read(root, (index) => done([root, ...((index && parseChunkIndex(index, size)) ?? [])]));
+    else this.store.read(root, (_, index) => done([root, ...((index && parseChunkIndex(index, size)) ?? [])]));
   }
 
   /** Lists all chunks of a file, including its index chunk, which is fetched if necessary. */

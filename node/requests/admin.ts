@@ -155,7 +155,7 @@ export class AdminHandler {
     else if (command === 'certificate') host.handleCertificate(argument, respond);
     else if (command === 'backup') host.handleBackup(argument, deadline_ms, respond);
     else if (command === 'compact' || command === 'compaction') {
-      if (command === 'compact') host.compactor.start();
+      if (command === 'compact') host.compactor.start(flag.check(argument['purge'] ?? false));
       respond(null, host.compactor.state);
     } else if (isCacheAdminRequest(command))
       host.handleCache(command, argument, deadline_ms, (value) => respond(null, value));

@@ -2,6 +2,7 @@
  * Runs the admin request `compact`, which returns this node's unused disk space to the file system. A compaction can
  * take longer than any request, so clients poll its state.
  */
+import { ConcordError } from '../../protocol/errors.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import type { CompactionState, StoredSizes } from '../../protocol/schema/compaction.js';
 import type { Checkpoints } from '../checkpoints/checkpoints.js';
@@ -21,6 +22,8 @@ export interface CompactorHost {
   readonly checkpoints: Pick<Checkpoints, 'request' | 'indexOf'>;
   replicas(): Iterable<Replica>;
   chunkBytes(): number;
+  /** Permanently deletes removed files and this node's chunks of them. `done` receives null or the failure's reason. */
+  purgeFiles(done: (problem: string | null) => void): void;
   event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   /** Stops the node, which then repairs its corrupt data. */
   fatal(error: Error): void;
@@ -29,6 +32,7 @@ export interface CompactorHost {
 export class Compactor {
   readonly #host: CompactorHost;
   #state: CompactionState | null = null;
+  #isPurging = false;
 
   constructor(host: CompactorHost) {
     this.#host = host;
@@ -39,14 +43,25 @@ export class Compactor {
     return this.#state;
   }
 
-  /** Starts a compaction, unless one is running. */
-  start(): void {
-    if (this.#state !== null && this.#state.step !== 'done') return;
-    this.#state = { step: 'checkpointing', progress: 0, before: this.#measure(), after: null, error: null };
-    this.#compactStore();
+  /** Starts a compaction, unless one is running. @throws ConcordError RETRY if the running one does not purge */
+  start(purge: boolean): void {
+    if (this.#state !== null && this.#state.step !== 'done') {
+      if (purge && !this.#isPurging)
+        throw new ConcordError('RETRY', 'this node is running a compaction without a purge: retry when it has ended');
+      return;
+    }
+    this.#isPurging = purge;
+    this.#state = { step: 'purging', progress: 0, before: this.#measure(), after: null, error: null };
+    if (!purge) this.#compactStore();
+    else
+      this.#host.purgeFiles((problem) => {
+        if (problem === null) this.#compactStore();
+        else this.#finish(`the space of removed files was not freed, because ${problem}`);
+      });
   }
 
   #compactStore(): void {
+    this.#update({ step: 'checkpointing' });
     this.#writeCheckpoints(() => {
       this.#update({ step: 'copying' });
       this.#host.store.compact(

@@ -9,7 +9,7 @@ export interface StoredSizes {
 }
 
 export interface CompactionState {
-  readonly step: 'checkpointing' | 'copying' | 'done';
+  readonly step: 'purging' | 'checkpointing' | 'copying' | 'done';
   /** The fraction of the copy that is done, from 0 to 1. */
   readonly progress: number;
   readonly before: StoredSizes;

@@ -1,6 +1,7 @@
 /** Tests the CLI command `compact` with real nodes that authenticate their clients. */
 import { execFile } from 'node:child_process';
-import { existsSync, statSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
@@ -69,6 +70,30 @@ describe('the command compact', () => {
         .log()
         .flatMap(({ msg, action, user }) => (msg === 'audit' && action === 'compact' ? [user] : []));
     await until('both requests are audited', () => auditedUsers().includes('ann') && auditedUsers().includes('bob'));
+  });
+
+  it('frees the space of removed files after a confirmation, and fails no concurrent upload', async () => {
+    const { files } = tlsCluster.operator;
+    await files.put('removed', randomBytes(20e6));
+    await files.remove('removed');
+    expect((await runAs(operatorSecret, 'compact', '--purge')).output).to.include('CONFIRM');
+    let isRunning = true;
+    const uploads = (async () => {
+      for (let i = 0; isRunning; i++) {
+        await files.put(`upload ${i}`, randomBytes(100));
+        await files.append('log', randomBytes(10));
+      }
+    })();
+    const outcome = await runAs(operatorSecret, 'compact', '--purge', '--yes');
+    isRunning = false;
+    await uploads;
+    expect(outcome.code, outcome.output).to.equal(0);
+    for (const { plan } of tlsCluster.cluster.nodes.values()) {
+      const sizeOf = (name: string) => statSync(join(plan.data, 'files', name), { throwIfNoEntry: false })?.size ?? 0;
+      const usedBytes = () => readdirSync(join(plan.data, 'files')).reduce((sum, name) => sum + sizeOf(name), 0);
+      await until(`${plan.id} has deleted the file`, () => usedBytes() < 2e6);
+    }
+    expect(await runAs(operatorSecret, 'verify')).to.include({ code: 0 });
   });
 
   it('stops if a node dies while it is compacted, passes over a node that is down, and loses nothing', async () => {

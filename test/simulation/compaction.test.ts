@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { CompactionState } from '../../protocol/schema/compaction.js';
 import type { SimulatedCluster } from './cluster.js';
+import { FileClient, pseudoRandomBytes, sha256, splitIntoChunks } from './file-client.js';
 import { drainQueue, EnqueueLoad, startCluster, waitForConvergence } from './scenario-helpers.js';
 
 const BODY = 'x'.repeat(10_000);
@@ -72,5 +73,70 @@ describe('compaction', () => {
     await request('compact', 'n2');
     while ((await request('compaction', 'n2')).step !== 'copying');
     expect(await request('compact', 'n2')).to.include({ step: 'copying' });
+  });
+
+  describe('with a purge of removed files', () => {
+    const FILE_BYTES = 600_000;
+    const [KEPT, REMOVED] = [pseudoRandomBytes(FILE_BYTES, 1), pseudoRandomBytes(FILE_BYTES, 2)];
+    let files: FileClient;
+
+    const chunkCounts = () => cluster.ids.map((id) => cluster.node(id).files.store.chunkCount);
+    const purge = async (...nodes: readonly string[]) => {
+      for (const node of nodes) expect(await compact(node, { purge: true })).to.include({ error: null });
+    };
+    const commitOutcome = (data: Buffer, staged: [string[], number]) =>
+      files.commit('new', data, staged).catch(({ code }) => code);
+
+    beforeEach(async () => {
+      files = await FileClient.connect(cluster);
+      await files.put('kept', KEPT, 'n1', 'all');
+      await files.put('removed', REMOVED, 'n1', 'all');
+      await files.runCommand('file.remove', ['removed', null]);
+    });
+
+    it("deletes a removed file's chunks at once, but only if the purge is requested", async () => {
+      await compact('n1');
+      expect(await files.get('removed', 'n1', 2)).to.deep.equal(REMOVED);
+      await purge(...cluster.ids);
+      expect(chunkCounts()).to.deep.equal([3, 3, 3]);
+      expect(await files.find('removed', 'n1', 2)).to.equal(null);
+      expect(await files.get('kept', 'n2')).to.deep.equal(KEPT);
+    });
+
+    it('keeps the chunks of an upload in flight, which commits after it is staged again', async () => {
+      const data = pseudoRandomBytes(FILE_BYTES, 3);
+      const staged = await files.stageChunks(data, 'n1', 'all');
+      await purge(...cluster.ids);
+      expect(chunkCounts()).to.deep.equal([6, 6, 6]);
+      expect(await commitOutcome(data, staged)).to.equal('RESTAGE');
+      expect(await commitOutcome(data, await files.spreadChunks(data, 'n1', 'all'))).to.be.a('number');
+    });
+
+    it('rejects an upload that relies on copies which the purge deleted, and copies them again', async () => {
+      const staged = await files.stageChunks(REMOVED, 'n1', 'all');
+      await purge('n2', 'n3');
+      expect(await commitOutcome(REMOVED, staged)).to.equal('RESTAGE');
+      const restaged = await files.spreadChunks(REMOVED, 'n1', 'all');
+      expect(chunkCounts()).to.deep.equal([6, 6, 6]);
+      expect(await commitOutcome(REMOVED, restaged)).to.be.a('number');
+    });
+
+    it("keeps a removed file's chunk that an upload uses during the purge", async () => {
+      await files.find('kept', 'n2');
+      const hashes = splitIntoChunks(REMOVED).chunks.slice(0, 1).map(sha256);
+      await request('compact', 'n2', { purge: true });
+      await files.requestValue('n2', { kind: 'chunks_have', hashes });
+      await cluster.advance(3000);
+      expect(chunkCounts()).to.deep.equal([6, 4, 6]);
+    });
+
+    it('fails and deletes nothing while a node runs an older release', async () => {
+      cluster.kill('n3');
+      cluster.machine('n3').entriesVersion = 4;
+      cluster.start('n3');
+      await cluster.advance(3000);
+      expect((await compact('n1', { purge: true })).error).to.include('check that all nodes are upgraded');
+      expect(await files.get('removed', 'n1', 2)).to.deep.equal(REMOVED);
+    });
   });
 });

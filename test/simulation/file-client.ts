@@ -69,9 +69,14 @@ export class FileClient {
    * time.
    */
   async stageChunks(data: Buffer, node: string, wanted: 'quorum' | 'all' = 'quorum'): Promise<[string[], number]> {
-    const { chunks, root } = splitIntoChunks(data);
-    for (const chunk of chunks)
+    for (const chunk of splitIntoChunks(data).chunks)
       await this.requestValue(node, { kind: 'chunk_write', hash: sha256(chunk), data: chunk, spread: true });
+    return this.spreadChunks(data, node, wanted);
+  }
+
+  /** Replicates a file's chunks, which were uploaded earlier. Returns the same values as `stageChunks`. */
+  async spreadChunks(data: Buffer, node: string, wanted: 'quorum' | 'all'): Promise<[string[], number]> {
+    const { root } = splitIntoChunks(data);
     const spread = { kind: 'chunks_spread', deadline_ms: DEADLINE_MS, root, size: data.length, wanted } as const;
     return (await this.requestValue(node, spread)) as [string[], number];
   }

@@ -59,7 +59,7 @@ function getCommandFlags(name: string): OptionItem[] {
   if (commandName === undefined) return [];
   const spec = getCommandDefinition(commandName);
   const choices = spec.arguments.flatMap((argument) => Object.values(argument.choices ?? {}));
-  const isDestructive = [spec, ...choices].some(({ effect }) => effect === 'destroys');
+  const isDestructive = [spec, ...choices, ...spec.flags].some(({ effect }) => effect === 'destroys');
   const flags = getSupportedFlags(spec).filter(({ name }) => name !== 'yes' || isDestructive);
   return flags.map(({ name, help, kind }) => ({ text: `--${name}`, help, takesValue: kind !== 'switch' }));
 }

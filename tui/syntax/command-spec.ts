@@ -120,6 +120,8 @@ export interface FlagSpec {
   readonly help: string;
   readonly choices?: Readonly<Record<string, ArgumentChoice>>;
   readonly allowsEmpty?: true;
+  /** The command's effect if this flag is given. Applies only if it is more severe than the command's own. */
+  readonly effect?: CommandEffect;
   /** Shown in the usage line instead of the kind. */
   readonly placeholder?: string;
 }

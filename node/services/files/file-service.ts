@@ -77,6 +77,7 @@ const SCANNED_CHANGES_MAX = 64;
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 const NO_DESCRIPTION: StoredDescription = ['', []];
 const LAST_CHANGE_KEY = 'last';
+const PURGED_AT_KEY = 'purged';
 
 const comparePurgeKeys = tupleKey('number', 'string').compare;
 
@@ -98,7 +99,7 @@ export interface CopyQuorum {
 export class FileService implements GroupService<typeof FILE_SERVICE> {
   readonly declaration = FILE_SERVICE;
   readonly #fileByPath: Table<string, FileVersionsRow>;
-  /** Has one row, `last`: the number of the last change to any file. */
+  /** The row `last` is the number of the last change to any file, and `purged` the time of the last `file.purge`. */
   readonly #changeCounter: Table<string, number>;
   /** Node ID -> the node's last report of which file versions it has on disk. */
   readonly #reportByNode: Table<string, ContentsReport>;
@@ -123,6 +124,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     'file.move': (argument, _command, at) => this.#move(argument, at),
     'file.revert': (argument, _command, at) => this.#revert(argument, at),
     'file.holds': (argument) => this.#recordContentsReport(argument),
+    'file.purge': ([upTo], _command, at) => this.#purge(upTo, at),
     'file.find': (argument, _request, { date }) => result(encode(this.#find(argument, date) ?? null)),
     'file.look': (argument, _request, { date }) => {
       const found = this.#find(argument, date);
@@ -170,6 +172,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   get lastChangeNumber(): number {
     return this.#changeCounter.get(LAST_CHANGE_KEY) ?? 0;
+  }
+
+  /** The cluster time of the last `file.purge`, or 0. Nodes may have deleted the chunks that were staged earlier. */
+  get purgedAt(): number {
+    return this.#changeCounter.get(PURGED_AT_KEY) ?? 0;
   }
 
   /** Yields the retained file versions whose numbers are greater than `number`, oldest first. */
@@ -258,7 +265,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     const isMultiChunk = size > CHUNK_BYTES;
     if (isMultiChunk && sha256 === null)
       return rejectInvalid('a file with several chunks needs a SHA-256 of its contents in addition to its root hash');
-    if (staged_at > at.time || at.time - staged_at > this.#limits.uploadAge_ms_max)
+    if (staged_at > at.time || staged_at < this.purgedAt || at.time - staged_at > this.#limits.uploadAge_ms_max)
       return rejection('RESTAGE', `the upload of ${path} expired before it was committed: upload the file again`);
     const memberIds = [...this.#members()].filter(({ state }) => state === 'member').map(({ id }) => id);
     const staged = memberIds.filter((id) => nodes.includes(id));
@@ -317,6 +324,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     if (!members.has(node) || upToVersion > this.lastChangeNumber) return result(FALSE_VALUE);
     this.#reportByNode.put(node, { upToVersion, missing: new Set(missing) });
     return result(TRUE_VALUE);
+  }
+
+  #purge(upTo: number, { time }: Position): Outcome {
+    this.#changeCounter.put(PURGED_AT_KEY, time);
+    return result(encode(this.#purgeOldest((_, path) => (this.#fileByPath.get(path)?.deletionNumber ?? 0) <= upTo)));
   }
 
   #checkWritable(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
@@ -459,16 +471,21 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   // ---- timed work
 
   advance({ date }: Position): void {
+    this.#purgeOldest((due) => due <= date);
+  }
+
+  /** Permanently deletes the oldest deleted files while `isDue` is true. Returns their number. */
+  #purgeOldest(isDue: (due: number, path: string) => boolean): number {
     for (let i = 0; i < PURGES_PER_ENTRY_MAX; i++) {
       const [next] = this.#purgeQueue.first() ?? [];
-      if (next === undefined) return;
-      const [due, path] = next;
-      if (due > date) return;
+      if (next === undefined || !isDue(...next)) return i;
+      const [, path] = next;
       this.#purgeQueue.delete(next);
       const versions = this.#fileByPath.get(path)?.versions ?? [];
       this.#fileByPath.delete(path);
       this.#deleteVersions(versions);
     }
+    return PURGES_PER_ENTRY_MAX;
   }
 
   /** Maximum time between log entries. New chunks are stamped with the last entry's time, and must not look old. */

@@ -215,6 +215,15 @@ export const FILE_SERVICE = {
         'Records which file versions a node has on its disk. Only nodes send it. Argument: `[node, version, missing]`: the node has the chunks of all file versions up to `version`, except those in the list `missing`. Result: whether the node is a member.',
       text: ([id, upTo, missing]) => `${id} has all file versions up to ${upTo}, with ${missing.length} missing`,
     }),
+    'file.purge': command(122, {
+      since: 5,
+      needs: OPERATE_ACCESS,
+      argument: tuple(version),
+      result: u53,
+      description:
+        'Permanently deletes up to 1,000 removed files, oldest first, and makes all uploads that were staged earlier fail with `RESTAGE`. Only nodes send it, for `compact --purge`. Argument: `[version]`: only files that were removed up to this version are deleted. Result: the number of deleted files.',
+      text: ([upTo]) => `purge the files that were removed up to version ${upTo}`,
+    }),
     'file.find': read(117, {
       since: 2,
       needs: ([path]) => [readAccess('file', path)],

@@ -14,9 +14,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     description:
       'Garbage collection removes chunks of an upload in progress, so the file that is committed a moment later has no contents.',
     source: "Concord's checklist: garbage collection keeps every chunk that an upload needs",
-    edits: [
-      { file: COLLECTOR_FILE, before: 'if (this.#gracePeriods.isInGracePeriod(chunk, time)) continue;', after: '' },
-    ],
+    edits: [{ file: COLLECTOR_FILE, before: 'if (mustKeep(chunk, time)) continue;', after: '' }],
     caughtBy: {
       file: 'test/simulation/files.full.test.ts',
       title: 'keeps referenced chunks and deletes unreferenced ones after the grace period',

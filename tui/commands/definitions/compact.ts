@@ -26,32 +26,41 @@ export const COMPACT_COMMANDS = {
     arguments: [
       { name: 'node', kind: 'node', help: 'the node to compact (default: all nodes, one at a time)', optional: true },
     ],
+    flags: [
+      {
+        name: 'purge',
+        kind: 'switch',
+        effect: 'destroys',
+        help: 'also delete all removed files permanently, so that `revert` cannot restore them, and free their space',
+      },
+    ],
     effect: 'changes',
     returns: '[{node, store_before, store_after, files_before, files_after, error}]',
     failsIf: 'a node was not compacted',
     help: 'reclaim the disk space of deleted data',
     details:
       'Replaces the state store of each node with a copy that has no unused space. The node keeps serving, and needs free disk space for the copy. The command waits as long as that takes: --timeout applies to each request. If the command is interrupted, the current node still finishes.\n`store_before`, `store_after`: the size of the state store in bytes, or null if it is unknown.\n`files_before`, `files_after`: the size of the stored file contents in bytes, or null if it is unknown.\n`error`: why the node was not compacted, or null.',
-    examples: ['compact', 'compact n2'],
+    examples: ['compact', 'compact n2', 'compact --purge --yes'],
     format: { description: 'one line per node, with its sizes before and after', text: formatCompactions },
-    async run({ arguments: { node } }, call) {
+    async run({ arguments: { node }, flags }, call) {
       const { members } = await call.cluster();
       const named = node ?? call.namedNode;
       if (named !== undefined) requireNode(named, members);
       const nodes = named === undefined ? members.map(({ id }) => id).sort(compareNames) : [named];
-      const result = await compactInTurn(nodes, call).finally(() => call.updateMeter(''));
+      const result = await compactInTurn(nodes, flags.purge === true, call).finally(() => call.updateMeter(''));
       return { result, ...(result.some(({ error }) => error !== null) ? { unwell: true } : {}) };
     },
     screenResult: (rows) => ({ text: formatCompactions(rows) }),
   }),
 } as const;
 
-async function compactInTurn(nodes: readonly string[], call: CommandCall): Promise<CompactionRow[]> {
+async function compactInTurn(nodes: readonly string[], purge: boolean, call: CommandCall): Promise<CompactionRow[]> {
   const rows: CompactionRow[] = [];
   let lostNode = '';
   for (const node of nodes) {
     // If the compaction is what stopped a node, it must not stop the others too.
-    const outcome = lostNode === '' ? await compactNode(node, call) : `skipped, because ${lostNode} stopped responding`;
+    const outcome =
+      lostNode === '' ? await compactNode(node, purge, call) : `skipped, because ${lostNode} stopped responding`;
     if (outcome === null) lostNode = node;
     const { before, after, error } =
       typeof outcome === 'object' && outcome !== null
@@ -73,10 +82,10 @@ const LOST_NODE_MESSAGE =
   'the node stopped responding or restarted, so it may not be compacted. Its data is safe: check its log, then retry';
 
 /** Returns the final state, the reason why the compaction did not start, or null if the node was lost during it. */
-async function compactNode(node: string, call: CommandCall): Promise<CompactionState | string | null> {
+async function compactNode(node: string, purge: boolean, call: CommandCall): Promise<CompactionState | string | null> {
   const cluster = await call.cluster();
   const request = async (command: string) =>
-    (await cluster.admin(command, {}, call.callOptions(node))).value as CompactionState | null;
+    (await cluster.admin(command, { purge }, call.callOptions(node))).value as CompactionState | null;
   let state: CompactionState | null = null;
   try {
     for (

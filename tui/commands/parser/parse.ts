@@ -46,7 +46,7 @@ export function parseCommand(line: string): ParsedCommand {
     flags: parts.flags,
     node: parts.node,
     notes: parts.dataTokens.flatMap(getValueWarnings),
-    effect: getMostSevereEffect(spec, args),
+    effect: getMostSevereEffect(spec, args, parts.flags),
   };
   // The cast is safe because `readValue` returns the type that the command table declares for each kind.
   return command as unknown as ParsedCommand;
@@ -278,10 +278,15 @@ const RECEIPT_ARGUMENT = { name: 'receipt', help: '' };
 
 const EFFECTS_BY_SEVERITY: readonly CommandEffect[] = ['none', 'reads', 'changes', 'destroys'];
 
-function getMostSevereEffect(spec: CliCommandSpec, args: Readonly<Record<string, unknown>>): CommandEffect {
+function getMostSevereEffect(
+  spec: CliCommandSpec,
+  args: Readonly<Record<string, unknown>>,
+  flags: object,
+): CommandEffect {
   const effects = spec.arguments.map(({ name, choices, effect = 'none' }) =>
     args[name] === undefined ? 'none' : (choices?.[String(args[name])]?.effect ?? effect),
   );
+  for (const { name, effect } of spec.flags) if (effect !== undefined && name in flags) effects.push(effect);
   return effects.reduce(
     (a, b) => (EFFECTS_BY_SEVERITY.indexOf(b) > EFFECTS_BY_SEVERITY.indexOf(a) ? b : a),
     spec.effect,

@@ -22,7 +22,7 @@ describe('chunk replication', () => {
 
   it("trusts a peer's report that it has a chunk for only a fraction of the garbage collection grace period", () => {
     const keep_ms = 3000;
-    const holders = new ChunkHolders(keep_ms);
+    const holders = new ChunkHolders(keep_ms, () => 0);
     holders.add('a', 'n1', 0);
     const since = (now: number) => holders.confirmedAt('a', 'n1', holders.validFrom(now));
     expect([since(keep_ms * 0.1), since(keep_ms * 0.4)]).to.deep.equal([0, undefined]);
