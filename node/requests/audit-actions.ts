@@ -43,7 +43,20 @@ const AUDITED_OPERATIONS: ReadonlySet<number> = new Set(
 /** The arguments of admin requests that can be logged as the target, in order of preference. */
 const TARGET_ARGUMENTS = ['group', 'path', 'file', 'peers', 'operation', 'reach'];
 /** The arguments of admin requests that are logged. Other arguments can hold private keys. */
-const LOGGED_ARGS = ['to', 'index', 'force', 'way', 'ms', 'disk', 'percent', 'deep', 'flush', 'policy', 'capacity'];
+const LOGGED_ARGS = [
+  'to',
+  'index',
+  'force',
+  'way',
+  'ms',
+  'disk',
+  'percent',
+  'deep',
+  'flush',
+  'policy',
+  'capacity',
+  'purge',
+];
 
 /** Returns undefined if the request is not audited. */
 export function auditActionOf(message: WireMessage): AuditAction | undefined {

@@ -37,6 +37,7 @@ import { AuditLog } from '../requests/audit.js';
 import { BackupHandler } from '../requests/backup.js';
 import { handleCertificateRequest } from '../requests/certificate.js';
 import { CommandHandler, type CommandHost } from '../requests/commands.js';
+import { Compactor } from '../requests/compaction.js';
 import { InvitationHandler } from '../requests/invitation.js';
 import { ReadHandler } from '../requests/reads.js';
 import { recheckConnections } from '../requests/recheck.js';
@@ -53,6 +54,7 @@ import { PlacementManager } from './placement-manager.js';
 /** The first log entry format version whose nodes support the cache shutdown messages `stopping` and `needed`. */
 const CACHE_SHUTDOWN_SINCE = 3;
 const FILE_HOLDS_OPERATION = FILE_SERVICE.operations['file.holds'].number;
+const FILE_PURGE_OPERATION = FILE_SERVICE.operations['file.purge'].number;
 /** Maximum time that an admin request waits for this node to apply the entries committed before the request. */
 const READ_INDEX_WAIT_MS_MAX = 1000;
 
@@ -310,6 +312,16 @@ export class Subsystems {
       handleInvitation: (argument, done) => invitations.handle(argument, done),
       handleCertificate: (argument, done) => handleCertificateRequest(env.certificate, argument, done),
       handleBackup: (argument, deadline_ms, done) => backup.handle(argument, now() + deadline_ms, done),
+      compactor: new Compactor({
+        scheduler: env.scheduler,
+        store: this.#store,
+        checkpoints: stateStorage.checkpoints,
+        replicas: () => groups.replicas(),
+        chunkBytes: () => this.files.store.totalBytes,
+        purgeFiles: (done) => this.files.reclaimer.reclaim(done),
+        event: this.handlers.event,
+        fatal: (error) => this.isHalted || this.fatal(error),
+      }),
       faults: options.faults,
       onFaultsChanged: (command) => {
         if (command !== 'faults')
@@ -372,6 +384,11 @@ export class Subsystems {
       metadata: () => (groups.coordination.suspended ? null : groups.files),
       clusterTime: () => groups.coordination.machine.time,
       hasLeader: () => groups.coordination.raft.leader !== '',
+      purgeFiles: (upTo, done) =>
+        this.cache.host.runCommand(FILE_PURGE_OPERATION, encode([upTo]), (count) =>
+          done(typeof count === 'number' ? count : null),
+        ),
+      catchUp: (done) => groups.coordination.confirmRead(this.now() + READ_INDEX_WAIT_MS_MAX, (error) => done(!error)),
       reportVersions: (upTo, missing, done) =>
         this.cache.host.runCommand(FILE_HOLDS_OPERATION, encode([self, upTo, missing]), (result) =>
           done(result === true),

@@ -6,6 +6,8 @@ export type NodeEvent =
   | 'certificate locks users out'
   | 'certificate not taken'
   | 'certificate renewed'
+  | 'compacted'
+  | 'compaction failed'
   | 'damaged'
   | 'disk full'
   | 'entry skipped'

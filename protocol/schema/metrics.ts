@@ -264,7 +264,11 @@ export const METRICS = {
     ['group'],
     'Size of the state that has changed since the last checkpoint began. At the limit, a new checkpoint is due.',
   ),
-  base_bytes: gauge('bytes', [], 'Size of the state store on disk. The file never shrinks; freed space is reused.'),
+  base_bytes: gauge(
+    'bytes',
+    [],
+    'Size of the state store on disk. Freed space is reused, and only `compact` shrinks the file.',
+  ),
   base_full: gauge(
     '',
     [],
