@@ -9,10 +9,12 @@ const CONNECTIONS_MAX = 32;
 const TIMEOUT_MS = 5000;
 /** The node yields to the event loop after formatting metrics for this long. */
 const FORMAT_SLICE_MS = 1;
+const NO_NODE = 'the node is starting or stopping';
 
 export interface MonitoredNode {
   readonly metrics: { readonly series: readonly MetricSeries[] };
   notReadyReason(): string | null;
+  notInQuorumReason(): string | null;
   reportException(action: string, error: unknown): void;
 }
 
@@ -35,13 +37,12 @@ export function serveHttp(address: string, getNode: () => MonitoredNode | null):
 
 function handleRequest(url: string, node: MonitoredNode | null, response: ServerResponse): void {
   const path = url.split('?', 1)[0];
-  const problem = node === null ? 'the node is starting or stopping' : node.notReadyReason();
   // Responding at all proves that the node's event loop is not blocked.
   if (path === '/healthz') sendText(response, 200, 'ok');
-  else if (path === '/readyz')
-    sendText(response, problem === null ? 200 : 503, problem === null ? 'ok' : `not ready: ${problem}`);
-  else if (path !== '/metrics') sendText(response, 404, 'not found: use /metrics, /healthz or /readyz');
-  else if (node === null) sendText(response, 503, `no metrics: ${problem}`);
+  else if (path === '/readyz') sendReadiness(response, node === null ? NO_NODE : node.notReadyReason());
+  else if (path === '/readyz/quorum') sendReadiness(response, node === null ? NO_NODE : node.notInQuorumReason());
+  else if (path !== '/metrics') sendText(response, 404, 'not found: use /metrics, /healthz, /readyz or /readyz/quorum');
+  else if (node === null) sendText(response, 503, `no metrics: ${NO_NODE}`);
   else streamMetrics(node, response.setHeader('content-type', CONTENT_TYPE), formatPrometheus(node.metrics.series));
 }
 
@@ -54,6 +55,10 @@ function respondSafely(node: MonitoredNode | null, response: ServerResponse, res
     if (response.headersSent) response.destroy();
     else sendText(response, 500, "INTERNAL: a bug in Concord failed this request; see the node's log");
   }
+}
+
+function sendReadiness(response: ServerResponse, problem: string | null): void {
+  sendText(response, problem === null ? 200 : 503, problem === null ? 'ok' : `not ready: ${problem}`);
 }
 
 function sendText(response: ServerResponse, status: number, text: string): void {

@@ -27,6 +27,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'certificate not taken',
   'damaged',
   'disk full',
+  'disk stalled',
   'entry skipped',
   'http server failed',
   'peer down',

@@ -25,6 +25,7 @@ import { ShardQueueService } from '../services/queues/queues.js';
 import type { SessionService } from '../services/sessions/sessions.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
+import type { DiskWatchdog } from './disk-watchdog.js';
 
 /** The node's status lists at most this many queues, and names at most `LISTED_WORKERS_MAX` workers for each. */
 const LISTED_QUEUES_MAX = 8;
@@ -40,6 +41,7 @@ export interface StatusSources {
   readonly network: NodeNetwork;
   readonly redirects: Redirects;
   readonly log: WriteAheadLog;
+  readonly diskWatchdog: DiskWatchdog;
   readonly stateStorage: StateStorage;
   readonly integrity: IntegrityManager;
   readonly cache: NodeCache;
@@ -128,6 +130,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     sessions: groups.sessions.size,
     clients: network.clients.applicationCount,
     space: log.spaceStatus(),
+    stall: sources.diskWatchdog.stall,
     bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },
     repair: stateStorage.repair,
     cache: cache.state,
@@ -226,26 +229,43 @@ export function describeLag(isRepairing: boolean, replicas: readonly ReplicaProg
   const lagging = replicas.filter(
     ({ applied, leaderCommit, isInstalling }) => isInstalling || leaderCommit === 0 || applied < leaderCommit,
   );
-  const [first, ...others] = lagging.map(({ group }) => group);
-  if (first === undefined) return null;
-  return `the node is catching up in Raft group ${first}${others.length === 0 ? '' : ` and ${others.length} more`}`;
+  return lagging.length === 0
+    ? null
+    : `the node is catching up in ${describeGroups(lagging.map(({ group }) => group))}`;
 }
 
-export function catchUpStatus({ options, groups, stateStorage }: StatusSources): string | null {
+export function describeGroups([first, ...others]: readonly string[]): string {
+  return `Raft group ${first}${others.length === 0 ? '' : ` and ${others.length} more`}`;
+}
+
+/** Returns the replicas on which the node's readiness depends. */
+export function activeReplicas({ options, groups }: Pick<StatusSources, 'options' | 'groups'>): Replica[] {
   // A replica that was removed while its node was down never learns of its removal if the log has since been compacted.
   const hasLeft = ({ raft }: Replica) => {
     const placement = groups.clusterMap.placement(raft.id);
     return placement?.settled === true && !placement.replicas.includes(options.id);
   };
   // Ignore stopped replicas, because a node that is not ready gets no clients, even if its other Raft groups work.
-  const replicas = [...groups.replicas()].filter(
+  return [...groups.replicas()].filter(
     (replica) => groups.isMemberOf(replica) && !hasLeft(replica) && replica.stopped === null,
   );
-  const progress = replicas.map(({ raft: { id, knownCommit }, applied, suspended }) => ({
+}
+
+export function catchUpStatus(sources: StatusSources): string | null {
+  const { stateStorage } = sources;
+  const progress = activeReplicas(sources).map(({ raft: { id, knownCommit }, applied, suspended }) => ({
     group: id,
     applied,
     leaderCommit: knownCommit,
     isInstalling: stateStorage.isInstalling(id) || suspended,
   }));
   return describeLag(stateStorage.repair !== null, progress);
+}
+
+/** Describes why the node's disk makes nothing durable, or returns null if it does. */
+export function describeDiskProblem({ diskWatchdog, log }: StatusSources): string | null {
+  const { stall } = diskWatchdog;
+  if (stall !== null)
+    return `the disk is stalled: a write to ${stall.file} has not finished for ${Math.round(stall.since_ms / 1000)} s`;
+  return log.spaceStatus() === 'full' ? 'the disk is full' : null;
 }

@@ -1,4 +1,4 @@
-/** Exchanges status with the connected members: free disk space, catch-up after startup, clocks and addresses. */
+/** Exchanges status with the connected members: free disk space, durable progress, clocks and addresses. */
 import type { WireMessage } from '../../protocol/wire/messages.js';
 import type { Environment } from '../environment/environment.js';
 import type { MemberFeatures } from './features.js';
@@ -38,7 +38,7 @@ export class Gossip {
     this.#election_ms = election_ms;
   }
 
-  /** True from startup until this node has caught up with its Raft groups. */
+  /** True from startup until this node has caught up with its Raft groups, and while its disk is stalled or full. */
   get isBehind(): boolean {
     return this.#isBehind;
   }
@@ -62,9 +62,14 @@ export class Gossip {
     for (const peer of this.#peers.connected()) this.#send(peer, { kind: 'room', lacking: isLow });
   }
 
-  setCaughtUp(): void {
-    this.#isBehind = false;
-    for (const peer of this.#peers.connected()) this.#send(peer, { kind: 'behind', is: false });
+  isPeerBehind(peer: string): boolean {
+    return this.#peersBehind.has(peer);
+  }
+
+  setBehind(isBehind: boolean): void {
+    if (isBehind === this.#isBehind) return;
+    this.#isBehind = isBehind;
+    for (const peer of this.#peers.connected()) this.#send(peer, { kind: 'behind', is: isBehind });
   }
 
   /** Returns how long a healthy link to the member can be idle, in ms. */

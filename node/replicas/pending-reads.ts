@@ -13,6 +13,7 @@ export type ReadCallback = (error: ConcordError | null) => void;
 interface WaitingRead {
   readonly done: ReadCallback;
   readonly deadline: number;
+  readonly isUrgent: boolean;
 }
 
 interface ConfirmedRead extends WaitingRead {
@@ -65,7 +66,7 @@ export class PendingReads {
   }
 
   add(deadline: number, done: ReadCallback, isUrgent: boolean): void {
-    this.#incoming.push({ done, deadline });
+    this.#incoming.push({ done, deadline, isUrgent });
     this.#isUrgent ||= isUrgent;
   }
 
@@ -132,9 +133,11 @@ export class PendingReads {
     for (const { done } of reads) done(error);
   }
 
-  #awaitApplied({ done, deadline: clientDeadline }: WaitingRead, index: number): void {
-    const deadline = Math.min(clientDeadline, this.#host.now() + APPLY_WAIT_MS_MAX);
-    this.#awaitingApply.push({ index, done, deadline, isClientDeadline: deadline === clientDeadline });
+  #awaitApplied({ done, deadline: clientDeadline, isUrgent }: WaitingRead, index: number): void {
+    // A follower's non-urgent read tests this replica, so no other node can serve the read.
+    const wait_ms = isUrgent || this.#replica.raft.isLeader ? APPLY_WAIT_MS_MAX : Number.POSITIVE_INFINITY;
+    const deadline = Math.min(clientDeadline, this.#host.now() + wait_ms);
+    this.#awaitingApply.push({ index, done, deadline, isUrgent, isClientDeadline: deadline === clientDeadline });
     this.#nextExpiryAt = Math.min(this.#nextExpiryAt, deadline);
   }
 

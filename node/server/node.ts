@@ -9,11 +9,10 @@ import type { NodeCache } from '../cache/node-cache.js';
 import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
 import type { Environment } from '../environment/environment.js';
 import type { NodeFiles } from '../files/node-files.js';
-import type { RecoveredStorage } from '../groups/create-raft-group.js';
 import type { Groups } from '../groups/groups.js';
 import type { IntegrityManager } from '../integrity/integrity-manager.js';
 import type { MetricsRegistry } from '../monitoring/metrics.js';
-import { buildNodeState, catchUpStatus } from '../monitoring/node-status.js';
+import { buildNodeState, catchUpStatus, describeDiskProblem, describeLag } from '../monitoring/node-status.js';
 import type { ClientConnection } from '../network/clients.js';
 import { EntryBatchError } from '../raft/entry-batch.js';
 import { LostEntriesError, type PeerMessage } from '../raft/types.js';
@@ -21,7 +20,7 @@ import { replicaStoppedError } from '../replicas/stop.js';
 import { type RequestHandlers, serveRequest } from '../requests/dispatch.js';
 import { OlderCopyError, StorageError } from '../storage/errors.js';
 import type { IterationScope, MainLoopHandlers } from './main-loop.js';
-import { Subsystems } from './subsystems.js';
+import { type NodeStorage, Subsystems } from './subsystems.js';
 
 const LEADERSHIP_TRANSFER_MS_MAX = 2000;
 /**
@@ -56,7 +55,7 @@ export class Node {
   #isStopping = false;
   #lastCacheWriteAt = Number.NEGATIVE_INFINITY;
 
-  constructor(env: Environment, options: NodeOptions, recovered: RecoveredStorage, handlers: NodeHandlers) {
+  constructor(env: Environment, options: NodeOptions, recovered: NodeStorage, handlers: NodeHandlers) {
     const loopHandlers: MainLoopHandlers = {
       tick: (now) => this.#tick(now),
       endIteration: (now, scope) => this.#endIterationOrFail(now, scope),
@@ -88,6 +87,7 @@ export class Node {
   /** Starts the node. `done` receives the listening address, or the error from opening the port. */
   start(done: (error: Error | null, address: string) => void): void {
     const { stateStorage, network, handlers } = this.#subsystems;
+    this.#subsystems.diskWatchdog.start();
     stateStorage.load(() => handlers.onStateLoaded());
     network.open((error, listener) => {
       if (listener !== null && error === null) {
@@ -121,7 +121,8 @@ export class Node {
   #drain(done: () => void): void {
     this.#isStopping = true;
     const startedAt = this.#subsystems.now();
-    const isStaying = (id: string) => !this.cache.isStopping(id);
+    const { gossip } = this.#subsystems.network.members;
+    const isStaying = (id: string) => !this.cache.isStopping(id) && !gossip.isPeerBehind(id);
     const poll = () => {
       const now = this.#subsystems.now();
       if (this.#subsystems.isHalted) return;
@@ -143,7 +144,7 @@ export class Node {
   /** Stops the node immediately and closes all resources, without finishing pending work. */
   halt(done: () => void): void {
     this.#subsystems.isHalted = true;
-    this.#subsystems.loop.stop();
+    this.#subsystems.stopTimers();
     this.cache.halt();
     this.#closeResources(done);
   }
@@ -157,6 +158,7 @@ export class Node {
     handlers.event('member', { cluster, incarnation });
     const now = this.#subsystems.now();
     for (const peer of network.peers.connected()) this.#onPeerConnected(peer, now);
+    if (this.#subsystems.options.http) this.#subsystems.quorumProbe.start();
     wake();
   }
 
@@ -244,7 +246,10 @@ export class Node {
     if (error !== null) return error;
     const { gossip } = this.#subsystems.network.members;
     if (this.files.isOpen && !(gossip.isBehind && gossip.peersReadyToLead().length > 0)) return null;
-    return new ConcordError('NO_LEADER', `${this.#subsystems.options.id} has just started and is catching up`);
+    const { id } = this.#subsystems.options;
+    const diskProblem = describeDiskProblem(this.#subsystems);
+    const message = diskProblem === null ? `${id} is catching up` : `${id} cannot serve files: ${diskProblem}`;
+    return new ConcordError('NO_LEADER', message);
   }
 
   #onClientDown(client: ClientConnection): void {
@@ -339,7 +344,8 @@ export class Node {
   #maintainAfterApplying(now: number): void {
     const { network, placement, admin } = this.#subsystems;
     const { clocks, gossip } = network.members;
-    if (gossip.isBehind && this.notReadyReason() === null) gossip.setCaughtUp();
+    if (describeDiskProblem(this.#subsystems) !== null) gossip.setBehind(true);
+    else if (gossip.isBehind && this.notReadyReason() === null) gossip.setBehind(false);
     admin.checkTransfers(now);
     const integrityDeadline = this.integrity.onIterationEnd(now);
     const timerDeadline = Math.min(admin.deadline(), placement.deadline(), clocks.deadline());
@@ -379,11 +385,25 @@ export class Node {
     return this.#notReadyError()?.message ?? catchUpStatus(this.#subsystems);
   }
 
+  /**
+   * Returns why this node does not count toward a quorum, or null. Unlike `notReadyReason`, it tolerates the brief lag
+   * of a busy replica. Needs the option `http`.
+   */
+  notInQuorumReason(): string | null {
+    const { stateStorage, quorumProbe } = this.#subsystems;
+    return (
+      this.#notReadyError()?.message ??
+      describeDiskProblem(this.#subsystems) ??
+      describeLag(stateStorage.repair !== null, []) ??
+      quorumProbe.describeProblem()
+    );
+  }
+
   // --- shutdown
 
   #close(done: () => void): void {
     this.#endIteration(this.#subsystems.now(), 'all');
-    this.#subsystems.loop.stop();
+    this.#subsystems.stopTimers();
     this.#subsystems.groupCommit.drain(() => {
       this.#flushConnections();
       this.#closeResources(done);

@@ -22,9 +22,12 @@ import type { IntegrityHost } from '../integrity/host.js';
 import { IntegrityManager } from '../integrity/integrity-manager.js';
 import { SkippedEntries } from '../integrity/skipped-entries.js';
 import { createStateCopier } from '../integrity/state-copy.js';
+import { DiskWatchdog } from '../monitoring/disk-watchdog.js';
 import type { MetricsRegistry } from '../monitoring/metrics.js';
 import { createNodeMetrics } from '../monitoring/node-metrics.js';
 import { buildNodeState, listSessions } from '../monitoring/node-status.js';
+import type { PendingSyncs } from '../monitoring/pending-syncs.js';
+import { QuorumProbe } from '../monitoring/quorum-probe.js';
 import { buildRingReport } from '../monitoring/ring-report.js';
 import { StatusFeed } from '../monitoring/status-feed.js';
 import { AddressReporter } from '../network/address-reporter.js';
@@ -58,6 +61,11 @@ const FILE_PURGE_OPERATION = FILE_SERVICE.operations['file.purge'].number;
 /** Maximum time that an admin request waits for this node to apply the entries committed before the request. */
 const READ_INDEX_WAIT_MS_MAX = 1000;
 
+export interface NodeStorage extends RecoveredStorage {
+  /** Tracks the writes of the node's file system, including those of `log`. */
+  readonly syncs: PendingSyncs;
+}
+
 export type NetworkInput = Pick<
   NetworkHandlers,
   | 'onBootstrapped'
@@ -87,6 +95,7 @@ export class Subsystems {
   readonly stateStorage: StateStorage;
   readonly integrity: IntegrityManager;
   readonly diskGuard: DiskSpaceGuard;
+  readonly diskWatchdog: DiskWatchdog;
   readonly groupCommit: GroupCommit;
   readonly audit: AuditLog;
   readonly sessionAddresses: SessionAddresses;
@@ -103,6 +112,7 @@ export class Subsystems {
   readonly addressReporter: AddressReporter;
   readonly placement: PlacementManager;
   readonly redirects: Redirects;
+  readonly quorumProbe: QuorumProbe;
   readonly metrics: MetricsRegistry;
   /** True once the node has stopped. The node then ignores all input. */
   isHalted = false;
@@ -110,12 +120,12 @@ export class Subsystems {
   constructor(
     env: Environment,
     options: NodeOptions,
-    recovered: RecoveredStorage,
+    recovered: NodeStorage,
     handlers: NodeHandlers,
     loopHandlers: MainLoopHandlers,
     input: NetworkInput,
   ) {
-    const { log, store } = recovered;
+    const { log, store, syncs } = recovered;
     const { id, identity } = options;
     this.env = env;
     this.options = options;
@@ -128,7 +138,10 @@ export class Subsystems {
       this.#members.saveSkipped(entries, done),
     );
     this.groups = this.#createGroups(recovered, skipped);
-    this.stateStorage = this.#createStateStorage(recovered);
+    this.stateStorage = this.#createStateStorage({
+      ...recovered,
+      store: syncs.trackStore(store, `${options.data}/base`),
+    });
     this.integrity = this.#createIntegrity(skipped);
     this.diskGuard = new DiskSpaceGuard(
       log,
@@ -137,6 +150,11 @@ export class Subsystems {
       this.#isLowOnSpace,
       () => this.network.members.gossip,
     );
+    this.diskWatchdog = new DiskWatchdog(env, syncs, options.data, {
+      event: handlers.event,
+      fatal: this.fatal,
+      onStallChanged: () => this.#onStallChanged(),
+    });
     this.groupCommit = new GroupCommit(
       log,
       this.now,
@@ -160,6 +178,7 @@ export class Subsystems {
     this.addressReporter = new AddressReporter(options, this.network, this.groups, this.cache.host);
     this.placement = new PlacementManager(options, this);
     this.redirects = new Redirects(id, this.groups, this.network);
+    this.quorumProbe = new QuorumProbe(env.scheduler, this);
     this.metrics = createNodeMetrics(this);
   }
 
@@ -185,9 +204,26 @@ export class Subsystems {
 
   readonly fatal = (error: Error): void => {
     this.isHalted = true;
-    this.loop.stop();
+    this.stopTimers();
     this.handlers.fatal(error);
   };
+
+  stopTimers(): void {
+    this.loop.stop();
+    this.diskWatchdog.stop();
+    this.quorumProbe.stop();
+  }
+
+  /** Raft transfers a leadership only while a write to its own log is slow, which an idle group never notices. */
+  #onStallChanged(): void {
+    this.notifyStatusChanged();
+    if (this.diskWatchdog.stall === null) return;
+    const ready = this.#members.gossip.peersReadyToLead();
+    const isReady = (id: string) => ready.includes(id);
+    for (const { raft } of this.groups.replicas())
+      if (raft.isLeader && raft.isQuorum(isReady))
+        raft.transferLeadership(raft.bestTransferTarget(this.now(), isReady), this.now());
+  }
 
   get #members(): Membership {
     return this.network.members;

@@ -5,6 +5,7 @@ import type { Damage } from '../../protocol/schema/node-state.js';
 import { allGroupNames } from '../../protocol/schema/routing.js';
 import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
 import type { Callback, Environment, FileError } from '../environment/environment.js';
+import { PendingSyncs } from '../monitoring/pending-syncs.js';
 import { hasMembersDigest } from '../network/bootstrap.js';
 import { Node } from '../server/node.js';
 import { bootIdsAfterRollback } from '../storage/boot-ids.js';
@@ -51,12 +52,14 @@ export function bootNode(
 }
 
 function openNode(
-  env: Environment,
+  untrackedEnv: Environment,
   options: BootOptions,
   loadedIdentity: LoadedIdentity,
   handlers: BootHandlers,
   done: Callback<Node | null>,
 ): void {
+  const syncs = new PendingSyncs(() => untrackedEnv.scheduler.now());
+  const env = { ...untrackedEnv, files: syncs.trackFiles(untrackedEnv.files) };
   const { data, segment_bytes } = options;
   const { event } = handlers;
   let hasFailed = false;
@@ -91,7 +94,12 @@ function openNode(
       const initialMembers = hasMembersDigest(identity) ? identity.firstMembers : [...options.members.keys()];
       const shards = identity.shards || options.shards;
       const nodeOptions = { ...options, identity, initialMembers, shards };
-      node = new Node(env, nodeOptions, { ...opened, corruptions }, { event, fatal, saveIdentity, onStateLoaded });
+      node = new Node(
+        env,
+        nodeOptions,
+        { ...opened, corruptions, syncs },
+        { event, fatal, saveIdentity, onStateLoaded },
+      );
     } catch (error) {
       // The consensus core throws if the data on disk is inconsistent.
       fatal(error as Error);

@@ -10,6 +10,8 @@ export type NodeEvent =
   | 'compaction failed'
   | 'damaged'
   | 'disk full'
+  | 'disk resumed'
+  | 'disk stalled'
   | 'entry skipped'
   | 'fault'
   | 'http server failed'

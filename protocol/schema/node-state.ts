@@ -109,6 +109,14 @@ export interface RepairState {
   readonly damaged: readonly DataCorruption[];
 }
 
+/** A write or sync that a node's disk has not finished for at least 8 seconds. */
+export interface DiskStall {
+  /** The file or directory that is being written, relative to the node's data directory. */
+  readonly file: string;
+  /** The time since the write or sync began, in milliseconds. */
+  readonly since_ms: number;
+}
+
 /** An injected fault that is active on a node. Fields that do not apply to its kind are null. */
 export interface Fault {
   /**
@@ -304,6 +312,8 @@ export interface NodeState {
    * nearly used up, or writes to it keep failing.
    */
   readonly space: 'ok' | 'low' | 'full';
+  /** The overdue write if the node's disk is stalled; otherwise null. Absent in releases up to 0.3.0. */
+  readonly stall?: DiskStall | null;
   /** The node's disk usage. */
   readonly bytes: {
     /** The size of the write-ahead log, in bytes. */

@@ -332,7 +332,7 @@ export const MESSAGES = {
   /** The response to `clock_ask`. `wall` is the sender's wall-clock time in Unix ms. */
   clock: message(58, 'peer', { sent: u53, wall: u53 }),
 
-  /** Whether the sender is still catching up after a start, so other nodes should lead. Needs entries of version 3. */
+  /** Whether the sender is catching up or cannot write, so other nodes should lead. Needs entries of version 3. */
   behind: message(59, 'peer', { is: flag }),
 
   // Messages between the cache that owns a cache line and its backup replica, which holds unflushed writes.

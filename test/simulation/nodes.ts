@@ -52,6 +52,8 @@ export interface SimulationOptions {
   readonly compare_ms?: number;
   /** If true, the test injects bugs, so a stopped or diverged replica does not fail it. Default: false. */
   readonly injectsBugs?: boolean;
+  /** If true, the nodes run the quorum probe, as they do when they serve HTTP. Default: false. */
+  readonly probesQuorum?: boolean;
   /** Approximate latency of a disk call, in ms. */
   readonly disk_ms?: number;
   /** Settings of the nodes' caches. Default: those of a real node. */
@@ -324,6 +326,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
       ...(this.options.cache && { cache: this.options.cache }),
       ...(this.options.files && { files: this.options.files }),
       ...(this.options.limits && { limits: this.options.limits }),
+      ...(this.options.probesQuorum && { http: 'simulated' }),
       version: '0',
       pid: 1,
     };
@@ -395,6 +398,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     } else if (eventName === 'role')
       this.note(`${id} ${fields['group']} ${fields['role']} term ${fields['term']} leader ${fields['leader'] || '-'}`);
     else if (eventName === 'peer down') this.note(`${id} lost its link to ${fields['peer']}: ${fields['reason']}`);
+    else if (eventName === 'disk stalled' || eventName === 'disk resumed') this.note(`${id} ${eventName}`);
     else if (eventName === 'member') {
       this.note(`${id} is a member of ${fields['cluster']}`);
       if (this.machine(id).isImpostor)

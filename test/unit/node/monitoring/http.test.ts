@@ -87,6 +87,7 @@ describe('node readiness', () => {
 describe('HTTP endpoints of a node', () => {
   let node: MonitoredNode | null;
   let unready: string | null;
+  let outOfQuorum: string | null;
   let failures: unknown[];
   let server: ReturnType<typeof serveHttp>;
   const fetchText = async (path: string, method = 'GET') => {
@@ -97,9 +98,15 @@ describe('HTTP endpoints of a node', () => {
   beforeEach(async () => {
     const metrics = new MetricsRegistry();
     metrics.add('up', {}, () => 1);
-    node = { metrics, notReadyReason: () => unready, reportException: (_, error) => failures.push(error) };
+    node = {
+      metrics,
+      notReadyReason: () => unready,
+      notInQuorumReason: () => outOfQuorum,
+      reportException: (_, error) => failures.push(error),
+    };
     failures = [];
     unready = null;
+    outOfQuorum = null;
     server = serveHttp('127.0.0.1:0', () => node);
     await once(server, 'listening');
   });
@@ -118,6 +125,14 @@ describe('HTTP endpoints of a node', () => {
     expect(await fetchText('/healthz'), 'a restart would not help, so the node counts as live').to.equal('200 ok\n');
   });
 
+  it('fails only /readyz/quorum if the node has no quorum', async () => {
+    expect(await fetchText('/readyz/quorum')).to.equal('200 ok\n');
+    outOfQuorum = 'the disk is full';
+    expect(await fetchText('/readyz/quorum')).to.equal('503 not ready: the disk is full\n');
+    expect(await fetchText('/readyz')).to.equal('200 ok\n');
+    expect(await fetchText('/healthz')).to.equal('200 ok\n');
+  });
+
   it('fails only the scrape if reading a metric throws', async () => {
     const bug = new Error('a bug');
     const metrics = new MetricsRegistry();
@@ -134,6 +149,7 @@ describe('HTTP endpoints of a node', () => {
     node = null;
     expect(await fetchText('/healthz')).to.equal('200 ok\n');
     expect(await fetchText('/readyz')).to.match(/^503 .*starting/);
+    expect(await fetchText('/readyz/quorum')).to.match(/^503 .*starting/);
     expect(await fetchText('/metrics')).to.match(/^503 .*starting/);
   });
 

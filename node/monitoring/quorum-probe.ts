@@ -1,0 +1,76 @@
+/**
+ * Tests regularly that this node is in contact with a quorum, by confirming a read in each of its Raft groups. A read
+ * needs a round trip to a leader that a majority follows, and a replica that has applied the leader's commit index.
+ * The test therefore also fails after a one-way partition, and while the replica is catching up.
+ */
+import type { Scheduler, Timer } from '../../protocol/platform/env.js';
+import type { Replica } from '../replicas/replica.js';
+import { activeReplicas, describeGroups, type StatusSources } from './node-status.js';
+
+const PROBE_INTERVAL_MS = 1000;
+/** A confirmation is valid for this many election timeouts, so that it outlasts an election, even after a split vote. */
+const VALID_ELECTION_TIMEOUTS = 6;
+const VALID_MS_MIN = 6000;
+
+type QuorumSources = Pick<StatusSources, 'options' | 'groups' | 'network'>;
+
+export class QuorumProbe {
+  readonly #scheduler: Scheduler;
+  readonly #sources: QuorumSources;
+  readonly #valid_ms: number;
+  /** When each replica last confirmed a read, in monotonic ms. */
+  readonly #confirmedAt = new Map<Replica, number>();
+  readonly #confirming = new Set<Replica>();
+  #timer: Timer | null = null;
+
+  constructor(scheduler: Scheduler, sources: QuorumSources) {
+    this.#scheduler = scheduler;
+    this.#sources = sources;
+    this.#valid_ms = Math.max(VALID_MS_MIN, VALID_ELECTION_TIMEOUTS * sources.options.raft.election_ms);
+  }
+
+  start(): void {
+    this.#timer = this.#scheduler.after(PROBE_INTERVAL_MS, () => this.start());
+    for (const replica of this.#requiredReplicas()) if (!this.#confirming.has(replica)) this.#confirm(replica);
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  /** Describes the Raft groups in which this node has lost its quorum or is catching up, or returns null. */
+  describeProblem(): string | null {
+    const { options, groups, network } = this.#sources;
+    const cutoff = this.#scheduler.now() - this.#valid_ms;
+    const isConnected = (id: string) => id === options.id || network.peers.isUp(id);
+    // Ignore a shard whose other voters are down. Otherwise, two failures could leave a large cluster no ready node.
+    const unconfirmed = this.#requiredReplicas()
+      .filter((replica) => (this.#confirmedAt.get(replica) ?? Number.NEGATIVE_INFINITY) < cutoff)
+      .filter((replica) => replica === groups.coordination || replica.raft.isQuorum(isConnected));
+    if (unconfirmed.length === 0) return null;
+    return `the node is not in sync with a quorum of ${describeGroups(unconfirmed.map(({ raft }) => raft.id))}`;
+  }
+
+  /** Returns the coordination group's replica, and the replicas of the shards in which this node votes. */
+  #requiredReplicas(): Replica[] {
+    const { options, groups } = this.#sources;
+    const isVotingShard = (replica: Replica) => replica !== groups.coordination && replica.raft.hasVoter(options.id);
+    return [groups.coordination, ...activeReplicas(this.#sources).filter(isVotingShard)];
+  }
+
+  #confirm(replica: Replica): void {
+    const { groups } = this.#sources;
+    this.#confirming.add(replica);
+    const onResult = (error: Error | null) => {
+      this.#confirming.delete(replica);
+      if (error !== null) return;
+      const now = this.#scheduler.now();
+      this.#confirmedAt.set(replica, now);
+      if (replica !== groups.coordination) return;
+      // A shard that moves here must not make the node unready until the shard's first confirmation.
+      const required = new Set(this.#requiredReplicas());
+      for (const shard of groups.shards()) if (!required.has(shard)) this.#confirmedAt.set(shard, now);
+    };
+    replica.confirmRead(this.#scheduler.now() + this.#valid_ms, onResult, false);
+  }
+}
