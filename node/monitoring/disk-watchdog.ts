@@ -8,9 +8,9 @@ import { type Environment, type FileError, isOutOfSpace } from '../environment/e
 import type { PendingSync, PendingSyncs } from './pending-syncs.js';
 
 const CHECK_INTERVAL_MS = 1000;
-/** The disk is stalled once a call has waited this long, plus the time to write its bytes at `SLOWEST_BYTES_PER_MS`. */
+/** The disk is stalled once a call has waited this long, plus a second for each `SLOWEST_BYTES_PER_SECOND` in it. */
 const STALL_MS = 8000;
-const SLOWEST_BYTES_PER_MS = 2000;
+const SLOWEST_BYTES_PER_SECOND = 2 << 20;
 /** The node writes the probe file if no sync has finished for this long. */
 const PROBE_IDLE_MS = 3000;
 const PROBE_FILE = 'disk-probe';
@@ -19,6 +19,8 @@ const PROBE_BYTES = Buffer.alloc(512);
 export interface DiskWatchdogHandlers extends Pick<NodeHandlers, 'event' | 'fatal'> {
   /** Called after each check during a stall, and once after the stall has ended. */
   onStallChanged(): void;
+  /** Called at the start and then once per second, to check that the node's data files still exist. */
+  checkFiles(onLost: (error: Error) => void): void;
 }
 
 export class DiskWatchdog {
@@ -54,6 +56,7 @@ export class DiskWatchdog {
   }
 
   start(): void {
+    this.#handlers.checkFiles((error) => this.#fail(error));
     this.#timer = startDeadline(this.#env.scheduler, CHECK_INTERVAL_MS, () => {
       this.start();
       this.#check(this.#env.scheduler.now());
@@ -71,7 +74,7 @@ export class DiskWatchdog {
       calls.map((call) => [call, (this.#waited_ms.get(call) ?? -CHECK_INTERVAL_MS) + CHECK_INTERVAL_MS]),
     );
     const isOverdue = (call: PendingSync) =>
-      (this.#waited_ms.get(call) ?? 0) >= STALL_MS + Math.floor(call.bytes / SLOWEST_BYTES_PER_MS / 1000) * 1000;
+      (this.#waited_ms.get(call) ?? 0) >= STALL_MS + 1000 * Math.floor(call.bytes / SLOWEST_BYTES_PER_SECOND);
     this.#setStalledCall(calls.find(isOverdue) ?? null, now);
     if (!this.#isProbing && now - this.#syncs.lastSyncAt >= PROBE_IDLE_MS) this.#probe();
   }
@@ -92,13 +95,17 @@ export class DiskWatchdog {
     this.#isProbing = true;
     const finish = (error: FileError | null) => {
       this.#isProbing = false;
-      // A full disk is reported separately. After any other error, the next write to the log would fail too.
-      if (error !== null && !isOutOfSpace(error) && this.#timer !== null) this.#handlers.fatal(error);
+      // A full disk and a missing directory have their own reports. After any other error, the log would fail too.
+      if (error !== null && !isOutOfSpace(error) && error.code !== 'ENOENT') this.#fail(error);
     };
     this.#env.files.open(`${this.#directory}/${PROBE_FILE}`, { create: true, durable: true }, (openError, file) => {
       if (openError) finish(openError);
       else file.write(0, PROBE_BYTES, (writeError) => file.close((closeError) => finish(writeError ?? closeError)));
     });
+  }
+
+  #fail(error: Error): void {
+    if (this.#timer !== null) this.#handlers.fatal(error);
   }
 
   #nameOf({ path }: PendingSync): string {

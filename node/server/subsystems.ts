@@ -49,6 +49,7 @@ import { requiredAccessOf } from '../requests/required-permissions.js';
 import { SessionAddresses } from '../requests/session-addresses.js';
 import { SubscriptionTable } from '../requests/subscriptions.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
+import type { DataFileGuard } from '../storage/data-file-guard.js';
 import { CompactedError } from '../storage/errors.js';
 import type { LogLocation, WriteAheadLog } from '../storage/write-ahead-log.js';
 import { MainLoop, type MainLoopHandlers } from './main-loop.js';
@@ -64,6 +65,7 @@ const READ_INDEX_WAIT_MS_MAX = 1000;
 export interface NodeStorage extends RecoveredStorage {
   /** Tracks the writes of the node's file system, including those of `log`. */
   readonly syncs: PendingSyncs;
+  readonly dataFiles: DataFileGuard | null;
 }
 
 export type NetworkInput = Pick<
@@ -125,7 +127,7 @@ export class Subsystems {
     loopHandlers: MainLoopHandlers,
     input: NetworkInput,
   ) {
-    const { log, store, syncs } = recovered;
+    const { log, store, syncs, dataFiles } = recovered;
     const { id, identity } = options;
     this.env = env;
     this.options = options;
@@ -154,6 +156,7 @@ export class Subsystems {
       event: handlers.event,
       fatal: this.fatal,
       onStallChanged: () => this.#onStallChanged(),
+      checkFiles: (onLost) => dataFiles?.check(identity, onLost),
     });
     this.groupCommit = new GroupCommit(
       log,

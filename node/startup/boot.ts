@@ -10,7 +10,8 @@ import { hasMembersDigest } from '../network/bootstrap.js';
 import { Node } from '../server/node.js';
 import { bootIdsAfterRollback } from '../storage/boot-ids.js';
 import type { StoreOpenAttempt } from '../storage/crash-guard.js';
-import { OlderCopyError } from '../storage/errors.js';
+import { DataFileGuard } from '../storage/data-file-guard.js';
+import { DataLostError, OlderCopyError } from '../storage/errors.js';
 import { type Identity, readIdentity, writeIdentity } from '../storage/identity.js';
 import { IdentityWriter } from './identity-writer.js';
 import { type LoadedIdentity, loadIdentity, startError } from './load-identity.js';
@@ -59,8 +60,11 @@ function openNode(
   done: Callback<Node | null>,
 ): void {
   const syncs = new PendingSyncs(() => untrackedEnv.scheduler.now());
-  const env = { ...untrackedEnv, files: syncs.trackFiles(untrackedEnv.files) };
   const { data, segment_bytes } = options;
+  const files = syncs.trackFiles(untrackedEnv.files);
+  // Only a node that has a process of its own uses the real file system.
+  const dataFiles = untrackedEnv.process === undefined ? null : new DataFileGuard(files, data);
+  const env = { ...untrackedEnv, files: dataFiles?.files ?? files };
   const { event } = handlers;
   let hasFailed = false;
   let node: Node | null = null;
@@ -97,7 +101,7 @@ function openNode(
       node = new Node(
         env,
         nodeOptions,
-        { ...opened, corruptions, syncs },
+        { ...opened, corruptions, syncs, dataFiles },
         { event, fatal, saveIdentity, onStateLoaded },
       );
     } catch (error) {
@@ -123,7 +127,10 @@ function prepareRepair(
 ): void {
   const { path = '' } = error as FileError & { path?: string };
   // A corrupt log needs no action here, because opening the log detects the corruption again.
-  if (!isCorruptOrRolledBack(error) || path.startsWith(`${data}/log/`)) {
+  const isDamaged = isCorruptOrRolledBack(error) && !path.startsWith(`${data}/log/`);
+  // A log that has lost its newest segments can look complete, so only this process knows that entries are missing.
+  const hasLostLog = error instanceof DataLostError && error.part === 'log';
+  if (!isDamaged && !hasLostLog) {
     done(null);
     return;
   }
@@ -132,7 +139,7 @@ function prepareRepair(
     const isRollback = error instanceof OlderCopyError;
     const starts = isRollback ? bootIdsAfterRollback(identity.starts, env.random) : identity.starts;
     writeIdentity(env.files, data, { ...identity, starts, repairing: allGroupNames(identity.shards) }, (writeError) => {
-      if (writeError !== null) return done(null);
+      if (writeError !== null || hasLostLog) return done(null);
       // An older copy is valid and only lacks later data, so nothing is quarantined.
       if (isRollback) {
         event('damaged', { part: 'folder', error: error.message });

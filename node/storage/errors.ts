@@ -60,3 +60,21 @@ export class OlderCopyError extends Error implements FileError {
     );
   }
 }
+
+/** A data file was deleted or replaced while the node was running. */
+export class DataLostError extends Error implements FileError {
+  override readonly name = 'DataLostError';
+  readonly code = 'DATA_LOST';
+  readonly part: 'identity' | 'log' | 'base';
+
+  constructor(part: DataLostError['part'], path: string) {
+    const nextStep =
+      part === 'identity'
+        ? 'If the data directory was moved or unmounted, put it back and start the node. Otherwise, replace the node.'
+        : 'Start the node again to resync it from its peers. A single node must be restored from a backup.';
+    super(
+      `${path} was deleted or replaced while the node was running, so the node stops: its writes would not be durable. ${nextStep}`,
+    );
+    this.part = part;
+  }
+}
