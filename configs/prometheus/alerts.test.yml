@@ -91,7 +91,7 @@ tests:
           - exp_labels: { cluster: a, severity: critical }
             exp_annotations:
               summary: One more node failure would make part of a unavailable
-              description: n3 is unreachable. Run concord health to find the missing node, and bring it back before you restart any other node.
+              description: n3 is unreachable. Run concord health to find the node that is missing or resyncing, and bring it back before you restart any other node.
 
   - name: nodes of release 0.2.0 lose the quorum, by two failures and by a partition
     interval: 1m
@@ -250,6 +250,37 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConcordDiskLow", cluster="a"}', value: 1 }
           - { labels: '{alertname="ConcordDiskFull", cluster="a"}', value: 1 }
+
+  - name: a stalled or full disk raises only its own alert, and a brief stall or a long checkpoint raises none
+    interval: 15s
+    input_series:
+      - { series: 'up{job="concord", cluster="a", node="n1", instance="a1"}', values: "1x80" }
+      - { series: 'up{job="concord", cluster="a", node="n2", instance="a2"}', values: "1x80" }
+      - { series: 'up{job="concord", cluster="a", node="n3", instance="a3"}', values: "1x80" }
+      - { series: 'concord_leads{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "1x80" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="a", node="n1", instance="a1", group="c"}', values: "0x80" }
+      - { series: 'up{job="concord", cluster="b", node="n1", instance="b1"}', values: "1x80" }
+      - { series: 'up{job="concord", cluster="b", node="n2", instance="b2"}', values: "1x80" }
+      - { series: 'up{job="concord", cluster="b", node="n3", instance="b3"}', values: "1x80" }
+      - { series: 'concord_leads{job="concord", cluster="b", node="n1", instance="b1", group="c"}', values: "1x80" }
+      - { series: 'concord_voters_to_spare{job="concord", cluster="b", node="n1", instance="b1", group="c"}', values: "0x80" }
+      - { series: 'concord_disk_stalled{job="concord", cluster="a", node="n2", instance="a2"}', values: "1x80" }
+      - { series: 'concord_disk_oldest_sync_seconds{job="concord", cluster="a", node="n2", instance="a2"}', values: "10+15x80" }
+      - { series: 'concord_disk_space{job="concord", cluster="b", node="n2", instance="b2", state="ok"}', values: "0x80" }
+      - { series: 'concord_disk_space{job="concord", cluster="b", node="n2", instance="b2", state="full"}', values: "1x80" }
+      - { series: 'concord_disk_stalled{job="concord", cluster="c", node="n1", instance="c1"}', values: "0 0 0 0 1 0x75" }
+      - { series: 'concord_disk_oldest_sync_seconds{job="concord", cluster="c", node="n1", instance="c1"}', values: "12x80" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="ConcordDiskStalled", cluster="a"}', value: 1 }
+          - { labels: '{alertname="ConcordDiskFull", cluster="b"}', value: 1 }
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="ConcordDiskStalled", cluster="a"}', value: 1 }
+          - { labels: '{alertname="ConcordDiskFull", cluster="b"}', value: 1 }
 
   - name: a backup is old, missing or recent
     interval: 4m

@@ -28,6 +28,9 @@ import type { StatusSources } from './node-status.js';
 import { addPerQueueMetrics, addQueueMetrics } from './queue-metrics.js';
 import { addQuorumMetrics } from './quorum-metrics.js';
 
+/** While a sync has been unfinished for this long, the disk's free space is reported as last measured. */
+const DISK_BUSY_MS = 1000;
+
 export interface MetricSources extends StatusSources {
   readonly commands: CommandHandler;
   readonly reads: ReadHandler;
@@ -43,7 +46,8 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   metrics.add('uptime_seconds', {}, () => Math.round(sources.now() - sources.startedAt) / 1000);
   metrics.add('version_info', { version: sources.options.version }, () => 1);
   const { process, certificate } = sources.env;
-  if (process !== undefined) addProcessMetrics(metrics, process, sources.options.data);
+  if (process !== undefined)
+    addProcessMetrics(metrics, process, sources.options.data, () => sources.diskWatchdog.oldestSync_ms > DISK_BUSY_MS);
   if (certificate !== undefined)
     metrics.add('certificate_end_time_seconds', {}, () => Math.floor(certificate.expires_at / 1000));
   metrics.addHistogram('turn_seconds', {}, sources.loop.iterationDurations);
@@ -70,7 +74,12 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   return metrics;
 }
 
-export function addProcessMetrics(metrics: MetricsRegistry, process: ProcessProbe, dataDirectory = '.'): void {
+export function addProcessMetrics(
+  metrics: MetricsRegistry,
+  process: ProcessProbe,
+  dataDirectory = '.',
+  isDiskBusy = () => false,
+): void {
   metrics.add('start_time_seconds', {}, () => process.startTime);
   metrics.add('cpu_seconds_total', { mode: 'user' }, () => process.cpu().user);
   metrics.add('cpu_seconds_total', { mode: 'system' }, () => process.cpu().system);
@@ -79,9 +88,11 @@ export function addProcessMetrics(metrics: MetricsRegistry, process: ProcessProb
   metrics.add('heap_total_bytes', {}, () => process.memory().heapTotal);
   metrics.add('external_memory_bytes', {}, () => process.memory().external);
   metrics.addSummary('event_loop_delay_seconds', {}, process.loopDelay);
+  let disk: ReturnType<ProcessProbe['disk']> = null;
   for (const part of ['free', 'size'] as const)
     metrics.addDynamic(`disk_${part}_bytes`, () => {
-      const disk = process.disk(dataDirectory);
+      // The call is synchronous, so a hung network file system would block the event loop.
+      if (!isDiskBusy()) disk = process.disk(dataDirectory);
       return disk === null ? [] : [[{}, disk[part]]];
     });
 }
@@ -161,13 +172,18 @@ function addReplicaMetrics(
   metrics.addWithLimit('log_cache_bytes', labels, settings.log_cache_bytes_max, () => raft.log.cachedBytes);
 }
 
-function failureTolerance({ raft }: Replica, { groups, network, options, now }: MetricSources): number {
+function failureTolerance({ raft }: Replica, { network, options, stateStorage, now }: MetricSources): number {
+  const { gossip } = network.members;
   const { voters } = raft.view().configuration;
   // A paused or partitioned node keeps its connections open, so only the leader notices that it is unresponsive.
   const isReachable = (id: string) =>
     raft.isLeader ? now() - (raft.lastContactAt(id) ?? 0) < options.raft.election_ms : network.peers.isUp(id);
-  const reachable = voters.filter((id) => id === groups.multiRaft.self || isReachable(id)).length;
-  return reachable - majorityOf(voters.length);
+  const resyncing = stateStorage.snapshotSender.recipients(raft.id);
+  const makesProgress = (id: string) =>
+    id === options.id
+      ? !gossip.isBehind && !stateStorage.isInstalling(raft.id)
+      : isReachable(id) && !gossip.isPeerBehind(id) && !resyncing.includes(id);
+  return voters.filter(makesProgress).length - majorityOf(voters.length);
 }
 
 function uncommittedBytes({ raft }: Replica): number {
@@ -230,7 +246,12 @@ function addCacheMetrics(metrics: MetricsRegistry, { counts, linesByState, trans
   for (const state of ['M', 'E', 'S'] as const) metrics.add('cache_lines', { state }, () => linesByState[state]);
 }
 
-function addDiskMetrics(metrics: MetricsRegistry, { groupCommit, log, stateStorage }: MetricSources): void {
+function addDiskMetrics(
+  metrics: MetricsRegistry,
+  { groupCommit, diskWatchdog, log, stateStorage }: MetricSources,
+): void {
+  metrics.add('disk_oldest_sync_seconds', {}, () => Math.round(diskWatchdog.oldestSync_ms) / 1000);
+  metrics.add('disk_stalled', {}, () => Number(diskWatchdog.stall !== null));
   metrics.addHistogram('disk_append_seconds', {}, groupCommit.appendLatency);
   metrics.addHistogram('disk_sync_seconds', {}, log.syncDurations);
   metrics.addHistogram('disk_batch_bytes', {}, groupCommit.batchBytes);

@@ -116,7 +116,7 @@ export const METRICS = {
   voters_to_spare: gauge(
     'members',
     ['group'],
-    'Number of additional voter failures that the Raft group can tolerate; negative if it has no quorum. The leader counts the voters that respond, and other nodes count those they are connected to.',
+    'Number of additional voter failures that the Raft group can tolerate; negative if it has no quorum. The leader counts the voters that respond, and other nodes count those they are connected to. A voter does not count while its disk is stalled or full, or while it is catching up or resyncing.',
   ),
   elections_started_total: counter(
     'elections',
@@ -224,6 +224,16 @@ export const METRICS = {
     'Time until a write batch is durable in the write-ahead log, including waiting for space, writing and syncing.',
   ),
   disk_sync_seconds: histogram('seconds', [], 'Duration of each synchronous write to the write-ahead log.'),
+  disk_oldest_sync_seconds: gauge(
+    'seconds',
+    [],
+    'Age of the oldest unfinished write or sync of the log, a checkpoint or a file chunk; 0 if there is none.',
+  ),
+  disk_stalled: gauge(
+    '',
+    [],
+    '1 while a write or sync has been unfinished for 8 seconds plus 1 second per 2 MiB, otherwise 0.',
+  ),
   disk_batch_bytes: histogram('bytes', [], 'Size of the log entries in each write batch of the write-ahead log.'),
   disk_runs_read_total: counter(
     'runs',

@@ -29,6 +29,7 @@ import { DETERMINISM_MUTATIONS } from './definitions/determinism.js';
 import { ELECTION_MUTATIONS } from './definitions/election.js';
 import { FILE_MUTATIONS } from './definitions/files.js';
 import { FLOW_MUTATIONS } from './definitions/flows.js';
+import { HEALTH_MUTATIONS } from './definitions/health.js';
 import { JOB_ADMIN_MUTATIONS } from './definitions/job-admin.js';
 import { JOB_QUEUE_MUTATIONS } from './definitions/job-queues.js';
 import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
@@ -75,4 +76,5 @@ export const MUTATIONS: readonly Mutation[] = [
   ...RETRY_MUTATIONS,
   ...UNIQUE_JOB_MUTATIONS,
   ...FILE_MUTATIONS,
+  ...HEALTH_MUTATIONS,
 ];

@@ -11,6 +11,7 @@ import {
 } from '../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from './cluster-status.js';
+import { diskFailureOf } from './quorum-health.js';
 import { groupRows, isLeaving } from './status-rows.js';
 
 /** The worst-case numbers of node and zone failures after which every durable command still works. */
@@ -21,7 +22,7 @@ export interface FailureTolerance {
   readonly node_failures: number;
   /** Zone failures that the placement survives if all members are up; null if no member has a zone. */
   readonly zone_failures: number | null;
-  /** How many more nodes can fail, given those that are down or under repair; null if a quorum is already lost. */
+  /** How many more nodes can fail, given those that are down, resyncing or cannot write; null without a quorum. */
   readonly node_failures_left: number | null;
   /** How many more zones can fail now; null if a quorum is already lost, or if no member has a zone. */
   readonly zone_failures_left: number | null;
@@ -53,9 +54,14 @@ export function computeTolerance(status: ClusterStatus): FailureTolerance {
     }),
     { group: '', eligibleNodes: staying, needed: files.nodes, failureDomainsNeeded: files.domains },
   ];
-  const up = new Set(status.members.filter(isUp).map(({ id }) => id));
+  const writable = new Set(
+    status.members.filter((member) => isUp(member) && diskFailureOf(member.state) === null).map(({ id }) => id),
+  );
   const isUsable = (id: string, group: string) =>
-    up.has(id) && !replicasOf(status, group).some((replica) => replica.id === id && replica.state.repairing);
+    writable.has(id) &&
+    !replicasOf(status, group).some(
+      (replica) => replica.id === id && (replica.state.repairing || replica.state.installing),
+    );
   // The voters of a group are unknown if none of its replicas responded.
   const known = quorums.filter(({ eligibleNodes }) => eligibleNodes.length > 0);
   const placementMargin = worstMargin(known.map((quorum) => failureMarginOf(quorum, quorum.eligibleNodes, zoneOf)));

@@ -1,6 +1,6 @@
 /** Derives the problems that `health` and `status` report from the cluster status. */
 
-import { formatDuration } from '../format/format.js';
+import { formatAge, formatDuration } from '../format/format.js';
 import { formatNames } from '../syntax/names.js';
 import { type ClusterStatus, isUp, type MemberStatus, replicasOf } from './cluster-status.js';
 import { describeFaults, describeRepair } from './fault-text.js';
@@ -12,7 +12,7 @@ import {
   uncheckedGroupProblems,
   uncheckedGroups,
 } from './link-problems.js';
-import { computeQuorumHealth } from './quorum-health.js';
+import { computeQuorumHealth, diskFailureOf } from './quorum-health.js';
 import { describeRisk, type FragileGroup } from './risk.js';
 import { type GroupRow, groupRows } from './status-rows.js';
 
@@ -85,7 +85,7 @@ function nodeProblems(
 ): HealthProblem[] {
   const { id, state } = member;
   if (state === null) return [];
-  const { repair, groups, space } = state;
+  const { repair, groups, space, stall } = state;
   // A snapshot is the normal way to fill a new replica, which has no vote yet.
   const installing = rows
     .filter(({ group, replicas }) => groups[group]?.installing === true && replicas.includes(id))
@@ -107,6 +107,11 @@ function nodeProblems(
     add(
       `${id} is far behind and is receiving a snapshot of ${formatNames(installing)}`,
       `no action needed: ${id} catches up automatically`,
+    );
+  if (stall != null)
+    add(
+      `the disk of ${id} is stalled: a write to ${stall.file} has not finished for ${formatAge(stall.since_ms)}`,
+      `check the disk of ${id} and the kernel log of its machine, and stop no other node: ${id} resumes automatically when the write finishes`,
     );
   if (space !== 'ok')
     add(
@@ -130,13 +135,14 @@ function groupProblems(
   const fragile: FragileGroup[] = [];
   const unchecked = uncheckedGroups(status);
   for (const { group, replicas, leader } of groupRows(status, status.groups)) {
+    const unwritable = replicas.filter((id) => diskFailureOf(stateByNode.get(id)) !== null);
     const voters = replicas.map((id) => ({
       id,
-      alive: up.has(id) && lostLeader.get(id)?.includes(group) !== true,
+      alive: up.has(id) && !unwritable.includes(id) && lostLeader.get(id)?.includes(group) !== true,
       repairing: stateByNode.get(id)?.groups[group]?.repairing === true,
     }));
     const { level, alive, majority, criticalVoters, repairing } = computeQuorumHealth(voters, leader ?? '');
-    const voteNote = repairing.length > 0 ? ' and can vote' : '';
+    const voteNote = unwritable.length > 0 ? ' and can write' : repairing.length > 0 ? ' and can vote' : '';
     if (unchecked.includes(group)) continue;
     if (voters.length === 0) addProblem('no reachable node has a replica', group);
     else if (level === 'lost')
@@ -147,7 +153,8 @@ function groupProblems(
     else if (leader === null) addProblem('no leader', group);
     if (level === 'edge' && alive < voters.length) fragile.push({ id: group, criticalVoters });
   }
-  const risk = describeRisk(fragile, [...up], status.groups.length);
+  const working = [...up].filter((id) => diskFailureOf(stateByNode.get(id)) === null);
+  const risk = describeRisk(fragile, working, status.groups.length);
   return [
     ...[...groupsByProblem].map(([description, groups]) => ({
       description: `${formatNames(groups)}: ${description}`,
@@ -156,6 +163,6 @@ function groupProblems(
     })),
     ...(risk === ''
       ? []
-      : [{ description: risk, remedy: 'restore the missing nodes before you stop or restart any other node' }]),
+      : [{ description: risk, remedy: 'restore the failed nodes before you stop or restart any other node' }]),
   ];
 }

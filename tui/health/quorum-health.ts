@@ -6,7 +6,7 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 
 export interface VoterStatus {
   readonly id: string;
-  /** True if the voter is up and follows the leader, if there is one. */
+  /** True if the voter is up, can store entries, and follows the leader, if there is one. */
   readonly alive: boolean;
   /** True if corrupt data has suspended the voter's vote. It still stores and acknowledges entries while alive. */
   readonly repairing: boolean;
@@ -22,6 +22,14 @@ export interface QuorumHealth {
   readonly criticalVoters: readonly string[];
   /** The voters that are under repair and cannot vote, whether or not they follow the leader yet. */
   readonly repairing: readonly string[];
+}
+
+/** Returns why a node's disk completes no writes, or null if it does. */
+export function diskFailureOf(
+  state: Partial<Pick<NodeState, 'stall' | 'space'>> | null | undefined,
+): 'stalled' | 'full' | null {
+  if (state?.stall != null) return 'stalled';
+  return state?.space === 'full' ? 'full' : null;
 }
 
 /** Computes quorum health. Replicas under repair count toward a leader's majority, but not in an election. */

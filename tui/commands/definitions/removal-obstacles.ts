@@ -7,7 +7,8 @@ import {
   REPLICAS_DEFAULT,
 } from '../../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
-import { type ClusterStatus, clusterMapOf, isUp } from '../../health/cluster-status.js';
+import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from '../../health/cluster-status.js';
+import { diskFailureOf } from '../../health/quorum-health.js';
 import { type GroupRow, groupRows, isLeaving } from '../../health/status-rows.js';
 import { formatList, formatNames } from '../../syntax/names.js';
 
@@ -24,8 +25,9 @@ export interface RemovalObstacle {
 interface RemainingMembers {
   readonly all: readonly string[];
   readonly up: readonly string[];
-  /** Members that are up and have free disk space. */
+  /** Members that are up, and whose disk is neither full nor stalled. */
   readonly writable: readonly string[];
+  readonly stalled: readonly string[];
 }
 
 /** The coordination group can shrink to this number of voters if necessary. */
@@ -62,9 +64,26 @@ export function findGroupObstacle(status: ClusterStatus, node: string, isKilled:
     };
 
   const hosted = rows.filter(({ replicas }) => replicas.includes(node));
-  const survivors = up.filter((id) => id !== node);
+  const writable = status.members
+    .filter((member) => isUp(member) && diskFailureOf(member.state) === null)
+    .map(({ id }) => id);
+  const unwritable = up.filter((id) => !writable.includes(id));
+  const blocked = findGroupsByVoters(hosted, (voters) => !hasMajority(voters, writable));
+  if (blocked.length > 0 && unwritable.length > 0)
+    return {
+      code: 'REMOVAL_BLOCKED',
+      reason: `there is no quorum in ${formatNames(blocked)} because ${formatList(unwritable)} cannot write to disk, and a Raft group cannot change its members without a quorum`,
+      nextStep: 'Run `health`, and repair or free the disks that it names',
+      groups: blocked,
+    };
+
+  // A replica under repair acknowledges entries, but cannot vote for a successor of the leader.
+  const survivorsIn = ({ group, leader }: GroupRow) => {
+    const repairing = replicasOf(status, group).flatMap(({ id, state }) => (state.repairing ? [id] : []));
+    return writable.filter((id) => id !== node && !(leader === node && repairing.includes(id)));
+  };
   const stopped = isKilled
-    ? [...findGroupsByVoters(hosted, (voters) => !hasMajority(voters, survivors)), ...unchecked]
+    ? [...hosted.filter((row) => !hasMajority(row.replicas, survivorsIn(row))).map(({ group }) => group), ...unchecked]
     : [];
   if (stopped.length > 0)
     return {
@@ -82,11 +101,11 @@ export function findGroupObstacle(status: ClusterStatus, node: string, isKilled:
   return { code: 'REMOVAL_BLOCKED', reason, nextStep: suggestNextStep(remaining), groups: stuck, isBlockedByDownPeers };
 }
 
-function canMoveGroup({ group, replicas: voters }: GroupRow, { all, up, writable }: RemainingMembers): boolean {
+function canMoveGroup({ group, replicas: voters }: GroupRow, { all, writable }: RemainingMembers): boolean {
   const size = Math.min(group === COORDINATION_GROUP ? COORDINATION_VOTERS_MIN : voters.length, all.length);
   // An existing voter can remain while it is down, but a new voter must be able to catch up.
   const candidates = all.filter((id) => voters.includes(id) || writable.includes(id));
-  return candidates.length >= size && up.length >= majorityOf(size);
+  return candidates.length >= size && writable.length >= majorityOf(size);
 }
 
 /** False if enough other members can copy any file, so the caller need not check the files one by one. */
@@ -120,19 +139,24 @@ function hasEnoughCopies(status: ClusterStatus, { all }: RemainingMembers, holde
 function getRemainingMembers(status: ClusterStatus, node: string): RemainingMembers {
   const all = status.members.filter(({ id }) => id !== node && !isLeaving(status, id));
   const up = all.filter(isUp);
-  const writable = up.filter(({ state }) => state?.space !== 'full');
-  return { all: all.map(({ id }) => id), up: up.map(({ id }) => id), writable: writable.map(({ id }) => id) };
+  const writable = up.filter(({ state }) => diskFailureOf(state) === null);
+  const stalled = up.filter(({ state }) => diskFailureOf(state) === 'stalled');
+  const ids = (members: typeof all) => members.map(({ id }) => id);
+  return { all: ids(all), up: ids(up), writable: ids(writable), stalled: ids(stalled) };
 }
 
-function describeUnusableNodes({ all, up, writable }: RemainingMembers): string {
+function describeUnusableNodes({ all, up, writable, stalled }: RemainingMembers): string {
   const down = all.filter((id) => !up.includes(id)).map((id) => `${id} is down`);
-  const full = up.filter((id) => !writable.includes(id)).map((id) => `the disk of ${id} is full`);
-  return formatList([...down, ...full]);
+  const unwritable = up
+    .filter((id) => !writable.includes(id))
+    .map((id) => `the disk of ${id} is ${stalled.includes(id) ? 'stalled' : 'full'}`);
+  return formatList([...down, ...unwritable]);
 }
 
-function suggestNextStep({ all, up }: RemainingMembers): string {
+function suggestNextStep({ all, up, stalled }: RemainingMembers): string {
   const down = all.filter((id) => !up.includes(id));
-  if (down.length === 0) return 'Free disk space, or add a node';
+  if (down.length === 0)
+    return `${stalled.length > 0 ? `Repair the disk of ${formatList(stalled)}` : 'Free disk space'}, or add a node`;
   return `Bring back ${formatList(down)}, or add a node. If a node is permanently lost, remove that node with --force`;
 }
 

@@ -36,6 +36,7 @@ function nodeEvents(old: NodeView | undefined, node: NodeView): NewEvent[] {
   return [
     ...startFailureEvents(old, node),
     ...diskSpaceEvents(old, node),
+    ...diskStallEvents(old, node),
     ...repairEvents(old, node),
     ...snapshotEvents(old, node),
     ...replicaStopEvents(old, node),
@@ -106,6 +107,16 @@ function diskSpaceEvents(old: NodeView | undefined, { id, told }: NodeView): New
   if (current === 'ok') return [createEvent('good', `${id} has free disk space again`)];
   const description = current === 'low' ? 'nearly full' : 'full: commands that need disk space are rejected';
   return [createEvent('warn', `the disk of ${id} is ${description}`)];
+}
+
+function diskStallEvents(old: NodeView | undefined, { id, told }: NodeView): NewEvent[] {
+  const isStalled = told.stall != null;
+  if (isStalled === (old?.told.stall != null)) return [];
+  return [
+    isStalled
+      ? createEvent('warn', `the disk of ${id} is stalled: check the disk, and stop no other node`)
+      : createEvent('good', `the disk of ${id} completes writes again`),
+  ];
 }
 
 /** Reports changes of injected faults, at most once per tick, because one command can affect several nodes. */

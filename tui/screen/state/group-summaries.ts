@@ -1,8 +1,8 @@
 /** Summarizes each Raft group from the replica states that the nodes report. Pure. */
 import { allGroupNames } from '../../../protocol/schema/routing.js';
-import { computeQuorumHealth, type QuorumHealth } from '../../health/quorum-health.js';
+import { computeQuorumHealth, diskFailureOf, type QuorumHealth } from '../../health/quorum-health.js';
 import type { NodeView, ReplicaView, ScreenState } from './screen-state.js';
-import { countsTowardQuorum, hasNoLeader, isLive, isPartitioned, shardCount } from './selectors.js';
+import { countsTowardQuorum, hasNoLeader, isLive, isPartitioned, shardCount, sortedNodes } from './selectors.js';
 
 export interface GroupSummary extends QuorumHealth {
   readonly id: string;
@@ -44,13 +44,21 @@ interface NodeLiveness {
   readonly live: ReadonlySet<string>;
   /** The nodes that count toward a quorum, even if only their peers reach them. */
   readonly reachable: ReadonlySet<string>;
+  /** The live nodes whose disk is stalled or full. */
+  readonly unwritable: ReadonlySet<string>;
+}
+
+/** Returns the live nodes whose disk is stalled or full. */
+export function unwritableNodes(state: ScreenState): NodeView[] {
+  return sortedNodes(state).filter((node) => isLive(state, node) && diskFailureOf(node.told) !== null);
 }
 
 function computeLiveness(state: ScreenState): NodeLiveness {
   const nodes = Object.values(state.nodes);
   const live = nodes.filter((node) => isLive(state, node)).map(({ id }) => id);
   const reachable = nodes.filter(({ id }) => countsTowardQuorum(state, id)).map(({ id }) => id);
-  return { now: state.now, nodes, live: new Set(live), reachable: new Set(reachable) };
+  const unwritable = unwritableNodes(state).map(({ id }) => id);
+  return { now: state.now, nodes, live: new Set(live), reachable: new Set(reachable), unwritable: new Set(unwritable) };
 }
 
 interface NodeReplica {
@@ -70,7 +78,10 @@ function summarizeGroup(liveness: NodeLiveness, id: string): GroupSummary {
   const health = computeQuorumHealth(
     voters.map((voter) => ({
       id: voter,
-      alive: liveness.reachable.has(voter) && !hasLostLeader(liveness, replicaByNode.get(voter), leader),
+      alive:
+        liveness.reachable.has(voter) &&
+        !liveness.unwritable.has(voter) &&
+        !hasLostLeader(liveness, replicaByNode.get(voter), leader),
       repairing: replicaByNode.get(voter)?.repairing === true,
     })),
     leader?.id ?? '',

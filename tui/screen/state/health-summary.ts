@@ -3,7 +3,7 @@
 import type { GroupState } from '../../../protocol/schema/node-state.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import { areAllReplicasStopped } from '../../health/integrity-problems.js';
-import { confirmsPeerUp } from '../../health/quorum-health.js';
+import { confirmsPeerUp, diskFailureOf } from '../../health/quorum-health.js';
 import { formatList, formatNames } from '../../syntax/names.js';
 import {
   type ClusterSafety,
@@ -12,7 +12,7 @@ import {
   describeTolerance,
   selectSafety,
 } from './cluster-safety.js';
-import { isIsolated, selectGroups } from './group-summaries.js';
+import { isIsolated, selectGroups, unwritableNodes } from './group-summaries.js';
 import type { NodeView, ScreenState } from './screen-state.js';
 import { absenceOf, activeFaults, countsTowardQuorum, isLive, sortedNodes } from './selectors.js';
 
@@ -67,10 +67,12 @@ function noResponseSummary(state: ScreenState, nodes: readonly NodeView[]): Heal
 function noQuorumSummary(state: ScreenState, safety: ClusterSafety, missing: readonly NodeView[]): HealthSummary {
   const isAll = safety.groups.length === selectGroups(state).length;
   const missingText = missing.length === 0 ? ' without a quorum' : ` without ${formatNodeIds(missing)}`;
+  const disks = describeDiskFailures(state);
+  const detail = disks === '' ? (isAll ? '' : describeAffectedGroups(state, safety)) : disks;
   return {
     level: 'bad',
     label: isAll ? 'UNAVAILABLE' : 'PARTLY UNAVAILABLE',
-    texts: [isAll ? missingText : `${missingText}: ${describeAffectedGroups(state, safety)}`, missingText, ''],
+    texts: [detail === '' ? missingText : `${missingText}: ${detail}`, missingText, ''],
     remedyCommand: firstRemedy(state, missing),
   };
 }
@@ -121,12 +123,12 @@ function availableSummary(state: ScreenState, safety: ClusterSafety, missing: re
   const base = { level: 'warn', label: 'AVAILABLE', remedyCommand } as const;
   if (safety.level === 'edge')
     return { ...base, texts: atRiskTexts(state, safety, missing, base.remedyCommand !== '') };
-  const full = nodes.filter((node) => isLive(state, node) && (node.told.space ?? 'ok') !== 'ok');
+  const disks = describeDiskFailures(state);
+  const low = nodes.filter((node) => isLive(state, node) && node.told.space === 'low');
   const warnings = [
     ...(missing.length > 0 ? [`${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
-    ...(full.length > 0
-      ? [`the disk of ${formatNodeIds(full)} is ${isAnyDiskFull(full) ? 'full' : 'nearly full'}`]
-      : []),
+    ...(disks === '' ? [] : [disks]),
+    ...(low.length > 0 ? [`the disk of ${formatNodeIds(low)} is nearly full`] : []),
     ...(faulty.length > 0 ? [`faults are injected on ${formatNodeIds(faulty)}`] : []),
     ...describeCertificateExpiry(nodes.filter((node) => isLive(state, node))),
   ].join(', ');
@@ -164,15 +166,31 @@ function atRiskTexts(
       : ` while ${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`;
   const resyncText =
     missing.length > 0 || repairing.length === 0 ? '' : ` until ${formatNodeIds(repairing)} has resynced`;
-  return [`, but ${risk}${missingText}${resyncText}`, `, but ${risk}`, isAll ? ', at risk' : ', partly at risk', ''];
+  const brief = isAll ? ', at risk' : ', partly at risk';
+  const disks = describeDiskFailures(state);
+  if (disks !== '') return [`, but ${risk}: ${disks}`, `${brief}: ${disks}`, brief, ''];
+  return [`, but ${risk}${missingText}${resyncText}`, `, but ${risk}`, brief, ''];
 }
 
-const isAnyDiskFull = (nodes: readonly NodeView[]) => nodes.some(({ told }) => told.space === 'full');
+/** Returns, for example, `the disk of n1 is stalled`; '' if all live nodes can write. */
+function describeDiskFailures(state: ScreenState): string {
+  return (['stalled', 'full'] as const)
+    .flatMap((failure) => {
+      const nodes = unwritableNodes(state).filter(({ told }) => diskFailureOf(told) === failure);
+      if (nodes.length === 0) return [];
+      const ids = formatNodeIds(nodes);
+      return [nodes.length === 1 ? `the disk of ${ids} is ${failure}` : `the disks of ${ids} are ${failure}`];
+    })
+    .join(', ');
+}
+
 const formatNodeIds = (nodes: readonly NodeView[]) => formatList(nodes.map(({ id }) => id));
 
 /** True if the failure of any node would stop all Raft groups, so the summary need not name nodes. */
 function isEveryNodeCritical(state: ScreenState, { groups }: ClusterSafety): boolean {
-  const present = sortedNodes(state).filter((node) => countsTowardQuorum(state, node.id) && !isIsolated(state, node));
+  const present = sortedNodes(state).filter(
+    (node) => countsTowardQuorum(state, node.id) && !isIsolated(state, node) && diskFailureOf(node.told) === null,
+  );
   const isFragile = ({ criticalVoters }: (typeof groups)[number]) =>
     present.every(({ id }) => criticalVoters.includes(id));
   return groups.length === selectGroups(state).length && groups.every(isFragile);

@@ -145,6 +145,7 @@ function describeCache(cache: CacheState | undefined): NodeDisplay['cache'] {
 
 function warningFor(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {
   const faults = describeFaults(activeFaults(state, node));
+  if (node.told.stall != null) return 'disk stalled';
   if (faults.length > 0) return `fault: ${faults.join(', ')}`;
   if (condition === 'cut-off') return 'no contact with any leader';
   if (condition === 'repairing' || condition === 'installing') return describeCondition(state, node, condition);

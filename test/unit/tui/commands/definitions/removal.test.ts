@@ -21,6 +21,9 @@ interface RemovalScenario {
   readonly nodeCount?: number;
   readonly downNodes?: readonly string[];
   readonly fullDiskNode?: string;
+  /** The zone of each node, in order. */
+  readonly zones?: readonly string[];
+  readonly stalledNodes?: readonly string[];
   /** Returns the state of shard s0 on its leader, n1. */
   readonly shardState?: () => Partial<GroupState>;
   readonly isRemoved?: () => boolean;
@@ -32,12 +35,20 @@ function createCluster({
   nodeCount = 3,
   downNodes = [],
   fullDiskNode,
+  zones = [],
+  stalledNodes = [],
   shardState,
   isRemoved,
   isSoleReplica,
 }: RemovalScenario): FakeCluster {
   const ids = Array.from({ length: nodeCount }, (_, i) => `n${i + 1}`);
-  const members = ids.map((id) => ({ id, address: '', connected: !downNodes.includes(id), leaving: false }));
+  const members = ids.map((id, i) => ({
+    id,
+    address: '',
+    connected: !downNodes.includes(id),
+    leaving: false,
+    zone: zones[i] ?? '',
+  }));
   const stateOf = (id: string): NodeState => {
     const role = id === 'n1' ? 'leader' : 'follower';
     const groups = {
@@ -46,9 +57,11 @@ function createCluster({
     };
     return nodeState(id, {
       members,
+      replicas: 3,
       groups: isSoleReplica && id !== 'n3' ? { c: groups.c } : groups,
       responsive: ids.filter((member) => !downNodes.includes(member)),
       space: id === fullDiskNode ? 'full' : 'ok',
+      stall: stalledNodes.includes(id) ? { file: 'disk-probe', since_ms: 9000 } : null,
     });
   };
   const cluster = new FakeCluster({
@@ -117,8 +130,21 @@ describe('remove command: checks before any change', () => {
     );
   });
 
+  it('does not count a node whose disk is stalled toward any quorum', async () => {
+    const rejection = (stalledNodes: string[], line: string) =>
+      expectRejection(createCluster({ stalledNodes }), line, new FakeSupervisor());
+    expect(await rejection(['n2'], 'remove n3')).to.contain('the disk of n2 is stalled');
+    expect(await rejection(['n2'], 'remove n3 --force')).to.contain('--force kills n3');
+    expect(await rejection(['n2', 'n3'], 'remove n3')).to.contain('because n2 and n3 cannot write to disk');
+  });
+
   it('fails if a file cannot get enough replicas on other nodes', async () => {
-    const cluster = createCluster({ fullDiskNode: 'n2' });
+    const cluster = createCluster({
+      nodeCount: 6,
+      fullDiskNode: 'n2',
+      stalledNodes: ['n4'],
+      zones: ['a', 'b', 'b', 'c', 'a', 'a'],
+    });
     patch(cluster.files, {
       async *list() {
         yield stub({ path: 'a.txt', on: ['n1', 'n3'] });
