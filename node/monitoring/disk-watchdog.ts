@@ -108,7 +108,8 @@ export class DiskWatchdog {
     if (this.#timer !== null) this.#handlers.fatal(error);
   }
 
+  /** Omits the names inside a subdirectory, because a log segment is renamed while it is open. */
   #nameOf({ path }: PendingSync): string {
-    return relative(this.#directory, path) || '.';
+    return relative(this.#directory, path).split('/', 1)[0] || '.';
   }
 }

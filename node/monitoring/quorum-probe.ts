@@ -8,9 +8,11 @@ import type { Replica } from '../replicas/replica.js';
 import { activeReplicas, describeGroups, type StatusSources } from './node-status.js';
 
 const PROBE_INTERVAL_MS = 1000;
-/** A confirmation is valid for this many election timeouts, so that it outlasts an election, even after a split vote. */
-const VALID_ELECTION_TIMEOUTS = 6;
-const VALID_MS_MIN = 6000;
+/** A confirmation younger than this is not renewed, which halves the cost on an idle node. */
+const FRESH_MS = 1000;
+/** A confirmation is valid for this many election timeouts, so that it outlasts an election with a split vote. */
+const VALID_ELECTION_TIMEOUTS = 7;
+const VALID_MS_MIN = 7000;
 
 type QuorumSources = Pick<StatusSources, 'options' | 'groups' | 'network'>;
 
@@ -31,7 +33,8 @@ export class QuorumProbe {
 
   start(): void {
     this.#timer = this.#scheduler.after(PROBE_INTERVAL_MS, () => this.start());
-    for (const replica of this.#requiredReplicas()) if (!this.#confirming.has(replica)) this.#confirm(replica);
+    for (const replica of this.#requiredReplicas())
+      if (!this.#confirming.has(replica) && this.#confirmationAge_ms(replica) >= FRESH_MS) this.#confirm(replica);
   }
 
   stop(): void {
@@ -41,14 +44,17 @@ export class QuorumProbe {
   /** Describes the Raft groups in which this node has lost its quorum or is catching up, or returns null. */
   describeProblem(): string | null {
     const { options, groups, network } = this.#sources;
-    const cutoff = this.#scheduler.now() - this.#valid_ms;
     const isConnected = (id: string) => id === options.id || network.peers.isUp(id);
     // Ignore a shard whose other voters are down. Otherwise, two failures could leave a large cluster no ready node.
     const unconfirmed = this.#requiredReplicas()
-      .filter((replica) => (this.#confirmedAt.get(replica) ?? Number.NEGATIVE_INFINITY) < cutoff)
+      .filter((replica) => this.#confirmationAge_ms(replica) > this.#valid_ms)
       .filter((replica) => replica === groups.coordination || replica.raft.isQuorum(isConnected));
     if (unconfirmed.length === 0) return null;
     return `the node is not in sync with a quorum of ${describeGroups(unconfirmed.map(({ raft }) => raft.id))}`;
+  }
+
+  #confirmationAge_ms(replica: Replica): number {
+    return this.#scheduler.now() - (this.#confirmedAt.get(replica) ?? Number.NEGATIVE_INFINITY);
   }
 
   /** Returns the coordination group's replica, and the replicas of the shards in which this node votes. */

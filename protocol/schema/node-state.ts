@@ -111,7 +111,7 @@ export interface RepairState {
 
 /** A write or sync that a node's disk has not finished for at least 8 seconds. */
 export interface DiskStall {
-  /** The file or directory that is being written, relative to the node's data directory. */
+  /** The entry of the node's data directory that is being written, such as `log`, `base` or `files`. */
   readonly file: string;
   /** The time since the write or sync began, in milliseconds. */
   readonly since_ms: number;

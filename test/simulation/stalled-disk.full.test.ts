@@ -41,7 +41,7 @@ describe('a stalled disk', () => {
     const load = await startLoad();
     hang('n3');
     await cluster.advance(DETECTION_MS_MAX);
-    expect(stallOf('n3')?.file).to.match(/^log\//);
+    expect(stallOf('n3')?.file).to.equal('log');
     cluster.disk('n3').faults.clearDelays();
     await cluster.advance(HANG_MS);
     expect(diskEvents()).to.deep.equal(['n3 disk stalled', 'n3 disk resumed']);
@@ -64,7 +64,7 @@ describe('a stalled disk', () => {
     hang('n3', '/files');
     await cluster.result(client.files.put('notes.txt', Buffer.from('text')));
     await cluster.until(() => diskEvents().length > 0, HANG_MS);
-    expect(stallOf('n3')?.file).to.match(/^files/);
+    expect(stallOf('n3')?.file).to.equal('files');
   });
 
   it('keeps its leaderships if no quorum could take them over', async () => {

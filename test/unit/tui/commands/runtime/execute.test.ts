@@ -191,7 +191,11 @@ describe('CLI cluster commands', () => {
     const statusWithDisconnectedN2 = ({ options }: { options?: { node?: string } }) =>
       options?.node === 'n2' ? disconnectedState : nodeState(options?.node ?? '');
     expect(await healthOf(statusWithDisconnectedN2)).to.deep.include({
-      problems: ['n2 has no connection to n1', 'the disk of n2 is full'],
+      problems: [
+        'n2 has no connection to n1',
+        'the disk of n2 is full',
+        'one more failure stops locks (c), queues (s0)',
+      ],
     });
   });
 
