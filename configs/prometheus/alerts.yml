@@ -56,7 +56,8 @@ groups:
           summary: "One more node failure would make part of {{ $labels.cluster }} unavailable"
           description: >-
             {{ range query (printf `up{job="concord", cluster=%q} == 0` $labels.cluster) }}{{ .Labels.node }} is unreachable. {{ end }}Run
-            concord health to find the node that is missing or resyncing, and bring it back before you restart any other node.
+            concord health to find the node that is missing or resyncing, and bring it back before you restart any other
+            node.
 
       - alert: ConcordNodeDown
         expr: >-
@@ -80,7 +81,8 @@ groups:
           summary: "The disk of {{ $labels.node }} of {{ $labels.cluster }} has not finished a write for {{ $value | humanizeDuration }}"
           description: >-
             The node does not count toward a quorum, so do not stop any other node. Check the disk and the kernel log of
-            the node's machine. The node resumes automatically when the write finishes. See node/docs/troubleshooting.md.
+            the node's machine. The node resumes automatically when the write finishes. See
+            node/docs/troubleshooting.md.
 
       # On an idle node, a single slow sync is the 99th percentile for the whole window, so `for` is longer than that.
       - alert: ConcordDiskSlow

@@ -85,6 +85,13 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'connections_silent',
     ],
   },
+  'a disk hangs': {
+    run: async (cluster) => {
+      cluster.disk('n3').faults.slow({ operation: 'sync', ms: 60_000 });
+      await cluster.advance(15_000);
+    },
+    increasedMetrics: ['disk_oldest_sync_seconds', 'disk_stalled'],
+  },
   'a client enqueues, dequeues and queries the size': {
     run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
