@@ -49,3 +49,24 @@ jobs:
       - name: Choose seeds that no earlier run has used
         run: echo "FIRST_SEED=$((10000000 + GITHUB_RUN_NUMBER * 100000))" >> "$GITHUB_ENV"
       - run: ${{ matrix.run }}
+
+  kubernetes:
+    name: Helm chart
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The test builds the commit of release 0.3.0.
+          fetch-depth: 0
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+          cache: npm
+      - run: npm ci
+      - name: Install Kubernetes and Helm
+        run: >-
+          "$CONDA/bin/conda" create --yes --prefix "$RUNNER_TEMP/kubernetes" --override-channels --channel conda-forge
+          kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm etcd
+      # The test needs root to create network namespaces.
+      - run: sudo env "PATH=$RUNNER_TEMP/kubernetes/bin:$PATH" npm run test:kubernetes

@@ -46,9 +46,13 @@ export function lostDataError({ id, data }: NodeIdAndDirectory, evidence: string
   return new ConcordError('BAD_CONFIG', [...lines, ...(advice === undefined ? [] : [advice])].join('\n'));
 }
 
-/** Adds the replacement procedure to an error with which the cluster rejected a node that lost its data. */
-export function explainLostData(error: Error, location: NodeIdAndDirectory): Error {
+/** Adds the replacement procedure to the cluster's rejection of a node that lost its data or was removed. */
+export function explainLostData(error: Error, location: NodeIdAndDirectory & Pick<NodeConfig, 'rejoin'>): Error {
   if (!(error instanceof ConcordError)) return error;
+  if (error.code === 'REMOVED' && location.rejoin) {
+    const advice = `${location.data} belongs to the removed node: to join again under a new ID, start with an empty volume (in Kubernetes, delete the pod's PersistentVolumeClaim and then the pod)`;
+    return new ConcordError('REMOVED', `${error.message}. ${advice}`, { details: error.details });
+  }
   const isLost = error.code === 'NAME_TAKEN' || (error.code === 'UNKNOWN_MEMBER' && /was lost/.test(error.message));
   return isLost ? lostDataError(location, `the cluster rejects it (${error.message})`) : error;
 }

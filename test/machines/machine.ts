@@ -27,6 +27,16 @@ export function createSwitch(): () => void {
   return () => runIp('netns', 'del', SWITCH_NAMESPACE);
 }
 
+/** Connects this process's network namespace, which must be a private one, to the switch. Returns its address. */
+export function connectToSwitch(): string {
+  const address = `${NETWORK_PREFIX}.1`;
+  runIp('link', 'add', 'eth', 'type', 'veth', 'peer', 'name', 'p0', 'netns', SWITCH_NAMESPACE);
+  runIp('-n', SWITCH_NAMESPACE, 'link', 'set', 'p0', 'master', 'sw', 'up');
+  runIp('addr', 'add', `${address}/24`, 'dev', 'eth');
+  runIp('link', 'set', 'eth', 'up');
+  return address;
+}
+
 export class SimulatedMachine {
   readonly name: string;
   #address: string;
@@ -77,11 +87,16 @@ export class SimulatedMachine {
 
   /** Starts Node.js with `args` on this machine, and writes `input` to its standard input. */
   start(args: readonly string[], input: string | null, env: NodeJS.ProcessEnv = {}): ChildProcess {
+    return this.startProgram([process.execPath, ...args], input, env);
+  }
+
+  /** Starts any program on this machine, in its own mount namespace, and writes `input` to its standard input. */
+  startProgram(command: readonly string[], input: string | null, env: NodeJS.ProcessEnv = {}): ChildProcess {
     const binds = PRIVATE_MOUNTS.map(([, mountPoint]) => `mount --bind "${this.hostPathOf(mountPoint)}" ${mountPoint}`);
     const script = [...binds, 'exec "$@"'].join(' && ');
     const child = spawn(
       'ip',
-      ['netns', 'exec', this.#namespace, 'unshare', '--mount', 'sh', '-c', script, 'sh', process.execPath, ...args],
+      ['netns', 'exec', this.#namespace, 'unshare', '--mount', 'sh', '-c', script, 'sh', ...command],
       { stdio: ['pipe', 'pipe', 'pipe', 'ipc'], env: { PATH: process.env['PATH'], HOME: '/root', ...env } },
     );
     this.#runningProcesses.add(child);
@@ -128,6 +143,13 @@ export class SimulatedMachine {
    */
   setIsolated(isIsolated: boolean): void {
     runIp('-n', SWITCH_NAMESPACE, 'link', 'set', this.#switchPort, ...(isIsolated ? ['nomaster'] : ['master', 'sw']));
+  }
+
+  /** Drops this machine's packets to all addresses except `address`. `null` ends the partition. */
+  setOnlyReachableAddress(address: string | null): void {
+    const network = `${NETWORK_PREFIX}.0/24`;
+    if (address !== null) runIp('-n', this.#namespace, 'route', 'replace', address, 'dev', 'eth');
+    runIp('-n', this.#namespace, 'route', 'replace', ...(address ? ['blackhole', network] : [network, 'dev', 'eth']));
   }
 
   /** Adds a permanent ARP entry for `other`, because a failed ARP request would reveal a partition to this machine. */

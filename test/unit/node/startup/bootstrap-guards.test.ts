@@ -5,10 +5,11 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { resolveConfig } from '../../../../node/config/config.js';
 import { Bootstrap } from '../../../../node/network/bootstrap.js';
-import { checkBootstrap, recordRestore } from '../../../../node/startup/bootstrap-guard.js';
+import { checkBootstrap, explainLostData, recordRestore } from '../../../../node/startup/bootstrap-guard.js';
 import { chooseRejoinId } from '../../../../node/startup/rejoin.js';
 import { isFromFormerCluster } from '../../../../node/startup/second-cluster.js';
 import { newIdentity } from '../../../../node/storage/identity.js';
+import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 
 const OLD_SETUP_FILE_HEADER = '# Written by `concord-node setup`. All settings: concord-node --help\n';
@@ -68,6 +69,20 @@ describe('a node with an empty data directory', () => {
     expect(isFromFormerCluster(hello, own)).to.equal(true);
     for (const change of [{ to: 'n2' }, { recorded: '' }, { cluster: 'shop#2' }, { cluster: 'other#1' }])
       expect(isFromFormerCluster({ ...hello, ...change }, own), JSON.stringify(change)).to.equal(false);
+  });
+});
+
+describe('the error of a removed node', () => {
+  const removal = new ConcordError('REMOVED', 'pod-3 was removed from the cluster');
+  const explain = (rejoin: boolean) => explainLostData(removal, { id: 'pod-3', data: '/data', rejoin });
+
+  it('keeps its code and explains how to join again if `rejoin` is set', () => {
+    expect(explain(true)).to.have.property('code', 'REMOVED');
+    expect(explain(true).message).to.match(/^pod-3 was removed from the cluster\. .* start with an empty volume/);
+  });
+
+  it('is unchanged without `rejoin`, because an empty volume would not let the node join', () => {
+    expect(explain(false)).to.equal(removal);
   });
 });
 

@@ -1,0 +1,27 @@
+/** Runs the procedures of node/docs/containers.md, so that the scenarios test the commands that operators type. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { print } from '../machines/site.js';
+import { projectRoot } from '../mutations/project-files.js';
+import type { TestKubernetes } from './test-kubernetes.js';
+
+/** Returns the lines of the first code block after a heading. */
+function commandsUnder(heading: string): string[] {
+  const page = readFileSync(join(projectRoot(), 'node/docs/containers.md'), 'utf8');
+  const block = new RegExp(`^#+ ${heading}\\n[^#]*?^\`\`\`\\n([^\`]+)\\n\`\`\``, 'm').exec(page)?.[1];
+  if (block === undefined) throw new Error(`containers.md has no commands under the heading "${heading}"`);
+  return block.replace(/ \\\n +/g, ' ').split('\n');
+}
+
+/** Runs the commands under a heading. `adapt` replaces their example values, or returns '' to skip a command. */
+export async function followManual(
+  kubernetes: TestKubernetes,
+  heading: string,
+  adapt = (command: string) => command,
+): Promise<void> {
+  for (const command of commandsUnder(heading).map(adapt)) {
+    if (command === '') continue;
+    print(`$ ${command}`);
+    await kubernetes.run(command);
+  }
+}

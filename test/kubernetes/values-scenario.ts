@@ -1,0 +1,78 @@
+/** Tests the chart's output for good and bad values with `helm template`, which needs no control plane. */
+import { readFileSync } from 'node:fs';
+import { parse, parseAllDocuments } from 'yaml';
+import { verify } from '../machines/site.js';
+import type { Pod, Resource } from './api-objects.js';
+import { ALERTS_PATH, CHART_PATH, formatManifest, MANIFEST_PATH } from './chart-files.js';
+import { failureOf, shell } from './commands.js';
+
+/** The arguments of `helm template` that the chart must reject, and a part of each error message. */
+const MISTAKES = [
+  ['concord --set replicaCount=2', 'replicaCount must be at least 3'],
+  ['concord --set replicas=5', 'replicas'],
+  ['concord --set settings.shard=8', 'shard'],
+  ['concord --set settings.peers=n1', 'peers'],
+  ['concord --set persistence.size=20', 'size'],
+  ['concord --set podLabels.app=other', 'podLabels cannot set the label app'],
+  ['concord --set alerts.enabled=true', 'needs podMonitor.enabled'],
+  ['concord --set podMonitor.enabled=true,networkPolicy.enabled=true', 'networkPolicy.monitoring'],
+  ['concord --set backup.enabled=true,backup.existingClaim=backups', 'needs backup.existingSecret'],
+  ['concord --set backup.enabled=true,backup.existingSecret=login', 'needs backup.existingClaim'],
+  ['concord.with.dots', 'cannot name Services and nodes'],
+] as const;
+
+interface RuleGroups {
+  readonly groups: readonly { readonly rules: readonly { readonly alert: string; readonly expr: string }[] }[];
+}
+
+const render = (args: string) => shell(`helm template ${args.replace(/^\S+/, `$& ${CHART_PATH}`)}`);
+
+/** Returns the `spec` of the first resource of a kind, if the chart renders one. */
+async function renderSpec<Spec>(kind: string, args: string): Promise<Spec | undefined> {
+  const resources = parseAllDocuments(await render(args)).map((document) => document.toJS() as Resource<Spec> | null);
+  return resources.find((resource) => resource?.kind === kind)?.spec;
+}
+
+export async function testValues(): Promise<void> {
+  await shell(`helm lint --strict ${CHART_PATH}`);
+  verify(
+    formatManifest(await render('concord')) === readFileSync(MANIFEST_PATH, 'utf8'),
+    'the plain manifest is the output of the chart',
+  );
+  for (const [args, expected] of MISTAKES) {
+    const [, message = ''] = (await failureOf(render(args))).split(' failed: ');
+    verify(message.includes(expected), `the chart rejects ${args}`);
+  }
+
+  verify(
+    (await renderSpec('Certificate', 'concord --set tls.existingSecret=own')) === undefined,
+    'an existing Secret makes cert-manager unnecessary',
+  );
+
+  const statefulSet = await renderSpec<{ template: Pod }>('StatefulSet', 'jobs --set joinOnly=true');
+  const variables = new Map(statefulSet?.template.spec.containers[0].env.map(({ name, value }) => [name, value]));
+  const addresses = [0, 1, 2].map((index) => `jobs-${index}.jobs.$(POD_NAMESPACE).svc.cluster.local:7101`);
+  verify(
+    variables.get('CONCORD_NODE_JOIN') === addresses.join() && !variables.has('CONCORD_NODE_PEERS'),
+    'joinOnly replaces the initial members with addresses to join',
+  );
+
+  const policy = await renderSpec<object>('NetworkPolicy', 'concord --set networkPolicy.enabled=true');
+  verify(
+    /7101/.test(JSON.stringify(policy)) && !/7180/.test(JSON.stringify(policy)),
+    'the metrics port is closed by default',
+  );
+
+  const rulesOf = (file?: RuleGroups) => file?.groups.flatMap(({ rules }) => rules) ?? [];
+  const monitoring = 'jobs --namespace shop --set podMonitor.enabled=true,alerts.enabled=true';
+  const rules = rulesOf(await renderSpec('PrometheusRule', monitoring));
+  const expected = [
+    ...rulesOf(parse(readFileSync(ALERTS_PATH, 'utf8'))).map(({ alert }) => alert),
+    'ConcordPodMissing',
+  ];
+  verify(
+    rules.map(({ alert }) => alert).join() === expected.join() &&
+      rules.every(({ expr }) => expr.includes('job="concord", cluster="shop/jobs"')),
+    `all ${rules.length} alert rules select only their own release`,
+  );
+}
