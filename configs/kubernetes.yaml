@@ -1,9 +1,9 @@
 # Three nodes on Kubernetes: kubectl apply -f configs/kubernetes.yaml
-# Requires cert-manager, the cluster domain cluster.local, and this release's image from configs/Dockerfile in a registry
-# that Kubernetes can pull from. Before you apply it to an existing cluster, read node/docs/containers.md.
+# Requires cert-manager, the cluster domain cluster.local, and this release's image from configs/Dockerfile in a
+# registry that Kubernetes can pull from. Before you apply it to an existing cluster, read node/docs/containers.md.
 #
 # `npm run chart` generates this file from the Helm chart in configs/helm/concord.
-# Digest of the chart and of this file: 7e15bcdc3a798416
+# Digest of the chart and of this file: c4ccc5ff325cbf89
 ---
 # Evict one node at a time, and only while all other nodes are ready.
 apiVersion: policy/v1

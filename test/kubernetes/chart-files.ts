@@ -19,8 +19,8 @@ export function formatManifest(rendered: string): string {
   const digest = createHash('sha256').update(documents);
   for (const path of ['values.yaml', ...templates.sort()]) digest.update(readFileSync(join(CHART_PATH, path)));
   return `# Three nodes on Kubernetes: kubectl apply -f configs/kubernetes.yaml
-# Requires cert-manager, the cluster domain cluster.local, and this release's image from configs/Dockerfile in a registry
-# that Kubernetes can pull from. Before you apply it to an existing cluster, read node/docs/containers.md.
+# Requires cert-manager, the cluster domain cluster.local, and this release's image from configs/Dockerfile in a
+# registry that Kubernetes can pull from. Before you apply it to an existing cluster, read node/docs/containers.md.
 #
 # \`npm run chart\` generates this file from the Helm chart in configs/helm/concord.
 # Digest of the chart and of this file: ${digest.digest('hex').slice(0, 16)}

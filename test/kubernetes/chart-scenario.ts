@@ -1,4 +1,4 @@
-/** Installs the chart with all optional parts, and operates it by the manual while a client in another namespace writes. */
+/** Installs the chart with all options, and operates it by the manual while a client in another namespace writes. */
 import { writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -22,6 +22,13 @@ const VALUES = {
   alerts: { enabled: true },
   networkPolicy: { enabled: true, monitoring: [{ namespaceSelector: {} }] },
   backup: { keep: 1 },
+  // These values do not affect the scenario, but the API server validates their output.
+  image: { pullSecrets: ['registry'] },
+  podLabels: { team: 'platform' },
+  podAnnotations: { owner: 'platform' },
+  nodeSelector: { 'kubernetes.io/os': 'linux' },
+  tolerations: [{ key: 'dedicated', operator: 'Exists' }],
+  service: { annotations: { owner: 'platform' } },
 };
 
 export async function testChart(kubernetes: TestKubernetes): Promise<void> {
@@ -117,12 +124,14 @@ async function backUp(kubernetes: TestKubernetes): Promise<void> {
     return { container: worker.container, files: (await worker.container.exec('ls /backups')).trim() };
   };
   const { secret } = await kubernetes.concord<{ secret: string }>('user nightly backup');
+  const secretPath = join(tmpdir(), 'nightly.secret');
+  writeFileSync(secretPath, `${secret}\n`);
   await kubernetes.api.call('POST', `/api/v1/namespaces/${NAMESPACE}/persistentvolumeclaims`, {
     metadata: { name: 'concord-backups' },
     spec: { accessModes: ['ReadWriteOnce'], resources: { requests: { storage: '20Gi' } } },
   });
   await followManual(kubernetes, 'Backups', (command) =>
-    command.startsWith('kubectl exec') ? '' : command.replace('=SECRET', `=${secret}`),
+    command.startsWith('kubectl exec') ? '' : command.replace('nightly.secret', secretPath),
   );
   const first = await runJob('first');
   const { files, container } = await runJob('second');

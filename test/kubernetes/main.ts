@@ -1,6 +1,6 @@
 /**
  * Tests the Helm chart and the plain manifest under a real Kubernetes control plane. Needs root on Linux:
- * `npm run test:kubernetes [-- [--release DIRECTORY] scenario...]`. `--release` names a built checkout of release 0.3.0.
+ * `npm run test:kubernetes [-- [--release DIRECTORY] scenario...]`. `--release` names a built checkout of 0.3.0.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

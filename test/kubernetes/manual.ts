@@ -8,7 +8,7 @@ import type { TestKubernetes } from './test-kubernetes.js';
 /** Returns the lines of the first code block after a heading. */
 function commandsUnder(heading: string): string[] {
   const page = readFileSync(join(projectRoot(), 'node/docs/containers.md'), 'utf8');
-  const block = new RegExp(`^#+ ${heading}\\n[^#]*?^\`\`\`\\n([^\`]+)\\n\`\`\``, 'm').exec(page)?.[1];
+  const block = new RegExp(`^#+ ${heading}\\n(?:(?!#).*\\n)*?\`\`\`\\n([^\`]+)\\n\`\`\``, 'm').exec(page)?.[1];
   if (block === undefined) throw new Error(`containers.md has no commands under the heading "${heading}"`);
   return block.replace(/ \\\n +/g, ' ').split('\n');
 }

@@ -1,4 +1,4 @@
-/** Runs the scenarios. `main.ts` starts it in private namespaces, with the directory of release 0.3.0 and their names. */
+/** Runs the scenarios in the namespaces of `main.ts`. Arguments: the directory of release 0.3.0, and their names. */
 import { print } from '../machines/site.js';
 import { testChart } from './chart-scenario.js';
 import { TestKubernetes } from './test-kubernetes.js';

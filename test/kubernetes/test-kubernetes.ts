@@ -144,7 +144,7 @@ export class TestKubernetes {
     for (const index of MACHINE_ZONES.keys()) {
       const name = `machine-${index}`;
       await this.api.call('POST', '/api/v1/nodes', {
-        metadata: { name, labels: { 'kubernetes.io/hostname': name } },
+        metadata: { name, labels: { 'kubernetes.io/hostname': name, 'kubernetes.io/os': 'linux' } },
         status: { capacity, allocatable: capacity, conditions: [{ type: 'Ready', status: 'True' }] },
       });
     }

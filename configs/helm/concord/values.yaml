@@ -28,7 +28,7 @@ tls:
 # The volume of each node. Kubernetes rejects changes of these values after the installation.
 persistence:
   size: 20Gi
-  # Use a class with local disks, because every command waits for a disk sync. If it is empty, the default class is used.
+  # Use a class with local disks, because every command waits for a disk sync. Empty: the default class.
   storageClass: ""
 
 # Resources of each node. If you raise settings.memory_budget or settings.cache_bytes, raise the memory too.

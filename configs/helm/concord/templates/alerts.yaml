@@ -27,6 +27,6 @@ spec:
           annotations:
             summary: Prometheus finds only {{ "{{ $value }}" }} of the {{ .Values.replicaCount }} pods of {{ $cluster }}
             description: >-
-              Run kubectl describe pods -n {{ .Release.Namespace }} -l app={{ .Release.Name }} to see why a pod does not start.
-              If all pods run, check that Prometheus selects the PodMonitor.
+              Run kubectl describe pods -n {{ .Release.Namespace }} -l app={{ .Release.Name }} to see why a pod
+              does not start. If all pods run, check that Prometheus selects the PodMonitor.
 {{- end }}

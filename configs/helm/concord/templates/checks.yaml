@@ -19,7 +19,7 @@
   {{- fail "the NetworkPolicy would block the PodMonitor's scrapes: list your Prometheus in networkPolicy.monitoring" }}
 {{- end }}
 {{- if and .Values.backup.enabled (not .Values.backup.existingSecret) }}
-  {{- fail "backup.enabled needs backup.existingSecret: the name of a Secret whose key `secret` is the output of `concord user nightly backup`" }}
+  {{- fail "backup.enabled needs backup.existingSecret: the name of a Secret whose key `secret` is the secret that `concord user nightly backup` prints" }}
 {{- end }}
 {{- if and .Values.backup.enabled (not .Values.backup.existingClaim) }}
   {{- fail "backup.enabled needs backup.existingClaim: the name of the PersistentVolumeClaim for the backups" }}
