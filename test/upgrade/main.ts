@@ -2,16 +2,15 @@
  * Tests a rolling upgrade of three nodes from an earlier release to this one, under load and with one rollback:
  * `npm run upgrade -- bb9b011`. Each argument is a commit, which is built first, or a directory with a built release.
  */
-import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { projectRoot } from '../mutations/project-files.js';
 import { hasNodeCaughtUp } from '../soak/ready.js';
 import { TestCluster } from '../support/processes/cluster.js';
+import { buildRelease } from '../support/released/build-release.js';
 import { until } from '../support/until.js';
 import { BasicLoad } from './basic-load.js';
 import { CallTimer } from './call-timer.js';
@@ -35,18 +34,6 @@ const print = (text: string) => void process.stdout.write(`${text}\n`);
 function verify(condition: boolean, description: string): void {
   if (!condition) throw new Error(`check failed: ${description}`);
   print(`✓ ${description}`);
-}
-
-/** Returns the directory of a built release. If `release` is a commit, builds it in `workDirectory` first. */
-function buildRelease(release: string, workDirectory: string): string {
-  if (existsSync(join(release, 'dist/node/main.js'))) return resolve(release);
-  const directory = join(workDirectory, release);
-  mkdirSync(directory);
-  print(`building ${release}`);
-  const archive = execFileSync('git', ['archive', release], { cwd: projectRoot(), maxBuffer: 1 << 30 });
-  execFileSync('tar', ['x', '-C', directory], { input: archive });
-  execFileSync('npm', ['ci', '--no-audit', '--no-fund'], { cwd: directory, stdio: ['ignore', 'ignore', 'inherit'] });
-  return directory;
 }
 
 function hasSameFormats(release: string): boolean {
