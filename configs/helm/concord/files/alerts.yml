@@ -39,6 +39,7 @@ groups:
             nodes, then start them or repair the network between them. No acknowledged data is lost.
 
       # A cluster with spare nodes starts to replace a failed one after replace_ms (default: 5 minutes). Keep `for` above that.
+      # A stalled or full disk has its own critical alert.
       - alert: ConcordNothingToSpare
         expr: >-
           min by (cluster) (
@@ -48,13 +49,15 @@ groups:
           ) <= 0
           and on (cluster) count by (cluster) (up{job="concord"}) > 2
           unless on (cluster) ALERTS{alertname="ConcordGroupWithoutLeader", alertstate="firing"}
+          unless on (cluster) (concord_disk_stalled{job="concord"} == 1 or concord_disk_space{job="concord", state="full"} == 1)
         for: 10m
         labels: { severity: critical }
         annotations:
           summary: "One more node failure would make part of {{ $labels.cluster }} unavailable"
           description: >-
             {{ range query (printf `up{job="concord", cluster=%q} == 0` $labels.cluster) }}{{ .Labels.node }} is unreachable. {{ end }}Run
-            concord health to find the missing node, and bring it back before you restart any other node.
+            concord health to find the node that is missing or resyncing, and bring it back before you restart any other
+            node.
 
       - alert: ConcordNodeDown
         expr: >-
@@ -68,6 +71,18 @@ groups:
             Run concord health. If it shows the node as up, check the node's http setting and the network between
             Prometheus and the node. Otherwise read the end of the node's log and start the node. If its machine is
             permanently lost, replace the node (see node/docs/maintenance.md) and remove it from nodes.yml.
+
+      # A sync that never finishes is in no histogram, so ConcordDiskSlow cannot detect it.
+      - alert: ConcordDiskStalled
+        expr: concord_disk_oldest_sync_seconds{job="concord"} and on (cluster, instance) concord_disk_stalled{job="concord"} == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.node }} of {{ $labels.cluster }} has not finished a write for {{ $value | humanizeDuration }}"
+          description: >-
+            The node does not count toward a quorum, so do not stop any other node. Check the disk and the kernel log of
+            the node's machine. The node resumes automatically when the write finishes. See
+            node/docs/troubleshooting.md.
 
       # On an idle node, a single slow sync is the 99th percentile for the whole window, so `for` is longer than that.
       - alert: ConcordDiskSlow
