@@ -27,7 +27,7 @@ const UPGRADE_STEP_MS = 2000;
  * Matches the error with which an older release rejects newer log entries or checkpoint rows, whichever it reads first.
  */
 const NEWER_FORMAT_ERROR = /run a newer version of Concord|rows (are )?of version \d+, .* or a newer one/;
-/** The oldest release that can read everything that this release stores. It must be raised when a format changes. */
+/** The oldest release that can read everything that this test stores. It must be raised when a format changes. */
 const OLDEST_RELEASE_WITH_SAME_FORMATS = '0.3.0';
 const print = (text: string) => void process.stdout.write(`${text}\n`);
 

@@ -174,7 +174,12 @@ describe('`metrics` command', () => {
   it('completes metric names with their help text', () => {
     const { from, candidates } = complete('metrics disk_s', 14, NO_COMPLETION_NAMES);
     expect(from).to.equal(8);
-    expect(candidates.map(({ text }) => text)).to.deep.equal(['disk_sync_seconds', 'disk_size_bytes', 'disk_space']);
+    expect(candidates.map(({ text }) => text)).to.deep.equal([
+      'disk_sync_seconds',
+      'disk_stalled',
+      'disk_size_bytes',
+      'disk_space',
+    ]);
     for (const { help } of candidates) expect(help).to.not.equal('');
   });
 });
