@@ -171,10 +171,16 @@ describe('a cluster with restricted users', () => {
     await runAs(adminSecret, 'revoke foreign --yes', 'user team remove --yes');
     await runAs(await tlsCluster.createUser('guest', 'read all'), 'purge foreign --yes');
     await expectRejection(tlsCluster.cluster.client({ secret: teamSecret }), 'LOGIN_FAILED');
-    const count = (...values: string[]) =>
-      auditLines().filter((line) =>
-        ['user', 'action', 'target', 'outcome'].every((field, i) => line[field] === values[i]),
-      ).length;
+    // If a node responds slowly or the leader changes, the client resends its command to another node, which logs the
+    // same `request`. A second line of one node, or a second `request`, is a duplicate.
+    const count = (...values: string[]) => {
+      const matches = (line: Record<string, unknown>) =>
+        line['msg'] === 'audit' &&
+        ['user', 'action', 'target', 'outcome'].every((field, i) => line[field] === values[i]);
+      const linesByNode = [...tlsCluster.cluster.nodes.values()].map((node) => node.log().filter(matches));
+      const requests = new Set(linesByNode.flat().map((line) => line['request']));
+      return Math.max(requests.size, ...linesByNode.map(({ length }) => length));
+    };
     await until(
       'all nodes have written their audit lines',
       () => count('team', 'login', '', 'LOGIN_FAILED') > 0 && count('guest', 'queue.clear', 'foreign', 'FORBIDDEN') > 0,
