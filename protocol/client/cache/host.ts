@@ -50,6 +50,8 @@ const BYTES_PER_GIVE_MAX = 500_000;
 const CLOSE_BATCH_LINES = 2000;
 /** Maximum encoded size of a cache line, excluding its key and value. */
 const LINE_OVERHEAD_BYTES = 64;
+/** Sending a smaller value to the backup replica again costs about as much as finding the repetition. */
+const REPEATED_VALUE_BYTES_MIN = 1024;
 
 /** Callbacks for the results of a cache's requests, and for changes to its cache lines and session. */
 export interface CacheHostHandlers<R> {
@@ -74,6 +76,7 @@ export interface CacheHostHandlers<R> {
 }
 
 type ForwardAction<R> = Extract<CacheAction<R>, { kind: 'forward' }>;
+type RecordAction = Extract<CacheAction<unknown>, { kind: 'record' }>;
 
 export interface CacheHostSettings extends CacheControllerSettings {
   readonly clientId: string;
@@ -409,7 +412,7 @@ export class CacheHost<R> implements ClientService {
     // Keys cannot be mapped to shards until a node has reported the number of shards.
     if (this.links.shards === 0) return;
     const gives = new Map<string, GiveAction[]>();
-    for (const action of this.controller.drainActions()) {
+    for (const action of withoutRepeatedValues(this.controller.drainActions())) {
       if (action.kind === 'give') getOrInsert(gives, this.#shardNameOf(action.key), () => []).push(action);
       else if (action.kind === 'take') {
         const group = this.#shardNameOf(action.key);
@@ -622,6 +625,23 @@ export class CacheHost<R> implements ClientService {
     this.controller.onLeaseUncertain();
     this.closeSession(this.#session.info.id, isCutOff ? UNWRITABLE_CLOSE_TIMEOUT_MS : CLOSE_TIMEOUT_MS, finish);
   }
+}
+
+/**
+ * Omits a record for the backup replica if the key's next record has the same value, whose acknowledgement covers both
+ * versions. Otherwise thousands of waiting `expire` calls would each send a large value and overflow the peer link.
+ */
+function withoutRepeatedValues<R>(actions: readonly CacheAction<R>[]): readonly CacheAction<R>[] {
+  if (actions.length < 2) return actions;
+  const lastByKey = new Map<string, RecordAction>();
+  const repeated = new Set<CacheAction<R>>();
+  for (const action of actions) {
+    if (action.kind !== 'record' || (action.record.value?.length ?? 0) < REPEATED_VALUE_BYTES_MIN) continue;
+    const last = lastByKey.get(action.key);
+    if (last?.record.value === action.record.value && last.backup === action.backup) repeated.add(last);
+    lastByKey.set(action.key, action);
+  }
+  return repeated.size === 0 ? actions : actions.filter((action) => !repeated.has(action));
 }
 
 function hasValue({ record }: GiveAction): boolean {
