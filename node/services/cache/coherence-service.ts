@@ -33,7 +33,13 @@ import { type KeyStore, ValueStore } from './key-store.js';
 import { CACHE_LINE_LIMITS, type CacheLineLimits } from './limits.js';
 import { expiryOf, LineArbiter } from './line-arbiter.js';
 import { CacheLineQueries } from './line-queries.js';
-import { decodeLineRequest, isLineOperation, needsWriteAccess, toLineRequest } from './line-request.js';
+import {
+  decodeLineRequest,
+  isLineOperation,
+  needsWriteAccess,
+  TRANSACTION_OPERATION,
+  toLineRequest,
+} from './line-request.js';
 import { holdOf, type LastWrites, type LineRow, NO_WRITERS, RECALL_LEVEL } from './rows.js';
 import type { KeyRequest } from './waiter-index.js';
 
@@ -188,7 +194,9 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     for (const key of new Set(requests.map(([key]) => key)))
       for (const waiter of this.#lines.get(key)?.waiting ?? []) {
         const { session, lane } = waiter;
-        const request = sessions.has(session) ? decodeLineRequest(waiter) : undefined;
+        // `TransactionService` lists the keys of a transaction.
+        const isListed = sessions.has(session) && waiter.operation !== TRANSACTION_OPERATION;
+        const request = isListed ? decodeLineRequest(waiter) : undefined;
         if (request === undefined) continue;
         yield {
           session,
@@ -271,6 +279,10 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     this.#counts.lostLines++;
     this.#keys.skipVersions(key, VERSIONS_SKIPPED_ON_LOSS);
     this.#evictOwner(key, line, at, effects);
+  }
+
+  extraWaitCount(session: number): number {
+    return this.#directory.waiters.extraWaitCount(session);
   }
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {

@@ -1,5 +1,6 @@
 /** Tests that the work for a key's waiting commands does not multiply with their number. Work is counted, not timed. */
 import { expect } from 'chai';
+import { batchSessions } from '../../../../../node/leader/session-batches.js';
 import { CoherenceService } from '../../../../../node/services/cache/coherence-service.js';
 import type { CoherenceDirectory } from '../../../../../node/services/cache/directory.js';
 import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
@@ -31,6 +32,13 @@ describe('a key with many waiting commands', () => {
     [],
     [],
   ];
+
+  it('counts each key of a waiting transaction when the leader divides ended sessions among entries', () => {
+    ownKey(Buffer.from([1]));
+    const transaction = transactionOf([KEY, ...Array.from({ length: 99 }, (_, i) => `${KEY}${i}`)]);
+    const sessions = shard.addWaiters(40, (session) => shard.run(session, 'transaction.commit', transaction, KEY), 10);
+    expect(batchSessions(sessions, shard.machine).map(({ length }) => length)).to.deep.equal([2, 2]);
+  });
 
   for (const bytes of [20_000, 900_000])
     it(`does not copy a value of ${bytes} bytes for each expire`, () => {
