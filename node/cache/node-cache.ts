@@ -8,13 +8,13 @@ import { copyIfPooled, decodeCacheWrite, type RecallNotice, timeToExpiry } from 
 import { SETTINGS } from '../../protocol/config/settings.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { fieldErrorCodeOf } from '../../protocol/encoding/fields.js';
-import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
+import { ConcordError, type ErrorCode, type ErrorDetails } from '../../protocol/errors.js';
 import type { Env } from '../../protocol/platform/env.js';
 import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
 import type { CacheState } from '../../protocol/schema/node-state.js';
 import { type LineState, READ_FLAGS } from '../../protocol/schema/services/cache.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
-import { type Requester, sendFailure, toFailureFields } from '../network/client.js';
+import { isLargeValue, type Requester, sendFailure, toFailureFields } from '../network/client.js';
 import { buildCacheState, parseCacheAdminRequest } from './admin-requests.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
 import { type CacheWriteOutcome, WriteDeduplicator } from './write-deduplicator.js';
@@ -150,8 +150,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   #serveRead(client: Requester, message: CacheRead, now_ms: number): void {
     const { key, flags, correlation } = message;
     const line = this.host.tryHit(key, now_ms);
-    if (line !== undefined)
-      client.respond(createReply(correlation, flags === 0 ? encodeHit(line) : encodeFlaggedHit(line, flags)));
+    if (line !== undefined) respondToHit(client, message, line);
     else if (flags & READ_FLAGS.heldOnly && (this.host.controller.stateOf(key) ?? 'I') === 'I')
       client.respond(createReply(correlation, NOT_CACHED_RESPONSE));
     else this.host.read(key, this.#addPending(client, message));
@@ -260,11 +259,14 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
 
   onResult(request: PendingCacheRequest, record: LineRecord, state: LineState): void {
     const { value, version } = record;
+    const readValue = request.writer === 0 ? omitValueIfRequested(request.flags, value) : null;
     let result: unknown = [version, state];
-    if (request.writer === 0) result = [omitValueIfRequested(request.flags, value), version, state, 'miss'];
+    if (request.writer === 0) result = [readValue, version, state, 'miss'];
     else if (request.valuelessWrite !== undefined)
       result = toWriteResult(request.valuelessWrite, record, timeToExpiry(record, this.host.timers.now()));
-    this.#complete(request, createReply(request.correlation, encode(result)));
+    const complete = () => this.#complete(request, createReply(request.correlation, encode(result)));
+    if (isLargeValue(readValue)) request.client.queueLargeValue(readValue, complete);
+    else complete();
   }
 
   onConflict(request: PendingCacheRequest, { value, version }: LineRecord): void {
@@ -293,8 +295,11 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     else this.onError(request, new ConcordError('RETRY', message));
   }
 
-  #reject(request: PendingCacheRequest, error: readonly [ErrorCode, message: string, details: object]): void {
-    this.#complete(request, { ...createReply(request.correlation, encode(error)), ok: false });
+  #reject(request: PendingCacheRequest, error: readonly [ErrorCode, message: string, details: ErrorDetails]): void {
+    const complete = () => this.#complete(request, { ...createReply(request.correlation, encode(error)), ok: false });
+    const [, , { value }] = error;
+    if (isLargeValue(value)) request.client.queueLargeValue(value, complete);
+    else complete();
   }
 
   onError(request: PendingCacheRequest, error: ConcordError): void {
@@ -409,8 +414,16 @@ function omitValueIfRequested(flags: number, value: Buffer | null): Buffer | nul
   return value !== null && flags & READ_FLAGS.noValue ? NO_BYTES : value;
 }
 
-function encodeFlaggedHit({ safeRecord, state }: CacheLine, flags: number): Buffer {
-  return encode([omitValueIfRequested(flags, safeRecord.value), safeRecord.version, state, 'hit']);
+function respondToHit(client: Requester, { correlation, flags }: CacheRead, line: CacheLine): void {
+  const { safeRecord, state } = line;
+  const value = omitValueIfRequested(flags, safeRecord.value);
+  if (flags === 0 && !isLargeValue(value)) {
+    client.respond(createReply(correlation, encodeHit(line)));
+    return;
+  }
+  const respond = () => client.respond(createReply(correlation, encode([value, safeRecord.version, state, 'hit'])));
+  if (isLargeValue(value)) client.queueLargeValue(value, respond);
+  else respond();
 }
 
 /** Encodes the response to a cache hit. A small response is encoded only once per value and cache line state. */

@@ -6,6 +6,9 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { AccessRequirement } from '../../protocol/schema/primitives/permissions.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 
+/** With smaller values, the responses to all requests that a connection has in flight fit into its output buffer. */
+const LARGE_VALUE_BYTES_MIN = 4096;
+
 /** An authenticated user, and the SHA-256 of the secret that the client presented. */
 export interface Login {
   readonly user: string;
@@ -56,11 +59,18 @@ export interface Requester {
    * client has read most of the earlier output. `produce` must call `done` after responding.
    */
   queueLargeResponse(produce: (done: () => void) => void): void;
+  /** Calls `send` once the connection and the node have capacity to copy `value`. Other responses can overtake it. */
+  queueLargeValue(value: Buffer, send: () => void): void;
   /** Returns true if a revocation has failed the request. Its handler must still respond; that response is dropped. */
   isCancelled?(correlation: number): boolean;
   push(message: WireMessage): void;
   startTrace(correlation: number, trace: RequestTrace): void;
   traceOf(correlation: number): RequestTrace | undefined;
+}
+
+/** True if a response that contains `value` must go through `queueLargeValue`. */
+export function isLargeValue(value: unknown): value is Buffer {
+  return Buffer.isBuffer(value) && value.length >= LARGE_VALUE_BYTES_MIN;
 }
 
 export function sendFailure(client: Requester, correlation: number, error: ConcordError): void {

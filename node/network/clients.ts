@@ -17,6 +17,7 @@ import {
   toFailureFields,
 } from './client.js';
 import { FairScheduler, UserShare } from './fair-scheduler.js';
+import { LargeValueBudget } from './large-value-budget.js';
 import { OpenRequests } from './open-requests.js';
 
 /** Above this much queued output, a client gets retryable errors instead of results, so it is not dropped as slow. */
@@ -54,6 +55,10 @@ export class ClientConnection implements Requester {
   readonly #onBudgetAvailable = () => this.#checkBudgets();
   #largeResponseCount = 0;
   readonly #largeResponseQueue: ((done: () => void) => void)[] = [];
+  /** Separate from `#largeResponseQueue`, whose responses can wait for a slow disk or for another node. */
+  readonly #largeValueQueue: { readonly value: Buffer; readonly send: () => void }[] = [];
+  readonly #valueBudget: LargeValueBudget;
+  readonly #onValueTurn = () => this.#sendLargeValues();
   /** Request traces by correlation number. Allocated lazily, because few connections trace requests. */
   #traces: Map<number, RequestTrace> | undefined;
   /** The requests that a revocation can cancel. Undefined if the client has not logged in. */
@@ -63,12 +68,14 @@ export class ClientConnection implements Requester {
     connection: Connection,
     name: string,
     number: number,
+    valueBudget: LargeValueBudget,
     login: Login | null = null,
     sharedBudgets: readonly ByteBudget[] = [],
     share?: UserShare,
     origin?: ClientOrigin,
   ) {
     this.#share = share;
+    this.#valueBudget = valueBudget;
     this.#budgets = [new ByteBudget(LIMITS.request_bytes_max), ...sharedBudgets];
     this.connection = connection;
     this.number = number;
@@ -162,6 +169,7 @@ export class ClientConnection implements Requester {
     this.#isClosed = true;
     const bytes = [...this.#runningBytesByRequest.values()].reduce((sum, size) => sum + size, 0);
     this.#share?.release(this.#runningCount, bytes);
+    this.#sendLargeValues();
   }
 
   respond(message: WireMessage): void {
@@ -239,6 +247,25 @@ export class ClientConnection implements Requester {
         this.onDrained();
       });
     }
+    this.#sendLargeValues();
+  }
+
+  queueLargeValue(value: Buffer, send: () => void): void {
+    if (this.#valueBudget.tryRetain(value)) {
+      this.#largeValueQueue.push({ value, send });
+      this.#sendLargeValues();
+    } else send();
+  }
+
+  /** A closed connection finishes its queue too, because a cache write's outcome must be recorded for its retry. */
+  #sendLargeValues(): void {
+    for (let next = this.#largeValueQueue[0]; next !== undefined; next = this.#largeValueQueue[0]) {
+      if (!this.#isClosed && this.connection.pendingBytes >= LIMITS.outgoing_bytes_pause) return;
+      if (!this.#valueBudget.hasTime(this.#onValueTurn)) return;
+      this.#largeValueQueue.shift();
+      this.#valueBudget.release(next.value);
+      this.#valueBudget.spend(next.send);
+    }
   }
 
   // A response that is too large for a frame must fail only this client's request, not crash the node.
@@ -287,11 +314,13 @@ export class ClientRegistry {
   readonly budget = new ByteBudget(LIMITS.node_request_bytes_max);
   readonly #usageByUser = new Map<string, UserUsage>();
   readonly #fairScheduler: FairScheduler;
+  readonly #valueBudget: LargeValueBudget;
   /** Number of connections from caches, or from nodes that transfer file chunks. */
   #internalCount = 0;
 
   constructor(scheduler: Scheduler) {
     this.#fairScheduler = new FairScheduler(scheduler);
+    this.#valueBudget = new LargeValueBudget(scheduler);
   }
 
   get size(): number {
@@ -311,6 +340,7 @@ export class ClientRegistry {
       connection,
       name,
       ++this.openedCount,
+      this.#valueBudget,
       login,
       sharedBudgets,
       user?.share,

@@ -13,7 +13,7 @@ import { readArgument } from '../engine/fast-codec.js';
 import { ENTRY_KINDS, encodeTickEntry } from '../engine/log-entries.js';
 import { RULES_V4 } from '../engine/rules.js';
 import type { LogPosition, Outcome, ProposedCommand } from '../engine/service.js';
-import type { Requester } from '../network/client.js';
+import { isLargeValue, type Requester } from '../network/client.js';
 import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/entry-batch.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { Proposal } from '../raft/types.js';
@@ -572,17 +572,12 @@ export class Replica {
   #pushOutcome(session: number, lane: number, position: LogPosition, outcome: Outcome): void {
     const client = this.#connections.get(session);
     if (client === undefined || outcome.form === 'pending') return;
-    const { ok, result } = encodeOutcome(outcome);
-    client.push({
-      kind: 'outcome',
-      group: this.raft.id,
-      session,
-      lane,
-      term: position.term,
-      index: position.index,
-      ok,
-      result,
-    });
+    const { term, index } = position;
+    const push = () =>
+      client.push({ kind: 'outcome', group: this.raft.id, session, lane, term, index, ...encodeOutcome(outcome) });
+    const value = outcome.form === 'result' ? outcome.bytes : outcome.details['value'];
+    if (isLargeValue(value)) client.queueLargeValue(value, push);
+    else push();
   }
 
   #createReply(correlation: number, index: number, term: number, outcome: Outcome): WireMessage {

@@ -41,6 +41,7 @@ export function replaceResponse(client: Requester, replace: (response: WireMessa
     respond: (response) => client.respond(replace(response)),
     flushIfIdle: () => client.flushIfIdle(),
     queueLargeResponse: (begin) => client.queueLargeResponse(begin),
+    queueLargeValue: (value, send) => client.queueLargeValue(value, send),
     push: (pushed) => client.push(pushed),
     startTrace: (correlation, traced) => client.startTrace(correlation, traced),
     traceOf: (correlation) => client.traceOf(correlation),

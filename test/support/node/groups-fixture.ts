@@ -45,6 +45,10 @@ export class RecordingClient implements Requester {
     begin(() => {});
   }
 
+  queueLargeValue(_value: Buffer, send: () => void): void {
+    send();
+  }
+
   startTrace(): void {}
 
   traceOf(): undefined {}

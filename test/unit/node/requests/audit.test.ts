@@ -23,6 +23,7 @@ const AUDITED_CLIENT: Requester = {
   respond() {},
   flushIfIdle() {},
   queueLargeResponse() {},
+  queueLargeValue() {},
   push() {},
   startTrace() {},
   traceOf: () => undefined,
