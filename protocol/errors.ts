@@ -131,8 +131,8 @@ export const CODES = {
   ),
   NO_SPACE: defineCode(
     true,
-    "The node's disk is nearly full.",
-    'Free disk space on the node. Commands that delete data still work.',
+    'Too many disks are nearly full, so the cluster refuses new data.',
+    'Consume or purge messages, delete keys or files, or enlarge the disks. Writes then resume automatically. Files may also need `concord compact`.',
   ),
   RETRY: defineCode(
     true,

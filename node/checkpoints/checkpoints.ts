@@ -9,6 +9,7 @@ import type { StateStore, StoreTransaction } from '../environment/state-store.js
 import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
+import type { DiskReserve } from '../storage/disk-reserve.js';
 import type { SegmentPin } from '../storage/segment-inventory.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
 
@@ -36,6 +37,8 @@ const DIRTY_MEMORY_FRACTION = 1 / 16;
 const REPLAY_BYTES_MIN = 64 << 10;
 const IDLE_CHECKPOINT_DELAY_MS = 5000;
 const BUSY_CHECKPOINT_INTERVAL_MS = 10_000;
+/** While new data is refused, a changed group is checkpointed this often, because only that frees deleted rows. */
+const REFUSING_CHECKPOINT_INTERVAL_MS = 1000;
 /** Above this fraction of the log budget, a checkpoint is due for the group that pins the oldest segment. */
 const RETAINED_LOG_FRACTION = 1 / 2;
 /**
@@ -47,6 +50,8 @@ const LOG_REWRITE_FRACTION = 1 / 4;
 const NON_MEMBER_REWRITE_FRACTION = 1 / 2;
 /** The log may grow to this multiple of its budget while members that are catching up need its old entries. */
 const CATCH_UP_BUDGET_FACTOR = 2;
+/** Commands stop waiting for a lagging member if it still needs the same segment after this time. */
+const FOLLOWER_WAIT_MS_MAX = 2000;
 /** Limit on entry batches in all Raft logs. Each batch's location is in memory, and even a short log can have many. */
 export const ENTRY_BATCHES_MAX = 200_000;
 
@@ -54,6 +59,7 @@ export const ENTRY_BATCHES_MAX = 200_000;
 const ROW_COUNTS_VERSION = 3;
 
 export interface CheckpointsHost {
+  readonly reserve: Pick<DiskReserve, 'isRefusing' | 'hasBacklog' | 'logLimits' | 'canStore'>;
   now(): number;
   replicas(): Iterable<Replica>;
   replica(group: GroupId): Replica | undefined;
@@ -70,6 +76,8 @@ interface RunningCheckpoint {
   readonly metadata: CheckpointMetadata;
   readonly termAtStart: number;
   readonly startedAt: number;
+  /** The replica's `dirtyBytes` when the checkpoint began. */
+  readonly dirtyBytes: number;
   readonly view: CheckpointView;
   readonly transaction: StoreTransaction;
   bytes: number;
@@ -103,6 +111,8 @@ export class Checkpoints {
     { readonly applied: number; readonly dirty: number; readonly at: number }
   >();
   #highestKeySpace: number;
+  /** The pin that only a lagging member still needs, and the monotonic time since which it has been the oldest. */
+  #followerPin: (SegmentPin & { readonly since: number }) | null = null;
   /** Checkpoints that have begun, at most one per group. Only the first one is being written. */
   readonly #running = new Map<GroupId, RunningCheckpoint>();
   /** Callers waiting for a checkpoint of a Raft group that covers at least `index`. */
@@ -143,6 +153,30 @@ export class Checkpoints {
     let count = 0;
     for (const { raft } of this.#host.replicas()) count += raft.log.batchCount;
     return count;
+  }
+
+  /** Size of the changed rows that no flushed checkpoint contains, in all groups. */
+  get unflushedBytes(): number {
+    let bytes = 0;
+    for (const { machine } of this.#host.replicas()) bytes += machine.dirtyBytes;
+    for (const { dirtyBytes } of this.#running.values()) bytes += dirtyBytes;
+    return bytes;
+  }
+
+  /** True if no checkpoint is running, and a group's rows do not fit on the disk. */
+  get isBlocked(): boolean {
+    return this.#running.size === 0 && [...this.#host.replicas()].some((replica) => !this.#hasSpaceFor(replica));
+  }
+
+  /**
+   * True if new data should wait for a lagging member. If the disk limits the log, that member would soon need a
+   * snapshot, which a disk of the same size may not be able to hold next to the old state.
+   */
+  get isWaitingForFollower(): boolean {
+    const pin = this.#followerPin;
+    if (pin === null || this.#host.now() > pin.since + FOLLOWER_WAIT_MS_MAX) return false;
+    const { budgetBytes } = this.#host.reserve.logLimits;
+    return budgetBytes < this.#budgets.log_budget && pin.pinnedBytes > budgetBytes;
   }
 
   allocateKeySpace(): number {
@@ -223,6 +257,7 @@ export class Checkpoints {
     const startedAt = this.#host.now();
     this.#lastBegun.set(raft.id, { applied: replica.appliedBytes, at: startedAt });
     const transaction = this.#store.begin();
+    const { dirtyBytes } = machine;
     const view = machine.beginCheckpoint();
     const progress = { bytes: 0, hasAllRows: false, isCommitting: false };
     this.#running.set(raft.id, {
@@ -230,6 +265,7 @@ export class Checkpoints {
       metadata,
       termAtStart: raft.term,
       startedAt,
+      dirtyBytes,
       view,
       transaction,
       onFlushed,
@@ -258,7 +294,7 @@ export class Checkpoints {
       const replica = this.#host.replica(group);
       if (replica !== undefined && replica.applied >= index && this.#canBegin(replica)) return replica;
     }
-    const { log_budget } = this.#budgets;
+    const log_budget = this.#host.reserve.logLimits.budgetBytes;
     const pin = this.#findOldestPin();
     if (pin !== null) {
       const replica = this.#host.replica(pin.group);
@@ -272,6 +308,8 @@ export class Checkpoints {
       }
     }
     const now = this.#host.now();
+    const dueForSpace = this.#findReplicaDueForSpace(now);
+    if (dueForSpace !== null) return dueForSpace;
     let hasChanges = false;
     let dirty = 0;
     let dirtiest: Replica | null = null;
@@ -306,10 +344,35 @@ export class Checkpoints {
     return dirtiest;
   }
 
+  /** If the disk is short of space, returns the changed replica whose last checkpoint is the oldest. */
+  #findReplicaDueForSpace(now: number): Replica | null {
+    const { isRefusing, hasBacklog } = this.#host.reserve;
+    if (!isRefusing && !hasBacklog) return null;
+    let due: Replica | null = null;
+    let oldest = hasBacklog ? now : now - REFUSING_CHECKPOINT_INTERVAL_MS;
+    for (const replica of this.#host.replicas()) {
+      const { at } = this.#lastBegun.get(replica.raft.id) ?? this.#startupBaseline;
+      if (at >= oldest || !this.#canBegin(replica)) continue;
+      due = replica;
+      oldest = at;
+    }
+    return due;
+  }
+
   #canBegin(replica: Replica): boolean {
     const group = replica.raft.id;
     const isAvailable = !this.isChanging(group) && !replica.suspended;
-    return isAvailable && replica.applied > this.indexOf(group);
+    return isAvailable && replica.applied > this.indexOf(group) && this.#hasSpaceFor(replica);
+  }
+
+  /**
+   * Rows that do not fit stay in memory, where a later command can still delete them. Deleted rows count as dirty too,
+   * so the size of the applied entries is the better estimate if it is lower.
+   */
+  #hasSpaceFor({ raft, appliedBytes, machine }: Replica): boolean {
+    const { reserve } = this.#host;
+    const { applied } = this.#lastBegun.get(raft.id) ?? this.#startupBaseline;
+    return reserve.canStore(appliedBytes - applied) || reserve.canStore(machine.dirtyBytes);
   }
 
   /** Adds the next rows to the transaction, or commits it if there are none. Returns true if more rows are left. */
@@ -371,14 +434,20 @@ export class Checkpoints {
 
   /** Removes the oldest log segments, except those that are retained for briefly absent members. */
   #compactLog(): void {
+    const previous = this.#followerPin;
+    this.#followerPin = null;
     for (let pin = this.#findOldestPin(); pin !== null; pin = this.#findOldestPin()) {
       const { group, index, pinnedBytes } = pin;
       const replica = this.#host.replica(group);
       if (replica === undefined) return;
       const isOverHardLimit =
-        pinnedBytes > this.#budgets.log_budget * CATCH_UP_BUDGET_FACTOR ||
+        pinnedBytes > this.#host.reserve.logLimits.budgetBytes * CATCH_UP_BUDGET_FACTOR ||
         this.entryBatchCount > ENTRY_BATCHES_MAX * CATCH_UP_BUDGET_FACTOR;
       const compactableIndex = isOverHardLimit ? index : this.#host.entriesNeededAfter(group);
+      if (compactableIndex < index) {
+        const isSamePin = previous?.group === group && previous.index === index;
+        this.#followerPin = { ...pin, since: isSamePin ? previous.since : this.#host.now() };
+      }
       if (this.indexOf(group) < index || compactableIndex < index) return;
       replica.raft.compact(index, this.indexOf(group));
       this.#log.release(group, index);
@@ -394,7 +463,8 @@ export class Checkpoints {
   }
 
   #isLogTooLong(bytes: number): boolean {
-    return bytes > this.#budgets.log_budget * RETAINED_LOG_FRACTION || this.entryBatchCount > ENTRY_BATCHES_MAX;
+    const { canRetain, budgetBytes } = this.#host.reserve.logLimits;
+    return !canRetain || bytes > budgetBytes * RETAINED_LOG_FRACTION || this.entryBatchCount > ENTRY_BATCHES_MAX;
   }
 
   #dropSpace(space: number): void {

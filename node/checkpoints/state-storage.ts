@@ -6,13 +6,17 @@ import type { Environment } from '../environment/environment.js';
 import type { StateStore } from '../environment/state-store.js';
 import type { RecoveredStorage } from '../groups/create-raft-group.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
+import { lastIndexOf } from '../raft/entry-batch.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { isConfinedToReplica } from '../replicas/stop.js';
 import { SnapshotReceiver } from '../snapshots/receiver.js';
 import { REBUILD_TERM, SnapshotSender } from '../snapshots/sender.js';
+import { StalledFollowers } from '../snapshots/stalled-followers.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
+import { type Admission, DiskReserve } from '../storage/disk-reserve.js';
+import type { WriteAheadLog } from '../storage/write-ahead-log.js';
 import { BackupExporter } from './backup-exporter.js';
 import { Checkpoints, type StorageBudgets } from './checkpoints.js';
 import { NodeRepair } from './node-repair.js';
@@ -31,6 +35,9 @@ export const MESSAGE_BODY_MEMORY_FRACTION = 3 / 8;
 /** Log entries are retained for a lagging member that has responded within this time. */
 const LAGGING_MEMBER_TIMEOUT_MS = 5000;
 
+/** In a larger cluster, each node stores only some shards, so its log gets entries from about this many leaders. */
+const LEADERS_MAX = 3;
+
 /** A member counts as under repair if it has queried this node's Raft terms within this time. */
 const REPAIR_QUERY_WINDOW_MS = 3000;
 
@@ -40,6 +47,7 @@ export interface StateStorageHost {
   send(to: NodeId, message: WireMessage): void;
   ensureConnected(to: NodeId): void;
   peers(): readonly NodeId[];
+  isPeerLowOnSpace(peer: NodeId): boolean;
   event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   /** True if the group's replica is stopped and has requested its state from `member`. */
   isRebuildSource(group: GroupId, member: NodeId): boolean;
@@ -60,6 +68,7 @@ export class StateStorage {
   readonly store: StateStore;
   readonly budgets: StorageBudgets;
   readonly corruptions: readonly Damage[];
+  readonly reserve: DiskReserve;
   readonly checkpoints: Checkpoints;
   readonly snapshotSender: SnapshotSender;
   readonly snapshotReceiver: SnapshotReceiver;
@@ -69,6 +78,10 @@ export class StateStorage {
   readonly #host: StateStorageHost;
   readonly #lastSnapshotByGroup = new Map<GroupId, Installed>();
   readonly #loader: StateLoader;
+  readonly #log: WriteAheadLog;
+  readonly #stalledFollowers: StalledFollowers;
+  /** The bytes that the log and incoming snapshots had written when they were last reported to the reserve. */
+  #reportedBytes = 0;
   readonly #restoringReplicas = new Set<Replica>();
   #repair: NodeRepair | null = null;
   /** For each member under repair, the monotonic times of its first and its latest query for terms. */
@@ -95,7 +108,11 @@ export class StateStorage {
     const raftOf = (group: GroupId) => groups.replica(group)?.raft;
     const { wake, onStatusChanged, send, event } = host;
     const fatal = (error: Error) => this.#fatal(error);
+    this.#log = log;
+    this.reserve = this.#createReserve();
+    this.#stalledFollowers = this.#createStalledFollowers();
     this.checkpoints = new Checkpoints(store, checkpointMetadata, log, budgets, {
+      reserve: this.reserve,
       replicas: () => groups.replicas(),
       replica: (group) => groups.replica(group),
       entriesNeededAfter: (group) =>
@@ -106,6 +123,7 @@ export class StateStorage {
       now,
       onProgress: () => {
         this.#hasChanges = true;
+        this.reserve.measureSoon();
         onStatusChanged();
         wake();
       },
@@ -137,6 +155,8 @@ export class StateStorage {
         index >= (groups.replica(group)?.applied ?? 0) &&
         this.#isReplaceable(group),
       canInstall: (group, index, leaderTerm) => this.#canInstall(group, index, leaderTerm),
+      hasSpaceFor: (bytes) => this.reserve.canStoreSnapshot(bytes),
+      onNoSpace: (group) => event('disk full', { waiting: 'snapshot', group }),
       newSpace: () => this.checkpoints.allocateKeySpace(),
       whenCheckpointIdle: (group, begins) =>
         this.checkpoints.beginInstallWhenIdle(group, () => begins() && this.#suspendReplica(group)),
@@ -164,11 +184,22 @@ export class StateStorage {
     });
   }
 
+  /** True if this node must take no new data, because of its reserve or because a write did not fit. */
+  get isLowOnSpace(): boolean {
+    const isWriteBlocked = this.#log.spaceStatus() !== 'ok' || this.store.isDiskFull;
+    return this.reserve.isRefusing || isWriteBlocked || this.snapshotReceiver.isOutOfSpace;
+  }
+
   /** The status of this node's repair; null if no repair is in progress. */
   get repair(): RepairState | null {
     return this.#repair === null || this.#repair.isComplete
       ? null
       : { unheard: this.#repair.membersYetToReport, damaged: this.corruptions };
+  }
+
+  /** Accounts for the disk space of a command that adds data, unless the command must wait. */
+  admitCommand(bytes: number): Admission {
+    return this.checkpoints.isWaitingForFollower ? 'backlog' : this.reserve.admitCommand(bytes);
   }
 
   /** Returns how long a member has been under repair, judging by its queries for terms; 0 if it is not. */
@@ -271,11 +302,16 @@ export class StateStorage {
       this.#balanceBodyMemory();
     }
     if (this.checkpoints.writeSlice()) this.#host.wake();
+    this.#stalledFollowers.poll(now);
+    const writtenBytes = this.#log.writtenBytes + this.snapshotReceiver.receivedBytes;
+    this.reserve.onWritten(writtenBytes - this.#reportedBytes);
+    this.#reportedBytes = writtenBytes;
     const nextCheckAt = this.checkpoints.hasRequests
       ? this.#lastCheckAt + URGENT_CHECK_INTERVAL_MS
       : Number.POSITIVE_INFINITY;
     return Math.min(
       nextCheckAt,
+      this.reserve.poll(),
       this.backupExporter.expireIdle(),
       this.snapshotSender.onIterationEnd(),
       this.#repair?.poll() ?? Number.POSITIVE_INFINITY,
@@ -291,9 +327,48 @@ export class StateStorage {
     this.store.close(done);
   }
 
+  #createReserve(): DiskReserve {
+    const { wake, onStatusChanged, event, peers } = this.#host;
+    return new DiskReserve(this.#env.files, this.#log.directory, this.budgets.log_budget, {
+      now: () => this.#env.scheduler.now(),
+      usage: () => ({
+        unusedBytes: this.store.usage().unusedBytes,
+        dirtyBytes: this.checkpoints.unflushedBytes,
+        isCheckpointBlocked: this.checkpoints.isBlocked,
+        unappliedBytes: [...this.#groups.replicas()].reduce((sum, replica) => sum + unappliedBytesOf(replica), 0),
+      }),
+      logFileBytes: () => this.#log.fileBytes(),
+      leaderCount: () => Math.min(peers().length + 1, LEADERS_MAX),
+      onMeasured: () => {
+        if (this.#isClosed) return;
+        this.#log.setFreeBytes(this.reserve.logLimits.freeBytes);
+        wake();
+      },
+      onRefusalChanged: ({ isRefusing, reserveBytes }) => {
+        event(isRefusing ? 'refusing new data' : 'accepting new data', { reserve_bytes: reserveBytes });
+        onStatusChanged();
+      },
+    });
+  }
+
+  #createStalledFollowers(): StalledFollowers {
+    return new StalledFollowers({
+      ledGroups: () => [...this.#groups.shards()].map(({ raft }) => raft).filter(({ isLeader }) => isLeader),
+      isLowOnSpace: this.#host.isPeerLowOnSpace,
+      isSendingSnapshot: () => this.snapshotSender.activeCount > 0 || this.checkpoints.hasRequests,
+      sendSnapshot: (group, to) => {
+        const replica = this.#groups.replica(group);
+        this.checkpoints.request(group, replica?.applied ?? 0, () => {
+          if (replica?.raft.isLeader) this.snapshotSender.start(group, to);
+        });
+      },
+    });
+  }
+
   #checkInterval_ms(): number {
     if (this.checkpoints.hasRequests || (this.#hasChanges && this.#isPrefetching)) return URGENT_CHECK_INTERVAL_MS;
-    return this.#hasChanges ? CHECK_INTERVAL_MS : IDLE_CHECK_INTERVAL_MS;
+    const areCommandsWaiting = this.reserve.hasBacklog || this.checkpoints.isWaitingForFollower;
+    return this.#hasChanges || areCommandsWaiting ? CHECK_INTERVAL_MS : IDLE_CHECK_INTERVAL_MS;
   }
 
   // Prefetches message bodies that will be needed soon, and evicts others to keep all shards within the budget.
@@ -403,4 +478,11 @@ export class StateStorage {
   #fatal(error: Error): void {
     if (!this.#isClosed) this.#host.fatal(error);
   }
+}
+
+function unappliedBytesOf({ raft: { log }, applied }: Replica): number {
+  let bytes = 0;
+  for (let batch = log.batchAt(applied + 1); batch !== undefined; batch = log.batchAt(lastIndexOf(batch) + 1))
+    bytes += batch.size;
+  return bytes;
 }

@@ -45,6 +45,8 @@ export interface FileSystem {
   syncDirectory(path: string, done: Callback): void;
   /** Reports the free bytes on the disk that contains `directory`. A quota can allow less. */
   freeBytes(directory: string, done: Callback<number>): void;
+  /** Reports the size of the disk that contains `directory`. */
+  totalBytes(directory: string, done: Callback<number>): void;
 }
 
 export interface ActiveCertificate {

@@ -53,6 +53,10 @@ export const realFileSystem: FileSystem = {
     fs.statfs(directory, (error, stats) => (error ? fail(done, error) : done(null, stats.bavail * stats.bsize)));
   },
 
+  totalBytes(directory, done) {
+    fs.statfs(directory, (error, stats) => (error ? fail(done, error) : done(null, stats.blocks * stats.bsize)));
+  },
+
   syncDirectory(path, done) {
     retryOnFdLimit(
       (onResult: Callback<number>) => fs.open(path, fs.constants.O_RDONLY, onResult),

@@ -40,6 +40,10 @@ export class FaultyFiles implements FileSystem {
     this.#files.freeBytes(directory, (error, bytes) => done(error, this.isFull ? 0 : bytes));
   }
 
+  totalBytes(directory: string, done: Callback<number>): void {
+    this.#files.totalBytes(directory, done);
+  }
+
   syncDirectory(path: string, done: Callback): void {
     this.#delaySync((onSynced) => this.#files.syncDirectory(path, onSynced), done);
   }

@@ -50,6 +50,10 @@ class VolatileFiles implements FileSystem {
     realFileSystem.freeBytes(this.#directoryAt(directory).realPath, done);
   }
 
+  totalBytes(directory: string, done: Callback<number>): void {
+    realFileSystem.totalBytes(this.#directoryAt(directory).realPath, done);
+  }
+
   makeDirectory(path: string, done: Callback): void {
     runWithAsyncCallback(done, () => void this.#ensureDirectory(path));
   }

@@ -66,7 +66,7 @@ export class ChunkReplicator {
       return;
     }
     const needed = Math.min(2, members.length);
-    const reasons: string[] = [];
+    const failures: ConcordError[] = [];
     let storedCount = 0;
     let isFinished = false;
     const finish = (error: ConcordError | null) => {
@@ -76,16 +76,20 @@ export class ChunkReplicator {
     for (const node of members)
       this.#writeTo(node, { chunk, data, prefix: null }, (error) => {
         if (error === null) storedCount++;
-        else reasons.push(error.message);
+        else failures.push(error);
         if (isFinished) return;
         if (storedCount >= needed) finish(null);
-        else if (storedCount + reasons.length === members.length)
+        else if (storedCount + failures.length === members.length) {
+          // Clients retry TOO_FEW_COPIES until their timeout, which does not help if too many disks are full.
+          const fullCount = failures.filter(({ code }) => code === 'NO_SPACE').length;
+          const reasons = failures.map(({ message }) => message).join('; ');
           finish(
             new ConcordError(
-              'TOO_FEW_COPIES',
-              `only ${storedCount} of ${members.length} nodes stored the file chunk: ${reasons.join('; ')}`,
+              members.length - fullCount < needed ? 'NO_SPACE' : 'TOO_FEW_COPIES',
+              `only ${storedCount} of ${members.length} nodes stored the file chunk: ${reasons}`,
             ),
           );
+        }
       });
   }
 

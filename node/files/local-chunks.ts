@@ -9,8 +9,8 @@ export interface LocalChunksHost {
   readonly self: string;
   /** Cluster time in ms, as of the last entry that this node applied. */
   clusterTime(): number;
-  /** True if the disk is nearly full. The remaining space is reserved for the Raft log. */
-  isLowOnSpace(): boolean;
+  /** Returns a function to call when the chunk's write has ended, or null if the disk has no space for the chunk. */
+  admitChunk(bytes: number): (() => void) | null;
   /** Called when a chunk arrives, whether or not a file references it. */
   onChunkArrived(): void;
 }
@@ -30,8 +30,10 @@ export class LocalChunks {
   /** Stores a verified chunk; `done` gets the start of its grace period. NO_COPY if the chunk it extends is missing. */
   write({ chunk, data, prefix }: ChunkData, done: (error: ConcordError | null, time: number) => void): void {
     const { self } = this.#host;
-    if (this.#host.isLowOnSpace()) {
-      done(new ConcordError('NO_SPACE', `the disk of ${self} is nearly full`), 0);
+    const onWriteEnded = this.#host.admitChunk(data.length);
+    if (onWriteEnded === null) {
+      const advice = 'delete files or other data and run `concord compact`, or enlarge the disk';
+      done(new ConcordError('NO_SPACE', `the disk of ${self} is nearly full: ${advice}`), 0);
       return;
     }
     // Start the grace period before writing, so that the chunk cannot be garbage collected.
@@ -39,6 +41,7 @@ export class LocalChunks {
     this.#host.onChunkArrived();
     const time = this.#host.clusterTime();
     const onWritten = (error: FileError | null) => {
+      onWriteEnded();
       if (error === null) done(null, time);
       else if (prefix !== null && error.code === 'ENOENT') done(new ConcordError('NO_COPY', error.message), 0);
       else done(this.#toWriteError(error), 0);

@@ -1,6 +1,6 @@
 /** Stores packs as numbered, write-once files in one directory. */
 
-import { fileError, forEachLimited, runInParallel } from '../environment/callbacks.js';
+import { forEachLimited, runInParallel } from '../environment/callbacks.js';
 import type { Callback, FileError, FileSystem, OpenOptions } from '../environment/environment.js';
 import { makeDurableDirectory } from '../storage/durable-directory.js';
 import { SegmentFiles } from '../storage/segment-files.js';
@@ -9,8 +9,6 @@ import { type ChunkData, decodePackHeader, encodePackHeader, type PackEntry } fr
 const CONCURRENT_WRITES_MAX = 4;
 /** Small chunks are coalesced into writes of up to this size. */
 const COALESCED_WRITE_BYTES = 256 << 10;
-/** Free disk space that is reserved for the node's Raft log and state store. */
-const RESERVED_DISK_BYTES = 256 << 20;
 const REPLACEMENT_SUFFIX = '.new';
 const CORRUPT_SUFFIX = '.damaged';
 
@@ -44,20 +42,15 @@ export class PackFiles {
     this.#readers.read(number, offset, length, done);
   }
 
-  /** Writes a pack durably, or removes it after an error. With `useReserve`, it can use the reserved disk space. */
-  create(
-    number: number,
-    chunks: readonly ChunkData[],
-    useReserve: boolean,
-    done: Callback<readonly PackEntry[]>,
-  ): void {
+  /** Writes a pack durably, or removes it after an error. */
+  create(number: number, chunks: readonly ChunkData[], done: Callback<readonly PackEntry[]>): void {
     const path = this.#pathOf(number);
     const fail = (error: FileError) => {
       // Another process may have removed the directory.
       this.#isDirectoryDurable = false;
       this.#files.remove(path, () => this.syncDirectory(() => done(error, [])));
     };
-    this.#ensureDirectoryAndSpace(useReserve, (prepareError) => {
+    this.#ensureDirectory((prepareError) => {
       if (prepareError) done(prepareError, []);
       else
         this.#write(path, { exclusive: true }, chunks, (error, entries) => {
@@ -104,18 +97,12 @@ export class PackFiles {
     this.#readers.close(done);
   }
 
-  #ensureDirectoryAndSpace(useReserve: boolean, done: Callback): void {
-    const checkSpace = () =>
-      this.#files.freeBytes(this.#directory, (error, freeBytes) => {
-        const isFull = error === null && freeBytes < RESERVED_DISK_BYTES && !useReserve;
-        done(isFull ? fileError('ENOSPC', 'the remaining disk space is reserved for the write-ahead log') : null);
-      });
-    if (this.#isDirectoryDurable) checkSpace();
+  #ensureDirectory(done: Callback): void {
+    if (this.#isDirectoryDurable) done(null);
     else
       makeDurableDirectory(this.#files, this.#directory, (error) => {
         this.#isDirectoryDurable = error === null;
-        if (error) done(error);
-        else checkSpace();
+        done(error);
       });
   }
 

@@ -1,11 +1,17 @@
 /**
  * Handles low disk space. The node transfers its leaderships to members that have space or, failing that, rejects
- * commands that need space. If no further entry or vote fits, it stops leading, voting and following.
+ * commands that need space. If the other members keep adding data, it stops following the shards that can do without
+ * it. If no further entry or vote fits, it stops leading, voting and following.
  */
 
+import { majorityOf } from '../../protocol/schema/primitives/replication.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import type { Gossip } from '../network/gossip.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { GroupId } from '../raft/types.js';
+import type { DiskReserve } from '../storage/disk-reserve.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
 import type { Groups } from './groups.js';
 
@@ -14,13 +20,17 @@ const SPACE_POLL_MS = 100;
 const TRANSFER_BACKOFF_ELECTION_TIMEOUTS = 3;
 /** Peer messages that are ignored while the disk is full, because following and voting require writes. */
 const KINDS_REQUIRING_WRITES: ReadonlySet<string> = new Set(['append', 'vote_request', 'timeout_now']);
+/** A node with an overdrawn reserve is too far behind to catch up from the log if one append is larger than this. */
+const CATCH_UP_BYTES_MAX = 128 << 10;
 
 export class DiskSpaceGuard {
   readonly #log: WriteAheadLog;
+  readonly #reserve: DiskReserve;
   readonly #groups: Groups;
   readonly #election_ms: number;
   readonly #isLowOnSpace: () => boolean;
   readonly #gossip: () => Gossip;
+  readonly #connectedPeers: () => readonly string[];
   /** The time and term of the last attempt to transfer each group's leadership. */
   readonly #lastTransfers = new Map<GroupId, { readonly term: number; readonly at: number }>();
   /** The monotonic time at which the disk became full; null while it has space. */
@@ -28,16 +38,20 @@ export class DiskSpaceGuard {
 
   constructor(
     log: WriteAheadLog,
+    reserve: DiskReserve,
     groups: Groups,
     election_ms: number,
     isLowOnSpace: () => boolean,
     gossip: () => Gossip,
+    connectedPeers: () => readonly string[],
   ) {
     this.#log = log;
+    this.#reserve = reserve;
     this.#groups = groups;
     this.#election_ms = election_ms;
     this.#isLowOnSpace = isLowOnSpace;
     this.#gossip = gossip;
+    this.#connectedPeers = connectedPeers;
   }
 
   get isFull(): boolean {
@@ -60,8 +74,35 @@ export class DiskSpaceGuard {
     return this.isFull || hasTransferFailed;
   }
 
-  shouldIgnore(kind: string): boolean {
-    return KINDS_REQUIRING_WRITES.has(kind) && this.isFull;
+  /** True if no majority of the replicas of the key's shard has space. This node need not be one of them. */
+  mustRejectCacheWrite(key: string, shards: number): boolean {
+    const isLow = this.#isLowOnSpace();
+    if (!isLow && !this.#gossip().isAnyPeerLowOnSpace) return false;
+    const withSpace = [...this.#gossip().peersWithSpace(), ...(isLow ? [] : [this.#groups.multiRaft.self])];
+    const replicas = this.#groups.clusterMap.placement(shardGroupName(shardOf(key, shards)))?.replicas;
+    if (replicas === undefined) return withSpace.length === 0;
+    return replicas.filter((id) => withSpace.includes(id)).length < majorityOf(replicas.length);
+  }
+
+  shouldIgnore(message: WireMessage): boolean {
+    if (KINDS_REQUIRING_WRITES.has(message.kind) && this.isFull) return true;
+    return message.kind === 'append' && this.#shouldPause(message);
+  }
+
+  /**
+   * A majority with space accepts more data than this node can store. If that majority then runs out of space too, the
+   * entries that it has committed in the meantime still do not fit. They are accepted only if the shard needs this node
+   * for a majority. The coordination group is never paused: its entries are small, and they free chunks.
+   */
+  #shouldPause({ group, commit, runs: batches }: MessageOf<'append'>): boolean {
+    const { isOverdrawn, isOverrun } = this.#reserve;
+    const raft = isOverdrawn || isOverrun ? this.#groups.replica(group)?.raft : undefined;
+    if (raft === undefined || group === COORDINATION_GROUP) return false;
+    const isQuorum = (peers: readonly string[]) => raft.isQuorum((id) => peers.includes(id));
+    if (isQuorum(this.#gossip().peersWithSpace())) return true;
+    const isFarBehind =
+      commit > raft.log.last && batches.reduce((sum, { length }) => sum + length, 0) > CATCH_UP_BYTES_MAX;
+    return isOverdrawn && isFarBehind && isQuorum(this.#connectedPeers());
   }
 
   /** Called after each loop iteration. Transfers leaderships, or resigns them if the disk is full and that fails. */

@@ -11,6 +11,7 @@ const discardChange = (done: Callback): void => void setImmediate(() => done(nul
 export const readOnlyFiles: FileSystem = {
   list: realFileSystem.list,
   freeBytes: realFileSystem.freeBytes,
+  totalBytes: realFileSystem.totalBytes,
   makeDirectory: (_path, done) => discardChange(done),
   rename: (_from, _to, done) => discardChange(done),
   remove: (_path, done) => discardChange(done),

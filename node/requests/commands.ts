@@ -14,6 +14,7 @@ import { type Requester, sendFailure } from '../network/client.js';
 import { type CommandWaiter, type Replica, toProposal } from '../replicas/replica.js';
 import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/sessions.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
+import type { Admission } from '../storage/disk-reserve.js';
 import { screenBatch } from './batch-screening.js';
 import { findCronProblem, readCronSchedule } from './cron-check.js';
 import { HeldCommands } from './held-commands.js';
@@ -44,6 +45,8 @@ export interface CommandHost {
   now(): number;
   /** True while the Raft group lacks the disk space for commands that add data. */
   lacksSpace(replica: Replica): boolean;
+  /** Accounts for the disk space of a command that adds data and is about to be proposed. */
+  admitCommand(bytes: number): Admission;
   notLeaderError(replica: Replica): ConcordError;
   /** Checks preconditions outside the log, such as file chunks. If there are none, returns false and skips `done`. */
   verifyPreconditions(command: Envelope, done: (error: ConcordError | null) => void): boolean;
@@ -410,6 +413,9 @@ export class CommandHandler {
     if (requiredIndex > knownIndex) return requiredIndex;
     if (client.user !== undefined && session > 0 && this.#groups.sessions.userOf(session) !== client.user)
       return rejectCommand(command, this.#ownershipError(session, client.user));
+    const admission = needsSpace ? this.#host.admitCommand(bytes.length) : 'admitted';
+    if (admission !== 'admitted')
+      return rejectCommand(command, admission === 'backlog' ? backlogError() : noSpaceError(replica));
     const held = hasLane ? this.#held.takeAll(command) : undefined;
     if (held !== undefined) proposeCombined(held, command, waiter, version);
     else if (hasLane) replica.propose({ kind: ENTRY_KINDS.command, payload: bytes, version }, waiter);
@@ -476,7 +482,14 @@ function proposeCombined(
 }
 
 function noSpaceError({ raft }: Replica): ConcordError {
-  return new ConcordError('NO_SPACE', `too few replicas of Raft group ${raft.id} have free disk space`);
+  return new ConcordError(
+    'NO_SPACE',
+    `too few replicas of Raft group ${raft.id} have free disk space: consume or purge messages, delete keys or files, or enlarge the disks; writes then resume automatically`,
+  );
+}
+
+function backlogError(): ConcordError {
+  return new ConcordError('OVERLOADED', 'the leader has little disk space and is freeing its log: retry shortly');
 }
 
 function closedSessionOf({ operation, body }: Envelope): number {

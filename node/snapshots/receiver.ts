@@ -18,6 +18,8 @@ import { REBUILD_TERM } from './sender.js';
 const TRANSACTION_BYTES = 4 << 20;
 /** At this many concurrent transactions for a snapshot, the receiver withholds acks so that the sender pauses. */
 const PENDING_COMMITS_MAX = 2;
+/** After a snapshot did not fit on the disk, the receiver declines snapshots of that Raft group for this long. */
+const NO_SPACE_BACKOFF_MS = 15_000;
 
 export interface SnapshotReceiverHost {
   now(): number;
@@ -30,6 +32,10 @@ export interface SnapshotReceiverHost {
   wantsRebuild(group: GroupId, from: NodeId, index: number): boolean;
   /** Returns true if a fully received snapshot from the leader of `leaderTerm` can replace the replica's state. */
   canInstall(group: GroupId, index: number, leaderTerm: number): boolean;
+  /** Returns true if the disk has space for this many bytes of rows, in addition to the committed ones. */
+  hasSpaceFor(bytes: number): boolean;
+  /** Called when a snapshot did not fit on the disk, unless the Raft group's previous snapshot did not fit either. */
+  onNoSpace(group: GroupId): void;
   /** Returns the number of an empty key space in the state store. */
   newSpace(): number;
   /** Calls `start` once the group is writing no checkpoint. If `start` returns true, checkpoints await the install. */
@@ -67,6 +73,8 @@ export class SnapshotReceiver {
   readonly #store: StateStore;
   readonly #host: SnapshotReceiverHost;
   readonly #incoming = new Map<GroupId, IncomingSnapshot>();
+  /** For each Raft group whose last snapshot did not fit, the monotonic time at which it was aborted. */
+  readonly #noSpaceAt = new Map<GroupId, number>();
 
   constructor(store: StateStore, host: SnapshotReceiverHost) {
     this.#store = store;
@@ -75,6 +83,12 @@ export class SnapshotReceiver {
 
   get activeCount(): number {
     return this.#incoming.size;
+  }
+
+  /** True if a snapshot has not fit on the disk recently, and has not been installed since. */
+  get isOutOfSpace(): boolean {
+    for (const at of this.#noSpaceAt.values()) if (this.#host.now() < at + 2 * NO_SPACE_BACKOFF_MS) return true;
+    return false;
   }
 
   isReceiving(group: GroupId): boolean {
@@ -95,7 +109,8 @@ export class SnapshotReceiver {
     const isWanted = isRebuild
       ? (existing?.term ?? REBUILD_TERM) === REBUILD_TERM && this.#host.wantsRebuild(group, from, index)
       : this.#host.wantsSnapshot(group, index);
-    if (!isWanted) {
+    const retryAt = (this.#noSpaceAt.get(group) ?? Number.NEGATIVE_INFINITY) + NO_SPACE_BACKOFF_MS;
+    if (!isWanted || this.#host.now() < retryAt) {
       this.#decline(from, group, transferId);
       return;
     }
@@ -138,6 +153,12 @@ export class SnapshotReceiver {
     const completeRows = incoming.assembler.add(rows);
     if (completeRows.length > 0) incoming.transaction.add(incoming.space, completeRows);
     incoming.transactionBytes += completeRows.length;
+    if (!this.#host.hasSpaceFor(this.#uncommittedBytes())) {
+      if (!this.#noSpaceAt.has(group)) this.#host.onNoSpace(group);
+      this.#noSpaceAt.set(group, this.#host.now());
+      this.#abort(incoming);
+      return;
+    }
     if (incoming.transactionBytes >= TRANSACTION_BYTES) this.#commit(incoming);
     if (incoming.pendingCommits < PENDING_COMMITS_MAX) this.#acknowledge(incoming, false);
     else incoming.isAckDeferred = true;
@@ -161,6 +182,13 @@ export class SnapshotReceiver {
       incoming.transaction.abort();
     }
     this.#incoming.clear();
+  }
+
+  #uncommittedBytes(): number {
+    let bytes = 0;
+    for (const { transactionBytes, pendingCommits } of this.#incoming.values())
+      bytes += transactionBytes + pendingCommits * TRANSACTION_BYTES;
+    return bytes;
   }
 
   #commit(incoming: IncomingSnapshot): void {
@@ -201,6 +229,7 @@ export class SnapshotReceiver {
         this.#incoming.delete(group);
         if (error !== null) return this.#host.fatal(error);
         this.installedCount++;
+        this.#noSpaceAt.delete(group);
         this.#host.onInstalled(group, metadata, incoming.term, incoming.receivedBytes, incoming.offeredAt);
         this.#sendAck(incoming.from, incoming, SNAPSHOT_STATE.installed, false);
       });

@@ -11,6 +11,7 @@ import { describeEntryBatch, type RecoveredEntryBatch, type RecoveredStorage } f
 import type { NodeEvent } from '../stats/node-event.js';
 import { readCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { beginOpenAttempt, type StoreOpenAttempt } from '../storage/crash-guard.js';
+import { segmentBytesFor } from '../storage/disk-reserve.js';
 import { quarantineDirectory } from '../storage/durable-directory.js';
 import { StorageError } from '../storage/errors.js';
 import { type Identity, writeIdentity } from '../storage/identity.js';
@@ -128,18 +129,20 @@ class DataOpener {
     const { data, segment_bytes, event, fatal } = this.#options;
     const directory = `${data}/log`;
     const onWaitForSpace = () => event('disk full', { waiting: 'log recovery' });
-    openLog(
-      {
-        files,
-        scheduler,
-        directory,
-        segment_bytes,
-        checkpoints,
-        decodeHeader: describeEntryBatch,
-        fatal,
-        onWaitForSpace,
-      },
-      done,
+    files.totalBytes(data, (error, totalBytes) =>
+      openLog(
+        {
+          files,
+          scheduler,
+          directory,
+          segment_bytes: error === null ? segmentBytesFor(totalBytes, segment_bytes) : segment_bytes,
+          checkpoints,
+          decodeHeader: describeEntryBatch,
+          fatal,
+          onWaitForSpace,
+        },
+        done,
+      ),
     );
   }
 

@@ -126,7 +126,7 @@ class LogRecoverer<Header extends EntryBatchHeader> {
 
   /** Registers a segment with `LogReplay`. Called at its first write batch, or for an empty first segment. */
   #beginSegment(segment: Segment): void {
-    this.#replay.beginSegment(segment.id, this.#currentSegment?.scan.endOffset ?? 0);
+    this.#replay.beginSegment(segment, this.#currentSegment?.scan.endOffset ?? 0);
   }
 
   #scanContext(): ScanContext {

@@ -51,8 +51,8 @@ export class LogReplay<Header extends EntryBatchHeader> {
     this.#decodeHeader = decodeHeader;
   }
 
-  beginSegment(segment: number, previous_bytes: number): void {
-    if (this.inventory.newestSegment !== segment) this.inventory.beginSegment(segment, previous_bytes);
+  beginSegment(segment: Segment, previous_bytes: number): void {
+    if (this.inventory.newestSegment !== segment.id) this.inventory.beginSegment(segment, previous_bytes);
   }
 
   applyRecords(segment: Segment, records: readonly LogRecord[]): StorageError | null {

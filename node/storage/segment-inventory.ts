@@ -5,9 +5,11 @@
 import { getOrInsert } from '../../protocol/util/maps.js';
 import { LogExtent } from './log-extent.js';
 import type { EntryBatchHeader, LogEndMarker, LogStartRecord, ResolvedLogStart } from './log-format.js';
+import type { Segment } from './segment.js';
 
 interface SegmentContents {
   readonly segment: number;
+  readonly fileBytes: number;
   /** Bytes in use, or 0 while this is the newest segment. */
   bytes: number;
   /**
@@ -28,6 +30,8 @@ export interface SegmentPin {
 export class SegmentInventory {
   /** Bytes in use in all segments except the newest. */
   sealed_bytes = 0;
+  /** Size of all segment files, including their unused parts. */
+  fileBytes = 0;
   readonly #extentByGroup = new Map<string, LogExtent>();
   /** Oldest first. The last segment is the one being written. */
   readonly #segments: SegmentContents[] = [];
@@ -42,12 +46,13 @@ export class SegmentInventory {
     return this.#segments.at(-1)?.segment ?? 0;
   }
 
-  /** Starts tracking `segment`, and seals the previous segment with `previous_bytes` in use. */
-  beginSegment(segment: number, previous_bytes: number): void {
+  /** Starts tracking a segment, and seals the previous segment with `previous_bytes` in use. */
+  beginSegment({ id, size }: Pick<Segment, 'id' | 'size'>, previous_bytes: number): void {
     const previous = this.#segments.at(-1);
     if (previous !== undefined) previous.bytes = previous_bytes;
     this.sealed_bytes += previous?.bytes ?? 0;
-    this.#segments.push({ segment, bytes: 0, lastIndexByGroup: new Map() });
+    this.fileBytes += size;
+    this.#segments.push({ segment: id, fileBytes: size, bytes: 0, lastIndexByGroup: new Map() });
   }
 
   extentOf(group: string): LogExtent {
@@ -89,7 +94,9 @@ export class SegmentInventory {
   }
 
   removeOldest(): void {
-    this.sealed_bytes -= this.#segments.shift()?.bytes ?? 0;
+    const oldest = this.#segments.shift();
+    this.sealed_bytes -= oldest?.bytes ?? 0;
+    this.fileBytes -= oldest?.fileBytes ?? 0;
   }
 
   /** Returns the Raft group and entry that keep the oldest needed full segment from deletion, or null. */

@@ -7,12 +7,14 @@ import { createSegment, type Segment } from './segment.js';
 const DISK_FULL_RETRY_MS = 1000;
 /** On a copy-on-write file system, a new segment must leave this much free space, or its own size if less. */
 const FREE_SPACE_BYTES_MIN = 4 << 20;
+/** A lack of space shortens segments down to this size, which is the minimum of the setting `segment_bytes`. */
+export const SEGMENT_BYTES_MIN = 64 << 10;
 
 interface PreallocatorOptions {
   readonly files: FileSystem;
   readonly scheduler: Scheduler;
   readonly directory: string;
-  /** Size of a segment, unless a larger write batch is waiting. */
+  /** Size of a segment, unless a larger write batch is waiting or the disk is nearly full. */
   readonly segment_bytes: number;
   /** Called if the disk fails for any reason other than being full. */
   readonly fatal: (error: FileError) => void;
@@ -25,6 +27,8 @@ interface SegmentRequest {
 }
 
 export class SegmentPreallocator {
+  /** The free space of the disk, as last measured. */
+  freeBytes = Number.POSITIVE_INFINITY;
   readonly #options: PreallocatorOptions;
   #nextId: number;
   #readySegment: Segment | null;
@@ -35,6 +39,7 @@ export class SegmentPreallocator {
   #onClosed: (() => void) | null = null;
   /** True once an overwrite has failed for lack of space. Preallocation then competes with appends for space. */
   #isCopyOnWrite = false;
+  #makingBytes = 0;
 
   /** `ready` is the preallocated segment that recovery found, if any. It must have the number `id`. */
   constructor(options: PreallocatorOptions, id: number, ready: Segment | null) {
@@ -48,8 +53,29 @@ export class SegmentPreallocator {
     return this.#isDiskFull;
   }
 
+  get isReady(): boolean {
+    return this.#readySegment !== null;
+  }
+
+  /** Size of the segment that is preallocated or being created. */
+  get fileBytes(): number {
+    return this.#readySegment?.size ?? this.#makingBytes;
+  }
+
+  /** Starts creating the next segment, unless one exists that is not oversized. */
   preallocate(): void {
-    if (this.#readySegment === null && this.#state === 'idle') this.#createIfSpace();
+    const ready = this.#readySegment;
+    if (this.#state !== 'idle') return;
+    if (ready === null) this.#createIfSpace();
+    else if (this.isOversized(ready)) {
+      this.#state = 'making';
+      this.#closeReadySegment(() => this.#options.files.remove(ready.path, () => this.#createIfSpace()));
+    }
+  }
+
+  /** True for a segment that was created with a much larger size, as by a release that ignored the size of the disk. */
+  isOversized({ size }: Segment): boolean {
+    return size > 2 * Math.max(this.#options.segment_bytes, SEGMENT_BYTES_MIN);
   }
 
   /** Calls `onReady` with the next segment as soon as it exists and has at least `size` bytes. */
@@ -112,7 +138,8 @@ export class SegmentPreallocator {
     }
     // Check the free space first, because a futile attempt would briefly fill the disk and make appends fail.
     this.#state = 'making';
-    const { files, directory, segment_bytes } = this.#options;
+    const { files, directory } = this.#options;
+    const segment_bytes = this.#nextSegmentBytes();
     files.freeBytes(directory, (error, free_bytes) => {
       const hasSpace = error !== null || free_bytes >= segment_bytes + Math.min(segment_bytes, FREE_SPACE_BYTES_MIN);
       if (hasSpace || this.#state === 'closed') return this.#createNextSegment();
@@ -127,11 +154,12 @@ export class SegmentPreallocator {
       return;
     }
     this.#state = 'making';
-    const { segment_bytes } = this.#options;
-    const size = roundUpToSectors(Math.max(segment_bytes, this.#request?.size ?? 0));
+    const size = roundUpToSectors(Math.max(this.#nextSegmentBytes(), this.#request?.size ?? 0));
     const isCancelled = () => this.#state === 'closed';
     const isUrgent = () => this.#request !== null;
+    this.#makingBytes = size;
     createSegment({ ...this.#options, id: this.#nextId, size, isCancelled, isUrgent }, (error, segment) => {
+      this.#makingBytes = 0;
       this.#readySegment = segment;
       if (this.#state === 'closed') return this.#closeReadySegment(() => this.#onClosed?.());
       this.#isDiskFull = isOutOfSpace(error);
@@ -142,6 +170,11 @@ export class SegmentPreallocator {
         this.#serveWaitingAppend();
       }
     });
+  }
+
+  /** A segment leaves half of the free space to the checkpoints that allow older segments to be deleted. */
+  #nextSegmentBytes(): number {
+    return Math.min(this.#options.segment_bytes, Math.max(SEGMENT_BYTES_MIN, Math.floor(this.freeBytes / 2)));
   }
 
   #scheduleRetry(): void {

@@ -47,8 +47,11 @@ export type { SegmentPin } from './segment-inventory.js';
 const DEFAULT_SEGMENT_BYTES = 64 << 20;
 /** A new node's first segment is small, so that creating it does not delay startup. */
 const FIRST_SEGMENT_BYTES = 1 << 20;
-/** `spaceStatus` is 'full' if no next segment can be created and the current one has fewer free bytes than this. */
-const SEGMENT_RESERVE_BYTES = 256 << 10;
+/**
+ * `spaceStatus` is 'full' if no next segment can be created and the current one has fewer free bytes than this. Release
+ * 0.3.0 stopped at 256 KiB, so a log that it filled still has space for the elections that let checkpoints begin.
+ */
+const SEGMENT_RESERVE_BYTES = 64 << 10;
 const WRITE_BATCH_BYTES_MAX = 1 << 30;
 const REUSED_BUFFER_BYTES_MAX = 4 << 20;
 const DISK_FULL_RETRY_MS = 100;
@@ -97,8 +100,10 @@ export class WriteAheadLog {
   /** Durations of the log's writes, each of which includes a sync. */
   readonly syncDurations = new DurationHistogram();
   readCount = 0;
+  /** Total size of the write batches since the log was opened. */
+  writtenBytes = 0;
+  readonly directory: string;
   readonly #scheduler: Scheduler;
-  readonly #directory: string;
   readonly #preallocator: SegmentPreallocator;
   readonly #segmentFiles: SegmentFiles;
   readonly #hardStates = new Map<string, GroupHardState>();
@@ -127,14 +132,14 @@ export class WriteAheadLog {
   ) {
     const { files, directory, scheduler } = options;
     this.#scheduler = scheduler;
-    this.#directory = directory;
+    this.directory = directory;
     this.#onFatal = options.fatal;
     this.#segment = current;
     this.#writeOffset = position;
     this.#nextBatchNumber = recovery.nextBatchNumber;
     this.#inventory = recovery.inventory;
     this.#pendingStartRecords = recovery.startRecords;
-    if (this.#inventory.newestSegment === 0) this.#inventory.beginSegment(current.id, 0);
+    if (this.#inventory.newestSegment === 0) this.#inventory.beginSegment(current, 0);
     for (const [group, { term, vote }] of recovery.recoveredGroups) this.#hardStates.set(group, { group, term, vote });
     this.#segmentFiles = new SegmentFiles(files, directory);
     this.#segmentFiles.add(current.id, current.file);
@@ -168,7 +173,8 @@ export class WriteAheadLog {
       this.#writeOffset === SEGMENT_HEADER_BYTES ? this.#resolveFirstBatch(batch) : this.#resolveBatch(batch);
     const length = writeBatchLength(resolved);
     if (length > WRITE_BATCH_BYTES_MAX) throw new Error(`a write batch of ${length} bytes is too large`);
-    if (this.#writeOffset + length <= this.#segment.size) this.#write(resolved, length, done);
+    if (this.#writeOffset + length <= this.#segment.size && !this.#shouldSealEarly())
+      this.#write(resolved, length, done);
     else this.#writeToNextSegment(this.#resolveFirstBatch(batch), done);
   }
 
@@ -177,7 +183,7 @@ export class WriteAheadLog {
     const { segment, offset, length } = location;
     this.readCount++;
     if (this.#deleter.isDeleted(segment)) {
-      const compacted = new CompactedError(segmentPath(this.#directory, segment));
+      const compacted = new CompactedError(segmentPath(this.directory, segment));
       this.#scheduler.defer(() => done(compacted, Buffer.alloc(0)));
       return;
     }
@@ -186,10 +192,7 @@ export class WriteAheadLog {
       const record = decodeRecord(bytes, segment, offset);
       if (record !== null && record.kind === RECORD_KIND.entryBatch) done(null, record.body);
       else
-        done(
-          new StorageError('ROT', segmentPath(this.#directory, segment), offset, 'an entry batch is corrupt'),
-          bytes,
-        );
+        done(new StorageError('ROT', segmentPath(this.directory, segment), offset, 'an entry batch is corrupt'), bytes);
     };
     this.#segmentFiles.read(segment, offset, length, verify);
   }
@@ -220,12 +223,28 @@ export class WriteAheadLog {
     return this.#inventory.sealed_bytes + this.#writeOffset;
   }
 
+  /** Size of all segment files, including the preallocated segment. */
+  fileBytes(): number {
+    return this.#inventory.fileBytes + this.#preallocator.fileBytes;
+  }
+
+  /** Reports the free space of the disk, so that new segments can be shortened to fit. */
+  setFreeBytes(bytes: number): void {
+    this.#preallocator.freeBytes = bytes;
+  }
+
   /** Waits for the append, deletion and reads in progress, then closes all files. No reads are allowed afterwards. */
   close(done: () => void): void {
     this.#onClosed = done;
     this.#writeRetry?.cancel();
     this.#deleter.close();
     this.#closeIfIdle();
+  }
+
+  /** Only a sealed segment can be deleted, and an oversized one could take a long time to fill up. */
+  #shouldSealEarly(): boolean {
+    const isEmpty = this.#writeOffset === SEGMENT_HEADER_BYTES;
+    return !isEmpty && this.#preallocator.isReady && this.#preallocator.isOversized(this.#segment);
   }
 
   /** Adds the pending start records from recovery to a write batch, and resolves all its start records. */
@@ -251,7 +270,7 @@ export class WriteAheadLog {
     this.#preallocator.take(SEGMENT_HEADER_BYTES + length, (segment) => {
       this.#segmentFiles.endWriting(this.#segment.id);
       this.#segmentFiles.add(segment.id, segment.file);
-      this.#inventory.beginSegment(segment.id, this.#writeOffset);
+      this.#inventory.beginSegment(segment, this.#writeOffset);
       this.#segment = segment;
       this.#writeOffset = SEGMENT_HEADER_BYTES;
       this.#write(batch, length, done);
@@ -295,6 +314,7 @@ export class WriteAheadLog {
 
   #onBatchDurable({ starts, entryBatches }: ResolvedWriteBatch, length: number, done: () => void): void {
     this.#writeOffset += length;
+    this.writtenBytes += length;
     this.#nextBatchNumber++;
     this.#pendingStartRecords = [];
     for (const start of starts) this.#inventory.applyStart(start);

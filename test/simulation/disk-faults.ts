@@ -46,6 +46,8 @@ export class SimulatedFileError extends Error implements FileError {
 
 export class DiskFaults {
   free_bytes = Number.POSITIVE_INFINITY;
+  /** The size that the disk reports, from which a node derives its reserve. It does not limit `free_bytes`. */
+  total_bytes = Number.POSITIVE_INFINITY;
   #failures: InjectedFailure[] = [];
   #delays: InjectedDelay[] = [];
   #hooks: CallHook[] = [];

@@ -290,6 +290,10 @@ class MountedFiles implements FileSystem {
     this.#perform('freeBytes', directory, done, () => () => this.#disk.faults.free_bytes);
   }
 
+  totalBytes(directory: string, done: Callback<number>): void {
+    this.#perform('totalBytes', directory, done, () => () => this.#disk.faults.total_bytes);
+  }
+
   syncDirectory(path: string, done: Callback): void {
     this.#perform('syncDirectory', path, done, () => {
       const directory = this.#disk.getDirectory(path);

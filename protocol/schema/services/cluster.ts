@@ -42,7 +42,6 @@ export const CLUSTER_SERVICE = {
     'member.join': command(64, {
       since: 1,
       needs: OPERATE_ACCESS,
-      grows: true,
       argument: tuple(id, address, incarnation),
       malformedMessage: 'invalid argument for member.join: expected [id, address, incarnation]',
       result: tuple(

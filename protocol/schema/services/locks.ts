@@ -190,7 +190,6 @@ export const LOCK_SERVICE = {
       lasting: ['wait', 'hold'],
       since: 1,
       needs: ([, locks]) => locks.map(([lockName]) => writeAccess('lock', lockName)),
-      grows: true,
       argument: tuple(
         ownerArg,
         list(tuple(name, modeArg), limits.locks_per_request_max.value),

@@ -44,7 +44,6 @@ export const SEMAPHORE_SERVICE = {
       lasting: ['wait', 'hold'],
       since: 1,
       needs: ([, semaphore]) => [writeAccess('sem', semaphore)],
-      grows: true,
       argument: tuple(ownerArg, name, permitsArg, quantity('wait_ms', u32)),
       malformedMessage: 'invalid argument for sem.acquire: expected [owner, name, permits, wait_ms]',
       result: permitCounts,

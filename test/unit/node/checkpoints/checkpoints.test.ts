@@ -1,6 +1,6 @@
 /** Tests what a checkpoint records and when it commits, in cases that a simulated cluster rarely reaches. */
 import { expect } from 'chai';
-import { Checkpoints } from '../../../../node/checkpoints/checkpoints.js';
+import { Checkpoints, type CheckpointsHost } from '../../../../node/checkpoints/checkpoints.js';
 import type { StateStore } from '../../../../node/environment/state-store.js';
 import type { Replica } from '../../../../node/replicas/replica.js';
 import { createCoordinationMachine } from '../../../../node/state-machine/create-machines.js';
@@ -21,7 +21,8 @@ describe("a Raft group's checkpoint", () => {
       begin: () => ({ add() {}, commit: (_, done) => done(null), abort() {} }),
       drop: (space) => void droppedSpaces.push(space),
     });
-    checkpoints = new Checkpoints(store, new Map(), stub(), stub(), stub({ now: () => 0, onProgress() {} }));
+    const host = stub<CheckpointsHost>({ reserve: stub({ canStore: () => true }), now: () => 0, onProgress() {} });
+    checkpoints = new Checkpoints(store, new Map(), stub(), stub(), host);
     // The replica has applied entry 5, and entry 6 changes the configuration.
     replica = stub<Replica>({
       applied: 5,

@@ -33,6 +33,7 @@ describe('command submission', () => {
         now: () => fixture.now,
         notLeaderError: (replica) => fixture.notLeaderError(replica),
         lacksSpace: () => isDiskFull,
+        admitCommand: () => 'admitted',
         verifyPreconditions: () => false,
       },
       groups,

@@ -1,0 +1,259 @@
+/**
+ * Divides a node's disk between data and a reserve. The reserve holds the shortest possible write-ahead log, and the
+ * pages that a checkpoint writes before it frees others, so that commands which delete data can always run.
+ *
+ * The log is not counted as used space, because its budget shrinks with the free space. The unused pages of the state
+ * store count as space for rows, but not for the log or for chunks, because the store's file never shrinks.
+ */
+import type { FileSystem } from '../environment/environment.js';
+import type { StoreUsage } from '../environment/state-store.js';
+import { SEGMENT_BYTES_MIN } from './segment-preallocator.js';
+
+const RESERVE_DISK_FRACTION = 1 / 4;
+const RESERVE_BYTES_MAX = 512 << 20;
+/** Once it refuses new data, a node accepts data again only when this fraction of the reserve is available. */
+const RESUME_RESERVE_FRACTION = 1 / 16;
+/** The reserve must hold the current segment, the next one and those that await a checkpoint. */
+const SEGMENTS_PER_RESERVE = 16;
+/** Writes up to this size are attempted even if they may not fit, because they can be the ones that free space. */
+const SMALL_WRITE_BYTES = 256 << 10;
+
+const MEASURE_INTERVAL_MS = 1000;
+/** Interval between measurements while commands wait for checkpoints. */
+const BACKLOG_MEASURE_INTERVAL_MS = 20;
+/** The disk is measured early once this fraction of its free space has been written. */
+const MEASURE_AFTER_FREE_FRACTION = 1 / 64;
+
+/** What a node stores, or is about to store, on its disk. */
+export interface NodeUsage extends Pick<StoreUsage, 'unusedBytes'> {
+  /** Size of the rows that were changed since their last flushed checkpoint. */
+  readonly dirtyBytes: number;
+  /** Size of the log entries that are not applied yet. */
+  readonly unappliedBytes: number;
+  /** True if no checkpoint is running, and one cannot begin because its rows do not fit. */
+  readonly isCheckpointBlocked: boolean;
+}
+
+export interface DiskReserveHost {
+  now(): number;
+  usage(): NodeUsage;
+  /** Returns the size of all segment files. */
+  logFileBytes(): number;
+  /** Returns the number of nodes, including this one, that can be proposing entries for this node's log. */
+  leaderCount(): number;
+  onMeasured(): void;
+  onRefusalChanged(space: DiskSpace): void;
+}
+
+export interface DiskSpace {
+  /** How much data the node accepts before it refuses more. Infinity until the disk has been measured. */
+  readonly availableBytes: number;
+  readonly reserveBytes: number;
+  /** True while the node refuses new data, so that the reserve remains. */
+  readonly isRefusing: boolean;
+}
+
+/** The limits that keep the write-ahead log within the space that the data leaves. */
+export interface LogLimits {
+  /** Replaces the `log_budget` setting. */
+  readonly budgetBytes: number;
+  /** False if the space of every checkpointed segment is needed, so that none is kept for absent members. */
+  readonly canRetain: boolean;
+  readonly freeBytes: number;
+}
+
+/** `backlog`: the command can be retried after the next checkpoints. `too large`: the log has no space for it. */
+export type Admission = 'admitted' | 'backlog' | 'too large';
+
+function reserveBytesOf(totalBytes: number): number {
+  return Math.min(Math.floor(totalBytes * RESERVE_DISK_FRACTION), RESERVE_BYTES_MAX);
+}
+
+/** Lowers the `segment_bytes` setting on a small disk. `totalBytes` is 0 if the file system reports no size. */
+export function segmentBytesFor(totalBytes: number, segment_bytes: number): number {
+  const allowed = Math.max(SEGMENT_BYTES_MIN, Math.floor(reserveBytesOf(totalBytes) / SEGMENTS_PER_RESERVE));
+  return totalBytes === 0 ? segment_bytes : Math.min(segment_bytes, allowed);
+}
+
+export class DiskReserve {
+  readonly #files: FileSystem;
+  readonly #directory: string;
+  readonly #log_budget: number;
+  readonly #host: DiskReserveHost;
+  #reserveBytes = 0;
+  #freeBytes = Number.POSITIVE_INFINITY;
+  #logFileBytes = 0;
+  #leaderCount = 1;
+  /** Unlike the other figures, `unappliedBytes` also grows between measurements, with each admitted command. */
+  #usage = { unusedBytes: 0, dirtyBytes: 0, unappliedBytes: 0, isCheckpointBlocked: false };
+  #writingChunkBytes = 0;
+  /** Totals since the node started. A measurement may miss what they gain while it is in progress. */
+  #totals = { commandBytes: 0, chunkBytes: 0 };
+  #measuredAt = Number.NEGATIVE_INFINITY;
+  #bytesUntilMeasurement = 0;
+  #isMeasuring = false;
+  #isRefusing = false;
+
+  constructor(files: FileSystem, directory: string, log_budget: number, host: DiskReserveHost) {
+    this.#files = files;
+    this.#directory = directory;
+    this.#log_budget = log_budget;
+    this.#host = host;
+  }
+
+  get space(): DiskSpace {
+    const availableBytes = this.#isRefusing ? 0 : Math.max(0, this.#availableBytes);
+    return { availableBytes, reserveBytes: this.#reserveBytes, isRefusing: this.#isRefusing };
+  }
+
+  get isRefusing(): boolean {
+    return this.#isRefusing;
+  }
+
+  /** True if the entries of other leaders have used a quarter of the reserve, or do not fit. Implies `isRefusing`. */
+  get isOverdrawn(): boolean {
+    return this.#storedMarginBytes < -this.#reserveBytes / 4 || this.#usage.isCheckpointBlocked;
+  }
+
+  /** True if entries arrive so much faster than they are checkpointed that their checkpoints would soon not fit. */
+  get isOverrun(): boolean {
+    return !this.canStore(this.#pendingBytes);
+  }
+
+  /**
+   * True if checkpoints must catch up before more commands are admitted. Until its checkpoint is flushed, data is in
+   * both the log and the state store. Each other leader may have admitted as much as this node, without its knowledge.
+   */
+  get hasBacklog(): boolean {
+    const { dirtyBytes, unappliedBytes } = this.#usage;
+    const bytes_max = Math.min(this.#freeBytes / 3, this.#storedMarginBytes);
+    return dirtyBytes + unappliedBytes * this.#leaderCount > Math.max(SMALL_WRITE_BYTES, bytes_max);
+  }
+
+  get logLimits(): LogLimits {
+    return {
+      budgetBytes: Math.min(this.#log_budget, this.#logSpaceBytes / 4),
+      canRetain: this.#freeBytes >= this.#reserveBytes / 2,
+      freeBytes: this.#freeBytes,
+    };
+  }
+
+  /** True if every leader's node could add this many bytes that no leader admits, as flushes of its cache do. */
+  canAbsorb(bytes: number): boolean {
+    return this.#availableBytes >= bytes * this.#leaderCount;
+  }
+
+  /** Accounts for a command that adds data, unless it cannot be written now. Does not consider `isRefusing`. */
+  admitCommand(bytes: number): Admission {
+    if (this.hasBacklog) return 'backlog';
+    if (bytes > Math.max(SMALL_WRITE_BYTES, this.#freeBytes)) return 'too large';
+    this.#usage.unappliedBytes += bytes;
+    this.#totals.commandBytes += bytes;
+    this.onWritten(bytes);
+    return 'admitted';
+  }
+
+  /**
+   * Accounts for a chunk, and returns a function to call when its write has ended. Returns null if the chunk would use
+   * the reserve. Unused pages of the state store can replace the part of the reserve that the log does not need.
+   */
+  admitChunk(bytes: number): (() => void) | null {
+    const spareBytes = Math.min(this.#usage.unusedBytes - this.#pendingBytes, (this.#reserveBytes * 3) / 4);
+    if (this.#freeBytes + spareBytes - this.#writingChunkBytes - bytes < this.#reserveBytes) return null;
+    this.#writingChunkBytes += bytes;
+    return () => {
+      this.#writingChunkBytes -= bytes;
+      this.#freeBytes -= bytes;
+      this.#totals.chunkBytes += bytes;
+      this.onWritten(bytes);
+    };
+  }
+
+  /**
+   * True if the state store has space for a transaction with this many bytes of rows, which can need twice that size.
+   * A transaction that does not fit cannot be cancelled, and would block those that free space.
+   */
+  canStore(bytes: number, keptBytes = 0): boolean {
+    return bytes <= SMALL_WRITE_BYTES || 2 * bytes <= this.#freeBytes + this.#usage.unusedBytes - keptBytes;
+  }
+
+  /** Like `canStore`, but leaves space for the log, because unlike a checkpoint, a partial snapshot frees none. */
+  canStoreSnapshot(bytes: number): boolean {
+    return this.canStore(bytes, this.#reserveBytes / 4);
+  }
+
+  /** Brings the next measurement forward, because this many bytes were written. */
+  onWritten(bytes: number): void {
+    this.#bytesUntilMeasurement -= bytes;
+  }
+
+  measureSoon(): void {
+    this.#measuredAt = Number.NEGATIVE_INFINITY;
+  }
+
+  /** Starts a measurement if one is due. Returns the monotonic time at which to call it again. */
+  poll(): number {
+    if (this.#isMeasuring) return Number.POSITIVE_INFINITY;
+    const dueAt = this.#measuredAt + (this.hasBacklog ? BACKLOG_MEASURE_INTERVAL_MS : MEASURE_INTERVAL_MS);
+    if (this.#host.now() < dueAt && this.#bytesUntilMeasurement >= 0) return dueAt;
+    this.#measure();
+    return Number.POSITIVE_INFINITY;
+  }
+
+  get #pendingBytes(): number {
+    return this.#usage.dirtyBytes + this.#usage.unappliedBytes;
+  }
+
+  /** The space that the log uses or could use. */
+  get #logSpaceBytes(): number {
+    return this.#freeBytes + this.#logFileBytes;
+  }
+
+  get #availableBytes(): number {
+    return this.#storedMarginBytes - this.#pendingBytes;
+  }
+
+  /** The space that the stored data leaves outside the reserve. Negative if it uses part of the reserve. */
+  get #storedMarginBytes(): number {
+    // A fragmented state store grows although it has unused pages. It must not take the last space of the log.
+    const hasLogSpace = this.#logSpaceBytes >= Math.min(this.#reserveBytes, this.#log_budget) / 8;
+    return this.#logSpaceBytes + (hasLogSpace ? this.#usage.unusedBytes : 0) - this.#reserveBytes;
+  }
+
+  /** Reads the usage first, so that a checkpoint that ends in between is counted twice instead of not at all. */
+  #measure(): void {
+    this.#isMeasuring = true;
+    this.#measuredAt = this.#host.now();
+    this.#bytesUntilMeasurement = 0;
+    const usage = this.#host.usage();
+    const before = { ...this.#totals };
+    this.#files.totalBytes(this.#directory, (totalError, totalBytes) =>
+      this.#files.freeBytes(this.#directory, (freeError, freeBytes) => {
+        this.#isMeasuring = false;
+        const { commandBytes, chunkBytes } = this.#totals;
+        // Some file systems report no size. The node then learns of a full disk only when a write fails.
+        const isKnown = totalError === null && freeError === null && totalBytes > 0;
+        this.#reserveBytes = isKnown ? reserveBytesOf(totalBytes) : 0;
+        this.#freeBytes = isKnown
+          ? Math.max(0, freeBytes - (chunkBytes - before.chunkBytes))
+          : Number.POSITIVE_INFINITY;
+        this.#logFileBytes = this.#host.logFileBytes();
+        this.#leaderCount = this.#host.leaderCount();
+        this.#usage = { ...usage, unappliedBytes: usage.unappliedBytes + commandBytes - before.commandBytes };
+        this.#bytesUntilMeasurement += this.#freeBytes * MEASURE_AFTER_FREE_FRACTION;
+        this.#updateRefusal();
+        this.#host.onMeasured();
+      }),
+    );
+  }
+
+  /** Pending data delays commands (`hasBacklog`), but does not start a refusal, because its size is an estimate. */
+  #updateRefusal(): void {
+    const resumeBytes = this.#reserveBytes * RESUME_RESERVE_FRACTION;
+    const lacksSpace = this.#isRefusing ? this.#availableBytes < resumeBytes : this.#storedMarginBytes < 0;
+    const isRefusing = lacksSpace || this.#usage.isCheckpointBlocked;
+    if (isRefusing === this.#isRefusing) return;
+    this.#isRefusing = isRefusing;
+    this.#host.onRefusalChanged(this.space);
+  }
+}
