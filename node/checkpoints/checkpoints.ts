@@ -163,9 +163,10 @@ export class Checkpoints {
     return bytes;
   }
 
-  /** True if no checkpoint is running, and a group's rows do not fit on the disk. */
+  /** True if a group's rows do not fit on the disk. The block cannot begin while a checkpoint may still free space. */
   get isBlocked(): boolean {
-    return this.#running.size === 0 && [...this.#host.replicas()].some((replica) => !this.#hasSpaceFor(replica));
+    if (this.#running.size > 0 && !this.#host.reserve.isRefusing) return false;
+    return [...this.#host.replicas()].some((replica) => !this.#hasSpaceFor(replica));
   }
 
   /**
@@ -478,3 +479,4 @@ export class Checkpoints {
 export function dirtyBytesMax({ memory_budget }: StorageBudgets): number {
   return memory_budget * DIRTY_MEMORY_FRACTION;
 }
+

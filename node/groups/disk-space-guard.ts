@@ -139,3 +139,4 @@ export class DiskSpaceGuard {
     return this.isFull ? now + SPACE_POLL_MS : 0;
   }
 }
+

@@ -15,8 +15,10 @@ const RESERVE_BYTES_MAX = 512 << 20;
 const RESUME_RESERVE_FRACTION = 1 / 16;
 /** The reserve must hold the current segment, the next one and those that await a checkpoint. */
 const SEGMENTS_PER_RESERVE = 16;
-/** Writes up to this size are attempted even if they may not fit, because they can be the ones that free space. */
-const SMALL_WRITE_BYTES = 256 << 10;
+/** Transactions up to this size are attempted even if they may not fit, because they can be those that free space. */
+const SMALL_TRANSACTION_BYTES = 16 << 10;
+/** This much pending data never delays commands, so that a node that is not refusing data always makes progress. */
+const BACKLOG_BYTES_MIN = 256 << 10;
 
 const MEASURE_INTERVAL_MS = 1000;
 /** Interval between measurements while commands wait for checkpoints. */
@@ -30,7 +32,7 @@ export interface NodeUsage extends Pick<StoreUsage, 'unusedBytes'> {
   readonly dirtyBytes: number;
   /** Size of the log entries that are not applied yet. */
   readonly unappliedBytes: number;
-  /** True if no checkpoint is running, and one cannot begin because its rows do not fit. */
+  /** True if a checkpoint cannot begin, because its rows do not fit. */
   readonly isCheckpointBlocked: boolean;
 }
 
@@ -127,7 +129,7 @@ export class DiskReserve {
   get hasBacklog(): boolean {
     const { dirtyBytes, unappliedBytes } = this.#usage;
     const bytes_max = Math.min(this.#freeBytes / 3, this.#storedMarginBytes);
-    return dirtyBytes + unappliedBytes * this.#leaderCount > Math.max(SMALL_WRITE_BYTES, bytes_max);
+    return dirtyBytes + unappliedBytes * this.#leaderCount > Math.max(BACKLOG_BYTES_MIN, bytes_max);
   }
 
   get logLimits(): LogLimits {
@@ -146,7 +148,7 @@ export class DiskReserve {
   /** Accounts for a command that adds data, unless it cannot be written now. Does not consider `isRefusing`. */
   admitCommand(bytes: number): Admission {
     if (this.hasBacklog) return 'backlog';
-    if (bytes > Math.max(SMALL_WRITE_BYTES, this.#freeBytes)) return 'too large';
+    if (bytes > Math.max(SEGMENT_BYTES_MIN, this.#freeBytes)) return 'too large';
     this.#usage.unappliedBytes += bytes;
     this.#totals.commandBytes += bytes;
     this.onWritten(bytes);
@@ -174,7 +176,7 @@ export class DiskReserve {
    * A transaction that does not fit cannot be cancelled, and would block those that free space.
    */
   canStore(bytes: number, keptBytes = 0): boolean {
-    return bytes <= SMALL_WRITE_BYTES || 2 * bytes <= this.#freeBytes + this.#usage.unusedBytes - keptBytes;
+    return bytes <= SMALL_TRANSACTION_BYTES || 2 * bytes <= this.#freeBytes + this.#usage.unusedBytes - keptBytes;
   }
 
   /** Like `canStore`, but leaves space for the log, because unlike a checkpoint, a partial snapshot frees none. */

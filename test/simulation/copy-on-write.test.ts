@@ -28,8 +28,10 @@ describe('a full copy-on-write disk', () => {
   function fillDisk(id: string, operation: DiskOperation = 'write'): void {
     const { faults } = cluster.disk(id);
     faults.setFreeSpace(0);
-    for (const failing of [operation, 'syncDirectory'] as const)
-      faults.fail({ operation: failing, code: 'ENOSPC', times: Number.POSITIVE_INFINITY });
+    const always = { code: 'ENOSPC', times: Number.POSITIVE_INFINITY };
+    // Unlike the real state store, the simulated one treats every failed sync as fatal.
+    faults.fail({ ...always, operation, path: operation === 'sync' ? '/log/' : '' });
+    faults.fail({ ...always, operation: 'syncDirectory' });
   }
 
   function freeDisks(): void {
