@@ -37,8 +37,8 @@ const DIRTY_MEMORY_FRACTION = 1 / 16;
 const REPLAY_BYTES_MIN = 64 << 10;
 const IDLE_CHECKPOINT_DELAY_MS = 5000;
 const BUSY_CHECKPOINT_INTERVAL_MS = 10_000;
-/** While new data is refused, a changed group is checkpointed this often, because only that frees deleted rows. */
-const REFUSING_CHECKPOINT_INTERVAL_MS = 1000;
+/** On a nearly full disk, a changed group is checkpointed this often, because only that frees deleted rows. */
+const LOW_SPACE_CHECKPOINT_INTERVAL_MS = 1000;
 /** Above this fraction of the log budget, a checkpoint is due for the group that pins the oldest segment. */
 const RETAINED_LOG_FRACTION = 1 / 2;
 /**
@@ -347,10 +347,10 @@ export class Checkpoints {
 
   /** If the disk is short of space, returns the changed replica whose last checkpoint is the oldest. */
   #findReplicaDueForSpace(now: number): Replica | null {
-    const { isRefusing, hasBacklog } = this.#host.reserve;
-    if (!isRefusing && !hasBacklog) return null;
+    const { isRefusing, hasBacklog, logLimits } = this.#host.reserve;
+    if (!isRefusing && !hasBacklog && logLimits.canRetain) return null;
     let due: Replica | null = null;
-    let oldest = hasBacklog ? now : now - REFUSING_CHECKPOINT_INTERVAL_MS;
+    let oldest = hasBacklog ? now : now - LOW_SPACE_CHECKPOINT_INTERVAL_MS;
     for (const replica of this.#host.replicas()) {
       const { at } = this.#lastBegun.get(replica.raft.id) ?? this.#startupBaseline;
       if (at >= oldest || !this.#canBegin(replica)) continue;
@@ -479,4 +479,3 @@ export class Checkpoints {
 export function dirtyBytesMax({ memory_budget }: StorageBudgets): number {
   return memory_budget * DIRTY_MEMORY_FRACTION;
 }
-

@@ -16,7 +16,7 @@ import { StalledFollowers } from '../snapshots/stalled-followers.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { type Admission, DiskReserve } from '../storage/disk-reserve.js';
-import type { WriteAheadLog } from '../storage/write-ahead-log.js';
+import type { LogSpaceStatus, WriteAheadLog } from '../storage/write-ahead-log.js';
 import { BackupExporter } from './backup-exporter.js';
 import { Checkpoints, type StorageBudgets } from './checkpoints.js';
 import { NodeRepair } from './node-repair.js';
@@ -47,6 +47,8 @@ export interface StateStorageHost {
   send(to: NodeId, message: WireMessage): void;
   ensureConnected(to: NodeId): void;
   peers(): readonly NodeId[];
+  isConnected(peer: NodeId): boolean;
+  /** True if the peer is connected and has reported that it is low on disk space. */
   isPeerLowOnSpace(peer: NodeId): boolean;
   event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   /** True if the group's replica is stopped and has requested its state from `member`. */
@@ -188,6 +190,11 @@ export class StateStorage {
   get isLowOnSpace(): boolean {
     const isWriteBlocked = this.#log.spaceStatus() !== 'ok' || this.store.isDiskFull;
     return this.reserve.isRefusing || isWriteBlocked || this.snapshotReceiver.isOutOfSpace;
+  }
+
+  get spaceStatus(): LogSpaceStatus {
+    if (this.#log.spaceStatus() === 'full') return 'full';
+    return this.isLowOnSpace ? 'low' : 'ok';
   }
 
   /** The status of this node's repair; null if no repair is in progress. */
@@ -356,6 +363,10 @@ export class StateStorage {
       ledGroups: () => [...this.#groups.shards()].map(({ raft }) => raft).filter(({ isLeader }) => isLeader),
       isLowOnSpace: this.#host.isPeerLowOnSpace,
       isSendingSnapshot: () => this.snapshotSender.activeCount > 0 || this.checkpoints.hasRequests,
+      resumeReplication: (group, to) => {
+        if (this.#host.isConnected(to)) this.#groups.replica(group)?.raft.onConnected(to, this.#env.scheduler.now());
+        this.#host.wake();
+      },
       sendSnapshot: (group, to) => {
         const replica = this.#groups.replica(group);
         this.checkpoints.request(group, replica?.applied ?? 0, () => {

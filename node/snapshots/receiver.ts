@@ -151,8 +151,8 @@ export class SnapshotReceiver {
       return;
     }
     const completeRows = incoming.assembler.add(rows);
-    if (completeRows.length > 0) incoming.transaction.add(incoming.space, completeRows);
     incoming.transactionBytes += completeRows.length;
+    if (completeRows.length > 0) incoming.transaction.add(incoming.space, completeRows);
     if (!this.#host.hasSpaceFor(this.#uncommittedBytes())) {
       if (!this.#noSpaceAt.has(group)) this.#host.onNoSpace(group);
       this.#noSpaceAt.set(group, this.#host.now());

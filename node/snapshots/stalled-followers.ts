@@ -16,6 +16,8 @@ export interface StalledFollowersHost {
   isSendingSnapshot(): boolean;
   /** Sends a snapshot that includes all applied entries. */
   sendSnapshot(group: GroupId, to: NodeId): void;
+  /** Resends entries now, because the leader's backoff grows with each append that the follower ignores. */
+  resumeReplication(group: GroupId, to: NodeId): void;
 }
 
 interface Stall {
@@ -39,6 +41,8 @@ export class StalledFollowers {
   poll(now: number): void {
     if (now < this.#checkedAt + CHECK_INTERVAL_MS) return;
     this.#checkedAt = now;
+    for (const { group, peer } of this.#stalls)
+      if (!this.#host.isLowOnSpace(peer)) this.#host.resumeReplication(group, peer);
     this.#stalls = this.#host.ledGroups().flatMap((raft) =>
       Object.entries(raft.matchIndexes())
         .filter(([peer, matchIndex]) => matchIndex < raft.commit && this.#host.isLowOnSpace(peer))

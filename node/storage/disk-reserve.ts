@@ -13,12 +13,12 @@ const RESERVE_DISK_FRACTION = 1 / 4;
 const RESERVE_BYTES_MAX = 512 << 20;
 /** Once it refuses new data, a node accepts data again only when this fraction of the reserve is available. */
 const RESUME_RESERVE_FRACTION = 1 / 16;
+/** The space must stay available this long, because a segment that is being created or deleted is counted twice. */
+const RESUME_DELAY_MS = 200;
 /** The reserve must hold the current segment, the next one and those that await a checkpoint. */
 const SEGMENTS_PER_RESERVE = 16;
 /** Transactions up to this size are attempted even if they may not fit, because they can be those that free space. */
 const SMALL_TRANSACTION_BYTES = 16 << 10;
-/** This much pending data never delays commands, so that a node that is not refusing data always makes progress. */
-const BACKLOG_BYTES_MIN = 256 << 10;
 
 const MEASURE_INTERVAL_MS = 1000;
 /** Interval between measurements while commands wait for checkpoints. */
@@ -64,7 +64,7 @@ export interface LogLimits {
   readonly freeBytes: number;
 }
 
-/** `backlog`: the command can be retried after the next checkpoints. `too large`: the log has no space for it. */
+/** `backlog`: the command can be retried after the next checkpoints. `too large`: it would not fit even then. */
 export type Admission = 'admitted' | 'backlog' | 'too large';
 
 function reserveBytesOf(totalBytes: number): number {
@@ -95,6 +95,8 @@ export class DiskReserve {
   #bytesUntilMeasurement = 0;
   #isMeasuring = false;
   #isRefusing = false;
+  /** The monotonic time at which the refusal ends, unless a measurement until then finds too little space. */
+  #resumeAt = Number.POSITIVE_INFINITY;
 
   constructor(files: FileSystem, directory: string, log_budget: number, host: DiskReserveHost) {
     this.#files = files;
@@ -119,7 +121,7 @@ export class DiskReserve {
 
   /** True if entries arrive so much faster than they are checkpointed that their checkpoints would soon not fit. */
   get isOverrun(): boolean {
-    return !this.canStore(this.#pendingBytes);
+    return this.#pendingBytes > Math.max(SMALL_TRANSACTION_BYTES, this.#checkpointSpaceBytes / 3);
   }
 
   /**
@@ -128,8 +130,8 @@ export class DiskReserve {
    */
   get hasBacklog(): boolean {
     const { dirtyBytes, unappliedBytes } = this.#usage;
-    const bytes_max = Math.min(this.#freeBytes / 3, this.#storedMarginBytes);
-    return dirtyBytes + unappliedBytes * this.#leaderCount > Math.max(BACKLOG_BYTES_MIN, bytes_max);
+    const bytes_max = Math.min(this.#freeBytes / 4, this.#storedMarginBytes);
+    return dirtyBytes + unappliedBytes * this.#leaderCount > Math.max(SMALL_TRANSACTION_BYTES, bytes_max);
   }
 
   get logLimits(): LogLimits {
@@ -148,7 +150,8 @@ export class DiskReserve {
   /** Accounts for a command that adds data, unless it cannot be written now. Does not consider `isRefusing`. */
   admitCommand(bytes: number): Admission {
     if (this.hasBacklog) return 'backlog';
-    if (bytes > Math.max(SEGMENT_BYTES_MIN, this.#freeBytes)) return 'too large';
+    const bytes_max = Math.min(this.#freeBytes, this.#checkpointSpaceBytes / 4);
+    if (bytes > Math.max(SMALL_TRANSACTION_BYTES, bytes_max)) return 'too large';
     this.#usage.unappliedBytes += bytes;
     this.#totals.commandBytes += bytes;
     this.onWritten(bytes);
@@ -176,7 +179,7 @@ export class DiskReserve {
    * A transaction that does not fit cannot be cancelled, and would block those that free space.
    */
   canStore(bytes: number, keptBytes = 0): boolean {
-    return bytes <= SMALL_TRANSACTION_BYTES || 2 * bytes <= this.#freeBytes + this.#usage.unusedBytes - keptBytes;
+    return bytes <= SMALL_TRANSACTION_BYTES || 2 * bytes <= this.#checkpointSpaceBytes - keptBytes;
   }
 
   /** Like `canStore`, but leaves space for the log, because unlike a checkpoint, a partial snapshot frees none. */
@@ -196,7 +199,8 @@ export class DiskReserve {
   /** Starts a measurement if one is due. Returns the monotonic time at which to call it again. */
   poll(): number {
     if (this.#isMeasuring) return Number.POSITIVE_INFINITY;
-    const dueAt = this.#measuredAt + (this.hasBacklog ? BACKLOG_MEASURE_INTERVAL_MS : MEASURE_INTERVAL_MS);
+    const interval_ms = this.hasBacklog ? BACKLOG_MEASURE_INTERVAL_MS : MEASURE_INTERVAL_MS;
+    const dueAt = Math.min(this.#measuredAt + interval_ms, this.#resumeAt);
     if (this.#host.now() < dueAt && this.#bytesUntilMeasurement >= 0) return dueAt;
     this.#measure();
     return Number.POSITIVE_INFINITY;
@@ -204,6 +208,10 @@ export class DiskReserve {
 
   get #pendingBytes(): number {
     return this.#usage.dirtyBytes + this.#usage.unappliedBytes;
+  }
+
+  get #checkpointSpaceBytes(): number {
+    return this.#freeBytes + this.#usage.unusedBytes;
   }
 
   /** The space that the log uses or could use. */
@@ -252,8 +260,13 @@ export class DiskReserve {
   /** Pending data delays commands (`hasBacklog`), but does not start a refusal, because its size is an estimate. */
   #updateRefusal(): void {
     const resumeBytes = this.#reserveBytes * RESUME_RESERVE_FRACTION;
-    const lacksSpace = this.#isRefusing ? this.#availableBytes < resumeBytes : this.#storedMarginBytes < 0;
-    const isRefusing = lacksSpace || this.#usage.isCheckpointBlocked;
+    const lacksSpace =
+      this.#usage.isCheckpointBlocked ||
+      (this.#isRefusing ? this.#availableBytes < resumeBytes : this.#storedMarginBytes < 0);
+    const now = this.#host.now();
+    this.#resumeAt = lacksSpace ? Number.POSITIVE_INFINITY : Math.min(this.#resumeAt, now + RESUME_DELAY_MS);
+    const isRefusing = lacksSpace || (this.#isRefusing && now < this.#resumeAt);
+    if (!isRefusing) this.#resumeAt = Number.POSITIVE_INFINITY;
     if (isRefusing === this.#isRefusing) return;
     this.#isRefusing = isRefusing;
     this.#host.onRefusalChanged(this.space);

@@ -67,10 +67,7 @@ export class SegmentPreallocator {
     const ready = this.#readySegment;
     if (this.#state !== 'idle') return;
     if (ready === null) this.#createIfSpace();
-    else if (this.isOversized(ready)) {
-      this.#state = 'making';
-      this.#closeReadySegment(() => this.#options.files.remove(ready.path, () => this.#createIfSpace()));
-    }
+    else if (this.isOversized(ready)) this.#replace(ready);
   }
 
   /** True for a segment that was created with a much larger size, as by a release that ignored the size of the disk. */
@@ -125,10 +122,14 @@ export class SegmentPreallocator {
       this.#request = null;
       this.#nextId++;
       request.onReady(ready);
-    } else {
-      this.#state = 'making';
-      this.#closeReadySegment(() => this.#createIfSpace());
-    }
+    } else if (ready === null) this.#createIfSpace();
+    else this.#replace(ready);
+  }
+
+  /** Deletes the segment first, because its successor may need the space. If that fails, the file is overwritten. */
+  #replace(ready: Segment): void {
+    this.#state = 'making';
+    this.#closeReadySegment(() => this.#options.files.remove(ready.path, () => this.#createIfSpace()));
   }
 
   #createIfSpace(): void {

@@ -1,6 +1,7 @@
 /** Fills real, small disks with messages, keys and files, and checks that nodes recover once the data is removed. */
 import { randomBytes } from 'node:crypto';
 import { statfsSync, writeFileSync } from 'node:fs';
+import { buffer } from 'node:stream/consumers';
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import type { ConcordError } from '../../protocol/errors.js';
@@ -88,7 +89,7 @@ describe('full disks', () => {
   async function fillWithFiles(): Promise<number[]> {
     await waitUntilAccepted(() => client.files.put('first', BODY));
     const stored = await fill((n) => client.files.put(`f${n}`, contentOf(n)));
-    for (const n of stored) expect(contentOf(n).equals(await client.files.get(`f${n}`)), `f${n}`).to.equal(true);
+    for (const n of stored) expect(contentOf(n).equals(await buffer(client.files.get(`f${n}`)))).to.equal(true);
     return stored;
   }
 

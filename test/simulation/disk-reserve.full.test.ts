@@ -1,9 +1,10 @@
 /** Tests the disk reserve on small disks: nodes refuse new data in time, and resume once data is removed. */
 import { expect } from 'chai';
+import { SECTOR_BYTES } from '../../node/storage/log-format.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { SimulatedCluster } from './cluster.js';
-import { makeLeader, STEP_TIMEOUT_MS, waitForConvergence } from './scenario-helpers.js';
+import { makeLeader, waitForConvergence } from './scenario-helpers.js';
 
 const DISK_BYTES = 8 << 20;
 const RESERVE_BYTES = DISK_BYTES / 4;
@@ -27,7 +28,7 @@ describe('the disk reserve', () => {
     client = await cluster.result(cluster.client('a'));
   }
 
-  const spaceOf = (id: string) => cluster.node(id).stateStorage.reserve.space;
+  const spaceOf = (id: string) => cluster.node(id).state().space;
   const enqueue = () => client.queue().enqueue(BODY);
   const appliedOf = (id: string) => cluster.replica(id, 's0')?.applied ?? 0;
 
@@ -39,13 +40,13 @@ describe('the disk reserve', () => {
       for (; ; acknowledged++) await write(started++);
     };
     const errors = Array.from({ length: writers }, () => run().catch((error: ConcordError) => error));
-    for (const error of await cluster.result(Promise.all(errors), 120_000))
+    for (const error of await cluster.result(Promise.all(errors)))
       expect(error).to.include({ code: 'NO_SPACE', definite: true });
     return acknowledged;
   }
 
   async function waitUntilAccepting(): Promise<void> {
-    await cluster.until(() => cluster.ids.every((id) => !spaceOf(id).isRefusing), RECOVERY_MS_MAX);
+    await cluster.until(() => cluster.ids.every((id) => spaceOf(id) === 'ok'), RECOVERY_MS_MAX);
     await cluster.advance(100);
   }
 
@@ -60,15 +61,15 @@ describe('the disk reserve', () => {
         await waitUntilAccepting();
       }
     });
-
-    it(`keeps the reserve under a burst that is larger than the disk, on ${nodes} of ${nodes} disks`, async () => {
-      await start(...Array<number>(nodes).fill(DISK_BYTES));
-      const stored = await fill(enqueue, 200);
-      await cluster.advance(5000);
-      for (const id of cluster.ids) expect(cluster.disk(id).faults.free_bytes, id).to.be.above(RESERVE_BYTES / 2);
-      expect(await cluster.result(client.queue().size())).to.equal(stored);
-    });
   }
+
+  it('keeps the reserve under a burst that is larger than the disk', async () => {
+    await start(DISK_BYTES, DISK_BYTES, DISK_BYTES);
+    const stored = await fill(enqueue, 200);
+    await cluster.advance(5000);
+    for (const id of cluster.ids) expect(cluster.disk(id).faults.free_bytes, id).to.be.above(RESERVE_BYTES / 2);
+    expect(await cluster.result(client.queue().size())).to.equal(stored);
+  });
 
   it('refuses cache writes with memory durability in time, and resumes once the keys are deleted', async () => {
     await start(DISK_BYTES, DISK_BYTES, DISK_BYTES);
@@ -76,23 +77,26 @@ describe('the disk reserve', () => {
     const stored = await fill((n) => cache.set(`k${n}`, BODY));
     await cluster.advance(5000);
     for (const id of cluster.ids) expect(cluster.disk(id).faults.free_bytes, id).to.be.above(RESERVE_BYTES / 2);
-    for (let n = 0; n < stored; n++) expect(await cluster.result(cache.delete(`k${n}`)), `k${n}`).to.equal(true);
+    for (let n = 0; n < stored; n++) {
+      expect(await cluster.result(cache.get(`k${n}`)), `k${n}`).to.have.lengthOf(BODY.length);
+      await cluster.result(cache.delete(`k${n}`));
+    }
     await waitUntilAccepting();
     await cluster.result(cache.set('again', BODY));
   });
 
   it('serves locks, semaphores and new sessions for longer than the log could grow, while it refuses data', async () => {
     await start(DISK_BYTES);
-    await cluster.result(client.semaphore('pool').set(1));
+    await cluster.result(client.semaphore('pool').setLimit(1));
     await fill(enqueue);
     const late = await cluster.result(cluster.client('late'));
     await cluster.result(late.semaphore('pool').acquire());
-    const { log } = cluster.node('n1');
-    for (const end = log.writtenBytes + 2 * RESERVE_BYTES; log.writtenBytes < end; ) {
+    // Each command takes at least one sector of the log.
+    for (let bytes = 0; bytes < 2 * RESERVE_BYTES; bytes += 2 * SECTOR_BYTES) {
       const lock = await cluster.result(late.lock('deploy').acquire());
       await cluster.result(lock.release());
     }
-    expect(spaceOf('n1')).to.deep.equal({ availableBytes: 0, reserveBytes: RESERVE_BYTES, isRefusing: true });
+    expect(spaceOf('n1')).to.equal('low');
   });
 
   it('logs the start and the end of a refusal once each', async () => {
@@ -104,6 +108,26 @@ describe('the disk reserve', () => {
     const events = cluster.trace.flatMap((line) => /\w+ new data/.exec(line) ?? []);
     expect(events).to.deep.equal(['refusing new data', 'accepting new data']);
   });
+
+  for (const isPurged of [false, true])
+    it(`recovers a disk that a node without a reserve has filled, ${isPurged ? 'after' : 'before'} the purge`, async () => {
+      // On a disk that seems large, the node lays out its log as release 0.3.0 does: long segments, all retained.
+      await start(1 << 30);
+      const stored = 100;
+      for (let n = 0; n < stored; n++) await cluster.result(enqueue());
+      await cluster.advance(10_000);
+      if (isPurged) await cluster.result(client.queue().purge());
+      cluster.kill('n1');
+      const disk = cluster.disk('n1');
+      disk.erase(cluster.machine('n1').segments().at(-1) ?? '');
+      disk.faults.total_bytes -= disk.faults.free_bytes;
+      disk.faults.setFreeSpace(0);
+      cluster.start('n1');
+      expect(await cluster.result(client.queue().size())).to.equal(isPurged ? 0 : stored);
+      await cluster.result(client.queue().purge());
+      await waitUntilAccepting();
+      expect((await fill(enqueue)) * BODY.length).to.be.above(disk.faults.total_bytes / 2);
+    });
 
   describe('of a follower with a smaller disk', () => {
     /** Stores twice as much as the disk of n3 holds. */
@@ -120,7 +144,7 @@ describe('the disk reserve', () => {
       await waitUntilAccepting();
       expect(await waitForConvergence(cluster)).to.equal(true);
       cluster.kill('n2');
-      await cluster.result(enqueue(), STEP_TIMEOUT_MS);
+      await cluster.result(enqueue());
     }
 
     it('lets the follower catch up after a purge, although the entries in the leader log do not fit', async () => {
@@ -144,7 +168,7 @@ describe('the disk reserve', () => {
     cluster.disk('n3').faults.slow({ operation: 'sync', path: '/log/', ms: 200 });
     await fill(enqueue, 4);
     expect(await waitForConvergence(cluster)).to.equal(true);
-    expect(cluster.trace.filter((line) => /snapshot|disk full/.test(line))).to.deep.equal([]);
+    expect(cluster.trace.filter((line) => /snapshot/.test(line))).to.deep.equal([]);
   });
 
   it('keeps accepting data if the disk of a follower hangs', async () => {

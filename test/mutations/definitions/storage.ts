@@ -1,4 +1,4 @@
-/** Mutations of the write-ahead log: syncing, torn writes after a power failure, corruption, and replay. */
+/** Mutations of the write-ahead log: syncing, torn writes after a power failure, corruption, replay and full disks. */
 import type { Mutation } from '../mutation.js';
 
 const WAL_FILE = 'node/storage/write-ahead-log.ts';
@@ -6,6 +6,8 @@ const LOG_FORMAT_FILE = 'node/storage/log-format.ts';
 const LOG_RECOVERY_FILE = 'node/storage/log-recovery.ts';
 const LOG_REPLAY_FILE = 'node/storage/log-replay.ts';
 const SEGMENT_SCAN_FILE = 'node/storage/segment-scan.ts';
+const RESERVE_FILE = 'node/storage/disk-reserve.ts';
+const RESERVE_TEST_FILE = 'test/simulation/disk-reserve.full.test.ts';
 const SEGMENT_FILE = 'node/storage/segment.ts';
 
 export const STORAGE_MUTATIONS: readonly Mutation[] = [
@@ -222,5 +224,20 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
       file: 'test/unit/node/storage/write-ahead-log.test.ts',
       title: 'recovers the latest term and vote of each Raft group',
     },
+  },
+  {
+    name: 'unused-store-pages-not-available',
+    description:
+      'The unused pages of the state store do not count as available, so a full node refuses data even after a purge.',
+    source: 'etcd, whose NOSPACE alarm remains until an operator defragments the database',
+    edits: [{ file: RESERVE_FILE, before: '(hasLogSpace ? this.#usage.unusedBytes : 0)', after: '0' }],
+    caughtBy: { file: RESERVE_TEST_FILE, title: 'logs the start and the end of a refusal once each' },
+  },
+  {
+    name: 'pending-data-not-counted',
+    description: 'The leader ignores data that is not checkpointed yet, so a burst of commands uses up the reserve.',
+    source: 'Concord 0.3.0, which refused data only after a write had failed',
+    edits: [{ file: RESERVE_FILE, before: "    if (this.hasBacklog) return 'backlog';\n", after: '' }],
+    caughtBy: { file: RESERVE_TEST_FILE, title: 'keeps the reserve under a burst that is larger than the disk' },
   },
 ];
