@@ -16,7 +16,7 @@ import { StalledFollowers } from '../snapshots/stalled-followers.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { type Admission, DiskReserve } from '../storage/disk-reserve.js';
-import type { LogSpaceStatus, WriteAheadLog } from '../storage/write-ahead-log.js';
+import type { WriteAheadLog } from '../storage/write-ahead-log.js';
 import { BackupExporter } from './backup-exporter.js';
 import { Checkpoints, type StorageBudgets } from './checkpoints.js';
 import { NodeRepair } from './node-repair.js';
@@ -190,11 +190,6 @@ export class StateStorage {
   get isLowOnSpace(): boolean {
     const isWriteBlocked = this.#log.spaceStatus() !== 'ok' || this.store.isDiskFull;
     return this.reserve.isRefusing || isWriteBlocked || this.snapshotReceiver.isOutOfSpace;
-  }
-
-  get spaceStatus(): LogSpaceStatus {
-    if (this.#log.spaceStatus() === 'full') return 'full';
-    return this.isLowOnSpace ? 'low' : 'ok';
   }
 
   /** The status of this node's repair; null if no repair is in progress. */

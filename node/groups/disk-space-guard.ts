@@ -12,7 +12,7 @@ import type { Gossip } from '../network/gossip.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { GroupId } from '../raft/types.js';
 import type { DiskReserve } from '../storage/disk-reserve.js';
-import type { WriteAheadLog } from '../storage/write-ahead-log.js';
+import type { LogSpaceStatus, WriteAheadLog } from '../storage/write-ahead-log.js';
 import type { Groups } from './groups.js';
 
 const SPACE_POLL_MS = 100;
@@ -33,6 +33,8 @@ export class DiskSpaceGuard {
   readonly #connectedPeers: () => readonly string[];
   /** The time and term of the last attempt to transfer each group's leadership. */
   readonly #lastTransfers = new Map<GroupId, { readonly term: number; readonly at: number }>();
+  /** The shards whose latest entries this node has ignored. */
+  readonly #pausedShards = new Set<GroupId>();
   /** The monotonic time at which the disk became full; null while it has space. */
   #fullSince: number | null = null;
 
@@ -56,6 +58,12 @@ export class DiskSpaceGuard {
 
   get isFull(): boolean {
     return this.#log.spaceStatus() === 'full';
+  }
+
+  /** `low`: the node refuses new data. `full`: it does not store the entries of some or all Raft groups either. */
+  get spaceStatus(): LogSpaceStatus {
+    if (this.isFull || (this.#reserve.isOverdrawn && this.#pausedShards.size > 0)) return 'full';
+    return this.#isLowOnSpace() ? 'low' : 'ok';
   }
 
   /**
@@ -86,7 +94,11 @@ export class DiskSpaceGuard {
 
   shouldIgnore(message: WireMessage): boolean {
     if (KINDS_REQUIRING_WRITES.has(message.kind) && this.isFull) return true;
-    return message.kind === 'append' && this.#shouldPause(message);
+    if (message.kind !== 'append') return false;
+    const isPaused = this.#shouldPause(message);
+    if (isPaused) this.#pausedShards.add(message.group);
+    else if (message.runs.length > 0) this.#pausedShards.delete(message.group);
+    return isPaused;
   }
 
   /**
@@ -108,6 +120,7 @@ export class DiskSpaceGuard {
   /** Called after each loop iteration. Transfers leaderships, or resigns them if the disk is full and that fails. */
   poll(now: number): void {
     this.#handleLowSpace(now);
+    if (this.#pausedShards.size > 0 && !this.#reserve.isOverdrawn) this.#pausedShards.clear();
     if (!this.isFull) this.#fullSince = null;
     else this.#fullSince ??= now;
     if (this.#fullSince === null) return;
@@ -139,4 +152,3 @@ export class DiskSpaceGuard {
     return this.isFull ? now + SPACE_POLL_MS : 0;
   }
 }
-

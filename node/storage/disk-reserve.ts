@@ -21,6 +21,8 @@ const SEGMENTS_PER_RESERVE = 16;
 const SMALL_TRANSACTION_BYTES = 16 << 10;
 
 const MEASURE_INTERVAL_MS = 1000;
+/** Interval between measurements while the node writes nothing and has plenty of space. */
+const IDLE_MEASURE_INTERVAL_MS = 10_000;
 /** Interval between measurements while commands wait for checkpoints. */
 const BACKLOG_MEASURE_INTERVAL_MS = 20;
 /** The disk is measured early once this fraction of its free space has been written. */
@@ -92,7 +94,8 @@ export class DiskReserve {
   /** Totals since the node started. A measurement may miss what they gain while it is in progress. */
   #totals = { commandBytes: 0, chunkBytes: 0 };
   #measuredAt = Number.NEGATIVE_INFINITY;
-  #bytesUntilMeasurement = 0;
+  /** The bytes that were written since the last measurement began. */
+  #writtenBytes = 0;
   #isMeasuring = false;
   #isRefusing = false;
   /** The monotonic time at which the refusal ends, unless a measurement until then finds too little space. */
@@ -189,7 +192,7 @@ export class DiskReserve {
 
   /** Brings the next measurement forward, because this many bytes were written. */
   onWritten(bytes: number): void {
-    this.#bytesUntilMeasurement -= bytes;
+    this.#writtenBytes += bytes;
   }
 
   measureSoon(): void {
@@ -199,11 +202,16 @@ export class DiskReserve {
   /** Starts a measurement if one is due. Returns the monotonic time at which to call it again. */
   poll(): number {
     if (this.#isMeasuring) return Number.POSITIVE_INFINITY;
-    const interval_ms = this.hasBacklog ? BACKLOG_MEASURE_INTERVAL_MS : MEASURE_INTERVAL_MS;
-    const dueAt = Math.min(this.#measuredAt + interval_ms, this.#resumeAt);
-    if (this.#host.now() < dueAt && this.#bytesUntilMeasurement >= 0) return dueAt;
+    const dueAt = Math.min(this.#measuredAt + this.#measureInterval_ms, this.#resumeAt);
+    if (this.#host.now() < dueAt && this.#writtenBytes <= this.#freeBytes * MEASURE_AFTER_FREE_FRACTION) return dueAt;
     this.#measure();
     return Number.POSITIVE_INFINITY;
+  }
+
+  get #measureInterval_ms(): number {
+    if (this.hasBacklog) return BACKLOG_MEASURE_INTERVAL_MS;
+    const isIdle = this.#writtenBytes === 0 && this.#freeBytes > 2 * this.#reserveBytes;
+    return isIdle ? IDLE_MEASURE_INTERVAL_MS : MEASURE_INTERVAL_MS;
   }
 
   get #pendingBytes(): number {
@@ -234,7 +242,7 @@ export class DiskReserve {
   #measure(): void {
     this.#isMeasuring = true;
     this.#measuredAt = this.#host.now();
-    this.#bytesUntilMeasurement = 0;
+    this.#writtenBytes = 0;
     const usage = this.#host.usage();
     const before = { ...this.#totals };
     this.#files.totalBytes(this.#directory, (totalError, totalBytes) =>
@@ -250,7 +258,6 @@ export class DiskReserve {
         this.#logFileBytes = this.#host.logFileBytes();
         this.#leaderCount = this.#host.leaderCount();
         this.#usage = { ...usage, unappliedBytes: usage.unappliedBytes + commandBytes - before.commandBytes };
-        this.#bytesUntilMeasurement += this.#freeBytes * MEASURE_AFTER_FREE_FRACTION;
         this.#updateRefusal();
         this.#host.onMeasured();
       }),

@@ -126,7 +126,7 @@ describe('file storage', () => {
       expect(await client.commit('x', data, [['n1', 'n2', 'n3'], at]).catch(({ code }) => code)).to.equal('RESTAGE');
     // The leader itself need not have the chunks.
     const leader = leaderOf(cluster, 'c');
-    cluster.disk(leader).faults.setFreeSpace(100_000_000);
+    cluster.disk(leader).faults.fail({ operation: 'write', path: '/files/', code: 'ENOSPC' });
     const staged = await client.stageChunks(pseudoRandomBytes(100), leader === 'n1' ? 'n2' : 'n1');
     expect(staged[0]).to.not.include(leader);
     expect(await client.commit('x', pseudoRandomBytes(100), staged)).to.equal(1);

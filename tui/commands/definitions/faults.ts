@@ -113,7 +113,7 @@ export const FAULT_COMMANDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'simulate a full disk on a node',
-    details: `The node's files can no longer grow. Once its log needs more space, the node transfers its leaderships to other nodes. Commands that need space fail with NO_SPACE only if no majority of the replicas has space.\n${NEEDS_FAULTS_HELP}`,
+    details: `The node's files can no longer grow. The node transfers its leaderships to other nodes. Commands that need space fail with NO_SPACE only if no majority of the replicas has space.\n${NEEDS_FAULTS_HELP}`,
     examples: ['fill n2'],
     format: FAULTS_FORMAT,
     run: ({ arguments: { node } }, call) => injectFault('fill', [node], call, [{ node, argument: {} }]),

@@ -84,9 +84,9 @@ describe('cluster map', () => {
       expect(fixture.group.replica.query(name, [1] as never)).to.equal('INVALID');
   });
 
-  it('marks member.join as needing disk space, but not member.leave', () => {
+  it('allows members to join and leave while disks are full, so that nodes with larger disks can replace them', () => {
     const needsSpace = (name: 'member.join' | 'member.leave') => OPERATIONS[name].grows(Buffer.alloc(0));
-    expect([needsSpace('member.join'), needsSpace('member.leave')]).to.deep.equal([true, false]);
+    expect([needsSpace('member.join'), needsSpace('member.leave')]).to.deep.equal([false, false]);
   });
 
   it('is not stored by shards, whose state machines ignore cluster map entries', () => {
