@@ -344,6 +344,7 @@ export class StateStorage {
       onMeasured: () => {
         if (this.#isClosed) return;
         this.#log.setFreeBytes(this.reserve.logLimits.freeBytes);
+        if (this.store.isDiskFull || this.checkpoints.isBlocked) this.#log.yieldSpace();
         wake();
       },
       onRefusalChanged: ({ isRefusing, reserveBytes }) => {

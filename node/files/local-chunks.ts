@@ -32,7 +32,7 @@ export class LocalChunks {
     const { self } = this.#host;
     const onWriteEnded = this.#host.admitChunk(data.length);
     if (onWriteEnded === null) {
-      const advice = 'delete files or other data and run `concord compact`, or enlarge the disk';
+      const advice = 'delete data and run `concord compact`, with `--purge` after removing files, or enlarge the disk';
       done(new ConcordError('NO_SPACE', `the disk of ${self} is nearly full: ${advice}`), 0);
       return;
     }

@@ -484,7 +484,7 @@ function proposeCombined(
 function noSpaceError({ raft }: Replica): ConcordError {
   return new ConcordError(
     'NO_SPACE',
-    `too few replicas of Raft group ${raft.id} have free disk space: consume or purge messages, delete keys or files, or enlarge the disks; writes then resume automatically`,
+    `too few replicas of Raft group ${raft.id} have free disk space: consume or purge messages, delete keys, remove files and run \`concord compact --purge\`, or enlarge the disks`,
   );
 }
 

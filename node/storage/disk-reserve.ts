@@ -234,7 +234,7 @@ export class DiskReserve {
   /** The space that the stored data leaves outside the reserve. Negative if it uses part of the reserve. */
   get #storedMarginBytes(): number {
     // A fragmented state store grows although it has unused pages. It must not take the last space of the log.
-    const hasLogSpace = this.#logSpaceBytes >= Math.min(this.#reserveBytes, this.#log_budget) / 8;
+    const hasLogSpace = this.#logSpaceBytes >= Math.min(this.#reserveBytes, this.#log_budget) / SEGMENTS_PER_RESERVE;
     return this.#logSpaceBytes + (hasLogSpace ? this.#usage.unusedBytes : 0) - this.#reserveBytes;
   }
 

@@ -70,6 +70,12 @@ export class SegmentPreallocator {
     else if (this.isOversized(ready)) this.#replace(ready);
   }
 
+  /** Replaces the preallocated segment if a much shorter one suits the free space. */
+  shorten(): void {
+    const ready = this.#readySegment;
+    if (ready !== null && this.#state === 'idle' && ready.size > 2 * this.#nextSegmentBytes()) this.#replace(ready);
+  }
+
   /** True for a segment that was created with a much larger size, as by a release that ignored the size of the disk. */
   isOversized({ size }: Segment): boolean {
     return size > 2 * Math.max(this.#options.segment_bytes, SEGMENT_BYTES_MIN);

@@ -233,6 +233,11 @@ export class WriteAheadLog {
     this.#preallocator.freeBytes = bytes;
   }
 
+  /** Gives up most of the preallocated segment, whose space a checkpoint needs. */
+  yieldSpace(): void {
+    this.#preallocator.shorten();
+  }
+
   /** Waits for the append, deletion and reads in progress, then closes all files. No reads are allowed afterwards. */
   close(done: () => void): void {
     this.#onClosed = done;

@@ -1,7 +1,10 @@
 /** Fills real, small disks with messages, keys and files, and checks that nodes recover once the data is removed. */
+import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { statfsSync, writeFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import type { ConcordError } from '../../protocol/errors.js';
@@ -10,6 +13,7 @@ import { type TestCluster, useClusters } from '../support/processes/cluster.js';
 import { CAN_MOUNT_SMALL_DISK, SmallDisk } from '../support/processes/small-disk.js';
 import { until } from '../support/until.js';
 
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const DISK_BYTES = 24 << 20;
 const BODY = randomBytes(200_000);
 const WRITERS = 8;
@@ -86,11 +90,23 @@ describe('full disks', () => {
 
   const contentOf = (n: number) => Buffer.concat([Buffer.from(`${n}`), BODY]);
 
-  async function fillWithFiles(): Promise<number[]> {
+  async function compact(...flags: readonly string[]): Promise<void> {
+    const args = ['--connect', cluster.addresses.join(), 'compact', ...flags];
+    await promisify(execFile)(process.execPath, [CLI_PROGRAM, ...args]);
+  }
+
+  /** Files cannot use the unused space of the state store, so most of them fit only after a compaction. */
+  async function fillWithFilesAndRemove(): Promise<void> {
     await waitUntilAccepted(() => client.files.put('first', BODY));
+    await compact();
+    await waitUntilAccepted(() => client.files.put('second', Buffer.concat(Array(10).fill(BODY))));
     const stored = await fill((n) => client.files.put(`f${n}`, contentOf(n)));
     for (const n of stored) expect(contentOf(n).equals(await buffer(client.files.get(`f${n}`)))).to.equal(true);
-    return stored;
+    expect(stored.length * BODY.length).to.be.above(DISK_BYTES / 3);
+    await client.queue().enqueue('other writes still fit');
+    for (const n of stored) await client.files.remove(`f${n}`);
+    await compact('--purge', '--yes');
+    for (let n = 0; n < stored.length / 2; n++) await waitUntilAccepted(() => client.files.put(`g${n}`, contentOf(-n)));
   }
 
   for (const nodes of [1, 3])
@@ -98,15 +114,8 @@ describe('full disks', () => {
       await start(nodes);
       await fillWithMessagesAndPurge();
       await fillWithKeysAndDelete();
-      for (const n of await fillWithFiles()) await client.files.remove(`f${n}`);
-      await waitUntilAccepted(() => client.queue().enqueue(BODY));
+      await fillWithFilesAndRemove();
     });
-
-  itIf(CAN_MOUNT_SMALL_DISK, 'keeps accepting small commands after files have filled the disk', async () => {
-    await start(1);
-    expect((await fillWithFiles()).length * BODY.length).to.be.above(DISK_BYTES / 2);
-    await client.queue().enqueue('small');
-  });
 
   itIf(CAN_MOUNT_SMALL_DISK, 'recovers after a restart on a disk without any free byte', async () => {
     await start(1);

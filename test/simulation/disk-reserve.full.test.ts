@@ -129,6 +129,13 @@ describe('the disk reserve', () => {
       expect((await fill(enqueue)) * BODY.length).to.be.above(disk.faults.total_bytes / 2);
     });
 
+  it('gives the space of the preallocated segment to a checkpoint if another program has used the reserve', async () => {
+    await start(8 * DISK_BYTES);
+    await cluster.result(client.queue().enqueue(Buffer.alloc(100_000)));
+    cluster.disk('n1').faults.setFreeSpace(0);
+    await cluster.until(() => cluster.machine('n1').checkpoint('s0')?.index === appliedOf('n1'), RECOVERY_MS_MAX);
+  });
+
   describe('of a follower with a smaller disk', () => {
     /** Stores twice as much as the disk of n3 holds. */
     async function overfill(): Promise<void> {
