@@ -251,6 +251,23 @@ tests:
           - { labels: '{alertname="ConcordDiskLow", cluster="a"}', value: 1 }
           - { labels: '{alertname="ConcordDiskFull", cluster="a"}', value: 1 }
 
+  - name: a small disk warns before the node refuses data, although more than 10% of it is free
+    interval: 1m
+    input_series:
+      - { series: 'concord_disk_available_bytes{job="concord", cluster="a", node="n1", instance="a1"}', values: "200000000x20" }
+      - { series: 'concord_disk_reserve_bytes{job="concord", cluster="a", node="n1", instance="a1"}', values: "250000000x20" }
+      - { series: 'concord_disk_available_bytes{job="concord", cluster="b", node="n1", instance="b1"}', values: "300000000x20" }
+      - { series: 'concord_disk_reserve_bytes{job="concord", cluster="b", node="n1", instance="b1"}', values: "250000000x20" }
+      - { series: 'concord_disk_available_bytes{job="concord", cluster="c", node="n1", instance="c1"}', values: "0x20" }
+      - { series: 'concord_disk_reserve_bytes{job="concord", cluster="c", node="n1", instance="c1"}', values: "250000000x20" }
+      - { series: 'concord_disk_space{job="concord", cluster="c", node="n1", instance="c1", state="ok"}', values: "0x20" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="ConcordDiskNearReserve", cluster="a"}', value: 1 }
+          - { labels: '{alertname="ConcordDiskFull", cluster="c"}', value: 1 }
+
   - name: a stalled or full disk raises only its own alert, and a brief stall or a long checkpoint raises none
     interval: 15s
     input_series:

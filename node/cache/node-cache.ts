@@ -31,6 +31,9 @@ const CACHED_RESPONSE_BYTES_MAX = 1024;
 /** The errors of a forwarded write that concern the write itself. */
 const WRITE_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set(['CONFLICT', 'INVALID', 'KEY_LIMIT', 'NO_SPACE']);
 
+const NO_SPACE_MESSAGE =
+  "cannot write the key: the cluster's disks are nearly full; delete keys or other data, or enlarge the disks";
+
 const NO_BYTES = Buffer.alloc(0);
 const NOT_CACHED_RESPONSE = encode(null);
 
@@ -74,7 +77,7 @@ export interface NodeCacheHost {
   readonly peers: CachePeers;
   onStatusChanged(): void;
   /** True if the disks of this node and of all its peers are nearly full. */
-  isLowOnSpace(): boolean;
+  isLowOnSpace(key: string): boolean;
   /** True if this node's replica of the key's shard, if it has one, shows that no cache can own the key. */
   isWriteThrough?(key: string): boolean;
 }
@@ -99,7 +102,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly #peers: CachePeers;
   readonly #replication: BackupReplication;
   readonly #onStatusChanged: () => void;
-  readonly #isLowOnSpace: () => boolean;
+  readonly #isLowOnSpace: (key: string) => boolean;
   readonly #deduplicator = new WriteDeduplicator<PendingCacheRequest>();
   #queuedReads: { readonly client: Requester; readonly message: CacheRead }[] = [];
   readonly #pendingRequests = new Set<PendingCacheRequest>();
@@ -182,8 +185,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     if (!('value' in change)) request.valuelessWrite = change;
     const previous = this.#deduplicator.begin(message, request, this.host.timers.now());
     const addsData = 'value' in change ? change.value !== null : 'by' in change;
-    if (previous === undefined && addsData && this.#isLowOnSpace())
-      this.onError(request, new ConcordError('NO_SPACE', "cannot write the key: the cluster's disks are nearly full"));
+    if (previous === undefined && addsData && this.#isLowOnSpace(key))
+      this.onError(request, new ConcordError('NO_SPACE', NO_SPACE_MESSAGE));
     else if (previous === undefined) this.host.write(key, change, request);
     else if (previous === 'full')
       this.#failWithoutRecording(

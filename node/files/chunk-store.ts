@@ -21,8 +21,6 @@ const LOAD_RETRY_MS = 1000;
 const CONCURRENT_READS_MAX = 8;
 
 interface ChunkWrite extends ChunkData {
-  /** True if the chunk is only being moved out of a pack that will be removed. */
-  readonly isMoved: boolean;
   readonly callbacks: Callback[];
 }
 
@@ -90,7 +88,7 @@ export class ChunkStore {
 
   /** Stores a verified chunk, replacing any existing copy. Calls `done` when the chunk is durable. */
   write(chunk: ChunkHash, data: Buffer, done: Callback): void {
-    this.#enqueueWrite({ chunk, data, prefix: null }, false, done);
+    this.#enqueueWrite({ chunk, data, prefix: null }, done);
   }
 
   /** Stores a chunk made of a parent chunk's prefix and `data`. Fails with ENOENT if the parent is missing. */
@@ -117,7 +115,7 @@ export class ChunkStore {
           if (piece === null) finish(missingChunkError(prefix.parent));
           // The whole chunk may have arrived while the piece was being prepared.
           else if (this.#index.get(chunk) !== undefined) finish(null);
-          else this.#enqueueWrite({ chunk, ...piece }, false, finish);
+          else this.#enqueueWrite({ chunk, ...piece }, finish);
         });
     });
   }
@@ -154,7 +152,7 @@ export class ChunkStore {
       });
   }
 
-  #enqueueWrite(bytes: ChunkData, isMoved: boolean, done: Callback): void {
+  #enqueueWrite(bytes: ChunkData, done: Callback): void {
     this.#whenOpen(() => {
       if (this.#isClosed) {
         this.#scheduler.defer(() => done(closedError()));
@@ -164,12 +162,11 @@ export class ChunkStore {
       const pending = this.#pendingWrites.get(chunk);
       if (pending !== undefined) {
         // The pending write depends on a parent chunk that may be corrupt, so write the whole chunk afterwards.
-        if (pending.prefix !== null && prefix === null)
-          pending.callbacks.push(() => this.#enqueueWrite(bytes, isMoved, done));
+        if (pending.prefix !== null && prefix === null) pending.callbacks.push(() => this.#enqueueWrite(bytes, done));
         else pending.callbacks.push(done);
         return;
       }
-      const write = { ...bytes, isMoved, callbacks: [done] };
+      const write = { ...bytes, callbacks: [done] };
       this.#pendingWrites.set(chunk, write);
       this.#writeQueue.push(write);
       this.#index.adjustChildCount(prefix, 1);
@@ -309,9 +306,7 @@ export class ChunkStore {
       const writes = this.#writeQueue.splice(0, count);
       const number = ++this.#lastPackNumber;
       this.#packsInFlight.add(number);
-      // Moving chunks eventually frees space, so it may use the reserved space of a nearly full disk.
-      const useReserve = writes.every(({ isMoved }) => isMoved);
-      this.#files.create(number, writes, useReserve, (error, entries) => {
+      this.#files.create(number, writes, (error, entries) => {
         if (error === null) this.#index.add(number, entries);
         this.#packsInFlight.delete(number);
         for (const { chunk, prefix } of writes) {
@@ -352,7 +347,7 @@ export class ChunkStore {
         forEachLimited(
           live,
           live.length,
-          (bytes, next: Callback) => this.#enqueueWrite(bytes, true, next),
+          (bytes, next: Callback) => this.#enqueueWrite(bytes, next),
           (error) => {
             if (error !== null || from + batch.length === locations.length) done();
             else moveFrom(from + batch.length);

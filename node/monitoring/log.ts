@@ -33,6 +33,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'peer down',
   'peer refused',
   'peer unreachable',
+  'refusing new data',
   'removed',
   'schedule problem',
   'snapshot unreadable',

@@ -248,7 +248,7 @@ function addCacheMetrics(metrics: MetricsRegistry, { counts, linesByState, trans
 
 function addDiskMetrics(
   metrics: MetricsRegistry,
-  { groupCommit, diskWatchdog, log, stateStorage }: MetricSources,
+  { groupCommit, diskWatchdog, diskGuard, log, stateStorage }: MetricSources,
 ): void {
   metrics.add('disk_oldest_sync_seconds', {}, () => Math.round(diskWatchdog.oldestSync_ms) / 1000);
   metrics.add('disk_stalled', {}, () => Number(diskWatchdog.stall !== null));
@@ -259,7 +259,12 @@ function addDiskMetrics(
   metrics.addWithLimit('disk_log_bytes', {}, stateStorage.budgets.log_budget, () => log.usedBytes());
   metrics.addWithLimit('log_runs', {}, ENTRY_BATCHES_MAX, () => stateStorage.checkpoints.entryBatchCount);
   for (const state of ['ok', 'low', 'full'] as const)
-    metrics.add('disk_space', { state }, () => Number(log.spaceStatus() === state));
+    metrics.add('disk_space', { state }, () => Number(diskGuard.spaceStatus === state));
+  // The available space is infinite until it is measured, and on a file system that reports no size.
+  metrics.add('disk_available_bytes', {}, () =>
+    Math.floor(Math.min(stateStorage.reserve.space.availableBytes, Number.MAX_SAFE_INTEGER)),
+  );
+  metrics.add('disk_reserve_bytes', {}, () => stateStorage.reserve.space.reserveBytes);
 }
 
 function addStorageMetrics(metrics: MetricsRegistry, { groups, stateStorage }: MetricSources): void {

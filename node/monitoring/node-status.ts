@@ -14,6 +14,7 @@ import type { NodeCache } from '../cache/node-cache.js';
 import type { StateStorage } from '../checkpoints/state-storage.js';
 import type { NodeOptions } from '../config/node-options.js';
 import type { Environment } from '../environment/environment.js';
+import type { DiskSpaceGuard } from '../groups/disk-space-guard.js';
 import type { Groups } from '../groups/groups.js';
 import type { IntegrityManager } from '../integrity/integrity-manager.js';
 import { clusterName } from '../network/bootstrap.js';
@@ -41,6 +42,7 @@ export interface StatusSources {
   readonly network: NodeNetwork;
   readonly redirects: Redirects;
   readonly log: WriteAheadLog;
+  readonly diskGuard: DiskSpaceGuard;
   readonly diskWatchdog: DiskWatchdog;
   readonly stateStorage: StateStorage;
   readonly integrity: IntegrityManager;
@@ -129,7 +131,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     groups: states,
     sessions: groups.sessions.size,
     clients: network.clients.applicationCount,
-    space: log.spaceStatus(),
+    space: sources.diskGuard.spaceStatus,
     stall: sources.diskWatchdog.stall,
     bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },
     repair: stateStorage.repair,
@@ -263,9 +265,9 @@ export function catchUpStatus(sources: StatusSources): string | null {
 }
 
 /** Describes why the node's disk makes nothing durable, or returns null if it does. */
-export function describeDiskProblem({ diskWatchdog, log }: StatusSources): string | null {
+export function describeDiskProblem({ diskWatchdog, diskGuard }: StatusSources): string | null {
   const { stall } = diskWatchdog;
   if (stall !== null)
     return `the disk is stalled: a write to ${stall.file} has not finished for ${Math.round(stall.since_ms / 1000)} s`;
-  return log.spaceStatus() === 'full' ? 'the disk is full' : null;
+  return diskGuard.spaceStatus === 'full' ? 'the disk is full' : null;
 }

@@ -48,6 +48,7 @@ export class PendingSyncs {
       remove: (path, done) => files.remove(path, this.#track(path, 0, done)),
       syncDirectory: (path, done) => files.syncDirectory(path, this.#track(path, 0, done)),
       freeBytes: (directory, done) => files.freeBytes(directory, done),
+      totalBytes: (directory, done) => files.totalBytes(directory, done),
     };
   }
 

@@ -189,7 +189,7 @@ export class Node {
   #onPeerMessage(peer: string, message: WireMessage): void {
     const { isHalted, diskGuard, placement, renewalGate, now, wake, wakeIfBusy } = this.#subsystems;
     // A member's first message is its introduction, which bootstraps this node.
-    if (isHalted || !this.#isBootstrapped || diskGuard.shouldIgnore(message.kind)) return;
+    if (isHalted || !this.#isBootstrapped || diskGuard.shouldIgnore(message)) return;
     if (isCachePeerMessage(message)) this.cache.onPeerMessage(peer, message);
     else if (message.kind === 'room' || message.kind === 'behind') placement.requestCheck();
     else if (message.kind === 'overdue') renewalGate.reportOverdue(peer, message.sessions, now());

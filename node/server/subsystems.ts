@@ -147,10 +147,12 @@ export class Subsystems {
     this.integrity = this.#createIntegrity(skipped);
     this.diskGuard = new DiskSpaceGuard(
       log,
+      this.stateStorage.reserve,
       this.groups,
       options.raft.election_ms,
       this.#isLowOnSpace,
       () => this.network.members.gossip,
+      () => this.network.peers.connected(),
     );
     this.diskWatchdog = new DiskWatchdog(env, syncs, options.data, {
       event: handlers.event,
@@ -192,7 +194,7 @@ export class Subsystems {
   readonly notLeaderError = (replica: Replica): ConcordError => this.redirects.notLeaderError(replica);
   readonly reportException = (source: string, error: unknown): ConcordError =>
     this.integrity.reportException(source, error);
-  readonly #isLowOnSpace = (): boolean => this.log.spaceStatus() !== 'ok' || this.#store.isDiskFull;
+  readonly #isLowOnSpace = (): boolean => this.stateStorage.isLowOnSpace;
 
   /** Most heartbeat responses and completed disk writes commit nothing, so they need no loop iteration. */
   readonly wakeIfBusy = (): void => {
@@ -283,6 +285,9 @@ export class Subsystems {
       send: (to, message) => this.network.peers.send(to, message),
       ensureConnected: (to) => this.network.peers.dialNow(to),
       peers: () => this.#members.peerIds(),
+      isConnected: (peer) => this.network.peers.isUp(peer),
+      isPeerLowOnSpace: (peer) =>
+        this.network.peers.isUp(peer) && !this.#members.gossip.peersWithSpace().includes(peer),
       isRebuildSource: (group, member) => this.integrity.recovery.isRebuildSource(group, member),
       onRebuilt: (replica) => this.integrity.recovery.onReplicaRebuilt(replica),
       persistRepaired: (group, done) => this.#members.markRepaired(group, done),
@@ -313,6 +318,7 @@ export class Subsystems {
       now,
       notLeaderError,
       lacksSpace: ({ raft }) => this.diskGuard.mustRejectCommands(raft, now()),
+      admitCommand: (bytes) => this.stateStorage.admitCommand(bytes),
       checkPermissions: (user, envelope) =>
         checkPermissions(accessStateOf(groups), user, requiredAccessOf({ kind: 'command', correlation: 0, envelope })),
       verifyPreconditions: (command, done) => this.files.verifyChunksExist(command, done),
@@ -372,11 +378,13 @@ export class Subsystems {
 
   #createCache(): NodeCache {
     const { groups, options } = this;
-    return new NodeCache(options.id, this.env, options.cache ?? DEFAULT_CACHE_SETTINGS, {
+    const settings = options.cache ?? DEFAULT_CACHE_SETTINGS;
+    return new NodeCache(options.id, this.env, settings, {
       nodes: () => [this.network.localAddress],
       onStatusChanged: this.notifyStatusChanged,
-      isLowOnSpace: () => this.#isLowOnSpace() && this.#members.gossip.peersWithSpace().length === 0,
+      isLowOnSpace: (key) => this.diskGuard.mustRejectCacheWrite(key, options.shards),
       isWriteThrough: (key) => {
+        if (!this.stateStorage.reserve.canAbsorb(settings.bytes_max)) return true;
         const shard = groups.replica(shardGroupName(shardOf(key, options.shards)));
         return shard?.machine.service(CoherenceService)?.arbiter.directory.isWriteThrough(key) === true;
       },
@@ -414,7 +422,7 @@ export class Subsystems {
     const settings = { directory: `${data}/files`, bootIds: identity.starts, ...files };
     return new NodeFiles(this.env, settings, {
       self,
-      isLowOnSpace: this.#isLowOnSpace,
+      admitChunk: (bytes) => (this.#isLowOnSpace() ? null : this.stateStorage.reserve.admitChunk(bytes)),
       nodes: () => [this.network.localAddress],
       isPartitioned: (node) => this.#members.partitionError(node) !== null,
       members: () => [...groups.clusterMap.members()].filter(({ state }) => state === 'member').map(({ id }) => id),

@@ -1,5 +1,6 @@
 /** The events that a node logs. An event's name is the `msg` field of its log line. */
 export type NodeEvent =
+  | 'accepting new data'
   | 'audit'
   | 'backup not restored: the data directory already holds a node'
   | 'backup restored'
@@ -24,6 +25,7 @@ export type NodeEvent =
   | 'peer up'
   | 'quarantined data reinstated'
   | 'rebuild requested'
+  | 'refusing new data'
   | 'removed'
   | 'repaired'
   | 'replacement id'

@@ -252,10 +252,20 @@ export const METRICS = {
   ),
   disk_free_bytes: gauge('bytes', [], "Space available to the node on the data directory's file system."),
   disk_size_bytes: gauge('bytes', [], "Total size of the data directory's file system."),
+  disk_available_bytes: gauge(
+    'bytes',
+    [],
+    'Amount of data that the node can still store before it refuses new data, including unused space in the state store.',
+  ),
+  disk_reserve_bytes: gauge(
+    'bytes',
+    [],
+    'Disk space that the node keeps for its log, checkpoints and deletions: a quarter of the disk, up to 512 MiB.',
+  ),
   disk_space: gauge(
     '',
     ['state'],
-    '1 for the current state of the disk: ok, low (no space for another log segment) or full.',
+    '1 for the current state of the disk: ok, low (the node refuses new data) or full (it cannot store log entries either).',
   ),
 
   // Checkpoint, state store and snapshot metrics.

@@ -308,8 +308,8 @@ export interface NodeState {
   /** The number of client applications that are connected to the node. */
   readonly clients: number;
   /**
-   * The node's disk space. `ok`: enough. `low`: no space for the next log segment. `full`: the current segment is also
-   * nearly used up, or writes to it keep failing.
+   * The node's disk space. `ok`: enough. `low`: the node refuses new data. `full`: the node cannot store log entries
+   * either.
    */
   readonly space: 'ok' | 'low' | 'full';
   /** The overdue write if the node's disk is stalled; otherwise null. Absent in releases up to 0.3.0. */

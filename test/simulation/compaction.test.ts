@@ -52,7 +52,8 @@ describe('compaction', () => {
     const { before, after, error } = await compact('n2');
     expect(error).to.match(/does not fit on the disk.*unchanged/);
     expect(after?.store).to.be.closeTo(before.store, 10_000);
-    expect(faults.free_bytes).to.be.closeTo(BACKLOG_BYTES / 2, 10_000);
+    // The node can gain space, because it shortens its log on a nearly full disk.
+    expect(faults.free_bytes).to.be.above(BACKLOG_BYTES / 2 - 10_000);
   });
 
   it('loses nothing and frees the copy if the node loses power during the copy', async () => {

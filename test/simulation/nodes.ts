@@ -399,6 +399,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
       this.note(`${id} ${fields['group']} ${fields['role']} term ${fields['term']} leader ${fields['leader'] || '-'}`);
     else if (eventName === 'peer down') this.note(`${id} lost its link to ${fields['peer']}: ${fields['reason']}`);
     else if (eventName === 'disk stalled' || eventName === 'disk resumed') this.note(`${id} ${eventName}`);
+    else if (eventName === 'refusing new data' || eventName === 'accepting new data') this.note(`${id} ${eventName}`);
     else if (eventName === 'member') {
       this.note(`${id} is a member of ${fields['cluster']}`);
       if (this.machine(id).isImpostor)

@@ -116,7 +116,7 @@ function nodeProblems(
   if (space !== 'ok')
     add(
       `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full'}`,
-      'free or add disk space, but do not delete anything inside the data directory',
+      'consume or purge messages, delete keys or files, or add disk space, but do not delete anything inside the data directory',
     );
   for (const fault of describeFaults(state.faults ?? []))
     add(`injected fault: ${id} ${fault}`, 'run `heal` to end all injected faults');

@@ -76,6 +76,8 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'disk_batch_bytes',
       'disk_log_bytes',
       'disk_space',
+      'disk_available_bytes',
+      'disk_reserve_bytes',
       'member_up',
       'member_received_bytes_total',
       'member_received_frames_total',
@@ -549,6 +551,8 @@ async function overflowLog(cluster: MetricsWatchingCluster): Promise<void> {
   const body = 'x'.repeat(8000);
   for (let i = 0; i < 10; i++)
     await cluster.result(Promise.all(Array.from({ length: 10 }, () => client.queue().enqueue(body))));
+  // Let the checkpoints finish, after which the log is compacted.
+  await cluster.advance(500);
 }
 
 describe('node metrics', () => {
