@@ -103,8 +103,21 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.node }} is full or nearly full"
           description: >-
-            Other nodes take over leadership as long as they have free space. Free or add space on the data directory's
-            file system, but do not delete anything inside the data directory. The node resumes automatically.
+            The node refuses new data. Other nodes take over leadership as long as they have free space. Consume or
+            purge messages, delete keys or files, or add disk space, but do not delete anything inside the data
+            directory. The node resumes automatically.
+
+      - alert: ConcordDiskNearReserve
+        expr: >-
+          concord_disk_available_bytes{job="concord"} < concord_disk_reserve_bytes{job="concord"}
+          unless on (cluster, instance) concord_disk_space{job="concord", state="ok"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.cluster }} can store only {{ $value | humanize1024 }}B more"
+          description: >-
+            The node will then refuse new data with NO_SPACE. Consume or purge messages, delete keys or files, or add
+            disk space.
 
       - alert: ConcordDiskLow
         expr: >-
