@@ -168,7 +168,7 @@ export class UserWorkload implements ClientWorkload {
       wait_ms: required === INBOX_PERMISSION ? DEQUEUE_WAIT_MS : 0,
       allowed: ['FORBIDDEN', 'LOGIN_FAILED'],
     };
-    const canWait = required === INBOX_PERMISSION;
+    const isDequeue = required === INBOX_PERMISSION;
     let received: unknown;
     const wait = async ({ timeout_ms }: { readonly timeout_ms: number }) => {
       const options = { timeout_ms: timeout_ms + DEQUEUE_WAIT_MS, queue: INBOX_PERMISSION.names };
@@ -180,7 +180,7 @@ export class UserWorkload implements ClientWorkload {
     const { code, isRejected } = await context.call(
       client,
       description,
-      (options) => (canWait ? wait(options) : accessResource(client, required, value, options)),
+      (options) => (isDequeue ? wait(options) : accessResource(client, required, value, options)),
       callLimits,
     );
     if (isRejected) this.#rejectedWrites.add(value);
@@ -198,7 +198,8 @@ export class UserWorkload implements ClientWorkload {
       appliedIndexAtStart,
       appliedIndexAtConnect,
       commitIndexAtEnd: raftChecker.committed(COORDINATION_GROUP),
-      canWait,
+      // A write to a key waits in its shard until the caches have invalidated their copies.
+      canWait: isDequeue || (required.kind === 'key' && required.level === 'write'),
       appliedIndexAtSend,
     });
     if (code === 'LOGIN_FAILED') this.killClient(client);
