@@ -36,6 +36,8 @@ const POLL_INTERVAL_MS = 20;
 /** How long the load runs before its latency is measured. */
 const WARM_UP_MS = 1000;
 const CATCH_UP_TIMEOUT_MS = 600_000;
+/** The follower has caught up once it applies an index within this time after the leader committed it. */
+const LAST_ROUND_MS_MAX = 1000;
 const FOLLOWER_MEMORY_BYTES_MAX = 150e6;
 const P99_GROWTH_FACTOR_MAX = 2;
 
@@ -161,23 +163,28 @@ export function evaluateCatchUp(config: CatchUpConfig, run: CatchUpResult): Crit
   ];
 }
 
-/** Waits until the node has applied shard s0 up to the leader's commit index. */
+/**
+ * Waits until the node has applied a recent commit index of shard s0. Each round waits for a fixed index, because under
+ * load a follower can always be a few entries behind the leader's current one.
+ */
 async function waitForCatchUp(cluster: TestCluster, id: string): Promise<void> {
   const client = await cluster.client({ nodes: [cluster.node(id).plan.listen], clientId: 'onlooker' });
+  let round = { commit: Number.POSITIVE_INFINITY, startedAt: 0 };
+  const startRound = async () => {
+    const { commit } = await cluster.replica('s0', await cluster.leader('s0'));
+    round = { commit, startedAt: performance.now() };
+  };
   const hasCaughtUp = async () => {
-    const leader = await cluster.leader('s0');
-    const leaderReplica = leader === id ? null : await cluster.replica('s0', leader);
+    await sleep(POLL_INTERVAL_MS);
     const { value } = await client.admin('status', {}, { node: id });
     const replica = (value as NodeState).groups['s0'];
-    return (
-      leaderReplica !== null && replica !== undefined && !replica.installing && replica.applied >= leaderReplica.commit
-    );
+    if (replica === undefined || replica.installing || replica.applied < round.commit) return false;
+    if (performance.now() - round.startedAt <= LAST_ROUND_MS_MAX) return true;
+    await startRound();
+    return false;
   };
-  const poll = async () => {
-    await sleep(POLL_INTERVAL_MS);
-    return hasCaughtUp();
-  };
-  await until(`${id} has caught up`, poll, () => cluster.tail(), CATCH_UP_TIMEOUT_MS);
+  await startRound();
+  await until(`${id} has caught up`, hasCaughtUp, () => cluster.tail(), CATCH_UP_TIMEOUT_MS);
 }
 
 async function makeLeader(cluster: TestCluster, id: string): Promise<void> {
