@@ -6,6 +6,8 @@ import { runSeed, SeedFailure } from './seed-run.js';
 
 // Disable stack traces, because a run creates thousands of expected errors. To see them, rerun a failed seed alone.
 Error.stackTraceLimit = 0;
+// Clients warn of the outages that a seed injects. Printing the warnings would bury the report of a failed seed.
+process.removeAllListeners('warning');
 // Only Linux sets the priority per thread. Other systems would lower it for the tests that share this process.
 if (workerData.isBackground && process.platform === 'linux') setPriority(constants.priority.PRIORITY_LOW);
 
