@@ -92,7 +92,9 @@ describe('full disks', () => {
 
   async function compact(...flags: readonly string[]): Promise<void> {
     const args = ['--connect', cluster.addresses.join(), 'compact', ...flags];
-    await promisify(execFile)(process.execPath, [CLI_PROGRAM, ...args]);
+    await promisify(execFile)(process.execPath, [CLI_PROGRAM, ...args]).catch((error: Error & { stdout: string }) =>
+      expect.fail(`${error.message}${error.stdout}`),
+    );
   }
 
   /** Files cannot use the unused space of the state store, so most of them fit only after a compaction. */
