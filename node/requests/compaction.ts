@@ -13,6 +13,8 @@ import type { NodeEvent } from '../stats/node-event.js';
 
 /** Maximum wait for a Raft group's leader to confirm that this node has applied all earlier commands. */
 const READ_INDEX_WAIT_MS_MAX = 1000;
+/** The time that a flush of cache writes is given to commit. */
+const FLUSH_COMMIT_MS = 250;
 /** Maximum wait for the checkpoints. A stopped replica never writes one. */
 const CHECKPOINT_WAIT_MS_MAX = 30_000;
 
@@ -20,6 +22,8 @@ export interface CompactorHost {
   readonly scheduler: Pick<Scheduler, 'now' | 'after'>;
   readonly store: Pick<StateStore, 'compact' | 'usage' | 'isDiskFull'>;
   readonly checkpoints: Pick<Checkpoints, 'request' | 'indexOf'>;
+  /** The setting `cache_flush_ms`. */
+  readonly cacheFlush_ms: number;
   replicas(): Iterable<Replica>;
   chunkBytes(): number;
   /** Permanently deletes removed files and this node's chunks of them. `done` receives null or the failure's reason. */
@@ -62,16 +66,21 @@ export class Compactor {
 
   #compactStore(): void {
     this.#update({ step: 'checkpointing' });
-    this.#writeCheckpoints(() => {
-      this.#update({ step: 'copying' });
-      this.#host.store.compact(
-        (progress) => this.#update({ progress }),
-        (error) => {
-          this.#finish(error && describeFailure(error));
-          if (error?.code === 'ROT') this.#host.fatal(error);
-        },
-      );
-    });
+    // A key's deletion is acknowledged before any node's cache has flushed it to the log.
+    this.#host.scheduler.after(this.#host.cacheFlush_ms + FLUSH_COMMIT_MS, () =>
+      this.#writeCheckpoints(() => this.#copyStore()),
+    );
+  }
+
+  #copyStore(): void {
+    this.#update({ step: 'copying' });
+    this.#host.store.compact(
+      (progress) => this.#update({ progress }),
+      (error) => {
+        this.#finish(error && describeFailure(error));
+        if (error?.code === 'ROT') this.#host.fatal(error);
+      },
+    );
   }
 
   /** Deleted data leaves the state store only with the next checkpoint of its Raft group. */

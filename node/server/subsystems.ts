@@ -361,6 +361,7 @@ export class Subsystems {
         scheduler: env.scheduler,
         store: this.#store,
         checkpoints: stateStorage.checkpoints,
+        cacheFlush_ms: (options.cache ?? DEFAULT_CACHE_SETTINGS).flush_ms,
         replicas: () => groups.replicas(),
         chunkBytes: () => this.files.store.totalBytes,
         purgeFiles: (done) => this.files.reclaimer.reclaim(done),

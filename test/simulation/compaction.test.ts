@@ -46,6 +46,15 @@ describe('compaction', () => {
     expect(await drainQueue(cluster, client.queue())).to.have.members(load.acknowledged);
   });
 
+  it('frees the space of keys whose deletion is still only in memory', async () => {
+    const keys = Array.from({ length: 50 }, (_, i) => `k${i}`);
+    for (const key of keys) await cluster.result(client.cache().set(key, BODY));
+    await cluster.advance(7000);
+    await cluster.result(client.queue('backlog').purge());
+    await cluster.result(Promise.all(keys.map((key) => client.cache().delete(key))));
+    expect((await compact('n1')).after?.store).to.be.below(BACKLOG_BYTES / 10);
+  });
+
   it('refuses if the copy does not fit, and takes no disk space', async () => {
     const { faults } = cluster.disk('n2');
     faults.setFreeSpace(BACKLOG_BYTES / 2);
