@@ -1,6 +1,7 @@
 /**
  * Tests request traces on real nodes: the spans add up to the client's latency and identify what delayed the request.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { CallOptions, Cluster, NodeState } from '../../protocol/client/index.js';
 import { useSharedCluster } from '../support/processes/cluster.js';
@@ -98,6 +99,19 @@ describe('request traces on real nodes', function () {
         .acquire({ ...options, wait_ms: 3 * INJECTED_DELAY_MS })
         .catch(() => {});
     expect(await runTraced(timedOutAcquire)).to.match(/for ada$/);
+  });
+
+  it('identifies the holder of a lock if the leader changes during the wait', async () => {
+    const { cluster, client } = shared();
+    const ada = await cluster.client({ clientId: 'ada' });
+    const lock = await ada.lock('test').acquire();
+    const text = runTraced((caller, options) => caller.lock('test').acquire(options));
+    await sleep(3 * INJECTED_DELAY_MS);
+    const leader = await cluster.leader('c');
+    await client.admin('transfer', { group: 'c', to: leader === 'n1' ? 'n2' : 'n1' }, { node: leader });
+    await sleep(INJECTED_DELAY_MS);
+    await lock.release();
+    expect(await text).to.match(/for ada \(release test\)$/);
   });
 
   it("has spans that add up to the measured latency of a client's first request under load", async () => {

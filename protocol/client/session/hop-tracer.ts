@@ -24,8 +24,15 @@ export class HopTracer {
     this.#queriesNodes = queriesNodes;
   }
 
-  /** Call before sending a request. The timing query goes out first, so that the node can recognize the request. */
-  recordSend(link: Link, correlation: number, group: string): TraceHop | undefined {
+  /**
+   * Call before sending a request. The timing query goes out first, so that the node can recognize the request.
+   * `previous` is the command's previous attempt: if that was waiting, the wait continues in the new one.
+   */
+  recordSend(link: Link, correlation: number, group: string, previous?: TraceHop): TraceHop | undefined {
+    if (previous?.isWaiting) {
+      previous.isWaiting = false;
+      previous.ended = this.now();
+    }
     if (this.hops.length === HOPS_MAX) return undefined;
     const hop: TraceHop = {
       node: link.node,

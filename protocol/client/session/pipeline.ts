@@ -186,7 +186,7 @@ export class CommandPipeline {
     const envelope = call.encodeAttempt(this.#group, this.sessionId, call.confirmedUpTo, now_ms, user);
     call.link = link;
     call.correlation = link.register(call);
-    call.hop = call.tracer?.recordSend(link, call.correlation, this.#group);
+    call.hop = call.tracer?.recordSend(link, call.correlation, this.#group, call.hop);
     link.send({ kind: 'command', correlation: call.correlation, envelope });
   }
 }

@@ -40,9 +40,17 @@ export function buildPath(
   }: { readonly started_ms: number; readonly ended_ms: number; readonly leaderlessGroup: string },
   findEntry: EntryLookup,
 ): PathSegment[] {
-  return new PathBuilder(findEntry, leaderlessGroup)
-    .callSegments(TRACE_CLIENT, hops, started_ms, ended_ms)
-    .filter(({ from, to }) => to > from);
+  const segments = new PathBuilder(findEntry, leaderlessGroup).callSegments(TRACE_CLIENT, hops, started_ms, ended_ms);
+  return nameInterruptedWaits(segments).filter(({ from, to }) => to > from);
+}
+
+/** A leader change splits a wait into several segments, and only the last one knows whom the call waited for. */
+function nameInterruptedWaits(segments: readonly PathSegment[]): PathSegment[] {
+  return segments.map((segment, i) => {
+    if (segment.what !== 'line' || segment.who !== '') return segment;
+    const last = segments.slice(i).find(({ what, where, who }) => what === 'line' && where === segment.where && who);
+    return { ...segment, who: last?.who ?? '' };
+  });
 }
 
 class PathBuilder {
