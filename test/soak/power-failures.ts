@@ -188,8 +188,8 @@ async function drainUnderEachLeader(cluster: TestCluster, control: Cluster, load
   await load.stop();
   const remaining = load.acknowledged.size - load.dequeuedCount;
   for (const id of cluster.nodes.keys()) {
-    // Retry a transfer that is rejected because its target lags or another transfer is in progress. Rethrow other
-    // errors.
+    // A transfer is rejected while its target lags or another transfer is in progress, and it is abandoned if the
+    // target does not win within one election timeout. Retry in these cases, and rethrow other errors.
     await until(`${id} leads s0`, async () => {
       const leader = await cluster.leader('s0');
       try {
@@ -197,7 +197,7 @@ async function drainUnderEachLeader(cluster: TestCluster, control: Cluster, load
           await control.admin('transfer', { group: 's0', to: id }, { node: leader, timeout_ms: 30_000 });
         return true;
       } catch (error) {
-        if (error instanceof ConcordError && error.message.includes('cannot lead s0 now')) return false;
+        if (error instanceof ConcordError && error.code === 'TRANSFER_FAILED') return false;
         throw error;
       }
     });
