@@ -136,6 +136,7 @@ export class StateStorage {
       now,
       term: (group) => raftOf(group)?.term ?? 0,
       checkpoint: (group) => this.checkpoints.latestOf(group),
+      isNeeded: (group, to) => raftOf(group)?.needsSnapshot(to, now()) ?? false,
       send,
       onSent: (group, to, index, bytes, ms) => {
         event('snapshot sent', { group, to, index, bytes, ms: Math.round(ms) });

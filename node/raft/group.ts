@@ -226,6 +226,15 @@ export class RaftGroup {
     compactLog(this.#state, index, checkpoint);
   }
 
+  /** True if the follower still waits for the snapshot that the outbox requested, and responds to heartbeats. */
+  needsSnapshot(peer: NodeId, now: number): boolean {
+    const { progress, settings } = this.#state;
+    const follower = progress.get(peer);
+    return (
+      follower?.state === 'snapshot' && follower.isConnected && now - follower.contactAt < 2 * settings.election_ms
+    );
+  }
+
   /** Called when a follower has installed the snapshot that the outbox requested, which ends at `index`. */
   onSnapshotSent(peer: NodeId, index: number, now: number): void {
     onSnapshotSent(this.#beginEvent(now), peer, index);

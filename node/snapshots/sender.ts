@@ -31,6 +31,8 @@ export interface SnapshotSenderHost {
   now(): number;
   term(group: GroupId): number;
   checkpoint(group: GroupId): CheckpointMetadata | undefined;
+  /** True if the member responds, and still cannot catch up from the log. */
+  isNeeded(group: GroupId, to: NodeId): boolean;
   send(to: NodeId, message: WireMessage): void;
   /** Called when a member has installed the snapshot at `index`, with the transfer's size and duration. */
   onSent(group: GroupId, to: NodeId, index: number, bytes: number, ms: number): void;
@@ -69,6 +71,8 @@ export class SnapshotSender {
   readonly #store: StateStore;
   readonly #host: SnapshotSenderHost;
   readonly #transfersByKey = new Map<string, OutgoingSnapshot>();
+  /** The transfers that wait for a free slot, oldest first. A failure instead would grow the leader's backoff. */
+  readonly #queuedByKey = new Map<string, { readonly group: GroupId; readonly to: NodeId }>();
   #lastTransferId = 0;
   #rateLimitAllowanceBytes = 0;
   #refilledAt = 0;
@@ -109,7 +113,13 @@ export class SnapshotSender {
       return;
     }
     const metadata = this.#host.checkpoint(group);
-    if (metadata === undefined || this.#transfersByKey.size >= CONCURRENT_SNAPSHOTS_MAX) {
+    const isBusy = this.#transfersByKey.size >= CONCURRENT_SNAPSHOTS_MAX;
+    // A member repeats its own request for a rebuild.
+    if (metadata !== undefined && isBusy && !isRebuild) {
+      this.#queuedByKey.set(transferKey(group, to), { group, to });
+      return;
+    }
+    if (metadata === undefined || isBusy) {
       this.#host.onFailed(group, to);
       return;
     }
@@ -169,10 +179,12 @@ export class SnapshotSender {
   onLeadershipLost(group: GroupId): void {
     for (const transfer of [...this.#transfersByKey.values()])
       if (transfer.group === group && !transfer.isRebuild) this.#abort(transfer);
+    for (const [key, queued] of this.#queuedByKey) if (queued.group === group) this.#queuedByKey.delete(key);
   }
 
   /** Sends what the rate limit and the windows allow. Returns the monotonic time at which the next call is due. */
   onIterationEnd(): number {
+    this.#startQueued();
     if (this.#transfersByKey.size === 0) return Number.POSITIVE_INFINITY;
     const now = this.#host.now();
     const earned = (now - this.#refilledAt) * (SEND_BYTES_PER_S_MAX / 1000);
@@ -188,6 +200,7 @@ export class SnapshotSender {
         now - startedAt > TRANSFER_MS_MAX || this.#store.bytes() - initialStoreBytes > STORE_GROWTH_BYTES_MAX;
       if (exceedsLimits || now - lastAckAt > RECEIVER_TIMEOUT_MS) {
         this.#fail(transfer);
+        if (this.#queuedByKey.size > 0) next = now;
         continue;
       }
       if (now >= transfer.nextProbeAt) {
@@ -201,7 +214,17 @@ export class SnapshotSender {
   }
 
   close(): void {
+    this.#queuedByKey.clear();
     for (const transfer of [...this.#transfersByKey.values()]) this.#remove(transfer);
+  }
+
+  #startQueued(): void {
+    for (const [key, { group, to }] of this.#queuedByKey) {
+      if (this.#transfersByKey.size >= CONCURRENT_SNAPSHOTS_MAX) return;
+      this.#queuedByKey.delete(key);
+      if (this.#host.isNeeded(group, to)) this.start(group, to);
+      else this.#host.onFailed(group, to);
+    }
   }
 
   // Returns true if only the rate limit prevented sending more chunks.

@@ -59,6 +59,7 @@ describe('snapshot transfer', () => {
       now: () => now,
       term: () => term,
       checkpoint: () => metadata,
+      isNeeded: (group) => group !== 'caught up',
       send: (_, message) => toReceiver.push(message),
       onSent: (_, to, index) => events.push(`${to} has ${index}`),
       onFailed: (_, to) => events.push(`${to} failed`),
@@ -172,6 +173,17 @@ describe('snapshot transfer', () => {
     exchangeMessages();
     expect(events.at(-1)).to.equal('n2 has 9');
     expect(events).to.not.include('n2 failed');
+  });
+
+  it('starts the transfers that found no free slot as soon as one is free, unless they are no longer needed', () => {
+    for (const group of ['s0', 's1', 's2', 'caught up', 'lost', 's3']) sender.start(group, 'n2');
+    expect(sender.activeCount).to.equal(2);
+    sender.onLeadershipLost('lost');
+    exchangeMessages();
+    expect(events.filter((event) => event.startsWith('n2')).sort()).to.deep.equal([
+      'n2 failed',
+      ...Array(4).fill('n2 has 9'),
+    ]);
   });
 
   it('starts a new transfer if a restarted leader reuses the transfer ID in a later term', () => {
