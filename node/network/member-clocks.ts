@@ -105,7 +105,7 @@ export class MemberClocks {
   /** Returns the members whose clocks appear wrong to this node, or null if there are none. */
   findWrongClocks(members: readonly string[]): WrongClocks | null {
     const agreed = quorumTime({ voters: members, outgoing: [], learners: [] }, (id) => this.#offsetByMember.get(id));
-    const reference = agreed ?? this.#offsetByMember.get(this.#self) ?? 0;
+    const reference = agreed ?? this.#offsetByMember.get(this.#self) ?? this.#host.wall() - this.#host.now();
     const deviations = members.flatMap((id): [string, number][] => {
       const minutes = Math.trunc(((this.#offsetByMember.get(id) ?? reference) - reference) / MINUTE_MS);
       return minutes === 0 ? [] : [[id, minutes * MINUTE_MS]];

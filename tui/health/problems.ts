@@ -25,7 +25,7 @@ export function findProblems(status: ClusterStatus): HealthProblem[] {
   const up = new Set(status.members.filter(isUp).map(({ id }) => id));
   const rows = groupRows(status, status.groups);
   const lostLeader = new Map(status.members.map((member) => [member.id, groupsWithLostLeader(member, rows)]));
-  const groupIssues = groupProblems(status, up, lostLeader);
+  const groupIssues = awaitsBootstrap(status) ? [BOOTSTRAP_PROBLEM] : groupProblems(status, up, lostLeader);
   const unchecked = uncheckedGroupProblems(status);
   const hasQuorum = unchecked.length === 0 && !groupIssues.some(({ isOutage }) => isOutage);
   return [
@@ -40,6 +40,19 @@ export function findProblems(status: ClusterStatus): HealthProblem[] {
     ...unchecked,
     ...groupIssues,
   ];
+}
+
+const BOOTSTRAP_PROBLEM: HealthProblem = {
+  description: 'the cluster is not bootstrapped yet: it waits for all of its initial members',
+  remedy: 'start every node that the `peers` setting lists, each with the same list',
+  isOutage: true,
+};
+
+/** True if no Raft group has ever held an election, and a member is missing. */
+function awaitsBootstrap({ members }: ClusterStatus): boolean {
+  const groups = members.flatMap(({ state }) => Object.values(state?.groups ?? {}));
+  const isRepairing = members.some(({ state }) => state?.repair != null);
+  return groups.length > 0 && groups.every(({ term }) => term === 0) && !isRepairing && !members.every(isUp);
 }
 
 /** Reports clock skew relative to a node whose clock agrees with a majority, or else to the first node. */
@@ -116,7 +129,7 @@ function nodeProblems(
   if (space !== 'ok')
     add(
       `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full'}`,
-      'consume or purge messages, delete keys or files, or add disk space, but do not delete anything inside the data directory',
+      'consume or purge messages, delete keys or files and run `compact`, or add disk space, but do not delete anything inside the data directory',
     );
   for (const fault of describeFaults(state.faults ?? []))
     add(`injected fault: ${id} ${fault}`, 'run `heal` to end all injected faults');

@@ -195,6 +195,13 @@ describe('tracking of member clocks', () => {
     expect(clocks.findWrongClocks(ids)).to.deep.equal({ agreed: true, ahead_ms: { n1: -HOUR_MS } });
   });
 
+  it('reports no wrong clock before it has sampled its own, as during a bootstrap', () => {
+    const host = { now: () => now, wall: () => WALL_TIME_MS, requestTime() {}, onClockJump() {} };
+    const starting = new MemberClocks('n1', host);
+    starting.onTimeResponse('n2', 1000, WALL_TIME_MS);
+    expect(starting.findWrongClocks(['n1', 'n2', 'n3'])).to.equal(null);
+  });
+
   it('changes the agreed time only after a majority of clocks has changed', () => {
     for (const id of ['n2', 'n3']) clocks.onLinkUp(id);
     for (const id of ['n2', 'n3']) clocks.onTimeResponse(id, 1000, WALL_TIME_MS);
