@@ -31,8 +31,7 @@ const CACHED_RESPONSE_BYTES_MAX = 1024;
 /** The errors of a forwarded write that concern the write itself. */
 const WRITE_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set(['CONFLICT', 'INVALID', 'KEY_LIMIT', 'NO_SPACE']);
 
-const NO_SPACE_MESSAGE =
-  "cannot write the key: the cluster's disks are nearly full; delete keys or other data, or enlarge the disks";
+const NO_SPACE_MESSAGE = "cannot write the key: the cluster's disks are nearly full";
 
 const NO_BYTES = Buffer.alloc(0);
 const NOT_CACHED_RESPONSE = encode(null);

@@ -32,8 +32,8 @@ export class LocalChunks {
     const { self } = this.#host;
     const onWriteEnded = this.#host.admitChunk(data.length);
     if (onWriteEnded === null) {
-      const advice = 'delete data and run `concord compact`, with `--purge` after removing files, or enlarge the disk';
-      done(new ConcordError('NO_SPACE', `the disk of ${self} is nearly full: ${advice}`), 0);
+      const note = 'files can use the space of deleted messages and keys only after a compaction';
+      done(new ConcordError('NO_SPACE', `the disk of ${self} is nearly full, and ${note}`), 0);
       return;
     }
     // Start the grace period before writing, so that the chunk cannot be garbage collected.

@@ -63,7 +63,7 @@ export class DiskSpaceGuard {
   /** `low`: the node refuses new data. `full`: it does not store the entries of some or all Raft groups either. */
   get spaceStatus(): LogSpaceStatus {
     if (this.isFull || (this.#reserve.isOverdrawn && this.#pausedShards.size > 0)) return 'full';
-    return this.#isLowOnSpace() ? 'low' : 'ok';
+    return this.#isLowOnSpace() || this.#reserve.isRefusingChunks ? 'low' : 'ok';
   }
 
   /**

@@ -482,10 +482,7 @@ function proposeCombined(
 }
 
 function noSpaceError({ raft }: Replica): ConcordError {
-  return new ConcordError(
-    'NO_SPACE',
-    `too few replicas of Raft group ${raft.id} have free disk space: consume or purge messages, delete keys, remove files and run \`concord compact --purge\`, or enlarge the disks`,
-  );
+  return new ConcordError('NO_SPACE', `too few replicas of Raft group ${raft.id} have free disk space`);
 }
 
 function backlogError(): ConcordError {

@@ -91,6 +91,8 @@ export class DiskReserve {
   /** Unlike the other figures, `unappliedBytes` also grows between measurements, with each admitted command. */
   #usage = { unusedBytes: 0, dirtyBytes: 0, unappliedBytes: 0, isCheckpointBlocked: false };
   #writingChunkBytes = 0;
+  /** The size of the last refused chunk, or 0 if a measurement has since found space for it. */
+  #refusedChunkBytes = 0;
   /** Totals since the node started. A measurement may miss what they gain while it is in progress. */
   #totals = { commandBytes: 0, chunkBytes: 0 };
   #measuredAt = Number.NEGATIVE_INFINITY;
@@ -115,6 +117,11 @@ export class DiskReserve {
 
   get isRefusing(): boolean {
     return this.#isRefusing;
+  }
+
+  /** True if a chunk was refused and would still not fit. Chunks run out of space before messages and keys do. */
+  get isRefusingChunks(): boolean {
+    return this.#refusedChunkBytes > 0;
   }
 
   /** True if the entries of other leaders have used a quarter of the reserve, or do not fit. Implies `isRefusing`. */
@@ -163,11 +170,13 @@ export class DiskReserve {
 
   /**
    * Accounts for a chunk, and returns a function to call when its write has ended. Returns null if the chunk would use
-   * the reserve. Unused pages of the state store can replace the part of the reserve that the log does not need.
+   * the reserve.
    */
   admitChunk(bytes: number): (() => void) | null {
-    const spareBytes = Math.min(this.#usage.unusedBytes - this.#pendingBytes, (this.#reserveBytes * 3) / 4);
-    if (this.#freeBytes + spareBytes - this.#writingChunkBytes - bytes < this.#reserveBytes) return null;
+    if (bytes > this.#chunkSpaceBytes) {
+      this.#refusedChunkBytes = bytes;
+      return null;
+    }
     this.#writingChunkBytes += bytes;
     return () => {
       this.#writingChunkBytes -= bytes;
@@ -218,6 +227,12 @@ export class DiskReserve {
     return this.#usage.dirtyBytes + this.#usage.unappliedBytes;
   }
 
+  /** Unused pages of the state store can replace the part of the reserve that the log does not need. */
+  get #chunkSpaceBytes(): number {
+    const spareBytes = Math.min(this.#usage.unusedBytes - this.#pendingBytes, (this.#reserveBytes * 3) / 4);
+    return this.#freeBytes + spareBytes - this.#writingChunkBytes - this.#reserveBytes;
+  }
+
   get #checkpointSpaceBytes(): number {
     return this.#freeBytes + this.#usage.unusedBytes;
   }
@@ -258,6 +273,7 @@ export class DiskReserve {
         this.#logFileBytes = this.#host.logFileBytes();
         this.#leaderCount = this.#host.leaderCount();
         this.#usage = { ...usage, unappliedBytes: usage.unappliedBytes + commandBytes - before.commandBytes };
+        if (this.#refusedChunkBytes <= this.#chunkSpaceBytes) this.#refusedChunkBytes = 0;
         this.#updateRefusal();
         this.#host.onMeasured();
       }),

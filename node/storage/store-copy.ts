@@ -149,6 +149,6 @@ export class StoreCopy {
     const freeBytes = freeBytesOf(this.#storeDirectory);
     if (freeBytes >= neededBytes) return;
     const [needed, free] = [neededBytes, freeBytes].map((size) => (size / 2 ** 20).toFixed(1));
-    throw fileError('ENOSPC', `the copy needs ${needed} MiB more, but the disk has ${free} MiB free`);
+    throw fileError('ENOSPC', `the copy needs ${needed} MiB of free space, but the disk has ${free} MiB`);
   }
 }

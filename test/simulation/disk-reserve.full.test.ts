@@ -99,6 +99,16 @@ describe('the disk reserve', () => {
     expect(spaceOf('n1')).to.equal('low');
   });
 
+  it('reports a nearly full disk from the refusal of a file until the file fits', async () => {
+    await start(DISK_BYTES);
+    await fill((n) => client.files.put(`f${n}`, Buffer.alloc(700_000, n)));
+    await cluster.advance(5000);
+    expect(spaceOf('n1')).to.equal('low');
+    await cluster.result(enqueue());
+    cluster.disk('n1').faults.setFreeSpace(DISK_BYTES / 2);
+    await waitUntilAccepting();
+  });
+
   it('logs the start and the end of a refusal once each', async () => {
     await start(DISK_BYTES);
     await fill(enqueue, 4);

@@ -149,7 +149,7 @@ describe('a state store on a small disk', () => {
   itIf(canMount, 'refuses a compaction whose copy does not fit, and compacts once there is space', () => {
     const { refusal, ...rest } = run('copy too large');
     expect(refusal).to.include({ code: 'ENOSPC', hasLeftovers: false });
-    expect(refusal.message).to.match(/^the copy needs 13\.\d MiB more, but the disk has 8\.0 MiB free$/);
+    expect(refusal.message).to.match(/^the copy needs 13\.\d MiB of free space, but the disk has 8\.0 MiB$/);
     expect(rest).to.deep.equal({ retry: null, rows: 130, stderr: '' });
   });
 
