@@ -1,4 +1,5 @@
 /** Tests what long-running commands and clients report when their real node is replaced by another cluster. */
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
@@ -59,5 +60,23 @@ describe('long-running calls against a real node that is restored', function () 
     const flags = ['cert', 'key', 'ca'].flatMap((name) => [`--${name}`, join(certs, `${name}.pem`)]);
     await cluster.node('n1').start({ data: join(cluster.directory, 'restored'), flags });
     expect(await code).to.equal('WRONG_CLUSTER');
+  });
+});
+
+describe('with-lock as a user', function () {
+  this.timeout(120_000);
+
+  it('fails with LOCK_LOST if the permission is revoked, although the program then exits with 0', async () => {
+    await using certified = await CertifiedCluster.make({ nodes: 1 });
+    const { addresses, directory } = certified.cluster;
+    const secretFile = join(directory, 'secret');
+    writeFileSync(secretFile, await certified.createUser('ann', 'write all'), { mode: 0o600 });
+    const script = 'trap "exit 0" TERM; echo up; sleep 60 & wait';
+    const flags = ['--connect', addresses.join(), '--secret-file', secretFile];
+    const withLock = new ChildProgram(CLI_PROGRAM, ...flags, 'with-lock', 'deploy', '--', 'sh', '-c', script);
+    await withLock.waitForOutput('up');
+    await certified.createUser('ann', 'read all');
+    expect(await withLock.ended).to.equal(1);
+    expect(withLock.stderr).to.contain("error LOCK_LOST: lock deploy is lost: the user's permission was revoked");
   });
 });

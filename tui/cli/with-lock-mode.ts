@@ -126,6 +126,8 @@ async function releaseLock(
   try {
     await lock.release({ timeout_ms });
   } catch (error) {
+    // After a revoked permission, the release fails with FORBIDDEN.
+    if (lock.state === 'lost') return lock.signal.reason;
     if (error instanceof ConcordError && error.code === 'LOCK_LOST') return error;
     // Only report the error: the session ends next, which releases the lock.
     await reportError(error);
