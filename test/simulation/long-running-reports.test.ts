@@ -159,6 +159,20 @@ describe('the reports of long-running calls', () => {
     });
   });
 
+  describe('of an election', () => {
+    it("abort the leader's signal with LOCK_LOST after a restore", async () => {
+      let reason: ConcordError | undefined;
+      const running = client.election('boss').run(1, async ({ signal }) => {
+        await new Promise((resolve) => signal.addEventListener('abort', resolve));
+        reason = signal.reason;
+      });
+      await cluster.advance(500);
+      cluster.restore();
+      expect(await codeOf(running)).to.equal('WRONG_CLUSTER');
+      expect(reason?.code).to.equal('LOCK_LOST');
+    });
+  });
+
   describe('of a registration', () => {
     const value = () => run(cluster.operator.cache().get('k'));
 
@@ -241,6 +255,14 @@ describe('the reports of long-running calls', () => {
   describe("a watch's takeInitial()", () => {
     it('returns nothing for a prefix without keys', async () => {
       expect(await run(client.cache().watchPrefix('none/').takeInitial())).to.deep.equal([]);
+    });
+
+    it('fails after close(), instead of reporting that no key exists', async () => {
+      await run(client.cache().set('a', 1));
+      const watch = client.cache().watch('a');
+      await run(watch.ready);
+      watch.close();
+      expect(await codeOf(watch.takeInitial())).to.equal('CANCELLED');
     });
 
     it('returns the unread initial values of all shards, and leaves the changes to the iteration', async () => {

@@ -33,6 +33,7 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   #initialEnd = 0;
   #bufferedBytes = 0;
   #isPaused = false;
+  #isClosed = false;
   readonly #readers: ((result: NextResult<T> | Promise<NextResult<T>>) => void)[] = [];
   #removeAbortListener = () => {};
 
@@ -77,6 +78,8 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
 
   async takeInitial(): Promise<KeySetEvent<T>[]> {
     await this.ready;
+    // `close` discards the values, and an empty result would mean that no key exists.
+    if (this.#isClosed) throw cancelledError('the watch was closed before its initial values were taken');
     const events = this.#buffer.slice(this.#readPosition, this.#initialEnd);
     return events.map((event) => this.#take(event) as KeySetEvent<T>);
   }
@@ -102,6 +105,7 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   }
 
   close(): void {
+    this.#isClosed = true;
     this.#clearBuffer();
     this.#status.close(cancelledError('the watch was closed before it had loaded the current values'));
     this.#end();

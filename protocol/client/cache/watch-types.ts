@@ -54,7 +54,7 @@ export interface KeyWatch<T = unknown> extends AsyncIterableIterator<KeyEvent<T>
   readonly ready: Promise<void>;
   /**
    * Waits for `ready`, and returns the initial values that the iteration has not yielded yet, in key order: `[]` if no
-   * key exists. The iteration then continues with the first change.
+   * key exists. The iteration then continues with the first change. Rejects with CANCELLED if the watch is closed.
    */
   takeInitial(): Promise<KeySetEvent<T>[]>;
   /** Ends the watch and its iteration, as leaving a `for await` loop does. */

@@ -5,7 +5,7 @@ import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import type { ClusterConnection } from '../session/connection.js';
-import type { LongRunningCall } from '../session/long-running-calls.js';
+import { isRefusal, type LongRunningCall } from '../session/long-running-calls.js';
 import { Retrier } from '../session/retrier.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { Leadership } from './election-types.js';
@@ -108,7 +108,11 @@ export class Candidate<Value> {
     report: (error: unknown) => void,
   ): Promise<'finished' | 'failed' | 'lost'> {
     const leadership = this.#toLeadership(lock);
-    const removeAbortListener = onAbort(this.stopSignal, () => leadership.requestStop('the run was stopped'));
+    const requestStop = () => leadership.requestStop('the run was stopped');
+    // A refusal also ends the session. Let the signal report the lost lock first.
+    const removeAbortListener = onAbort(this.stopSignal, () =>
+      isRefusal(this.stopSignal.reason) ? void Promise.resolve().then(requestStop) : requestStop(),
+    );
     let hasFailed = false;
     try {
       if (!this.stopSignal.aborted && !leadership.signal.aborted) await lead(leadership);
