@@ -184,7 +184,7 @@ const CLI_HINTS: Partial<Record<ErrorCode, string>> = {
   FAULTS_OFF: 'Start the nodes with --faults: `concord --temp`, or `concord down` and then `concord up --faults`.',
   UNKNOWN_NODE: 'Run `nodes` to list the nodes.',
   REMOVAL_BLOCKED: 'For details, run `concord doctor`.',
-  NOT_RUNNING: 'Start the node with `start NODE`.',
+  NOT_RUNNING: 'Start the node on its machine, or with `start NODE` if it belongs to the local cluster.',
 };
 
 export function cliHint({ code, hint }: Pick<ConcordError, 'code' | 'hint'>): string {
