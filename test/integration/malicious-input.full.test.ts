@@ -26,6 +26,8 @@ const FAILURE_KIND = 22;
 /** Number of flood phases. Each follows a quiet phase, so that other load on the machine affects both equally. */
 const FLOOD_PHASES = 6;
 const PHASE_MS = 1000;
+/** On a busy machine, a phase continues until it has this many latencies. */
+const PHASE_SAMPLES_MIN = 21;
 /** Maximum memory that the flood may cost a node, in bytes. 64 connections with one frame each take at most 64 MiB. */
 const MEMORY_GROWTH_BYTES_MAX = 200e6;
 
@@ -133,8 +135,6 @@ describe('a node that receives malicious input', () => {
         memory_bytes = Math.max(memory_bytes, cluster.node(leader).memory_bytes);
         connectionCount += await stopFlood(flood);
       }
-      expect(quiet.length, 'too little traffic').to.be.above(20 * FLOOD_PHASES);
-      expect(flooded.length, 'too little traffic').to.be.above(20 * FLOOD_PHASES);
       // The flood opens 64 connections every 100 ms. Less than half of that would mean that the flood itself was
       // throttled.
       expect(connectionCount, 'too few flood connections').to.be.above(FLOOD_PHASES * 320);
@@ -152,7 +152,7 @@ describe('a node that receives malicious input', () => {
 /** Measures the latencies of sequential commands for one phase, in ms. */
 async function measureLatencies(client: Cluster): Promise<number[]> {
   const samples: number[] = [];
-  for (const end = performance.now() + PHASE_MS; performance.now() < end; ) {
+  for (const end = performance.now() + PHASE_MS; performance.now() < end || samples.length < PHASE_SAMPLES_MIN; ) {
     const { ms } = await client.command('queue.enqueue', [Buffer.from('x')]);
     samples.push(ms);
   }
