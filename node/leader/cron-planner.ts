@@ -16,7 +16,7 @@ import type { UnplannedSchedule } from '../engine/service.js';
 import { compareStrings } from '../engine/tables/table-keys.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import { ShardQueueService } from '../services/queues/queues.js';
-import type { ScheduleDueKey, Schedules } from '../services/queues/schedules.js';
+import type { ScheduleDueKey, Schedules } from '../services/queues/schedules/schedules.js';
 import { type NextRun, planRun, reviewRun } from './next-run.js';
 
 const PLAN_ENTRY_VERSION = 3;

@@ -2,7 +2,7 @@
 import { describeCronError, findScheduleAmbiguity } from '../../protocol/cron/dialect.js';
 import { nextCronTime } from '../../protocol/cron/search.js';
 import type { UnplannedSchedule } from '../engine/service.js';
-import type { PlannedCron } from '../services/queues/schedules.js';
+import type { PlannedCron } from '../services/queues/schedules/schedules.js';
 
 /** If the wall clock is at most this far behind the last run, no run is repeated. Clocks can differ this much. */
 const SMALL_CLOCK_SET_BACK_MS = 60_000;

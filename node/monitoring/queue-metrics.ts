@@ -6,8 +6,8 @@ import type { NodeOptions } from '../config/node-options.js';
 import type { Groups } from '../groups/groups.js';
 import type { MessageQueue } from '../services/messages/message-queue.js';
 import type { MessageStore } from '../services/messages/message-store.js';
-import { FAILURE_CAUSES } from '../services/queues/counts.js';
-import { STATE_MASKS } from '../services/queues/state-names.js';
+import { FAILURE_CAUSES } from '../services/queues/core/counts.js';
+import { STATE_MASKS } from '../services/queues/core/state-names.js';
 import type { MetricsRegistry } from './metrics.js';
 import { QueueSelection } from './queue-selection.js';
 

@@ -1,7 +1,7 @@
 /** Random arguments rarely describe a valid flow, so this test adds flows and settles their jobs between steps. */
 import { expect } from 'chai';
 import { RULES_V4 } from '../../node/engine/rules.js';
-import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
+import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
 import { DEAD_CHILD_POLICIES } from '../../protocol/schema/services/flows.js';

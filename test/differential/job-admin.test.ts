@@ -1,7 +1,7 @@
 /** Random sequences rarely complete a job in a queue that retains it, so this test completes jobs between steps. */
 import { expect } from 'chai';
 import { RULES_V4 } from '../../node/engine/rules.js';
-import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
+import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
 import { JOB_ADMIN_SERVICE } from '../../protocol/schema/services/job-admin.js';

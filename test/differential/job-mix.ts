@@ -5,7 +5,7 @@
 import { ENTRY_KINDS, encodeTickEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
 import { RULES_V3, RULES_V4 } from '../../node/engine/rules.js';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
-import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
+import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
 import { DEAD_CHILD_POLICIES } from '../../protocol/schema/services/flows.js';

@@ -1,7 +1,7 @@
 /** Random sequences rarely fail a job that has its own retry policy, so this test fails some between steps. */
 import { expect } from 'chai';
 import { RULES_V4 } from '../../node/engine/rules.js';
-import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
+import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
 import { declarationOf } from './clients.js';

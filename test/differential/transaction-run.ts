@@ -5,7 +5,7 @@ import { RULES_V4 } from '../../node/engine/rules.js';
 import type { Outcome } from '../../node/engine/service.js';
 import { CoherenceService } from '../../node/services/cache/coherence-service.js';
 import { CACHE_LINE_LIMITS } from '../../node/services/cache/limits.js';
-import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
+import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import type { Transaction } from '../../node/services/transactions/run-transaction.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';

@@ -5,7 +5,7 @@ import { Tables } from '../../node/engine/tables/tables.js';
 import { CACHE_LINE_LIMITS } from '../../node/services/cache/limits.js';
 import { FILE_LIMITS } from '../../node/services/files/file-service.js';
 import { LOCK_LIMITS } from '../../node/services/locks/model.js';
-import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
+import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import { SEMAPHORE_LIMITS } from '../../node/services/semaphores/semaphores.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import { LIMITS } from '../../protocol/limits.js';

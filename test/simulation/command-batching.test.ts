@@ -1,6 +1,6 @@
 /** Tests that the queue commands of one event loop iteration share a log entry, and that each keeps its own outcome. */
 import { expect } from 'chai';
-import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
+import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import { operationNameOf } from '../../node/state-machine/explain.js';
 import type { Cluster, Message } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';

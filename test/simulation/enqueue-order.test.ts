@@ -1,6 +1,6 @@
 /** Tests that commands to one queue run in call order, however the client batches them. */
 import { expect } from 'chai';
-import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
+import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { patch } from '../support/stub.js';

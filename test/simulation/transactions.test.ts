@@ -1,6 +1,6 @@
 /** Tests transactions from the client library through simulated nodes. */
 import { expect } from 'chai';
-import { QUEUE_LIMITS } from '../../node/services/queues/limits.js';
+import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import type { Cache, Cluster, Message, TransactionSpec } from '../../protocol/client/types.js';
 import { TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import type { SimulatedCluster } from './cluster.js';

@@ -49,25 +49,12 @@ import { type Waiter, type WaiterCodec, WaitQueues } from '../../engine/wait-que
 import { MESSAGES_TABLE, MessageStore } from '../messages/message-store.js';
 import { failuresOf } from '../messages/state-bits.js';
 import { TIMER_CLOCKS } from '../messages/store-context.js';
-import { QueueCapacity } from './capacity.js';
-import { queueHoldClaims, queueWaitClaims } from './claims.js';
-import { INVALID_VISIBILITY_TIMEOUT, type QueueCommandContext, QueueCommands } from './commands.js';
-import { ShardQueueCounts } from './counts.js';
-import {
-  allowedDeliveries,
-  cancelDelivery,
-  confirmAndDelete,
-  confirmDelivery,
-  deliver,
-  deliverAndDelete,
-  hasDeliverable,
-  isCurrentDelivery,
-} from './dispatch.js';
-import { isLegacyEvent } from './events.js';
-import { QUEUE_LIMITS, type QueueLimits } from './limits.js';
-import { repairPriorities } from './maintenance.js';
-import { MessageLifecycle } from './message-lifecycle.js';
-import type { DeliveryChoice } from './poison-quarantine.js';
+import { QueueCapacity } from './core/capacity.js';
+import { INVALID_VISIBILITY_TIMEOUT, type QueueCommandContext, QueueCommands } from './core/commands.js';
+import { ShardQueueCounts } from './core/counts.js';
+import { QUEUE_LIMITS, type QueueLimits } from './core/limits.js';
+import { repairPriorities } from './core/maintenance.js';
+import { MessageLifecycle } from './core/message-lifecycle.js';
 import {
   blockedCountField,
   getJobResult,
@@ -79,10 +66,21 @@ import {
   queueStatsRow,
   RESPONSE_BYTES_MAX,
   toQueueView,
-} from './queries.js';
-import { listSchedules } from './schedule-listing.js';
-import { Schedules } from './schedules.js';
-import { checkReceipt, completeJobs, failJob, fireTimer, recoverJob } from './settlement.js';
+} from './core/queries.js';
+import { decodeAck, decodeConsume, decodeEnqueueMany, decodeProduce } from './core/wire.js';
+import { queueHoldClaims, queueWaitClaims } from './delivery/claims.js';
+import {
+  allowedDeliveries,
+  cancelDelivery,
+  confirmAndDelete,
+  confirmDelivery,
+  deliver,
+  deliverAndDelete,
+  hasDeliverable,
+  isCurrentDelivery,
+} from './delivery/dispatch.js';
+import type { DeliveryChoice } from './delivery/poison-quarantine.js';
+import { checkReceipt, completeJobs, failJob, fireTimer, recoverJob } from './delivery/settlement.js';
 import {
   CONSUME_MODES,
   type ConsumeRequest,
@@ -90,8 +88,10 @@ import {
   needsAck,
   UnconfirmedDeliveries,
   type UnconfirmedDelivery,
-} from './unconfirmed-deliveries.js';
-import { decodeAck, decodeConsume, decodeEnqueueMany, decodeProduce } from './wire.js';
+} from './delivery/unconfirmed-deliveries.js';
+import { isLegacyEvent } from './events/events.js';
+import { listSchedules } from './schedules/schedule-listing.js';
+import { Schedules } from './schedules/schedules.js';
 
 const { limits: declaredLimits } = QUEUE_SERVICE;
 const SINGLE_MESSAGE_REQUESTS: Record<'dequeue' | 'take', ConsumeRequest> = {

@@ -4,7 +4,7 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { type Effects, type Outcome, type Position, result } from '../../engine/service.js';
 import { type LineArbiter, TOO_MANY_KEYS } from '../cache/line-arbiter.js';
-import type { JobService } from '../queues/jobs.js';
+import type { JobService } from '../queues/core/jobs.js';
 
 export type Transaction = ArgumentOf<'transaction.commit'>;
 export type KeyAccess = ReadonlyMap<string, 'check' | 'write'>;

@@ -35,8 +35,8 @@ import {
   TRANSACTION_OPERATION,
 } from '../cache/line-request.js';
 import type { LineRow } from '../cache/rows.js';
-import { EntryBudget } from '../queues/entry-budget.js';
-import type { JobService } from '../queues/jobs.js';
+import { EntryBudget } from '../queues/core/entry-budget.js';
+import type { JobService } from '../queues/core/jobs.js';
 import { type KeyAccess, keyAccessOf, runTransaction, type Transaction } from './run-transaction.js';
 
 type CommandKey = readonly [session: number, lane: number];

@@ -26,7 +26,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     caughtBy: SEQUENCE_TEST,
     edits: [
       {
-        file: 'node/services/queues/dispatch.ts',
+        file: 'node/services/queues/delivery/dispatch.ts',
         before: 'return rulesVersion >= RULES_V4 ? time : messages.time;',
         after: 'return messages.time;',
       },
@@ -40,7 +40,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     caughtBy: regressionTest('has no deadline after a restart for a queue that is below its rate limit'),
     edits: [
       {
-        file: 'node/services/queues/rate-limiter.ts',
+        file: 'node/services/queues/throttling/rate-limiter.ts',
         before: 'if (earliestDeliveryTime(next_us) > time) this',
         after: 'this',
       },
@@ -58,7 +58,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     },
     edits: [
       {
-        file: 'node/services/queues/events.ts',
+        file: 'node/services/queues/events/events.ts',
         before: 'rows = fillPage(rowsUpTo(Math.min(limit, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;',
         after: 'rows = [...rowsUpTo(limit)];',
       },
@@ -107,7 +107,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     source: "Concord's compatibility rules: an existing log entry keeps its result",
     edits: [
       {
-        file: 'node/services/queues/backoff.ts',
+        file: 'node/services/queues/delivery/backoff.ts',
         before: 'Math.ceil(delayBeforeJitter',
         after: 'Math.floor(delayBeforeJitter',
       },

@@ -1,7 +1,7 @@
 /** Flow mutations: parents that run too early, never run, or read wrong results. */
 import type { Mutation } from '../mutation.js';
 
-const FLOWS_FILE = 'node/services/queues/flows.ts';
+const FLOWS_FILE = 'node/services/queues/flows/flows.ts';
 
 export const FLOW_MUTATIONS: readonly Mutation[] = [
   {

@@ -2,12 +2,12 @@
 import type { Mutation } from '../mutation.js';
 
 const MESSAGE_STORE_FILE = 'node/services/messages/message-store.ts';
-const COMMANDS_FILE = 'node/services/queues/commands.ts';
-const PRODUCE_HANDLER_FILE = 'node/services/queues/produce-handler.ts';
+const COMMANDS_FILE = 'node/services/queues/core/commands.ts';
+const PRODUCE_HANDLER_FILE = 'node/services/queues/core/produce-handler.ts';
 const MESSAGE_QUEUE_FILE = 'node/services/messages/message-queue.ts';
-const DISPATCH_FILE = 'node/services/queues/dispatch.ts';
-const SETTLEMENT_FILE = 'node/services/queues/settlement.ts';
-const LIFECYCLE_FILE = 'node/services/queues/message-lifecycle.ts';
+const DISPATCH_FILE = 'node/services/queues/delivery/dispatch.ts';
+const SETTLEMENT_FILE = 'node/services/queues/delivery/settlement.ts';
+const LIFECYCLE_FILE = 'node/services/queues/core/message-lifecycle.ts';
 
 export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
   {
@@ -163,7 +163,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
         after: 'at.time + settings.get(queue).dedup_window_ms / 1000',
       },
       {
-        file: 'node/services/queues/dedup-window.ts',
+        file: 'node/services/queues/deduplication/dedup-window.ts',
         before: '+ this.#windowDurationOf(queue);',
         after: '+ this.#windowDurationOf(queue) / 1000;',
       },

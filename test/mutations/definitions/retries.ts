@@ -9,7 +9,7 @@ export const RETRY_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [
       {
-        file: 'node/services/queues/retry-policies.ts',
+        file: 'node/services/queues/delivery/retry-policies.ts',
         before: '{ ...settings, ...options }',
         after: '{ ...options, ...settings }',
       },
@@ -20,7 +20,9 @@ export const RETRY_MUTATIONS: readonly Mutation[] = [
     name: 'backoff-one-failure-behind',
     description: 'Exponential backoff starts to grow one failure too late, so a job is retried too early.',
     source: 'analysis of Concord',
-    edits: [{ file: 'node/services/queues/backoff.ts', before: 'let failure = 1;', after: 'let failure = 2;' }],
+    edits: [
+      { file: 'node/services/queues/delivery/backoff.ts', before: 'let failure = 1;', after: 'let failure = 2;' },
+    ],
     caughtBy: { workload: 'retries', seed: 193 },
   },
 ];

@@ -9,7 +9,7 @@ export const SCHEDULE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: applications set their schedules at each start",
     edits: [
       {
-        file: 'node/services/queues/schedules.ts',
+        file: 'node/services/queues/schedules/schedules.ts',
         before: 'skipsMissed, skipsOverlap, lastJobId, skippedCount },',
         after: 'skipsMissed, skipsOverlap, lastJobId: 0 * lastJobId, skippedCount },',
       },

@@ -10,7 +10,7 @@ export const THROTTLE_MUTATIONS: readonly Mutation[] = [
     source: SOURCE,
     edits: [
       {
-        file: 'node/services/queues/message-lifecycle.ts',
+        file: 'node/services/queues/core/message-lifecycle.ts',
         before: 'this.groupThrottles.holdBack(messageQueue.name, location.id, at.date);',
         after: '',
       },
@@ -23,7 +23,7 @@ export const THROTTLE_MUTATIONS: readonly Mutation[] = [
     source: SOURCE,
     edits: [
       {
-        file: 'node/services/queues/throttle-table.ts',
+        file: 'node/services/queues/throttling/throttle-table.ts',
         before: 'Math.max(throttle.pausedUntil, date + pause_ms)',
         after: 'date + pause_ms',
       },
@@ -36,7 +36,7 @@ export const THROTTLE_MUTATIONS: readonly Mutation[] = [
     source: 'The known burst at the boundary of a fixed-window rate limiter',
     edits: [
       {
-        file: 'node/services/queues/throttle-table.ts',
+        file: 'node/services/queues/throttling/throttle-table.ts',
         before: 'const window = rate === 0 ? [] :',
         after: 'const window = rate === 0 || (throttle.closedUntil > 0 && throttle.closedUntil <= date) ? [] :',
       },

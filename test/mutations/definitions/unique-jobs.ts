@@ -1,7 +1,7 @@
 /** Unique job mutations: jobs of one key that overlap, and latest values that are lost. */
 import type { Mutation } from '../mutation.js';
 
-const UNIQUE_JOBS_FILE = 'node/services/queues/unique-jobs.ts';
+const UNIQUE_JOBS_FILE = 'node/services/queues/deduplication/unique-jobs.ts';
 
 export const UNIQUE_JOB_MUTATIONS: readonly Mutation[] = [
   {
@@ -23,7 +23,7 @@ export const UNIQUE_JOB_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [
       {
-        file: 'node/services/queues/unique-growth.ts',
+        file: 'node/services/queues/deduplication/unique-growth.ts',
         before: "return holder.isInFlight ? 'add' : 'replace';",
         after: "return holder.isInFlight ? 'ignore' : 'replace';",
       },

@@ -3,7 +3,7 @@
  * workloads are unaffected.
  */
 import { CACHE_LINE_LIMITS } from '../../../node/services/cache/limits.js';
-import { QUEUE_LIMITS } from '../../../node/services/queues/limits.js';
+import { QUEUE_LIMITS } from '../../../node/services/queues/core/limits.js';
 import { drawSkew, SKEW_FAULTS } from '../clock-faults.js';
 import type { FaultName } from '../cluster-faults.js';
 import { type Dice, FEATURE_NAMES, type FeatureName, type SeedConfig, type WorkloadName } from '../seed-config.js';

@@ -2,7 +2,7 @@
 import { encodeSweepEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
 import type { Outcome } from '../../../node/engine/service.js';
 import { Tables } from '../../../node/engine/tables/tables.js';
-import { QUEUE_LIMITS, type QueueLimits } from '../../../node/services/queues/limits.js';
+import { QUEUE_LIMITS, type QueueLimits } from '../../../node/services/queues/core/limits.js';
 import { createShardMachine, ServiceCounts } from '../../../node/state-machine/create-machines.js';
 import type { ApplyResult } from '../../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';

@@ -14,7 +14,7 @@ import type { KeyCodec } from '../../../node/engine/tables/table-keys.js';
 import { Tables } from '../../../node/engine/tables/tables.js';
 import { VALUES_TABLE } from '../../../node/services/cache/key-store.js';
 import { MESSAGES_TABLE, MessageStore } from '../../../node/services/messages/message-store.js';
-import { DEDUP_IDS_TABLE } from '../../../node/services/queues/dedup-window.js';
+import { DEDUP_IDS_TABLE } from '../../../node/services/queues/deduplication/dedup-window.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 
 /** The contents of a state store, with keys and values in hex. */

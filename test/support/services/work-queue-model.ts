@@ -2,7 +2,7 @@
  * A naive reference model of work queues that searches one list of messages. The real queues must give the same
  * responses.
  */
-import { backoffDelay, jitterDelay } from '../../../node/services/queues/backoff.js';
+import { backoffDelay, jitterDelay } from '../../../node/services/queues/delivery/backoff.js';
 import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queue-settings.js';
 
 const NEVER = Number.POSITIVE_INFINITY;

@@ -9,7 +9,7 @@ import {
 } from '../../../../node/engine/log-entries.js';
 import { RULES_V3, RULES_V4 } from '../../../../node/engine/rules.js';
 import type { Outcome } from '../../../../node/engine/service.js';
-import { HashIndex } from '../../../../node/services/queues/hash-index.js';
+import { HashIndex } from '../../../../node/services/queues/deduplication/hash-index.js';
 import type { ApplyResult } from '../../../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../protocol/limits.js';

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V4 } from '../../../../../node/engine/rules.js';
-import type { QueueLimits } from '../../../../../node/services/queues/limits.js';
+import type { QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../../protocol/schema/operations.js';

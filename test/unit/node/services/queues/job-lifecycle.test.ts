@@ -5,7 +5,7 @@
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V4 } from '../../../../../node/engine/rules.js';
-import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/limits.js';
+import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { decodeIdBitmap } from '../../../../../protocol/schema/job-ids.js';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
-import { JobTables, jobRowBytes } from '../../../../../node/services/queues/job-table.js';
+import { JobTables, jobRowBytes } from '../../../../../node/services/queues/core/job-table.js';
 
 function openTables(bytes_max = 1000) {
   const tables = new Tables();

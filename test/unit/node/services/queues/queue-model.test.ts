@@ -5,7 +5,7 @@ import { OperationDispatcher } from '../../../../../node/engine/operation-dispat
 import type { Command, Effects, Position } from '../../../../../node/engine/service.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { MessageStore } from '../../../../../node/services/messages/message-store.js';
-import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/limits.js';
+import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { type ArgumentOf, OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { encodeArgument, responseOf } from '../../../../support/services/test-replica.js';

@@ -8,7 +8,7 @@ import { stringKey } from '../../../../../node/engine/tables/table-keys.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { validateArgument } from '../../../../../node/engine/validate.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../../node/raft/entry-batch.js';
-import type { QueueLimits } from '../../../../../node/services/queues/limits.js';
+import type { QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-admin.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';

@@ -5,7 +5,7 @@ import { type Outcome, PENDING } from '../../../../../node/engine/service.js';
 import { keyPrefixOf } from '../../../../../node/engine/tables/checkpoint-view.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { MESSAGES_TABLE, MessageStore } from '../../../../../node/services/messages/message-store.js';
-import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/limits.js';
+import { QUEUE_LIMITS, type QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../../../../protocol/schema/operations.js';

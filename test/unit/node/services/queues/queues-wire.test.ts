@@ -8,7 +8,7 @@ import {
   decodeProduce,
   encodeAckResults,
   encodeProduceResults,
-} from '../../../../../node/services/queues/wire.js';
+} from '../../../../../node/services/queues/core/wire.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../../protocol/limits.js';
 import {

@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { RULES_V3, RULES_V4 } from '../../../../../node/engine/rules.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
-import { RateLimiter } from '../../../../../node/services/queues/rate-limiter.js';
-import { WINDOW_SLOTS_MAX, withDelivery } from '../../../../../node/services/queues/rate-window.js';
+import { RateLimiter } from '../../../../../node/services/queues/throttling/rate-limiter.js';
+import { WINDOW_SLOTS_MAX, withDelivery } from '../../../../../node/services/queues/throttling/rate-window.js';
 
 /** The rate limiter of one queue, with the times of the deliveries that it allowed. */
 class LimiterFixture {

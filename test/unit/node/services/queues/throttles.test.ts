@@ -2,8 +2,12 @@
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V4 } from '../../../../../node/engine/rules.js';
-import type { QueueLimits } from '../../../../../node/services/queues/limits.js';
-import { WINDOW_SLOTS_MAX, windowShapeOf, withDelivery } from '../../../../../node/services/queues/rate-window.js';
+import type { QueueLimits } from '../../../../../node/services/queues/core/limits.js';
+import {
+  WINDOW_SLOTS_MAX,
+  windowShapeOf,
+  withDelivery,
+} from '../../../../../node/services/queues/throttling/rate-window.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { QueueSettingsChange } from '../../../../../protocol/schema/services/queue-settings.js';
 import {

@@ -5,7 +5,7 @@
 import { expect } from 'chai';
 import { writeDeliveries } from '../../../../../node/engine/fast-codec.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
-import { backoffDelay } from '../../../../../node/services/queues/backoff.js';
+import { backoffDelay } from '../../../../../node/services/queues/delivery/backoff.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';

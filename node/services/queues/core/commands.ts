@@ -1,0 +1,375 @@
+/** Handles the queue commands that produce, settle, configure and purge, but not those that consume messages. */
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import {
+  fromPositional,
+  type QueueSettingsChange,
+  toPositional,
+} from '../../../../protocol/schema/services/queue-settings.js';
+import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { writeInteger } from '../../../engine/fast-codec.js';
+import { RULES_V4 } from '../../../engine/rules.js';
+import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import type { MessageVolume } from '../../messages/counts.js';
+import { NEW_RECORD } from '../../messages/message-page.js';
+import { STATES } from '../../messages/state-bits.js';
+import { availableConcurrency, extendDelivery } from '../delivery/dispatch.js';
+import {
+  checkReceipt,
+  completeJob,
+  failJob,
+  type ReceiptStatus,
+  rejectJob,
+  releaseJob,
+} from '../delivery/settlement.js';
+import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
+import { rejectMissingJob } from './job-errors.js';
+import type { QueueLimits } from './limits.js';
+import { firstMessageIds, purgeMessages, redriveDeadLetters, removeMessage } from './maintenance.js';
+import type { MessageLifecycle } from './message-lifecycle.js';
+import { ProduceHandler, volumeOf } from './produce-handler.js';
+import { LEGACY_STATE_MASKS, legacyStateName, STATE_MASKS, stateNameAt } from './state-names.js';
+import { encodeAckResults, encodeMessageIds } from './wire.js';
+
+export interface QueueCommandContext {
+  readonly queue: string;
+  readonly session: number;
+  readonly at: Instant;
+  /** Serves the consumers that wait on a queue. Call this when the queue may have more deliverable messages. */
+  serveWaiters(queue: string): void;
+}
+
+const { moves_per_command_max, visibility_ms_max } = QUEUE_SERVICE.limits;
+export const INVALID_VISIBILITY_TIMEOUT = rejection(
+  'INVALID',
+  `the visibility timeout must be 1 ms to ${visibility_ms_max.value / 3_600_000} hours`,
+);
+/** The states that a purge removes by default: all except in-flight messages. */
+const DEFAULT_PURGE_MASK = STATE_MASKS.ready | STATE_MASKS.delayed | STATE_MASKS.blocked | STATE_MASKS.dead;
+/** How long a removed job can block its message group after `queue.extend` fails, in case it is never settled. */
+const GROUP_HOLD_GRACE_MS = 30_000;
+
+export class QueueCommands {
+  readonly #lifecycle: MessageLifecycle;
+  readonly #produceHandler: ProduceHandler;
+
+  constructor(lifecycle: MessageLifecycle, limits: QueueLimits) {
+    this.#lifecycle = lifecycle;
+    this.#produceHandler = new ProduceHandler(lifecycle, limits);
+  }
+
+  produce(argument: ArgumentOf<'queue.produce'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    const outcome = this.#produceHandler.produce(queue, argument, at);
+    serveWaiters(queue);
+    return outcome;
+  }
+
+  /** Enqueues each message that fits. Failing the whole batch would make the client retry it out of order. */
+  enqueueMany([bodies]: ArgumentOf<'queue.enqueue_many'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    for (const body of bodies) {
+      const tooBig = this.#lifecycle.capacity.checkBodySize(body);
+      if (tooBig !== undefined) return tooBig;
+    }
+    const ids: number[] = [];
+    let accepted = 0;
+    let firstRejection: Outcome | undefined;
+    for (const body of bodies) {
+      const rejection = this.#lifecycle.capacity.checkAdd(queue, volumeOf(body), at);
+      // Stop if the queue cannot be created: that applies to every message, and the check is expensive.
+      if (rejection?.form === 'rejection' && rejection.code !== 'QUEUE_FULL') return rejection;
+      firstRejection ??= rejection;
+      if (rejection === undefined) accepted++;
+      ids.push(rejection === undefined ? this.#lifecycle.add(queue, body, at) : 0);
+    }
+    if (accepted === 0 && firstRejection !== undefined) return firstRejection;
+    serveWaiters(queue);
+    return result(encodeMessageIds(ids));
+  }
+
+  produceToGroup(
+    [group, newMessages]: ArgumentOf<'queue.line'>,
+    { queue, at, serveWaiters }: QueueCommandContext,
+  ): Outcome {
+    if (group === '' || newMessages.some(([, delay_ms]) => delay_ms > 0))
+      return rejection('INVALID', 'messages in a message group need a group name and cannot have a delay');
+    const outcome = this.#produceHandler.produce(queue, [newMessages, 0], at, group);
+    serveWaiters(queue);
+    return outcome;
+  }
+
+  /** Acknowledges messages and produces follow-up messages. With follow-up messages, the command is all or nothing. */
+  acknowledge(
+    [receipts, followUps]: ArgumentOf<'queue.ack'>,
+    { queue, at, serveWaiters }: QueueCommandContext,
+  ): Outcome {
+    if (followUps.length > 0) {
+      const rejection = checkAckedJobsExist(this.#lifecycle, queue, receipts) ?? this.#checkFollowUps(followUps, at);
+      if (rejection !== undefined) return rejection;
+    }
+    const results = receipts.map(([id, delivery]): [number, number] => {
+      const { code, delivery: currentDelivery, location } = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
+      if (location !== undefined) completeJob(this.#lifecycle, queue, location, at);
+      else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
+      return [code, currentDelivery];
+    });
+    serveWaiters(queue);
+    for (const [target, body, delay_ms, priority] of followUps) {
+      const name = target || DEFAULT_QUEUE;
+      this.#lifecycle.produce(name, { body, delay_ms, priority, expire_ms: 0, every_ms: 0 }, at);
+      serveWaiters(name);
+    }
+    return result(encodeAckResults(results));
+  }
+
+  acknowledgeWithResult(
+    [id, delivery, value]: ArgumentOf<'queue.finish'>,
+    { queue, at, serveWaiters }: QueueCommandContext,
+  ): Outcome {
+    const { code, delivery: currentDelivery, location } = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
+    if (location !== undefined) completeJob(this.#lifecycle, queue, location, at, value);
+    else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
+    serveWaiters(queue);
+    return encodeResult([code, currentDelivery]);
+  }
+
+  reportProgress([id, delivery, value]: ArgumentOf<'queue.progress'>, { queue, at }: QueueCommandContext): Outcome {
+    const { events } = this.#lifecycle;
+    const receipt = this.#resolveReceipt(queue, id, delivery);
+    if ('form' in receipt) return receipt;
+    events.record(queue, id, 'progress', value, at);
+    return encodeResult(events.retentionOf(queue) > 0);
+  }
+
+  configure([changes]: ArgumentOf<'queue.configure'>, context: QueueCommandContext): Outcome {
+    return (
+      this.#changeSettings(Object.fromEntries(changes), context) ??
+      encodeResult(this.#lifecycle.settings.list(context.queue, context.at))
+    );
+  }
+
+  /** For compatibility, `queue.set` reapplies the deduplication window even if the argument omits it. */
+  setPositionalSettings(argument: ArgumentOf<'queue.set'>, context: QueueCommandContext): Outcome {
+    const { settings } = this.#lifecycle;
+    const change = { dedup_window_ms: settings.get(context.queue).dedup_window_ms, ...fromPositional(argument) };
+    return this.#changeSettings(change, context) ?? encodeResult(toPositional(settings.get(context.queue)));
+  }
+
+  /** For compatibility, `queue.keep` does not serve waiting consumers. */
+  setRetention([keep_ms]: ArgumentOf<'queue.keep'>, { queue, at }: QueueCommandContext): Outcome {
+    return this.#lifecycle.settings.update(queue, { keep_ms }, at) ?? encodeResult(keep_ms);
+  }
+
+  setRate([rate]: ArgumentOf<'queue.rate'>, context: QueueCommandContext): Outcome {
+    return this.#changeSettings({ rate }, context) ?? encodeResult(rate);
+  }
+
+  #changeSettings(change: QueueSettingsChange, { queue, at, serveWaiters }: QueueCommandContext): Outcome | undefined {
+    const rejection = this.#lifecycle.settings.update(queue, change, at);
+    if (rejection === undefined) serveWaiters(queue);
+    return rejection;
+  }
+
+  nack([id, delivery, delay_ms, release]: ArgumentOf<'queue.nack'>, context: QueueCommandContext): Outcome {
+    const { queue, at } = context;
+    return this.#returnMessage(context, id, delivery, (location) => {
+      if (release) releaseJob(this.#lifecycle, queue, location, delay_ms ?? 0, at);
+      else failJob(this.#lifecycle, queue, location, 'nack', delay_ms, at);
+    });
+  }
+
+  fail([id, delivery, delay_ms, reason, stack]: ArgumentOf<'queue.fail'>, context: QueueCommandContext): Outcome {
+    return this.#returnMessage(context, id, delivery, (location) =>
+      failJob(this.#lifecycle, context.queue, location, 'nack', delay_ms, context.at, { reason, stack }),
+    );
+  }
+
+  extend(
+    [id, delivery, requested_ms]: ArgumentOf<'queue.extend'>,
+    { queue, session, at }: QueueCommandContext,
+  ): Outcome {
+    const visibility_ms = requested_ms || this.#lifecycle.settings.get(queue).visibility_ms;
+    if (visibility_ms > visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
+    if (this.#lifecycle.groupHolds.has(queue, id, delivery))
+      this.#lifecycle.groupHolds.shorten(queue, id, at.time + GROUP_HOLD_GRACE_MS);
+    const receipt = this.#resolveReceipt(queue, id, delivery);
+    if ('form' in receipt) return receipt;
+    const { location } = receipt;
+    if (location.page.stateAt(location.slot) === STATES.dead)
+      return rejection('NOT_FOUND', `message ${id} of queue ${queue} is in the dead-letter queue: redrive it first`, {
+        queue,
+        id,
+      });
+    // A redriven job that is blocked must not run concurrently with the active job of its message group.
+    const isBlocked = at.rulesVersion >= RULES_V4 && stateNameAt(location) === 'blocked';
+    if (receipt.code === ACK_STATUS.late && (isBlocked || availableConcurrency(this.#lifecycle, queue) <= 0))
+      return rejection(
+        'STALE_RECEIPT',
+        `stale receipt: message ${id} of queue ${queue} was requeued, and cannot be in flight again now`,
+        {
+          queue,
+          id,
+          delivery,
+        },
+      );
+    extendDelivery(this.#lifecycle, queue, location, session, at.time + visibility_ms);
+    return result(writeInteger(visibility_ms));
+  }
+
+  reject(
+    [id, delivery, reason]: ArgumentOf<'queue.reject'>,
+    { queue, at, serveWaiters }: QueueCommandContext,
+  ): Outcome {
+    if (this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery)) serveWaiters(queue);
+    const receipt = this.#resolveReceipt(queue, id, delivery);
+    if ('form' in receipt) return receipt;
+    const { page, slot } = receipt.location;
+    if (
+      at.hasTimestamp &&
+      page.stateAt(slot) !== STATES.dead &&
+      !this.#lifecycle.capacity.canAddDeadLetter(queue, page.lengthAt(slot))
+    )
+      return queueFullError(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
+    rejectJob(this.#lifecycle, queue, receipt.location, reason, at);
+    serveWaiters(queue);
+    return encodeResult('dead');
+  }
+
+  redrive([limit]: ArgumentOf<'queue.redrive'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    const { value: limit_max } = moves_per_command_max;
+    const count = redriveDeadLetters(this.#lifecycle, queue, Math.min(limit || limit_max, limit_max), at);
+    const remaining = this.#lifecycle.countInStates(queue, STATE_MASKS.dead);
+    if (count === 0 && remaining > 0)
+      return queueFullError(queue, `cannot redrive dead letters: queue ${queue} is full`);
+    serveWaiters(queue);
+    return encodeResult([count, remaining]);
+  }
+
+  purge([state]: ArgumentOf<'queue.purge'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    const stateMask = state === '' ? DEFAULT_PURGE_MASK : LEGACY_STATE_MASKS[state] & ~(1 << STATES.reserved);
+    const countBefore = this.#lifecycle.countInStates(queue, stateMask);
+    const ids = firstMessageIds(this.#lifecycle.messages.find(queue), stateMask, moves_per_command_max.value);
+    const count = ids.length;
+    purgeMessages(this.#lifecycle, queue, ids, at);
+    // Count before serving waiters, which can put other messages in flight. Under `RULES_V4`, also exclude the jobs
+    // that this purge has unblocked, or the client would continue and purge their whole message group.
+    const remaining =
+      at.rulesVersion >= RULES_V4 ? countBefore - count : this.#lifecycle.countInStates(queue, stateMask);
+    serveWaiters(queue);
+    return encodeResult([count, remaining]);
+  }
+
+  /** Purges from the highest ID down, so that later commands of the same purge skip the jobs that it has unblocked. */
+  clear([state, belowId]: ArgumentOf<'queue.clear'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    const { value: limit } = moves_per_command_max;
+    const stateMask = state === '' ? DEFAULT_PURGE_MASK : STATE_MASKS[state];
+    const ids =
+      this.#lifecycle.messages.find(queue)?.idsBelow(belowId || Number.POSITIVE_INFINITY, stateMask, limit) ?? [];
+    purgeMessages(this.#lifecycle, queue, ids, at);
+    serveWaiters(queue);
+    return encodeResult([ids.length, ids[limit - 1] ?? 0]);
+  }
+
+  /** Removes a message. `allStates` is false for `queue.remove`, whose clients do not know the state `blocked`. */
+  remove(
+    [id]: ArgumentOf<'queue.remove'>,
+    { queue, at, serveWaiters }: QueueCommandContext,
+    allStates: boolean,
+  ): Outcome {
+    const state = removeMessage(this.#lifecycle, queue, id, at);
+    if (state === undefined) return rejectMissingJob(this.#lifecycle, 'remove', queue, id, at);
+    serveWaiters(queue);
+    return encodeResult(state === 'blocked' && !allStates ? 'delayed' : state);
+  }
+
+  /** Handles a nack or a failure. Responds with [the message's new state, ms until it is ready]. */
+  #returnMessage(
+    { queue, at, serveWaiters }: QueueCommandContext,
+    id: number,
+    delivery: number,
+    settle: (location: MessageLocation) => void,
+  ): Outcome {
+    if (this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery)) serveWaiters(queue);
+    const receipt = this.#resolveReceipt(queue, id, delivery);
+    if ('form' in receipt) return receipt;
+    // If the visibility timeout has expired, the message has already been failed and requeued.
+    if (receipt.code === ACK_STATUS.done) settle(receipt.location);
+    const location = this.#lifecycle.messages.find(queue)?.find(id);
+    const { bits, due } = location?.page.recordAt(location.slot) ?? NEW_RECORD;
+    serveWaiters(queue);
+    const state = legacyStateName(bits);
+    return encodeResult([state, state === 'delayed' ? due - at.date : 0]);
+  }
+
+  /** Returns the location of a receipt's message, or an error response if the receipt is no longer valid. */
+  #resolveReceipt(
+    queue: string,
+    id: number,
+    delivery: number,
+  ): (ReceiptStatus & { readonly location: MessageLocation }) | Outcome {
+    const status = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
+    const { location } = status;
+    return location === undefined
+      ? (receiptError(queue, id, status) ?? messageNotFound(queue, id))
+      : { ...status, location };
+  }
+
+  #checkFollowUps(followUps: readonly (readonly [string, Buffer, number, number])[], at: Instant): Outcome | undefined {
+    const volumes = new Map<string, MessageVolume>();
+    for (const [target, body, , priority] of followUps) {
+      const invalid = QUEUE_NAMING.isValid(target)
+        ? this.#produceHandler.validateMessage(body, priority)
+        : rejection('INVALID', QUEUE_NAMING.rule);
+      if (invalid !== undefined) return invalid;
+      const queue = target || DEFAULT_QUEUE;
+      volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, volumeOf(body)));
+    }
+    return this.#lifecycle.capacity.checkAddAll(volumes, at);
+  }
+}
+
+/** Returns an error response unless all receipts can be acknowledged, and none of them has been acknowledged before. */
+export function checkAckedJobsExist(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  receipts: readonly (readonly [id: number, delivery: number, ...unknown[]])[],
+): Outcome | undefined {
+  for (const [id, delivery] of receipts) {
+    const status = checkAndCountReceipt(lifecycle, queue, id, delivery);
+    const rejection = receiptError(queue, id, status);
+    if (rejection !== undefined) return rejection;
+    // A missing message was acknowledged before, so its follow-up messages have already been produced.
+    if (status.location === undefined) return messageNotFound(queue, id);
+  }
+  return undefined;
+}
+
+function checkAndCountReceipt(lifecycle: MessageLifecycle, queue: string, id: number, delivery: number): ReceiptStatus {
+  const status = checkReceipt(lifecycle, queue, id, delivery);
+  if (status.code === ACK_STATUS.stale) lifecycle.counts.staleReceipts++;
+  return status;
+}
+
+function encodeResult(value: unknown): Outcome {
+  return result(encode(value));
+}
+
+function receiptError(queue: string, id: number, { code, delivery }: ReceiptStatus): Outcome | undefined {
+  const details = { queue, id, delivery };
+  if (code === ACK_STATUS.unknown)
+    return rejection(
+      'NOT_FOUND',
+      `invalid receipt: message ${id} of queue ${queue} has no delivery with that number`,
+      details,
+    );
+  if (code !== ACK_STATUS.stale) return undefined;
+  return rejection(
+    'STALE_RECEIPT',
+    `stale receipt: message ${id} of queue ${queue} was redelivered (current delivery: ${delivery})`,
+    details,
+  );
+}
+
+function messageNotFound(queue: string, id: number): Outcome {
+  return rejection('NOT_FOUND', `queue ${queue} has no message ${id}`, { queue, id });
+}

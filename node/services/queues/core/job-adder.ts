@@ -1,0 +1,160 @@
+/** Adds jobs with named options to the queues of a shard. `check` decides whether all of them can be added. */
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { JOB_OPTIONS, type JobOptionEntry } from '../../../../protocol/schema/services/job-options.js';
+import type { AddResult, AddressedJob } from '../../../../protocol/schema/services/jobs.js';
+import { DEFAULT_QUEUE, PRIORITY, QUEUE_NAMING } from '../../../../protocol/schema/services/queues.js';
+import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import { findViolation } from '../../../engine/validate.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import type { MessageVolume } from '../../messages/counts.js';
+import { type AckedJobs, chooseAction, UniqueGrowth } from '../deduplication/unique-growth.js';
+import type { KeyHolder } from '../deduplication/unique-jobs.js';
+import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
+import type { AddedJob, NewJob } from './job-feature.js';
+import type { QueueLimits } from './limits.js';
+import type { MessageLifecycle } from './message-lifecycle.js';
+import { checkDedupCapacity, volumeOf } from './produce-handler.js';
+
+const GROUP_WITH_DELAY = rejection('INVALID', 'a job in a message group cannot have a delay');
+
+/** Converts jobs from the wire format. Returns an error response if a queue name or an option is invalid. */
+export function parseJobs(jobs: readonly AddressedJob[]): NewJob[] | Outcome {
+  const parsed: NewJob[] = [];
+  for (const [queue, body, options] of jobs) {
+    if (!QUEUE_NAMING.isValid(queue)) return rejection('INVALID', QUEUE_NAMING.rule);
+    const invalid = checkOptionBounds(options);
+    if (invalid !== undefined) return invalid;
+    parsed.push({ queue: queue || DEFAULT_QUEUE, body, options: Object.fromEntries(options) });
+  }
+  return parsed;
+}
+
+function checkOptionBounds(options: readonly JobOptionEntry[]): Outcome | undefined {
+  for (const [name, value] of options) {
+    const violation = findViolation(JOB_OPTIONS[name], value);
+    if (violation !== undefined) return rejection('INVALID', `invalid job option: ${violation.message}`);
+  }
+  return undefined;
+}
+
+export class JobAdder {
+  readonly #lifecycle: MessageLifecycle;
+  readonly #limits: QueueLimits;
+
+  constructor(lifecycle: MessageLifecycle, limits: QueueLimits) {
+    this.#lifecycle = lifecycle;
+    this.#limits = limits;
+  }
+
+  /** Returns an error response unless all jobs can be added. `acked`: the jobs that will be completed before `add`. */
+  check(jobs: readonly NewJob[], at: Instant, acked?: AckedJobs): Outcome | undefined {
+    const { capacity, features } = this.#lifecycle;
+    for (const { body, options } of jobs) {
+      const invalid = options.group && options.delay_ms ? GROUP_WITH_DELAY : capacity.checkBodySize(body);
+      if (invalid !== undefined) return invalid;
+    }
+    for (const feature of features.all) {
+      const invalid = feature.check?.(jobs, at);
+      if (invalid !== undefined) return invalid;
+    }
+    return this.#checkCapacity(jobs, at, acked);
+  }
+
+  /** Adds jobs that have passed `check`, and wakes their queues. */
+  add(jobs: readonly NewJob[], at: Instant): AddResult[] {
+    const lifecycle = this.#lifecycle;
+    const added: AddedJob[] = [];
+    const results = jobs.map((job): AddResult => {
+      this.#deleteExpiredHolders(job, at);
+      const holder = lifecycle.uniqueJobs.findHolder(job, at.date);
+      const action = chooseAction(job, holder);
+      const existingId = action === 'ignore' ? holder?.id : this.#findDuplicate(job, at);
+      if (existingId !== undefined) {
+        lifecycle.counts.duplicates++;
+        return [existingId, 'duplicate'];
+      }
+      const { queue, body, options } = job;
+      const replaced = action === 'replace' ? holder : undefined;
+      const id =
+        replaced === undefined ? this.#produce(job, options.delay_ms ?? 0, at) : this.#replace(replaced, job, at);
+      added.push({ queue, body, options, id });
+      const { unique, group = '' } = options;
+      const blockedBy = unique === undefined ? 0 : lifecycle.uniqueJobs.join(queue, id, group, unique, true);
+      return replaced === undefined && blockedBy === 0 ? [id, 'added'] : [id, 'added', replaced?.id ?? 0, blockedBy];
+    });
+    // A later job of the command can have replaced an earlier one.
+    const remaining = added.filter(
+      ({ queue, id, options }) =>
+        options.unique === undefined || lifecycle.messages.find(queue)?.find(id) !== undefined,
+    );
+    for (const feature of lifecycle.features.all) feature.onAdded?.(remaining, at);
+    for (const queue of new Set(added.map((job) => job.queue))) lifecycle.wake(queue);
+    return results;
+  }
+
+  #deleteExpiredHolders(job: NewJob, at: Instant): void {
+    for (;;) {
+      const expired = this.#lifecycle.uniqueJobs.findExpired(job, at.date);
+      if (expired === undefined) return;
+      this.#lifecycle.expire(job.queue, expired, at);
+    }
+  }
+
+  #produce(job: NewJob, delay_ms: number, at: Instant): number {
+    const { queue, body, options } = job;
+    const { priority = PRIORITY.normal, expire_ms = 0, group = '' } = options;
+    const id = this.#lifecycle.produce(queue, { body, delay_ms, priority, expire_ms, every_ms: 0, group }, at);
+    const dedupId = this.#dedupIdOf(job);
+    if (dedupId !== '') this.#lifecycle.dedupWindow.add(queue, dedupId, id, at.time);
+    return id;
+  }
+
+  /** The replacement is a new message, because stored bodies are immutable and ordered by priority and ID. */
+  #replace(holder: KeyHolder, job: NewJob, at: Instant): number {
+    const lifecycle = this.#lifecycle;
+    const { queue, options } = job;
+    lifecycle.cancel(queue, lifecycle.messages.find(queue)?.find(holder.id) as MessageLocation, at);
+    const delay_ms = options.on_duplicate === 'debounce' ? (options.delay_ms ?? 0) : Math.max(0, holder.due - at.date);
+    const id = this.#produce(job, delay_ms, at);
+    if (lifecycle.events.retentionOf(queue) > 0) lifecycle.events.record(queue, holder.id, 'replaced', encode(id), at);
+    return id;
+  }
+
+  #checkCapacity(jobs: readonly NewJob[], at: Instant, acked: AckedJobs | undefined): Outcome | undefined {
+    const { capacity, features, jobTables, uniqueJobs } = this.#lifecycle;
+    const uniqueGrowth = new UniqueGrowth(uniqueJobs, acked);
+    const volumes = new Map<string, MessageVolume>();
+    const dedupIdsByQueue = new Map<string, Set<string>>();
+    let rowBytes = 0;
+    for (const job of jobs) {
+      const { queue, body, options } = job;
+      const growth = options.unique === undefined ? volumeOf(body) : uniqueGrowth.plan(job, at.date);
+      if (growth === undefined) continue;
+      const dedupId = this.#dedupIdOf(job);
+      if (dedupIdsByQueue.get(queue)?.has(dedupId) || this.#findDuplicate(job, at) !== undefined) continue;
+      if (dedupId !== '') dedupIdsByQueue.set(queue, (dedupIdsByQueue.get(queue) ?? new Set<string>()).add(dedupId));
+      volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, growth));
+      for (const feature of features.all) rowBytes += feature.rowBytesOf?.(job) ?? 0;
+      if (rowBytes > 0 && !jobTables.hasCapacity(rowBytes))
+        return queueFullError(
+          queue,
+          `the shard of queue ${queue} has reached its limit of per-job data (${jobTables.bytes_max} bytes): process or purge jobs first`,
+        );
+    }
+    let full = capacity.checkAddAll(volumes, at);
+    for (const [queue, ids] of dedupIdsByQueue)
+      full ??= checkDedupCapacity(this.#lifecycle, this.#limits, queue, [...ids], 0, at);
+    return full;
+  }
+
+  /** Returns the deduplication ID that the queue will remember for the job, or ''. */
+  #dedupIdOf({ queue, options: { dedup } }: NewJob): string {
+    return dedup !== undefined && this.#lifecycle.settings.get(queue).dedup_window_ms > 0 ? dedup : '';
+  }
+
+  #findDuplicate({ queue, options: { dedup } }: NewJob, { time }: Instant): number | undefined {
+    if (dedup === undefined) return undefined;
+    const { recurringDedupIds, dedupWindow } = this.#lifecycle;
+    return recurringDedupIds.find(queue, dedup, time) ?? dedupWindow.find(queue, dedup, time);
+  }
+}

@@ -1,0 +1,61 @@
+/** Retries and reschedules one job by its ID. */
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { NULL_VALUE } from '../../../engine/fast-codec.js';
+import { type Outcome, result } from '../../../engine/service.js';
+import { hasExpiry } from '../../messages/state-bits.js';
+import { fireTimer } from '../delivery/settlement.js';
+import { queueFullError } from './capacity.js';
+import type { QueueCommandContext } from './commands.js';
+import { rejectChange, rejectThrottledJob } from './job-errors.js';
+import { redriveMessages } from './maintenance.js';
+import { dueTimeAfter, type MessageLifecycle, saturatingAdd } from './message-lifecycle.js';
+import { stateNameAt } from './state-names.js';
+
+export function retryJob(lifecycle: MessageLifecycle, id: number, context: QueueCommandContext): Outcome {
+  const { queue, at, serveWaiters } = context;
+  const messageQueue = lifecycle.messages.find(queue);
+  const location = messageQueue?.find(id);
+  if (messageQueue === undefined || location === undefined || stateNameAt(location) !== 'dead')
+    return rejectChange(lifecycle, 'retry', queue, id, at);
+  if (redriveMessages(lifecycle, messageQueue, [id], at) === 0)
+    return queueFullError(queue, `cannot retry job ${id}: queue ${queue} is full; retry when it has fewer jobs`);
+  // A feature can have changed or deleted the job in response to the redrive.
+  const retried = lifecycle.messages.find(queue)?.find(id);
+  const state = retried === undefined ? 'dead' : stateNameAt(retried);
+  serveWaiters(queue);
+  return result(encode(state));
+}
+
+/** Replaces the remaining delay of a delayed job. A delay of 0 promotes the job. */
+export function rescheduleJob(
+  lifecycle: MessageLifecycle,
+  id: number,
+  delay_ms: number,
+  { queue, at, serveWaiters }: QueueCommandContext,
+): Outcome {
+  const messageQueue = lifecycle.messages.find(queue);
+  const location = messageQueue?.find(id);
+  const verb = delay_ms === 0 ? 'promote' : 'reschedule';
+  if (messageQueue === undefined || location === undefined || stateNameAt(location) !== 'delayed')
+    return rejectChange(lifecycle, verb, queue, id, at);
+  const throttled = rejectThrottledJob(lifecycle, verb, queue, id, delay_ms, at);
+  if (throttled !== undefined) return throttled;
+  const record = location.page.recordAt(location.slot);
+  const isRecurring = record.holder > 0;
+  if (isRecurring && delay_ms === 0) {
+    const full = lifecycle.capacity.checkAdd(queue, { messages: 1, bytes: location.page.lengthAt(location.slot) }, at);
+    if (full !== undefined) return full;
+    fireTimer(lifecycle, { queue, id, overdue_ms: 0 }, at);
+  } else {
+    const due = dueTimeAfter(at, delay_ms);
+    // The expiry period starts when the delay ends. A recurring message stores the period itself.
+    const movesExpiry = !isRecurring && hasExpiry(record.bits) && record.expiry > record.due;
+    const expiry = movesExpiry ? saturatingAdd(due, record.expiry - record.due) : record.expiry;
+    // A quarantined job could otherwise be delivered to an idle worker before its new due time.
+    lifecycle.quarantine.cancelIdleSessionWait(queue, id);
+    messageQueue.setState(location, { ...record, due, expiry });
+    if (delay_ms === 0) lifecycle.requeue(messageQueue, location, record.bits, at);
+  }
+  serveWaiters(queue);
+  return result(NULL_VALUE);
+}

@@ -1,0 +1,50 @@
+/** Stores the headers of jobs. They stay with a job until it is deleted, so retries and redrives need no code. */
+import { decode, encode } from '../../../../protocol/encoding/codec.js';
+import { bytes } from '../../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../../protocol/limits.js';
+import { findHeaderProblem } from '../../../../protocol/schema/services/job-headers.js';
+import { type Outcome, rejection } from '../../../engine/service.js';
+import type { AddedJob, JobFeature, JobProperty, NewJob } from './job-feature.js';
+import { type JobTable, type JobTables, jobRowBytes } from './job-table.js';
+
+const ROW_FIELD = bytes(LIMITS.body_bytes_max);
+
+export class JobHeaders implements JobFeature {
+  /** Each row is the encoded list of a job's headers, which takes far less memory than its strings. */
+  readonly #table: JobTable<Buffer>;
+
+  constructor(tables: JobTables) {
+    this.#table = tables.open('queues.headers', {
+      pack: (row) => row,
+      unpack: (packed) => ROW_FIELD.check(packed),
+      sizeOf: (row) => row.length,
+    });
+  }
+
+  check(jobs: readonly NewJob[]): Outcome | undefined {
+    for (const { options } of jobs) {
+      const problem = options.headers && findHeaderProblem(options.headers);
+      if (problem !== undefined) return rejection('INVALID', problem);
+    }
+    return undefined;
+  }
+
+  rowBytesOf({ queue, options: { headers } }: NewJob): number {
+    return headers?.length ? jobRowBytes(queue, encode(headers).length) : 0;
+  }
+
+  onAdded(jobs: readonly AddedJob[]): void {
+    for (const { queue, id, options } of jobs)
+      if (options.headers?.length) this.#table.put(queue, id, encode(options.headers), true);
+  }
+
+  describe(queue: string, id: number): JobProperty[] {
+    const row = this.#table.get(queue, id);
+    return row === undefined ? [] : [['headers', decode(row)]];
+  }
+
+  deliveryPropertiesOf(queue: string, id: number): JobProperty[] {
+    const row = this.#table.get(queue, id);
+    return row === undefined ? [] : [['headers', row]];
+  }
+}

@@ -1,0 +1,136 @@
+/** Side tables with a row for some jobs. They share one byte limit, and a queue without rows never reads them. */
+import { tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import type { PagedIndex } from '../../../engine/tables/paged-table.js';
+import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
+import { plainRow, type RowCodec } from '../../../engine/tables/stored-table.js';
+import type { Table } from '../../../engine/tables/table.js';
+import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+
+const JOB_KEY = tupleKey('string', 'number');
+type JobKey = TupleKey<readonly ['string', 'number']>;
+
+/** What each row counts towards the byte limit, in addition to its queue's name and its own data. */
+const ROW_OVERHEAD_BYTES = 40;
+const USAGE_ROW = { ...plainRow(tuple(u53, u53)), since: 5 };
+
+export interface JobRowCodec<V> extends Pick<RowCodec<JobKey, V>, 'pack' | 'unpack'> {
+  /** The size of the row's data. Replicas must agree on it, so it must never change for a released table. */
+  sizeOf(row: V): number;
+}
+
+/** The bytes that a row with `size` bytes of data counts towards the limit. */
+export function jobRowBytes(queue: string, size: number): number {
+  return ROW_OVERHEAD_BYTES + queue.length + size;
+}
+
+/** The job tables of a shard. */
+export class JobTables {
+  readonly bytes_max: number;
+  /** The total size of all rows. */
+  bytes = 0;
+  readonly #tables: Tables;
+  readonly #opened: JobTable<unknown>[] = [];
+  readonly #deletedWithJob: JobTable<unknown>[] = [];
+  readonly #rowCountByQueue = new Map<string, number>();
+
+  constructor(tables: Tables, bytes_max: number) {
+    this.#tables = tables;
+    this.bytes_max = bytes_max;
+  }
+
+  /** Opens a table whose row of a job is deleted together with the job. With `outlivesJob`, the caller deletes it. */
+  open<V>(name: string, codec: JobRowCodec<V>, { outlivesJob = false } = {}): JobTable<V> {
+    const table = new JobTable(this.#tables, name, codec, (queue, rows, bytes) => this.#account(queue, rows, bytes));
+    this.#opened.push(table);
+    if (!outlivesJob) this.#deletedWithJob.push(table);
+    return table;
+  }
+
+  onRestored(): void {
+    for (const table of this.#opened)
+      for (const [queue, [rows, bytes]] of table.usage()) this.#account(queue, rows, bytes);
+  }
+
+  hasRowsOf(queue: string): boolean {
+    return this.#rowCountByQueue.size > 0 && this.#rowCountByQueue.has(queue);
+  }
+
+  hasCapacity(bytes: number): boolean {
+    return this.bytes + bytes <= this.bytes_max;
+  }
+
+  deleteJob(queue: string, id: number): void {
+    for (const table of this.#deletedWithJob) table.delete(queue, id);
+  }
+
+  #account(queue: string, rows: number, bytes: number): void {
+    this.bytes += bytes;
+    const count = (this.#rowCountByQueue.get(queue) ?? 0) + rows;
+    if (count === 0) this.#rowCountByQueue.delete(queue);
+    else this.#rowCountByQueue.set(queue, count);
+  }
+}
+
+/** A paged table keyed by queue and job ID. Rows must never change in place. `put` does not check the byte limit. */
+export class JobTable<V> {
+  readonly #rows: PagedIndex<JobKey, V>;
+  readonly #usageByQueue: Table<string, readonly [rows: number, bytes: number]>;
+  readonly #codec: JobRowCodec<V>;
+  readonly #onUsageChanged: (queue: string, rows: number, bytes: number) => void;
+
+  constructor(
+    tables: Tables,
+    name: string,
+    codec: JobRowCodec<V>,
+    onUsageChanged: (queue: string, rows: number, bytes: number) => void,
+  ) {
+    this.#rows = openPagedV5(tables, name, JOB_KEY, {
+      since: 5,
+      pack: codec.pack,
+      unpack: codec.unpack,
+      bytesOf: ([queue], row) => jobRowBytes(queue, codec.sizeOf(row)),
+    });
+    this.#usageByQueue = tables.open(`${name}.usage`, stringKey, USAGE_ROW);
+    this.#codec = codec;
+    this.#onUsageChanged = onUsageChanged;
+  }
+
+  hasRowsOf(queue: string): boolean {
+    return this.#rows.size > 0 && this.#usageByQueue.get(queue) !== undefined;
+  }
+
+  get(queue: string, id: number): V | undefined {
+    return this.hasRowsOf(queue) ? this.#rows.get([queue, id]) : undefined;
+  }
+
+  /** With `isNew`, the caller guarantees that the job has no row, which saves a read of the state store. */
+  put(queue: string, id: number, row: V, isNew = false): void {
+    const previous = isNew ? undefined : this.get(queue, id);
+    this.#rows.put([queue, id], row, previous === undefined);
+    if (previous === undefined) this.#addUsage(queue, 1, this.#bytesOf(queue, row));
+    else this.#addUsage(queue, 0, this.#bytesOf(queue, row) - this.#bytesOf(queue, previous));
+  }
+
+  delete(queue: string, id: number): void {
+    const row = this.get(queue, id);
+    if (row === undefined) return;
+    this.#rows.delete([queue, id]);
+    this.#addUsage(queue, -1, -this.#bytesOf(queue, row));
+  }
+
+  usage(): Iterable<readonly [queue: string, usage: readonly [rows: number, bytes: number]]> {
+    return this.#usageByQueue.scan();
+  }
+
+  #bytesOf(queue: string, row: V): number {
+    return jobRowBytes(queue, this.#codec.sizeOf(row));
+  }
+
+  #addUsage(queue: string, rows: number, bytes: number): void {
+    const [oldRows, oldBytes] = this.#usageByQueue.get(queue) ?? [0, 0];
+    if (oldRows + rows === 0) this.#usageByQueue.delete(queue);
+    else this.#usageByQueue.put(queue, [oldRows + rows, oldBytes + bytes]);
+    this.#onUsageChanged(queue, rows, bytes);
+  }
+}

@@ -1,0 +1,103 @@
+/** Handles `queue.add`, `queue.commit` and the queue part of transactions. */
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { type AddResult, type AddressedJob, JOB_SERVICE } from '../../../../protocol/schema/services/jobs.js';
+import { ACK_STATUS, queueOrDefault } from '../../../../protocol/schema/services/queues.js';
+import {
+  type Effects,
+  type GroupResourceUsage,
+  type GroupService,
+  type Handlers,
+  type Instant,
+  type Outcome,
+  type Position,
+  result,
+} from '../../../engine/service.js';
+import { checkReceipt, completeJob } from '../delivery/settlement.js';
+import type { ShardQueueService } from '../queues.js';
+import { checkAckedJobsExist, type QueueCommandContext } from './commands.js';
+import { JobAdder, parseJobs } from './job-adder.js';
+import { JobHeaders } from './job-headers.js';
+import type { MessageLifecycle } from './message-lifecycle.js';
+
+type AddressedAck = readonly [queue: string, id: number, delivery: number, jobResult: Buffer | null];
+
+interface Committed {
+  readonly statuses: number[];
+  readonly added: AddResult[];
+}
+
+export class JobService implements GroupService<typeof JOB_SERVICE> {
+  readonly declaration = JOB_SERVICE;
+  readonly handlers: Handlers<typeof JOB_SERVICE>;
+  readonly #queues: ShardQueueService;
+  readonly #lifecycle: MessageLifecycle;
+  readonly #adder: JobAdder;
+
+  constructor(queues: ShardQueueService) {
+    this.#queues = queues;
+    this.#lifecycle = queues.lifecycle;
+    queues.lifecycle.features.add(new JobHeaders(queues.lifecycle.jobTables));
+    this.#adder = new JobAdder(queues.lifecycle, queues.limits);
+    this.handlers = {
+      'queue.add': queues.wrapHandler((argument, context) => this.#add(argument, context)),
+      'queue.commit': queues.wrapHandler((argument, context) => this.#commit(argument, context)),
+    };
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    const { bytes, bytes_max } = this.#lifecycle.jobTables;
+    return { queue_job_data_bytes: { held: bytes, limit: bytes_max } };
+  }
+
+  #add([newJobs]: ArgumentOf<'queue.add'>, { queue, at }: QueueCommandContext): Outcome {
+    const jobs = parseJobs(newJobs.map(([body, options]) => [queue, body, options]));
+    if ('form' in jobs) return jobs;
+    return this.#adder.check(jobs, at) ?? result(encode(this.#adder.add(jobs, at)));
+  }
+
+  #commit([acks, newJobs]: ArgumentOf<'queue.commit'>, { queue, at }: QueueCommandContext): Outcome {
+    const committed = this.#ackAndAdd(
+      acks.map((ack) => [queue, ...ack]),
+      newJobs,
+      at,
+    );
+    return 'form' in committed ? committed : result(encode([committed.statuses, committed.added]));
+  }
+
+  /** Runs the queue part of a transaction. Returns an error response and changes nothing if any of it would fail. */
+  commitAcrossQueues(
+    acks: readonly AddressedAck[],
+    newJobs: readonly AddressedJob[],
+    at: Position,
+    effects: Effects,
+  ): AddResult[] | Outcome {
+    const [queue] = acks[0] ?? newJobs[0] ?? [];
+    if (queue === undefined) return [];
+    const named = acks.map(([name, ...ack]): AddressedAck => [queueOrDefault(name), ...ack]);
+    const committed = this.#queues.runOnQueue(queue, at, effects, () => this.#ackAndAdd(named, newJobs, at));
+    return 'form' in committed ? committed : committed.added;
+  }
+
+  /** Acknowledges first, so that a job can be followed by one with its own unique key. */
+  #ackAndAdd(acks: readonly AddressedAck[], newJobs: readonly AddressedJob[], at: Instant): Committed | Outcome {
+    const lifecycle = this.#lifecycle;
+    const jobs = parseJobs(newJobs);
+    if ('form' in jobs) return jobs;
+    for (const [queue, id, delivery] of acks) {
+      const invalidReceipt = checkAckedJobsExist(lifecycle, queue, [[id, delivery]]);
+      if (invalidReceipt !== undefined) return invalidReceipt;
+    }
+    const acked = new Set(acks.map(([queue, id]) => `${id} ${queue}`));
+    const rejection = this.#adder.check(jobs, at, (queue, id) => acked.has(`${id} ${queue}`));
+    if (rejection !== undefined) return rejection;
+    const statuses = acks.map(([queue, id, delivery, jobResult]) => {
+      const { code, location } = checkReceipt(lifecycle, queue, id, delivery);
+      if (location === undefined) return ACK_STATUS.late;
+      completeJob(lifecycle, queue, location, at, jobResult);
+      lifecycle.wake(queue);
+      return code;
+    });
+    return { statuses, added: this.#adder.add(jobs, at) };
+  }
+}

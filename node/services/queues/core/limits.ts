@@ -1,0 +1,68 @@
+/** The resource limits of a shard's queues. */
+import { LIMITS } from '../../../../protocol/limits.js';
+import { FLOW_SERVICE } from '../../../../protocol/schema/services/flows.js';
+import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/job-admin.js';
+import { JOB_SERVICE } from '../../../../protocol/schema/services/jobs.js';
+import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queue-throttles.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { type LimitValues, toLimitValues } from '../../../../protocol/schema/services/service.js';
+
+export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
+  /** Maximum size of one message body. Error: `TOO_BIG`. */
+  readonly body_bytes_max: number;
+  /** Maximum number of messages per queue. Error: `QUEUE_FULL`. */
+  readonly messages_max: number;
+  /** Maximum total size of message bodies per queue. Error: `QUEUE_FULL`. */
+  readonly bytes_max: number;
+  /** Maximum number of waiting commands per queue. Error: `WAIT_LIMIT`. */
+  readonly waiters_max: number;
+  /** Maximum queues with messages or waiters, and separately maximum queues with settings. Error: `QUEUE_LIMIT`. */
+  readonly queues_max: number;
+  /** A shard holds at most the equivalent of this many full queues, because the message index must fit in memory. */
+  readonly full_queues_max: number;
+  /** Maximum total size of deduplication IDs per queue. Further messages with such an ID get `QUEUE_FULL`. */
+  readonly dedup_bytes_max: number;
+  /** Maximum deduplication IDs of recurring messages (of all messages, until the shard uses wall-clock time). */
+  readonly dedup_ids_max: number;
+  /** Maximum number of stored errors of dead letters, and separately of retried jobs. Further errors are dropped. */
+  readonly reasons_max: number;
+  /** Number of stored errors of dead letters, and separately of retried jobs, from which stack traces are dropped. */
+  readonly stacks_max: number;
+  readonly schedules_max: number;
+  readonly job_events_max: number;
+  readonly job_events_bytes_max: number;
+  /** Maximum number of rows with job times. Jobs that need a further row have no times. */
+  readonly job_time_rows_max: number;
+  /** Maximum total size of the large bodies of completed jobs. The oldest are dropped. */
+  readonly completed_bodies_bytes_max: number;
+  /** Maximum number of message groups that wait for the handler of a removed job. */
+  readonly group_holds_max: number;
+  /** Maximum number of paused or rate-limited message groups. Further groups are not rate-limited. */
+  readonly throttled_groups_max: number;
+  /** Maximum total size of the rows of all job tables. Error: `QUEUE_FULL`. */
+  readonly job_data_bytes_max: number;
+}
+
+const { limits } = QUEUE_SERVICE;
+
+export const QUEUE_LIMITS: QueueLimits = {
+  ...toLimitValues(FLOW_SERVICE.limits),
+  body_bytes_max: LIMITS.body_bytes_max,
+  messages_max: limits.queue_messages_max.value,
+  bytes_max: limits.queue_bytes_max.value,
+  waiters_max: limits.queue_waiters_max.value,
+  queues_max: limits.queues_max.value,
+  full_queues_max: 4,
+  dedup_bytes_max: limits.dedup_bytes_max.value,
+  dedup_ids_max: limits.dedup_ids_max.value,
+  reasons_max: limits.reasons_max.value,
+  stacks_max: limits.stacks_max.value,
+  schedules_max: limits.schedules_max.value,
+  job_events_max: limits.job_events_max.value,
+  job_events_bytes_max: limits.job_events_bytes_max.value,
+  job_time_rows_max: JOB_ADMIN_SERVICE.limits.job_time_rows_max.value,
+  completed_bodies_bytes_max: JOB_ADMIN_SERVICE.limits.completed_bodies_bytes_max.value,
+  group_holds_max: limits.group_holds_max.value,
+  throttled_groups_max: QUEUE_THROTTLE_SERVICE.limits.throttled_groups_max.value,
+  job_data_bytes_max: JOB_SERVICE.limits.job_data_bytes_max.value,
+};

@@ -1,0 +1,218 @@
+/** Read-only operations that inspect queues, messages and schedules. */
+
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { toPositional } from '../../../../protocol/schema/services/queue-settings.js';
+import {
+  LEGACY_STATES,
+  MESSAGE_STATES,
+  type MessageState,
+  QUEUE_SERVICE,
+} from '../../../../protocol/schema/services/queues.js';
+import { matchesGlob } from '../../../engine/glob.js';
+import { PermittedNames } from '../../../engine/listing-scope.js';
+import { listAllOrReject, ResponsePage } from '../../../engine/paging.js';
+import { RULES_V4 } from '../../../engine/rules.js';
+import { type Instant, type Outcome, result } from '../../../engine/service.js';
+import { compareStrings } from '../../../engine/tables/table-keys.js';
+import type { WaitQueues } from '../../../engine/wait-queues.js';
+import { BLOCKED_DUE_TIME, failuresOf } from '../../messages/state-bits.js';
+import { type LastJobEvent, rejectNotRetained } from '../events/events.js';
+import type { Schedules } from '../schedules/schedules.js';
+import type { MessageLifecycle } from './message-lifecycle.js';
+import { LEGACY_STATE_MASKS, legacyStateName, STATE_MASKS, stateNameAt } from './state-names.js';
+
+const RESPONSE_ROWS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+/** Maximum size of the message bodies that one response contains or loads, unless a single body is larger. */
+export const RESPONSE_BYTES_MAX = 500_000;
+const ALL_STATES_MASK = MESSAGE_STATES.reduce((stateMask, state) => stateMask | STATE_MASKS[state], 0);
+
+/**
+ * Returns rows of [id, state, body, deliveries, failures, ms until the state changes, reason, priority]. Unless
+ * `allStates` is true, blocked messages are reported as `delayed`.
+ */
+export function peekMessages(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  argument: ArgumentOf<'queue.peek'>,
+  allStates: boolean,
+  now: Instant,
+): unknown[] {
+  const [state, fromPriority, id, limit] = argument;
+  const stateMask = state === '' ? ALL_STATES_MASK : (allStates ? STATE_MASKS : LEGACY_STATE_MASKS)[state];
+  const responsePage = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
+  let bytes = 0;
+  for (const [location, priority] of lifecycle.messages.find(queue)?.messagesAfter(fromPriority, id, stateMask) ?? []) {
+    const { page } = location;
+    // An evicted body costs a read of its whole page from the state store, which delays all other requests.
+    bytes += page.isEvicted && !isFencedRead(now) ? page.bytes : page.lengthAt(location.slot);
+    if (responsePage.isFull || (responsePage.rows.length > 0 && bytes > RESPONSE_BYTES_MAX)) break;
+    const body = location.backlog.bodyOf(page, location.slot);
+    const { bits, due } = page.recordAt(location.slot);
+    const stateName = allStates ? stateNameAt(location) : legacyStateName(bits);
+    const left_ms = timeUntilStateChange(stateName, due, now);
+    const reason = lifecycle.deadLetterReasons.reasonOf(queue, location.id);
+    const deliveries = lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits);
+    responsePage.add([location.id, stateName, body, deliveries, failuresOf(bits), left_ms, reason, priority]);
+  }
+  return responsePage.rows;
+}
+
+/** Returns the ms until a delay or a visibility timeout ends, or 0 if the message has neither. */
+export function timeUntilStateChange(state: MessageState, due: number, now: Instant): number {
+  if (state === 'ready' || due === BLOCKED_DUE_TIME) return 0;
+  return Math.max(0, due - (state === 'taken' ? now.time : now.date));
+}
+
+/** Returns whether the job has ended (is a dead letter or is gone), and its last retained event. */
+export function getJobStatus(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  id: number,
+  now: Instant,
+): [hasEnded: boolean, LastJobEvent | null] {
+  const location = lifecycle.messages.find(queue)?.find(id);
+  const hasEnded = location === undefined ? id <= lifecycle.ids.last(queue) : stateNameAt(location) === 'dead';
+  const lastEvent = lifecycle.events.lastEventOf(queue, id, now.date);
+  const [event] = lastEvent ?? [];
+  // A redrive before `RULES_V4` recorded no event, so a `dead` event can be out of date.
+  const isOutdated = now.rulesVersion >= RULES_V4 && event === 'dead' && !hasEnded;
+  return [hasEnded, isOutdated ? null : lastEvent];
+}
+
+/** Serves `queue.result`. A caller that was waiting when the queue was deleted learns that its job has ended. */
+export function getJobResult(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  [id, isWaiting]: ArgumentOf<'queue.result'>,
+  now: Instant,
+): Outcome {
+  const status = getJobStatus(lifecycle, queue, id, now);
+  const [hasEnded] = status;
+  if (lifecycle.events.retentionOf(queue) > 0) return result(encode(status));
+  if (!isWaiting || !hasEnded) return rejectNotRetained(queue);
+  return result(encode([true, lifecycle.events.lastStoredEventOf(queue, id, now.date)]));
+}
+
+export interface QueueView {
+  readonly name: string;
+  readonly ready: number;
+  /** Number of delayed messages, including those that are blocked by their message group. */
+  readonly delayed: number;
+  /** Number of messages that are blocked by their message group. Omitted if 0. */
+  readonly blocked?: number;
+  readonly taken: number;
+  readonly dead: number;
+  /** The queue's last message ID, which approximates the number of messages ever produced. */
+  readonly came: number;
+  /** Latest progress percentages of running jobs. Omitted if no job has reported progress. */
+  readonly progress?: readonly number[];
+  /** Sessions that have in-flight messages from the queue, or are waiting for messages. */
+  readonly sessions: readonly number[];
+}
+
+export function toQueueView(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string): QueueView {
+  const [ready = 0, delayed = 0, taken = 0, dead = 0] = LEGACY_STATES.map((state) =>
+    lifecycle.countInStates(name, LEGACY_STATE_MASKS[state]),
+  );
+  const progress = lifecycle.events.recentProgress(name);
+  const sessions = workerSessionsOf(lifecycle, waiters, name);
+  const blocked = lifecycle.countInStates(name, STATE_MASKS.blocked);
+  const counts = {
+    name,
+    ready,
+    delayed,
+    ...(blocked > 0 && { blocked }),
+    taken,
+    dead,
+    came: lifecycle.ids.last(name),
+    sessions,
+  };
+  return progress.length === 0 ? counts : { ...counts, progress };
+}
+
+function workerSessionsOf(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string): number[] {
+  const workers = new Set<number>();
+  lifecycle.messages.find(name)?.forEachInFlight((session) => workers.add(session));
+  for (const { session } of waiters.waitersFor(name)) workers.add(session);
+  return [...workers];
+}
+
+/** Returns one row per queue, sorted by name: the name, the fields of `queueStatsRow`, and the blocked count. */
+export function listQueues(
+  lifecycle: MessageLifecycle,
+  waiters: WaitQueues,
+  schedules: Schedules,
+  argument: ArgumentOf<'queue.list'>,
+  now: Instant,
+  scope = PermittedNames.ALL,
+): unknown[] {
+  const [glob, after, limit] = argument;
+  const names = new Set([...waiters.names(), ...lifecycle.settings.configuredQueues()]);
+  for (const { name } of lifecycle.messages.nonEmptyQueues()) names.add(name);
+  if (now.rulesVersion >= RULES_V4)
+    for (const name of [
+      ...schedules.queueNames(),
+      ...lifecycle.events.retainingQueues(),
+      ...lifecycle.rates.limitedQueues(),
+      ...lifecycle.queueThrottles.queueNames(),
+    ])
+      names.add(name);
+  const matching = [...names]
+    .filter((name) => name > after && scope.has(name) && (glob === '' || matchesGlob(name, glob)))
+    .sort(compareStrings);
+  const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
+  for (const name of matching)
+    if (
+      page.isFull ||
+      !page.add([
+        name,
+        ...queueStatsRow(lifecycle, waiters, name, now),
+        ...blockedCountField(lifecycle, name, now),
+        ...rateLimitsField(lifecycle, name, now),
+      ])
+    )
+      break;
+  return page.rows;
+}
+
+/** Returns all requested stack traces or an error, because clients match them to IDs by position. */
+export function getStackTraces(lifecycle: MessageLifecycle, queue: string, [ids]: ArgumentOf<'queue.stacks'>): Outcome {
+  const traces = ids.map((id) => lifecycle.deadLetterReasons.stackOf(queue, id));
+  return listAllOrReject(traces, ids.length, 'request fewer stack traces at a time');
+}
+
+/** Returns [ready, delayed, taken, dead, age of the oldest ready message, workers, settings]. */
+export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant): unknown[] {
+  const counts = LEGACY_STATES.map((state) => lifecycle.countInStates(name, LEGACY_STATE_MASKS[state]));
+  const age = isFencedRead(now) ? 0 : (lifecycle.messages.find(name)?.readyAge(now.time) ?? 0);
+  return [
+    ...counts,
+    age,
+    workerSessionsOf(lifecycle, waiters, name).length,
+    toPositional(lifecycle.settings.get(name)),
+  ];
+}
+
+/** The blocked count of `queue.list` and `queue.find`. Omitted before `RULES_V4`, as responses can be replicated. */
+export function blockedCountField(lifecycle: MessageLifecycle, name: string, { rulesVersion }: Instant): number[] {
+  return rulesVersion >= RULES_V4 ? [lifecycle.countInStates(name, STATE_MASKS.blocked)] : [];
+}
+
+/** The rate limits and the timed pause in a row of `queue.list`. Omitted if the queue has neither. */
+function rateLimitsField(
+  { settings, rates, queueThrottles }: MessageLifecycle,
+  name: string,
+  now: Instant,
+): number[][] {
+  const { rate_period_ms, group_rate, group_rate_period_ms } = settings.get(name);
+  const rate = rates.rateOf(name);
+  const { paused_ms } = queueThrottles.remaining(name, now.date);
+  if (now.rulesVersion < RULES_V4 || rate + group_rate + paused_ms === 0) return [];
+  return [[rate, rate_period_ms, group_rate, group_rate_period_ms, paused_ms]];
+}
+
+/** True for a fenced read, which runs as a log entry, so its response must not depend on replica-local data. */
+function isFencedRead(now: Instant): boolean {
+  return 'index' in now;
+}

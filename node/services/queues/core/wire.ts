@@ -1,0 +1,77 @@
+/** Fast hand-written MessagePack codecs for frequent queue commands. Tests compare them with the generic codec. */
+import { FieldError } from '../../../../protocol/encoding/fields.js';
+import { MsgpackReader } from '../../../../protocol/encoding/reader.js';
+import { createScratchBuffer, MsgpackWriter } from '../../../../protocol/encoding/writer.js';
+import { LIMITS } from '../../../../protocol/limits.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+
+const { body_bytes_max, name_length_max } = LIMITS;
+const { value: messages_max } = QUEUE_SERVICE.limits.messages_per_command_max;
+
+const scratch = createScratchBuffer();
+const reader = new MsgpackReader('the argument');
+
+/** Returns undefined if `body` is not a `queue.produce` argument. The decoded messages share memory with `body`. */
+export function decodeProduce(body: Buffer): ArgumentOf<'queue.produce'> | undefined {
+  return reader.tryReadArray(body, 2, () => [
+    readTuples(5, () => [
+      reader.view(body_bytes_max),
+      reader.u53(),
+      reader.u32(),
+      reader.text(name_length_max),
+      reader.u53(),
+    ]),
+    reader.u53(),
+  ]);
+}
+
+/** Returns undefined if `body` is not a `queue.enqueue_many` argument. The decoded messages share memory with `body`. */
+export function decodeEnqueueMany(body: Buffer): ArgumentOf<'queue.enqueue_many'> | undefined {
+  return reader.tryReadArray(body, 1, () => {
+    const bodies: Buffer[] = [];
+    for (let remaining = reader.arrayLength(messages_max); remaining > 0; remaining--)
+      bodies.push(reader.view(body_bytes_max));
+    return [bodies];
+  });
+}
+
+/** Returns undefined if `body` is not a `queue.consume` argument. */
+export function decodeConsume(body: Buffer): ArgumentOf<'queue.consume'> | undefined {
+  return reader.tryReadArray(body, 4, () => [reader.u32(), reader.u32(), reader.u32(), reader.flag()]);
+}
+
+/** Returns undefined if `body` is not a `queue.ack` argument. The follow-up messages share memory with `body`. */
+export function decodeAck(body: Buffer): ArgumentOf<'queue.ack'> | undefined {
+  return reader.tryReadArray(body, 2, () => [
+    readTuples(2, () => [reader.u53(), reader.u32()]),
+    readTuples(4, () => [reader.text(name_length_max), reader.view(body_bytes_max), reader.u53(), reader.u32()]),
+  ]);
+}
+
+export function encodeProduceResults(list: readonly (readonly [id: number, duplicate: boolean])[]): Buffer {
+  const out = new MsgpackWriter(scratch).array(list.length);
+  for (const [id, duplicate] of list) out.array(2).uint(id).flag(duplicate);
+  return out.copy();
+}
+
+export function encodeMessageIds(ids: readonly number[]): Buffer {
+  const out = new MsgpackWriter(scratch).array(ids.length);
+  for (const id of ids) out.uint(id);
+  return out.copy();
+}
+
+export function encodeAckResults(list: readonly (readonly [code: number, delivery: number])[]): Buffer {
+  const out = new MsgpackWriter(scratch).array(list.length);
+  for (const [code, delivery] of list) out.array(2).uint(code).uint(delivery);
+  return out.copy();
+}
+
+function readTuples<T>(fieldCount: number, readTuple: () => T): T[] {
+  const list: T[] = [];
+  for (let remaining = reader.arrayLength(messages_max); remaining > 0; remaining--) {
+    if (reader.arrayLength(fieldCount) !== fieldCount) throw new FieldError(`expected a list of ${fieldCount} items`);
+    list.push(readTuple());
+  }
+  return list;
+}

@@ -1,0 +1,251 @@
+/**
+ * Unique jobs. The unfinished jobs of a key form a doubly linked list, in which only the first job can be delivered.
+ * Producers add at most one successor to the first job. Redriven dead letters can make the list longer.
+ *
+ * A key belongs to a message group, which already runs its jobs one at a time. Only jobs without a message group are
+ * therefore blocked here, and no job is ever blocked for both reasons.
+ */
+import { flag, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../../protocol/limits.js';
+import type { JobOptionValues } from '../../../../protocol/schema/services/job-options.js';
+import { type Outcome, rejection } from '../../../engine/service.js';
+import type { PagedIndex } from '../../../engine/tables/paged-table.js';
+import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
+import { numberRow } from '../../../engine/tables/stored-table.js';
+import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import type { MessageStore } from '../../messages/message-store.js';
+import { BLOCKED_DUE_TIME, hasExpiry, STATES, stateOf, withState } from '../../messages/state-bits.js';
+import type { ShardQueueCounts } from '../core/counts.js';
+import type { JobFeature, JobProperty, NewJob } from '../core/job-feature.js';
+import { type JobRowCodec, type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
+import { stateNameAt } from '../core/state-names.js';
+import type { GroupHolds } from '../delivery/group-holds.js';
+
+/** The part of `MessageLifecycle` that unique jobs use. */
+interface UniqueJobHost {
+  readonly messages: MessageStore;
+  readonly jobTables: JobTables;
+  readonly groupHolds: GroupHolds;
+  readonly counts: ShardQueueCounts;
+  unblock(queue: string, id: number): void;
+  wake(queue: string): void;
+}
+
+interface UniqueJob {
+  readonly group: string;
+  readonly key: string;
+  /** A dead job is in no list. It remembers its key for a redrive. */
+  readonly isDead: boolean;
+  /** The neighbours in the key's list. 0: none. */
+  readonly previousId: number;
+  readonly nextId: number;
+  /** The wall-clock time at which the delay of a blocked job ends. 0: no delay. */
+  readonly due: number;
+}
+
+/** The newest unfinished job of a key. */
+export interface KeyHolder {
+  readonly id: number;
+  readonly isInFlight: boolean;
+  readonly bodyBytes: number;
+  /** The wall-clock time at which the job's delay or retry backoff ends. 0: no delay. */
+  readonly due: number;
+}
+
+const SCOPED_KEY = tupleKey('string', 'string', 'string');
+type ScopedKey = TupleKey<readonly ['string', 'string', 'string']>;
+
+/** The size of the numbers in a job's row, and of its key's row without the names. */
+const FIXED_BYTES = 64;
+const NAME = text(LIMITS.name_length_max);
+const JOB_FIELDS = tuple(NAME, NAME, flag, u53, u53, u53);
+const JOB_ROW: JobRowCodec<UniqueJob> = {
+  sizeOf: ({ group, key }) => sizeOfRows(group, key),
+  pack: ({ group, key, isDead, previousId, nextId, due }) => [group, key, isDead, previousId, nextId, due],
+  unpack(packed) {
+    const [group, key, isDead, previousId, nextId, due] = JOB_FIELDS.check(packed);
+    return { group, key, isDead, previousId, nextId, due };
+  },
+};
+
+export class UniqueJobs implements JobFeature {
+  readonly #lifecycle: UniqueJobHost;
+  /** The row of a job that was removed in flight stays until its delivery ends (see `GroupHolds`). */
+  readonly #jobs: JobTable<UniqueJob>;
+  /** The ID of the last job in each list, by queue, message group and key. */
+  readonly #lastIds: PagedIndex<ScopedKey, number>;
+
+  constructor(tables: Tables, lifecycle: UniqueJobHost) {
+    this.#lifecycle = lifecycle;
+    this.#jobs = lifecycle.jobTables.open('queues.unique', JOB_ROW, { outlivesJob: true });
+    this.#lastIds = openPagedV5(tables, 'queues.unique.keys', SCOPED_KEY, {
+      ...numberRow,
+      since: 5,
+      bytesOf: ([queue, group, key]) => FIXED_BYTES + queue.length + group.length + key.length,
+    });
+  }
+
+  check(jobs: readonly NewJob[]): Outcome | undefined {
+    for (const { options } of jobs) {
+      const problem = describeOptionConflict(options);
+      if (problem !== undefined) return rejection('INVALID', problem);
+    }
+    return undefined;
+  }
+
+  rowBytesOf({ queue, options: { unique, group = '' } }: NewJob): number {
+    return unique === undefined ? 0 : jobRowBytes(queue, sizeOfRows(group, unique));
+  }
+
+  /** Returns the job of which `job` is a duplicate, or undefined if `job` has no key or its key is free. */
+  findHolder(job: NewJob, date: number): KeyHolder | undefined {
+    const { queue, options } = job;
+    const { group = '' } = options;
+    let location = this.#locateLast(job);
+    while (location !== undefined && hasExpired(location, date))
+      location = this.#locate(queue, this.#rowOf(queue, location.id).previousId);
+    if (location === undefined) return undefined;
+    const { page, slot } = location;
+    const state = stateNameAt(location);
+    let due = 0;
+    // A job in a message group has no delay to pass on.
+    if (state === 'delayed' && group === '') due = page.dueAt(slot);
+    if (state === 'blocked') due = this.#rowOf(queue, location.id).due;
+    return { id: location.id, isInFlight: state === 'taken', bodyBytes: page.lengthAt(slot), due };
+  }
+
+  /** Returns the newest job with the key of `job` if it has expired, but is still stored because it is waiting. */
+  findExpired(job: NewJob, date: number): MessageLocation | undefined {
+    const location = this.#locateLast(job);
+    return location !== undefined && hasExpired(location, date) ? location : undefined;
+  }
+
+  /** Appends a new or redriven job to the list of its key. Returns the ID of the job that it waits for, or 0. */
+  join(queue: string, id: number, group: string, key: string, isNew: boolean): number {
+    const previousId = this.#lastIds.get([queue, group, key]) ?? 0;
+    this.#lastIds.put([queue, group, key], id, previousId === 0);
+    if (previousId !== 0) this.#update(queue, previousId, { nextId: id });
+    const due = previousId !== 0 && group === '' ? this.#block(queue, id) : 0;
+    this.#jobs.put(queue, id, { group, key, isDead: false, previousId, nextId: 0, due }, isNew);
+    return previousId;
+  }
+
+  /** True if the job has a key that only this class serializes, because the job has no message group. */
+  canBlockOthers(queue: string, id: number): boolean {
+    return this.#jobs.get(queue, id)?.group === '';
+  }
+
+  /** Forgets a job that no longer exists, and unblocks its successor. */
+  release(queue: string, id: number): void {
+    const job = this.#jobs.get(queue, id);
+    if (job === undefined) return;
+    if (!job.isDead) this.#leave(queue, job);
+    this.#jobs.delete(queue, id);
+  }
+
+  onCompleted(queue: string, id: number): void {
+    this.release(queue, id);
+  }
+
+  onDeleted(queue: string, id: number): void {
+    const isStillRunning = this.#lifecycle.groupHolds.hasJob(queue, id) && this.canBlockOthers(queue, id);
+    if (!isStillRunning) this.release(queue, id);
+  }
+
+  onDead(queue: string, id: number): void {
+    const job = this.#jobs.get(queue, id);
+    if (job === undefined) return;
+    this.#leave(queue, job);
+    this.#jobs.put(queue, id, { ...job, isDead: true, previousId: 0, nextId: 0, due: 0 });
+  }
+
+  onRedriven(queue: string, id: number): void {
+    const job = this.#jobs.get(queue, id);
+    if (job !== undefined) this.join(queue, id, job.group, job.key, false);
+  }
+
+  describe(queue: string, id: number): JobProperty[] {
+    const job = this.#jobs.get(queue, id);
+    if (job === undefined) return [];
+    const properties: JobProperty[] = [['unique', job.key]];
+    if (job.previousId !== 0 && job.group === '') properties.push(['blockedBy', job.previousId]);
+    return properties;
+  }
+
+  #leave(queue: string, { group, key, previousId, nextId }: UniqueJob): void {
+    if (previousId !== 0) this.#update(queue, previousId, { nextId });
+    if (nextId !== 0) {
+      this.#update(queue, nextId, { previousId });
+      if (previousId === 0 && group === '') this.#unblock(queue, nextId);
+    } else if (previousId !== 0) this.#lastIds.put([queue, group, key], previousId);
+    else this.#lastIds.delete([queue, group, key]);
+  }
+
+  /** Blocks a ready or delayed job. Returns the time at which its delay ends, or 0. */
+  #block(queue: string, id: number): number {
+    const location = this.#locate(queue, id) as MessageLocation;
+    const record = location.page.recordAt(location.slot);
+    const due = stateNameAt(location) === 'delayed' ? record.due : 0;
+    location.backlog.setState(location, {
+      ...record,
+      bits: withState(record.bits, STATES.delayed),
+      due: BLOCKED_DUE_TIME,
+    });
+    const { counts, messages } = this.#lifecycle;
+    counts.latencies.stopTiming(queue, id, messages.time);
+    return due;
+  }
+
+  #unblock(queue: string, id: number): void {
+    const { due } = this.#rowOf(queue, id);
+    if (due === 0) {
+      this.#lifecycle.unblock(queue, id);
+      this.#lifecycle.wake(queue);
+      return;
+    }
+    // If the delay has already ended, the job's timer fires immediately.
+    const location = this.#locate(queue, id) as MessageLocation;
+    location.backlog.setState(location, { ...location.page.recordAt(location.slot), due });
+  }
+
+  #update(queue: string, id: number, change: Partial<UniqueJob>): void {
+    this.#jobs.put(queue, id, { ...this.#rowOf(queue, id), ...change });
+  }
+
+  #rowOf(queue: string, id: number): UniqueJob {
+    return this.#jobs.get(queue, id) as UniqueJob;
+  }
+
+  #locateLast({ queue, options: { unique, group = '' } }: NewJob): MessageLocation | undefined {
+    const id = unique === undefined ? undefined : this.#lastIds.get([queue, group, unique]);
+    return id === undefined ? undefined : this.#locate(queue, id);
+  }
+
+  #locate(queue: string, id: number): MessageLocation | undefined {
+    return this.#lifecycle.messages.find(queue)?.find(id);
+  }
+}
+
+/** A blocked or delayed job has no timer for its expiry, so it is deleted only when its turn comes. */
+function hasExpired({ page, slot }: MessageLocation, date: number): boolean {
+  const { bits, expiry } = page.recordAt(slot);
+  return stateOf(bits) === STATES.delayed && hasExpiry(bits) && expiry <= date;
+}
+
+/** The names count twice, because they are in the job's row and in the key's row. */
+function sizeOfRows(group: string, key: string): number {
+  return FIXED_BYTES + 2 * (Buffer.byteLength(group) + Buffer.byteLength(key));
+}
+
+function describeOptionConflict({ unique, on_duplicate, dedup, group, delay_ms }: JobOptionValues): string | undefined {
+  if (unique === undefined)
+    return on_duplicate && `'${on_duplicate}' for duplicates needs a unique key: set \`unique\``;
+  if (dedup !== undefined)
+    return 'a job cannot have both `unique` and `dedup`: use `unique` to hold a key until the job ends, or `dedup` to hold it for a fixed time';
+  if (on_duplicate !== 'debounce' || delay_ms) return undefined;
+  return group === undefined
+    ? "'debounce' needs a delay greater than 0: set `delay_ms`, or use 'replace'"
+    : "a job in a message group cannot be debounced, because it cannot have a delay: use 'replace'";
+}

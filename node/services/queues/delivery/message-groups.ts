@@ -1,0 +1,197 @@
+/** Message groups: each message is delivered only after the previous one in its group is finished or dead-lettered. */
+import { list, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../../protocol/limits.js';
+import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
+import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
+import { numberRow } from '../../../engine/tables/stored-table.js';
+import type { SortedIndex } from '../../../engine/tables/table.js';
+import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+
+/** The state of a message within its message group. Only the `active` message can be delivered. */
+const MEMBER_STATE = { blocked: 0, active: 1, dead: 2 } as const;
+
+interface GroupMember {
+  readonly group: string;
+  readonly state: number;
+}
+
+/** The blocked messages of a message group that has an active message. */
+interface BlockedList {
+  readonly activeId: number;
+  /** The lowest IDs of the blocked messages, ascending. Never empty while any message is blocked. */
+  readonly nextIds: readonly number[];
+  /** Number of further blocked messages, which are in the overflow table. */
+  readonly overflowCount: number;
+}
+
+/** Maximum length of `nextIds`. A range scan of the state store is slow, so one scan fetches this many IDs. */
+const NEXT_BLOCKED_IDS_MAX = 32;
+const EMPTY_BLOCKED_LIST: BlockedList = { activeId: 0, nextIds: [], overflowCount: 0 };
+
+const MESSAGE_KEY = tupleKey('string', 'number');
+type GroupMemberKey = TupleKey<readonly ['string', 'number']>;
+const GROUP_KEY = tupleKey('string', 'string');
+type GroupKey = TupleKey<readonly ['string', 'string']>;
+const OVERFLOW_KEY = tupleKey('string', 'string', 'number');
+type OverflowKey = TupleKey<readonly ['string', 'string', 'number']>;
+
+const MEMBER_FIELDS = tuple(text(LIMITS.name_length_max), u32);
+const MEMBER_ROW: PagedRowCodec<GroupMemberKey, GroupMember> = {
+  since: 4,
+  bytesOf: ([queue], { group }) => 80 + queue.length + group.length,
+  pack: ({ group, state }) => [group, state],
+  unpack(packed) {
+    const [group, state] = MEMBER_FIELDS.check(packed);
+    return { group, state };
+  },
+};
+const BLOCKED_LIST_FIELDS = tuple(list(u53, NEXT_BLOCKED_IDS_MAX), u53, u53);
+const BLOCKED_LIST_ROW: PagedRowCodec<GroupKey, BlockedList> = {
+  bytesOf: ([queue, group], { nextIds }) => 120 + queue.length + group.length + 8 * nextIds.length,
+  pack: ({ nextIds, overflowCount, activeId }) => [nextIds, overflowCount, activeId],
+  unpack(packed) {
+    const [nextIds, overflowCount, activeId] = BLOCKED_LIST_FIELDS.check(packed);
+    return { activeId, nextIds, overflowCount };
+  },
+};
+const OVERFLOW_ROW: PagedRowCodec<OverflowKey, number> = {
+  ...numberRow,
+  bytesOf: ([queue, group]) => 40 + queue.length + group.length,
+};
+
+export class MessageGroups {
+  readonly #members: PagedIndex<GroupMemberKey, GroupMember>;
+  /** Derived index of blocked messages. Its split with `#overflow` differs between replicas and must not matter. */
+  readonly #blockedLists: SortedIndex<GroupKey, BlockedList>;
+  readonly #overflowBlockedIds: PagedIndex<OverflowKey, number>;
+  /** Derived count of grouped messages per queue, so that queues without message groups never read the state store. */
+  readonly #memberCounts: SortedIndex<string, number>;
+
+  constructor(tables: Tables) {
+    this.#members = openPagedV5(tables, 'queues.groups', MESSAGE_KEY, {
+      ...MEMBER_ROW,
+      rebuildDerivedRows: ([queue, id], { group, state }) => {
+        this.#adjustMemberCount(queue, 1);
+        if (state === MEMBER_STATE.dead) return;
+        const blockedList = this.#blockedLists.get([queue, group]) ?? EMPTY_BLOCKED_LIST;
+        this.#blockedLists.put(
+          [queue, group],
+          state === MEMBER_STATE.blocked
+            ? this.#addBlocked(queue, group, blockedList, id)
+            : { ...blockedList, activeId: id },
+        );
+      },
+    });
+    this.#blockedLists = openPagedV5(tables, 'queues.groups.lines', GROUP_KEY, BLOCKED_LIST_ROW, true);
+    this.#overflowBlockedIds = openPagedV5(tables, 'queues.groups.overflow', OVERFLOW_KEY, OVERFLOW_ROW, true);
+    this.#memberCounts = openPagedV5(tables, 'queues.groups.counts', stringKey, numberRow, true);
+  }
+
+  hasActiveMessage(queue: string, group: string): boolean {
+    return this.#blockedLists.get([queue, group]) !== undefined;
+  }
+
+  /** Returns the ID of the message group's first message, which is the only one that can be delivered. */
+  activeIdOf(queue: string, group: string): number | undefined {
+    return this.#blockedLists.get([queue, group])?.activeId;
+  }
+
+  /** Adds a new message or a redriven dead letter to its message group. */
+  join(queue: string, group: string, id: number, isNew: boolean): void {
+    const blockedList = this.#blockedLists.get([queue, group]);
+    this.#members.put(
+      [queue, id],
+      { group, state: blockedList === undefined ? MEMBER_STATE.active : MEMBER_STATE.blocked },
+      isNew,
+    );
+    if (isNew) this.#adjustMemberCount(queue, 1);
+    this.#blockedLists.put(
+      [queue, group],
+      blockedList === undefined
+        ? { ...EMPTY_BLOCKED_LIST, activeId: id }
+        : this.#addBlocked(queue, group, blockedList, id),
+    );
+  }
+
+  /** Returns the name of the message's group, or '' if it has none. */
+  groupOf(queue: string, id: number): string {
+    return this.#findMember(queue, id)?.group ?? '';
+  }
+
+  /** Removes a deleted or dead-lettered message from its message group's order. Returns the unblocked ID, if any. */
+  leave(queue: string, id: number, isRemoved: boolean): number | undefined {
+    const member = this.#findMember(queue, id);
+    if (member === undefined) return undefined;
+    const { group, state } = member;
+    if (isRemoved) {
+      this.#members.delete([queue, id]);
+      this.#adjustMemberCount(queue, -1);
+    } else this.#members.put([queue, id], { group, state: MEMBER_STATE.dead });
+    if (state === MEMBER_STATE.dead) return undefined;
+    const blockedList = this.#blockedLists.get([queue, group]) ?? EMPTY_BLOCKED_LIST;
+    if (state === MEMBER_STATE.blocked) {
+      this.#blockedLists.put([queue, group], this.#removeBlocked(queue, group, blockedList, id));
+      return undefined;
+    }
+    const [nextId] = blockedList.nextIds;
+    if (nextId === undefined) this.#blockedLists.delete([queue, group]);
+    else {
+      this.#blockedLists.put(
+        [queue, group],
+        this.#removeBlocked(queue, group, { ...blockedList, activeId: nextId }, nextId),
+      );
+      this.#members.put([queue, nextId], { group, state: MEMBER_STATE.active });
+    }
+    return nextId;
+  }
+
+  #findMember(queue: string, id: number): GroupMember | undefined {
+    if (this.#members.size === 0 || this.#memberCounts.get(queue) === undefined) return undefined;
+    return this.#members.get([queue, id]);
+  }
+
+  #adjustMemberCount(queue: string, delta: number): void {
+    const count = (this.#memberCounts.get(queue) ?? 0) + delta;
+    if (count === 0) this.#memberCounts.delete(queue);
+    else this.#memberCounts.put(queue, count);
+  }
+
+  /** Returns the list with `id` added. A redriven message can have a lower ID than the blocked messages. */
+  #addBlocked(
+    queue: string,
+    group: string,
+    { activeId, nextIds, overflowCount }: BlockedList,
+    id: number,
+  ): BlockedList {
+    const isLast = id > (nextIds.at(-1) ?? 0);
+    if (isLast && (overflowCount > 0 || nextIds.length === NEXT_BLOCKED_IDS_MAX)) {
+      this.#overflowBlockedIds.put([queue, group, id], 0, true);
+      return { activeId, nextIds, overflowCount: overflowCount + 1 };
+    }
+    const ids = [...nextIds, id];
+    if (!isLast) ids.sort((a, b) => a - b);
+    if (ids.length <= NEXT_BLOCKED_IDS_MAX) return { activeId, nextIds: ids, overflowCount };
+    this.#overflowBlockedIds.put([queue, group, ids.pop() as number], 0, true);
+    return { activeId, nextIds: ids, overflowCount: overflowCount + 1 };
+  }
+
+  #removeBlocked(
+    queue: string,
+    group: string,
+    { activeId, nextIds, overflowCount }: BlockedList,
+    id: number,
+  ): BlockedList {
+    if (!nextIds.includes(id)) {
+      this.#overflowBlockedIds.delete([queue, group, id]);
+      return { activeId, nextIds, overflowCount: overflowCount - 1 };
+    }
+    const ids = nextIds.filter((otherId) => otherId !== id);
+    if (ids.length > 0 || overflowCount === 0) return { activeId, nextIds: ids, overflowCount };
+    // Starting the scan at `id` skips the deleted rows of earlier messages.
+    for (const [[, , blockedId]] of this.#overflowBlockedIds.scan([queue, group, id]))
+      if (ids.push(blockedId) === Math.min(overflowCount, NEXT_BLOCKED_IDS_MAX)) break;
+    for (const otherId of ids) this.#overflowBlockedIds.delete([queue, group, otherId]);
+    return { activeId, nextIds: ids, overflowCount: overflowCount - ids.length };
+  }
+}

@@ -1,0 +1,251 @@
+/**
+ * Isolates poison messages. A message that was in flight when its worker's session ended may have crashed the worker.
+ * It is therefore quarantined: it waits for an idle session, which then gets no other message for a limited time.
+ */
+
+import { flag, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues.js';
+import type { RowCodec } from '../../../engine/tables/stored-table.js';
+import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../../engine/tables/table.js';
+import { comparePairs, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+
+const QUARANTINE_MS = 60_000;
+/** Factor by which each further worker crash lengthens a quarantine, because a poison message can act slowly. */
+const QUARANTINE_GROWTH = 4;
+const QUARANTINE_MS_MAX = 43_200_000;
+/**
+ * After this many unconfirmed deliveries, a message counts as received, because it can crash a client that runs the
+ * handler before confirming. Even if 1,000 idle workers die together, a message rarely passes through more than 20.
+ */
+const UNCONFIRMED_DELIVERIES_MAX = 20;
+
+const MESSAGE_KEY = tupleKey('string', 'number');
+type QuarantineKey = TupleKey<readonly ['string', 'number']>;
+
+/** The position of a message in its queue's delivery order. */
+export interface DeliveryRank {
+  readonly priority: number;
+  readonly id: number;
+}
+/** The delivery order of quarantined messages: (queue, inverted priority, message ID). */
+const DELIVERY_ORDER_KEY = tupleKey('string', 'number', 'number');
+
+interface QuarantineRecord {
+  readonly priority: number;
+  /** How many sessions have ended without confirming that the message arrived. */
+  readonly unconfirmedDeliveryCount: number;
+  /** Duration of the message's quarantine. 0: the message is not quarantined. */
+  readonly quarantine_ms: number;
+  readonly awaitsIdleSession: boolean;
+  /** The session that is processing the message alone and gets no other until `isolatedUntil` (cluster time), or 0. */
+  readonly session: number;
+  readonly isolatedUntil: number;
+}
+
+const EMPTY_RECORD: QuarantineRecord = {
+  priority: 0,
+  unconfirmedDeliveryCount: 0,
+  quarantine_ms: 0,
+  awaitsIdleSession: false,
+  session: 0,
+  isolatedUntil: 0,
+};
+const RECORD_FIELDS = tuple(u32, u32, u53, flag, u53, u53);
+const RECORD_ROW: RowCodec<unknown, QuarantineRecord> = {
+  pack: ({ priority, unconfirmedDeliveryCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil }) => [
+    priority,
+    unconfirmedDeliveryCount,
+    quarantine_ms,
+    awaitsIdleSession,
+    session,
+    isolatedUntil,
+  ],
+  unpack(packed) {
+    const [priority, unconfirmedDeliveryCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil] =
+      RECORD_FIELDS.check(packed);
+    return { priority, unconfirmedDeliveryCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil };
+  },
+  since: 4,
+};
+
+/** What a worker receives: only the quarantined message with this ID, the next ready messages, or nothing yet. */
+export type DeliveryChoice = number | 'next' | 'later';
+
+export class PoisonQuarantine {
+  /** Sessions whose isolation has ended. The code that reads this set must clear it. */
+  readonly isolationEndedSessions = new Set<number>();
+  readonly #table: Table<QuarantineKey, QuarantineRecord>;
+  /** Derived index of the quarantined messages that wait for an idle session, in delivery order. */
+  readonly #waitingMessages: SortedIndex<TupleKey<readonly ['string', 'number', 'number']>, null> = createIndex(
+    DELIVERY_ORDER_KEY.compare,
+  );
+  readonly #waitingCountByQueue = new Map<string, number>();
+  /** Derived index: (end of the isolation, session) -> the message that the session has in isolation. */
+  readonly #byIsolationEnd: SortedIndex<readonly [number, number], QuarantineKey> = createIndex(comparePairs);
+  readonly #isolatedSessions = new Set<number>();
+
+  constructor(tables: Tables) {
+    this.#table = tables.open('queues.returned', MESSAGE_KEY, RECORD_ROW);
+  }
+
+  onRestored(): void {
+    for (const [key, record] of this.#table.scan()) this.#addToIndexes(key, record);
+  }
+
+  get isEmpty(): boolean {
+    return this.#table.size === 0;
+  }
+
+  has(queue: string, id: number): boolean {
+    return this.#recordOf(queue, id).quarantine_ms > 0;
+  }
+
+  waitingCountOf(queue: string): number {
+    return this.#waitingCountByQueue.get(queue) ?? 0;
+  }
+
+  /**
+   * Chooses what a worker receives. If quarantined messages precede the first ready message, an idle worker gets one,
+   * and one busy worker per quarantined message is held back until it is idle. `heldBack` counts those already held.
+   */
+  chooseDelivery(
+    queue: string,
+    session: number,
+    inFlightCount: number,
+    heldBack: number,
+    peekReady: () => DeliveryRank | undefined,
+  ): DeliveryChoice {
+    if (this.#isolatedSessions.has(session)) return 'later';
+    const waitingCount = this.waitingCountOf(queue);
+    if (waitingCount === 0) return 'next';
+    for (const [[, invertedPriority, id]] of this.#waitingMessages.scan([queue, 0, 0])) {
+      const ready = peekReady();
+      if (ready !== undefined && (invertPriority(ready.priority) - invertedPriority || ready.id - id) < 0)
+        return 'next';
+      if (inFlightCount === 0) return id;
+      return heldBack < waitingCount ? 'later' : 'next';
+    }
+    return 'next';
+  }
+
+  /** Records that a session ended before confirming the message. Returns true if it counts as received anyway. */
+  recordUnconfirmed(queue: string, id: number): boolean {
+    const record = this.#recordOf(queue, id);
+    if (record.unconfirmedDeliveryCount >= UNCONFIRMED_DELIVERIES_MAX) return true;
+    this.#put([queue, id], {
+      ...record,
+      unconfirmedDeliveryCount: record.unconfirmedDeliveryCount + 1,
+      session: 0,
+      isolatedUntil: 0,
+    });
+    return false;
+  }
+
+  /** Quarantines a message whose worker's session ended. `wasAlone`: the worker had no other message in flight. */
+  recordWorkerLoss(queue: string, { priority, id }: DeliveryRank, wasAlone: boolean): void {
+    const record = this.#recordOf(queue, id);
+    const quarantine_ms = wasAlone
+      ? record.quarantine_ms
+      : Math.min(record.quarantine_ms * QUARANTINE_GROWTH, QUARANTINE_MS_MAX);
+    this.#put([queue, id], {
+      ...record,
+      priority,
+      quarantine_ms: quarantine_ms || QUARANTINE_MS,
+      session: 0,
+      isolatedUntil: 0,
+    });
+  }
+
+  /** When a message's delay ends, starts or ends its wait for an idle session. Returns the wait in ms, or 0. */
+  toggleIdleSessionWait(queue: string, id: number): number {
+    const record = this.#recordOf(queue, id);
+    if (record.quarantine_ms === 0) return 0;
+    this.#put([queue, id], { ...record, awaitsIdleSession: !record.awaitsIdleSession });
+    return record.awaitsIdleSession ? 0 : record.quarantine_ms;
+  }
+
+  startIsolation(queue: string, id: number, session: number, time: number): void {
+    const record = this.#recordOf(queue, id);
+    this.#put([queue, id], {
+      ...record,
+      awaitsIdleSession: false,
+      session,
+      isolatedUntil: time + record.quarantine_ms,
+    });
+  }
+
+  /** Ends a message's wait for an idle session, because its previous worker holds it again. */
+  cancelIdleSessionWait(queue: string, id: number): void {
+    const record = this.#recordOf(queue, id);
+    if (record.awaitsIdleSession) this.#put([queue, id], { ...record, awaitsIdleSession: false });
+  }
+
+  endIsolation(queue: string, id: number): void {
+    const record = this.#recordOf(queue, id);
+    if (record.session > 0) this.#put([queue, id], { ...record, session: 0, isolatedUntil: 0 });
+  }
+
+  /** Ends the quarantine of a message that was deleted, or whose effect on workers is now known. */
+  remove(queue: string, id: number): void {
+    if (this.isEmpty) return;
+    const key: QuarantineKey = [queue, id];
+    const record = this.#table.get(key);
+    if (record === undefined) return;
+    this.#unindex(key, record);
+    this.#table.delete(key);
+  }
+
+  /** The cluster time at which the next session's isolation ends, or Infinity. */
+  deadline(): number {
+    return lowestKeyElement(this.#byIsolationEnd);
+  }
+
+  expireIsolations(time: number): void {
+    for (let first = this.#byIsolationEnd.first(); first !== undefined; first = this.#byIsolationEnd.first()) {
+      const [[isolatedUntil], [queue, id]] = first;
+      if (isolatedUntil > time) return;
+      this.endIsolation(queue, id);
+    }
+  }
+
+  #recordOf(queue: string, id: number): QuarantineRecord {
+    return this.isEmpty ? EMPTY_RECORD : (this.#table.get([queue, id]) ?? EMPTY_RECORD);
+  }
+
+  #put(key: QuarantineKey, record: QuarantineRecord): void {
+    const previous = this.#table.get(key);
+    if (previous !== undefined) this.#unindex(key, previous);
+    this.#table.put(key, record);
+    this.#addToIndexes(key, record);
+  }
+
+  #addToIndexes(key: QuarantineKey, { priority, awaitsIdleSession, session, isolatedUntil }: QuarantineRecord): void {
+    const [queue, id] = key;
+    if (awaitsIdleSession) {
+      this.#waitingMessages.put([queue, invertPriority(priority), id], null);
+      this.#waitingCountByQueue.set(queue, this.waitingCountOf(queue) + 1);
+    }
+    if (session === 0) return;
+    this.#byIsolationEnd.put([isolatedUntil, session], key);
+    this.#isolatedSessions.add(session);
+  }
+
+  #unindex(key: QuarantineKey, { priority, awaitsIdleSession, session, isolatedUntil }: QuarantineRecord): void {
+    const [queue, id] = key;
+    if (awaitsIdleSession) {
+      this.#waitingMessages.delete([queue, invertPriority(priority), id]);
+      const remaining = this.waitingCountOf(queue) - 1;
+      if (remaining > 0) this.#waitingCountByQueue.set(queue, remaining);
+      else this.#waitingCountByQueue.delete(queue);
+    }
+    if (session === 0) return;
+    this.#byIsolationEnd.delete([isolatedUntil, session]);
+    this.#isolatedSessions.delete(session);
+    this.isolationEndedSessions.add(session);
+  }
+}
+
+function invertPriority(priority: number): number {
+  return PRIORITY.highest - priority;
+}

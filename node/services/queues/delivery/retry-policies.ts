@@ -1,0 +1,59 @@
+/** Stores the retry options of jobs, and combines them with the settings of their queues. */
+import { orNull, tuple } from '../../../../protocol/encoding/fields.js';
+import {
+  RETRY_OPTIONS,
+  RETRY_POLICY_NAMES,
+  type RetryPolicyValues,
+} from '../../../../protocol/schema/services/retry-policy.js';
+import type { AddedJob, JobFeature, JobProperty, NewJob } from '../core/job-feature.js';
+import { type JobRowCodec, type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
+import type { QueueSettingsStore } from '../core/settings.js';
+
+type RetryOptions = Partial<RetryPolicyValues>;
+
+const ROW_BYTES = 24;
+/** A row has one value per name in `RETRY_POLICY_NAMES`, or null where the queue's setting applies. */
+const ROW_FIELDS = tuple(...RETRY_POLICY_NAMES.map((name) => orNull<unknown>(RETRY_OPTIONS[name])));
+const OPTIONS_ROW: JobRowCodec<RetryOptions> = {
+  pack: (options) => RETRY_POLICY_NAMES.map((name) => options[name] ?? null),
+  unpack: (packed) => toOptions(ROW_FIELDS.check(packed)),
+  sizeOf: () => ROW_BYTES,
+};
+
+export class RetryPolicies implements JobFeature {
+  readonly #options: JobTable<RetryOptions>;
+  readonly #settings: QueueSettingsStore;
+
+  constructor(tables: JobTables, settings: QueueSettingsStore) {
+    this.#options = tables.open('queues.retry_options', OPTIONS_ROW);
+    this.#settings = settings;
+  }
+
+  policyOf(queue: string, id: number): RetryPolicyValues {
+    const settings = this.#settings.get(queue);
+    const options = this.#options.get(queue, id);
+    return options === undefined ? settings : { ...settings, ...options };
+  }
+
+  rowBytesOf(job: NewJob): number {
+    return hasRetryOptions(job) ? jobRowBytes(job.queue, ROW_BYTES) : 0;
+  }
+
+  onAdded(jobs: readonly AddedJob[]): void {
+    for (const { queue, id, options } of jobs.filter(hasRetryOptions))
+      this.#options.put(queue, id, toOptions(RETRY_POLICY_NAMES.map((name) => options[name] ?? null)), true);
+  }
+
+  /** Lists only the job's own options, under the names that its producer used. */
+  describe(queue: string, id: number): JobProperty[] {
+    return Object.entries(this.#options.get(queue, id) ?? {});
+  }
+}
+
+function hasRetryOptions({ options }: NewJob): boolean {
+  return RETRY_POLICY_NAMES.some((name) => options[name] !== undefined);
+}
+
+function toOptions(values: readonly unknown[]): RetryOptions {
+  return Object.fromEntries(RETRY_POLICY_NAMES.flatMap((name, i) => (values[i] === null ? [] : [[name, values[i]]])));
+}

@@ -1,0 +1,248 @@
+/** Ends deliveries: by acknowledgement, failure, release or rejection, by the end of a session, or by a timer. */
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { ACK_STATUS } from '../../../../protocol/schema/services/queues.js';
+import { RULES_V4 } from '../../../engine/rules.js';
+import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import type { StateRecord } from '../../messages/message-page.js';
+import type { MessageQueue } from '../../messages/message-queue.js';
+import type { DueMessage } from '../../messages/message-store.js';
+import {
+  failuresOf,
+  incrementFailures,
+  isUnconfirmed,
+  STATES,
+  stateOf,
+  withExpiryFlag,
+} from '../../messages/state-bits.js';
+import type { DeliveryFailureCause } from '../core/counts.js';
+import { dueTimeAfter, type MessageLifecycle } from '../core/message-lifecycle.js';
+import { backoffDelay, jitterDelay } from './backoff.js';
+import type { FailureDetails } from './dead-letter-reasons.js';
+
+export interface ReceiptStatus {
+  /** A value of `ACK_STATUS`. */
+  readonly code: number;
+  /** The number of the message's last delivery, or the receipt's number if the message is gone. */
+  readonly delivery: number;
+  /** The message's location. Absent if the message no longer exists, or if the receipt is stale or unknown. */
+  readonly location?: MessageLocation;
+}
+
+/** The failure reasons that a job gets if its worker did not report one. */
+const DEFAULT_REASONS: Readonly<Record<DeliveryFailureCause, FailureDetails>> = {
+  nack: { reason: '', stack: '' },
+  timeout: { reason: 'the visibility timeout expired before the worker acknowledged the message', stack: '' },
+  lost: { reason: "the worker's session ended while this was its only message in flight", stack: '' },
+};
+
+/** The default failure reasons of release 0.2.0. They are replicated state, so they change only with `RULES_V4`. */
+const DEFAULT_REASONS_V3: typeof DEFAULT_REASONS = {
+  nack: DEFAULT_REASONS.nack,
+  timeout: { reason: 'its worker did not say in time what became of it', stack: '' },
+  lost: { reason: 'the session of its worker ended, which had nothing else', stack: '' },
+};
+
+export function checkReceipt(lifecycle: MessageLifecycle, queue: string, id: number, delivery: number): ReceiptStatus {
+  const location = lifecycle.messages.find(queue)?.find(id);
+  if (location === undefined) {
+    const hasExisted = id > 0 && delivery > 0 && id <= lifecycle.ids.last(queue);
+    return { code: hasExisted ? ACK_STATUS.late : ACK_STATUS.unknown, delivery };
+  }
+  const { bits } = location.page.recordAt(location.slot);
+  const current = lifecycle.deliveryNumbers.lastNumber(queue, id, bits);
+  if (delivery === 0 || delivery > current) return { code: ACK_STATUS.unknown, delivery: current };
+  if (delivery < current || stateOf(bits) === STATES.reserved) return { code: ACK_STATUS.stale, delivery: current };
+  return { code: stateOf(bits) === STATES.taken ? ACK_STATUS.done : ACK_STATUS.late, delivery, location };
+}
+
+export function completeJob(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  location: MessageLocation,
+  at: Instant,
+  jobResult: Buffer | null = null,
+): void {
+  const { latencies } = lifecycle.counts;
+  if (!lifecycle.retainCompleted(queue, location, jobResult, at))
+    lifecycle.events.record(queue, location.id, 'completed', jobResult, at);
+  if (location.page.stateAt(location.slot) === STATES.taken)
+    latencies.stopTiming(queue, location.id, lifecycle.messages.time, latencies.processingTimes);
+  lifecycle.deleteMessage(queue, location);
+  lifecycle.counts.acknowledged++;
+  lifecycle.features.onCompleted(queue, location.id, jobResult, at);
+}
+
+/** Completes all the jobs. If one is not in flight with that delivery number, completes none and returns an error. */
+export function completeJobs(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  acks: readonly (readonly [id: number, delivery: number, jobResult: Buffer | null])[],
+  at: Instant,
+): Outcome | undefined {
+  for (const [id, delivery] of acks)
+    if (checkReceipt(lifecycle, queue, id, delivery).code !== ACK_STATUS.done)
+      return rejection('STALE_RECEIPT', `stale receipt: delivery ${delivery} of message ${id} is not in flight`, {
+        queue,
+        id,
+        delivery,
+      });
+  for (const [id, , jobResult] of acks) {
+    // Look the job up again, because each deletion can move other messages, and a job can be listed twice.
+    const location = lifecycle.messages.find(queue)?.find(id);
+    if (location !== undefined) completeJob(lifecycle, queue, location, at, jobResult);
+  }
+  return undefined;
+}
+
+/** Retries the message after `delay_ms` (null: its retry policy's backoff), or moves it to the dead-letter queue. */
+export function failJob(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  location: MessageLocation,
+  cause: DeliveryFailureCause,
+  delay_ms: number | null,
+  at: Instant,
+  details: FailureDetails = (at.rulesVersion >= RULES_V4 ? DEFAULT_REASONS : DEFAULT_REASONS_V3)[cause],
+): void {
+  const messageQueue = lifecycle.messages.getOrCreate(queue);
+  const bits = withoutExpiry(incrementFailures(location.page.recordAt(location.slot).bits));
+  lifecycle.counts.failures[cause]++;
+  // A worker that reports a failure has survived the message, so it is not a poison message.
+  if (cause === 'nack') lifecycle.quarantine.remove(queue, location.id);
+  const policy = lifecycle.retryPolicies.policyOf(queue, location.id);
+  const failures = failuresOf(bits);
+  // While the dead-letter queue is full, the message is retried instead.
+  const canDeadLetter =
+    !at.hasTimestamp || lifecycle.capacity.canAddDeadLetter(queue, location.page.lengthAt(location.slot));
+  const isDead = policy.max_deliver > 0 && failures >= policy.max_deliver && canDeadLetter;
+  if (lifecycle.events.retentionOf(queue) > 0)
+    lifecycle.events.record(queue, location.id, isDead ? 'dead' : 'failed', encode(details.reason), at);
+  if (isDead) {
+    lifecycle.moveToDeadLetters(messageQueue, location, bits);
+    if (at.hasTimestamp) lifecycle.deadLetterReasons.record(queue, location.id, details, at);
+    lifecycle.features.onDead(queue, location.id, at);
+  } else {
+    lifecycle.deadLetterReasons.recordRetry(queue, location.id, details, at);
+    lifecycle.requeue(messageQueue, location, bits, at, delay_ms ?? backoffDelay(policy, queue, location.id, failures));
+  }
+}
+
+/**
+ * Handles a message whose worker's session has ended. This counts as a failure only if the message had arrived and was
+ * the worker's only one in flight (`wasAlone`), so that only poison messages become dead letters.
+ */
+export function recoverJob(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  location: MessageLocation,
+  wasAlone: boolean,
+  at: Instant,
+): void {
+  const messageQueue = lifecycle.messages.getOrCreate(queue);
+  const { bits } = location.page.recordAt(location.slot);
+  if (isUnconfirmed(bits) && !lifecycle.quarantine.recordUnconfirmed(queue, location.id)) {
+    lifecycle.requeue(messageQueue, location, bits, at);
+    return;
+  }
+  lifecycle.quarantine.recordWorkerLoss(
+    queue,
+    { priority: messageQueue.priorityOf(location), id: location.id },
+    wasAlone,
+  );
+  // Shards do not coordinate, so jitter keeps the messages of one worker from being redelivered together.
+  const delay_ms = jitterDelay(queue, location.id, lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits));
+  if (!wasAlone) lifecycle.events.recordSinceV4(queue, location.id, 'released', at);
+  if (wasAlone) failJob(lifecycle, queue, location, 'lost', delay_ms, at);
+  else lifecycle.requeue(messageQueue, location, withoutExpiry(bits), at, delay_ms);
+}
+
+/** Requeues a message without counting a failure. */
+export function releaseJob(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  location: MessageLocation,
+  delay_ms: number,
+  at: Instant,
+): void {
+  lifecycle.quarantine.remove(queue, location.id);
+  lifecycle.events.recordSinceV4(queue, location.id, 'released', at);
+  lifecycle.requeue(
+    lifecycle.messages.getOrCreate(queue),
+    location,
+    withoutExpiry(location.page.recordAt(location.slot).bits),
+    at,
+    delay_ms,
+  );
+}
+
+/** Moves a message to the dead-letter queue without retrying it. */
+export function rejectJob(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  location: MessageLocation,
+  reason: string,
+  at: Instant,
+): void {
+  const { bits } = location.page.recordAt(location.slot);
+  const wasDead = stateOf(bits) === STATES.dead;
+  if (!wasDead) {
+    if (lifecycle.events.retentionOf(queue) > 0)
+      lifecycle.events.record(queue, location.id, 'dead', encode(reason), at);
+    lifecycle.moveToDeadLetters(lifecycle.messages.getOrCreate(queue), location, bits);
+  }
+  lifecycle.deadLetterReasons.record(queue, location.id, { reason, stack: '' }, at);
+  if (!wasDead) lifecycle.features.onDead(queue, location.id, at);
+}
+
+/** Handles the end of a message's visibility timeout, delay or expiry period. */
+export function fireTimer(lifecycle: MessageLifecycle, { queue, id, overdue_ms }: DueMessage, at: Instant): void {
+  const messageQueue = lifecycle.messages.getOrCreate(queue);
+  const location = messageQueue.find(id);
+  if (location === undefined) return;
+  const record = location.page.recordAt(location.slot);
+  switch (stateOf(record.bits)) {
+    case STATES.taken:
+      if (isUnconfirmed(record.bits)) lifecycle.requeue(messageQueue, location, record.bits, at, 0, true);
+      else failJob(lifecycle, queue, location, 'timeout', 0, at);
+      break;
+    case STATES.delayed:
+      if (record.holder > 0) produceRecurrence(lifecycle, messageQueue, location, record, overdue_ms, at);
+      else
+        lifecycle.requeue(
+          messageQueue,
+          location,
+          record.bits,
+          at,
+          lifecycle.quarantine.toggleIdleSessionWait(queue, id),
+        );
+      break;
+    default:
+      lifecycle.expire(queue, location, at);
+  }
+}
+
+/** Adds a copy of a recurring message, unless the queue is full, and reschedules it. Missed runs are skipped. */
+function produceRecurrence(
+  lifecycle: MessageLifecycle,
+  messageQueue: MessageQueue,
+  location: MessageLocation,
+  record: StateRecord,
+  overdue_ms: number,
+  at: Instant,
+): void {
+  const every_ms = record.holder;
+  messageQueue.setState(location, { ...record, due: dueTimeAfter(at, every_ms - (overdue_ms % every_ms)) });
+  const body = location.backlog.bodyOf(location.page, location.slot);
+  if (lifecycle.capacity.checkAdd(messageQueue.name, { messages: 1, bytes: body.length }, at) !== undefined) return;
+  lifecycle.produce(
+    messageQueue.name,
+    { body, delay_ms: 0, priority: messageQueue.priorityOf(location), expire_ms: record.expiry, every_ms: 0 },
+    at,
+  );
+}
+
+/** Clears the expiry flag, because a message that a worker has received in time no longer expires. */
+function withoutExpiry(bits: number): number {
+  return withExpiryFlag(bits, false);
+}

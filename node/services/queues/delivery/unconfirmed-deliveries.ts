@@ -1,0 +1,136 @@
+/** Tracks the deliveries that sessions have not confirmed yet, and the requests of waiting consumers. */
+import { flag, list, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../../protocol/limits.js';
+import type { RowCodec } from '../../../engine/tables/stored-table.js';
+import type { Table } from '../../../engine/tables/table.js';
+import { pairKey } from '../../../engine/tables/table-keys.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+
+/**
+ * How a command consumes messages. `dequeue`: one message, deleted immediately. `take` (one message) and `takeAll`
+ * (several): deleted once the session confirms the response. `consume`: several, which the worker must acknowledge.
+ * `work`: like `consume`, with the jobs' properties. `prefetch`: like `work`, but the worker confirms each message
+ * separately, when it starts the message's handler.
+ */
+export const CONSUME_MODES = { dequeue: 0, take: 1, takeAll: 2, consume: 3, prefetch: 4, work: 5 } as const;
+
+/** True if the messages of a request stay in flight until the worker acknowledges them. */
+export function needsAck(request: ConsumeRequest): boolean {
+  return request.mode === CONSUME_MODES.consume || includesProperties(request);
+}
+
+/** True if the response has the properties of its jobs, such as headers. Released operations cannot have them. */
+export function includesProperties({ mode }: ConsumeRequest): boolean {
+  return mode === CONSUME_MODES.work || mode === CONSUME_MODES.prefetch;
+}
+
+export interface ConsumeRequest {
+  readonly mode: number;
+  readonly messages_max: number;
+  readonly visibility_ms: number;
+}
+
+export interface UnconfirmedDelivery {
+  readonly queue: string;
+  readonly request: ConsumeRequest;
+  /** Flattened (message ID, delivery number) pairs. Empty if the command is waiting, or was already confirmed. */
+  readonly messages: readonly number[];
+  /** True if the command waited for messages. It is then confirmed individually, not by a cumulative confirmation. */
+  readonly didCommandWait: boolean;
+}
+
+const NO_MESSAGES: readonly number[] = [];
+const NO_DELIVERIES: readonly UnconfirmedDelivery[] = [];
+const CONFIRMED_PLACEHOLDER: UnconfirmedDelivery = {
+  queue: '',
+  request: { mode: CONSUME_MODES.take, messages_max: 0, visibility_ms: 0 },
+  messages: NO_MESSAGES,
+  didCommandWait: false,
+};
+
+const DELIVERY_FIELDS = tuple(text(LIMITS.name_length_max), u32, u32, u32, list(u53, LIMITS.items_max), flag);
+const DELIVERY_ROW: RowCodec<unknown, UnconfirmedDelivery> = {
+  pack: ({ queue, request: { mode, messages_max, visibility_ms }, messages, didCommandWait }) => [
+    queue,
+    mode,
+    messages_max,
+    visibility_ms,
+    messages,
+    didCommandWait,
+  ],
+  unpack(packed) {
+    const [queue, mode, messages_max, visibility_ms, messages, didCommandWait] = DELIVERY_FIELDS.check(packed);
+    return { queue, request: { mode, messages_max, visibility_ms }, messages, didCommandWait };
+  },
+  since: 3,
+};
+
+/** Unconfirmed deliveries by (session, sequence number). Bounded by each session's limit on such responses. */
+export class UnconfirmedDeliveries {
+  readonly #table: Table<readonly [number, number], UnconfirmedDelivery>;
+  /** Derived index: for each session, the ascending sequence numbers of its commands that did not wait. */
+  readonly #nonWaitingLanesBySession = new Map<number, number[]>();
+
+  constructor(tables: Tables) {
+    this.#table = tables.open('queues.loans', pairKey, DELIVERY_ROW);
+  }
+
+  onRestored(): void {
+    for (const [[session, lane], { didCommandWait }] of this.#table.scan())
+      if (!didCommandWait) this.#indexNonWaiting(session, lane);
+  }
+
+  get(session: number, lane: number): UnconfirmedDelivery | undefined {
+    return this.#table.size === 0 ? undefined : this.#table.get([session, lane]);
+  }
+
+  /** A session's commands must be added in ascending sequence number, except for commands that waited. */
+  put(session: number, lane: number, delivery: UnconfirmedDelivery): void {
+    this.#table.put([session, lane], delivery);
+    if (!delivery.didCommandWait) this.#indexNonWaiting(session, lane);
+  }
+
+  delete(session: number, lane: number): void {
+    if (this.#table.size > 0) this.#table.delete([session, lane]);
+  }
+
+  /** Empties the row of a confirmed command that did not wait. A missing row would mean that it got no messages. */
+  markConfirmed(session: number, lane: number): void {
+    this.#table.put([session, lane], CONFIRMED_PLACEHOLDER);
+  }
+
+  /** Removes and returns the deliveries to commands that did not wait, up to the given sequence number. */
+  removeUpTo(session: number, lane: number): readonly UnconfirmedDelivery[] {
+    const sequenceNumbers = this.#nonWaitingLanesBySession.get(session);
+    if (sequenceNumbers === undefined) return NO_DELIVERIES;
+    const deliveries: UnconfirmedDelivery[] = [];
+    const count = sequenceNumbers.findIndex((sequence) => sequence > lane);
+    for (const sequence of sequenceNumbers.splice(0, count === -1 ? sequenceNumbers.length : count)) {
+      const delivery = this.#table.get([session, sequence]);
+      this.#table.delete([session, sequence]);
+      if (delivery !== undefined) deliveries.push(delivery);
+    }
+    if (sequenceNumbers.length === 0) this.#nonWaitingLanesBySession.delete(session);
+    return deliveries;
+  }
+
+  removeSessions(sessions: readonly number[]): UnconfirmedDelivery[] {
+    // The index can still have sequence numbers whose rows were deleted, so check both.
+    if (this.#table.size === 0 && this.#nonWaitingLanesBySession.size === 0) return [];
+    const deliveries: UnconfirmedDelivery[] = [];
+    for (const session of sessions) {
+      for (const [key, delivery] of this.#table.scan([session, 0], [session + 1, 0])) {
+        this.#table.delete(key);
+        deliveries.push(delivery);
+      }
+      this.#nonWaitingLanesBySession.delete(session);
+    }
+    return deliveries;
+  }
+
+  #indexNonWaiting(session: number, lane: number): void {
+    const sequenceNumbers = this.#nonWaitingLanesBySession.get(session);
+    if (sequenceNumbers === undefined) this.#nonWaitingLanesBySession.set(session, [lane]);
+    else sequenceNumbers.push(lane);
+  }
+}

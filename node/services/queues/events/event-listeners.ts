@@ -1,0 +1,161 @@
+/**
+ * Tracks the `queue.listen` commands that wait for job events, and limits how many of them one log entry responds to.
+ * Current clients use subscriptions instead, unless the leader runs release 0.2.0.
+ */
+import { tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { RULES_V4 } from '../../../engine/rules.js';
+import { type Effects, type Outcome, type Position, TOO_MANY_UNCONFIRMED } from '../../../engine/service.js';
+import { createIndex, type SortedIndex } from '../../../engine/tables/table.js';
+import { compareStrings } from '../../../engine/tables/table-keys.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+import { type Waiter, type WaiterCodec, WaitQueues } from '../../../engine/wait-queues.js';
+
+/** Limits on the listeners that one log entry responds to, by count and bytes. The next entry continues. */
+const BATCH_LISTENERS_MAX = 1000;
+const BATCH_BYTES_MAX = 1 << 20;
+
+export interface JobEventListener extends Waiter {
+  /** Number of the queue's last job event when the listener began to wait. */
+  readonly after: number;
+  readonly limit: number;
+}
+
+export interface JobEventSource {
+  lastEventNumber(queue: string): number;
+  readPage(queue: string, after: number, limit: number, at: Position): Outcome;
+}
+
+const LISTENER_FIELDS = tuple(u53, u53, u53, u53, u32);
+const LISTENER_ROW: WaiterCodec<JobEventListener> = {
+  since: 4,
+  pack: ({ session, lane, deadline, after, limit }) => [session, lane, deadline, after, limit],
+  unpack(packed, [name, logIndex]) {
+    const [session, lane, deadline, after, limit] = LISTENER_FIELDS.check(packed);
+    return { name, logIndex, session, lane, deadline, after, limit };
+  },
+};
+
+export class EventListeners {
+  readonly #waiters: WaitQueues<JobEventListener>;
+  readonly #source: JobEventSource;
+  /**
+   * Queues whose first listener has unread events. `after` never decreases along a wait queue, so such listeners come
+   * first. This set decides when log entries are due, so it must always equal what `onRestored` would compute.
+   */
+  readonly #queuesWithUnread: SortedIndex<string, null> = createIndex(compareStrings);
+
+  constructor(tables: Tables, source: JobEventSource) {
+    this.#waiters = new WaitQueues(tables, 'queues.listeners', LISTENER_ROW);
+    this.#source = source;
+  }
+
+  onRestored(): void {
+    this.#waiters.onRestored();
+    for (const queue of this.#waiters.names()) this.#updateUnread(queue);
+  }
+
+  get size(): number {
+    return this.#waiters.size;
+  }
+
+  hasListeners(queue: string): boolean {
+    return this.#waiters.lengthOf(queue) > 0;
+  }
+
+  add(listener: JobEventListener): void {
+    this.#waiters.add(listener);
+  }
+
+  onEventRecorded(queue: string): void {
+    if (this.hasListeners(queue)) this.#queuesWithUnread.put(queue, null);
+  }
+
+  /** Responds to listeners that have unread job events, by queue name and then in order of arrival. */
+  respondToUnread(at: Position, effects: Effects): void {
+    if (this.#queuesWithUnread.size === 0) return;
+    const batch = new ResponseBatch(this.#source, at);
+    for (const [queue] of this.#queuesWithUnread.scan()) {
+      const last = this.#source.lastEventNumber(queue);
+      for (const listener of this.#waiters.waitersFor(queue)) {
+        if (listener.after === last || batch.isFull) break;
+        this.#waiters.remove(listener);
+        effects.settle(
+          listener.session,
+          listener.lane,
+          batch.buildResponse(listener, effects.hasCapacity(listener.session)),
+        );
+      }
+      this.#updateUnread(queue);
+      if (batch.isFull) return;
+    }
+  }
+
+  respondToExpired(at: Position, effects: Effects): void {
+    const batch = new ResponseBatch(this.#source, at);
+    while (!batch.isFull) {
+      const listener = this.#waiters.shiftExpired(at.time);
+      if (listener === undefined) return;
+      const { name, session, lane, after } = listener;
+      const hasCapacity =
+        at.rulesVersion < RULES_V4 || after === this.#source.lastEventNumber(name) || effects.hasCapacity(session);
+      effects.settle(session, lane, batch.buildResponse(listener, hasCapacity));
+      this.#updateUnread(name);
+    }
+  }
+
+  ofSession(session: number): Iterable<JobEventListener> {
+    return this.#waiters.ofSession(session);
+  }
+
+  cancelListener(session: number, lane: number): void {
+    const listener = this.#waiters.cancel(session, lane);
+    if (listener !== undefined) this.#updateUnread(listener.name);
+  }
+
+  endSession(session: number): void {
+    for (const { name } of this.#waiters.removeSession(session)) this.#updateUnread(name);
+  }
+
+  /** The cluster time at which a listener needs a response: 0 if one has unread events, Infinity if none waits. */
+  deadline(): number {
+    return this.#queuesWithUnread.size > 0 ? 0 : this.#waiters.deadline();
+  }
+
+  #updateUnread(queue: string): void {
+    const first = this.#waiters.first(queue);
+    if (first !== undefined && first.after < this.#source.lastEventNumber(queue))
+      this.#queuesWithUnread.put(queue, null);
+    else this.#queuesWithUnread.delete(queue);
+  }
+}
+
+/** Builds listener responses within one log entry. No event is added between them, so equal requests share a page. */
+class ResponseBatch {
+  readonly #source: JobEventSource;
+  readonly #at: Position;
+  readonly #responseByQuery = new Map<string, Outcome>();
+  #listenerCount = 0;
+  #bytes = 0;
+
+  constructor(source: JobEventSource, at: Position) {
+    this.#source = source;
+    this.#at = at;
+  }
+
+  get isFull(): boolean {
+    return (
+      this.#at.rulesVersion >= RULES_V4 &&
+      (this.#listenerCount >= BATCH_LISTENERS_MAX || this.#bytes >= BATCH_BYTES_MAX)
+    );
+  }
+
+  buildResponse({ name, after, limit }: JobEventListener, hasCapacity: boolean): Outcome {
+    this.#listenerCount++;
+    if (!hasCapacity) return TOO_MANY_UNCONFIRMED;
+    const key = `${after} ${Math.min(limit, this.#source.lastEventNumber(name) - after)} ${name}`;
+    const page = this.#responseByQuery.get(key) ?? this.#source.readPage(name, after, limit, this.#at);
+    this.#responseByQuery.set(key, page);
+    if (page.form === 'result') this.#bytes += page.bytes.length;
+    return page;
+  }
+}

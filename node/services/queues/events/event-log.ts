@@ -1,0 +1,252 @@
+/** Stores the job events of a shard's queues in paged tables, with indexes that avoid reading the events. */
+import { decodePlainBody } from '../../../../protocol/encoding/body-value.js';
+import { any, bytes, either, list, orNull, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { bitmapHasId, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
+import { JOB_EVENTS, QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
+import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
+import { numberRow, plainRow } from '../../../engine/tables/stored-table.js';
+import type { SortedIndex } from '../../../engine/tables/table.js';
+import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+import { bytesOfCompletedJob, type CompletedJob, packCompletedJob, unpackCompletedJob } from './completed-jobs.js';
+
+const PROGRESS_KIND = JOB_EVENTS.indexOf('progress');
+const COMPLETED_KIND = JOB_EVENTS.indexOf('completed');
+const DEAD_KIND = JOB_EVENTS.indexOf('dead');
+const PURGED_KIND = JOB_EVENTS.indexOf('purged');
+const REDRIVEN_KIND = JOB_EVENTS.indexOf('redriven');
+/** A range event (one event for many jobs) covers IDs within one aligned span of this size. */
+const IDS_PER_RANGE_SPAN = 1024;
+/** The node status shows the progress of this many jobs, taken from the last `PROGRESS_LOOKBACK_EVENTS` + 1 events. */
+const PROGRESS_JOBS_SHOWN_MAX = 3;
+const PROGRESS_LOOKBACK_EVENTS = 50;
+const ENCODED_NUMBER_BYTES_MAX = 9;
+/** Number of consecutive job IDs per row of the last-event index. Jobs end roughly in order, so this saves I/O. */
+const JOBS_PER_LAST_EVENT_ROW = 32;
+const EMPTY_LAST_EVENT_ROW: readonly number[] = new Array(JOBS_PER_LAST_EVENT_ROW).fill(0);
+
+export interface StoredEvent {
+  /** Wall-clock time of the job event, in ms. */
+  readonly timestamp: number;
+  /** The kind of event, as an index into `JOB_EVENTS`. */
+  readonly kind: number;
+  readonly jobId: number;
+  /** Progress, result or error as a MessagePack value; the bitmap of a range event; or null. */
+  readonly value: Buffer | null;
+  /** Set only in a `completed` event that was recorded under `RULES_V4`. */
+  readonly job?: CompletedJob | undefined;
+}
+
+type ProgressReport = readonly [eventNumber: number, id: number, percent: unknown];
+
+/** Summarizes the job events of one queue, so that startup and status need not read them. */
+interface EventSummary {
+  readonly valueBytes: number;
+  /** Wall-clock time of the queue's oldest job event, in ms. */
+  readonly oldestTimestamp: number;
+  /** Recent progress events that are the last event of their job, oldest first. */
+  readonly progress: readonly ProgressReport[];
+}
+
+const QUEUE_NUMBER_KEY = tupleKey('string', 'number');
+type QueueNumberKey = TupleKey<readonly ['string', 'number']>;
+
+/** The key of a range event: (queue, kind of event, span of job IDs, event number). */
+const RANGE_KEY = tupleKey('string', 'number', 'number', 'number');
+type RangeKey = TupleKey<readonly ['string', 'number', 'number', 'number']>;
+const RANGE_EVENT_ROW: PagedRowCodec<RangeKey, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
+
+const EVENT_VALUE = orNull(bytes(QUEUE_SERVICE.limits.job_value_bytes_max.value));
+const EVENT_FIELDS = either(tuple(u53, u32, u53, EVENT_VALUE, any), tuple(u53, u32, u53, EVENT_VALUE));
+const EVENT_ROW: PagedRowCodec<QueueNumberKey, StoredEvent> = {
+  since: 4,
+  bytesOf: ([queue], { value, job }) =>
+    100 + queue.length + (value === null ? 0 : 100 + value.length) + (job === undefined ? 0 : bytesOfCompletedJob(job)),
+  pack: ({ timestamp, kind, jobId, value, job }) =>
+    job === undefined ? [timestamp, kind, jobId, value] : [timestamp, kind, jobId, value, packCompletedJob(job)],
+  unpack(packed) {
+    const [timestamp, kind, jobId, value, job] = EVENT_FIELDS.check(packed);
+    return { timestamp, kind, jobId, value, job: job === undefined ? undefined : unpackCompletedJob(job) };
+  },
+};
+const LAST_EVENT_ROW: PagedRowCodec<QueueNumberKey, readonly number[]> = {
+  ...plainRow<readonly number[]>(list(u53, JOBS_PER_LAST_EVENT_ROW)),
+  bytesOf: ([queue]) => 50 + queue.length + 8 * JOBS_PER_LAST_EVENT_ROW,
+};
+const SUMMARY_FIELDS = tuple(u53, u53, list(tuple(u53, u53, any), PROGRESS_LOOKBACK_EVENTS + 1));
+const SUMMARY_ROW: PagedRowCodec<string, EventSummary> = {
+  bytesOf: (queue, { progress }) => 100 + queue.length + 80 * progress.length,
+  pack: ({ valueBytes, oldestTimestamp, progress }) => [valueBytes, oldestTimestamp, progress],
+  unpack(packed) {
+    const [valueBytes, oldestTimestamp, progress] = SUMMARY_FIELDS.check(packed);
+    return { valueBytes, oldestTimestamp, progress };
+  },
+};
+
+/** The job events of each queue have consecutive numbers, which the caller assigns and tracks. */
+export class JobEventLog {
+  readonly #events: PagedIndex<QueueNumberKey, StoredEvent>;
+  /** Derived index: (queue, block of message IDs) -> the number of each message's last event, or 0. */
+  readonly #lastEventByJob: SortedIndex<QueueNumberKey, readonly number[]>;
+  /** Derived index of range events. They are not in `#lastEventByJob`, which would need one write per job. */
+  readonly #rangeEvents: PagedIndex<RangeKey, number>;
+  readonly #summaryByQueue: SortedIndex<string, EventSummary>;
+  #totalValueBytes = 0;
+
+  constructor(tables: Tables) {
+    this.#events = openPagedV5(tables, 'queues.events', QUEUE_NUMBER_KEY, {
+      ...EVENT_ROW,
+      rebuildDerivedRows: ([queue, eventNumber], event) => this.#indexEvent(queue, eventNumber, event),
+    });
+    this.#lastEventByJob = openPagedV5(tables, 'queues.events.newest', QUEUE_NUMBER_KEY, LAST_EVENT_ROW, true);
+    this.#rangeEvents = openPagedV5(tables, 'queues.events.ranges', RANGE_KEY, RANGE_EVENT_ROW, true);
+    this.#summaryByQueue = openPagedV5(tables, 'queues.events.summaries', stringKey, SUMMARY_ROW, true);
+  }
+
+  /** Restores the totals. Returns each queue that has job events, with the wall-clock time of its oldest event. */
+  onRestored(): [queue: string, oldestTimestamp: number][] {
+    const queues: [string, number][] = [];
+    for (const [queue, { valueBytes, oldestTimestamp }] of this.#summaryByQueue.scan()) {
+      this.#totalValueBytes += valueBytes;
+      queues.push([queue, oldestTimestamp]);
+    }
+    return queues;
+  }
+
+  get size(): number {
+    return this.#events.size;
+  }
+
+  get totalValueBytes(): number {
+    return this.#totalValueBytes;
+  }
+
+  valueBytesOf(queue: string): number {
+    return this.#summaryByQueue.get(queue)?.valueBytes ?? 0;
+  }
+
+  get(queue: string, eventNumber: number): StoredEvent | undefined {
+    return this.#events.get([queue, eventNumber]);
+  }
+
+  lastEventOf(queue: string, id: number): StoredEvent | undefined {
+    const eventNumber = this.lastEventNumberOf(queue, id);
+    const ownEvent = eventNumber === 0 ? undefined : this.get(queue, eventNumber);
+    if (this.#rangeEvents.size === 0 || ownEvent?.kind === COMPLETED_KIND) return ownEvent;
+    // No event can follow a purge, and a redrive event can follow only a `dead` event.
+    const purged = this.#findRange(queue, PURGED_KIND, id, eventNumber);
+    return (
+      purged ??
+      (ownEvent?.kind === DEAD_KIND ? this.#findRange(queue, REDRIVEN_KIND, id, eventNumber) : undefined) ??
+      ownEvent
+    );
+  }
+
+  oldestTimestamp(queue: string): number | undefined {
+    return this.#summaryByQueue.get(queue)?.oldestTimestamp;
+  }
+
+  /** Returns the latest progress percentages of the queue's jobs, newest first, from event `firstNumber` on. */
+  recentProgress(queue: string, firstNumber: number): number[] {
+    const recent =
+      this.#summaryByQueue.get(queue)?.progress.filter(([eventNumber]) => eventNumber >= firstNumber) ?? [];
+    return recent
+      .slice(-PROGRESS_JOBS_SHOWN_MAX)
+      .reverse()
+      .map(([, , percent]) => Number(percent));
+  }
+
+  append(queue: string, eventNumber: number, event: StoredEvent): void {
+    this.#events.put([queue, eventNumber], event, true);
+    this.#totalValueBytes += event.value?.length ?? 0;
+    this.#indexEvent(queue, eventNumber, event);
+  }
+
+  /** Removes and returns the queue's oldest job event, whose number must be `eventNumber`. */
+  removeOldest(queue: string, eventNumber: number, isLast: boolean): StoredEvent | undefined {
+    const event = this.get(queue, eventNumber);
+    const summary = this.#summaryByQueue.get(queue);
+    if (event === undefined || summary === undefined) return undefined;
+    const bytes = event.value?.length ?? 0;
+    this.#events.delete([queue, eventNumber]);
+    this.#totalValueBytes -= bytes;
+    if (isRangeEvent(event)) this.#rangeEvents.delete([queue, event.kind, rangeSpanOf(event.jobId), eventNumber]);
+    else if (this.lastEventNumberOf(queue, event.jobId) === eventNumber)
+      this.#setLastEventNumber(queue, event.jobId, 0);
+    const next = isLast ? undefined : this.get(queue, eventNumber + 1);
+    if (next === undefined) this.#summaryByQueue.delete(queue);
+    else
+      this.#summaryByQueue.put(queue, {
+        valueBytes: summary.valueBytes - bytes,
+        oldestTimestamp: next.timestamp,
+        progress: summary.progress,
+      });
+    return event;
+  }
+
+  /** Finds a range event of `kind`, later than event `after`, that covers job `id`. The scan limit is never reached. */
+  #findRange(queue: string, kind: number, id: number, after: number): StoredEvent | undefined {
+    const span = rangeSpanOf(id);
+    let scanned = 0;
+    for (const [[, , , eventNumber]] of this.#rangeEvents.scan(
+      [queue, kind, span, after],
+      [queue, kind, span + 1, 0],
+    )) {
+      const event = this.get(queue, eventNumber);
+      if (event !== undefined && coversJob(event, id)) return event;
+      if (++scanned === IDS_PER_RANGE_SPAN) break;
+    }
+    return undefined;
+  }
+
+  /** Returns the number of the job's last event other than a range event, or 0. */
+  lastEventNumberOf(queue: string, id: number): number {
+    return (
+      this.#lastEventByJob.get([queue, Math.floor(id / JOBS_PER_LAST_EVENT_ROW)])?.[id % JOBS_PER_LAST_EVENT_ROW] ?? 0
+    );
+  }
+
+  #setLastEventNumber(queue: string, id: number, eventNumber: number): void {
+    const key: QueueNumberKey = [queue, Math.floor(id / JOBS_PER_LAST_EVENT_ROW)];
+    const block = (this.#lastEventByJob.get(key) ?? EMPTY_LAST_EVENT_ROW).slice();
+    block[id % JOBS_PER_LAST_EVENT_ROW] = eventNumber;
+    if (eventNumber > 0 || block.some((other) => other > 0)) this.#lastEventByJob.put(key, block);
+    else this.#lastEventByJob.delete(key);
+  }
+
+  #indexEvent(queue: string, eventNumber: number, stored: StoredEvent): void {
+    const { timestamp, kind, jobId, value } = stored;
+    const summary = this.#summaryByQueue.get(queue);
+    if (isRangeEvent(stored)) this.#rangeEvents.put([queue, kind, rangeSpanOf(jobId), eventNumber], 0, true);
+    else this.#setLastEventNumber(queue, jobId, eventNumber);
+    let progress = summary?.progress ?? [];
+    if (progress.length > 0)
+      progress = progress.filter(
+        ([reportNumber, job]) => !coversJob(stored, job) && reportNumber >= eventNumber - PROGRESS_LOOKBACK_EVENTS,
+      );
+    const percent = kind === PROGRESS_KIND ? parsePercent(value) : undefined;
+    if (percent !== undefined) progress = [...progress, [eventNumber, jobId, percent]];
+    const valueBytes = (summary?.valueBytes ?? 0) + (value?.length ?? 0);
+    this.#summaryByQueue.put(queue, { valueBytes, oldestTimestamp: summary?.oldestTimestamp ?? timestamp, progress });
+  }
+}
+
+export function rangeSpanOf(id: number): number {
+  return Math.floor(id / IDS_PER_RANGE_SPAN);
+}
+
+function isRangeEvent({ kind, value }: StoredEvent): boolean {
+  return hasIdBitmap(JOB_EVENTS[kind], value);
+}
+
+function coversJob({ kind, jobId, value }: StoredEvent, job: number): boolean {
+  return hasIdBitmap(JOB_EVENTS[kind], value) ? bitmapHasId(jobId, value, job) : jobId === job;
+}
+
+/** Returns the progress value if it is a percentage. Values are opaque client bytes, so they may not decode. */
+function parsePercent(value: Buffer | null): number | undefined {
+  if (value === null || value.length > ENCODED_NUMBER_BYTES_MAX) return undefined;
+  const percent = decodePlainBody(value);
+  return typeof percent === 'number' && percent >= 0 && percent <= 100 ? percent : undefined;
+}

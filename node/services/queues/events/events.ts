@@ -1,0 +1,436 @@
+/** Records job events for clients that query or listen to them. Only queues with a `keep_ms` have events. */
+
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../../protocol/limits.js';
+import { encodeIdBitmap, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
+import {
+  JOB_EVENTS,
+  type JobEventKind,
+  LEGACY_EVENTS,
+  QUEUE_SERVICE,
+} from '../../../../protocol/schema/services/queues.js';
+import { ChangeFeed } from '../../../engine/change-feed.js';
+import { fillPage } from '../../../engine/paging.js';
+import { RULES_V4 } from '../../../engine/rules.js';
+import {
+  type Command,
+  type Effects,
+  type Instant,
+  type Outcome,
+  PENDING,
+  type Position,
+  rejection,
+  result,
+  TOO_MANY_PENDING,
+} from '../../../engine/service.js';
+import type { RowCodec } from '../../../engine/tables/stored-table.js';
+import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../../engine/tables/table.js';
+import { stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+import type { QueueLimits } from '../core/limits.js';
+import { type CompletedJob, INLINE_BODY_BYTES_MAX, LargeBodies } from './completed-jobs.js';
+import { EventListeners, type JobEventListener } from './event-listeners.js';
+import { JobEventLog, rangeSpanOf, type StoredEvent } from './event-log.js';
+import { EMPTY_TIMELINE, type JobTimeline, JobTimes } from './job-times.js';
+import { UsageRanking } from './usage-ranking.js';
+
+/** Maximum total size of the event values in one response, unless a single value is larger. */
+const RESPONSE_BYTES_MAX = 500_000;
+const PAGE_EVENTS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+/** The most events that release 0.2.0 could encode in a response: 5 codec items per event, plus 4. */
+const V3_RESPONSE_EVENTS_MAX = Math.floor((LIMITS.items_max - 4) / 5);
+/** Maximum number of job events removed before one log entry is applied. The next entry continues. */
+const REMOVED_EVENTS_PER_ENTRY_MAX = 1000;
+/** Under `RULES_V4`, removal also stops at this many value bytes, because values are read from the state store. */
+const REMOVED_BYTES_PER_ENTRY_MAX = 4 << 20;
+/** Under `RULES_V4`, a new job event evicts at most this many old events. `advance` evicts the rest. */
+const EVICTIONS_PER_EVENT_MAX = 8;
+/** The stored kind of a marker event that responses omit. It makes waiting listeners return and poll again. */
+const WAKE_UP_KIND = 255;
+const COMPLETED_KIND = JOB_EVENTS.indexOf('completed');
+
+export type LastJobEvent = readonly [event: JobEventKind, ago_ms: number, value: Buffer | null];
+
+type EventRow = readonly [id: number, event: JobEventKind | undefined, ago_ms: number, value: Buffer | null];
+
+/** The numbers of a queue's first and last job events. `first` > `last` if it has none. */
+interface EventRange {
+  readonly firstEventNumber: number;
+  readonly lastEventNumber: number;
+}
+
+interface EventRetention extends EventRange {
+  readonly keep_ms: number;
+}
+
+const NO_EVENTS: EventRange = { firstEventNumber: 1, lastEventNumber: 0 };
+
+const RETENTION_FIELDS = tuple(u53, u53, u53);
+const RETENTION_ROW: RowCodec<unknown, EventRetention> = {
+  since: 4,
+  pack: ({ keep_ms, firstEventNumber, lastEventNumber }) => [keep_ms, firstEventNumber, lastEventNumber],
+  unpack(packed) {
+    const [keep_ms, firstEventNumber, lastEventNumber] = RETENTION_FIELDS.check(packed);
+    return { keep_ms, firstEventNumber, lastEventNumber };
+  },
+};
+const compareExpiryKeys = tupleKey('number', 'string').compare;
+
+export class JobEvents {
+  /** Reports each event with its queue and job ID. */
+  readonly changes = new ChangeFeed();
+  readonly #retentionByQueue: Table<string, EventRetention>;
+  readonly #log: JobEventLog;
+  readonly #times: JobTimes;
+  readonly #largeBodies: LargeBodies;
+  readonly #listeners: EventListeners;
+  readonly #limits: QueueLimits;
+  // The fields below are derived from the tables, and are not stored.
+  /** The queues by the wall-clock time at which their oldest job event expires. */
+  readonly #queuesByExpiry: SortedIndex<readonly [number, string], null> = createIndex(compareExpiryKeys);
+  readonly #queuesByEventCount = new UsageRanking((queue) => {
+    const { firstEventNumber, lastEventNumber } = this.eventRangeOf(queue);
+    return lastEventNumber - firstEventNumber + 1;
+  });
+  readonly #queuesByEventBytes = new UsageRanking((queue) => this.#log.valueBytesOf(queue));
+
+  constructor(tables: Tables, limits: QueueLimits) {
+    this.#retentionByQueue = tables.open('queues.kept', stringKey, RETENTION_ROW);
+    this.#log = new JobEventLog(tables);
+    this.#times = new JobTimes(tables, limits.job_time_rows_max);
+    this.#largeBodies = new LargeBodies(tables, limits.completed_bodies_bytes_max);
+    this.#listeners = new EventListeners(tables, {
+      lastEventNumber: (queue) => this.#retentionByQueue.get(queue)?.lastEventNumber ?? 0,
+      readPage: (queue, after, limit, at) => this.#readPage(queue, after, limit, false, at),
+    });
+    this.#limits = limits;
+  }
+
+  onRestored(): void {
+    this.#listeners.onRestored();
+    for (const [queue, oldest] of this.#log.onRestored()) {
+      this.#updateExpiry(queue, undefined, expiryOf(oldest, this.retentionOf(queue)));
+      this.#onUsageChanged(queue);
+    }
+  }
+
+  /** The queue's retention period for job events, in ms. 0 if the queue records none. */
+  retentionOf(queue: string): number {
+    return this.#retentionByQueue.size === 0 ? 0 : (this.#retentionByQueue.get(queue)?.keep_ms ?? 0);
+  }
+
+  *retainingQueues(): IterableIterator<string> {
+    for (const [queue, { keep_ms }] of this.#retentionByQueue.scan()) if (keep_ms > 0) yield queue;
+  }
+
+  /** False if the queue has never retained job events, and the shard has reached its limit of such queues. */
+  canRetain(queue: string): boolean {
+    return this.#retentionByQueue.size < this.#limits.queues_max || this.#retentionByQueue.get(queue) !== undefined;
+  }
+
+  /** Sets the queue's retention period. Event numbers are not reset, because clients may be listening. */
+  setRetention(queue: string, keep_ms: number, at: Instant): void {
+    // Wake the listeners, which would otherwise learn only at their timeout that no more events will come.
+    if (keep_ms === 0 && at.rulesVersion >= RULES_V4 && this.#listeners.hasListeners(queue))
+      this.#append(queue, 0, WAKE_UP_KIND, null, at);
+    if (keep_ms === 0) this.changes.report(queue);
+    const previous = this.#retentionByQueue.get(queue);
+    if (previous === undefined && keep_ms === 0) return;
+    const { firstEventNumber, lastEventNumber } = previous ?? NO_EVENTS;
+    this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
+    const oldest = this.#log.oldestTimestamp(queue);
+    this.#updateExpiry(queue, expiryOf(oldest, previous?.keep_ms ?? 0), expiryOf(oldest, keep_ms));
+  }
+
+  /** Records a job event if the queue retains events. Copies `value`. */
+  record(queue: string, id: number, event: JobEventKind, value: Buffer | null, at: Instant): void {
+    if (this.#retentionByQueue.size === 0) return;
+    this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
+    if (event === 'dead') this.recordTime(queue, id, 'finished', at);
+    else if (event === 'progress' && this.retainsJobs(queue, at))
+      this.#times.set(queue, id, 'progressEvent', this.eventRangeOf(queue).lastEventNumber);
+  }
+
+  /** True if the queue records the times of its jobs, and retains them when they complete. */
+  retainsJobs(queue: string, { rulesVersion }: Instant): boolean {
+    return this.retentionOf(queue) > 0 && rulesVersion >= RULES_V4;
+  }
+
+  recordTime(queue: string, id: number, field: 'created' | 'started' | 'finished', at: Instant): void {
+    if (this.retainsJobs(queue, at)) this.#times.set(queue, id, field, at.wall ?? 0);
+  }
+
+  /** Records a `completed` event with the job itself. `retainsJobs` must be true. Copies the body and the result. */
+  recordCompletedJob(
+    queue: string,
+    id: number,
+    { body, priority, group, deliveries, failures }: Omit<CompletedJob, keyof JobTimeline | 'bodyNumber'>,
+    jobResult: Buffer | null,
+    at: Instant,
+  ): void {
+    const { created, started, progressEvent } = this.#times.get(queue, id);
+    const isLarge = body !== null && body.length > INLINE_BODY_BYTES_MAX;
+    this.#append(queue, id, COMPLETED_KIND, jobResult, at, {
+      body: body === null || isLarge ? null : Buffer.from(body),
+      bodyNumber: isLarge ? this.#largeBodies.add(body) : 0,
+      priority,
+      group,
+      deliveries,
+      failures,
+      created,
+      started,
+      finished: at.wall ?? 0,
+      progressEvent,
+    });
+  }
+
+  /** Deletes the times of a job that leaves its queue. */
+  onJobDeleted(queue: string, id: number): void {
+    if (this.#mayHaveTimes(queue)) this.#times.delete(queue, id);
+  }
+
+  timelineOf(queue: string, id: number): JobTimeline {
+    return this.#mayHaveTimes(queue) ? this.#times.get(queue, id) : EMPTY_TIMELINE;
+  }
+
+  /** A queue keeps its retention row when `keep_ms` returns to 0, and its jobs keep their times. */
+  #mayHaveTimes(queue: string): boolean {
+    return !this.#times.isEmpty && this.#retentionByQueue.get(queue) !== undefined;
+  }
+
+  /** Returns the body of a completed job, or null if it was too large or has been dropped. */
+  bodyOf({ body, bodyNumber }: CompletedJob): Buffer | null {
+    return body ?? this.#largeBodies.get(bodyNumber) ?? null;
+  }
+
+  eventRangeOf(queue: string): EventRange {
+    return this.#retentionByQueue.get(queue) ?? NO_EVENTS;
+  }
+
+  /** Returns the event with this number, unless it has been removed or the queue no longer retains events. */
+  eventAt(queue: string, eventNumber: number): StoredEvent | undefined {
+    return eventNumber === 0 || this.retentionOf(queue) === 0 ? undefined : this.#log.get(queue, eventNumber);
+  }
+
+  /** Returns the number of the job's last event other than a purge or redrive of several jobs, or 0. */
+  lastEventNumberOf(queue: string, id: number): number {
+    return this.retentionOf(queue) === 0 ? 0 : this.#log.lastEventNumberOf(queue, id);
+  }
+
+  /** Records a job event only under `RULES_V4`, because release 0.2.0 did not record it. */
+  recordSinceV4(queue: string, id: number, event: JobEventKind, at: Instant): void {
+    if (at.rulesVersion >= RULES_V4) this.record(queue, id, event, null, at);
+  }
+
+  /** Records an event for many jobs, under `RULES_V4` only. Nearby job IDs share one range event, to save space. */
+  recordMany(queue: string, ids: readonly number[], event: 'purged' | 'redriven', at: Instant): void {
+    if (at.rulesVersion < RULES_V4 || this.retentionOf(queue) === 0) return;
+    const sorted = [...ids].sort((a, b) => a - b);
+    for (let from = 0, to = 0; from < sorted.length; from = to) {
+      const first = sorted[from] as number;
+      while (to < sorted.length && rangeSpanOf(sorted[to] as number) === rangeSpanOf(first)) to++;
+      this.record(queue, first, event, to - from === 1 ? null : encodeIdBitmap(sorted.slice(from, to)), at);
+    }
+  }
+
+  #append(
+    queue: string,
+    jobId: number,
+    kind: number,
+    value: Buffer | null,
+    { date, rulesVersion }: Instant,
+    job?: CompletedJob,
+  ): void {
+    const retention = this.#retentionByQueue.get(queue);
+    if (retention === undefined || retention.keep_ms === 0) return;
+    const { keep_ms, firstEventNumber } = retention;
+    const lastEventNumber = retention.lastEventNumber + 1;
+    this.#log.append(queue, lastEventNumber, { timestamp: date, kind, jobId, value: value && Buffer.from(value), job });
+    this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
+    this.#onUsageChanged(queue);
+    if (firstEventNumber === lastEventNumber) this.#updateExpiry(queue, undefined, expiryOf(date, keep_ms));
+    if (rulesVersion >= RULES_V4) this.#evict();
+    // Release 0.2.0 evicted from the queue that records the event.
+    else while (this.#isOverLimit() && this.#removeOldest(queue));
+    this.#listeners.onEventRecorded(queue);
+    this.changes.report(queue, hasIdBitmap(JOB_EVENTS[kind], value) ? undefined : jobId);
+  }
+
+  /** Serves `queue.events`: returns the job events after number `after`, or only the last number if that is null. */
+  readAfter(queue: string, after: number | null, now: Instant): Outcome {
+    const last = this.#retentionByQueue.get(queue)?.lastEventNumber ?? 0;
+    // Event numbers never decrease, so the cursor is from another cluster. Lowering it would hide the lost events.
+    if (after !== null && after > last)
+      return rejection('INVALID', `queue ${queue} has not reached event ${after}: listen again without a cursor`);
+    // The last events of a queue whose retention was disabled are still delivered, or reported as missed.
+    if (after !== null && after < last) return this.#readPage(queue, after, PAGE_EVENTS_MAX, true, now);
+    return this.retentionOf(queue) === 0 ? rejectNotRetained(queue) : result(encode([last, 0, []]));
+  }
+
+  /** Returns the job events after number `after`, or waits for one. If `after` is null, returns the last number. */
+  listen(
+    queue: string,
+    command: Command,
+    [after, limit, wait_ms]: readonly [number | null, number, number],
+    at: Position,
+    effects: Effects,
+  ): Outcome {
+    const retention = this.#retentionByQueue.get(queue);
+    if (retention === undefined || retention.keep_ms === 0) return rejectNotRetained(queue);
+    if (after === null) return result(encode([retention.lastEventNumber, 0, []]));
+    if (after !== retention.lastEventNumber || wait_ms === 0) return this.#readPage(queue, after, limit, false, at);
+    if (!effects.canWait(command.session)) return TOO_MANY_PENDING;
+    if (this.#listeners.size >= this.#limits.waiters_max)
+      return rejection('WAIT_LIMIT', 'too many commands are waiting for job events');
+    const { session, lane } = command;
+    const deadline = at.time + wait_ms;
+    this.#listeners.add({ name: queue, logIndex: at.index, session, lane, deadline, after, limit });
+    return PENDING;
+  }
+
+  lastEventOf(queue: string, id: number, date: number): LastJobEvent | null {
+    return this.retentionOf(queue) === 0 ? null : this.lastStoredEventOf(queue, id, date);
+  }
+
+  /** Also finds the events of a queue whose retention was just disabled, until a later entry removes them. */
+  lastStoredEventOf(queue: string, id: number, date: number): LastJobEvent | null {
+    const stored = this.#log.lastEventOf(queue, id);
+    const event = stored && JOB_EVENTS[stored.kind];
+    if (stored === undefined || event === undefined) return null;
+    return [event, Math.max(0, date - stored.timestamp), hasIdBitmap(event, stored.value) ? null : stored.value];
+  }
+
+  recentProgress(queue: string): number[] {
+    const retention = this.#retentionByQueue.size === 0 ? undefined : this.#retentionByQueue.get(queue);
+    return retention === undefined ? [] : this.#log.recentProgress(queue, retention.firstEventNumber);
+  }
+
+  /** Responds to listeners with unread job events. Call at the end of each log entry that can record events. */
+  notifyListeners(at: Position, effects: Effects): void {
+    this.#listeners.respondToUnread(at, effects);
+  }
+
+  /** Removes expired job events and those over the shard's limits, and responds to listeners that have timed out. */
+  advance(at: Position, effects: Effects): void {
+    const bytes_min = at.rulesVersion < RULES_V4 ? -1 : this.#storedBytes - REMOVED_BYTES_PER_ENTRY_MAX;
+    for (let i = 0; i < REMOVED_EVENTS_PER_ENTRY_MAX && this.#storedBytes > bytes_min; i++) {
+      const [[expiresAt, oldestQueue]] = this.#queuesByExpiry.first() ?? [[Number.POSITIVE_INFINITY]];
+      const queue = expiresAt <= at.date ? oldestQueue : this.#chooseEvictionQueue();
+      if (queue === undefined) break;
+      this.#removeOldest(queue);
+    }
+    this.#listeners.respondToExpired(at, effects);
+  }
+
+  listenersOf(session: number): Iterable<JobEventListener> {
+    return this.#listeners.ofSession(session);
+  }
+
+  cancelListener(session: number, lane: number): void {
+    this.#listeners.cancelListener(session, lane);
+  }
+
+  endSession(session: number): void {
+    this.#listeners.endSession(session);
+  }
+
+  deadline(): number {
+    return this.#isOverLimit() ? 0 : this.#listeners.deadline();
+  }
+
+  dateDeadline(): number {
+    return lowestKeyElement(this.#queuesByExpiry);
+  }
+
+  /** Builds a page of job events: [last event number, missed events, [[id, event, ms ago, value]...]]. */
+  #readPage(queue: string, after: number, limit: number, allKinds: boolean, { date, rulesVersion }: Instant): Outcome {
+    const { firstEventNumber, lastEventNumber } = this.eventRangeOf(queue);
+    const lastSeen = Math.min(after, lastEventNumber);
+    const start = Math.max(firstEventNumber, lastSeen + 1);
+    const rowsUpTo = (count: number) =>
+      this.#responseRows(queue, start, Math.min(lastEventNumber, start + count - 1), date);
+    // Release 0.2.0 ignored the list's declared maximum length. Keep its responses, except those that crashed it.
+    let rows = rulesVersion < RULES_V4 ? [...rowsUpTo(Math.min(limit, V3_RESPONSE_EVENTS_MAX + 1))] : undefined;
+    if (rows === undefined || rows.length > V3_RESPONSE_EVENTS_MAX)
+      rows = fillPage(rowsUpTo(Math.min(limit, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
+    const visible = rows.filter(([, event]) => event !== undefined && (allKinds || isLegacyEvent(event)));
+    return result(encode([start - 1 + rows.length, start - 1 - lastSeen, visible]));
+  }
+
+  /** Yields the response rows of events `from` to `to` inclusive, up to `RESPONSE_BYTES_MAX` bytes of values. */
+  *#responseRows(queue: string, from: number, to: number, date: number): IterableIterator<EventRow> {
+    let bytes = 0;
+    for (let eventNumber = from; eventNumber <= to; eventNumber++) {
+      const stored = this.#log.get(queue, eventNumber);
+      bytes += stored?.value?.length ?? 0;
+      if (stored === undefined || (eventNumber > from && bytes > RESPONSE_BYTES_MAX)) return;
+      yield [stored.jobId, JOB_EVENTS[stored.kind], Math.max(0, date - stored.timestamp), stored.value];
+    }
+  }
+
+  get #storedBytes(): number {
+    return this.#log.totalValueBytes + this.#largeBodies.totalBytes;
+  }
+
+  #isOverLimit(): boolean {
+    return (
+      this.#log.size > this.#limits.job_events_max || this.#log.totalValueBytes > this.#limits.job_events_bytes_max
+    );
+  }
+
+  /** Returns the queue that uses the most of an exceeded limit, or undefined if the shard is within its limits. */
+  #chooseEvictionQueue(): string | undefined {
+    if (this.#log.size > this.#limits.job_events_max) return this.#queuesByEventCount.largest();
+    return this.#log.totalValueBytes > this.#limits.job_events_bytes_max
+      ? this.#queuesByEventBytes.largest()
+      : undefined;
+  }
+
+  /** Evicts a few job events. The shard can stay over its limit until `advance` runs, if a large value was added. */
+  #evict(): void {
+    for (let i = 0; i < EVICTIONS_PER_EVENT_MAX; i++) {
+      const queue = this.#chooseEvictionQueue();
+      if (queue === undefined) return;
+      this.#removeOldest(queue);
+    }
+  }
+
+  #onUsageChanged(queue: string): void {
+    this.#queuesByEventCount.invalidate(queue);
+    this.#queuesByEventBytes.invalidate(queue);
+  }
+
+  #removeOldest(queue: string): boolean {
+    const retention = this.#retentionByQueue.get(queue);
+    if (retention === undefined || retention.firstEventNumber > retention.lastEventNumber) return false;
+    const { keep_ms, firstEventNumber, lastEventNumber } = retention;
+    const oldExpiry = expiryOf(this.#log.oldestTimestamp(queue), keep_ms);
+    const removed = this.#log.removeOldest(queue, firstEventNumber, firstEventNumber === lastEventNumber);
+    if (removed?.job !== undefined) this.#largeBodies.delete(removed.job.bodyNumber);
+    this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber: firstEventNumber + 1, lastEventNumber });
+    this.#updateExpiry(queue, oldExpiry, expiryOf(this.#log.oldestTimestamp(queue), keep_ms));
+    this.#onUsageChanged(queue);
+    return true;
+  }
+
+  /** Updates a queue's position in the expiry index. An undefined time means that the queue has no job events. */
+  #updateExpiry(queue: string, oldExpiry: number | undefined, newExpiry: number | undefined): void {
+    if (oldExpiry === newExpiry) return;
+    if (oldExpiry !== undefined) this.#queuesByExpiry.delete([oldExpiry, queue]);
+    if (newExpiry !== undefined) this.#queuesByExpiry.put([newExpiry, queue], null);
+  }
+}
+
+export function rejectNotRetained(queue: string): Outcome {
+  return rejection('INVALID', `queue ${queue} does not retain job events: set its keep_ms first`);
+}
+
+/** True for the kinds of job events that clients of release 0.2.0 know. */
+export function isLegacyEvent(event: JobEventKind): boolean {
+  return (LEGACY_EVENTS as readonly JobEventKind[]).includes(event);
+}
+
+function expiryOf(timestamp: number | undefined, keep_ms: number): number | undefined {
+  return timestamp === undefined ? undefined : Math.min(timestamp + keep_ms, Number.MAX_SAFE_INTEGER);
+}

@@ -1,0 +1,73 @@
+/** Serves `queue.children`, and continues the work on flows that earlier log entries had to defer. */
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { FLOW_SERVICE } from '../../../../protocol/schema/services/flows.js';
+import { NULL_VALUE } from '../../../engine/fast-codec.js';
+import { fillPage } from '../../../engine/paging.js';
+import {
+  type GroupResourceUsage,
+  type GroupService,
+  type Handlers,
+  type Outcome,
+  type Position,
+  result,
+} from '../../../engine/service.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import { RESPONSE_BYTES_MAX } from '../core/queries.js';
+import { stateNameAt } from '../core/state-names.js';
+import { type ShardQueueService, withQueueName } from '../queues.js';
+import type { ChildRecord, JobKey } from './child-records.js';
+import { Flows } from './flows.js';
+
+/** Must precede the queue service in the state machine, which then serves the queues that `advance` has woken. */
+export class FlowService implements GroupService<typeof FLOW_SERVICE> {
+  readonly declaration = FLOW_SERVICE;
+  readonly handlers: Handlers<typeof FLOW_SERVICE> = {
+    'queue.children': withQueueName((argument, queue) => this.#listChildren(queue, argument)),
+  };
+  readonly #queues: ShardQueueService;
+  readonly #flows: Flows;
+
+  constructor(tables: Tables, queues: ShardQueueService) {
+    this.#queues = queues;
+    this.#flows = queues.lifecycle.features.add(new Flows(tables, queues.lifecycle, queues.limits));
+  }
+
+  deadline(): number {
+    const { failures, children } = this.#flows;
+    return failures.hasQueued || children.hasDiscarded ? 0 : Number.POSITIVE_INFINITY;
+  }
+
+  advance(at: Position): void {
+    const { failures, children } = this.#flows;
+    failures.run(at);
+    children.deleteDiscarded(at);
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    const { limits } = this.#queues;
+    const { size, resultBytes } = this.#flows.children;
+    return {
+      queue_flow_children: { held: size, limit: limits.flow_children_max },
+      queue_flow_result_bytes: { held: resultBytes, limit: limits.flow_result_bytes_max },
+    };
+  }
+
+  #listChildren(queue: string, [id, from, limit]: ArgumentOf<'queue.children'>): Outcome {
+    const { messages } = this.#queues.lifecycle;
+    if (messages.find(queue)?.find(id) === undefined) return result(NULL_VALUE);
+    const childCount = this.#flows.childCountOf(queue, id);
+    const { rows } = fillPage(this.#childRows([queue, id], from, childCount), limit, RESPONSE_BYTES_MAX);
+    return result(encode([childCount, rows]));
+  }
+
+  *#childRows(parent: JobKey, from: number, childCount: number): IterableIterator<unknown> {
+    const { messages } = this.#queues.lifecycle;
+    for (let position = from; position < childCount; position++) {
+      const { queue, id, status, result, error } = this.#flows.children.get(parent, position) as ChildRecord;
+      const state = status === 'live' ? stateNameAt(messages.find(queue)?.find(id) as MessageLocation) : status;
+      yield [queue, id, state, result, error];
+    }
+  }
+}

@@ -1,0 +1,203 @@
+/**
+ * Flows: a parent job is blocked while it has pending children. Each change of a child takes constant time. Once no
+ * child is pending, the parent never blocks again and its child records no longer change.
+ */
+import { clipText, oneOf, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../../protocol/limits.js';
+import { DEAD_CHILD_POLICIES, type DeadChildPolicy } from '../../../../protocol/schema/services/flows.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import type { Instant, Outcome } from '../../../engine/service.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import { NEW_RECORD } from '../../messages/message-page.js';
+import { BLOCKED_DUE_TIME, STATES, withState } from '../../messages/state-bits.js';
+import type { AddedJob, JobFeature, JobProperty, NewJob } from '../core/job-feature.js';
+import { type JobRowCodec, type JobTable, jobRowBytes } from '../core/job-table.js';
+import type { QueueLimits } from '../core/limits.js';
+import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { stateNameAt } from '../core/state-names.js';
+import { type ChildRecord, ChildRecords, type JobKey } from './child-records.js';
+import { checkFlow } from './flow-check.js';
+import { ParentFailures } from './parent-failures.js';
+
+interface ParentRow {
+  readonly childCount: number;
+  /** The children that the parent still waits for. A dead or removed child counts, unless its policy is `ignore`. */
+  readonly pendingCount: number;
+  readonly resultBytes: number;
+}
+
+interface ChildLink {
+  readonly parent: JobKey;
+  /** The child's position among the children of its parent. */
+  readonly position: number;
+  readonly onDead: DeadChildPolicy;
+}
+
+type ChildStatus = Pick<ChildRecord, 'status' | 'result' | 'error'>;
+
+const ROW_NUMBERS_BYTES = 24;
+const PARENT_FIELDS = tuple(u53, u53, u53);
+const PARENT_ROW: JobRowCodec<ParentRow> = {
+  sizeOf: () => ROW_NUMBERS_BYTES,
+  pack: ({ childCount, pendingCount, resultBytes }) => [childCount, pendingCount, resultBytes],
+  unpack(packed) {
+    const [childCount, pendingCount, resultBytes] = PARENT_FIELDS.check(packed);
+    return { childCount, pendingCount, resultBytes };
+  },
+};
+const LINK_FIELDS = tuple(text(LIMITS.name_length_max), u53, u53, oneOf(...DEAD_CHILD_POLICIES));
+const LINK_ROW: JobRowCodec<ChildLink> = {
+  sizeOf: ({ parent: [queue] }) => ROW_NUMBERS_BYTES + queue.length,
+  pack: ({ parent, position, onDead }) => [...parent, position, onDead],
+  unpack(packed) {
+    const [queue, id, position, onDead] = LINK_FIELDS.check(packed);
+    return { parent: [queue, id], position, onDead };
+  },
+};
+
+const LIVE: ChildStatus = { status: 'live', result: null, error: '' };
+const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
+
+export class Flows implements JobFeature {
+  readonly children: ChildRecords;
+  readonly failures: ParentFailures;
+  readonly #lifecycle: MessageLifecycle;
+  readonly #limits: QueueLimits;
+  readonly #parents: JobTable<ParentRow>;
+  readonly #links: JobTable<ChildLink>;
+
+  constructor(tables: Tables, lifecycle: MessageLifecycle, limits: QueueLimits) {
+    this.#lifecycle = lifecycle;
+    this.#limits = limits;
+    this.#parents = lifecycle.jobTables.open('queues.flows.parents', PARENT_ROW);
+    this.#links = lifecycle.jobTables.open('queues.flows.links', LINK_ROW);
+    this.children = new ChildRecords(tables);
+    this.failures = new ParentFailures(tables, lifecycle);
+  }
+
+  childCountOf(queue: string, id: number): number {
+    return this.#parents.get(queue, id)?.childCount ?? 0;
+  }
+
+  check(jobs: readonly NewJob[]): Outcome | undefined {
+    return checkFlow(jobs, this.children.size, this.#limits);
+  }
+
+  /** An upper bound: the child's link, and a row for its parent, whose queue can have the longest name. */
+  rowBytesOf({ queue, options }: NewJob): number {
+    return options.parent === undefined ? 0 : 2 * jobRowBytes(queue, ROW_NUMBERS_BYTES + LIMITS.name_length_max);
+  }
+
+  onAdded(jobs: readonly AddedJob[]): void {
+    const childCounts = new Map<AddedJob, number>();
+    for (const { queue, id, options } of jobs) {
+      if (options.parent === undefined) continue;
+      const [index, onDead] = options.parent;
+      const parentJob = jobs[index] as AddedJob;
+      const parent: JobKey = [parentJob.queue, parentJob.id];
+      const position = childCounts.get(parentJob) ?? 0;
+      childCounts.set(parentJob, position + 1);
+      this.#links.put(queue, id, { parent, position, onDead }, true);
+      this.children.put(parent, position, { queue, id, ...LIVE }, true);
+    }
+    for (const [{ queue, id }, childCount] of childCounts) {
+      this.#parents.put(queue, id, { childCount, pendingCount: childCount, resultBytes: 0 }, true);
+      this.#block(queue, id);
+    }
+  }
+
+  onCompleted(queue: string, id: number, result: Buffer | null, at: Instant): void {
+    this.#discardChildren(queue, id, at);
+    this.#updateChild(queue, id, { status: 'completed', result, error: '' }, at);
+  }
+
+  onDeleted(queue: string, id: number, at: Instant): void {
+    this.#discardChildren(queue, id, at);
+    this.#updateChild(queue, id, { status: 'removed', result: null, error: '' }, at);
+  }
+
+  onDead(queue: string, id: number, at: Instant): void {
+    if (!this.#links.hasRowsOf(queue)) return;
+    const error = clipText(this.#lifecycle.deadLetterReasons.reasonOf(queue, id), REASON_LENGTH_MAX);
+    this.#updateChild(queue, id, { status: 'dead', result: null, error }, at);
+  }
+
+  onRedriven(queue: string, id: number, at: Instant): void {
+    if ((this.#parents.get(queue, id)?.pendingCount ?? 0) > 0) this.#block(queue, id);
+    this.#updateChild(queue, id, LIVE, at);
+  }
+
+  describe(queue: string, id: number): JobProperty[] {
+    const properties: JobProperty[] = [];
+    const link = this.#links.get(queue, id);
+    if (link !== undefined) {
+      const [parentQueue, parentId] = link.parent;
+      properties.push(['parent', { queue: parentQueue, id: parentId, onDead: link.onDead }]);
+    }
+    const parent = this.#parents.get(queue, id);
+    if (parent !== undefined) properties.push(['children', { total: parent.childCount, pending: parent.pendingCount }]);
+    return properties;
+  }
+
+  deliveryPropertiesOf(queue: string, id: number): JobProperty[] {
+    return this.#links.get(queue, id) === undefined ? [] : [['needs_result', true]];
+  }
+
+  #updateChild(queue: string, id: number, change: ChildStatus, at: Instant): void {
+    const link = this.#links.get(queue, id);
+    const row = link && this.#parents.get(...link.parent);
+    if (link === undefined || row === undefined || row.pendingCount === 0) return;
+    const { parent, position, onDead } = link;
+    const { status: previous } = this.children.get(parent, position) as ChildRecord;
+    const record = { queue, id, ...this.#limitResult(change, row) };
+    this.children.put(parent, position, record);
+    const pendingCount = row.pendingCount - countPending(previous, onDead) + countPending(record.status, onDead);
+    this.#parents.put(...parent, { ...row, pendingCount, resultBytes: row.resultBytes + (record.result?.length ?? 0) });
+    if (pendingCount === 0) this.#release(...parent);
+    else if (record.status === 'removed' && onDead !== 'ignore')
+      this.failures.add(parent, `child ${id} of queue ${queue} was removed, was purged or expired`, at);
+    else if (record.status === 'dead' && onDead === 'fail')
+      this.failures.add(parent, `child ${id} of queue ${queue} is dead${record.error && `: ${record.error}`}`, at);
+  }
+
+  /** Copies the result out of its log entry, or replaces it with an error text if it exceeds a limit. */
+  #limitResult(change: ChildStatus, { resultBytes }: ParentRow): ChildStatus {
+    const { result } = change;
+    if (result === null) return change;
+    const { parent_result_bytes_max, flow_result_bytes_max } = this.#limits;
+    const omit = (limit: string) => ({ ...change, result: null, error: `the result was not stored: ${limit}` });
+    if (resultBytes + result.length > parent_result_bytes_max)
+      return omit(`the children of one job can have up to ${parent_result_bytes_max} bytes of results`);
+    if (this.children.resultBytes + result.length > flow_result_bytes_max)
+      return omit(`the flows of one shard can have up to ${flow_result_bytes_max} bytes of results`);
+    return { ...change, result: Buffer.from(result) };
+  }
+
+  #discardChildren(queue: string, id: number, at: Instant): void {
+    const childCount = this.childCountOf(queue, id);
+    if (childCount > 0) this.children.discard([queue, id], childCount, at);
+  }
+
+  #block(queue: string, id: number): void {
+    const { messages, counts } = this.#lifecycle;
+    const messageQueue = messages.getOrCreate(queue);
+    const location = messageQueue.find(id) as MessageLocation;
+    const { bits } = location.page.recordAt(location.slot);
+    messageQueue.setState(location, { ...NEW_RECORD, bits: withState(bits, STATES.delayed), due: BLOCKED_DUE_TIME });
+    counts.latencies.stopTiming(queue, id, messages.time);
+  }
+
+  /** A parent that has failed stays a dead letter. It becomes ready when it is redriven. */
+  #release(queue: string, id: number): void {
+    const location = this.#lifecycle.messages.find(queue)?.find(id);
+    if (location === undefined || stateNameAt(location) !== 'blocked') return;
+    this.#lifecycle.unblock(queue, id);
+    this.#lifecycle.wake(queue);
+  }
+}
+
+/** Returns 1 if a parent must wait for a child with this status, and otherwise 0. */
+function countPending(status: ChildRecord['status'], onDead: DeadChildPolicy): number {
+  return status === 'live' || (status !== 'completed' && onDead !== 'ignore') ? 1 : 0;
+}
