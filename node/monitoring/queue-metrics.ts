@@ -1,7 +1,7 @@
 /** Queue metrics. Message gauges cover the shards that this node leads, and counters all shards that it replicates. */
 
 import { SETTINGS } from '../../protocol/config/settings.js';
-import { MESSAGE_STATES } from '../../protocol/schema/services/queues.js';
+import { MESSAGE_STATES } from '../../protocol/schema/services/queue-model.js';
 import type { NodeOptions } from '../config/node-options.js';
 import type { Groups } from '../groups/groups.js';
 import type { MessageQueue } from '../services/messages/message-queue.js';

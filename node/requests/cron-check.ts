@@ -1,7 +1,7 @@
 /** Checks cron expressions on the leader. A state machine cannot, because time zone data differs between nodes. */
 import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
 import { type ArgumentOf, OPERATIONS } from '../../protocol/schema/operations.js';
-import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues.js';
+import { DEFAULT_QUEUE } from '../../protocol/schema/services/queue-model.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { RULES_V4 } from '../engine/rules.js';
 import type { Replica } from '../replicas/replica.js';

@@ -4,7 +4,9 @@ import { ConcordError } from '../../protocol/errors.js';
 import { findOperation } from '../../protocol/schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../protocol/schema/routing.js';
 import { JOB_SERVICE } from '../../protocol/schema/services/jobs.js';
-import { hasFollowUps, QUEUE_NAMING, QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
+import { hasFollowUps } from '../../protocol/schema/services/queue-delivery.js';
+import { QUEUE_NAMING } from '../../protocol/schema/services/queue-model.js';
+import { QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 
 const ENQUEUE_OPERATIONS: ReadonlySet<number> = new Set([
   QUEUE_SERVICE.operations['queue.enqueue'].number,

@@ -104,9 +104,9 @@ export function createShardMachine(
     group,
     tables,
     [
-      new FlowService(tables, queues),
       queues,
       jobs,
+      new FlowService(queues),
       new JobAdminService(queues),
       new QueueBatchService(queues, jobs),
       new ScheduleService(queues),

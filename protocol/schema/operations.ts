@@ -4,7 +4,7 @@ import { LIMITS } from '../limits.js';
 import type { Operation, ServiceDeclaration } from './services/service.js';
 import { mergeDeclarations, SERVICES } from './services/services.js';
 
-export { DEFAULT_QUEUE } from './services/queues.js';
+export { DEFAULT_QUEUE } from './services/queue-model.js';
 
 export const OPERATIONS = mergeDeclarations('operations');
 

@@ -1,7 +1,7 @@
 /** The rules for the names in a transaction, which both the client library and the shard check. */
 import type { ArgumentOf } from './operations.js';
 import { KEY_NAMING } from './services/cache.js';
-import { DEFAULT_QUEUE, QUEUE_NAMING } from './services/queues.js';
+import { DEFAULT_QUEUE, QUEUE_NAMING } from './services/queue-model.js';
 import { hashedPart, suggestTaggedNames } from './shards.js';
 
 /** Returns why a transaction that is routed by `firstName` is invalid, or undefined if it is valid. */

@@ -6,7 +6,7 @@ import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
 import { DEAD_CHILD_POLICIES } from '../../protocol/schema/services/flows.js';
 import type { AddressedJob } from '../../protocol/schema/services/jobs.js';
-import { QUEUE_NAMING } from '../../protocol/schema/services/queues.js';
+import { QUEUE_NAMING } from '../../protocol/schema/services/queue-model.js';
 import { declarationOf } from './clients.js';
 import { RandomChoices } from './random-choices.js';
 import { ReplicaPair } from './replica-pair.js';

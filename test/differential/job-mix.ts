@@ -11,7 +11,7 @@ import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/
 import { DEAD_CHILD_POLICIES } from '../../protocol/schema/services/flows.js';
 import { DUPLICATE_POLICIES, type JobOptionEntry } from '../../protocol/schema/services/job-options.js';
 import type { AddressedJob } from '../../protocol/schema/services/jobs.js';
-import { LEGACY_STATES, MESSAGE_STATES, QUEUE_NAMING } from '../../protocol/schema/services/queues.js';
+import { LEGACY_STATES, MESSAGE_STATES, QUEUE_NAMING } from '../../protocol/schema/services/queue-model.js';
 import { declarationOf } from './clients.js';
 import { WALL_CLOCK_START_MS } from './housekeeping.js';
 import { pickLowLimits } from './limits.js';

@@ -3,7 +3,8 @@
 import type { FieldValue } from '../../encoding/fields.js';
 import { ConcordError } from '../../errors.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import { ACK_STATUS, QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { ACK_STATUS } from '../../schema/services/queue-model.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { ACK_POLICY } from '../session/call.js';
 import { responseValue } from '../session/results.js';
 import type { CallOptions } from '../session/types.js';

@@ -1,5 +1,6 @@
 /** Validates the arguments that applications pass to queue methods. */
-import { PRIORITY, QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { PRIORITY } from '../../schema/services/queue-model.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
 
 const { messages_per_command_max, visibility_ms_max } = QUEUE_SERVICE.limits;

@@ -5,7 +5,8 @@
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import { PRIORITY, QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { PRIORITY } from '../../schema/services/queue-model.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { createRejecter } from '../session/async-stack.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseNumber, responseValue } from '../session/results.js';

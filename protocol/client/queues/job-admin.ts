@@ -4,7 +4,7 @@ import { decodeBody } from '../../encoding/body-value.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { Header } from '../../schema/services/job-headers.js';
-import type { MessageState } from '../../schema/services/queues.js';
+import type { MessageState } from '../../schema/services/queue-model.js';
 import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';

@@ -3,7 +3,7 @@
 import { encodeValue } from '../../encoding/user-value.js';
 import type { JobOptionEntry, JobOptionName } from '../../schema/services/job-options.js';
 import type { AddResult } from '../../schema/services/jobs.js';
-import { PRIORITY } from '../../schema/services/queues.js';
+import { PRIORITY } from '../../schema/services/queue-model.js';
 import { checkDuration, checkName, throwInvalid } from '../session/arguments.js';
 import type { KeysOf } from '../session/option-names.js';
 import { checkDedupId, checkPriority } from './arguments.js';

@@ -3,7 +3,7 @@ import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import { isFinalEvent } from '../../schema/services/queues.js';
+import { isFinalEvent } from '../../schema/services/queue-model.js';
 import { onAbort } from '../session/abort.js';
 import { checkOptions, checkWaitMs } from '../session/arguments.js';
 import { abandonedQueryError } from '../session/call-errors.js';

@@ -1,5 +1,5 @@
 /** The public types for reading and changing single jobs, and for listing queues. */
-import type { MessageState } from '../../schema/services/queues.js';
+import type { MessageState } from '../../schema/services/queue-model.js';
 import type { CallOptions } from '../session/types.js';
 
 /** The last error of a job that is dead or is being retried. */

@@ -3,7 +3,7 @@
 import type { ArgumentOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { AddResult } from '../../schema/services/jobs.js';
-import { PRIORITY } from '../../schema/services/queues.js';
+import { PRIORITY } from '../../schema/services/queue-model.js';
 import { checkDuration, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';

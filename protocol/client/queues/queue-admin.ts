@@ -4,6 +4,7 @@ import { decodeBody } from '../../encoding/body-value.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
+import { MESSAGE_STATES, type MessageState, PRIORITY } from '../../schema/services/queue-model.js';
 import {
   fromPositional,
   isSettingDisabled,
@@ -14,7 +15,7 @@ import {
   SETTING_ENTRIES,
   toPositional,
 } from '../../schema/services/queue-settings.js';
-import { MESSAGE_STATES, type MessageState, PRIORITY, QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';

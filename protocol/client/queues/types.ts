@@ -1,6 +1,6 @@
 /** The public types of queues. */
 import type { ConcordError } from '../../errors.js';
-import type { MessageState } from '../../schema/services/queues.js';
+import type { MessageState } from '../../schema/services/queue-model.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { ChildJob } from './child-job.js';
 import type { JobAdmin } from './job-types.js';

@@ -8,7 +8,8 @@ import { LIMITS } from '../../limits.js';
 import { clamped, identifier, opaqueBytes } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { readAccess } from '../primitives/permissions.js';
-import { DEFAULT_QUEUE, MESSAGE_STATES, QUEUE_NAMING, QUEUE_SERVICE } from './queues.js';
+import { DEFAULT_QUEUE, MESSAGE_STATES, QUEUE_NAMING } from './queue-model.js';
+import { QUEUE_SERVICE } from './queues.js';
 import { limit, read } from './service.js';
 
 const { messages_per_command_max, job_value_bytes_max, reason_length_max } = QUEUE_SERVICE.limits;

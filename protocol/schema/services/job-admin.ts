@@ -8,11 +8,11 @@ import {
   MESSAGE_STATES,
   QUEUE_NAMING,
   QUEUE_READ_ACCESS,
-  QUEUE_SERVICE,
   QUEUE_WRITE_ACCESS,
   queueOrDefault,
   queuePrefix,
-} from './queues.js';
+} from './queue-model.js';
+import { QUEUE_SERVICE } from './queues.js';
 import { command, limit, read } from './service.js';
 
 export const JOB_STATES = [...MESSAGE_STATES, 'completed'] as const;

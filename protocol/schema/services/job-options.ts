@@ -10,8 +10,8 @@ import { type NamedValue, namedValues } from '../primitives/named-values.js';
 import { formatExactMs } from './command-format.js';
 import { PARENT_OPTION } from './flows.js';
 import { HEADER_LIST } from './job-headers.js';
+import { PRIORITY } from './queue-model.js';
 import { cliNameOf } from './queue-settings.js';
-import { PRIORITY } from './queues.js';
 import { RETRY_OPTIONS } from './retry-policy.js';
 
 const option = <T>(field: Field<T>, help: string) => ({ ...field, help });

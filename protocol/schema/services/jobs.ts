@@ -8,7 +8,8 @@ import { writeAccess } from '../primitives/permissions.js';
 import { formatMsgpack } from './command-format.js';
 import { HEADER_LIMITS } from './job-headers.js';
 import { describeJobOptions, formatJobOptions, JOB_OPTION_LIST } from './job-options.js';
-import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_SERVICE, QUEUE_WRITE_ACCESS, queuePrefix } from './queues.js';
+import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
+import { QUEUE_SERVICE } from './queues.js';
 import { command, limit } from './service.js';
 
 const { messages_per_command_max: batchLimit, job_value_bytes_max } = QUEUE_SERVICE.limits;

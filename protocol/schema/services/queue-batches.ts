@@ -9,7 +9,9 @@ import { identifier, opaqueBytes } from '../primitives/bounds.js';
 import { NO_PERMISSION, writeAccess } from '../primitives/permissions.js';
 import { JOB_SERVICE } from './jobs.js';
 import { LANE_SERVICE } from './lanes.js';
-import { DEFAULT_QUEUE, hasFollowUps, QUEUE_SERVICE } from './queues.js';
+import { hasFollowUps } from './queue-delivery.js';
+import { DEFAULT_QUEUE } from './queue-model.js';
+import { QUEUE_SERVICE } from './queues.js';
 import { command, limit, type Operation } from './service.js';
 
 const QUEUE_OPERATIONS = { ...QUEUE_SERVICE.operations, ...JOB_SERVICE.operations };

@@ -5,8 +5,8 @@ import { LIMITS } from '../../limits.js';
 import { identifier, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { formatExactMs } from './command-format.js';
+import { LEGACY_STATES, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { RATE_PERIOD_MS } from './queue-settings.js';
-import { LEGACY_STATES, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queues.js';
 import { command, limit, read } from './service.js';
 
 const limits = {

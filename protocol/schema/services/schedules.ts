@@ -1,16 +1,11 @@
-/** Declares schedules with an overlap policy, a start time and an end time. */
+/** Declares the operations that set, list and remove schedules. */
 
 import { flag, list, named, oneOf, text, tuple, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { ranged } from '../primitives/bounds.js';
-import {
-  QUEUE_NAMING,
-  QUEUE_READ_ACCESS,
-  QUEUE_SERVICE,
-  QUEUE_WRITE_ACCESS,
-  SCHEDULE_ARGUMENT,
-  SCHEDULE_ROW,
-} from './queues.js';
+import { name, SCHEDULE_ARGUMENT, SCHEDULE_ROW } from './queue-fields.js';
+import { QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
+import { QUEUE_SERVICE } from './queues.js';
 import { command, read } from './service.js';
 
 /** The latest start or end time of a schedule: the end of the year 9999, in ms since 1970. */
@@ -44,6 +39,16 @@ export const SCHEDULE_SERVICE = {
         "Creates or updates a schedule of a queue, as `queue.schedule` does, with further options. Argument: `[argument of queue.schedule, skips overlap, start_at, end_at]`. Result: true. If `skips overlap` is true, a run is skipped while the schedule's previous job is in the queue and is not a dead letter. The schedule has no runs before `start_at` or after `end_at`, both in ms since 1970 (0: no limit). An interval schedule with `start_at` runs at that time plus multiples of its interval. Fails with `INVALID` if `end_at` is before `start_at`. `queue.schedule` resets these options.",
       text: ([schedule, skipsOverlap, startAt, endAt], queue) =>
         `${basicCommand.explain(schedule, queue, 0)}${skipsOverlap ? ' --overlap skip' : ''}${formatTimeFlag('start', startAt)}${formatTimeFlag('end', endAt)}`,
+    }),
+    'queue.unschedule': command(105, {
+      since: 3,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      argument: tuple(name),
+      result: flag,
+      description:
+        'Removes a schedule from a queue. Argument: `[schedule name]`. Result: whether the schedule existed.',
+      text: ([scheduleName], queue) => `${queuePrefix(queue)}unschedule ${scheduleName}`,
     }),
     'schedule.list': read(221, {
       since: 4,

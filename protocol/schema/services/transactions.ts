@@ -8,7 +8,8 @@ import { limitedGauge } from '../primitives/metric.js';
 import { type AccessRequirement, readAccess, writeAccess } from '../primitives/permissions.js';
 import { CACHE_SERVICE, KEY_CONDITION, KEY_NAMING } from './cache.js';
 import { ADD_RESULTS, ADDRESSED_JOBS } from './jobs.js';
-import { DEFAULT_QUEUE, QUEUE_SERVICE } from './queues.js';
+import { DEFAULT_QUEUE } from './queue-model.js';
+import { QUEUE_SERVICE } from './queues.js';
 import { command, limit } from './service.js';
 
 const limits = {

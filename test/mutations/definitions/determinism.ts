@@ -26,9 +26,9 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     caughtBy: SEQUENCE_TEST,
     edits: [
       {
-        file: 'node/services/queues/delivery/dispatch.ts',
-        before: 'return rulesVersion >= RULES_V4 ? time : messages.time;',
-        after: 'return messages.time;',
+        file: 'node/services/queues/core/message-lifecycle.ts',
+        before: 'return rulesVersion >= RULES_V4 ? time : this.messages.time;',
+        after: 'return this.messages.time;',
       },
     ],
   },

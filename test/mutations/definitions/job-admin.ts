@@ -25,8 +25,8 @@ export const JOB_ADMIN_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COMMANDS_FILE,
-        before: '{ ...record, due, expiry }',
-        after: '{ ...record, due, expiry: Math.min(expiry, record.expiry) }',
+        before: 'location, due, expiry)',
+        after: 'location, due, Math.min(expiry, record.expiry))',
       },
     ],
     caughtBy: { file: TEST_FILE, title: 'counts the expiry period from the end of the new delay' },

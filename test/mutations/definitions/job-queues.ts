@@ -47,10 +47,10 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'OptimalBits/bull: stalled jobs that are processed twice',
     edits: [
       {
-        file: DISPATCH_FILE,
-        before: 'const record = { bits: withState(bits, STATES.taken), due: until,',
+        file: LIFECYCLE_FILE,
+        before: 'due: until,',
         after:
-          'const record = { bits: withState(bits, STATES.taken), due: location.page.recordAt(location.slot).due || until,',
+          'due: location.page.recordAt(location.slot).due || until,',
       },
     ],
     caughtBy: {
@@ -66,9 +66,9 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COMMANDS_FILE,
-        before: 'if (location !== undefined) completeJob(this.#lifecycle, queue, location, at);',
+        before: 'if (location !== undefined) this.#lifecycle.complete(queue, location, null, at);',
         after:
-          'if (location !== undefined && code === ACK_STATUS.done) completeJob(this.#lifecycle, queue, location, at);',
+          'if (location !== undefined && code === ACK_STATUS.done) this.#lifecycle.complete(queue, location, null, at);',
       },
     ],
     caughtBy: {
@@ -84,7 +84,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       {
         file: COMMANDS_FILE,
         before: 'if (release) releaseJob(this.#lifecycle, queue, location, delay_ms ?? 0, at);',
-        after: 'if (release) completeJob(this.#lifecycle, queue, location, at);',
+        after: 'if (release) this.#lifecycle.complete(queue, location, null, at);',
       },
     ],
     caughtBy: { workload: 'workers', seed: 14 },
@@ -269,7 +269,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [
       {
-        file: 'node/services/queues/queues.ts',
+        file: 'node/services/queues/delivery/consumers.ts',
         before: 'if (mode === CONSUME_MODES.prefetch) return;',
         after: 'if (mode === CONSUME_MODES.prefetch && session < 0) return;',
       },

@@ -4,7 +4,7 @@ import type { Mutation } from '../mutation.js';
 const BACKLOG_FILE = 'node/services/messages/backlog.ts';
 const LANES_FILE = 'node/engine/lanes.ts';
 const GROUP_MACHINE_FILE = 'node/state-machine/group-machine.ts';
-const QUEUES_FILE = 'node/services/queues/queues.ts';
+const CONSUMERS_FILE = 'node/services/queues/delivery/consumers.ts';
 
 export const QUEUE_MUTATIONS: readonly Mutation[] = [
   {
@@ -31,7 +31,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a waiter that is served leaves the wait queue",
     edits: [
       {
-        file: QUEUES_FILE,
+        file: CONSUMERS_FILE,
         before: `      this.#waiters.remove(waiter);
       if (effects.hasCapacity(waiter.session)) return next;`,
         after: `      if (effects.hasCapacity(waiter.session)) return next;
@@ -50,7 +50,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'Jepsen: a waiter must check its session again after waiting',
     edits: [
       {
-        file: QUEUES_FILE,
+        file: CONSUMERS_FILE,
         before: '      this.#waiters.removeSession(session);\n',
         after: '',
       },
@@ -156,9 +156,9 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a message that was not returned to a caller still belongs to the queue",
     edits: [
       {
-        file: QUEUES_FILE,
-        before: 'of toPairs(messages)) cancelDelivery(this.lifecycle, queue, id, delivery, at);',
-        after: 'of toPairs(messages)) if (id < 0) cancelDelivery(this.lifecycle, queue, id, delivery, at);',
+        file: CONSUMERS_FILE,
+        before: 'of toPairs(messages)) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
+        after: 'of toPairs(messages)) if (id < 0) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
       },
     ],
     caughtBy: {
@@ -172,9 +172,9 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: no acknowledged message is lost",
     edits: [
       {
-        file: QUEUES_FILE,
+        file: CONSUMERS_FILE,
         before: 'of toPairs(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);',
-        after: 'of toPairs(messages)) if (delivery > 0) confirmAndDelete(lifecycle, queue, id, at);',
+        after: 'of toPairs(messages)) if (delivery > 0) completeOnArrival(lifecycle, queue, id, at);',
       },
     ],
     caughtBy: {
@@ -189,9 +189,9 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a message that dequeue has returned belongs only to that caller",
     edits: [
       {
-        file: QUEUES_FILE,
-        before: 'confirmAndDelete(this.lifecycle, queue, id, at);',
-        after: 'cancelDelivery(this.lifecycle, queue, id, delivery, at);',
+        file: CONSUMERS_FILE,
+        before: 'completeOnArrival(this.#lifecycle, queue, id, at);',
+        after: 'cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
       },
     ],
     caughtBy: {

@@ -1,6 +1,6 @@
 /** Workload of nested flows whose jobs complete, fail, expire, and are removed, purged and redriven. */
 import type { Cluster, FlowChild, Message } from '../../../protocol/client/types.js';
-import { MESSAGE_STATES } from '../../../protocol/schema/services/queues.js';
+import { MESSAGE_STATES } from '../../../protocol/schema/services/queue-model.js';
 import type { CallChecker } from '../call-checker.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';

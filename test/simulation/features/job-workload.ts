@@ -4,7 +4,7 @@
  */
 import type { Cluster, JobNews, Message, Task } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { MESSAGE_STATES } from '../../../protocol/schema/services/queues.js';
+import { MESSAGE_STATES } from '../../../protocol/schema/services/queue-model.js';
 import type { CallChecker } from '../call-checker.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';

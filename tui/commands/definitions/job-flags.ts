@@ -2,7 +2,7 @@
 import { encodeJobOptions } from '../../../protocol/client/queues/job-options.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { JobOptionEntry } from '../../../protocol/schema/services/job-options.js';
-import { PRIORITY } from '../../../protocol/schema/services/queues.js';
+import { PRIORITY } from '../../../protocol/schema/services/queue-model.js';
 import type { ParsedFlags } from '../../syntax/command-spec.js';
 import { RETRY_FLAGS, toRetryOptions } from './retry-flags.js';
 import { toUniqueOptions, UNIQUE_FLAGS } from './unique-flags.js';

@@ -17,7 +17,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../protocol/schema/receipt.js';
 import type { AddResult, AddressedJob } from '../../../protocol/schema/services/jobs.js';
-import { PRIORITY } from '../../../protocol/schema/services/queues.js';
+import { PRIORITY } from '../../../protocol/schema/services/queue-model.js';
 import {
   type CommandCall,
   type CommandOutcome,

@@ -3,7 +3,7 @@ import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
-import type { MessageState } from '../../../protocol/schema/services/queues.js';
+import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
 import { outcomeOf } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
 import { formatValue } from '../../syntax/format-value.js';

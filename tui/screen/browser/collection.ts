@@ -1,6 +1,6 @@
 /** The interface between the browser and what it lists: queues, jobs, locks, keys or files. */
 import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
-import type { MessageState } from '../../../protocol/schema/services/queues.js';
+import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
 import type { Tone } from '../view/theme.js';
 
 export const ROOT_COLLECTIONS = ['queues', 'locks', 'keys', 'files'] as const;

@@ -4,7 +4,7 @@ import { decodeBody } from '../../../protocol/encoding/body-value.js';
 import { isUnknownCommand } from '../../../protocol/errors.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import type { JobState } from '../../../protocol/schema/services/job-admin.js';
-import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queues.js';
+import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queue-model.js';
 import { readThrottling } from '../../commands/definitions/throttles.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { CELL_LENGTH_MAX, formatTable } from '../../format/table.js';

@@ -42,7 +42,9 @@ export class QueueBatchService implements GroupService<typeof QUEUE_BATCH_SERVIC
     'queue.batch': (argument, command, at, effects) =>
       command.body.length > BATCH_BYTES_MAX
         ? BATCH_TOO_BIG
-        : combineOutcomes(this.#queues.deliverAfter(() => this.#runAll(argument, command, at, effects), at, effects)),
+        : combineOutcomes(
+            this.#queues.consumers.deliverAfter(() => this.#runAll(argument, command, at, effects), at, effects),
+          ),
   };
   readonly #queues: ShardQueueService;
   readonly #operations: OperationDispatcher;

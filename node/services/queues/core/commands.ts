@@ -1,35 +1,27 @@
 /** Handles the queue commands that produce, settle, configure and purge, but not those that consume messages. */
+
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import {
-  fromPositional,
-  type QueueSettingsChange,
-  toPositional,
-} from '../../../../protocol/schema/services/queue-settings.js';
-import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queue-model.js';
+import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { writeInteger } from '../../../engine/fast-codec.js';
 import { RULES_V4 } from '../../../engine/rules.js';
-import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
+import { type Command, type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import { NEW_RECORD } from '../../messages/message-page.js';
 import { STATES } from '../../messages/state-bits.js';
-import { availableConcurrency, extendDelivery } from '../delivery/dispatch.js';
-import {
-  checkReceipt,
-  completeJob,
-  failJob,
-  type ReceiptStatus,
-  rejectJob,
-  releaseJob,
-} from '../delivery/settlement.js';
+import { availableConcurrency } from '../delivery/dispatch.js';
+import { checkReceipt, failJob, type ReceiptStatus, rejectJob, releaseJob } from '../delivery/settlement.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
 import { rejectMissingJob } from './job-errors.js';
+import { NO_OPTIONS } from './job-feature.js';
 import type { QueueLimits } from './limits.js';
-import { firstMessageIds, purgeMessages, redriveDeadLetters, removeMessage } from './maintenance.js';
+import { purgeMessages, redriveDeadLetters, removeMessage } from './maintenance.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import { ProduceHandler, volumeOf } from './produce-handler.js';
-import { LEGACY_STATE_MASKS, legacyStateName, STATE_MASKS, stateNameAt } from './state-names.js';
+import { legacyStateName, STATE_MASKS, stateNameAt } from './state-names.js';
 import { encodeAckResults, encodeMessageIds } from './wire.js';
 
 export interface QueueCommandContext {
@@ -46,7 +38,7 @@ export const INVALID_VISIBILITY_TIMEOUT = rejection(
   `the visibility timeout must be 1 ms to ${visibility_ms_max.value / 3_600_000} hours`,
 );
 /** The states that a purge removes by default: all except in-flight messages. */
-const DEFAULT_PURGE_MASK = STATE_MASKS.ready | STATE_MASKS.delayed | STATE_MASKS.blocked | STATE_MASKS.dead;
+export const DEFAULT_PURGE_MASK = STATE_MASKS.ready | STATE_MASKS.delayed | STATE_MASKS.blocked | STATE_MASKS.dead;
 /** How long a removed job can block its message group after `queue.extend` fails, in case it is never settled. */
 const GROUP_HOLD_GRACE_MS = 30_000;
 
@@ -80,7 +72,7 @@ export class QueueCommands {
       if (rejection?.form === 'rejection' && rejection.code !== 'QUEUE_FULL') return rejection;
       firstRejection ??= rejection;
       if (rejection === undefined) accepted++;
-      ids.push(rejection === undefined ? this.#lifecycle.add(queue, body, at) : 0);
+      ids.push(rejection === undefined ? this.#lifecycle.add(queue, body, NO_OPTIONS, at) : 0);
     }
     if (accepted === 0 && firstRejection !== undefined) return firstRejection;
     serveWaiters(queue);
@@ -109,14 +101,14 @@ export class QueueCommands {
     }
     const results = receipts.map(([id, delivery]): [number, number] => {
       const { code, delivery: currentDelivery, location } = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
-      if (location !== undefined) completeJob(this.#lifecycle, queue, location, at);
+      if (location !== undefined) this.#lifecycle.complete(queue, location, null, at);
       else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
       return [code, currentDelivery];
     });
     serveWaiters(queue);
     for (const [target, body, delay_ms, priority] of followUps) {
       const name = target || DEFAULT_QUEUE;
-      this.#lifecycle.produce(name, { body, delay_ms, priority, expire_ms: 0, every_ms: 0 }, at);
+      this.#lifecycle.add(name, body, { delay_ms, priority }, at);
       serveWaiters(name);
     }
     return result(encodeAckResults(results));
@@ -127,7 +119,7 @@ export class QueueCommands {
     { queue, at, serveWaiters }: QueueCommandContext,
   ): Outcome {
     const { code, delivery: currentDelivery, location } = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
-    if (location !== undefined) completeJob(this.#lifecycle, queue, location, at, value);
+    if (location !== undefined) this.#lifecycle.complete(queue, location, value, at);
     else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     serveWaiters(queue);
     return encodeResult([code, currentDelivery]);
@@ -143,28 +135,13 @@ export class QueueCommands {
 
   configure([changes]: ArgumentOf<'queue.configure'>, context: QueueCommandContext): Outcome {
     return (
-      this.#changeSettings(Object.fromEntries(changes), context) ??
+      this.changeSettings(Object.fromEntries(changes), context) ??
       encodeResult(this.#lifecycle.settings.list(context.queue, context.at))
     );
   }
 
-  /** For compatibility, `queue.set` reapplies the deduplication window even if the argument omits it. */
-  setPositionalSettings(argument: ArgumentOf<'queue.set'>, context: QueueCommandContext): Outcome {
-    const { settings } = this.#lifecycle;
-    const change = { dedup_window_ms: settings.get(context.queue).dedup_window_ms, ...fromPositional(argument) };
-    return this.#changeSettings(change, context) ?? encodeResult(toPositional(settings.get(context.queue)));
-  }
-
-  /** For compatibility, `queue.keep` does not serve waiting consumers. */
-  setRetention([keep_ms]: ArgumentOf<'queue.keep'>, { queue, at }: QueueCommandContext): Outcome {
-    return this.#lifecycle.settings.update(queue, { keep_ms }, at) ?? encodeResult(keep_ms);
-  }
-
-  setRate([rate]: ArgumentOf<'queue.rate'>, context: QueueCommandContext): Outcome {
-    return this.#changeSettings({ rate }, context) ?? encodeResult(rate);
-  }
-
-  #changeSettings(change: QueueSettingsChange, { queue, at, serveWaiters }: QueueCommandContext): Outcome | undefined {
+  /** Applies all of `change`, or returns an error response and changes nothing. */
+  changeSettings(change: QueueSettingsChange, { queue, at, serveWaiters }: QueueCommandContext): Outcome | undefined {
     const rejection = this.#lifecycle.settings.update(queue, change, at);
     if (rejection === undefined) serveWaiters(queue);
     return rejection;
@@ -212,7 +189,7 @@ export class QueueCommands {
           delivery,
         },
       );
-    extendDelivery(this.#lifecycle, queue, location, session, at.time + visibility_ms);
+    this.#lifecycle.extendDelivery(queue, location, session, at.time + visibility_ms);
     return result(writeInteger(visibility_ms));
   }
 
@@ -241,20 +218,6 @@ export class QueueCommands {
     const remaining = this.#lifecycle.countInStates(queue, STATE_MASKS.dead);
     if (count === 0 && remaining > 0)
       return queueFullError(queue, `cannot redrive dead letters: queue ${queue} is full`);
-    serveWaiters(queue);
-    return encodeResult([count, remaining]);
-  }
-
-  purge([state]: ArgumentOf<'queue.purge'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
-    const stateMask = state === '' ? DEFAULT_PURGE_MASK : LEGACY_STATE_MASKS[state] & ~(1 << STATES.reserved);
-    const countBefore = this.#lifecycle.countInStates(queue, stateMask);
-    const ids = firstMessageIds(this.#lifecycle.messages.find(queue), stateMask, moves_per_command_max.value);
-    const count = ids.length;
-    purgeMessages(this.#lifecycle, queue, ids, at);
-    // Count before serving waiters, which can put other messages in flight. Under `RULES_V4`, also exclude the jobs
-    // that this purge has unblocked, or the client would continue and purge their whole message group.
-    const remaining =
-      at.rulesVersion >= RULES_V4 ? countBefore - count : this.#lifecycle.countInStates(queue, stateMask);
     serveWaiters(queue);
     return encodeResult([count, remaining]);
   }
@@ -350,7 +313,7 @@ function checkAndCountReceipt(lifecycle: MessageLifecycle, queue: string, id: nu
   return status;
 }
 
-function encodeResult(value: unknown): Outcome {
+export function encodeResult(value: unknown): Outcome {
   return result(encode(value));
 }
 
@@ -372,4 +335,10 @@ function receiptError(queue: string, id: number, { code, delivery }: ReceiptStat
 
 function messageNotFound(queue: string, id: number): Outcome {
   return rejection('NOT_FOUND', `queue ${queue} has no message ${id}`, { queue, id });
+}
+
+/** Wraps a handler so that it receives the queue name, or the default queue's name if the command has none. */
+export function withQueueName<A>(handle: (argument: A, queue: string, now: Instant) => Outcome) {
+  return (argument: A, { name }: Pick<Command, 'name'>, now: Instant): Outcome =>
+    handle(argument, name || DEFAULT_QUEUE, now);
 }

@@ -2,7 +2,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { JOB_OPTIONS, type JobOptionEntry } from '../../../../protocol/schema/services/job-options.js';
 import type { AddResult, AddressedJob } from '../../../../protocol/schema/services/jobs.js';
-import { DEFAULT_QUEUE, PRIORITY, QUEUE_NAMING } from '../../../../protocol/schema/services/queues.js';
+import { DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queue-model.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import { findViolation } from '../../../engine/validate.js';
 import type { MessageLocation } from '../../messages/backlog.js';
@@ -10,7 +10,7 @@ import type { MessageVolume } from '../../messages/counts.js';
 import { type AckedJobs, chooseAction, UniqueGrowth } from '../deduplication/unique-growth.js';
 import type { KeyHolder } from '../deduplication/unique-jobs.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
-import type { AddedJob, NewJob } from './job-feature.js';
+import type { JobKey, NewJob } from './job-feature.js';
 import type { QueueLimits } from './limits.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import { checkDedupCapacity, volumeOf } from './produce-handler.js';
@@ -53,17 +53,13 @@ export class JobAdder {
       const invalid = options.group && options.delay_ms ? GROUP_WITH_DELAY : capacity.checkBodySize(body);
       if (invalid !== undefined) return invalid;
     }
-    for (const feature of features.all) {
-      const invalid = feature.check?.(jobs, at);
-      if (invalid !== undefined) return invalid;
-    }
-    return this.#checkCapacity(jobs, at, acked);
+    return features.check(jobs, at) ?? this.#checkCapacity(jobs, at, acked);
   }
 
   /** Adds jobs that have passed `check`, and wakes their queues. */
   add(jobs: readonly NewJob[], at: Instant): AddResult[] {
     const lifecycle = this.#lifecycle;
-    const added: AddedJob[] = [];
+    const added: JobKey[] = [];
     const results = jobs.map((job): AddResult => {
       this.#deleteExpiredHolders(job, at);
       const holder = lifecycle.uniqueJobs.findHolder(job, at.date);
@@ -73,22 +69,14 @@ export class JobAdder {
         lifecycle.counts.duplicates++;
         return [existingId, 'duplicate'];
       }
-      const { queue, body, options } = job;
+      const { queue, options } = job;
       const replaced = action === 'replace' ? holder : undefined;
-      const id =
-        replaced === undefined ? this.#produce(job, options.delay_ms ?? 0, at) : this.#replace(replaced, job, at);
-      added.push({ queue, body, options, id });
-      const { unique, group = '' } = options;
-      const blockedBy = unique === undefined ? 0 : lifecycle.uniqueJobs.join(queue, id, group, unique, true);
+      const id = replaced === undefined ? this.#produce(job, at, added) : this.#replace(replaced, job, at);
+      added.push([queue, id]);
+      const blockedBy = options.unique === undefined ? 0 : lifecycle.uniqueJobs.previousIdOf(queue, id);
       return replaced === undefined && blockedBy === 0 ? [id, 'added'] : [id, 'added', replaced?.id ?? 0, blockedBy];
     });
-    // A later job of the command can have replaced an earlier one.
-    const remaining = added.filter(
-      ({ queue, id, options }) =>
-        options.unique === undefined || lifecycle.messages.find(queue)?.find(id) !== undefined,
-    );
-    for (const feature of lifecycle.features.all) feature.onAdded?.(remaining, at);
-    for (const queue of new Set(added.map((job) => job.queue))) lifecycle.wake(queue);
+    for (const queue of new Set(added.map(([queue]) => queue))) lifecycle.wake(queue);
     return results;
   }
 
@@ -100,10 +88,9 @@ export class JobAdder {
     }
   }
 
-  #produce(job: NewJob, delay_ms: number, at: Instant): number {
+  #produce(job: NewJob, at: Instant, earlierJobs?: readonly JobKey[]): number {
     const { queue, body, options } = job;
-    const { priority = PRIORITY.normal, expire_ms = 0, group = '' } = options;
-    const id = this.#lifecycle.produce(queue, { body, delay_ms, priority, expire_ms, every_ms: 0, group }, at);
+    const id = this.#lifecycle.add(queue, body, options, at, earlierJobs);
     const dedupId = this.#dedupIdOf(job);
     if (dedupId !== '') this.#lifecycle.dedupWindow.add(queue, dedupId, id, at.time);
     return id;
@@ -115,7 +102,7 @@ export class JobAdder {
     const { queue, options } = job;
     lifecycle.cancel(queue, lifecycle.messages.find(queue)?.find(holder.id) as MessageLocation, at);
     const delay_ms = options.on_duplicate === 'debounce' ? (options.delay_ms ?? 0) : Math.max(0, holder.due - at.date);
-    const id = this.#produce(job, delay_ms, at);
+    const id = this.#produce({ ...job, options: { ...options, delay_ms } }, at);
     if (lifecycle.events.retentionOf(queue) > 0) lifecycle.events.record(queue, holder.id, 'replaced', encode(id), at);
     return id;
   }
@@ -134,7 +121,7 @@ export class JobAdder {
       if (dedupIdsByQueue.get(queue)?.has(dedupId) || this.#findDuplicate(job, at) !== undefined) continue;
       if (dedupId !== '') dedupIdsByQueue.set(queue, (dedupIdsByQueue.get(queue) ?? new Set<string>()).add(dedupId));
       volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, growth));
-      for (const feature of features.all) rowBytes += feature.rowBytesOf?.(job) ?? 0;
+      rowBytes += features.rowBytesOf(job);
       if (rowBytes > 0 && !jobTables.hasCapacity(rowBytes))
         return queueFullError(
           queue,

@@ -2,7 +2,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/job-admin.js';
-import { queueOrDefault } from '../../../../protocol/schema/services/queues.js';
+import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
 import type { ChangeFeed } from '../../../engine/change-feed.js';
 import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../../engine/service.js';
 import type { ShardQueueService } from '../queues.js';

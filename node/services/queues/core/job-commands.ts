@@ -7,17 +7,15 @@ import { fireTimer } from '../delivery/settlement.js';
 import { queueFullError } from './capacity.js';
 import type { QueueCommandContext } from './commands.js';
 import { rejectChange, rejectThrottledJob } from './job-errors.js';
-import { redriveMessages } from './maintenance.js';
 import { dueTimeAfter, type MessageLifecycle, saturatingAdd } from './message-lifecycle.js';
 import { stateNameAt } from './state-names.js';
 
 export function retryJob(lifecycle: MessageLifecycle, id: number, context: QueueCommandContext): Outcome {
   const { queue, at, serveWaiters } = context;
-  const messageQueue = lifecycle.messages.find(queue);
-  const location = messageQueue?.find(id);
-  if (messageQueue === undefined || location === undefined || stateNameAt(location) !== 'dead')
+  const location = lifecycle.locate(queue, id);
+  if (location === undefined || stateNameAt(location) !== 'dead')
     return rejectChange(lifecycle, 'retry', queue, id, at);
-  if (redriveMessages(lifecycle, messageQueue, [id], at) === 0)
+  if (lifecycle.redrive(queue, [id], at) === 0)
     return queueFullError(queue, `cannot retry job ${id}: queue ${queue} is full; retry when it has fewer jobs`);
   // A feature can have changed or deleted the job in response to the redrive.
   const retried = lifecycle.messages.find(queue)?.find(id);
@@ -33,10 +31,9 @@ export function rescheduleJob(
   delay_ms: number,
   { queue, at, serveWaiters }: QueueCommandContext,
 ): Outcome {
-  const messageQueue = lifecycle.messages.find(queue);
-  const location = messageQueue?.find(id);
+  const location = lifecycle.locate(queue, id);
   const verb = delay_ms === 0 ? 'promote' : 'reschedule';
-  if (messageQueue === undefined || location === undefined || stateNameAt(location) !== 'delayed')
+  if (location === undefined || stateNameAt(location) !== 'delayed')
     return rejectChange(lifecycle, verb, queue, id, at);
   const throttled = rejectThrottledJob(lifecycle, verb, queue, id, delay_ms, at);
   if (throttled !== undefined) return throttled;
@@ -51,10 +48,8 @@ export function rescheduleJob(
     // The expiry period starts when the delay ends. A recurring message stores the period itself.
     const movesExpiry = !isRecurring && hasExpiry(record.bits) && record.expiry > record.due;
     const expiry = movesExpiry ? saturatingAdd(due, record.expiry - record.due) : record.expiry;
-    // A quarantined job could otherwise be delivered to an idle worker before its new due time.
-    lifecycle.quarantine.cancelIdleSessionWait(queue, id);
-    messageQueue.setState(location, { ...record, due, expiry });
-    if (delay_ms === 0) lifecycle.requeue(messageQueue, location, record.bits, at);
+    lifecycle.reschedule(queue, location, due, expiry);
+    if (delay_ms === 0) lifecycle.requeue(queue, location, 'unstarted', 0, at);
   }
   serveWaiters(queue);
   return result(NULL_VALUE);

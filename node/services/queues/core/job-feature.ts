@@ -1,8 +1,10 @@
-/** The extension point for optional features of jobs, which keep their per-job state in a `JobTable`. */
+/** The interface of the modules that make up the queue service. `features.ts` lists them in their order. */
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { JobOptionValues } from '../../../../protocol/schema/services/job-options.js';
-import type { Instant, Outcome } from '../../../engine/service.js';
+import type { Effects, Instant, Outcome, Position } from '../../../engine/service.js';
 import type { JobTables } from './job-table.js';
+
+export type JobKey = readonly [queue: string, id: number];
 
 /** A job that a command asks to add. `body` and binary options share memory with the log entry. */
 export interface NewJob {
@@ -11,78 +13,166 @@ export interface NewJob {
   readonly options: JobOptionValues;
 }
 
-export interface AddedJob extends NewJob {
-  readonly id: number;
-}
+/** The options of a job that is being added. `every_ms` is the interval of a recurring message. */
+export type AddOptions = JobOptionValues & { readonly every_ms?: number };
+
+export const NO_OPTIONS: AddOptions = {};
+export const NO_JOBS: readonly JobKey[] = [];
+
+/** What a blocked job waits for: an earlier job of its message group or of its unique key, or its children. */
+export type BlockReason = 'group' | 'unique' | 'children';
 
 /** A property of a job that a feature contributes to the job's details. */
 export type JobProperty = readonly [name: string, value: unknown];
 
+/** Serves the consumers that wait on a queue. Call it when the queue may have more deliverable messages. */
+export type ServeWaiters = (queue: string) => void;
+
 /**
- * The calls from `onCompleted` to `onRedriven` are made only for queues that have rows in a job table, after the
- * message has changed. A feature that makes a message deliverable must call `MessageLifecycle.wake`.
+ * A feature changes a job only through `MessageLifecycle`. The hooks from `onCompleted` to `deliveryPropertiesOf` are
+ * called only for queues that have rows in a job table, so that plain queues do not pay for them.
  */
 export interface JobFeature {
-  /** Checks the jobs of one command before anything changes. */
+  /** Checks the jobs of one command with named options, before anything changes. */
   check?(jobs: readonly NewJob[], at: Instant): Outcome | undefined;
   /** The bytes that `onAdded` will store in job tables for this job (see `jobRowBytes`). */
   rowBytesOf?(job: NewJob): number;
-  /** Called once per command, after all of its jobs were added. Duplicates are left out. */
-  onAdded?(jobs: readonly AddedJob[], at: Instant): void;
+  /** Called for every new job. `earlierJobs` are the jobs that the same command has added before. */
+  onAdded?(queue: string, id: number, options: AddOptions, at: Instant, earlierJobs: readonly JobKey[]): void;
   /** The job was acknowledged or dequeued. Its rows are deleted after this call. */
   onCompleted?(queue: string, id: number, result: Buffer | null, at: Instant): void;
-  /** The job was removed or purged, or has expired. Its rows are deleted after this call. */
+  /** The job was removed, purged or replaced, or has expired. Its rows are deleted after this call. */
   onDeleted?(queue: string, id: number, at: Instant): void;
   onDead?(queue: string, id: number, at: Instant): void;
-  onRedriven?(queue: string, id: number, at: Instant): void;
-  describe?(queue: string, id: number): readonly JobProperty[];
+  /** Called once for all dead letters that a command has requeued. */
+  onRedriven?(queue: string, ids: readonly number[], at: Instant): void;
   /** The properties that `queue.work` delivers with the job. Their total size must stay below 16 KiB. */
   deliveryPropertiesOf?(queue: string, id: number): readonly JobProperty[];
+  /** The properties that `queue.get` returns among the job's attributes. */
+  describe?(queue: string, id: number): readonly JobProperty[];
+  /** Returns why this feature blocks a job that is not a dead letter, or undefined if it does not. */
+  blockReasonOf?(queue: string, id: number): BlockReason | undefined;
+  /** Rebuilds state that is not stored, after a checkpoint of cluster time `time` was loaded. */
+  onRestored?(time: number): void;
+  /** The earliest cluster time at which `advance` has work, or Infinity. */
+  deadline?(): number;
+  /** The earliest replicated wall-clock time (`Instant.date`) at which `advance` has work, or Infinity. */
+  dateDeadline?(): number;
+  /** Runs a bounded amount of due work. It is called when any feature has work, so it must check its own deadline. */
+  advance?(at: Position, effects: Effects, serveWaiters: ServeWaiters): void;
 }
 
-/** Passes the events of a job's life to all registered features. */
+type Hook = keyof JobFeature;
+type FeaturesByHook = { readonly [H in Hook]-?: readonly Required<Pick<JobFeature, H>>[] };
+
+/** Calls each hook on the features that have it, in the order of the list. */
 export class JobFeatures {
-  readonly all: JobFeature[] = [];
   readonly #tables: JobTables;
+  #with = groupByHook([]);
 
   constructor(tables: JobTables) {
     this.#tables = tables;
   }
 
-  /** Registers a feature. All replicas must register the same features in the same order. */
-  add<F extends JobFeature>(feature: F): F {
-    this.all.push(feature);
-    return feature;
+  /** Sets the list. It is not an argument of the constructor, because features need the lifecycle that calls them. */
+  register(features: readonly JobFeature[]): void {
+    this.#with = groupByHook(features);
+  }
+
+  check(jobs: readonly NewJob[], at: Instant): Outcome | undefined {
+    for (const feature of this.#with.check) {
+      const invalid = feature.check(jobs, at);
+      if (invalid !== undefined) return invalid;
+    }
+    return undefined;
+  }
+
+  rowBytesOf(job: NewJob): number {
+    let bytes = 0;
+    for (const feature of this.#with.rowBytesOf) bytes += feature.rowBytesOf(job);
+    return bytes;
+  }
+
+  onAdded(queue: string, id: number, options: AddOptions, at: Instant, earlierJobs: readonly JobKey[]): void {
+    for (const feature of this.#with.onAdded) feature.onAdded(queue, id, options, at, earlierJobs);
   }
 
   onCompleted(queue: string, id: number, result: Buffer | null, at: Instant): void {
     if (!this.#tables.hasRowsOf(queue)) return;
-    for (const feature of this.all) feature.onCompleted?.(queue, id, result, at);
+    for (const feature of this.#with.onCompleted) feature.onCompleted(queue, id, result, at);
     this.#tables.deleteJob(queue, id);
   }
 
   onDeleted(queue: string, id: number, at: Instant): void {
     if (!this.#tables.hasRowsOf(queue)) return;
-    for (const feature of this.all) feature.onDeleted?.(queue, id, at);
+    for (const feature of this.#with.onDeleted) feature.onDeleted(queue, id, at);
     this.#tables.deleteJob(queue, id);
   }
 
   onDead(queue: string, id: number, at: Instant): void {
-    if (this.#tables.hasRowsOf(queue)) for (const feature of this.all) feature.onDead?.(queue, id, at);
+    if (this.#tables.hasRowsOf(queue)) for (const feature of this.#with.onDead) feature.onDead(queue, id, at);
   }
 
-  onRedriven(queue: string, id: number, at: Instant): void {
-    if (this.#tables.hasRowsOf(queue)) for (const feature of this.all) feature.onRedriven?.(queue, id, at);
+  onRedriven(queue: string, ids: readonly number[], at: Instant): void {
+    if (this.#tables.hasRowsOf(queue)) for (const feature of this.#with.onRedriven) feature.onRedriven(queue, ids, at);
   }
 
   /** Returns the encoded list of the properties that are delivered with a job, or undefined if it has none. */
   encodeDeliveryProperties(queue: string, id: number): Buffer | undefined {
     if (!this.#tables.hasRowsOf(queue)) return undefined;
-    const properties = this.all.flatMap((feature) => feature.deliveryPropertiesOf?.(queue, id) ?? []);
+    const properties = this.#with.deliveryPropertiesOf.flatMap((feature) => feature.deliveryPropertiesOf(queue, id));
     return properties.length === 0 ? undefined : encode(properties);
   }
 
   describe(queue: string, id: number): JobProperty[] {
-    return this.all.flatMap((feature) => feature.describe?.(queue, id) ?? []);
+    return this.#with.describe.flatMap((feature) => feature.describe(queue, id));
   }
+
+  blockReasonOf(queue: string, id: number): BlockReason | undefined {
+    let reason: BlockReason | undefined;
+    for (const feature of this.#with.blockReasonOf) reason ??= feature.blockReasonOf(queue, id);
+    return reason;
+  }
+
+  onRestored(time: number): void {
+    this.#tables.onRestored();
+    for (const feature of this.#with.onRestored) feature.onRestored(time);
+  }
+
+  deadline(): number {
+    let deadline = Number.POSITIVE_INFINITY;
+    for (const feature of this.#with.deadline) deadline = Math.min(deadline, feature.deadline());
+    return deadline;
+  }
+
+  dateDeadline(): number {
+    let deadline = Number.POSITIVE_INFINITY;
+    for (const feature of this.#with.dateDeadline) deadline = Math.min(deadline, feature.dateDeadline());
+    return deadline;
+  }
+
+  advance(at: Position, effects: Effects, serveWaiters: ServeWaiters): void {
+    for (const feature of this.#with.advance) feature.advance(at, effects, serveWaiters);
+  }
+}
+
+function groupByHook(features: readonly JobFeature[]): FeaturesByHook {
+  const having = <H extends Hook>(hook: H) =>
+    features.filter((feature): feature is JobFeature & Required<Pick<JobFeature, H>> => feature[hook] !== undefined);
+  return {
+    check: having('check'),
+    rowBytesOf: having('rowBytesOf'),
+    onAdded: having('onAdded'),
+    onCompleted: having('onCompleted'),
+    onDeleted: having('onDeleted'),
+    onDead: having('onDead'),
+    onRedriven: having('onRedriven'),
+    deliveryPropertiesOf: having('deliveryPropertiesOf'),
+    describe: having('describe'),
+    blockReasonOf: having('blockReasonOf'),
+    onRestored: having('onRestored'),
+    deadline: having('deadline'),
+    dateDeadline: having('dateDeadline'),
+    advance: having('advance'),
+  };
 }

@@ -4,7 +4,7 @@ import { bytes } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { findHeaderProblem } from '../../../../protocol/schema/services/job-headers.js';
 import { type Outcome, rejection } from '../../../engine/service.js';
-import type { AddedJob, JobFeature, JobProperty, NewJob } from './job-feature.js';
+import type { AddOptions, JobFeature, JobProperty, NewJob } from './job-feature.js';
 import { type JobTable, type JobTables, jobRowBytes } from './job-table.js';
 
 const ROW_FIELD = bytes(LIMITS.body_bytes_max);
@@ -33,9 +33,8 @@ export class JobHeaders implements JobFeature {
     return headers?.length ? jobRowBytes(queue, encode(headers).length) : 0;
   }
 
-  onAdded(jobs: readonly AddedJob[]): void {
-    for (const { queue, id, options } of jobs)
-      if (options.headers?.length) this.#table.put(queue, id, encode(options.headers), true);
+  onAdded(queue: string, id: number, { headers }: AddOptions): void {
+    if (headers?.length) this.#table.put(queue, id, encode(headers), true);
   }
 
   describe(queue: string, id: number): JobProperty[] {

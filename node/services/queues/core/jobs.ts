@@ -2,7 +2,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { type AddResult, type AddressedJob, JOB_SERVICE } from '../../../../protocol/schema/services/jobs.js';
-import { ACK_STATUS, queueOrDefault } from '../../../../protocol/schema/services/queues.js';
+import { ACK_STATUS, queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
 import {
   type Effects,
   type GroupResourceUsage,
@@ -13,11 +13,10 @@ import {
   type Position,
   result,
 } from '../../../engine/service.js';
-import { checkReceipt, completeJob } from '../delivery/settlement.js';
+import { checkReceipt } from '../delivery/settlement.js';
 import type { ShardQueueService } from '../queues.js';
 import { checkAckedJobsExist, type QueueCommandContext } from './commands.js';
 import { JobAdder, parseJobs } from './job-adder.js';
-import { JobHeaders } from './job-headers.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 
 type AddressedAck = readonly [queue: string, id: number, delivery: number, jobResult: Buffer | null];
@@ -37,7 +36,6 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
   constructor(queues: ShardQueueService) {
     this.#queues = queues;
     this.#lifecycle = queues.lifecycle;
-    queues.lifecycle.features.add(new JobHeaders(queues.lifecycle.jobTables));
     this.#adder = new JobAdder(queues.lifecycle, queues.limits);
     this.handlers = {
       'queue.add': queues.wrapHandler((argument, context) => this.#add(argument, context)),
@@ -94,7 +92,7 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     const statuses = acks.map(([queue, id, delivery, jobResult]) => {
       const { code, location } = checkReceipt(lifecycle, queue, id, delivery);
       if (location === undefined) return ACK_STATUS.late;
-      completeJob(lifecycle, queue, location, at, jobResult);
+      lifecycle.complete(queue, location, jobResult, at);
       lifecycle.wake(queue);
       return code;
     });

@@ -1,188 +1,263 @@
-/** Changes message states consistently across a shard's queue stores. Callers must then serve waiting consumers. */
+/**
+ * The only transitions between the states of a message (node/docs/design/queues.md has the diagram). Each transition
+ * updates the timers, throttles, quarantine and events, and calls the features. The caller must then serve the waiting
+ * consumers of the queue that it named. If a transition makes a job of another queue ready, it wakes that queue.
+ */
 
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
-import { numberRow } from '../../../engine/tables/stored-table.js';
-import type { Table } from '../../../engine/tables/table.js';
-import { stringKey } from '../../../engine/tables/table-keys.js';
-import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
-import { MessageIds } from '../../messages/message-ids.js';
 import { NEW_RECORD, type StateRecord } from '../../messages/message-page.js';
 import type { MessageQueue } from '../../messages/message-queue.js';
-import type { MessageStore } from '../../messages/message-store.js';
 import {
   BLOCKED_DUE_TIME,
   failuresOf,
   hasExpiry,
+  incrementFailures,
+  markDelivered,
   markUnconfirmed,
   NEW_MESSAGE_BITS,
+  resetFailures,
   STATES,
   stateOf,
   withExpiryFlag,
   withState,
 } from '../../messages/state-bits.js';
-import { DedupWindow } from '../deduplication/dedup-window.js';
-import { RecurringDedupIds } from '../deduplication/recurring-dedup-ids.js';
-import { UniqueJobs } from '../deduplication/unique-jobs.js';
-import { DeadLetterReasons } from '../delivery/dead-letter-reasons.js';
-import { DeliveryNumbers } from '../delivery/delivery-numbers.js';
-import { GroupHolds } from '../delivery/group-holds.js';
-import { InFlightRemovals } from '../delivery/in-flight-removals.js';
-import { MessageGroups } from '../delivery/message-groups.js';
-import { PoisonQuarantine } from '../delivery/poison-quarantine.js';
-import { RetryPolicies } from '../delivery/retry-policies.js';
+import type { FailureDetails } from '../delivery/dead-letter-reasons.js';
 import { RETAINED_BODY_BYTES_MAX } from '../events/completed-jobs.js';
-import { JobEvents } from '../events/events.js';
-import { GroupThrottles } from '../throttling/group-throttles.js';
-import { QueueThrottles } from '../throttling/queue-throttles.js';
-import { RateLimiter } from '../throttling/rate-limiter.js';
-import type { QueueCapacity } from './capacity.js';
-import type { ShardQueueCounts } from './counts.js';
-import { JobFeatures } from './job-feature.js';
-import { JobTables } from './job-table.js';
-import type { QueueLimits } from './limits.js';
-import { QueueSettingsStore } from './settings.js';
+import { type AddOptions, type BlockReason, type JobKey, NO_JOBS } from './job-feature.js';
+import { QueueStores } from './queue-stores.js';
 
-export interface NewMessage {
-  readonly body: Buffer;
-  readonly delay_ms: number;
-  readonly priority: number;
-  /** Time to live of the undelivered message. 0: the message never expires. */
-  readonly expire_ms: number;
-  /** The interval of a recurring message. 0: the message does not recur. */
-  readonly every_ms: number;
-  readonly group?: string;
+export interface ReceivingWorker {
+  readonly session: number;
+  readonly visibility_ms: number;
 }
 
-export class MessageLifecycle {
-  readonly messages: MessageStore;
-  readonly capacity: QueueCapacity;
-  readonly counts: ShardQueueCounts;
-  readonly settings: QueueSettingsStore;
-  /** The deduplication IDs of recurring messages, and of all messages until the shard has wall-clock time. */
-  readonly recurringDedupIds: RecurringDedupIds;
-  readonly dedupWindow: DedupWindow;
-  readonly quarantine: PoisonQuarantine;
-  readonly deadLetterReasons: DeadLetterReasons;
-  readonly events: JobEvents;
-  readonly inFlightRemovals: InFlightRemovals;
-  readonly rates: RateLimiter;
-  readonly queueThrottles: QueueThrottles;
-  readonly groupThrottles: GroupThrottles;
-  readonly groups: MessageGroups;
-  readonly groupHolds: GroupHolds;
-  readonly uniqueJobs: UniqueJobs;
-  readonly ids: MessageIds;
-  readonly deliveryNumbers: DeliveryNumbers;
-  readonly jobTables: JobTables;
-  readonly features: JobFeatures;
-  readonly retryPolicies: RetryPolicies;
-  /** The queues whose waiters must be served. They are stored, because some entries cannot serve waiters. */
-  readonly wokenQueues: Table<string, number>;
+/** Why a message returns to its queue. */
+export type RequeueCause =
+  /** The delivery has failed, which counts towards `max_deliver`. */
+  | 'failed'
+  /** A handler has started the job, but has neither completed nor failed it. */
+  | 'interrupted'
+  /** No handler has started the job since its delivery, or its delay has ended. The job can still expire. */
+  | 'unstarted'
+  /** As `unstarted`, but the worker can still confirm the delivery, and then holds the message again. */
+  | 'unconfirmed';
 
-  constructor(
-    tables: Tables,
-    messages: MessageStore,
-    capacity: QueueCapacity,
-    limits: QueueLimits,
-    counts: ShardQueueCounts,
-  ) {
-    this.messages = messages;
-    this.capacity = capacity;
-    this.counts = counts;
-    this.recurringDedupIds = new RecurringDedupIds(tables);
-    this.dedupWindow = new DedupWindow(tables, (queue) => this.settings.get(queue).dedup_window_ms);
-    this.quarantine = new PoisonQuarantine(tables);
-    this.ids = new MessageIds(tables);
-    this.deliveryNumbers = new DeliveryNumbers(tables);
-    this.deadLetterReasons = new DeadLetterReasons(tables, limits);
-    this.events = new JobEvents(tables, limits);
-    this.inFlightRemovals = new InFlightRemovals(tables, this.events.changes);
-    this.rates = new RateLimiter(tables);
-    this.queueThrottles = new QueueThrottles(tables, limits.queues_max, (queue) => ({
-      rate: this.rates.rateOf(queue),
-      period_ms: this.settings.get(queue).rate_period_ms,
-    }));
-    this.groupThrottles = new GroupThrottles(tables, limits.throttled_groups_max, this, (queue) => {
-      const { group_rate, group_rate_period_ms } = this.settings.get(queue);
-      return { rate: group_rate, period_ms: group_rate_period_ms };
-    });
-    this.groups = new MessageGroups(tables);
-    this.groupHolds = new GroupHolds(tables, limits.group_holds_max);
-    this.settings = new QueueSettingsStore(tables, limits.queues_max, this);
-    this.jobTables = new JobTables(tables, limits.job_data_bytes_max);
-    this.features = new JobFeatures(this.jobTables);
-    this.retryPolicies = this.features.add(new RetryPolicies(this.jobTables, this.settings));
-    this.uniqueJobs = this.features.add(new UniqueJobs(tables, this));
-    this.wokenQueues = tables.open('queues.woken', stringKey, { ...numberRow, since: 5 });
-  }
+/** Maximum time that a delivery stays unconfirmed. A worker that blocks its event loop cannot receive the message. */
+const CONFIRMATION_TIMEOUT_MS = 30_000;
 
-  /** Has the queue's waiting consumers served at the end of this command, or else by the next log entry. */
-  wake(queue: string): void {
-    this.wokenQueues.put(queue, 0);
-  }
-
-  /** A deduplication window of 0 discards all deduplication IDs of the queue. */
-  onDedupWindowChanged(queue: string): void {
-    if (this.settings.get(queue).dedup_window_ms === 0) this.dedupWindow.invalidateUpTo(queue, this.ids.last(queue));
-    else this.dedupWindow.updateExpiry(queue);
-  }
-
-  countInStates(queue: string, stateMask: number): number {
-    return this.messages.find(queue)?.countInStates(stateMask) ?? 0;
-  }
-
-  /** Adds a message and returns its ID. The caller must have checked the queue's capacity. The body is copied. */
-  add(queue: string, body: Buffer, at: Instant, priority?: number, record?: StateRecord): number {
+export class MessageLifecycle extends QueueStores {
+  /**
+   * Adds a job and returns its ID. The caller must have checked the queue's capacity. The body is copied.
+   * `earlierJobs`: the jobs that the same command has added before, to which an option can refer by position.
+   */
+  add(queue: string, body: Buffer, options: AddOptions, at: Instant, earlierJobs: readonly JobKey[] = NO_JOBS): number {
+    const { priority = PRIORITY.normal, group = '' } = options;
+    const record = initialRecord(options, group !== '' && this.groups.hasActiveMessage(queue, group), at);
     const id = this.ids.next(queue);
     this.messages.getOrCreate(queue).append(id, body, priority, record);
     this.events.recordTime(queue, id, 'created', at);
     this.counts.produced++;
-    if (record === undefined || stateOf(record.bits) === STATES.ready)
-      this.counts.latencies.startTiming(queue, id, this.messages.time);
+    if (stateOf(record.bits) === STATES.ready) this.counts.latencies.startTiming(queue, id, this.messages.time);
+    if (group !== '') {
+      this.groups.join(queue, group, id, true);
+      this.groupThrottles.holdBack(queue, id, at.date);
+    }
+    this.features.onAdded(queue, id, options, at, earlierJobs);
     return id;
   }
 
-  /** Adds a message with the initial state that the producer's options imply, and returns its ID. */
-  produce(queue: string, message: NewMessage, at: Instant): number {
-    const { date } = at;
-    const { body, delay_ms, priority, expire_ms, every_ms, group = '' } = message;
-    if (group !== '') return this.#addToGroup(queue, group, message, at);
-    const due = delay_ms > 0 || every_ms > 0 ? dueTimeAfter(at, delay_ms || every_ms) : 0;
-    // The expiry period starts when the delay ends.
-    const expiry =
-      expire_ms === 0 || every_ms > 0 ? expire_ms : saturatingAdd(saturatingAdd(date, delay_ms), expire_ms);
-    if (due + expiry === 0) return this.add(queue, body, at, priority);
-    const bits = withExpiryFlag(due > 0 ? withState(NEW_MESSAGE_BITS, STATES.delayed) : NEW_MESSAGE_BITS, expiry > 0);
-    return this.add(queue, body, at, priority, { bits, due: due || expiry, holder: every_ms, expiry });
+  /** Delivers a message. Without a `worker`, the caller must `complete` it when the session confirms its arrival. */
+  deliver(
+    queue: MessageQueue,
+    location: MessageLocation,
+    worker: ReceivingWorker | undefined,
+    at: Instant,
+  ): readonly [delivery: number, failures: number] {
+    const { counts, deliveryNumbers } = this;
+    const { name } = queue;
+    const { id } = location;
+    this.#recordDelivery(name, id, at.time, at);
+    const record = location.page.recordAt(location.slot);
+    const previousBits = at.hasTimestamp ? deliveryNumbers.wrapCounterIfFull(name, id, record.bits) : record.bits;
+    const bits = markDelivered(previousBits, worker === undefined ? STATES.reserved : STATES.taken);
+    const { session = 0, visibility_ms = 0 } = worker ?? {};
+    const mustConfirm = at.hasTimestamp && worker !== undefined;
+    queue.setState(location, {
+      bits: mustConfirm ? markUnconfirmed(bits) : bits,
+      due:
+        worker === undefined
+          ? 0
+          : at.time + (mustConfirm ? Math.min(visibility_ms, CONFIRMATION_TIMEOUT_MS) : visibility_ms),
+      holder: session,
+      expiry: record.expiry,
+    });
+    if (worker !== undefined) counts.latencies.startTiming(name, id, at.time);
+    // A message that needs no acknowledgement unblocks its message group on delivery.
+    else this.#advanceGroup(name, this.groups.leave(name, id, true));
+    const delivery = deliveryNumbers.lastNumber(name, id, bits);
+    if (delivery > 1) counts.redeliveries++;
+    return [delivery, failuresOf(bits)];
   }
 
-  #addToGroup(queue: string, group: string, { body, priority, expire_ms }: NewMessage, at: Instant): number {
-    const expiry = expire_ms === 0 ? 0 : saturatingAdd(at.date, expire_ms);
-    const isBlocked = this.groups.hasActiveMessage(queue, group);
-    const bits = withExpiryFlag(isBlocked ? withState(NEW_MESSAGE_BITS, STATES.delayed) : NEW_MESSAGE_BITS, expiry > 0);
-    const id = this.add(queue, body, at, priority, {
-      bits,
-      due: isBlocked ? BLOCKED_DUE_TIME : expiry,
-      holder: 0,
+  /** Delivers a message and completes it in the same step, as `queue.dequeue` does. */
+  deliverAndComplete(queue: string, location: MessageLocation, at: Instant): void {
+    this.#recordDelivery(queue, location.id, this.rateLimiterTime(at), at);
+    this.complete(queue, location, null, at, false);
+  }
+
+  /** Keeps a delivered message in flight until the cluster time `until`. `session` becomes its holder if it has none. */
+  extendDelivery(queue: string, location: MessageLocation, session: number, until: number): void {
+    const { bits, holder, expiry } = location.page.recordAt(location.slot);
+    this.quarantine.cancelIdleSessionWait(queue, location.id);
+    location.backlog.setState(location, {
+      bits: withState(bits, STATES.taken),
+      due: until,
+      holder: holder || session,
       expiry,
     });
-    this.groups.join(queue, group, id, true);
-    if (!isBlocked) this.groupThrottles.holdBack(queue, id, at.date);
-    return id;
   }
 
-  /** Makes a blocked message ready. If it has expired while blocked, its timer fires immediately. */
-  unblock(queue: string, id: number | undefined): void {
-    if (id === undefined) return;
-    const messageQueue = this.messages.find(queue);
-    const location = messageQueue?.find(id);
-    if (messageQueue === undefined || location === undefined) return;
+  /** Returns a message to its position in the queue, immediately or after `delay_ms`, unless it has expired. */
+  requeue(queue: string, location: MessageLocation, cause: RequeueCause, delay_ms: number, at: Instant): void {
+    const { id, backlog } = location;
+    const record = location.page.recordAt(location.slot);
+    const counted = cause === 'failed' ? incrementFailures(record.bits) : record.bits;
+    // A job that a handler has started in time no longer expires.
+    const bits = cause === 'failed' || cause === 'interrupted' ? withExpiryFlag(counted, false) : counted;
+    const expiry = hasExpiry(bits) ? record.expiry : 0;
+    const { latencies } = this.counts;
+    this.quarantine.endIsolation(queue, id);
+    latencies.stopTiming(queue, id, at.time);
+    if (delay_ms > 0) {
+      const due = dueTimeAfter(at, delay_ms);
+      backlog.setState(location, { bits: withState(bits, STATES.delayed), due, holder: 0, expiry });
+    } else if (expiry > 0 && expiry <= at.date) {
+      this.expire(queue, location, at);
+      return;
+    } else {
+      const readyBits = withState(bits, STATES.ready);
+      const storedBits = cause === 'unconfirmed' ? markUnconfirmed(readyBits) : readyBits;
+      backlog.setState(location, { bits: storedBits, due: expiry, holder: 0, expiry });
+      latencies.startTiming(queue, id, at.time);
+    }
+    this.groupThrottles.holdBack(queue, id, at.date);
+  }
+
+  /** Requeues dead letters in the given order, with a failure count of 0, while the queue has capacity. Returns the count. */
+  redrive(queue: string, deadIds: readonly number[], at: Instant): number {
+    const ids: number[] = [];
+    for (const id of deadIds) {
+      const location = this.locate(queue, id);
+      if (location === undefined) continue;
+      const volume = { messages: 1, bytes: location.page.lengthAt(location.slot) };
+      if (at.hasTimestamp && this.capacity.checkAdd(queue, volume, at) !== undefined) break;
+      ids.push(id);
+      const { bits } = location.page.recordAt(location.slot);
+      this.deadLetterReasons.remove(queue, id);
+      location.backlog.setState(location, { ...NEW_RECORD, bits: withState(resetFailures(bits), STATES.ready) });
+      this.counts.latencies.startTiming(queue, id, this.messages.time);
+      const group = this.groups.groupOf(queue, id);
+      if (group === '') continue;
+      if (this.groups.hasActiveMessage(queue, group)) this.block(queue, location);
+      this.groups.join(queue, group, id, false);
+      this.groupThrottles.holdBack(queue, id, at.date);
+    }
+    this.events.recordMany(queue, ids, 'redriven', at);
+    this.counts.redriven += ids.length;
+    this.features.onRedriven(queue, ids, at);
+    return ids.length;
+  }
+
+  /** Blocks a ready or delayed message. The calling feature must report its reason until it calls `unblock`. */
+  block(queue: string, location: MessageLocation): void {
+    const record = location.page.recordAt(location.slot);
+    location.backlog.setState(location, {
+      ...record,
+      bits: withState(record.bits, STATES.delayed),
+      due: BLOCKED_DUE_TIME,
+    });
+    this.counts.latencies.stopTiming(queue, location.id, this.messages.time);
+  }
+
+  /**
+   * Call when `reason` no longer blocks the message. Unless another reason does, the message becomes ready, or delayed
+   * until the wall-clock time `due`. If that time or the message's expiry has passed, its timer fires immediately.
+   */
+  unblock(queue: string, id: number, reason: BlockReason, due = 0): void {
+    const location = this.locate(queue, id);
+    if (location === undefined || this.features.blockReasonOf(queue, id) !== undefined) return;
+    if (due > 0) {
+      this.reschedule(queue, location, due);
+      return;
+    }
     const { bits, expiry } = location.page.recordAt(location.slot);
-    messageQueue.setState(location, { bits: withState(bits, STATES.ready), due: expiry, holder: 0, expiry });
-    this.counts.latencies.startTiming(queue, location.id, this.messages.time);
+    location.backlog.setState(location, { bits: withState(bits, STATES.ready), due: expiry, holder: 0, expiry });
+    this.counts.latencies.startTiming(queue, id, this.messages.time);
     this.groupThrottles.holdBack(queue, id);
+    // The job that ends before the next one of its message group is in the same queue, which the caller serves.
+    if (reason !== 'group') this.wake(queue);
+  }
+
+  /** Delays a waiting message until the wall-clock time `due`. `expiry` replaces the time at which it expires. */
+  reschedule(queue: string, location: MessageLocation, due: number, expiry?: number): void {
+    const record = location.page.recordAt(location.slot);
+    // A quarantined job that waits for an idle worker is deliverable although it is delayed.
+    this.quarantine.cancelIdleSessionWait(queue, location.id);
+    this.counts.latencies.stopTiming(queue, location.id, this.messages.time);
+    const bits = withState(record.bits, STATES.delayed);
+    location.backlog.setState(location, { bits, due, holder: record.holder, expiry: expiry ?? record.expiry });
+  }
+
+  /** Moves a message to the dead-letter queue. `hasFailed`: its delivery has failed, and was not rejected. */
+  deadLetter(queue: string, location: MessageLocation, details: FailureDetails, hasFailed: boolean, at: Instant): void {
+    const { id } = location;
+    const record = location.page.recordAt(location.slot);
+    const bits = withExpiryFlag(hasFailed ? incrementFailures(record.bits) : record.bits, false);
+    if (this.events.retentionOf(queue) > 0) this.events.record(queue, id, 'dead', encode(details.reason), at);
+    this.quarantine.remove(queue, id);
+    location.backlog.setState(location, { ...NEW_RECORD, bits: withState(bits, STATES.dead) });
+    this.counts.deadLettered++;
+    this.counts.latencies.stopTiming(queue, id, this.messages.time);
+    this.#advanceGroup(queue, this.groups.leave(queue, id, false));
+    if (at.hasTimestamp || !hasFailed) this.deadLetterReasons.record(queue, id, details, at);
+    this.features.onDead(queue, id, at);
+  }
+
+  /** Deletes a job that has succeeded. `isAcked` is false for a message that needs no acknowledgement. */
+  complete(queue: string, location: MessageLocation, jobResult: Buffer | null, at: Instant, isAcked = true): void {
+    const { id } = location;
+    const { latencies } = this.counts;
+    if (this.events.retainsJobs(queue, at)) this.#retainCompleted(queue, location, jobResult, at);
+    else if (isAcked) this.events.record(queue, id, 'completed', jobResult, at);
+    if (location.page.stateAt(location.slot) === STATES.taken)
+      latencies.stopTiming(queue, id, this.messages.time, latencies.processingTimes);
+    this.#delete(queue, location, false);
+    this.counts.acknowledged++;
+    this.features.onCompleted(queue, id, jobResult, at);
+  }
+
+  /** Deletes a job that was not completed. Under `RULES_V4`, also frees its deduplication ID for immediate reuse. */
+  cancel(queue: string, location: MessageLocation, at: Instant): void {
+    const { rulesVersion } = at;
+    if (rulesVersion >= RULES_V4) {
+      this.dedupWindow.removeForMessage(queue, location.id);
+      this.recurringDedupIds.removeForMessage(queue, location.id);
+      if (location.page.stateAt(location.slot) === STATES.taken) this.inFlightRemovals.record(queue);
+    }
+    this.#delete(queue, location, rulesVersion >= RULES_V4 && this.#holdGroup(queue, location));
+    this.features.onDeleted(queue, location.id, at);
+  }
+
+  /** Cancels a job whose `expire_ms` has passed. */
+  expire(queue: string, location: MessageLocation, at: Instant): void {
+    this.events.recordSinceV4(queue, location.id, 'expired', at);
+    this.cancel(queue, location, at);
+    this.counts.expired++;
   }
 
   /** Call when a worker settles the delivery of a removed job. Returns true if that unblocks a message group. */
@@ -196,58 +271,34 @@ export class MessageLifecycle {
   endGroupHold(queue: string, id: number): void {
     this.groupHolds.delete(queue, id);
     this.uniqueJobs.release(queue, id);
-    this.unblock(queue, this.groups.leave(queue, id, true));
+    this.#advanceGroup(queue, this.groups.leave(queue, id, true));
   }
 
   /**
-   * Returns a message to its position in the queue, immediately or after `delay_ms`, unless it has expired.
-   * `canConfirm`: the message's last worker can still confirm that it has received the message.
+   * The time that the rate limiter uses. Release 0.2.0 used the time of the last queue command or timer, which is not
+   * stored. Entries before `RULES_V4` must do the same, or replaying them would deliver different messages.
    */
-  requeue(
-    messageQueue: MessageQueue,
-    location: MessageLocation,
-    bits: number,
-    at: Instant,
-    delay_ms = 0,
-    canConfirm = false,
-  ): void {
-    const expiry = hasExpiry(bits) ? location.page.recordAt(location.slot).expiry : 0;
-    const { latencies } = this.counts;
-    this.quarantine.endIsolation(messageQueue.name, location.id);
-    latencies.stopTiming(messageQueue.name, location.id, at.time);
-    if (delay_ms > 0) {
-      messageQueue.setState(location, {
-        bits: withState(bits, STATES.delayed),
-        due: dueTimeAfter(at, delay_ms),
-        holder: 0,
-        expiry,
-      });
-    } else if (expiry > 0 && expiry <= at.date) {
-      this.expire(messageQueue.name, location, at);
-    } else {
-      const readyBits = withState(bits, STATES.ready);
-      messageQueue.setState(location, {
-        bits: canConfirm ? markUnconfirmed(readyBits) : readyBits,
-        due: expiry,
-        holder: 0,
-        expiry,
-      });
-      latencies.startTiming(messageQueue.name, location.id, at.time);
-    }
-    this.groupThrottles.holdBack(messageQueue.name, location.id, at.date);
+  rateLimiterTime({ rulesVersion, time }: Instant): number {
+    return rulesVersion >= RULES_V4 ? time : this.messages.time;
   }
 
-  moveToDeadLetters(messageQueue: MessageQueue, location: MessageLocation, bits: number): void {
-    this.quarantine.remove(messageQueue.name, location.id);
-    messageQueue.setState(location, { ...NEW_RECORD, bits: withState(withExpiryFlag(bits, false), STATES.dead) });
-    this.counts.deadLettered++;
-    this.counts.latencies.stopTiming(messageQueue.name, location.id, this.messages.time);
-    this.unblock(messageQueue.name, this.groups.leave(messageQueue.name, location.id, false));
+  /** Counts a delivery, also against the rate limits of its queue and message group. `time` is for the limit per second. */
+  #recordDelivery(queue: string, id: number, time: number, at: Instant): void {
+    const { rate_period_ms, group_rate } = this.settings.get(queue);
+    if (rate_period_ms === RATE_PERIOD_MS.default) this.rates.recordDelivery(queue, time, at.rulesVersion);
+    else this.queueThrottles.recordDelivery(queue, at.date);
+    if (group_rate > 0) this.groupThrottles.recordDelivery(queue, id, at.date);
+    this.counts.deliveries++;
+    this.counts.latencies.stopTiming(queue, id, at.time, this.counts.latencies.waitTimes);
+    this.events.recordTime(queue, id, 'started', at);
   }
 
-  /** Retains a job that is about to be deleted as completed. Returns false if its queue does not retain jobs. */
-  retainCompleted(queue: string, location: MessageLocation, jobResult: Buffer | null, at: Instant): boolean {
-    if (!this.events.retainsJobs(queue, at)) return false;
+  /** `nextId` is the new first message of a message group, if there is one. */
+  #advanceGroup(queue: string, nextId: number | undefined): void {
+    if (nextId !== undefined) this.unblock(queue, nextId, 'group');
+  }
+
+  #retainCompleted(queue: string, location: MessageLocation, jobResult: Buffer | null, at: Instant): void {
     const { id, page, slot, backlog } = location;
     const { bits } = page.recordAt(slot);
     const job = {
@@ -258,25 +309,6 @@ export class MessageLifecycle {
       failures: failuresOf(bits),
     };
     this.events.recordCompletedJob(queue, id, job, jobResult, at);
-    return true;
-  }
-
-  expire(queue: string, location: MessageLocation, at: Instant): void {
-    this.events.recordSinceV4(queue, location.id, 'expired', at);
-    this.cancel(queue, location, at);
-    this.counts.expired++;
-  }
-
-  /** Deletes a job that was not completed. Under `RULES_V4`, also frees its deduplication ID for immediate reuse. */
-  cancel(queue: string, location: MessageLocation, at: Instant): void {
-    const { rulesVersion } = at;
-    if (rulesVersion >= RULES_V4) {
-      this.dedupWindow.removeForMessage(queue, location.id);
-      this.recurringDedupIds.removeForMessage(queue, location.id);
-      if (location.page.stateAt(location.slot) === STATES.taken) this.inFlightRemovals.record(queue);
-    }
-    this.deleteMessage(queue, location, rulesVersion >= RULES_V4 && this.#holdGroup(queue, location));
-    this.features.onDeleted(queue, location.id, at);
   }
 
   /** If the job is in flight, keeps its message group or unique key blocked for its delivery and returns true. */
@@ -292,23 +324,32 @@ export class MessageLifecycle {
   }
 
   /** Deletes a message and its rows in other tables. `holdsGroup`: the message keeps blocking its message group. */
-  deleteMessage(queue: string, location: MessageLocation, holdsGroup = false): void {
+  #delete(queue: string, location: MessageLocation, holdsGroup: boolean): void {
+    const { id } = location;
     const { bits, holder } = location.page.recordAt(location.slot);
-    this.deadLetterReasons.onJobDeleted(queue, location.id, bits);
-    if (stateOf(bits) === STATES.delayed && holder > 0) this.recurringDedupIds.removeForMessage(queue, location.id);
-    this.counts.latencies.stopTiming(queue, location.id, this.messages.time);
-    const unblockedId = this.clearDeliveryState(queue, location.id, holdsGroup);
-    this.messages.getOrCreate(queue).removeAt(location);
-    this.unblock(queue, unblockedId);
-  }
-
-  /** Deletes a message's delivery state. Returns the ID of the next message in its message group, if any. */
-  clearDeliveryState(queue: string, id: number, holdsGroup = false): number | undefined {
+    this.deadLetterReasons.onJobDeleted(queue, id, bits);
+    if (stateOf(bits) === STATES.delayed && holder > 0) this.recurringDedupIds.removeForMessage(queue, id);
+    this.counts.latencies.stopTiming(queue, id, this.messages.time);
     this.quarantine.remove(queue, id);
     this.deliveryNumbers.remove(queue, id);
     this.events.onJobDeleted(queue, id);
-    return holdsGroup ? undefined : this.groups.leave(queue, id, true);
+    const nextId = holdsGroup ? undefined : this.groups.leave(queue, id, true);
+    this.messages.getOrCreate(queue).removeAt(location);
+    this.#advanceGroup(queue, nextId);
   }
+}
+
+/** The state in which a job with these options starts. A job without a delay or an expiry allocates no record. */
+function initialRecord(options: AddOptions, isBlocked: boolean, at: Instant): StateRecord {
+  const { delay_ms = 0, expire_ms = 0, every_ms = 0 } = options;
+  if (!isBlocked && delay_ms + expire_ms + every_ms === 0) return NEW_RECORD;
+  const delayEnd = delay_ms > 0 || every_ms > 0 ? dueTimeAfter(at, delay_ms || every_ms) : 0;
+  const due = isBlocked ? BLOCKED_DUE_TIME : delayEnd;
+  // The expiry period starts when the delay ends. A recurring message stores the period itself.
+  const expiry =
+    expire_ms === 0 || every_ms > 0 ? expire_ms : saturatingAdd(saturatingAdd(at.date, delay_ms), expire_ms);
+  const bits = withExpiryFlag(due > 0 ? withState(NEW_MESSAGE_BITS, STATES.delayed) : NEW_MESSAGE_BITS, expiry > 0);
+  return { bits, due: due || expiry, holder: every_ms, expiry };
 }
 
 /** The wall-clock time at which a delay ends. `RULES_V4` keeps it below the value that marks a blocked message. */

@@ -1,7 +1,7 @@
 /** Handles `queue.produce`: skips duplicates, and adds either all of the remaining messages or none. */
 
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queues.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import { DEDUP_ID_OVERHEAD_BYTES } from '../deduplication/dedup-window.js';
@@ -89,7 +89,7 @@ export class ProduceHandler {
       const existingId = recurringDedupIds.findNonExpiring(queue, dedupId);
       if (existingId !== undefined) removeMessage(this.#lifecycle, queue, existingId, at);
     }
-    const id = this.#lifecycle.produce(queue, { body, delay_ms, priority, expire_ms, every_ms, group }, at);
+    const id = this.#lifecycle.add(queue, body, { delay_ms, priority, expire_ms, every_ms, group }, at);
     if (!dedup) return id;
     // The deduplication ID of a recurring message stays valid for as long as the message recurs.
     if (every_ms > 0) recurringDedupIds.add(queue, dedupId, id, NEVER_EXPIRES);

@@ -11,6 +11,7 @@ import { createIndex, type SortedIndex, type Table } from '../../../engine/table
 import { stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { MessageStore } from '../../messages/message-store.js';
+import type { JobFeature } from '../core/job-feature.js';
 import { HashIndex } from './hash-index.js';
 
 export const DEDUP_IDS_TABLE = 'queues.recent';
@@ -28,7 +29,7 @@ class DedupIdStore extends MessageStore {
   }
 }
 
-export class DedupWindow {
+export class DedupWindow implements JobFeature {
   readonly #windowDurationOf: (queue: string) => number;
   readonly #ids = new DedupIdStore();
   /** For each queue, the message ID up to which all deduplication IDs are invalidated. */

@@ -1,9 +1,11 @@
 /** Deduplication IDs that each have their own expiry time. Used for recurring messages and for old log entries. */
+
 import { tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { plainRow } from '../../../engine/tables/stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../../../engine/tables/table.js';
 import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import type { JobFeature } from '../core/job-feature.js';
 
 const DEDUP_KEY = tupleKey('string', 'string');
 type DedupKey = TupleKey<readonly ['string', 'string']>;
@@ -15,7 +17,7 @@ const DEDUP_ID_ROW = { ...plainRow(tuple(u53, u53)), since: 3 };
 /** The expiry time of a recurring message's deduplication ID, which is valid as long as the message exists. */
 export const NEVER_EXPIRES = Number.MAX_SAFE_INTEGER;
 
-export class RecurringDedupIds {
+export class RecurringDedupIds implements JobFeature {
   readonly #table: Table<DedupKey, readonly [id: number, expiresAt: number]>;
   readonly #byExpiry: SortedIndex<TupleKey<readonly ['number', 'string', 'string']>, null> = createIndex(
     EXPIRY_KEY.compare,

@@ -15,22 +15,19 @@ import { numberRow } from '../../../engine/tables/stored-table.js';
 import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
-import type { MessageStore } from '../../messages/message-store.js';
-import { BLOCKED_DUE_TIME, hasExpiry, STATES, stateOf, withState } from '../../messages/state-bits.js';
-import type { ShardQueueCounts } from '../core/counts.js';
-import type { JobFeature, JobProperty, NewJob } from '../core/job-feature.js';
+import { hasExpiry, STATES, stateOf } from '../../messages/state-bits.js';
+import type { AddOptions, BlockReason, JobFeature, JobProperty, NewJob } from '../core/job-feature.js';
 import { type JobRowCodec, type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
 import { stateNameAt } from '../core/state-names.js';
 import type { GroupHolds } from '../delivery/group-holds.js';
 
 /** The part of `MessageLifecycle` that unique jobs use. */
 interface UniqueJobHost {
-  readonly messages: MessageStore;
   readonly jobTables: JobTables;
   readonly groupHolds: GroupHolds;
-  readonly counts: ShardQueueCounts;
-  unblock(queue: string, id: number): void;
-  wake(queue: string): void;
+  locate(queue: string, id: number): MessageLocation | undefined;
+  block(queue: string, location: MessageLocation): void;
+  unblock(queue: string, id: number, reason: BlockReason, due: number): void;
 }
 
 interface UniqueJob {
@@ -105,7 +102,7 @@ export class UniqueJobs implements JobFeature {
     const { group = '' } = options;
     let location = this.#locateLast(job);
     while (location !== undefined && hasExpired(location, date))
-      location = this.#locate(queue, this.#rowOf(queue, location.id).previousId);
+      location = this.#lifecycle.locate(queue, this.#rowOf(queue, location.id).previousId);
     if (location === undefined) return undefined;
     const { page, slot } = location;
     const state = stateNameAt(location);
@@ -122,14 +119,27 @@ export class UniqueJobs implements JobFeature {
     return location !== undefined && hasExpired(location, date) ? location : undefined;
   }
 
-  /** Appends a new or redriven job to the list of its key. Returns the ID of the job that it waits for, or 0. */
-  join(queue: string, id: number, group: string, key: string, isNew: boolean): number {
+  onAdded(queue: string, id: number, { unique, group = '' }: AddOptions): void {
+    if (unique !== undefined) this.#join(queue, id, group, unique, true);
+  }
+
+  /** Returns the ID of the job with the same key that a unique job waits for, or 0. */
+  previousIdOf(queue: string, id: number): number {
+    return this.#rowOf(queue, id).previousId;
+  }
+
+  blockReasonOf(queue: string, id: number): BlockReason | undefined {
+    const job = this.#jobs.get(queue, id);
+    return job?.group === '' && job.previousId !== 0 ? 'unique' : undefined;
+  }
+
+  /** Appends a new or redriven job to the list of its key. */
+  #join(queue: string, id: number, group: string, key: string, isNew: boolean): void {
     const previousId = this.#lastIds.get([queue, group, key]) ?? 0;
     this.#lastIds.put([queue, group, key], id, previousId === 0);
     if (previousId !== 0) this.#update(queue, previousId, { nextId: id });
     const due = previousId !== 0 && group === '' ? this.#block(queue, id) : 0;
     this.#jobs.put(queue, id, { group, key, isDead: false, previousId, nextId: 0, due }, isNew);
-    return previousId;
   }
 
   /** True if the job has a key that only this class serializes, because the job has no message group. */
@@ -161,9 +171,11 @@ export class UniqueJobs implements JobFeature {
     this.#jobs.put(queue, id, { ...job, isDead: true, previousId: 0, nextId: 0, due: 0 });
   }
 
-  onRedriven(queue: string, id: number): void {
-    const job = this.#jobs.get(queue, id);
-    if (job !== undefined) this.join(queue, id, job.group, job.key, false);
+  onRedriven(queue: string, ids: readonly number[]): void {
+    for (const id of ids) {
+      const job = this.#jobs.get(queue, id);
+      if (job !== undefined) this.#join(queue, id, job.group, job.key, false);
+    }
   }
 
   describe(queue: string, id: number): JobProperty[] {
@@ -178,36 +190,18 @@ export class UniqueJobs implements JobFeature {
     if (previousId !== 0) this.#update(queue, previousId, { nextId });
     if (nextId !== 0) {
       this.#update(queue, nextId, { previousId });
-      if (previousId === 0 && group === '') this.#unblock(queue, nextId);
+      if (previousId === 0 && group === '')
+        this.#lifecycle.unblock(queue, nextId, 'unique', this.#rowOf(queue, nextId).due);
     } else if (previousId !== 0) this.#lastIds.put([queue, group, key], previousId);
     else this.#lastIds.delete([queue, group, key]);
   }
 
   /** Blocks a ready or delayed job. Returns the time at which its delay ends, or 0. */
   #block(queue: string, id: number): number {
-    const location = this.#locate(queue, id) as MessageLocation;
-    const record = location.page.recordAt(location.slot);
-    const due = stateNameAt(location) === 'delayed' ? record.due : 0;
-    location.backlog.setState(location, {
-      ...record,
-      bits: withState(record.bits, STATES.delayed),
-      due: BLOCKED_DUE_TIME,
-    });
-    const { counts, messages } = this.#lifecycle;
-    counts.latencies.stopTiming(queue, id, messages.time);
+    const location = this.#lifecycle.locate(queue, id) as MessageLocation;
+    const due = stateNameAt(location) === 'delayed' ? location.page.dueAt(location.slot) : 0;
+    this.#lifecycle.block(queue, location);
     return due;
-  }
-
-  #unblock(queue: string, id: number): void {
-    const { due } = this.#rowOf(queue, id);
-    if (due === 0) {
-      this.#lifecycle.unblock(queue, id);
-      this.#lifecycle.wake(queue);
-      return;
-    }
-    // If the delay has already ended, the job's timer fires immediately.
-    const location = this.#locate(queue, id) as MessageLocation;
-    location.backlog.setState(location, { ...location.page.recordAt(location.slot), due });
   }
 
   #update(queue: string, id: number, change: Partial<UniqueJob>): void {
@@ -220,11 +214,7 @@ export class UniqueJobs implements JobFeature {
 
   #locateLast({ queue, options: { unique, group = '' } }: NewJob): MessageLocation | undefined {
     const id = unique === undefined ? undefined : this.#lastIds.get([queue, group, unique]);
-    return id === undefined ? undefined : this.#locate(queue, id);
-  }
-
-  #locate(queue: string, id: number): MessageLocation | undefined {
-    return this.#lifecycle.messages.find(queue)?.find(id);
+    return id === undefined ? undefined : this.#lifecycle.locate(queue, id);
   }
 }
 

@@ -4,10 +4,13 @@
  */
 
 import { tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import type { Effects, Instant } from '../../../engine/service.js';
 import type { RowCodec } from '../../../engine/tables/stored-table.js';
 import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../../engine/tables/table.js';
 import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import { TIMERS_PER_ENTRY_MAX } from '../core/entry-budget.js';
+import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
 
 export interface GroupHold {
   readonly session: number;
@@ -31,13 +34,16 @@ const HOLD_ROW: RowCodec<unknown, GroupHold> = {
   },
 };
 
-export class GroupHolds {
+export class GroupHolds implements JobFeature {
   readonly #table: Table<JobKey, GroupHold>;
   readonly #holds_max: number;
+  readonly #endHold: (queue: string, id: number) => void;
   readonly #byDeadline: SortedIndex<HoldIndexKey, JobKey> = createIndex(compareIndexKeys);
   readonly #bySession: SortedIndex<HoldIndexKey, JobKey> = createIndex(compareIndexKeys);
 
-  constructor(tables: Tables, holds_max: number) {
+  /** `endHold` must `delete` the hold, and unblock the job that waits for it. */
+  constructor(tables: Tables, holds_max: number, endHold: (queue: string, id: number) => void) {
+    this.#endHold = endHold;
     this.#table = tables.open('queues.groups.holds', JOB_KEY, HOLD_ROW);
     this.#holds_max = holds_max;
   }
@@ -83,10 +89,12 @@ export class GroupHolds {
     return Array.from(this.#bySession.scan([session, '', 0], [session + 1, '', 0]), ([, job]) => job);
   }
 
-  firstExpired(time: number): JobKey | undefined {
-    if (this.deadline() > time) return undefined;
-    const [, job] = this.#byDeadline.first() ?? [];
-    return job;
+  advance({ time }: Instant, _effects: Effects, serveWaiters: ServeWaiters): void {
+    for (let ended = 0; ended < TIMERS_PER_ENTRY_MAX && this.deadline() <= time; ended++) {
+      const [, [queue, id]] = this.#byDeadline.first() as [HoldIndexKey, JobKey];
+      this.#endHold(queue, id);
+      serveWaiters(queue);
+    }
   }
 
   deadline(): number {

@@ -1,4 +1,5 @@
 /** Message groups: each message is delivered only after the previous one in its group is finished or dead-lettered. */
+
 import { list, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
@@ -7,6 +8,7 @@ import { numberRow } from '../../../engine/tables/stored-table.js';
 import type { SortedIndex } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import type { BlockReason, JobFeature } from '../core/job-feature.js';
 
 /** The state of a message within its message group. Only the `active` message can be delivered. */
 const MEMBER_STATE = { blocked: 0, active: 1, dead: 2 } as const;
@@ -60,7 +62,7 @@ const OVERFLOW_ROW: PagedRowCodec<OverflowKey, number> = {
   bytesOf: ([queue, group]) => 40 + queue.length + group.length,
 };
 
-export class MessageGroups {
+export class MessageGroups implements JobFeature {
   readonly #members: PagedIndex<GroupMemberKey, GroupMember>;
   /** Derived index of blocked messages. Its split with `#overflow` differs between replicas and must not matter. */
   readonly #blockedLists: SortedIndex<GroupKey, BlockedList>;
@@ -117,6 +119,10 @@ export class MessageGroups {
   /** Returns the name of the message's group, or '' if it has none. */
   groupOf(queue: string, id: number): string {
     return this.#findMember(queue, id)?.group ?? '';
+  }
+
+  blockReasonOf(queue: string, id: number): BlockReason | undefined {
+    return this.#findMember(queue, id)?.state === MEMBER_STATE.blocked ? 'group' : undefined;
   }
 
   /** Removes a deleted or dead-lettered message from its message group's order. Returns the unblocked ID, if any. */

@@ -4,11 +4,13 @@
  */
 
 import { flag, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queues.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import type { Instant } from '../../../engine/service.js';
 import type { RowCodec } from '../../../engine/tables/stored-table.js';
 import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../../engine/tables/table.js';
 import { comparePairs, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import type { JobFeature } from '../core/job-feature.js';
 
 const QUARANTINE_MS = 60_000;
 /** Factor by which each further worker crash lengthens a quarantine, because a poison message can act slowly. */
@@ -72,7 +74,7 @@ const RECORD_ROW: RowCodec<unknown, QuarantineRecord> = {
 /** What a worker receives: only the quarantined message with this ID, the next ready messages, or nothing yet. */
 export type DeliveryChoice = number | 'next' | 'later';
 
-export class PoisonQuarantine {
+export class PoisonQuarantine implements JobFeature {
   /** Sessions whose isolation has ended. The code that reads this set must clear it. */
   readonly isolationEndedSessions = new Set<number>();
   readonly #table: Table<QuarantineKey, QuarantineRecord>;
@@ -201,7 +203,8 @@ export class PoisonQuarantine {
     return lowestKeyElement(this.#byIsolationEnd);
   }
 
-  expireIsolations(time: number): void {
+  /** Ends the isolations that have expired. */
+  advance({ time }: Instant): void {
     for (let first = this.#byIsolationEnd.first(); first !== undefined; first = this.#byIsolationEnd.first()) {
       const [[isolatedUntil], [queue, id]] = first;
       if (isolatedUntil > time) return;

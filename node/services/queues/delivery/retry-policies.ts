@@ -5,7 +5,7 @@ import {
   RETRY_POLICY_NAMES,
   type RetryPolicyValues,
 } from '../../../../protocol/schema/services/retry-policy.js';
-import type { AddedJob, JobFeature, JobProperty, NewJob } from '../core/job-feature.js';
+import type { AddOptions, JobFeature, JobProperty, NewJob } from '../core/job-feature.js';
 import { type JobRowCodec, type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
 import type { QueueSettingsStore } from '../core/settings.js';
 
@@ -36,11 +36,11 @@ export class RetryPolicies implements JobFeature {
   }
 
   rowBytesOf(job: NewJob): number {
-    return hasRetryOptions(job) ? jobRowBytes(job.queue, ROW_BYTES) : 0;
+    return hasRetryOptions(job.options) ? jobRowBytes(job.queue, ROW_BYTES) : 0;
   }
 
-  onAdded(jobs: readonly AddedJob[]): void {
-    for (const { queue, id, options } of jobs.filter(hasRetryOptions))
+  onAdded(queue: string, id: number, options: AddOptions): void {
+    if (hasRetryOptions(options))
       this.#options.put(queue, id, toOptions(RETRY_POLICY_NAMES.map((name) => options[name] ?? null)), true);
   }
 
@@ -50,8 +50,10 @@ export class RetryPolicies implements JobFeature {
   }
 }
 
-function hasRetryOptions({ options }: NewJob): boolean {
-  return RETRY_POLICY_NAMES.some((name) => options[name] !== undefined);
+/** Runs for every new job, so it visits only the options that the job has. */
+function hasRetryOptions(options: AddOptions): boolean {
+  for (const name in options) if (name in RETRY_OPTIONS) return true;
+  return false;
 }
 
 function toOptions(values: readonly unknown[]): RetryOptions {

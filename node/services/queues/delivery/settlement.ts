@@ -1,20 +1,13 @@
 /** Ends deliveries: by acknowledgement, failure, release or rejection, by the end of a session, or by a timer. */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { ACK_STATUS } from '../../../../protocol/schema/services/queues.js';
+import { ACK_STATUS } from '../../../../protocol/schema/services/queue-model.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { StateRecord } from '../../messages/message-page.js';
 import type { MessageQueue } from '../../messages/message-queue.js';
 import type { DueMessage } from '../../messages/message-store.js';
-import {
-  failuresOf,
-  incrementFailures,
-  isUnconfirmed,
-  STATES,
-  stateOf,
-  withExpiryFlag,
-} from '../../messages/state-bits.js';
+import { FAILURES_MAX, failuresOf, isUnconfirmed, STATES, stateOf } from '../../messages/state-bits.js';
 import type { DeliveryFailureCause } from '../core/counts.js';
 import { dueTimeAfter, type MessageLifecycle } from '../core/message-lifecycle.js';
 import { backoffDelay, jitterDelay } from './backoff.js';
@@ -56,23 +49,6 @@ export function checkReceipt(lifecycle: MessageLifecycle, queue: string, id: num
   return { code: stateOf(bits) === STATES.taken ? ACK_STATUS.done : ACK_STATUS.late, delivery, location };
 }
 
-export function completeJob(
-  lifecycle: MessageLifecycle,
-  queue: string,
-  location: MessageLocation,
-  at: Instant,
-  jobResult: Buffer | null = null,
-): void {
-  const { latencies } = lifecycle.counts;
-  if (!lifecycle.retainCompleted(queue, location, jobResult, at))
-    lifecycle.events.record(queue, location.id, 'completed', jobResult, at);
-  if (location.page.stateAt(location.slot) === STATES.taken)
-    latencies.stopTiming(queue, location.id, lifecycle.messages.time, latencies.processingTimes);
-  lifecycle.deleteMessage(queue, location);
-  lifecycle.counts.acknowledged++;
-  lifecycle.features.onCompleted(queue, location.id, jobResult, at);
-}
-
 /** Completes all the jobs. If one is not in flight with that delivery number, completes none and returns an error. */
 export function completeJobs(
   lifecycle: MessageLifecycle,
@@ -90,7 +66,7 @@ export function completeJobs(
   for (const [id, , jobResult] of acks) {
     // Look the job up again, because each deletion can move other messages, and a job can be listed twice.
     const location = lifecycle.messages.find(queue)?.find(id);
-    if (location !== undefined) completeJob(lifecycle, queue, location, at, jobResult);
+    if (location !== undefined) lifecycle.complete(queue, location, jobResult, at);
   }
   return undefined;
 }
@@ -105,27 +81,22 @@ export function failJob(
   at: Instant,
   details: FailureDetails = (at.rulesVersion >= RULES_V4 ? DEFAULT_REASONS : DEFAULT_REASONS_V3)[cause],
 ): void {
-  const messageQueue = lifecycle.messages.getOrCreate(queue);
-  const bits = withoutExpiry(incrementFailures(location.page.recordAt(location.slot).bits));
   lifecycle.counts.failures[cause]++;
   // A worker that reports a failure has survived the message, so it is not a poison message.
   if (cause === 'nack') lifecycle.quarantine.remove(queue, location.id);
   const policy = lifecycle.retryPolicies.policyOf(queue, location.id);
-  const failures = failuresOf(bits);
+  const failures = Math.min(failuresOf(location.page.recordAt(location.slot).bits) + 1, FAILURES_MAX);
   // While the dead-letter queue is full, the message is retried instead.
   const canDeadLetter =
     !at.hasTimestamp || lifecycle.capacity.canAddDeadLetter(queue, location.page.lengthAt(location.slot));
-  const isDead = policy.max_deliver > 0 && failures >= policy.max_deliver && canDeadLetter;
-  if (lifecycle.events.retentionOf(queue) > 0)
-    lifecycle.events.record(queue, location.id, isDead ? 'dead' : 'failed', encode(details.reason), at);
-  if (isDead) {
-    lifecycle.moveToDeadLetters(messageQueue, location, bits);
-    if (at.hasTimestamp) lifecycle.deadLetterReasons.record(queue, location.id, details, at);
-    lifecycle.features.onDead(queue, location.id, at);
-  } else {
-    lifecycle.deadLetterReasons.recordRetry(queue, location.id, details, at);
-    lifecycle.requeue(messageQueue, location, bits, at, delay_ms ?? backoffDelay(policy, queue, location.id, failures));
+  if (policy.max_deliver > 0 && failures >= policy.max_deliver && canDeadLetter) {
+    lifecycle.deadLetter(queue, location, details, true, at);
+    return;
   }
+  if (lifecycle.events.retentionOf(queue) > 0)
+    lifecycle.events.record(queue, location.id, 'failed', encode(details.reason), at);
+  lifecycle.deadLetterReasons.recordRetry(queue, location.id, details, at);
+  lifecycle.requeue(queue, location, 'failed', delay_ms ?? backoffDelay(policy, queue, location.id, failures), at);
 }
 
 /**
@@ -142,7 +113,7 @@ export function recoverJob(
   const messageQueue = lifecycle.messages.getOrCreate(queue);
   const { bits } = location.page.recordAt(location.slot);
   if (isUnconfirmed(bits) && !lifecycle.quarantine.recordUnconfirmed(queue, location.id)) {
-    lifecycle.requeue(messageQueue, location, bits, at);
+    lifecycle.requeue(queue, location, 'unstarted', 0, at);
     return;
   }
   lifecycle.quarantine.recordWorkerLoss(
@@ -154,7 +125,7 @@ export function recoverJob(
   const delay_ms = jitterDelay(queue, location.id, lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits));
   if (!wasAlone) lifecycle.events.recordSinceV4(queue, location.id, 'released', at);
   if (wasAlone) failJob(lifecycle, queue, location, 'lost', delay_ms, at);
-  else lifecycle.requeue(messageQueue, location, withoutExpiry(bits), at, delay_ms);
+  else lifecycle.requeue(queue, location, 'interrupted', delay_ms, at);
 }
 
 /** Requeues a message without counting a failure. */
@@ -167,16 +138,10 @@ export function releaseJob(
 ): void {
   lifecycle.quarantine.remove(queue, location.id);
   lifecycle.events.recordSinceV4(queue, location.id, 'released', at);
-  lifecycle.requeue(
-    lifecycle.messages.getOrCreate(queue),
-    location,
-    withoutExpiry(location.page.recordAt(location.slot).bits),
-    at,
-    delay_ms,
-  );
+  lifecycle.requeue(queue, location, 'interrupted', delay_ms, at);
 }
 
-/** Moves a message to the dead-letter queue without retrying it. */
+/** Moves a message to the dead-letter queue without retrying it. If it is already there, replaces its reason. */
 export function rejectJob(
   lifecycle: MessageLifecycle,
   queue: string,
@@ -184,15 +149,10 @@ export function rejectJob(
   reason: string,
   at: Instant,
 ): void {
-  const { bits } = location.page.recordAt(location.slot);
-  const wasDead = stateOf(bits) === STATES.dead;
-  if (!wasDead) {
-    if (lifecycle.events.retentionOf(queue) > 0)
-      lifecycle.events.record(queue, location.id, 'dead', encode(reason), at);
-    lifecycle.moveToDeadLetters(lifecycle.messages.getOrCreate(queue), location, bits);
-  }
-  lifecycle.deadLetterReasons.record(queue, location.id, { reason, stack: '' }, at);
-  if (!wasDead) lifecycle.features.onDead(queue, location.id, at);
+  const details = { reason, stack: '' };
+  if (location.page.stateAt(location.slot) === STATES.dead)
+    lifecycle.deadLetterReasons.record(queue, location.id, details, at);
+  else lifecycle.deadLetter(queue, location, details, false, at);
 }
 
 /** Handles the end of a message's visibility timeout, delay or expiry period. */
@@ -203,19 +163,12 @@ export function fireTimer(lifecycle: MessageLifecycle, { queue, id, overdue_ms }
   const record = location.page.recordAt(location.slot);
   switch (stateOf(record.bits)) {
     case STATES.taken:
-      if (isUnconfirmed(record.bits)) lifecycle.requeue(messageQueue, location, record.bits, at, 0, true);
+      if (isUnconfirmed(record.bits)) lifecycle.requeue(queue, location, 'unconfirmed', 0, at);
       else failJob(lifecycle, queue, location, 'timeout', 0, at);
       break;
     case STATES.delayed:
       if (record.holder > 0) produceRecurrence(lifecycle, messageQueue, location, record, overdue_ms, at);
-      else
-        lifecycle.requeue(
-          messageQueue,
-          location,
-          record.bits,
-          at,
-          lifecycle.quarantine.toggleIdleSessionWait(queue, id),
-        );
+      else lifecycle.requeue(queue, location, 'unstarted', lifecycle.quarantine.toggleIdleSessionWait(queue, id), at);
       break;
     default:
       lifecycle.expire(queue, location, at);
@@ -232,17 +185,8 @@ function produceRecurrence(
   at: Instant,
 ): void {
   const every_ms = record.holder;
-  messageQueue.setState(location, { ...record, due: dueTimeAfter(at, every_ms - (overdue_ms % every_ms)) });
+  lifecycle.reschedule(messageQueue.name, location, dueTimeAfter(at, every_ms - (overdue_ms % every_ms)));
   const body = location.backlog.bodyOf(location.page, location.slot);
   if (lifecycle.capacity.checkAdd(messageQueue.name, { messages: 1, bytes: body.length }, at) !== undefined) return;
-  lifecycle.produce(
-    messageQueue.name,
-    { body, delay_ms: 0, priority: messageQueue.priorityOf(location), expire_ms: record.expiry, every_ms: 0 },
-    at,
-  );
-}
-
-/** Clears the expiry flag, because a message that a worker has received in time no longer expires. */
-function withoutExpiry(bits: number): number {
-  return withExpiryFlag(bits, false);
+  lifecycle.add(messageQueue.name, body, { priority: messageQueue.priorityOf(location), expire_ms: record.expiry }, at);
 }

@@ -2,7 +2,8 @@
 import { decodePlainBody } from '../../../../protocol/encoding/body-value.js';
 import { any, bytes, either, list, orNull, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { bitmapHasId, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
-import { JOB_EVENTS, QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { JOB_EVENTS } from '../../../../protocol/schema/services/queue-model.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, plainRow } from '../../../engine/tables/stored-table.js';

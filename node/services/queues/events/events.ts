@@ -4,12 +4,8 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { encodeIdBitmap, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
-import {
-  JOB_EVENTS,
-  type JobEventKind,
-  LEGACY_EVENTS,
-  QUEUE_SERVICE,
-} from '../../../../protocol/schema/services/queues.js';
+import { JOB_EVENTS, type JobEventKind, LEGACY_EVENTS } from '../../../../protocol/schema/services/queue-model.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { ChangeFeed } from '../../../engine/change-feed.js';
 import { fillPage } from '../../../engine/paging.js';
 import { RULES_V4 } from '../../../engine/rules.js';
@@ -28,6 +24,7 @@ import type { RowCodec } from '../../../engine/tables/stored-table.js';
 import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import type { JobFeature } from '../core/job-feature.js';
 import type { QueueLimits } from '../core/limits.js';
 import { type CompletedJob, INLINE_BODY_BYTES_MAX, LargeBodies } from './completed-jobs.js';
 import { EventListeners, type JobEventListener } from './event-listeners.js';
@@ -77,7 +74,7 @@ const RETENTION_ROW: RowCodec<unknown, EventRetention> = {
 };
 const compareExpiryKeys = tupleKey('number', 'string').compare;
 
-export class JobEvents {
+export class JobEvents implements JobFeature {
   /** Reports each event with its queue and job ID. */
   readonly changes = new ChangeFeed();
   readonly #retentionByQueue: Table<string, EventRetention>;

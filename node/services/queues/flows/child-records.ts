@@ -1,4 +1,5 @@
 /** Stores the children of each parent job with their results, which outlive the children themselves. */
+
 import { bytes, oneOf, orNull, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
@@ -10,6 +11,7 @@ import type { Table } from '../../../engine/tables/table.js';
 import { numberKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { EntryBudget } from '../core/entry-budget.js';
+import type { JobKey } from '../core/job-feature.js';
 
 export interface ChildRecord {
   readonly queue: string;
@@ -21,7 +23,6 @@ export interface ChildRecord {
   readonly error: string;
 }
 
-export type JobKey = TupleKey<readonly ['string', 'number']>;
 type ChildKey = TupleKey<readonly ['string', 'number', 'number']>;
 
 const { job_value_bytes_max, reason_length_max } = QUEUE_SERVICE.limits;

@@ -1,4 +1,5 @@
-/** Serves `queue.children`, and continues the work on flows that earlier log entries had to defer. */
+/** Serves `queue.children`. */
+
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { FLOW_SERVICE } from '../../../../protocol/schema/services/flows.js';
@@ -9,18 +10,17 @@ import {
   type GroupService,
   type Handlers,
   type Outcome,
-  type Position,
   result,
 } from '../../../engine/service.js';
-import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
+import { withQueueName } from '../core/commands.js';
+import type { JobKey } from '../core/job-feature.js';
 import { RESPONSE_BYTES_MAX } from '../core/queries.js';
 import { stateNameAt } from '../core/state-names.js';
-import { type ShardQueueService, withQueueName } from '../queues.js';
-import type { ChildRecord, JobKey } from './child-records.js';
-import { Flows } from './flows.js';
+import type { ShardQueueService } from '../queues.js';
+import type { ChildRecord } from './child-records.js';
+import type { Flows } from './flows.js';
 
-/** Must precede the queue service in the state machine, which then serves the queues that `advance` has woken. */
 export class FlowService implements GroupService<typeof FLOW_SERVICE> {
   readonly declaration = FLOW_SERVICE;
   readonly handlers: Handlers<typeof FLOW_SERVICE> = {
@@ -29,20 +29,9 @@ export class FlowService implements GroupService<typeof FLOW_SERVICE> {
   readonly #queues: ShardQueueService;
   readonly #flows: Flows;
 
-  constructor(tables: Tables, queues: ShardQueueService) {
+  constructor(queues: ShardQueueService) {
     this.#queues = queues;
-    this.#flows = queues.lifecycle.features.add(new Flows(tables, queues.lifecycle, queues.limits));
-  }
-
-  deadline(): number {
-    const { failures, children } = this.#flows;
-    return failures.hasQueued || children.hasDiscarded ? 0 : Number.POSITIVE_INFINITY;
-  }
-
-  advance(at: Position): void {
-    const { failures, children } = this.#flows;
-    failures.run(at);
-    children.deleteDiscarded(at);
+    this.#flows = queues.flows;
   }
 
   resourceUsage(): GroupResourceUsage {

@@ -9,14 +9,12 @@ import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import type { Instant, Outcome } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
-import { NEW_RECORD } from '../../messages/message-page.js';
-import { BLOCKED_DUE_TIME, STATES, withState } from '../../messages/state-bits.js';
-import type { AddedJob, JobFeature, JobProperty, NewJob } from '../core/job-feature.js';
+import type { AddOptions, BlockReason, JobFeature, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
 import { type JobRowCodec, type JobTable, jobRowBytes } from '../core/job-table.js';
 import type { QueueLimits } from '../core/limits.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { stateNameAt } from '../core/state-names.js';
-import { type ChildRecord, ChildRecords, type JobKey } from './child-records.js';
+import { type ChildRecord, ChildRecords } from './child-records.js';
 import { checkFlow } from './flow-check.js';
 import { ParentFailures } from './parent-failures.js';
 
@@ -89,22 +87,19 @@ export class Flows implements JobFeature {
     return options.parent === undefined ? 0 : 2 * jobRowBytes(queue, ROW_NUMBERS_BYTES + LIMITS.name_length_max);
   }
 
-  onAdded(jobs: readonly AddedJob[]): void {
-    const childCounts = new Map<AddedJob, number>();
-    for (const { queue, id, options } of jobs) {
-      if (options.parent === undefined) continue;
-      const [index, onDead] = options.parent;
-      const parentJob = jobs[index] as AddedJob;
-      const parent: JobKey = [parentJob.queue, parentJob.id];
-      const position = childCounts.get(parentJob) ?? 0;
-      childCounts.set(parentJob, position + 1);
-      this.#links.put(queue, id, { parent, position, onDead }, true);
-      this.children.put(parent, position, { queue, id, ...LIVE }, true);
-    }
-    for (const [{ queue, id }, childCount] of childCounts) {
-      this.#parents.put(queue, id, { childCount, pendingCount: childCount, resultBytes: 0 }, true);
-      this.#block(queue, id);
-    }
+  onAdded(queue: string, id: number, options: AddOptions, _at: Instant, earlierJobs: readonly JobKey[]): void {
+    if (options.parent === undefined) return;
+    const [index, onDead] = options.parent;
+    const parent = earlierJobs[index] as JobKey;
+    const position = this.childCountOf(...parent);
+    this.#links.put(queue, id, { parent, position, onDead }, true);
+    this.children.put(parent, position, { queue, id, ...LIVE }, true);
+    this.#parents.put(
+      ...parent,
+      { childCount: position + 1, pendingCount: position + 1, resultBytes: 0 },
+      position === 0,
+    );
+    if (position === 0) this.#block(...parent);
   }
 
   onCompleted(queue: string, id: number, result: Buffer | null, at: Instant): void {
@@ -123,9 +118,25 @@ export class Flows implements JobFeature {
     this.#updateChild(queue, id, { status: 'dead', result: null, error }, at);
   }
 
-  onRedriven(queue: string, id: number, at: Instant): void {
-    if ((this.#parents.get(queue, id)?.pendingCount ?? 0) > 0) this.#block(queue, id);
-    this.#updateChild(queue, id, LIVE, at);
+  onRedriven(queue: string, ids: readonly number[], at: Instant): void {
+    for (const id of ids) {
+      if (this.blockReasonOf(queue, id) !== undefined) this.#block(queue, id);
+      this.#updateChild(queue, id, LIVE, at);
+    }
+  }
+
+  blockReasonOf(queue: string, id: number): BlockReason | undefined {
+    return (this.#parents.get(queue, id)?.pendingCount ?? 0) > 0 ? 'children' : undefined;
+  }
+
+  /** The work that earlier log entries had to defer is due immediately. */
+  deadline(): number {
+    return this.failures.hasQueued || this.children.hasDiscarded ? 0 : Number.POSITIVE_INFINITY;
+  }
+
+  advance(at: Instant): void {
+    this.failures.run(at);
+    this.children.deleteDiscarded(at);
   }
 
   describe(queue: string, id: number): JobProperty[] {
@@ -180,20 +191,14 @@ export class Flows implements JobFeature {
   }
 
   #block(queue: string, id: number): void {
-    const { messages, counts } = this.#lifecycle;
-    const messageQueue = messages.getOrCreate(queue);
-    const location = messageQueue.find(id) as MessageLocation;
-    const { bits } = location.page.recordAt(location.slot);
-    messageQueue.setState(location, { ...NEW_RECORD, bits: withState(bits, STATES.delayed), due: BLOCKED_DUE_TIME });
-    counts.latencies.stopTiming(queue, id, messages.time);
+    this.#lifecycle.block(queue, this.#lifecycle.locate(queue, id) as MessageLocation);
   }
 
   /** A parent that has failed stays a dead letter. It becomes ready when it is redriven. */
   #release(queue: string, id: number): void {
     const location = this.#lifecycle.messages.find(queue)?.find(id);
     if (location === undefined || stateNameAt(location) !== 'blocked') return;
-    this.#lifecycle.unblock(queue, id);
-    this.#lifecycle.wake(queue);
+    this.#lifecycle.unblock(queue, id, 'children');
   }
 }
 

@@ -11,10 +11,10 @@ import { plainRow } from '../../../engine/tables/stored-table.js';
 import { tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { EntryBudget } from '../core/entry-budget.js';
+import type { JobKey } from '../core/job-feature.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { stateNameAt } from '../core/state-names.js';
 import { rejectJob } from '../delivery/settlement.js';
-import type { JobKey } from './child-records.js';
 
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
 const FAILURES_PER_ENTRY_MAX = 1000;

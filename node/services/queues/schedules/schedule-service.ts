@@ -1,7 +1,7 @@
-/** Handles the operations that set and list schedules with an overlap policy, a start time and an end time. */
+/** Handles the operations that set, list and remove schedules. */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queues.js';
+import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
 import { SCHEDULE_SERVICE } from '../../../../protocol/schema/services/schedules.js';
 import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../../engine/service.js';
 import type { ShardQueueService } from '../queues.js';
@@ -11,6 +11,8 @@ export class ScheduleService implements GroupService<typeof SCHEDULE_SERVICE> {
   readonly declaration = SCHEDULE_SERVICE;
   readonly handlers: Handlers<typeof SCHEDULE_SERVICE> = {
     'schedule.set': (argument, { name }, at) => this.#queues.setSchedule(name || DEFAULT_QUEUE, argument, at),
+    'queue.unschedule': ([schedule], { name }) =>
+      result(encode(this.#queues.schedules.remove(name || DEFAULT_QUEUE, schedule))),
     'schedule.list': (argument, { name }, now) =>
       result(encode(listSchedules(this.#queues.schedules, name || DEFAULT_QUEUE, argument, true, now))),
   };

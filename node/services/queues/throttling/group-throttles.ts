@@ -6,17 +6,16 @@
 import { text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
-import { type Outcome, rejection } from '../../../engine/service.js';
+import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import type { RowCodec } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { stringKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
-import type { MessageStore } from '../../messages/message-store.js';
-import { BLOCKED_DUE_TIME, STATES, stateOf, withState } from '../../messages/state-bits.js';
-import type { ShardQueueCounts } from '../core/counts.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import type { JobFeature } from '../core/job-feature.js';
+import { stateNameAt } from '../core/state-names.js';
 import type { MessageGroups } from '../delivery/message-groups.js';
-import type { PoisonQuarantine } from '../delivery/poison-quarantine.js';
 import {
   NO_THROTTLE,
   type RateLimit,
@@ -47,14 +46,14 @@ const SWEEP_ROW: RowCodec<unknown, Sweep> = {
   },
 };
 
+/** The part of `MessageLifecycle` that throttled message groups use. */
 interface JobStores {
-  readonly messages: MessageStore;
   readonly groups: MessageGroups;
-  readonly quarantine: PoisonQuarantine;
-  readonly counts: ShardQueueCounts;
+  locate(queue: string, id: number): MessageLocation | undefined;
+  reschedule(queue: string, location: MessageLocation, due: number): void;
 }
 
-export class GroupThrottles {
+export class GroupThrottles implements JobFeature {
   readonly groups_max: number;
   readonly #table: ThrottleTable;
   /** Has a row only for a queue with more than `GROUPS_PER_ENTRY_MAX` throttled groups, so it stays small. */
@@ -123,7 +122,7 @@ export class GroupThrottles {
   }
 
   /** Fires due timers and continues a sweep. The jobs that this releases become ready through their own timers. */
-  advance(date: number): void {
+  advance({ date }: Instant): void {
     for (let fired = 0; fired < GROUPS_PER_ENTRY_MAX; fired++) {
       const key = this.#table.firstDue(date);
       if (key === undefined) break;
@@ -162,30 +161,17 @@ export class GroupThrottles {
 
   /** Makes a waiting job due when both its own delay and `throttle` have ended. `previous` may have delayed it. */
   #rescheduleJob(key: ThrottleKey, id: number, previous: Throttle, throttle: Throttle, date: number): void {
-    const { messages, quarantine, counts } = this.#jobs;
     const [queue] = key;
-    const messageQueue = messages.find(queue);
-    const location = messageQueue?.find(id);
-    if (messageQueue === undefined || location === undefined) return;
-    const { bits, due, expiry } = location.page.recordAt(location.slot);
-    const isReady = stateOf(bits) === STATES.ready;
-    const isDelayed = stateOf(bits) === STATES.delayed && due !== BLOCKED_DUE_TIME;
+    const location = this.#jobs.locate(queue, id);
+    if (location === undefined) return;
+    const state = stateNameAt(location);
     const isClosed = throttle.closedUntil > 0;
-    if (!isDelayed && !(isReady && isClosed)) return;
-    const jobDue = isReady ? 0 : due === previous.closedUntil ? previous.jobDue : due;
-    if (isClosed) {
-      this.#table.setJobDue(key, throttle, jobDue);
-      // A quarantined job that waits for an idle worker is deliverable although it is delayed.
-      quarantine.cancelIdleSessionWait(queue, id);
-      counts.latencies.stopTiming(queue, id, messages.time);
-    }
-    messageQueue.setState(location, {
-      bits: withState(bits, STATES.delayed),
-      // A due time of 0 would never fire.
-      due: Math.max(jobDue, throttle.closedUntil, date, 1),
-      holder: 0,
-      expiry,
-    });
+    if (state !== 'delayed' && !(state === 'ready' && isClosed)) return;
+    const due = location.page.dueAt(location.slot);
+    const jobDue = state === 'ready' ? 0 : due === previous.closedUntil ? previous.jobDue : due;
+    if (isClosed) this.#table.setJobDue(key, throttle, jobDue);
+    // A due time of 0 would never fire.
+    this.#jobs.reschedule(queue, location, Math.max(jobDue, throttle.closedUntil, date, 1));
   }
 }
 

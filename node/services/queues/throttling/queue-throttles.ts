@@ -4,12 +4,14 @@
  */
 
 import { type QueueSettingsChange, RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
-import { type Outcome, rejection } from '../../../engine/service.js';
+import { type Effects, type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import { TIMERS_PER_ENTRY_MAX } from '../core/entry-budget.js';
+import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
 import { countDeliveriesAt, windowShapeOf } from './rate-window.js';
 import { NO_THROTTLE, type RateLimit, type RemainingThrottle, ThrottleTable, withPause } from './throttle-table.js';
 
-export class QueueThrottles {
+export class QueueThrottles implements JobFeature {
   /** Has at most `queues_max` rows for pauses, and as many for rate limits. */
   readonly #table: ThrottleTable;
   readonly #queues_max: number;
@@ -28,7 +30,7 @@ export class QueueThrottles {
     for (const [queue] of this.#table.keys()) yield queue;
   }
 
-  /** True while a timed pause or a full window stops deliveries. `shiftDue` returns the queue when that can end. */
+  /** True while a timed pause or a full window stops deliveries. `advance` serves the queue when that can end. */
   isClosed(queue: string): boolean {
     return this.#table.size > 0 && this.#table.get([queue, '']).closedUntil > 0;
   }
@@ -65,13 +67,15 @@ export class QueueThrottles {
     this.#table.update([queue, ''], paused === false ? { ...throttle, pausedUntil: 0 } : throttle, date);
   }
 
-  /** Fires the next due timer. Returns its queue, which may be able to deliver again. */
-  shiftDue(date: number): string | undefined {
-    const key = this.#table.firstDue(date);
-    if (key === undefined) return undefined;
-    this.#table.update(key, this.#table.get(key), date);
-    const [queue] = key;
-    return queue;
+  /** Fires due timers, after which their queues may be able to deliver again. */
+  advance({ date }: Instant, _effects: Effects, serveWaiters: ServeWaiters): void {
+    for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX; fired++) {
+      const key = this.#table.firstDue(date);
+      if (key === undefined) return;
+      this.#table.update(key, this.#table.get(key), date);
+      const [queue] = key;
+      serveWaiters(queue);
+    }
   }
 
   dateDeadline(): number {

@@ -7,10 +7,12 @@
 
 import { list, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { RULES_V4 } from '../../../engine/rules.js';
+import type { Effects, Instant } from '../../../engine/service.js';
 import { plainRow, type RowCodec } from '../../../engine/tables/stored-table.js';
 import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
 import { countDeliveriesAt, type RateWindow, WINDOW_SLOTS_MAX, windowFullUntil, withDelivery } from './rate-window.js';
 
 const SECOND_US = 1_000_000;
@@ -36,7 +38,7 @@ const RATE_ROW: RowCodec<unknown, RateState> = {
 const WINDOW_ROW: RowCodec<unknown, RateWindow> = { ...plainRow(list(tuple(u53, u32), WINDOW_SLOTS_MAX)), since: 5 };
 const compareThrottleKeys = tupleKey('number', 'string').compare;
 
-export class RateLimiter {
+export class RateLimiter implements JobFeature {
   readonly #table: Table<string, RateState>;
   /** The sliding window of each rate-limited queue. Empty before `RULES_V4`. */
   readonly #windowByQueue: Table<string, RateWindow>;
@@ -117,14 +119,14 @@ export class RateLimiter {
     this.#put(queue, { rate, next_us: nextPacedTime(paced_us + intervalOf(rate), window, rate, time) }, time);
   }
 
-  /** Removes and returns the next throttled queue that can deliver again at `time`. */
-  shiftUnthrottled(time: number): string | undefined {
-    const [first] = this.#throttledQueues.first() ?? [];
-    if (first === undefined) return undefined;
-    const [allowedAt, queue] = first;
-    if (allowedAt > time) return undefined;
-    this.#throttledQueues.delete(first);
-    return queue;
+  /** Serves the throttled queues that can deliver again. */
+  advance({ time }: Instant, _effects: Effects, serveWaiters: ServeWaiters): void {
+    while (this.deadline() <= time) {
+      const [key] = this.#throttledQueues.first() as [readonly [number, string], null];
+      const [, queue] = key;
+      this.#throttledQueues.delete(key);
+      serveWaiters(queue);
+    }
   }
 
   /** The cluster time in ms at which the next throttled queue can deliver again, or Infinity. */

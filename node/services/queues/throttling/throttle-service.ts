@@ -1,8 +1,8 @@
 /** Handles the operations that pause a queue or a message group for a limited time. */
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { ACK_STATUS, DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queue-throttles.js';
-import { ACK_STATUS, DEFAULT_QUEUE } from '../../../../protocol/schema/services/queues.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import {
   type GroupResourceUsage,

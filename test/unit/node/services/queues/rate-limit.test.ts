@@ -1,9 +1,11 @@
 /** Tests the rate limiter that caps a queue's deliveries per second. */
+
 import { expect } from 'chai';
 import { RULES_V3, RULES_V4 } from '../../../../../node/engine/rules.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
 import { RateLimiter } from '../../../../../node/services/queues/throttling/rate-limiter.js';
 import { WINDOW_SLOTS_MAX, withDelivery } from '../../../../../node/services/queues/throttling/rate-window.js';
+import { stub } from '../../../../support/stub.js';
 
 /** The rate limiter of one queue, with the times of the deliveries that it allowed. */
 class LimiterFixture {
@@ -28,7 +30,7 @@ class LimiterFixture {
   deliverFor(ms: number, pause_ms = 1): number {
     const [before, end] = [this.deliveryTimes.length, this.time + ms];
     while (this.time < end) {
-      while (this.rateLimiter.shiftUnthrottled(this.time) !== undefined);
+      this.rateLimiter.advance(stub({ time: this.time }), stub(), () => {});
       const free = this.rateLimiter.allowedDeliveries('q', this.time);
       for (let i = 0; i < free; i++) {
         this.rateLimiter.recordDelivery('q', this.time, this.#rulesVersion);

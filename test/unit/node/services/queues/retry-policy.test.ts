@@ -147,9 +147,7 @@ describe('the retry options of a job', () => {
 
   it("are the job's properties in its details", () => {
     const policies = new RetryPolicies(new JobTables(new Tables(), 1000), stub());
-    policies.onAdded([
-      { queue: 'jobs', id: 1, body: encode(0), options: { priority: 1, max_deliver: 0, ...FIXED_MINUTE } },
-    ]);
+    policies.onAdded('jobs', 1, { priority: 1, max_deliver: 0, ...FIXED_MINUTE });
     expect(policies.describe('jobs', 1)).to.deep.equal(Object.entries({ max_deliver: 0, ...FIXED_MINUTE }));
     expect(policies.describe('jobs', 2)).to.deep.equal([]);
   });

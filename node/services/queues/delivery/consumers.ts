@@ -1,0 +1,422 @@
+/** Matches consumers with messages: delivers to a command or lets it wait, and tracks each delivery until it arrives. */
+
+import { tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { type DeliveryTuple, NULL_VALUE, writeDeliveries, writeMessage } from '../../../engine/fast-codec.js';
+import { RESPONSE_FORGOTTEN } from '../../../engine/lanes.js';
+import type { RecentNames } from '../../../engine/recent-names.js';
+import {
+  type Command,
+  type CommandId,
+  type Effects,
+  type Outcome,
+  PENDING,
+  type Position,
+  type Reservations,
+  rejection,
+  result,
+  TOO_MANY_PENDING,
+  TOO_MANY_UNCONFIRMED,
+} from '../../../engine/service.js';
+import { compareStrings } from '../../../engine/tables/table-keys.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+import { type Waiter, type WaiterCodec, WaitQueues } from '../../../engine/wait-queues.js';
+import type { MessageStore } from '../../messages/message-store.js';
+import { failuresOf } from '../../messages/state-bits.js';
+import { TIMER_CLOCKS } from '../../messages/store-context.js';
+import { TIMERS_PER_ENTRY_MAX } from '../core/entry-budget.js';
+import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
+import type { QueueLimits } from '../core/limits.js';
+import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { RESPONSE_BYTES_MAX } from '../core/queries.js';
+import { repairPriorities } from '../superseded/priority-repair.js';
+import {
+  allowedDeliveries,
+  cancelDelivery,
+  completeOnArrival,
+  confirmDelivery,
+  hasDeliverable,
+  isCurrentDelivery,
+} from './dispatch.js';
+import type { DeliveryChoice } from './poison-quarantine.js';
+import { failJob, fireTimer, recoverJob } from './settlement.js';
+import {
+  CONSUME_MODES,
+  type ConsumeRequest,
+  includesProperties,
+  needsAck,
+  UnconfirmedDeliveries,
+  type UnconfirmedDelivery,
+} from './unconfirmed-deliveries.js';
+
+const { limits: declaredLimits } = QUEUE_SERVICE;
+export const SINGLE_MESSAGE_REQUESTS: Record<'dequeue' | 'take', ConsumeRequest> = {
+  dequeue: { mode: CONSUME_MODES.dequeue, messages_max: 1, visibility_ms: 0 },
+  take: { mode: CONSUME_MODES.take, messages_max: 1, visibility_ms: 0 },
+};
+
+export const ENCODED_NO_MESSAGES = writeDeliveries([]);
+
+/** Maximum number of waiters that are examined to find a recipient while messages are quarantined. */
+const SCANNED_WAITERS_MAX = 1000;
+
+const WAITER_FIELDS = tuple(u53, u53, u53);
+const WAITER_ROW: WaiterCodec<Waiter> = {
+  pack: ({ session, lane, deadline }) => [session, lane, deadline],
+  unpack(packed, [name, logIndex]) {
+    const [session, lane, deadline] = WAITER_FIELDS.check(packed);
+    return { name, logIndex, session, lane, deadline };
+  },
+};
+
+export function openQueueWaiters(tables: Tables): WaitQueues {
+  return new WaitQueues(tables, 'queues.waiters', WAITER_ROW);
+}
+
+export class Consumers implements JobFeature, Reservations {
+  readonly #lifecycle: MessageLifecycle;
+  readonly #messages: MessageStore;
+  /** Commands that wait for messages. No command waits while a message can be delivered to it. */
+  readonly #waiters: WaitQueues;
+  readonly #unconfirmed: UnconfirmedDeliveries;
+  readonly #limits: QueueLimits;
+  readonly #recentQueues: RecentNames;
+  /** During `deliverAfter`: the queues whose waiters must be served at its end. */
+  #unservedQueues: Set<string> | undefined;
+
+  constructor(
+    tables: Tables,
+    lifecycle: MessageLifecycle,
+    waiters: WaitQueues,
+    limits: QueueLimits,
+    recentQueues: RecentNames,
+  ) {
+    this.#lifecycle = lifecycle;
+    this.#messages = lifecycle.messages;
+    this.#waiters = waiters;
+    this.#unconfirmed = new UnconfirmedDeliveries(tables);
+    this.#limits = limits;
+    this.#recentQueues = recentQueues;
+  }
+
+  onRestored(): void {
+    this.#waiters.onRestored();
+    this.#unconfirmed.onRestored();
+  }
+
+  /** Runs several commands and serves waiters only then, so that a waiter gets all their messages in one response. */
+  deliverAfter<T>(runCommands: () => T, at: Position, effects: Effects): T {
+    const queues = new Set<string>();
+    this.#unservedQueues = queues;
+    const outcomes = runCommands();
+    this.#unservedQueues = undefined;
+    for (const queue of queues) this.serveWaiters(queue, at, effects);
+    this.serveUnblockedSessions(at, effects);
+    return outcomes;
+  }
+
+  cancelWaits(commands: readonly CommandId[]): void {
+    for (const { session, lane } of commands) {
+      this.#waiters.cancel(session, lane);
+      this.#unconfirmed.delete(session, lane);
+      this.#lifecycle.events.cancelListener(session, lane);
+    }
+  }
+
+  /** Removes the waiters of all ending sessions first, so that none of them receives a message that another frees. */
+  onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
+    const lifecycle = this.#lifecycle;
+    for (const session of sessions) {
+      this.#waiters.removeSession(session);
+      lifecycle.events.endSession(session);
+    }
+    const affectedQueues = new Set<string>();
+    for (const { queue, request, messages } of this.#unconfirmed.removeSessions(sessions)) {
+      if (needsAck(request)) continue;
+      affectedQueues.add(queue);
+      for (const [id, delivery] of toPairs(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);
+    }
+    for (const [queue, id] of sessions.flatMap((session) => lifecycle.groupHolds.jobsOfSession(session))) {
+      affectedQueues.add(queue);
+      lifecycle.endGroupHold(queue, id);
+    }
+    const inFlight = this.#messages.inFlightMessagesOf(new Set(sessions));
+    const singleMessageSessions = new Set(sessions.filter((session) => this.#messages.inFlight.countOf(session) === 1));
+    for (const [queue, id, session] of inFlight) {
+      affectedQueues.add(queue);
+      const location = this.#messages.find(queue)?.find(id);
+      if (location === undefined) continue;
+      if (at.hasTimestamp) recoverJob(lifecycle, queue, location, singleMessageSessions.has(session), at);
+      else failJob(lifecycle, queue, location, 'lost', 0, at);
+    }
+    for (const queue of [...affectedQueues].sort(compareStrings)) this.serveWaiters(queue, at, effects);
+    this.serveUnblockedSessions(at, effects);
+  }
+
+  /** Fires due message timers and wait timeouts in chronological order. */
+  advance(at: Position, effects: Effects, serveWaiters: ServeWaiters): void {
+    for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX; fired++) {
+      const due = this.#messages.firstDue(at);
+      if (due !== undefined && due.overdue_ms >= at.time - this.#waiters.deadline()) {
+        fireTimer(this.#lifecycle, due, at);
+        serveWaiters(due.queue);
+        continue;
+      }
+      const waiter = this.#waiters.shiftExpired(at.time);
+      if (waiter === undefined) break;
+      const request = this.#requestOf(waiter);
+      this.#unconfirmed.delete(waiter.session, waiter.lane);
+      effects.settle(waiter.session, waiter.lane, emptyResponse(request));
+    }
+  }
+
+  deadline(): number {
+    return Math.min(this.#waiters.deadline(), this.#messages.nextTimerTime(TIMER_CLOCKS.cluster));
+  }
+
+  dateDeadline(): number {
+    return this.#messages.nextTimerTime(TIMER_CLOCKS.wall);
+  }
+
+  reservedResult(session: number, lane: number): Outcome | undefined {
+    const pending = this.#unconfirmed.get(session, lane);
+    if (pending === undefined || (pending.messages.length === 0 && pending.didCommandWait)) return undefined;
+    const { queue, request, messages } = pending;
+    const deliveries: DeliveryTuple[] = [];
+    for (const [id, delivery] of toPairs(messages)) {
+      const location = this.#messages.find(queue)?.find(id);
+      // When a response is rebuilt for a retry, omit the messages that this worker no longer holds and cannot regain.
+      if (
+        location === undefined ||
+        (needsAck(request) && !isCurrentDelivery(this.#lifecycle, queue, location, delivery))
+      )
+        continue;
+      const { bits } = location.page.recordAt(location.slot);
+      const body = location.backlog.bodyOf(location.page, location.slot);
+      deliveries.push([id, body, delivery, failuresOf(bits), this.#propertiesOf(queue, id, request)]);
+    }
+    const isForgotten = messages.length === 0 || (deliveries.length === 0 && request.mode === CONSUME_MODES.take);
+    return isForgotten ? RESPONSE_FORGOTTEN : deliveryResponse(request, deliveries);
+  }
+
+  confirmUpTo(session: number, lane: number, at: Position): void {
+    for (const pending of this.#unconfirmed.removeUpTo(session, lane)) this.#confirmArrival(session, pending, at);
+  }
+
+  confirm(session: number, lane: number, at: Position): boolean {
+    const pending = this.#unconfirmed.get(session, lane);
+    if (pending === undefined || pending.messages.length === 0) return false;
+    this.#confirmArrival(session, pending, at);
+    if (!pending.didCommandWait) this.#unconfirmed.markConfirmed(session, lane);
+    else this.#unconfirmed.delete(session, lane);
+    return pending.didCommandWait;
+  }
+
+  cancel(session: number, lane: number, at: Position, effects: Effects): void {
+    const pending = this.#unconfirmed.get(session, lane);
+    if (pending === undefined || pending.messages.length === 0) return;
+    const { queue, messages } = pending;
+    this.#unconfirmed.delete(session, lane);
+    for (const [id, delivery] of toPairs(messages)) cancelDelivery(this.#lifecycle, queue, id, delivery, at);
+    this.serveWaiters(queue, at, effects);
+    this.serveUnblockedSessions(at, effects);
+  }
+
+  /** Applies the limit on messages per command and the queue's default visibility timeout, and runs the request. */
+  consume(
+    queue: string,
+    requested: ConsumeRequest,
+    wait_ms: number,
+    command: Command,
+    at: Position,
+    effects: Effects,
+  ): Outcome {
+    const request = {
+      mode: requested.mode,
+      messages_max: Math.min(requested.messages_max, declaredLimits.messages_per_command_max.value),
+      visibility_ms: requested.visibility_ms || this.#lifecycle.settings.get(queue).visibility_ms,
+    };
+    return this.deliverOrWait(queue, command, request, wait_ms, at, effects);
+  }
+
+  /** Delivers messages to the command. If none is available, it waits for up to `wait_ms`, or responds if that is 0. */
+  deliverOrWait(
+    queue: string,
+    command: Command,
+    request: ConsumeRequest,
+    wait_ms: number,
+    at: Position,
+    effects: Effects,
+  ): Outcome {
+    const waiterCount = this.#waiters.lengthOf(queue);
+    const choice = this.#chooseDelivery(queue, command.session, request, waiterCount);
+    const outcome = this.#deliverMessages(queue, command, request, choice, false, at);
+    if (outcome !== undefined) {
+      // Other workers were held back until the quarantined message was delivered.
+      if (choice !== 'next') this.serveWaiters(queue, at, effects);
+      return outcome;
+    }
+    if (wait_ms === 0) return emptyResponse(request);
+    const { session, lane } = command;
+    if (!effects.canWait(session)) return TOO_MANY_PENDING;
+    const { waiters_max, full_queues_max } = this.#limits;
+    if (waiterCount >= waiters_max || this.#waiters.size >= full_queues_max * waiters_max)
+      return rejection('WAIT_LIMIT', 'too many consumers are waiting for messages');
+    if (waiterCount === 0 && (this.#messages.find(queue)?.size ?? 0) === 0) {
+      const rejection = this.#lifecycle.capacity.checkNewQueue();
+      if (rejection !== undefined) return rejection;
+    }
+    this.#waiters.add({ name: queue, logIndex: at.index, session, lane, deadline: at.time + wait_ms });
+    if (request.mode !== CONSUME_MODES.dequeue)
+      this.#unconfirmed.put(session, lane, { queue, request, messages: [], didCommandWait: true });
+    return PENDING;
+  }
+
+  /** Chooses what a consumer can receive. Only workers are affected by the poison message quarantine. */
+  #chooseDelivery(queue: string, session: number, request: ConsumeRequest, waitersAhead: number): DeliveryChoice {
+    const { quarantine } = this.#lifecycle;
+    if (quarantine.isEmpty || !needsAck(request)) return 'next';
+    return quarantine.chooseDelivery(queue, session, this.#messages.inFlight.countOf(session), waitersAhead, () => {
+      const messageQueue = this.#messages.find(queue);
+      const first = messageQueue?.firstReady();
+      return first && { priority: messageQueue?.priorityOf(first) ?? 0, id: first.id };
+    });
+  }
+
+  /** Delivers the chosen message, or as many ready ones as the limits allow. Returns undefined if there are none. */
+  #deliverMessages(
+    name: string,
+    { session, lane }: CommandId,
+    request: ConsumeRequest,
+    choice: DeliveryChoice,
+    didCommandWait: boolean,
+    at: Position,
+  ): Outcome | undefined {
+    const queue = this.#messages.find(name);
+    repairPriorities(this.#lifecycle, queue, at);
+    let next = choice === 'next' ? queue?.firstReady() : choice === 'later' ? undefined : queue?.findMessage(choice);
+    if (queue === undefined || next === undefined) return undefined;
+    const limit = Math.min(choice === 'next' ? request.messages_max : 1, allowedDeliveries(this.#lifecycle, name, at));
+    if (limit <= 0) return undefined;
+    if (request.mode === CONSUME_MODES.dequeue) {
+      this.#lifecycle.deliverAndComplete(name, next, at);
+      return result(writeMessage(next.id, next.body));
+    }
+    if (choice !== 'next') this.#lifecycle.quarantine.startIsolation(name, next.id, session, at.time);
+    const worker = needsAck(request) ? { session, visibility_ms: request.visibility_ms } : undefined;
+    const deliveries: DeliveryTuple[] = [];
+    const messages: number[] = [];
+    for (let bytes = 0; next !== undefined && deliveries.length < limit; next = queue.firstReady()) {
+      const properties = this.#propertiesOf(name, next.id, request);
+      bytes += next.body.length + (properties?.length ?? 0);
+      if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
+      const { id, body } = next;
+      const [delivery, failures] = this.#lifecycle.deliver(queue, next, worker, at);
+      deliveries.push([id, body, delivery, failures, properties]);
+      messages.push(id, delivery);
+    }
+    this.#unconfirmed.put(session, lane, { queue: name, request, messages, didCommandWait });
+    return deliveryResponse(request, deliveries);
+  }
+
+  #propertiesOf(queue: string, id: number, request: ConsumeRequest): Buffer | undefined {
+    return includesProperties(request) ? this.#lifecycle.features.encodeDeliveryProperties(queue, id) : undefined;
+  }
+
+  #confirmArrival(session: number, { queue, request, messages }: UnconfirmedDelivery, at: Position): void {
+    const { mode, visibility_ms } = request;
+    if (mode === CONSUME_MODES.prefetch) return;
+    for (const [id, delivery] of toPairs(messages))
+      if (!needsAck(request)) completeOnArrival(this.#lifecycle, queue, id, at);
+      else if (at.hasTimestamp) confirmDelivery(this.#lifecycle, queue, id, delivery, { session, visibility_ms }, at);
+  }
+
+  /** Delivers messages to waiting consumers. Call this whenever a queue may have more deliverable messages. */
+  serveWaiters(queue: string, at: Position, effects: Effects): void {
+    if (this.#unservedQueues?.add(queue)) return;
+    while (
+      this.#waiters.lengthOf(queue) > 0 &&
+      hasDeliverable(this.#lifecycle, queue) &&
+      allowedDeliveries(this.#lifecycle, queue, at) > 0
+    ) {
+      const next = this.#takeEligibleWaiter(queue, effects);
+      if (next === undefined) return;
+      const [waiter, choice] = next;
+      const outcome = this.#deliverMessages(queue, waiter, this.#requestOf(waiter), choice, true, at);
+      if (outcome !== undefined) effects.settle(waiter.session, waiter.lane, outcome);
+    }
+  }
+
+  /** Dequeues the first eligible waiter. Rejects waiters whose session cannot hold another unconfirmed response. */
+  #takeEligibleWaiter(queue: string, effects: Effects): readonly [Waiter, DeliveryChoice] | undefined {
+    for (;;) {
+      const next = this.#findEligibleWaiter(queue);
+      if (next === undefined) return undefined;
+      const [waiter] = next;
+      this.#waiters.remove(waiter);
+      if (effects.hasCapacity(waiter.session)) return next;
+      this.#unconfirmed.delete(waiter.session, waiter.lane);
+      effects.settle(waiter.session, waiter.lane, TOO_MANY_UNCONFIRMED);
+    }
+  }
+
+  #findEligibleWaiter(queue: string): readonly [Waiter, DeliveryChoice] | undefined {
+    const hasReadyMessages = (this.#messages.find(queue)?.readyCount ?? 0) > 0;
+    let waitersAhead = 0;
+    let scanned = 0;
+    for (const waiter of this.#waiters.waitersFor(queue)) {
+      const choice = this.#chooseDelivery(queue, waiter.session, this.#requestOf(waiter), waitersAhead);
+      if (choice === 'later') waitersAhead++;
+      else if (choice !== 'next' || hasReadyMessages) return [waiter, choice];
+      if (++scanned >= SCANNED_WAITERS_MAX) return undefined;
+    }
+    return undefined;
+  }
+
+  /** Notifies job event listeners, and serves woken queues and the workers that a quarantine had held back. */
+  serveUnblockedSessions(at: Position, effects: Effects): void {
+    if (this.#unservedQueues !== undefined) return;
+    const { wokenQueues } = this.#lifecycle;
+    while (wokenQueues.size > 0) {
+      const [queue = ''] = wokenQueues.first() ?? [];
+      wokenQueues.delete(queue);
+      this.#recentQueues.touch(queue);
+      this.serveWaiters(queue, at, effects);
+    }
+    this.#lifecycle.events.notifyListeners(at, effects);
+    const { decreasedSessions } = this.#messages.inFlight;
+    const { isolationEndedSessions, isEmpty } = this.#lifecycle.quarantine;
+    if (isEmpty && isolationEndedSessions.size === 0) {
+      decreasedSessions.clear();
+      return;
+    }
+    const sessions = isEmpty
+      ? [...isolationEndedSessions]
+      : [...new Set([...isolationEndedSessions, ...decreasedSessions])];
+    isolationEndedSessions.clear();
+    decreasedSessions.clear();
+    for (const session of sessions)
+      for (const { name } of [...this.#waiters.ofSession(session)]) this.serveWaiters(name, at, effects);
+  }
+
+  #requestOf({ session, lane }: CommandId): ConsumeRequest {
+    return this.#unconfirmed.get(session, lane)?.request ?? SINGLE_MESSAGE_REQUESTS.dequeue;
+  }
+}
+
+function emptyResponse(request: ConsumeRequest): Outcome {
+  return result(request.mode === CONSUME_MODES.takeAll || needsAck(request) ? ENCODED_NO_MESSAGES : NULL_VALUE);
+}
+
+/** Builds a response whose messages belong to the session only once it confirms the command. */
+function deliveryResponse({ mode }: ConsumeRequest, deliveries: readonly DeliveryTuple[]): Outcome {
+  const [first] = deliveries;
+  if (mode !== CONSUME_MODES.take || first === undefined)
+    return { form: 'result', bytes: writeDeliveries(deliveries), isReserved: true };
+  const [id, body] = first;
+  return { form: 'result', bytes: writeMessage(id, body), isReserved: true };
+}
+
+function* toPairs(numbers: readonly number[]): IterableIterator<readonly [number, number]> {
+  for (let i = 0; i < numbers.length; i += 2) yield [numbers[i] as number, numbers[i + 1] as number];
+}

@@ -1,0 +1,37 @@
+/** The features of the queue service. */
+import type { Tables } from '../../engine/tables/tables.js';
+import type { JobFeature } from './core/job-feature.js';
+import { JobHeaders } from './core/job-headers.js';
+import type { QueueLimits } from './core/limits.js';
+import type { MessageLifecycle } from './core/message-lifecycle.js';
+import type { Consumers } from './delivery/consumers.js';
+import { Flows } from './flows/flows.js';
+import { ScheduleRunner } from './schedules/schedule-runner.js';
+import { Schedules } from './schedules/schedules.js';
+
+/** Creates the features, and returns those that other services use. */
+export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, consumers: Consumers, limits: QueueLimits) {
+  const flows = new Flows(tables, lifecycle, limits);
+  const schedules = new Schedules(tables, lifecycle.messages, limits.schedules_max);
+  // The order is replicated behaviour: it decides which error a command gets, the order of a job's properties, and
+  // which due work runs first. Never reorder the list. A new feature can be added anywhere.
+  const features: readonly JobFeature[] = [
+    lifecycle.retryPolicies,
+    lifecycle.uniqueJobs,
+    new JobHeaders(lifecycle.jobTables),
+    flows,
+    lifecycle.groups,
+    lifecycle.recurringDedupIds,
+    lifecycle.dedupWindow,
+    lifecycle.quarantine,
+    lifecycle.groupThrottles,
+    consumers,
+    lifecycle.groupHolds,
+    lifecycle.rates,
+    lifecycle.queueThrottles,
+    lifecycle.events,
+    new ScheduleRunner(schedules, lifecycle),
+  ];
+  lifecycle.features.register(features);
+  return { flows, schedules };
+}

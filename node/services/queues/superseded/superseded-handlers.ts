@@ -1,0 +1,102 @@
+/** Handles the operations that newer ones have replaced. Their results are released, and must not change. */
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
+import { fromPositional, toPositional } from '../../../../protocol/schema/services/queue-settings.js';
+import type { SUPERSEDED_OPERATIONS } from '../../../../protocol/schema/services/queue-superseded.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { RULES_V4 } from '../../../engine/rules.js';
+import {
+  type Command,
+  type Effects,
+  type Handlers,
+  type Outcome,
+  type Position,
+  result,
+} from '../../../engine/service.js';
+import { STATES } from '../../messages/state-bits.js';
+import {
+  DEFAULT_PURGE_MASK,
+  encodeResult,
+  type QueueCommandContext,
+  type QueueCommands,
+  withQueueName,
+} from '../core/commands.js';
+import { firstMessageIds, purgeMessages } from '../core/maintenance.js';
+import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { getJobStatus, peekMessages } from '../core/queries.js';
+import { LEGACY_STATE_MASKS } from '../core/state-names.js';
+import { isLegacyEvent } from '../events/events.js';
+import { listSchedules } from '../schedules/schedule-listing.js';
+import type { Schedules } from '../schedules/schedules.js';
+
+/** The part of the queue service that the handlers use. Its fields are read only when a handler runs. */
+interface QueueService {
+  readonly lifecycle: MessageLifecycle;
+  readonly commands: QueueCommands;
+  readonly schedules: Schedules;
+  setSchedule(queue: string, argument: ArgumentOf<'schedule.set'>, at: Position): Outcome;
+  wrapHandler<A>(
+    handle: (argument: A, context: QueueCommandContext) => Outcome,
+  ): (argument: A, command: Command, at: Position, effects: Effects) => Outcome;
+}
+
+type SupersededHandlers = Pick<Handlers<typeof QUEUE_SERVICE>, keyof typeof SUPERSEDED_OPERATIONS>;
+
+export function createSupersededHandlers(service: QueueService): SupersededHandlers {
+  return {
+    // `queue.set` reapplies the deduplication window even if the argument omits it.
+    'queue.set': service.wrapHandler((argument, context) => {
+      const { settings } = service.lifecycle;
+      const change = { dedup_window_ms: settings.get(context.queue).dedup_window_ms, ...fromPositional(argument) };
+      return (
+        service.commands.changeSettings(change, context) ?? encodeResult(toPositional(settings.get(context.queue)))
+      );
+    }),
+    // `queue.keep` does not serve waiting consumers.
+    'queue.keep': service.wrapHandler(
+      ([keep_ms], { queue, at }) => service.lifecycle.settings.update(queue, { keep_ms }, at) ?? encodeResult(keep_ms),
+    ),
+    'queue.rate': service.wrapHandler(
+      ([rate], context) => service.commands.changeSettings({ rate }, context) ?? encodeResult(rate),
+    ),
+    'queue.purge': service.wrapHandler((argument, context) => purge(service.lifecycle, argument, context)),
+    'queue.remove': service.wrapHandler((argument, context) => service.commands.remove(argument, context, false)),
+    'queue.look': withQueueName((argument, queue, now) =>
+      result(encode(peekMessages(service.lifecycle, queue, argument, false, now))),
+    ),
+    'queue.listen': (argument, command, at, effects) =>
+      service.lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
+    'queue.recall': withQueueName(([id], queue, now) => {
+      const [, lastEvent] = getJobStatus(service.lifecycle, queue, id, now);
+      const [event] = lastEvent ?? [];
+      return result(encode(event !== undefined && isLegacyEvent(event) ? lastEvent : null));
+    }),
+    'queue.schedule': (argument, command, at) =>
+      service.setSchedule(command.name || DEFAULT_QUEUE, [argument, false, 0, 0], at),
+    'queue.schedules': withQueueName((argument, queue, now) =>
+      result(encode(listSchedules(service.schedules, queue, argument, false, now))),
+    ),
+  };
+}
+
+function purge(
+  lifecycle: MessageLifecycle,
+  [state]: ArgumentOf<'queue.purge'>,
+  { queue, at, serveWaiters }: QueueCommandContext,
+): Outcome {
+  const stateMask = state === '' ? DEFAULT_PURGE_MASK : LEGACY_STATE_MASKS[state] & ~(1 << STATES.reserved);
+  const countBefore = lifecycle.countInStates(queue, stateMask);
+  const ids = firstMessageIds(
+    lifecycle.messages.find(queue),
+    stateMask,
+    QUEUE_SERVICE.limits.moves_per_command_max.value,
+  );
+  const count = ids.length;
+  purgeMessages(lifecycle, queue, ids, at);
+  // Count before serving waiters, which can put other messages in flight. Under `RULES_V4`, also exclude the jobs
+  // that this purge has unblocked, or the client would continue and purge their whole message group.
+  const remaining = at.rulesVersion >= RULES_V4 ? countBefore - count : lifecycle.countInStates(queue, stateMask);
+  serveWaiters(queue);
+  return encodeResult([count, remaining]);
+}

@@ -1,0 +1,201 @@
+/** Declares the operations that add, list, configure and remove a queue's messages. */
+
+import { either, flag, list, tuple, u32, u53 } from '../../encoding/fields.js';
+import { clamped, identifier } from '../primitives/bounds.js';
+import { READ_ALL_ACCESS } from '../primitives/permissions.js';
+import { formatMsFlag, formatMsgpack } from './command-format.js';
+import {
+  BLOCKED_COUNT_NOTE,
+  batchLimit,
+  body,
+  bulkResult,
+  every_ms,
+  formatSettings,
+  id,
+  limits,
+  maxCount,
+  messageState,
+  messageStateOrAll,
+  NEW_MESSAGES,
+  name,
+  QUEUE_SUMMARY_FIELDS,
+  reason,
+  stackTrace,
+} from './queue-fields.js';
+import { PRIORITY, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
+import { NAMED_SETTINGS, SETTING_CHANGES, SETTING_ENTRIES } from './queue-settings.js';
+import { scopedListing } from './scoped.js';
+import { command, read } from './service.js';
+
+const SETTINGS_HELP_TEXT = SETTING_ENTRIES.map(([name, setting]) => {
+  const values =
+    'min' in setting
+      ? `${setting.min} to ${setting.max}`
+      : (setting.type === 'choice' ? setting.choices : [true, false]).join(' or ');
+  const off = setting.off ? `; ${setting.off.value}: ${setting.off.meaning}` : '';
+  return `\`${name}\`: ${setting.help} (${values}${off}; default: ${setting.default}).`;
+}).join(' ');
+
+const LIST_QUEUES = read(31, {
+  since: 2,
+  nameRule: QUEUE_NAMING,
+  needs: READ_ALL_ACCESS,
+  argument: tuple(name, name, maxCount),
+  result: list(
+    either(
+      either(tuple(name, ...QUEUE_SUMMARY_FIELDS), tuple(name, ...QUEUE_SUMMARY_FIELDS, u32)),
+      tuple(name, ...QUEUE_SUMMARY_FIELDS, u32, tuple(u32, u32, u32, u32, u53)),
+    ),
+    batchLimit.value,
+  ),
+  description: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_COUNT_NOTE} If the queue has a rate limit or a timed pause, that number is followed by \`[rate, rate_period_ms, group_rate, group_rate_period_ms, ms until the pause ends]\`.`,
+  text: ([glob]) => `queues ${glob}`,
+});
+
+export const CORE_OPERATIONS = {
+  'queue.enqueue': command(16, {
+    since: 1,
+    needs: QUEUE_WRITE_ACCESS,
+    grows: true,
+    nameRule: QUEUE_NAMING,
+    argument: tuple(body),
+    malformedMessage: 'invalid argument for queue.enqueue: expected [body], with the body as bytes',
+    result: u53,
+    description:
+      'Appends a message with priority 4 to a queue. Argument: `[body]`, where the body is any MessagePack value, encoded as bytes. Result: the message ID, which is higher than all earlier IDs in this queue.',
+    text: ([value], queue) => `${queuePrefix(queue)}enqueue(${formatMsgpack(value)})`,
+  }),
+  'queue.enqueue_many': command(109, {
+    since: 4,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_WRITE_ACCESS,
+    grows: true,
+    argument: tuple(list(body, batchLimit.value)),
+    result: list(u53, batchLimit.value),
+    description:
+      'Appends several messages to a queue, as if by one `queue.enqueue` each, in order. Argument: `[[body...]]`. Result: the ID of each message, or 0 if the queue had no capacity for that message. If no message is accepted, the command fails with the error of the first.',
+    text: ([bodies], queue) => `${queuePrefix(queue)}enqueue ${bodies.length} messages`,
+  }),
+  'queue.produce': command(20, {
+    since: 2,
+    needs: QUEUE_WRITE_ACCESS,
+    grows: true,
+    nameRule: QUEUE_NAMING,
+    argument: tuple(NEW_MESSAGES, every_ms),
+    result: list(tuple(id, flag), batchLimit.value),
+    description:
+      'Adds several messages to a queue atomically. Argument: `[[message...], every_ms]`, where a message is `[body, delay_ms, priority, deduplication ID or "", expire_ms]`. Result: `[id, whether it is a duplicate]` for each message. Priority 9 is delivered first; `queue.enqueue` uses 4. If a deduplication ID was used within the deduplication window of the queue, nothing is added and the result has the ID of the earlier message. A message expires if it is not taken within `expire_ms` after its delay ends (0: never). If `every_ms` is above 0, each message is delayed by that interval and recurs until its ID is removed. A recurring message replaces one with the same deduplication ID if the body, priority or interval differs.',
+    text: ([messages, every_ms], queue) => {
+      const [first] = messages;
+      if (first === undefined || messages.length > 1) return `${queuePrefix(queue)}produce ${messages.length} messages`;
+      const [value, delay_ms, priority, dedup, expire_ms] = first;
+      const priorityFlag = priority === PRIORITY.normal ? '' : ` --priority ${priority}`;
+      const dedupFlag = dedup === '' ? '' : ` --dedup ${dedup}`;
+      const timeFlags = `${formatMsFlag('delay', delay_ms)}${formatMsFlag('expire', expire_ms)}${formatMsFlag('every', every_ms)}`;
+      return `${queuePrefix(queue)}produce ${formatMsgpack(value)}${priorityFlag}${dedupFlag}${timeFlags}`;
+    },
+  }),
+  'queue.line': command(108, {
+    since: 3,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_WRITE_ACCESS,
+    grows: true,
+    argument: tuple(name, NEW_MESSAGES),
+    result: list(tuple(id, flag), batchLimit.value),
+    description:
+      'Adds messages to a message group, which delivers one message at a time, in the order added. Each message waits until the previous one is acknowledged or is a dead letter. Argument: `[message group, [[body, 0, priority, deduplication ID, expire_ms]...]]`, with the message fields of `queue.produce`. Result: `[id, whether it is a duplicate]` for each message. Waiting messages count as `delayed`, except in operations that report the state `blocked`.',
+    text: ([group, messages], queue) => `${queuePrefix(queue)}produce ${messages.length} --group ${group}`,
+  }),
+  'queue.size': read(18, {
+    since: 1,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_READ_ACCESS,
+    argument: tuple(),
+    malformedMessage: 'invalid argument for queue.size: expected []',
+    result: u53,
+    description: 'Counts the messages of a queue that are ready for delivery. Argument: `[]`. Result: the count.',
+    text: (_, queue) => `${queuePrefix(queue)}queue.size`,
+  }),
+  'queue.peek': read(138, {
+    since: 4,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_READ_ACCESS,
+    argument: tuple(messageStateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
+    result: list(tuple(id, messageState, body, u32, u32, u53, reason, u32), batchLimit.value),
+    description:
+      'Lists the messages of a queue without taking them. The argument and the result are those of `queue.look`, except for one state: a message that waits for an earlier message of its message group is `blocked` instead of `delayed`.',
+    text: ([filter], queue) => `${queuePrefix(queue)}peek ${filter}`,
+  }),
+  'queue.find': read(98, {
+    since: 3,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_READ_ACCESS,
+    argument: tuple(),
+    result: either(tuple(...QUEUE_SUMMARY_FIELDS, u53, u32), tuple(...QUEUE_SUMMARY_FIELDS, u53, u32, u32)),
+    description: `Returns the statistics and settings of one queue. Argument: \`[]\`. Result: \`[ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings, keep_ms, rate]\`. The first four numbers count the messages in each state, and \`workers\` and \`settings\` are as in \`queue.list\`. \`keep_ms\` is the retention period of job events, and \`rate\` is the rate limit. ${BLOCKED_COUNT_NOTE}`,
+    text: (_, queue) => `${queuePrefix(queue)}queue.find`,
+  }),
+  'queue.list': LIST_QUEUES,
+  'queue.list_scoped': scopedListing(161, 'queue', 'queue.list', LIST_QUEUES),
+  'queue.stacks': read(97, {
+    since: 3,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_READ_ACCESS,
+    argument: tuple(list(id, batchLimit.value)),
+    result: list(stackTrace, batchLimit.value),
+    description:
+      'Returns the stack traces that workers reported with the last failures of messages. Argument: `[[message ID...]]`. Result: one stack trace per ID, or `""` where none is stored. Fails with `TOO_BIG` if the traces do not fit one response; those of 170 messages always fit.',
+    text: (_, queue) => `${queuePrefix(queue)}queue.stacks`,
+  }),
+  'queue.configure': command(183, {
+    since: 4,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_WRITE_ACCESS,
+    argument: tuple(SETTING_CHANGES),
+    malformedMessage:
+      'invalid argument for queue.configure: expected [[[name, value]...]], with known settings and their types',
+    result: NAMED_SETTINGS,
+    description: `Changes any settings of a queue atomically: if one value is rejected, none changes. It replaces \`queue.set\`, \`queue.keep\` and \`queue.rate\`. Argument: \`[[[name, value]...]]\`. Result: all settings, as from \`queue.settings\`. ${SETTINGS_HELP_TEXT}`,
+    text: ([changes], queue) => formatSettings(Object.fromEntries(changes), queue),
+  }),
+  'queue.settings': read(184, {
+    since: 4,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_READ_ACCESS,
+    argument: tuple(),
+    result: NAMED_SETTINGS,
+    description:
+      'Returns all settings of a queue, which `queue.configure` describes. Argument: `[]`. Result: `[[name, value]...]`. A client must ignore names that it does not know.',
+    text: (_, queue) => `${queuePrefix(queue)}queue.settings`,
+  }),
+  'queue.redrive': command(26, {
+    since: 2,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_WRITE_ACCESS,
+    argument: tuple(clamped('most', u32, limits.moves_per_command_max.value)),
+    result: bulkResult,
+    description:
+      'Moves dead letters back into their queue, as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Argument: `[maximum number to move, or 0 for all]`. Result: `[number moved, dead letters left]`. One command moves at most 10,000 messages: repeat it for the rest.',
+    text: ([maxCount], queue) => `${queuePrefix(queue)}redrive ${maxCount === 0 ? 'all' : maxCount}`,
+  }),
+  'queue.clear': command(139, {
+    since: 4,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_WRITE_ACCESS,
+    argument: tuple(messageStateOrAll, identifier('below', u53)),
+    result: bulkResult,
+    description:
+      'Removes the messages of a queue that are in a given state, up to 10,000 per command, highest ID first. Argument: `[state, cursor]`. The state is one that `queue.peek` reports, or `""` for all messages that are not in flight. Result: `[number removed, next cursor]`. Start with the cursor 0, and repeat with each returned cursor until it is 0. Messages that are added or unblocked between the commands have higher IDs, and stay.',
+    text: ([filter], queue) => `${queuePrefix(queue)}purge${filter === '' ? '' : ` ${filter}`}`,
+  }),
+  'queue.discard': command(140, {
+    since: 4,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_WRITE_ACCESS,
+    argument: tuple(id),
+    result: messageState,
+    description:
+      'Removes one message from a queue. Argument: `[id]`. Result: the state that the message had. Unlike `queue.remove`, it returns `blocked` for a message that was waiting for an earlier message of its message group.',
+    text: ([messageId], queue) => `${queuePrefix(queue)}remove ${messageId}`,
+  }),
+} as const;

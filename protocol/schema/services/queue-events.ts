@@ -1,0 +1,71 @@
+/** Declares the operations that report and read job events. */
+
+import { flag, list, orNull, tuple, u53 } from '../../encoding/fields.js';
+import { identifier } from '../primitives/bounds.js';
+import { formatMsgpack } from './command-format.js';
+import { anyEvent, batchLimit, delivery, id, JOB_STATUS, jobValue, progress } from './queue-fields.js';
+import {
+  isFinalEvent,
+  QUEUE_NAMING,
+  QUEUE_READ_ACCESS,
+  QUEUE_WRITE_ACCESS,
+  queueOrDefault,
+  queuePrefix,
+} from './queue-model.js';
+import { command, read } from './service.js';
+
+export const EVENT_OPERATIONS = {
+  'queue.progress': command(101, {
+    since: 3,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_WRITE_ACCESS,
+    grows: true,
+    argument: tuple(id, delivery, progress),
+    result: flag,
+    description:
+      "Reports a worker's progress on a job. Argument: `[id, delivery number, progress value]`. Result: whether the queue retains the value.",
+    text: ([messageId, delivery, value], queue) =>
+      `${queuePrefix(queue)}progress ${messageId}.${delivery}${value === null ? '' : ` ${formatMsgpack(value)}`}`,
+  }),
+  'queue.events': read(190, {
+    since: 4,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_READ_ACCESS,
+    argument: tuple(orNull(identifier('number', u53))),
+    result: tuple(u53, u53, list(tuple(id, anyEvent, u53, jobValue), batchLimit.value)),
+    subscription: {
+      topic: (_, queue) => ({ name: queueOrDefault(queue) }),
+      next: (_, [last]): [number] => [last],
+      isEmpty: ([after], [last]) => last === after,
+    },
+    description:
+      "Returns the job events of a queue that follow a cursor. As a subscription, it sends each further event, and continues with the last event number of each result. Argument: `[event number]`, or `[nil]` to start at the current event number. Result: as from `queue.listen`, with six more kinds of events: `removed`, `purged`, `expired`, `redriven`, `released` and `replaced`, whose value is the ID of the replacing job. A `purged` or `redriven` event that has a value covers several jobs. The value is then a bitmap, in which bit `n % 8` of byte `n / 8` represents the job whose ID is the event's job ID plus n. Fails with `INVALID` if the queue has not reached the event number, or if it retains no events and none follow the cursor.",
+    text: (_, queue) => `${queuePrefix(queue)}listen`,
+  }),
+  'queue.result': read(191, {
+    since: 4,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_READ_ACCESS,
+    argument: tuple(id, flag),
+    result: JOB_STATUS,
+    subscription: {
+      topic: ([item], queue) => ({ name: queueOrDefault(queue), item }),
+      next: ([jobId], [hasEnded, event]): [number, boolean] | undefined =>
+        hasEnded || isFinalEvent(event?.[0]) ? undefined : [jobId, true],
+      isEmpty: () => true,
+    },
+    description:
+      'Returns the status of a job. As a subscription, it sends nothing until the job has ended, and then ends with that status. Argument: `[job ID, waiting]`. Result: as from `queue.report`. Fails with `INVALID` if the queue retains no events, unless `waiting` is true and the job has ended. A client sends false, and the leader sets `waiting` when it repeats the read.',
+    text: ([messageId], queue) => `${queuePrefix(queue)}result ${messageId}`,
+  }),
+  'queue.report': read(137, {
+    since: 4,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_READ_ACCESS,
+    argument: tuple(id),
+    result: JOB_STATUS,
+    description:
+      'Returns whether a job has ended, and its last retained event of any kind. Argument: `[job ID]`. Result: `[ended, [event, ms ago, value] or nil]`. `ended` is true if the job is a dead letter or is no longer in the queue.',
+    text: ([messageId], queue) => `${queuePrefix(queue)}recall ${messageId}`,
+  }),
+} as const;

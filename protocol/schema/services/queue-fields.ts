@@ -1,0 +1,91 @@
+/** The fields that the arguments and results of several queue operations share. */
+
+import {
+  any,
+  either,
+  type Field,
+  flag,
+  list,
+  named,
+  oneOf,
+  orNull,
+  text,
+  tuple,
+  u32,
+  u53,
+} from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { clamped, decodableBytes, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
+import {
+  JOB_EVENTS,
+  type JobEventKind,
+  LEGACY_EVENTS,
+  LEGACY_STATES,
+  type LegacyMessageState,
+  MESSAGE_STATES,
+  type MessageState,
+  PRIORITY,
+  QUEUE_LIMIT_DECLARATIONS,
+  queuePrefix,
+} from './queue-model.js';
+import {
+  cliNameOf,
+  formatSetting,
+  POSITIONAL_SETTINGS,
+  type QueueSettingsChange,
+  SETTING_ENTRIES,
+} from './queue-settings.js';
+
+export const limits = QUEUE_LIMIT_DECLARATIONS;
+export const batchLimit = limits.messages_per_command_max;
+const { reason_length_max, stack_length_max } = limits;
+export const name = text(LIMITS.name_length_max);
+export const body = opaqueBytes('body', LIMITS.body_bytes_max);
+export const reason = text(reason_length_max.value);
+export const stackTrace = text(stack_length_max.value);
+export const jobValue = orNull(opaqueBytes('result', limits.job_value_bytes_max.value));
+// A node decodes a progress value that is short enough to be a number, to report it as a percentage in its status.
+export const progress = orNull(decodableBytes('progress', limits.job_value_bytes_max.value, 9));
+export const legacyEvent = named('event', oneOf(...LEGACY_EVENTS));
+export const anyEvent: Field<JobEventKind> = named('event', oneOf(...JOB_EVENTS));
+export const JOB_STATUS = tuple(flag, orNull(tuple(anyEvent, u53, jobValue)));
+export const id = named('id', identifier('id', u53));
+export const delivery = named('delivery', identifier('delivery', u32));
+export const priority = ranged('priority', u32, PRIORITY.lowest, PRIORITY.highest);
+export const maxCount = clamped('most', u32, batchLimit.value);
+export const wait_ms = quantity('wait_ms', u32);
+export const delay_ms = quantity('delay_ms', u53);
+export const every_ms = quantity('every_ms', u53);
+export const scheduleName = ranged('name', name, 1, LIMITS.name_length_max);
+export const SCHEDULE_ARGUMENT = [scheduleName, body, priority, name, name, every_ms, flag] as const;
+export const SCHEDULE_ROW = [name, body, u32, name, name, u53, flag, orNull(u53)] as const;
+/** A visibility timeout of 0 selects the queue's setting. */
+export const visibility_ms = ranged('visibility_ms', u32, 0, limits.visibility_ms_max.value);
+export const legacyState: Field<LegacyMessageState> = named('state', oneOf(...LEGACY_STATES));
+export const legacyStateOrAll = named("state or ''", oneOf('', ...LEGACY_STATES));
+export const messageState: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
+export const messageStateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
+export const bulkResult = tuple(u53, u53);
+/** The messages to produce: [[body, delay_ms, priority, deduplication ID, expire_ms]...]. */
+export const NEW_MESSAGES = list(tuple(body, delay_ms, priority, name, quantity('expire_ms', u53)), batchLimit.value);
+
+/** Delivered messages: [[id, body, delivery number, failure count]...]. */
+export const DELIVERIES = list(tuple(id, body, delivery, u32), batchLimit.value);
+/** As `DELIVERIES`, but a job that has properties such as headers has a fifth value: [[name, value]...]. */
+export const JOB_DELIVERIES = list(
+  either(tuple(id, body, delivery, u32), tuple(id, body, delivery, u32, list(tuple(name, any), 8))),
+  batchLimit.value,
+);
+
+/** A queue's summary: [ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]. */
+export const QUEUE_SUMMARY_FIELDS = [u32, u32, u32, u32, u53, u32, POSITIONAL_SETTINGS] as const;
+export const BLOCKED_COUNT_NOTE =
+  'Once all members run 0.3.0, one more number follows: how many of the delayed messages are blocked by their message group.';
+
+export function formatSettings(change: QueueSettingsChange, queue: string): string {
+  const assignments = SETTING_ENTRIES.map(([name, setting]) => {
+    const value = change[name];
+    return value === undefined ? '' : ` ${cliNameOf(name)}=${formatSetting(setting, value)}`;
+  });
+  return `${queuePrefix(queue)}set${assignments.join('')}`;
+}

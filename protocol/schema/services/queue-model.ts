@@ -1,0 +1,136 @@
+/** The names, limits, states and events that all queue operations share. */
+
+import { isPrintable } from '../../util/printable.js';
+import { readAccess, writeAccess } from '../primitives/permissions.js';
+import { QUEUE_SETTINGS } from './queue-settings.js';
+import { limit, type NamingRule } from './service.js';
+
+export const DEFAULT_QUEUE = 'default';
+
+/** The naming rule for queues. '' means the default queue. */
+export const QUEUE_NAMING: NamingRule = {
+  isValid: isPrintable,
+  rule: 'a queue name must not contain control characters',
+};
+
+export const queueOrDefault = (name: string) => (name === '' ? DEFAULT_QUEUE : name);
+export const QUEUE_READ_ACCESS = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
+export const QUEUE_WRITE_ACCESS = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
+
+export const QUEUE_LIMIT_DECLARATIONS = {
+  queue_messages_max: limit(
+    1_000_000,
+    'Messages in one queue. Dead letters have a separate limit of the same size. The limit for a whole shard is four times as high.',
+  ),
+  queue_bytes_max: limit(
+    1 << 30,
+    'Total size of the message bodies in one queue. Dead letters have a separate limit of the same size. The limit for a whole shard is four times as high.',
+  ),
+  queue_waiters_max: limit(
+    100_000,
+    'Commands that wait for messages of one queue. The limit for a whole shard is four times as high.',
+  ),
+  queues_max: limit(
+    10_000,
+    'Queues in a shard that have messages or waiters. Queues with their own settings have a separate limit of the same size.',
+  ),
+  messages_per_command_max: limit(
+    1000,
+    'Messages in one `queue.produce`, `queue.consume` or `queue.ack`, and rows in one `queue.look` or `queue.list` response.',
+  ),
+  moves_per_command_max: limit(10_000, 'Messages that one `queue.redrive` or `queue.purge` changes.'),
+  dedup_bytes_max: limit(
+    64 << 20,
+    'Total size of the deduplication IDs of one queue, counting 60 extra bytes per ID. The limit for a whole shard is four times as high.',
+  ),
+  dedup_ids_max: limit(
+    200_000,
+    'Deduplication IDs of recurring messages in a shard. While a node of an earlier release is a member, all deduplication IDs count.',
+  ),
+  visibility_ms_max: limit(
+    QUEUE_SETTINGS.visibility_ms.max,
+    'Longest visibility timeout: 12 hours. A worker that needs longer must extend it.',
+  ),
+  max_deliver_max: limit(QUEUE_SETTINGS.max_deliver.max, 'Highest `max_deliver` setting of a queue.'),
+  reason_length_max: limit(255, 'Length of the failure reason of a job.'),
+  reasons_max: limit(
+    1_000_000,
+    'Dead letters of a shard whose last error is stored. Further dead letters have no reason. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 10,000, and only dead letters have a reason.',
+  ),
+  stack_length_max: limit(2000, 'Length of the stack trace that a worker reports with a failure.'),
+  job_value_bytes_max: limit(65_536, 'Size of a job result or a progress value.'),
+  job_events_max: limit(
+    100_000,
+    'Job events that all queues of a shard retain. At the limit, the queue with the most events loses its oldest.',
+  ),
+  job_events_bytes_max: limit(
+    64 << 20,
+    'Total size of job results and other event values in a shard. At the limit, the queue with the most bytes loses its oldest events.',
+  ),
+  group_holds_max: limit(
+    10_000,
+    'Message groups and unique keys of a shard that wait for the handler of a removed job. At the limit, a removal unblocks the next job immediately.',
+  ),
+  rate_max: limit(QUEUE_SETTINGS.rate.max, 'Highest rate limit of a queue, in deliveries per rate period.'),
+  schedules_max: limit(10_000, 'Schedules of all queues in a shard.'),
+  stacks_max: limit(
+    100_000,
+    'Stored errors of dead letters in a shard, beyond which further errors are stored without their stack trace. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 2,000.',
+  ),
+};
+
+/** Message priorities. Higher priorities are delivered first. */
+export const PRIORITY = { lowest: 0, normal: 4, highest: 9 } as const;
+
+/** The message states of release 0.2.0. In its operations, `delayed` includes blocked messages. */
+export const LEGACY_STATES = ['ready', 'delayed', 'taken', 'dead'] as const;
+export type LegacyMessageState = (typeof LEGACY_STATES)[number];
+
+export const MESSAGE_STATES = [...LEGACY_STATES, 'blocked'] as const;
+
+/**
+ * A message's state. `ready`: can be delivered. `delayed`: waits for its delay or retry backoff to end. `taken`: in
+ * flight. `dead`: in the dead-letter queue. `blocked`: waits for an earlier message of its message group, or for
+ * its children.
+ */
+export type MessageState = (typeof MESSAGE_STATES)[number];
+
+/** The job events of release 0.2.0. The operations of that release return no other events. */
+export const LEGACY_EVENTS = ['progress', 'completed', 'failed', 'dead'] as const;
+
+/** The kinds of job events. Stored rows contain the index, so new kinds must be appended. */
+export const JOB_EVENTS = [
+  ...LEGACY_EVENTS,
+  'removed',
+  'purged',
+  'expired',
+  'redriven',
+  'released',
+  'replaced',
+] as const;
+export type JobEventKind = (typeof JOB_EVENTS)[number];
+
+const FINAL_EVENTS: ReadonlySet<JobEventKind> = new Set([
+  'completed',
+  'dead',
+  'removed',
+  'purged',
+  'expired',
+  'replaced',
+]);
+
+/** True for the job events that end a wait for the job's result. */
+export function isFinalEvent(event: JobEventKind | undefined): boolean {
+  return event !== undefined && FINAL_EVENTS.has(event);
+}
+
+/**
+ * The status of an acknowledgement. `late`: the message was requeued but not yet redelivered, or is already gone.
+ * `stale`: the message was redelivered, and stays in the queue. `unknown`: no such delivery ever existed.
+ */
+export const ACK_STATUS = { done: 0, late: 1, stale: 2, unknown: 3 } as const;
+
+/** The queue name that precedes a formatted command, or '' for the default queue. */
+export function queuePrefix(queue: string): string {
+  return queue === '' || queue === DEFAULT_QUEUE ? '' : `${queue}: `;
+}
