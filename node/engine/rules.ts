@@ -14,6 +14,8 @@ import type { Tables } from './tables/tables.js';
 export const RULES_V3 = 3;
 /** The state machine behaviour of release 0.3.0. */
 export const RULES_V4 = 4;
+/** The state machine behaviour of release 0.4.0. */
+export const RULES_V5 = 5;
 
 const RULES_ROW_KEY = 0;
 
@@ -23,7 +25,14 @@ export class StateMachineRules {
   readonly #table: Table<number, number>;
 
   constructor(tables: Tables) {
-    this.#table = tables.open('rules', numberKey, { ...numberRow, since: 5 });
+    const rules = this;
+    this.#table = tables.open('rules', numberKey, {
+      ...numberRow,
+      // Each rules version has its own row format version, so that no release opens a state whose rules it lacks.
+      get since() {
+        return rules.version + 1;
+      },
+    });
   }
 
   onRestored(): void {

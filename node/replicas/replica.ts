@@ -11,7 +11,7 @@ import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { ENTRY_KINDS, encodeTickEntry } from '../engine/log-entries.js';
-import { RULES_V4 } from '../engine/rules.js';
+import { RULES_V4, RULES_V5 } from '../engine/rules.js';
 import type { LogPosition, Outcome, ProposedCommand } from '../engine/service.js';
 import { isLargeValue, type Requester } from '../network/client.js';
 import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/entry-batch.js';
@@ -342,7 +342,7 @@ export class Replica {
     this.#queuedBytes = 0;
     const timestamp = this.#timestampForBatch(isTickDue);
     if (timestamp !== undefined) {
-      const version = this.findOutdatedMember(RULES_V4) === '' ? RULES_V4 : TIMESTAMPS_VERSION;
+      const version = this.#newestSupportedRules() ?? TIMESTAMPS_VERSION;
       const proposal = toProposal(this.#timestamps.encodeEntry(timestamp, version), version);
       const kind = queue[0] !== undefined && isRevocation(queue[0]) ? ENTRY_KINDS.deferredDate : proposal.kind;
       queue.unshift({ proposal: { ...proposal, kind }, waiter: null });
@@ -657,11 +657,16 @@ export class Replica {
     if (!this.raft.isLeader) return undefined;
     const reading = this.#sampleClock();
     // The timestamp entry also switches the Raft group to the newest rules version.
-    const isSwitchDue = this.#machine.rules.version < RULES_V4 && this.findOutdatedMember(RULES_V4) === '';
+    const rules = this.#machine.rules.version;
+    const isSwitchDue = rules < RULES_V5 && rules < (this.#newestSupportedRules() ?? 0);
     if (!isTickDue && !isSwitchDue && !this.#timestamps.isEntryNeeded(reading)) return undefined;
     if (this.findOutdatedMember(TIMESTAMPS_VERSION) === '') return reading;
     this.#timestamps.onEntryOmitted();
     return undefined;
+  }
+
+  #newestSupportedRules(): number | undefined {
+    return [RULES_V5, RULES_V4].find((version) => this.findOutdatedMember(version) === '');
   }
 }
 

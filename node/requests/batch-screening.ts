@@ -22,13 +22,14 @@ import type { Replica } from '../replicas/replica.js';
 import { NO_SUCH_QUEUE, NOT_BATCHABLE } from '../services/queues/core/batches.js';
 import { isReleasingOwnHold } from './hold-release.js';
 import { replaceResponse } from './rejection.js';
+import { checkArgumentVersion } from './version-check.js';
 
 const BATCH_OPERATION = OPERATIONS['queue.batch'];
 const NOT_BATCHABLE_ERROR = new ConcordError(NOT_BATCHABLE.code, NOT_BATCHABLE.message);
 const NO_SUCH_QUEUE_ERROR = new ConcordError(NO_SUCH_QUEUE.code, NO_SUCH_QUEUE.message);
 
 export interface BatchChecks {
-  readonly replica: Pick<Replica, 'machine' | 'suspended'>;
+  readonly replica: Pick<Replica, 'machine' | 'suspended' | 'findOutdatedMember'>;
   checkRouting(command: BatchedCommand & { readonly group: string }): ConcordError | undefined;
   /** Undefined if the user has the permissions for the whole batch. */
   readonly checkPermissions: ((envelope: Buffer) => ConcordError | null) | undefined;
@@ -58,7 +59,8 @@ export function screenBatch(
       if (misrouted !== undefined) return misrouted;
       routed = command;
     }
-    return validateArgument(operation, body) ?? (declared.grows(body) ? checks.noSpaceError : undefined);
+    const invalid = validateArgument(operation, body) ?? checkArgumentVersion(checks.replica, operation, body);
+    return invalid ?? (declared.grows(body) ? checks.noSpaceError : undefined);
   };
   const errorByPosition = new Map<number, ConcordError>();
   const screened = commands.map(([queue, operation, body], position) => {

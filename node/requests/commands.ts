@@ -21,6 +21,7 @@ import { HeldCommands } from './held-commands.js';
 import { canReleaseHold, isReleasingOwnHold } from './hold-release.js';
 import { withLeaderHint } from './redirects.js';
 import { encodeLaneVoid, encodeUnfencedLaneVoid, replaceVoidError } from './rejection.js';
+import { checkArgumentVersion, outdatedMemberError } from './version-check.js';
 import { WorkBudget } from './work-budget.js';
 
 const SESSION_OPEN = OPERATIONS['session.open'].number;
@@ -140,7 +141,10 @@ export class CommandHandler {
       sendFailure(client, correlation, routingError);
       return;
     }
-    const invalid = validateArgument(envelope.operation, envelope.body) ?? this.#checkSchedule(envelope, replica);
+    const invalid =
+      validateArgument(envelope.operation, envelope.body) ??
+      checkArgumentVersion(replica, envelope.operation, envelope.body) ??
+      this.#checkSchedule(envelope, replica);
     if (invalid === undefined && envelope.operation === QUEUE_BATCH)
       this.#acceptBatch(client, message, envelope, replica, denial);
     else if (invalid === undefined) {
@@ -402,10 +406,7 @@ export class CommandHandler {
     const outdated = replica.findOutdatedMember(version);
     if (!raft.isLeader) return rejectCommand(command, notLeader());
     if (needsSpace && this.#host.lacksSpace(replica)) return rejectCommand(command, noSpaceError(replica));
-    if (outdated !== '') {
-      const message = `${outdated} is not known to run a release that supports this command: upgrade that node first`;
-      return rejectCommand(command, new ConcordError('UNKNOWN_COMMAND', message));
-    }
+    if (outdated !== '') return rejectCommand(command, outdatedMemberError(outdated));
     if (remaining_ms < 0 || (remaining_ms === 0 && requiredIndex > knownIndex)) {
       const message = `timed out waiting for this node to learn of session ${Math.max(session, requiredSession)}`;
       return rejectCommand(command, new ConcordError('DEADLINE', message));

@@ -18,6 +18,7 @@ const RELEASING_OPERATIONS: ReadonlySet<OperationName | undefined> = new Set<Ope
   'queue.ack',
   'queue.finish',
   'queue.nack',
+  'queue.return',
   'queue.fail',
   'queue.reject',
   'lock.release',
@@ -45,6 +46,10 @@ export function isReleasingOwnHold(
     case 'queue.ack': {
       const [receipts = [], followUps = []] = readArgument(operationName, body) ?? [];
       return receipts.length > 0 && followUps.length === 0 && receipts.every(holdsMessage);
+    }
+    case 'queue.return': {
+      const [receipts = []] = readArgument(operationName, body) ?? [];
+      return receipts.length > 0 && receipts.every(holdsMessage);
     }
     case 'queue.nack':
     case 'queue.fail':

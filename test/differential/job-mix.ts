@@ -3,7 +3,7 @@
  * the jobs that they really received, so jobs reach every state with features that random arguments rarely combine.
  */
 import { ENTRY_KINDS, encodeTickEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
-import { RULES_V3, RULES_V4 } from '../../node/engine/rules.js';
+import { RULES_V3, RULES_V4, RULES_V5 } from '../../node/engine/rules.js';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
@@ -38,7 +38,7 @@ interface Receipt {
 }
 
 /**
- * Runs one seed: under the current rules, under the old rules, or across the rules switch. Returns the job states and
+ * Runs one seed: under the current rules, under older rules, or across a rules switch. Returns the job states and
  * job events that it has read.
  */
 export function runJobMix(seed: number): ReadonlySet<string> {
@@ -51,6 +51,7 @@ class JobMix {
   readonly #workload: DifferentialWorkload;
   readonly #features: ReadonlySet<Feature>;
   readonly #switchRound: number;
+  readonly #oldRules: number;
   readonly #observed = new Set<string>();
   readonly #receipts: Receipt[] = [];
   /** The commands that wait for a delivery. */
@@ -62,6 +63,7 @@ class JobMix {
     const random = new RandomChoices(seed);
     this.#random = random;
     this.#switchRound = [0, 0, ROUNDS / 2, ROUNDS][seed % 4] ?? 0;
+    this.#oldRules = seed % 8 < 4 ? RULES_V3 : RULES_V4;
     this.#features = new Set(random.subset(FEATURES, random.pick([0.25, 0.5, 0.8])));
     const { queue = QUEUE_LIMITS } = random.chance(0.3) ? pickLowLimits(random) : {};
     this.#pair = new ReplicaPair('s0', { queue });
@@ -78,7 +80,7 @@ class JobMix {
   run(): ReadonlySet<string> {
     const [random, pair, workload] = [this.#random, this.#pair, this.#workload];
     for (let round = 0; round < ROUNDS; round++) {
-      pair.rulesVersion = round < this.#switchRound ? RULES_V3 : NEWEST_ENTRY_VERSION;
+      pair.rulesVersion = round < this.#switchRound ? this.#oldRules : NEWEST_ENTRY_VERSION;
       if (round === 0 || random.chance(0.05)) this.#logTimestamp();
       if (round === 0 || round === this.#switchRound) for (const queue of QUEUES) this.#configure(queue);
       const queue = random.pick([QUEUES[0], ...QUEUES]);
@@ -166,6 +168,8 @@ class JobMix {
     else if (this.#uses('dedup')) options.push(['dedup', `d${random.below(6)}`]);
     if (policy === 'debounce' || this.#uses('delays', 0.3)) options.push(['delay_ms', random.pick([50, 400])]);
     else if (this.#uses('groups')) options.push(['group', random.pick(GROUPS)]);
+    if (policy === 'debounce' && this.#pair.rulesVersion >= RULES_V5 && random.chance(0.5))
+      options.push(['max_wait_ms', 500]);
     if (this.#uses('expiry', 0.3)) options.push(['expire_ms', random.pick([50, 600])]);
     if (this.#uses('priorities')) options.push(['priority', random.pick([0, 5, 9])]);
     if (this.#uses('retries'))
@@ -181,7 +185,7 @@ class JobMix {
     const remember = (target: string, id = 0) => id > 0 && this.#jobIds.get(target)?.push(id);
     if (this.#isSwitched && this.#uses('flows', 0.4)) {
       const children = times((i): AddressedJob => {
-        const options = this.#pickJobOptions().filter(([name]) => !/unique|dup/.test(name));
+        const options = this.#pickJobOptions().filter(([name]) => !/unique|dup|max_wait/.test(name));
         const parent: JobOptionEntry = ['parent', [random.below(i + 1), random.pick(DEAD_CHILD_POLICIES)]];
         return [random.pick(QUEUES), this.#nextBody(), [...options, parent]];
       });
@@ -281,6 +285,7 @@ class JobMix {
         () => send('queue.ack', [[[id, delivery]], random.chance(0.2) ? [[QUEUES[1], this.#nextBody(), 0, 4]] : []]),
         () => send('queue.finish', [id, delivery, this.#nextBody()]),
         () => send('queue.finish', [id, delivery, null]),
+        () => send('queue.return', [[[id, delivery]]]),
         () => send('queue.commit', [[[id, delivery, this.#nextBody()]], [followUp()]]),
         () => send('queue.nack', [id, delivery, random.pick([null, 0, 100]), random.chance(0.4)]),
         () =>
@@ -295,6 +300,7 @@ class JobMix {
     const id = this.#pickJobId(queue);
     const group = random.pick(['', ...GROUPS]);
     const findJob = (state: 'dead' | 'delayed') => this.#send('queue.peek', queue, [state, 9, 0, 1])?.[0]?.[0] ?? id;
+    const pickJobs = () => [...QUEUES, queue].map((name) => [name, this.#pickJobId(name)] as const);
     if (this.#uses('schedules', 0.4)) this.#changeSchedule(queue);
     if (this.#uses('throttles', 0.3)) this.#send('queue.pause', queue, [group, random.pick([0, 200, 1500])]);
     if (this.#uses('throttles', 0.2)) this.#send('queue.resume_group', queue, [group]);
@@ -304,9 +310,14 @@ class JobMix {
         () => this.#send('queue.discard', queue, [id]),
         () => this.#send('queue.purge', queue, [random.pick(['', ...LEGACY_STATES])]),
         () => this.#send('queue.clear', queue, [random.pick(['', ...MESSAGE_STATES]), random.pick([0, id])]),
+        () => this.#send('queue.empty', queue, [random.pick([0, id])]),
+        () => this.#send('queue.discard_many', queue, [pickJobs()]),
       ])();
     random.pick([
       () => this.#send('queue.redrive', queue, [random.pick([0, 1])]),
+      () =>
+        this.#send('queue.redrive_page', queue, [random.pick([0, 1]), random.pick([null, [4, id, id + 5]] as const)]),
+      () => this.#send('queue.retry_many', queue, [[...pickJobs(), [queue, findJob('dead')]]]),
       () => this.#send('queue.retry', queue, [random.chance(0.7) ? findJob('dead') : id]),
       () =>
         this.#send('queue.reschedule', queue, [random.chance(0.7) ? findJob('delayed') : id, random.pick([0, 300])]),

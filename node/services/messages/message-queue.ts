@@ -166,11 +166,13 @@ export class MessageQueue {
   /** Yields [location, priority] in delivery order, after a given message. Do not add or remove while iterating. */
   *messagesAfter(fromPriority: number, id: number, mask: number): IterableIterator<readonly [MessageLocation, number]> {
     for (let priority = Math.min(fromPriority, PRIORITY.highest); priority >= PRIORITY.lowest; priority--)
-      for (const location of this.#backlogsByPriority[priority]?.messagesAfter(
-        priority === fromPriority ? id : 0,
-        mask,
-      ) ?? [])
+      for (const location of this.messagesWithPriority(priority, priority === fromPriority ? id : 0, mask))
         yield [location, priority];
+  }
+
+  /** Yields the messages of one priority whose IDs are above `id`. Do not add or remove while iterating. */
+  messagesWithPriority(priority: number, id: number, mask: number): Iterable<MessageLocation> {
+    return this.#backlogsByPriority[priority]?.messagesAfter(id, mask) ?? [];
   }
 
   /** Returns the `limit` highest IDs below `id` that match `stateMask`, descending, across all priorities. */

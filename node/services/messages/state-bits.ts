@@ -80,6 +80,14 @@ export function hasExpiry(bits: number): boolean {
   return (bits & EXPIRY_FLAG) !== 0;
 }
 
+/** True if the expiry period of a message has ended at the wall-clock time `date`. */
+export function hasExpired(
+  { bits, expiry }: { readonly bits: number; readonly expiry: number },
+  date: number,
+): boolean {
+  return hasExpiry(bits) && expiry <= date;
+}
+
 /** Returns the state bits with a new state. Also clears the flag for an unconfirmed delivery. */
 export function withState(bits: number, state: number): number {
   return (bits & ~(STATE_MASK | UNCONFIRMED_FLAG)) | state;

@@ -31,9 +31,11 @@ import {
 import type { Tables } from '../../engine/tables/tables.js';
 import type { WaitQueues } from '../../engine/wait-queues.js';
 import { MESSAGES_TABLE, MessageStore } from '../messages/message-store.js';
+import { DEFAULT_PURGE_MASK, purgePage, redrivePage } from './core/bulk-operations.js';
 import { QueueCapacity } from './core/capacity.js';
 import { INVALID_VISIBILITY_TIMEOUT, type QueueCommandContext, QueueCommands, withQueueName } from './core/commands.js';
 import { ShardQueueCounts } from './core/counts.js';
+import { cancelJob } from './core/job-commands.js';
 import { NO_OPTIONS } from './core/job-feature.js';
 import { QUEUE_LIMITS, type QueueLimits } from './core/limits.js';
 import { MessageLifecycle } from './core/message-lifecycle.js';
@@ -48,6 +50,7 @@ import {
   queueStatsRow,
   toQueueView,
 } from './core/queries.js';
+import { STATE_MASKS } from './core/state-names.js';
 import { decodeAck, decodeConsume, decodeEnqueueMany, decodeProduce } from './core/wire.js';
 import { queueHoldClaims, queueWaitClaims } from './delivery/claims.js';
 import { Consumers, ENCODED_NO_MESSAGES, openQueueWaiters, SINGLE_MESSAGE_REQUESTS } from './delivery/consumers.js';
@@ -141,9 +144,18 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.fail': this.wrapHandler((argument, context) => this.commands.fail(argument, context)),
     'queue.extend': this.wrapHandler((argument, context) => this.commands.extend(argument, context)),
     'queue.reject': this.wrapHandler((argument, context) => this.commands.reject(argument, context)),
-    'queue.redrive': this.wrapHandler((argument, context) => this.commands.redrive(argument, context)),
-    'queue.discard': this.wrapHandler((argument, context) => this.commands.remove(argument, context, true)),
-    'queue.clear': this.wrapHandler((argument, context) => this.commands.clear(argument, context)),
+    'queue.return': this.wrapHandler((argument, context) => this.commands.returnUnstarted(argument, context)),
+    'queue.redrive_page': this.wrapHandler(([limit, cursor], context) => {
+      const page = redrivePage(this.lifecycle, limit, cursor, context);
+      return 'form' in page ? page : result(encode([page.count, page.next]));
+    }),
+    'queue.discard': this.wrapHandler(([id], context) => cancelJob(this.lifecycle, id, context, true)),
+    'queue.clear': this.wrapHandler(([state, belowId], context) =>
+      purgePage(this.lifecycle, state === '' ? DEFAULT_PURGE_MASK : STATE_MASKS[state], belowId, context),
+    ),
+    'queue.empty': this.wrapHandler(([belowId], context) =>
+      purgePage(this.lifecycle, DEFAULT_PURGE_MASK | STATE_MASKS.taken, belowId, context),
+    ),
     // Reject a newer setting before any side effect, as a replica of an earlier release would reject it as malformed.
     'queue.configure': (argument, command, at, effects) => {
       const [changes] = argument;

@@ -1,8 +1,21 @@
 /** Declares the operations that read and change one job by its ID, and the listing of completed jobs. */
 
-import { any, type Field, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import {
+  any,
+  type Field,
+  type FieldValue,
+  list,
+  named,
+  oneOf,
+  orNull,
+  text,
+  tuple,
+  u32,
+  u53,
+} from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier, opaqueBytes, quantity } from '../primitives/bounds.js';
+import { writeAccess } from '../primitives/permissions.js';
 import { formatExactMs } from './command-format.js';
 import {
   MESSAGE_STATES,
@@ -55,6 +68,12 @@ const JOB = tuple(
   list(tuple(name, named('value', any)), limits.job_attributes_max.value),
 );
 
+const JOB_LIST = tuple(list(tuple(name, id), messages_per_command_max.value));
+const jobListAccess = ([jobs]: FieldValue<typeof JOB_LIST>, queueName: string) =>
+  [...new Set([queueName, ...jobs.map(([queue]) => queue)])].map((queue) =>
+    writeAccess('queue', queueOrDefault(queue)),
+  );
+
 export const JOB_ADMIN_SERVICE = {
   home: 'shard',
   limits,
@@ -77,8 +96,28 @@ export const JOB_ADMIN_SERVICE = {
       argument: tuple(id),
       result: jobState,
       description:
-        'Moves one dead letter back to its queue, and resets its failure count. Argument: `[job ID]`. Result: the new state of the job, `ready` or `blocked`. Fails with `WRONG_STATE` if the job is not a dead letter, with `NOT_FOUND` if it is unknown, and with `QUEUE_FULL` if the queue has no capacity.',
+        'Moves one dead letter back to its queue, and resets its failure count. Argument: `[job ID]`. Result: the new state of the job: `ready`, `blocked`, or `dead` for a parent with a child that cannot run. Fails with `WRONG_STATE` if the job is not a dead letter, with `NOT_FOUND` if it is unknown, and with `QUEUE_FULL` if the queue has no capacity.',
       text: ([jobId], queue) => `${queuePrefix(queue)}job ${jobId} retry`,
+    }),
+    'queue.retry_many': command(209, {
+      since: 5,
+      nameRule: QUEUE_NAMING,
+      needs: jobListAccess,
+      argument: JOB_LIST,
+      result: u53,
+      description:
+        'Redrives dead letters of any queues of one shard atomically, in the given order. Argument: `[[[queue, job ID]...]]`. Result: the number of jobs that were dead letters; the others are ignored. To retry a flow, list each child before its parent. Fails with `QUEUE_FULL`, and changes nothing, if a queue has no capacity.',
+      text: ([jobs], queue) => `${queuePrefix(queue)}retry ${jobs.length} jobs`,
+    }),
+    'queue.discard_many': command(210, {
+      since: 5,
+      nameRule: QUEUE_NAMING,
+      needs: jobListAccess,
+      argument: JOB_LIST,
+      result: u53,
+      description:
+        'Removes jobs from any queues of one shard atomically, in the given order. Argument: `[[[queue, job ID]...]]`. Result: the number of jobs that were removed; missing jobs are ignored. To cancel a flow, list each parent before its children.',
+      text: ([jobs], queue) => `${queuePrefix(queue)}cancel ${jobs.length} jobs`,
     }),
     'queue.reschedule': command(203, {
       since: 4,

@@ -14,7 +14,8 @@ import { PRIORITY } from './queue-model.js';
 import { cliNameOf } from './queue-settings.js';
 import { RETRY_OPTIONS } from './retry-policy.js';
 
-const option = <T>(field: Field<T>, help: string) => ({ ...field, help });
+/** `since` is the log entry version that introduced the option, if that is later than that of the first options. */
+const option = <T>(field: Field<T>, help: string, since = 0) => ({ ...field, help, since });
 const nameField = (name: string) => ranged(name, text(LIMITS.name_length_max), 1, LIMITS.name_length_max);
 
 /** What happens to a job whose unique key is held. */
@@ -29,6 +30,11 @@ export const JOB_OPTIONS = {
   on_duplicate: option(
     oneOf(...DUPLICATE_POLICIES),
     'if the unique key is held, add nothing (the default), replace the waiting job, or replace it and restart the delay',
+  ),
+  max_wait_ms: option(
+    ranged('max_wait_ms', u53, 1, Number.MAX_SAFE_INTEGER),
+    'how long debouncing can postpone the job, counted from the first of the jobs that replace each other',
+    5,
   ),
   group: option(nameField('group'), 'the message group'),
   ...RETRY_OPTIONS,
@@ -47,6 +53,17 @@ export type JobOptionValues = { readonly [N in JobOptionName]?: FieldValue<(type
 const OPTIONS_PER_JOB_MAX = 32;
 
 export const JOB_OPTION_LIST = namedValues(JOB_OPTIONS, OPTIONS_PER_JOB_MAX);
+
+/** Returns the log entry version that introduced the newest option of the jobs, whose last field is their options. */
+export function jobOptionsSince(jobs: readonly (readonly [...unknown[], readonly JobOptionEntry[]])[]): number {
+  let since = 0;
+  for (const job of jobs)
+    for (const [name] of job.at(-1) as readonly JobOptionEntry[]) {
+      const declared = JOB_OPTIONS[name];
+      if ('since' in declared) since = Math.max(since, declared.since);
+    }
+  return since;
+}
 
 export function describeJobOptions(): string {
   return Object.entries(JOB_OPTIONS)

@@ -7,7 +7,7 @@ import { limitedGauge } from '../primitives/metric.js';
 import { writeAccess } from '../primitives/permissions.js';
 import { formatMsgpack } from './command-format.js';
 import { HEADER_LIMITS } from './job-headers.js';
-import { describeJobOptions, formatJobOptions, JOB_OPTION_LIST } from './job-options.js';
+import { describeJobOptions, formatJobOptions, JOB_OPTION_LIST, jobOptionsSince } from './job-options.js';
 import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
 import { command, limit } from './service.js';
@@ -51,6 +51,7 @@ export const JOB_SERVICE = {
       needs: QUEUE_WRITE_ACCESS,
       grows: true,
       argument: tuple(list(tuple(body, JOB_OPTION_LIST), batchLimit.value)),
+      argumentSince: ([jobs]) => jobOptionsSince(jobs),
       result: ADD_RESULTS,
       description: `Adds jobs to a queue atomically, each with its own options. Argument: \`[[[body, [[option name, value]...]]...]]\`. Result: \`[id, status]\` for each job. For a duplicate, the ID is that of the existing job. If a unique job replaced a job or waits for one, its result is \`[id, status, ID of the replaced job or 0, ID of the job that it waits for or 0]\`. Options: ${describeJobOptions()}`,
       text: ([jobs], queue) => {
@@ -69,6 +70,7 @@ export const JOB_SERVICE = {
         ),
       grows: true,
       argument: tuple(ACKS, ADDRESSED_JOBS),
+      argumentSince: ([, jobs]) => jobOptionsSince(jobs),
       result: tuple(list(u32, batchLimit.value), ADD_RESULTS),
       description:
         'Acknowledges messages of a queue and adds jobs to any queues of the same shard, all or nothing. Argument: `[[[id, delivery number, job result or nil]...], [[queue, body, options]...]]`, with the options of `queue.add`. Result: `[[status of each ack, as in queue.ack...], [[id, status] of each job...]]`. Fails with `STALE_RECEIPT` if a message was redelivered, with `NOT_FOUND` if it is gone, and with `INVALID` if a queue is in another shard.',

@@ -1,6 +1,6 @@
 /** Declares the operations that add, list, configure and remove a queue's messages. */
 
-import { either, flag, list, tuple, u32, u53 } from '../../encoding/fields.js';
+import { either, flag, list, orNull, tuple, u32, u53 } from '../../encoding/fields.js';
 import { clamped, identifier } from '../primitives/bounds.js';
 import { READ_ALL_ACCESS } from '../primitives/permissions.js';
 import { formatMsFlag, formatMsgpack } from './command-format.js';
@@ -51,6 +51,9 @@ const LIST_QUEUES = read(31, {
   description: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_COUNT_NOTE} If the queue has a rate limit or a timed pause, that number is followed by \`[rate, rate_period_ms, group_rate, group_rate_period_ms, ms until the pause ends]\`.`,
   text: ([glob]) => `queues ${glob}`,
 });
+
+/** [priority and ID of the last redriven message, highest ID when the redrive began]. */
+const REDRIVE_CURSOR = orNull(tuple(clamped('priority', u32, PRIORITY.highest), id, id));
 
 export const CORE_OPERATIONS = {
   'queue.enqueue': command(16, {
@@ -168,14 +171,14 @@ export const CORE_OPERATIONS = {
       'Returns all settings of a queue, which `queue.configure` describes. Argument: `[]`. Result: `[[name, value]...]`. A client must ignore names that it does not know.',
     text: (_, queue) => `${queuePrefix(queue)}queue.settings`,
   }),
-  'queue.redrive': command(26, {
-    since: 2,
+  'queue.redrive_page': command(208, {
+    since: 5,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(clamped('most', u32, limits.moves_per_command_max.value)),
-    result: bulkResult,
+    argument: tuple(clamped('most', u32, limits.moves_per_command_max.value), REDRIVE_CURSOR),
+    result: tuple(u53, REDRIVE_CURSOR),
     description:
-      'Moves dead letters back into their queue, as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Argument: `[maximum number to move, or 0 for all]`. Result: `[number moved, dead letters left]`. One command moves at most 10,000 messages: repeat it for the rest.',
+      'Moves dead letters back into their queue, in delivery order and as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Argument: `[maximum number to move, or 0 for all, cursor]`. Result: `[number moved, next cursor]`. One command moves at most 10,000 messages. Start with the cursor nil, and repeat with each returned cursor until it is nil. The cursor skips the messages that fail again between the commands, and those that were added after the first command. Fails with `QUEUE_FULL` if the next dead letter does not fit.',
     text: ([maxCount], queue) => `${queuePrefix(queue)}redrive ${maxCount === 0 ? 'all' : maxCount}`,
   }),
   'queue.clear': command(139, {
@@ -185,8 +188,18 @@ export const CORE_OPERATIONS = {
     argument: tuple(messageStateOrAll, identifier('below', u53)),
     result: bulkResult,
     description:
-      'Removes the messages of a queue that are in a given state, up to 10,000 per command, highest ID first. Argument: `[state, cursor]`. The state is one that `queue.peek` reports, or `""` for all messages that are not in flight. Result: `[number removed, next cursor]`. Start with the cursor 0, and repeat with each returned cursor until it is 0. Messages that are added or unblocked between the commands have higher IDs, and stay.',
+      'Removes the messages of a queue that are in a given state, about 10,000 per command. Argument: `[state, cursor]`. The state is one that `queue.peek` reports, or `""` for all messages that are not in flight. Result: `[number removed, next cursor]`. Start with the cursor 0, and repeat with each returned cursor until it is 0. Messages that are added between the commands stay.',
     text: ([filter], queue) => `${queuePrefix(queue)}purge${filter === '' ? '' : ` ${filter}`}`,
+  }),
+  'queue.empty': command(207, {
+    since: 5,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_WRITE_ACCESS,
+    argument: tuple(identifier('below', u53)),
+    result: bulkResult,
+    description:
+      'Removes the messages of a queue in all states, including those in flight. Argument: `[cursor]`. The cursor and the result are those of `queue.clear`.',
+    text: (_, queue) => `${queuePrefix(queue)}purge all`,
   }),
   'queue.discard': command(140, {
     since: 4,

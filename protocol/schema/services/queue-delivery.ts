@@ -131,6 +131,16 @@ export const DELIVERY_OPERATIONS = {
     text: ([messageId, delivery, delay_ms, release], queue) =>
       `${queuePrefix(queue)}nack ${messageId}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`}${release ? ' --release' : ''}`,
   }),
+  'queue.return': command(206, {
+    since: 5,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_WRITE_ACCESS,
+    argument: tuple(list(tuple(id, delivery), batchLimit.value)),
+    result: named('nil', any),
+    description:
+      'Requeues delivered jobs that no handler has started. It counts no failure, and unlike after a release by `queue.nack`, the jobs can still expire. Argument: `[[[id, delivery number]...]]`. Result: nil. A delivery that is no longer in flight is ignored.',
+    text: ([receipts], queue) => `${queuePrefix(queue)}return ${formatReceipts(receipts)}`,
+  }),
   'queue.fail': command(96, {
     since: 3,
     nameRule: QUEUE_NAMING,

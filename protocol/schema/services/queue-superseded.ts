@@ -42,6 +42,16 @@ export const SUPERSEDED_OPERATIONS = {
     description: `Changes the settings of a queue. Argument: \`[concurrency, max_deliver, visibility_ms, dedup_window_ms, paused]\`, where nil leaves a setting unchanged. Result: the resulting settings. Defaults: \`${JSON.stringify(toPositional(QUEUE_DEFAULTS)).replaceAll(',', ', ')}\`. \`concurrency\` limits the messages in flight across all workers. \`max_deliver\` is the number of failures after which a message becomes a dead letter (0: never). \`visibility_ms\` is the time that a worker has to acknowledge a message. \`dedup_window_ms\` is how long a deduplication ID is retained (0 also discards the retained IDs). A paused queue delivers no messages.`,
     text: (values, queue) => formatSettings(fromPositional(values), queue),
   }),
+  'queue.redrive': command(26, {
+    since: 2,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_WRITE_ACCESS,
+    argument: tuple(clamped('most', u32, limits.moves_per_command_max.value)),
+    result: bulkResult,
+    description:
+      'Moves dead letters back into their queue, as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Argument: `[maximum number to move, or 0 for all]`. Result: `[number moved, dead letters left]`. One command moves at most 10,000 messages: repeat it for the rest.',
+    text: ([maxCount], queue) => `${queuePrefix(queue)}redrive ${maxCount === 0 ? 'all' : maxCount}`,
+  }),
   'queue.keep': command(99, {
     since: 3,
     nameRule: QUEUE_NAMING,

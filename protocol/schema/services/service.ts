@@ -61,6 +61,8 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
   readonly result: Field<R>;
   /** The log entry version that introduced the operation (node/docs/design/storage.md, "Formats"). */
   readonly since: number;
+  /** The log entry version that introduced the newest part of an argument, if that can be later than `since`. */
+  argumentSince?(argument: A): number;
   /** Returns the access that the caller must have. @throws if `body` is not a valid argument */
   needs(body: Buffer, name: string): readonly AccessRequirement[];
   /** What the command leaves active (a wait, a hold), which must end if the user loses permission. Default: none. */

@@ -7,6 +7,7 @@ import { identifier, opaqueBytes, quantity } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { type AccessRequirement, readAccess, writeAccess } from '../primitives/permissions.js';
 import { CACHE_SERVICE, KEY_CONDITION, KEY_NAMING } from './cache.js';
+import { jobOptionsSince } from './job-options.js';
 import { ADD_RESULTS, ADDRESSED_JOBS } from './jobs.js';
 import { DEFAULT_QUEUE } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
@@ -81,6 +82,7 @@ export const TRANSACTION_SERVICE = {
       grows: addsData,
       nameRule: KEY_NAMING,
       argument: TRANSACTION,
+      argumentSince: ([, , , jobs]) => jobOptionsSince(jobs),
       result: tuple(list(u53, KEYS_MAX), ADD_RESULTS),
       description:
         'Checks conditions on cache keys, and then writes keys, acknowledges messages and adds jobs, all or nothing. Argument: `[[[key, condition]...], [[key, value or nil to delete it, TTL in ms or 0]...], [[queue, id, delivery number, job result or nil]...], [[queue, body, options]...]]`, with the conditions of `line.write` and the options of `queue.add`. All keys and queues must have the same hashed part as the name in the envelope, which is normally a shared `{tag}`. Result: `[[version of each written key...], [[id, status] of each job...]]`. Fails with `CONFLICT` and the details `key`, `version` and `value` if a condition does not hold, and with the errors of `queue.commit`. If caches must first relinquish keys, the leader responds with `pending` and sends the result later.',

@@ -96,7 +96,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COMMANDS_FILE,
-        before: 'checkAckedJobsExist(this.#lifecycle, queue, receipts) ?? this.#checkFollowUps(followUps, at)',
+        before: 'checkAckedJobsExist(this.#lifecycle, acks, at) ?? this.#checkFollowUps(followUps, at)',
         after: 'this.#checkFollowUps(followUps, at)',
       },
     ],
@@ -112,7 +112,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COMMANDS_FILE,
-        before: '    if (status.location === undefined) return messageNotFound(queue, id);\n',
+        before: ' ?? (status.location ? undefined : messageNotFound(queue, id))',
         after: '',
       },
     ],

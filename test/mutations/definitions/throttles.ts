@@ -11,8 +11,8 @@ export const THROTTLE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/services/queues/core/message-lifecycle.ts',
-        before: 'this.groupThrottles.holdBack(queue, id, at.date);\n  }\n\n  /** Requeues dead',
-        after: '}\n\n  /** Requeues dead',
+        before: 'this.groupThrottles.holdBack(queue, id, at.date);\n    this.features.onRequeued',
+        after: 'this.features.onRequeued',
       },
     ],
     caughtBy: { workload: 'throttles', seed: 239 },

@@ -1,5 +1,5 @@
 /** A shard with the queue `jobs`, and helpers for the commands of producers and workers. */
-import { encodeSweepEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
+import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
 import type { Outcome } from '../../../node/engine/service.js';
 import { Tables } from '../../../node/engine/tables/tables.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../../node/services/queues/core/limits.js';
@@ -74,6 +74,8 @@ export function createQueueShard(limits: Partial<QueueLimits> = {}, useOldRules 
       return row?.slice(1, 5) ?? [0, 0, 0, 0];
     },
     end: (...sessions: number[]) => replica.apply(encodeSweepEntry(1000, sessions)),
+    switchRules: (version: number) =>
+      replica.machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: replica.time, version }),
     /** Simulates cluster downtime of `ms`, in which only the wall clock advances. */
     stop: (ms: number) =>
       replica.apply(

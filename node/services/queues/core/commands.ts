@@ -5,8 +5,8 @@ import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queue-model.js';
 import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
-import { writeInteger } from '../../../engine/fast-codec.js';
-import { RULES_V4 } from '../../../engine/rules.js';
+import { NULL_VALUE, writeInteger } from '../../../engine/fast-codec.js';
+import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import { type Command, type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
@@ -15,13 +15,11 @@ import { STATES } from '../../messages/state-bits.js';
 import { availableConcurrency } from '../delivery/dispatch.js';
 import { checkReceipt, failJob, type ReceiptStatus, rejectJob, releaseJob } from '../delivery/settlement.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
-import { rejectMissingJob } from './job-errors.js';
 import { NO_OPTIONS } from './job-feature.js';
 import type { QueueLimits } from './limits.js';
-import { purgeMessages, redriveDeadLetters, removeMessage } from './maintenance.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import { ProduceHandler, volumeOf } from './produce-handler.js';
-import { legacyStateName, STATE_MASKS, stateNameAt } from './state-names.js';
+import { legacyStateName, stateNameAt } from './state-names.js';
 import { encodeAckResults, encodeMessageIds } from './wire.js';
 
 export interface QueueCommandContext {
@@ -32,13 +30,11 @@ export interface QueueCommandContext {
   serveWaiters(queue: string): void;
 }
 
-const { moves_per_command_max, visibility_ms_max } = QUEUE_SERVICE.limits;
+const { visibility_ms_max } = QUEUE_SERVICE.limits;
 export const INVALID_VISIBILITY_TIMEOUT = rejection(
   'INVALID',
   `the visibility timeout must be 1 ms to ${visibility_ms_max.value / 3_600_000} hours`,
 );
-/** The states that a purge removes by default: all except in-flight messages. */
-export const DEFAULT_PURGE_MASK = STATE_MASKS.ready | STATE_MASKS.delayed | STATE_MASKS.blocked | STATE_MASKS.dead;
 /** How long a removed job can block its message group after `queue.extend` fails, in case it is never settled. */
 const GROUP_HOLD_GRACE_MS = 30_000;
 
@@ -96,7 +92,8 @@ export class QueueCommands {
     { queue, at, serveWaiters }: QueueCommandContext,
   ): Outcome {
     if (followUps.length > 0) {
-      const rejection = checkAckedJobsExist(this.#lifecycle, queue, receipts) ?? this.#checkFollowUps(followUps, at);
+      const acks = receipts.map(([id, delivery]) => [queue, id, delivery] as const);
+      const rejection = checkAckedJobsExist(this.#lifecycle, acks, at) ?? this.#checkFollowUps(followUps, at);
       if (rejection !== undefined) return rejection;
     }
     const results = receipts.map(([id, delivery]): [number, number] => {
@@ -212,37 +209,16 @@ export class QueueCommands {
     return encodeResult('dead');
   }
 
-  redrive([limit]: ArgumentOf<'queue.redrive'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
-    const { value: limit_max } = moves_per_command_max;
-    const count = redriveDeadLetters(this.#lifecycle, queue, Math.min(limit || limit_max, limit_max), at);
-    const remaining = this.#lifecycle.countInStates(queue, STATE_MASKS.dead);
-    if (count === 0 && remaining > 0)
-      return queueFullError(queue, `cannot redrive dead letters: queue ${queue} is full`);
+  /** Requeues jobs that no handler has started. */
+  returnUnstarted([receipts]: ArgumentOf<'queue.return'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    for (const [id, delivery] of receipts) {
+      this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
+      const { code, location } = checkReceipt(this.#lifecycle, queue, id, delivery);
+      if (code === ACK_STATUS.done && location !== undefined)
+        releaseJob(this.#lifecycle, queue, location, 0, at, false);
+    }
     serveWaiters(queue);
-    return encodeResult([count, remaining]);
-  }
-
-  /** Purges from the highest ID down, so that later commands of the same purge skip the jobs that it has unblocked. */
-  clear([state, belowId]: ArgumentOf<'queue.clear'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
-    const { value: limit } = moves_per_command_max;
-    const stateMask = state === '' ? DEFAULT_PURGE_MASK : STATE_MASKS[state];
-    const ids =
-      this.#lifecycle.messages.find(queue)?.idsBelow(belowId || Number.POSITIVE_INFINITY, stateMask, limit) ?? [];
-    purgeMessages(this.#lifecycle, queue, ids, at);
-    serveWaiters(queue);
-    return encodeResult([ids.length, ids[limit - 1] ?? 0]);
-  }
-
-  /** Removes a message. `allStates` is false for `queue.remove`, whose clients do not know the state `blocked`. */
-  remove(
-    [id]: ArgumentOf<'queue.remove'>,
-    { queue, at, serveWaiters }: QueueCommandContext,
-    allStates: boolean,
-  ): Outcome {
-    const state = removeMessage(this.#lifecycle, queue, id, at);
-    if (state === undefined) return rejectMissingJob(this.#lifecycle, 'remove', queue, id, at);
-    serveWaiters(queue);
-    return encodeResult(state === 'blocked' && !allStates ? 'delayed' : state);
+    return result(NULL_VALUE);
   }
 
   /** Handles a nack or a failure. Responds with [the message's new state, ms until it is ready]. */
@@ -291,20 +267,23 @@ export class QueueCommands {
   }
 }
 
-/** Returns an error response unless all receipts can be acknowledged, and none of them has been acknowledged before. */
+/**
+ * Returns an error response unless all receipts can be acknowledged, and none of them has been acknowledged before.
+ * A worker sends nothing more for a removed job after this error, so `RULES_V5` also ends the holds of such jobs.
+ */
 export function checkAckedJobsExist(
   lifecycle: MessageLifecycle,
-  queue: string,
-  receipts: readonly (readonly [id: number, delivery: number, ...unknown[]])[],
+  receipts: readonly (readonly [queue: string, id: number, delivery: number, ...unknown[]])[],
+  at: Instant,
 ): Outcome | undefined {
-  for (const [id, delivery] of receipts) {
+  let error: Outcome | undefined;
+  for (const [queue, id, delivery] of receipts) {
     const status = checkAndCountReceipt(lifecycle, queue, id, delivery);
-    const rejection = receiptError(queue, id, status);
-    if (rejection !== undefined) return rejection;
     // A missing message was acknowledged before, so its follow-up messages have already been produced.
-    if (status.location === undefined) return messageNotFound(queue, id);
+    error ??= receiptError(queue, id, status) ?? (status.location ? undefined : messageNotFound(queue, id));
+    if (at.rulesVersion >= RULES_V5 && lifecycle.endHoldOfRemovedJob(queue, id, delivery)) lifecycle.wake(queue);
   }
-  return undefined;
+  return error;
 }
 
 function checkAndCountReceipt(lifecycle: MessageLifecycle, queue: string, id: number, delivery: number): ReceiptStatus {

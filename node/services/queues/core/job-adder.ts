@@ -1,5 +1,3 @@
-/** Adds jobs with named options to the queues of a shard. `check` decides whether all of them can be added. */
-import { encode } from '../../../../protocol/encoding/codec.js';
 import { JOB_OPTIONS, type JobOptionEntry } from '../../../../protocol/schema/services/job-options.js';
 import type { AddResult, AddressedJob } from '../../../../protocol/schema/services/jobs.js';
 import { DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queue-model.js';
@@ -99,11 +97,10 @@ export class JobAdder {
   /** The replacement is a new message, because stored bodies are immutable and ordered by priority and ID. */
   #replace(holder: KeyHolder, job: NewJob, at: Instant): number {
     const lifecycle = this.#lifecycle;
-    const { queue, options } = job;
-    lifecycle.cancel(queue, lifecycle.messages.find(queue)?.find(holder.id) as MessageLocation, at);
-    const delay_ms = options.on_duplicate === 'debounce' ? (options.delay_ms ?? 0) : Math.max(0, holder.due - at.date);
-    const id = this.#produce({ ...job, options: { ...options, delay_ms } }, at);
-    if (lifecycle.events.retentionOf(queue) > 0) lifecycle.events.record(queue, holder.id, 'replaced', encode(id), at);
+    const options = lifecycle.uniqueJobs.replacementOptions(job, holder, at);
+    lifecycle.cancel(job.queue, lifecycle.locate(job.queue, holder.id) as MessageLocation, at);
+    const id = this.#produce({ ...job, options }, at);
+    lifecycle.uniqueJobs.recordReplacement(job.queue, holder.id, id, at);
     return id;
   }
 

@@ -6,7 +6,7 @@ import { queueOrDefault } from '../../../../protocol/schema/services/queue-model
 import type { ChangeFeed } from '../../../engine/change-feed.js';
 import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../../engine/service.js';
 import type { ShardQueueService } from '../queues.js';
-import { rescheduleJob, retryJob } from './job-commands.js';
+import { cancelJobs, rescheduleJob, retryJob, retryJobs } from './job-commands.js';
 import { getJob, listCompletedJobs } from './job-queries.js';
 
 export class JobAdminService implements GroupService<typeof JOB_ADMIN_SERVICE> {
@@ -20,6 +20,12 @@ export class JobAdminService implements GroupService<typeof JOB_ADMIN_SERVICE> {
     this.handlers = {
       'queue.get': ([id], { name }, now) => result(encode(getJob(lifecycle, queueOrDefault(name), id, now))),
       'queue.retry': queues.wrapHandler(([id]: ArgumentOf<'queue.retry'>, context) => retryJob(lifecycle, id, context)),
+      'queue.retry_many': queues.wrapHandler(([jobs]: ArgumentOf<'queue.retry_many'>, { at }) =>
+        retryJobs(lifecycle, jobs, at),
+      ),
+      'queue.discard_many': queues.wrapHandler(([jobs]: ArgumentOf<'queue.discard_many'>, { at }) =>
+        cancelJobs(lifecycle, jobs, at),
+      ),
       'queue.reschedule': queues.wrapHandler(([id, delay_ms]: ArgumentOf<'queue.reschedule'>, context) =>
         rescheduleJob(lifecycle, id, delay_ms, context),
       ),

@@ -1,12 +1,15 @@
-/** Retries and reschedules one job by its ID. */
+/** Retries, cancels and reschedules jobs by their IDs. */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { NULL_VALUE } from '../../../engine/fast-codec.js';
-import { type Outcome, result } from '../../../engine/service.js';
+import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
+import { NULL_VALUE, writeInteger } from '../../../engine/fast-codec.js';
+import { type Instant, type Outcome, result } from '../../../engine/service.js';
+import type { MessageVolume } from '../../messages/counts.js';
 import { hasExpiry } from '../../messages/state-bits.js';
 import { fireTimer } from '../delivery/settlement.js';
-import { queueFullError } from './capacity.js';
+import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
 import type { QueueCommandContext } from './commands.js';
-import { rejectChange, rejectThrottledJob } from './job-errors.js';
+import { rejectChange, rejectMissingJob, rejectThrottledJob } from './job-errors.js';
+import type { JobKey } from './job-feature.js';
 import { dueTimeAfter, type MessageLifecycle, saturatingAdd } from './message-lifecycle.js';
 import { stateNameAt } from './state-names.js';
 
@@ -22,6 +25,49 @@ export function retryJob(lifecycle: MessageLifecycle, id: number, context: Queue
   const state = retried === undefined ? 'dead' : stateNameAt(retried);
   serveWaiters(queue);
   return result(encode(state));
+}
+
+/** Redrives those of the jobs that are dead letters, or none if a queue has no capacity for them. */
+export function retryJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[], at: Instant): Outcome {
+  const volumes = new Map<string, MessageVolume>();
+  const dead = new Map<string, JobKey>();
+  for (const [name, id] of jobs) {
+    const queue = queueOrDefault(name);
+    const location = lifecycle.locate(queue, id);
+    if (location === undefined || stateNameAt(location) !== 'dead' || dead.has(`${id} ${queue}`)) continue;
+    dead.set(`${id} ${queue}`, [queue, id]);
+    const volume = { messages: 1, bytes: location.page.lengthAt(location.slot) };
+    volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, volume));
+  }
+  const full = lifecycle.capacity.checkAddAll(volumes, at);
+  if (full !== undefined) return full;
+  for (const [queue, id] of dead.values()) lifecycle.redrive(queue, [id], at);
+  for (const queue of volumes.keys()) lifecycle.wake(queue);
+  return result(writeInteger(dead.size));
+}
+
+/** Removes a job. `allStates` is false for `queue.remove`, whose clients do not know the state `blocked`. */
+export function cancelJob(
+  lifecycle: MessageLifecycle,
+  id: number,
+  { queue, at, serveWaiters }: QueueCommandContext,
+  allStates: boolean,
+): Outcome {
+  const state = lifecycle.remove(queue, id, at);
+  if (state === undefined) return rejectMissingJob(lifecycle, 'remove', queue, id, at);
+  serveWaiters(queue);
+  return result(encode(state === 'blocked' && !allStates ? 'delayed' : state));
+}
+
+export function cancelJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[], at: Instant): Outcome {
+  let count = 0;
+  for (const [name, id] of jobs) {
+    const queue = queueOrDefault(name);
+    if (lifecycle.remove(queue, id, at) === undefined) continue;
+    lifecycle.wake(queue);
+    count++;
+  }
+  return result(writeInteger(count));
 }
 
 /** Replaces the remaining delay of a delayed job. A delay of 0 promotes the job. */

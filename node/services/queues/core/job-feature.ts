@@ -22,6 +22,17 @@ export const NO_JOBS: readonly JobKey[] = [];
 /** What a blocked job waits for: an earlier job of its message group or of its unique key, or its children. */
 export type BlockReason = 'group' | 'unique' | 'children';
 
+/** Why a message returns to its queue. */
+export type RequeueCause =
+  /** The delivery has failed, which counts towards `max_deliver`. */
+  | 'failed'
+  /** A handler has started the job, but has neither completed nor failed it. */
+  | 'interrupted'
+  /** No handler has started the job since its delivery, or its delay has ended. The job can still expire. */
+  | 'unstarted'
+  /** As `unstarted`, but the worker can still confirm the delivery, and then holds the message again. */
+  | 'unconfirmed';
+
 /** A property of a job that a feature contributes to the job's details. */
 export type JobProperty = readonly [name: string, value: unknown];
 
@@ -44,6 +55,8 @@ export interface JobFeature {
   /** The job was removed, purged or replaced, or has expired. Its rows are deleted after this call. */
   onDeleted?(queue: string, id: number, at: Instant): void;
   onDead?(queue: string, id: number, at: Instant): void;
+  /** The job is ready or delayed again, or its delay has ended. */
+  onRequeued?(queue: string, id: number, cause: RequeueCause, at: Instant): void;
   /** Called once for all dead letters that a command has requeued. */
   onRedriven?(queue: string, ids: readonly number[], at: Instant): void;
   /** The properties that `queue.work` delivers with the job. Their total size must stay below 16 KiB. */
@@ -52,6 +65,8 @@ export interface JobFeature {
   describe?(queue: string, id: number): readonly JobProperty[];
   /** Returns why this feature blocks a job that is not a dead letter, or undefined if it does not. */
   blockReasonOf?(queue: string, id: number): BlockReason | undefined;
+  /** The lowest ID of the jobs in the same queue that were added with this job and wait for it, or else its own ID. */
+  lowestDependentId?(queue: string, id: number): number;
   /** Rebuilds state that is not stored, after a checkpoint of cluster time `time` was loaded. */
   onRestored?(time: number): void;
   /** The earliest cluster time at which `advance` has work, or Infinity. */
@@ -113,6 +128,11 @@ export class JobFeatures {
     if (this.#tables.hasRowsOf(queue)) for (const feature of this.#with.onDead) feature.onDead(queue, id, at);
   }
 
+  onRequeued(queue: string, id: number, cause: RequeueCause, at: Instant): void {
+    if (this.#tables.hasRowsOf(queue))
+      for (const feature of this.#with.onRequeued) feature.onRequeued(queue, id, cause, at);
+  }
+
   onRedriven(queue: string, ids: readonly number[], at: Instant): void {
     if (this.#tables.hasRowsOf(queue)) for (const feature of this.#with.onRedriven) feature.onRedriven(queue, ids, at);
   }
@@ -132,6 +152,10 @@ export class JobFeatures {
     let reason: BlockReason | undefined;
     for (const feature of this.#with.blockReasonOf) reason ??= feature.blockReasonOf(queue, id);
     return reason;
+  }
+
+  lowestDependentId(queue: string, id: number): number {
+    return Math.min(id, ...this.#with.lowestDependentId.map((feature) => feature.lowestDependentId(queue, id)));
   }
 
   onRestored(time: number): void {
@@ -166,6 +190,8 @@ function groupByHook(features: readonly JobFeature[]): FeaturesByHook {
     onCompleted: having('onCompleted'),
     onDeleted: having('onDeleted'),
     onDead: having('onDead'),
+    onRequeued: having('onRequeued'),
+    lowestDependentId: having('lowestDependentId'),
     onRedriven: having('onRedriven'),
     deliveryPropertiesOf: having('deliveryPropertiesOf'),
     describe: having('describe'),

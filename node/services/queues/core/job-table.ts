@@ -2,7 +2,7 @@
 import { tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
-import { plainRow, type RowCodec } from '../../../engine/tables/stored-table.js';
+import { numberRow, plainRow, type RowCodec } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
@@ -18,6 +18,9 @@ export interface JobRowCodec<V> extends Pick<RowCodec<JobKey, V>, 'pack' | 'unpa
   /** The size of the row's data. Replicas must agree on it, so it must never change for a released table. */
   sizeOf(row: V): number;
 }
+
+export const NUMBER_ROW_BYTES = 8;
+export const JOB_NUMBER_ROW: JobRowCodec<number> = { ...numberRow, sizeOf: () => NUMBER_ROW_BYTES };
 
 /** The bytes that a row with `size` bytes of data counts towards the limit. */
 export function jobRowBytes(queue: string, size: number): number {

@@ -82,10 +82,8 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     const lifecycle = this.#lifecycle;
     const jobs = parseJobs(newJobs);
     if ('form' in jobs) return jobs;
-    for (const [queue, id, delivery] of acks) {
-      const invalidReceipt = checkAckedJobsExist(lifecycle, queue, [[id, delivery]]);
-      if (invalidReceipt !== undefined) return invalidReceipt;
-    }
+    const invalidReceipt = checkAckedJobsExist(lifecycle, acks, at);
+    if (invalidReceipt !== undefined) return invalidReceipt;
     const acked = new Set(acks.map(([queue, id]) => `${id} ${queue}`));
     const rejection = this.#adder.check(jobs, at, (queue, id) => acked.has(`${id} ${queue}`));
     if (rejection !== undefined) return rejection;

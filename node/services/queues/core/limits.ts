@@ -28,6 +28,8 @@ export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
   readonly reasons_max: number;
   /** Number of stored errors of dead letters, and separately of retried jobs, from which stack traces are dropped. */
   readonly stacks_max: number;
+  /** Number of messages after which a purge or a redrive continues in another command. */
+  readonly moves_per_command_max: number;
   readonly schedules_max: number;
   readonly job_events_max: number;
   readonly job_events_bytes_max: number;
@@ -57,6 +59,7 @@ export const QUEUE_LIMITS: QueueLimits = {
   dedup_ids_max: limits.dedup_ids_max.value,
   reasons_max: limits.reasons_max.value,
   stacks_max: limits.stacks_max.value,
+  moves_per_command_max: limits.moves_per_command_max.value,
   schedules_max: limits.schedules_max.value,
   job_events_max: limits.job_events_max.value,
   job_events_bytes_max: limits.job_events_bytes_max.value,

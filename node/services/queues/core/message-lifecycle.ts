@@ -5,9 +5,9 @@
  */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
-import { RULES_V4 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { NEW_RECORD, type StateRecord } from '../../messages/message-page.js';
@@ -15,6 +15,7 @@ import type { MessageQueue } from '../../messages/message-queue.js';
 import {
   BLOCKED_DUE_TIME,
   failuresOf,
+  hasExpired,
   hasExpiry,
   incrementFailures,
   markDelivered,
@@ -26,31 +27,28 @@ import {
   withExpiryFlag,
   withState,
 } from '../../messages/state-bits.js';
+import { TIMER_CLOCKS } from '../../messages/store-context.js';
 import type { FailureDetails } from '../delivery/dead-letter-reasons.js';
 import { RETAINED_BODY_BYTES_MAX } from '../events/completed-jobs.js';
-import { type AddOptions, type BlockReason, type JobKey, NO_JOBS } from './job-feature.js';
+import { EntryBudget, TIMERS_PER_ENTRY_MAX } from './entry-budget.js';
+import { type AddOptions, type BlockReason, type JobKey, NO_JOBS, type RequeueCause } from './job-feature.js';
 import { QueueStores } from './queue-stores.js';
+import { stateNameAt } from './state-names.js';
 
 export interface ReceivingWorker {
   readonly session: number;
   readonly visibility_ms: number;
 }
 
-/** Why a message returns to its queue. */
-export type RequeueCause =
-  /** The delivery has failed, which counts towards `max_deliver`. */
-  | 'failed'
-  /** A handler has started the job, but has neither completed nor failed it. */
-  | 'interrupted'
-  /** No handler has started the job since its delivery, or its delay has ended. The job can still expire. */
-  | 'unstarted'
-  /** As `unstarted`, but the worker can still confirm the delivery, and then holds the message again. */
-  | 'unconfirmed';
-
 /** Maximum time that a delivery stays unconfirmed. A worker that blocks its event loop cannot receive the message. */
 const CONFIRMATION_TIMEOUT_MS = 30_000;
 
+/** Reading this much of a body counts as much as firing one timer. */
+const BODY_BYTES_PER_TIMER = 4096;
+
 export class MessageLifecycle extends QueueStores {
+  readonly #expiryBudget = new EntryBudget(TIMERS_PER_ENTRY_MAX);
+
   /**
    * Adds a job and returns its ID. The caller must have checked the queue's capacity. The body is copied.
    * `earlierJobs`: the jobs that the same command has added before, to which an option can refer by position.
@@ -146,6 +144,7 @@ export class MessageLifecycle extends QueueStores {
       latencies.startTiming(queue, id, at.time);
     }
     this.groupThrottles.holdBack(queue, id, at.date);
+    this.features.onRequeued(queue, id, cause, at);
   }
 
   /** Requeues dead letters in the given order, with a failure count of 0, while the queue has capacity. Returns the count. */
@@ -253,11 +252,38 @@ export class MessageLifecycle extends QueueStores {
     this.features.onDeleted(queue, location.id, at);
   }
 
+  /** Cancels a job by its ID. Returns its state, or undefined if it is missing or `reserved` (about to be deleted). */
+  remove(queue: string, id: number, at: Instant): MessageState | undefined {
+    const location = this.locate(queue, id);
+    if (location === undefined || location.page.stateAt(location.slot) === STATES.reserved) return undefined;
+    const state = stateNameAt(location);
+    this.events.recordSinceV4(queue, id, 'removed', at);
+    this.cancel(queue, location, at);
+    return state;
+  }
+
   /** Cancels a job whose `expire_ms` has passed. */
   expire(queue: string, location: MessageLocation, at: Instant): void {
     this.events.recordSinceV4(queue, location.id, 'expired', at);
     this.cancel(queue, location, at);
     this.counts.expired++;
+  }
+
+  /**
+   * Call before each delivery. Expires the first ready jobs if their timers are late, as they are for a job that was
+   * blocked until now. Returns false if an expired job is still first, and so must wait for the next log entry.
+   */
+  expireFirstReady(queue: string, at: Instant): boolean {
+    if (this.messages.nextTimerTime(TIMER_CLOCKS.wall) > at.date || at.rulesVersion < RULES_V5) return true;
+    for (;;) {
+      const first = this.messages.find(queue)?.firstReady();
+      if (first === undefined || !hasExpired(first.page.recordAt(first.slot), at.date)) return true;
+      if (!this.#expiryBudget.isAvailable(at)) return false;
+      this.#expiryBudget.spend(1 + first.body.length / BODY_BYTES_PER_TIMER);
+      this.expire(queue, first, at);
+      // Waking the queue notifies the listeners of its job events.
+      this.wake(queue);
+    }
   }
 
   /** Call when a worker settles the delivery of a removed job. Returns true if that unblocks a message group. */

@@ -8,7 +8,6 @@ import { DEDUP_ID_OVERHEAD_BYTES } from '../deduplication/dedup-window.js';
 import { NEVER_EXPIRES } from '../deduplication/recurring-dedup-ids.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
 import type { QueueLimits } from './limits.js';
-import { removeMessage } from './maintenance.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import { encodeProduceResults } from './wire.js';
 
@@ -87,7 +86,7 @@ export class ProduceHandler {
     const [body, delay_ms, priority, dedupId, expire_ms] = message;
     if (every_ms > 0 && at.hasTimestamp) {
       const existingId = recurringDedupIds.findNonExpiring(queue, dedupId);
-      if (existingId !== undefined) removeMessage(this.#lifecycle, queue, existingId, at);
+      if (existingId !== undefined) this.#lifecycle.remove(queue, existingId, at);
     }
     const id = this.#lifecycle.add(queue, body, { delay_ms, priority, expire_ms, every_ms, group }, at);
     if (!dedup) return id;

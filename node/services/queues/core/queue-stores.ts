@@ -1,5 +1,6 @@
 /** The stores that hold the state of a shard's queues. Only `MessageLifecycle` changes the state of a message. */
 
+import type { Instant } from '../../../engine/service.js';
 import { numberRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { stringKey } from '../../../engine/tables/table-keys.js';
@@ -30,6 +31,7 @@ import { QueueSettingsStore } from './settings.js';
 
 export abstract class QueueStores {
   readonly messages: MessageStore;
+  readonly limits: QueueLimits;
   readonly capacity: QueueCapacity;
   readonly counts: ShardQueueCounts;
   readonly settings: QueueSettingsStore;
@@ -62,6 +64,7 @@ export abstract class QueueStores {
     counts: ShardQueueCounts,
   ) {
     this.messages = messages;
+    this.limits = limits;
     this.capacity = capacity;
     this.counts = counts;
     this.recurringDedupIds = new RecurringDedupIds(tables);
@@ -94,6 +97,7 @@ export abstract class QueueStores {
   // The transitions that these stores cause. They are abstract because the stores cannot import `MessageLifecycle`.
   abstract block(queue: string, location: MessageLocation): void;
   abstract unblock(queue: string, id: number, reason: BlockReason, due?: number): void;
+  abstract cancel(queue: string, location: MessageLocation, at: Instant): void;
   abstract endGroupHold(queue: string, id: number): void;
   abstract reschedule(queue: string, location: MessageLocation, due: number): void;
 

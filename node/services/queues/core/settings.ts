@@ -90,7 +90,7 @@ export class QueueSettingsStore {
     if (invalid !== undefined) return invalid;
     if (isCustom && previous === QUEUE_DEFAULTS && this.#table.size >= this.#queues_max)
       return this.#limitError('have custom settings');
-    if (keep_ms && !events.canRetain(queue))
+    if (keep_ms && !events.canRetain(queue, at))
       return this.#limitError('retain job events; set keep_ms to 0 on another queue');
     if (rate && rates.rateOf(queue) === 0 && rates.size >= this.#queues_max)
       return this.#limitError('have a rate limit');

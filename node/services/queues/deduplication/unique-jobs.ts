@@ -5,29 +5,43 @@
  * A key belongs to a message group, which already runs its jobs one at a time. Only jobs without a message group are
  * therefore blocked here, and no job is ever blocked for both reasons.
  */
+import { encode } from '../../../../protocol/encoding/codec.js';
 import { flag, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { JobOptionValues } from '../../../../protocol/schema/services/job-options.js';
-import { type Outcome, rejection } from '../../../engine/service.js';
+import { RULES_V5 } from '../../../engine/rules.js';
+import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow } from '../../../engine/tables/stored-table.js';
 import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
-import { hasExpiry, STATES, stateOf } from '../../messages/state-bits.js';
-import type { AddOptions, BlockReason, JobFeature, JobProperty, NewJob } from '../core/job-feature.js';
-import { type JobRowCodec, type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
+import { hasExpired, STATES } from '../../messages/state-bits.js';
+import type { AddOptions, BlockReason, JobFeature, JobProperty, NewJob, RequeueCause } from '../core/job-feature.js';
+import {
+  JOB_NUMBER_ROW,
+  type JobRowCodec,
+  type JobTable,
+  type JobTables,
+  jobRowBytes,
+  NUMBER_ROW_BYTES,
+} from '../core/job-table.js';
 import { stateNameAt } from '../core/state-names.js';
+import type { DeliveryNumbers } from '../delivery/delivery-numbers.js';
 import type { GroupHolds } from '../delivery/group-holds.js';
+import type { JobEvents } from '../events/events.js';
 
 /** The part of `MessageLifecycle` that unique jobs use. */
 interface UniqueJobHost {
   readonly jobTables: JobTables;
   readonly groupHolds: GroupHolds;
+  readonly deliveryNumbers: DeliveryNumbers;
+  readonly events: JobEvents;
   locate(queue: string, id: number): MessageLocation | undefined;
   block(queue: string, location: MessageLocation): void;
   unblock(queue: string, id: number, reason: BlockReason, due: number): void;
+  cancel(queue: string, location: MessageLocation, at: Instant): void;
 }
 
 interface UniqueJob {
@@ -49,6 +63,7 @@ export interface KeyHolder {
   readonly bodyBytes: number;
   /** The wall-clock time at which the job's delay or retry backoff ends. 0: no delay. */
   readonly due: number;
+  readonly wasDelivered: boolean;
 }
 
 const SCOPED_KEY = tupleKey('string', 'string', 'string');
@@ -73,10 +88,13 @@ export class UniqueJobs implements JobFeature {
   readonly #jobs: JobTable<UniqueJob>;
   /** The ID of the last job in each list, by queue, message group and key. */
   readonly #lastIds: PagedIndex<ScopedKey, number>;
+  /** The wall-clock time beyond which debouncing cannot postpone a job that has a `max_wait_ms`. */
+  readonly #latestDueTimes: JobTable<number>;
 
   constructor(tables: Tables, lifecycle: UniqueJobHost) {
     this.#lifecycle = lifecycle;
     this.#jobs = lifecycle.jobTables.open('queues.unique', JOB_ROW, { outlivesJob: true });
+    this.#latestDueTimes = lifecycle.jobTables.open('queues.unique.latest', JOB_NUMBER_ROW);
     this.#lastIds = openPagedV5(tables, 'queues.unique.keys', SCOPED_KEY, {
       ...numberRow,
       since: 5,
@@ -92,8 +110,9 @@ export class UniqueJobs implements JobFeature {
     return undefined;
   }
 
-  rowBytesOf({ queue, options: { unique, group = '' } }: NewJob): number {
-    return unique === undefined ? 0 : jobRowBytes(queue, sizeOfRows(group, unique));
+  rowBytesOf({ queue, options: { unique, group = '', max_wait_ms } }: NewJob): number {
+    if (unique === undefined) return 0;
+    return jobRowBytes(queue, sizeOfRows(group, unique)) + (max_wait_ms ? jobRowBytes(queue, NUMBER_ROW_BYTES) : 0);
   }
 
   /** Returns the job of which `job` is a duplicate, or undefined if `job` has no key or its key is free. */
@@ -101,7 +120,7 @@ export class UniqueJobs implements JobFeature {
     const { queue, options } = job;
     const { group = '' } = options;
     let location = this.#locateLast(job);
-    while (location !== undefined && hasExpired(location, date))
+    while (location !== undefined && hasExpiredWaiting(location, date))
       location = this.#lifecycle.locate(queue, this.#rowOf(queue, location.id).previousId);
     if (location === undefined) return undefined;
     const { page, slot } = location;
@@ -110,17 +129,60 @@ export class UniqueJobs implements JobFeature {
     // A job in a message group has no delay to pass on.
     if (state === 'delayed' && group === '') due = page.dueAt(slot);
     if (state === 'blocked') due = this.#rowOf(queue, location.id).due;
-    return { id: location.id, isInFlight: state === 'taken', bodyBytes: page.lengthAt(slot), due };
+    return {
+      id: location.id,
+      isInFlight: state === 'taken',
+      bodyBytes: page.lengthAt(slot),
+      due,
+      wasDelivered: this.#wasDelivered(queue, location),
+    };
+  }
+
+  /** Returns the options with which `job` replaces `holder`. Call it before the holder is deleted. */
+  replacementOptions({ queue, options }: NewJob, holder: KeyHolder, at: Instant): JobOptionValues {
+    // The backoff or quarantine of an old value says nothing about the new one.
+    if (holder.wasDelivered && at.rulesVersion >= RULES_V5) return options;
+    const delay_ms = options.on_duplicate === 'debounce' ? (options.delay_ms ?? 0) : Math.max(0, holder.due - at.date);
+    const latestDue = this.#latestDueTimes.get(queue, holder.id);
+    if (latestDue === undefined) return { ...options, delay_ms };
+    const max_wait_ms = Math.min(options.max_wait_ms ?? latestDue, Math.max(0, latestDue - at.date));
+    // The due time that `replace` keeps can be later, if the job was rescheduled.
+    return {
+      ...options,
+      delay_ms: options.on_duplicate === 'debounce' ? Math.min(delay_ms, max_wait_ms) : delay_ms,
+      max_wait_ms,
+    };
+  }
+
+  recordReplacement(queue: string, id: number, replacementId: number, at: Instant): void {
+    const { events } = this.#lifecycle;
+    if (events.retentionOf(queue) > 0) events.record(queue, id, 'replaced', encode(replacementId), at);
   }
 
   /** Returns the newest job with the key of `job` if it has expired, but is still stored because it is waiting. */
   findExpired(job: NewJob, date: number): MessageLocation | undefined {
     const location = this.#locateLast(job);
-    return location !== undefined && hasExpired(location, date) ? location : undefined;
+    return location !== undefined && hasExpiredWaiting(location, date) ? location : undefined;
   }
 
-  onAdded(queue: string, id: number, { unique, group = '' }: AddOptions): void {
-    if (unique !== undefined) this.#join(queue, id, group, unique, true);
+  onAdded(queue: string, id: number, { unique, group = '', max_wait_ms }: AddOptions, at: Instant): void {
+    if (unique === undefined) return;
+    this.#join(queue, id, group, unique, true);
+    if (max_wait_ms !== undefined)
+      this.#latestDueTimes.put(queue, id, Math.min(at.date + max_wait_ms, Number.MAX_SAFE_INTEGER), true);
+  }
+
+  /** A successor exists only because the job was in flight. Once the job waits again, the successor replaces it. */
+  onRequeued(queue: string, id: number, cause: RequeueCause, at: Instant): void {
+    // The worker of an unconfirmed delivery can still be about to run the job.
+    const job = at.rulesVersion < RULES_V5 || cause === 'unconfirmed' ? undefined : this.#jobs.get(queue, id);
+    if (job === undefined || job.nextId === 0) return;
+    const newest = this.#lifecycle.locate(queue, this.#lastIds.get([queue, job.group, job.key]) ?? 0);
+    // A job that was delivered before is a redriven dead letter, which does not have a newer value.
+    if (newest === undefined || this.#wasDelivered(queue, newest) || hasExpiredWaiting(newest, at.date)) return;
+    const replacementId = newest.id;
+    this.#lifecycle.cancel(queue, this.#lifecycle.locate(queue, id) as MessageLocation, at);
+    this.recordReplacement(queue, id, replacementId, at);
   }
 
   /** Returns the ID of the job with the same key that a unique job waits for, or 0. */
@@ -204,6 +266,10 @@ export class UniqueJobs implements JobFeature {
     return due;
   }
 
+  #wasDelivered(queue: string, { id, page, slot }: MessageLocation): boolean {
+    return this.#lifecycle.deliveryNumbers.lastNumber(queue, id, page.recordAt(slot).bits) > 0;
+  }
+
   #update(queue: string, id: number, change: Partial<UniqueJob>): void {
     this.#jobs.put(queue, id, { ...this.#rowOf(queue, id), ...change });
   }
@@ -219,9 +285,8 @@ export class UniqueJobs implements JobFeature {
 }
 
 /** A blocked or delayed job has no timer for its expiry, so it is deleted only when its turn comes. */
-function hasExpired({ page, slot }: MessageLocation, date: number): boolean {
-  const { bits, expiry } = page.recordAt(slot);
-  return stateOf(bits) === STATES.delayed && hasExpiry(bits) && expiry <= date;
+function hasExpiredWaiting({ page, slot }: MessageLocation, date: number): boolean {
+  return page.stateAt(slot) === STATES.delayed && hasExpired(page.recordAt(slot), date);
 }
 
 /** The names count twice, because they are in the job's row and in the key's row. */
@@ -229,7 +294,10 @@ function sizeOfRows(group: string, key: string): number {
   return FIXED_BYTES + 2 * (Buffer.byteLength(group) + Buffer.byteLength(key));
 }
 
-function describeOptionConflict({ unique, on_duplicate, dedup, group, delay_ms }: JobOptionValues): string | undefined {
+function describeOptionConflict(options: JobOptionValues): string | undefined {
+  const { unique, on_duplicate, dedup, group, delay_ms = 0, max_wait_ms } = options;
+  if (max_wait_ms !== undefined && (on_duplicate !== 'debounce' || max_wait_ms < delay_ms))
+    return "`max_wait_ms` limits debouncing: it needs 'debounce' for duplicates, and must be at least `delay_ms`";
   if (unique === undefined)
     return on_duplicate && `'${on_duplicate}' for duplicates needs a unique key: set \`unique\``;
   if (dedup !== undefined)

@@ -249,7 +249,9 @@ export class Consumers implements JobFeature, Reservations {
     effects: Effects,
   ): Outcome {
     const waiterCount = this.#waiters.lengthOf(queue);
-    const choice = this.#chooseDelivery(queue, command.session, request, waiterCount);
+    const choice = this.#lifecycle.expireFirstReady(queue, at)
+      ? this.#chooseDelivery(queue, command.session, request, waiterCount)
+      : 'later';
     const outcome = this.#deliverMessages(queue, command, request, choice, false, at);
     if (outcome !== undefined) {
       // Other workers were held back until the quarantined message was delivered.
@@ -306,7 +308,7 @@ export class Consumers implements JobFeature, Reservations {
     const worker = needsAck(request) ? { session, visibility_ms: request.visibility_ms } : undefined;
     const deliveries: DeliveryTuple[] = [];
     const messages: number[] = [];
-    for (let bytes = 0; next !== undefined && deliveries.length < limit; next = queue.firstReady()) {
+    for (let bytes = 0; next !== undefined && deliveries.length < limit; ) {
       const properties = this.#propertiesOf(name, next.id, request);
       bytes += next.body.length + (properties?.length ?? 0);
       if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
@@ -314,6 +316,7 @@ export class Consumers implements JobFeature, Reservations {
       const [delivery, failures] = this.#lifecycle.deliver(queue, next, worker, at);
       deliveries.push([id, body, delivery, failures, properties]);
       messages.push(id, delivery);
+      next = this.#lifecycle.expireFirstReady(name, at) ? queue.firstReady() : undefined;
     }
     this.#unconfirmed.put(session, lane, { queue: name, request, messages, didCommandWait });
     return deliveryResponse(request, deliveries);
@@ -336,6 +339,7 @@ export class Consumers implements JobFeature, Reservations {
     if (this.#unservedQueues?.add(queue)) return;
     while (
       this.#waiters.lengthOf(queue) > 0 &&
+      this.#lifecycle.expireFirstReady(queue, at) &&
       hasDeliverable(this.#lifecycle, queue) &&
       allowedDeliveries(this.#lifecycle, queue, at) > 0
     ) {

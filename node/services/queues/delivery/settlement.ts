@@ -1,7 +1,7 @@
 /** Ends deliveries: by acknowledgement, failure, release or rejection, by the end of a session, or by a timer. */
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { ACK_STATUS } from '../../../../protocol/schema/services/queue-model.js';
-import { RULES_V4 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { StateRecord } from '../../messages/message-page.js';
@@ -128,17 +128,18 @@ export function recoverJob(
   else lifecycle.requeue(queue, location, 'interrupted', delay_ms, at);
 }
 
-/** Requeues a message without counting a failure. */
+/** Requeues a message without counting a failure. A worker confirms a delivery before it starts the handler. */
 export function releaseJob(
   lifecycle: MessageLifecycle,
   queue: string,
   location: MessageLocation,
   delay_ms: number,
   at: Instant,
+  wasStarted = at.rulesVersion < RULES_V5 || !isUnconfirmed(location.page.recordAt(location.slot).bits),
 ): void {
   lifecycle.quarantine.remove(queue, location.id);
   lifecycle.events.recordSinceV4(queue, location.id, 'released', at);
-  lifecycle.requeue(queue, location, 'interrupted', delay_ms, at);
+  lifecycle.requeue(queue, location, wasStarted ? 'interrupted' : 'unstarted', delay_ms, at);
 }
 
 /** Moves a message to the dead-letter queue without retrying it. If it is already there, replaces its reason. */

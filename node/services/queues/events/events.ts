@@ -8,7 +8,7 @@ import { JOB_EVENTS, type JobEventKind, LEGACY_EVENTS } from '../../../../protoc
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { ChangeFeed } from '../../../engine/change-feed.js';
 import { fillPage } from '../../../engine/paging.js';
-import { RULES_V4 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import {
   type Command,
   type Effects,
@@ -20,9 +20,9 @@ import {
   result,
   TOO_MANY_PENDING,
 } from '../../../engine/service.js';
-import type { RowCodec } from '../../../engine/tables/stored-table.js';
+import { numberRow, type RowCodec } from '../../../engine/tables/stored-table.js';
 import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../../engine/tables/table.js';
-import { stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
+import { numberKey, stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobFeature } from '../core/job-feature.js';
 import type { QueueLimits } from '../core/limits.js';
@@ -63,6 +63,8 @@ interface EventRetention extends EventRange {
 
 const NO_EVENTS: EventRange = { firstEventNumber: 1, lastEventNumber: 0 };
 
+const FLOOR_KEY = 0;
+
 const RETENTION_FIELDS = tuple(u53, u53, u53);
 const RETENTION_ROW: RowCodec<unknown, EventRetention> = {
   since: 4,
@@ -78,12 +80,16 @@ export class JobEvents implements JobFeature {
   /** Reports each event with its queue and job ID. */
   readonly changes = new ChangeFeed();
   readonly #retentionByQueue: Table<string, EventRetention>;
+  /** The highest event number of the queues whose retention rows were evicted. Empty if there are none. */
+  readonly #eventNumberFloor: Table<number, number>;
   readonly #log: JobEventLog;
   readonly #times: JobTimes;
   readonly #largeBodies: LargeBodies;
   readonly #listeners: EventListeners;
   readonly #limits: QueueLimits;
   // The fields below are derived from the tables, and are not stored.
+  /** The queues whose retention rows only remember their last event number. */
+  readonly #formerQueues: SortedIndex<string, null> = createIndex(stringKey.compare);
   /** The queues by the wall-clock time at which their oldest job event expires. */
   readonly #queuesByExpiry: SortedIndex<readonly [number, string], null> = createIndex(compareExpiryKeys);
   readonly #queuesByEventCount = new UsageRanking((queue) => {
@@ -94,6 +100,7 @@ export class JobEvents implements JobFeature {
 
   constructor(tables: Tables, limits: QueueLimits) {
     this.#retentionByQueue = tables.open('queues.kept', stringKey, RETENTION_ROW);
+    this.#eventNumberFloor = tables.open('queues.kept.floor', numberKey, { ...numberRow, since: 6 });
     this.#log = new JobEventLog(tables);
     this.#times = new JobTimes(tables, limits.job_time_rows_max);
     this.#largeBodies = new LargeBodies(tables, limits.completed_bodies_bytes_max);
@@ -106,6 +113,8 @@ export class JobEvents implements JobFeature {
 
   onRestored(): void {
     this.#listeners.onRestored();
+    for (const [queue, retention] of this.#retentionByQueue.scan())
+      if (isUnused(retention)) this.#formerQueues.put(queue, null);
     for (const [queue, oldest] of this.#log.onRestored()) {
       this.#updateExpiry(queue, undefined, expiryOf(oldest, this.retentionOf(queue)));
       this.#onUsageChanged(queue);
@@ -121,9 +130,11 @@ export class JobEvents implements JobFeature {
     for (const [queue, { keep_ms }] of this.#retentionByQueue.scan()) if (keep_ms > 0) yield queue;
   }
 
-  /** False if the queue has never retained job events, and the shard has reached its limit of such queues. */
-  canRetain(queue: string): boolean {
-    return this.#retentionByQueue.size < this.#limits.queues_max || this.#retentionByQueue.get(queue) !== undefined;
+  /** False if the queue has no retention row, and the shard has no space for one. */
+  canRetain(queue: string, { rulesVersion }: Instant): boolean {
+    if (this.#retentionByQueue.size < this.#limits.queues_max || this.#retentionByQueue.get(queue) !== undefined)
+      return true;
+    return rulesVersion >= RULES_V5 && this.#formerQueues.size > 0;
   }
 
   /** Sets the queue's retention period. Event numbers are not reset, because clients may be listening. */
@@ -134,10 +145,29 @@ export class JobEvents implements JobFeature {
     if (keep_ms === 0) this.changes.report(queue);
     const previous = this.#retentionByQueue.get(queue);
     if (previous === undefined && keep_ms === 0) return;
-    const { firstEventNumber, lastEventNumber } = previous ?? NO_EVENTS;
-    this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
+    const { firstEventNumber, lastEventNumber } = previous ?? this.#allocateEventRange();
+    this.#putRetention(queue, { keep_ms, firstEventNumber, lastEventNumber });
     const oldest = this.#log.oldestTimestamp(queue);
     this.#updateExpiry(queue, expiryOf(oldest, previous?.keep_ms ?? 0), expiryOf(oldest, keep_ms));
+  }
+
+  /** At the limit, evicts the row of a queue that no longer retains events. Its event numbers are never used again. */
+  #allocateEventRange(): EventRange {
+    let floor = this.#eventNumberFloor.get(FLOOR_KEY) ?? 0;
+    const [former] = this.#formerQueues.first() ?? [];
+    if (former !== undefined && this.#retentionByQueue.size >= this.#limits.queues_max) {
+      floor = Math.max(floor, this.eventRangeOf(former).lastEventNumber);
+      this.#eventNumberFloor.put(FLOOR_KEY, floor);
+      this.#retentionByQueue.delete(former);
+      this.#formerQueues.delete(former);
+    }
+    return { firstEventNumber: floor + 1, lastEventNumber: floor };
+  }
+
+  #putRetention(queue: string, retention: EventRetention): void {
+    this.#retentionByQueue.put(queue, retention);
+    if (isUnused(retention)) this.#formerQueues.put(queue, null);
+    else if (this.#formerQueues.size > 0) this.#formerQueues.delete(queue);
   }
 
   /** Records a job event if the queue retains events. Copies `value`. */
@@ -191,9 +221,9 @@ export class JobEvents implements JobFeature {
     return this.#mayHaveTimes(queue) ? this.#times.get(queue, id) : EMPTY_TIMELINE;
   }
 
-  /** A queue keeps its retention row when `keep_ms` returns to 0, and its jobs keep their times. */
+  /** When `keep_ms` returns to 0, jobs keep their times, and the queue keeps its retention row until it is evicted. */
   #mayHaveTimes(queue: string): boolean {
-    return !this.#times.isEmpty && this.#retentionByQueue.get(queue) !== undefined;
+    return !this.#times.isEmpty && (this.#eventNumberFloor.size > 0 || this.#retentionByQueue.get(queue) !== undefined);
   }
 
   /** Returns the body of a completed job, or null if it was too large or has been dropped. */
@@ -405,7 +435,7 @@ export class JobEvents implements JobFeature {
     const oldExpiry = expiryOf(this.#log.oldestTimestamp(queue), keep_ms);
     const removed = this.#log.removeOldest(queue, firstEventNumber, firstEventNumber === lastEventNumber);
     if (removed?.job !== undefined) this.#largeBodies.delete(removed.job.bodyNumber);
-    this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber: firstEventNumber + 1, lastEventNumber });
+    this.#putRetention(queue, { keep_ms, firstEventNumber: firstEventNumber + 1, lastEventNumber });
     this.#updateExpiry(queue, oldExpiry, expiryOf(this.#log.oldestTimestamp(queue), keep_ms));
     this.#onUsageChanged(queue);
     return true;
@@ -426,6 +456,10 @@ export function rejectNotRetained(queue: string): Outcome {
 /** True for the kinds of job events that clients of release 0.2.0 know. */
 export function isLegacyEvent(event: JobEventKind): boolean {
   return (LEGACY_EVENTS as readonly JobEventKind[]).includes(event);
+}
+
+function isUnused({ keep_ms, firstEventNumber, lastEventNumber }: EventRetention): boolean {
+  return keep_ms === 0 && firstEventNumber > lastEventNumber;
 }
 
 function expiryOf(timestamp: number | undefined, keep_ms: number): number | undefined {

@@ -1,22 +1,24 @@
 /**
- * Flows: a parent job is blocked while it has pending children. Each change of a child takes constant time. Once no
- * child is pending, the parent never blocks again and its child records no longer change.
+ * Flows: a parent job is blocked while it has pending children. Only a failure or a redrive of a parent reads all of
+ * its children. Once no child is pending, the parent never blocks again and its child records no longer change.
  */
 import { clipText, oneOf, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { DEAD_CHILD_POLICIES, type DeadChildPolicy } from '../../../../protocol/schema/services/flows.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { RULES_V5 } from '../../../engine/rules.js';
 import type { Instant, Outcome } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
+import type { EntryBudget } from '../core/entry-budget.js';
 import type { AddOptions, BlockReason, JobFeature, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
-import { type JobRowCodec, type JobTable, jobRowBytes } from '../core/job-table.js';
+import { JOB_NUMBER_ROW, type JobRowCodec, type JobTable, jobRowBytes } from '../core/job-table.js';
 import type { QueueLimits } from '../core/limits.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { stateNameAt } from '../core/state-names.js';
 import { type ChildRecord, ChildRecords } from './child-records.js';
 import { checkFlow } from './flow-check.js';
-import { ParentFailures } from './parent-failures.js';
+import { ParentFailures, UNEXAMINED } from './parent-failures.js';
 
 interface ParentRow {
   readonly childCount: number;
@@ -54,6 +56,13 @@ const LINK_ROW: JobRowCodec<ChildLink> = {
   },
 };
 
+/** Values of `Flows.#awaitedChildren` that are no position. The second stands for the first dead child. */
+const NO_CHILD = 2 ** 32;
+const UNRECORDED_CHILD = NO_CHILD + 1;
+/** What examining a child record costs, as a fraction of moving a parent to the dead-letter queue. */
+const RECORD_COST = 1 / 8;
+const RESULT_BYTE_COST = 1 / 4096;
+
 const LIVE: ChildStatus = { status: 'live', result: null, error: '' };
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
 
@@ -64,14 +73,20 @@ export class Flows implements JobFeature {
   readonly #limits: QueueLimits;
   readonly #parents: JobTable<ParentRow>;
   readonly #links: JobTable<ChildLink>;
+  /**
+   * For a parent that has failed: the position of the dead child that failed it, until that child is redriven. If the
+   * parent is redriven first, it waits for that child.
+   */
+  readonly #awaitedChildren: JobTable<number>;
 
   constructor(tables: Tables, lifecycle: MessageLifecycle, limits: QueueLimits) {
     this.#lifecycle = lifecycle;
     this.#limits = limits;
     this.#parents = lifecycle.jobTables.open('queues.flows.parents', PARENT_ROW);
     this.#links = lifecycle.jobTables.open('queues.flows.links', LINK_ROW);
+    this.#awaitedChildren = lifecycle.jobTables.open('queues.flows.awaited', JOB_NUMBER_ROW);
     this.children = new ChildRecords(tables);
-    this.failures = new ParentFailures(tables, lifecycle);
+    this.failures = new ParentFailures(tables, lifecycle, (parent, budget) => this.#examineChildren(parent, budget));
   }
 
   childCountOf(queue: string, id: number): number {
@@ -123,6 +138,21 @@ export class Flows implements JobFeature {
       if (this.blockReasonOf(queue, id) !== undefined) this.#block(queue, id);
       this.#updateChild(queue, id, LIVE, at);
     }
+    if (at.rulesVersion < RULES_V5) return;
+    // Examine the parents only now, because the same command can have redriven their children.
+    for (const id of ids) {
+      if (this.blockReasonOf(queue, id) === undefined) continue;
+      if (this.#awaitedChildren.get(queue, id) === undefined)
+        this.#awaitedChildren.put(queue, id, UNRECORDED_CHILD, true);
+      this.failures.add([queue, id], UNEXAMINED, at);
+    }
+  }
+
+  lowestDependentId(queue: string, id: number): number {
+    let lowest = id;
+    for (let link = this.#links.get(queue, id); link !== undefined; link = this.#links.get(...link.parent))
+      if (link.parent[0] === queue) lowest = link.parent[1];
+    return lowest;
   }
 
   blockReasonOf(queue: string, id: number): BlockReason | undefined {
@@ -165,11 +195,36 @@ export class Flows implements JobFeature {
     this.children.put(parent, position, record);
     const pendingCount = row.pendingCount - countPending(previous, onDead) + countPending(record.status, onDead);
     this.#parents.put(...parent, { ...row, pendingCount, resultBytes: row.resultBytes + (record.result?.length ?? 0) });
+    if (previous === 'dead' && this.#awaitedChildren.get(...parent) === position)
+      this.#awaitedChildren.put(...parent, NO_CHILD);
     if (pendingCount === 0) this.#release(...parent);
-    else if (record.status === 'removed' && onDead !== 'ignore')
-      this.failures.add(parent, `child ${id} of queue ${queue} was removed, was purged or expired`, at);
+    else if (record.status === 'removed' && onDead !== 'ignore') this.failures.add(parent, describeRemoved(record), at);
     else if (record.status === 'dead' && onDead === 'fail')
-      this.failures.add(parent, `child ${id} of queue ${queue} is dead${record.error && `: ${record.error}`}`, at);
+      this.failures.add(parent, at.rulesVersion < RULES_V5 ? describeDead(record) : UNEXAMINED, at);
+  }
+
+  /** Returns why a child other than the awaited one cannot run. If that child is dead, it becomes the awaited one. */
+  #examineChildren(parent: JobKey, budget: EntryBudget): string | undefined {
+    const { childCount, pendingCount } = this.#parents.get(...parent) as ParentRow;
+    const removed: ChildRecord[] = [];
+    const failed: (readonly [position: number, record: ChildRecord])[] = [];
+    // The policy of a removed child is gone with its link, so count those that the parent still waits for.
+    let pendingRemovedCount = pendingCount;
+    for (let position = 0; position < childCount; position++) {
+      const record = this.children.get(parent, position) as ChildRecord;
+      budget.spend(RECORD_COST + (record.result?.length ?? 0) * RESULT_BYTE_COST);
+      const onDead = record.status === 'dead' ? this.#links.get(record.queue, record.id)?.onDead : undefined;
+      if (record.status === 'removed') removed.push(record);
+      else pendingRemovedCount -= countPending(record.status, onDead ?? 'wait');
+      if (onDead === 'fail') failed.push([position, record]);
+    }
+    if (pendingRemovedCount > 0)
+      return describeRemoved(pendingRemovedCount === removed.length ? removed[0] : undefined);
+    const recorded = this.#awaitedChildren.get(...parent) ?? NO_CHILD;
+    const awaited = recorded === UNRECORDED_CHILD ? (failed[0]?.[0] ?? NO_CHILD) : recorded;
+    const [position = awaited, record] = failed.find(([other]) => other !== awaited) ?? [];
+    this.#awaitedChildren.put(...parent, position);
+    return record && describeDead(record);
   }
 
   /** Copies the result out of its log entry, or replaces it with an error text if it exceeds a limit. */
@@ -205,4 +260,12 @@ export class Flows implements JobFeature {
 /** Returns 1 if a parent must wait for a child with this status, and otherwise 0. */
 function countPending(status: ChildRecord['status'], onDead: DeadChildPolicy): number {
   return status === 'live' || (status !== 'completed' && onDead !== 'ignore') ? 1 : 0;
+}
+
+function describeDead({ queue, id, error }: ChildRecord): string {
+  return `child ${id} of queue ${queue} is dead${error && `: ${error}`}`;
+}
+
+function describeRemoved(child: ChildRecord | undefined): string {
+  return `${child ? `child ${child.id} of queue ${child.queue}` : 'a child'} was removed, was purged or expired`;
 }

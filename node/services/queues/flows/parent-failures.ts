@@ -19,14 +19,22 @@ import { rejectJob } from '../delivery/settlement.js';
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
 const FAILURES_PER_ENTRY_MAX = 1000;
 
+/** Takes the place of a reason for a parent whose children must first be examined. */
+export const UNEXAMINED = '';
+
+/** Returns why a blocked parent must fail, or undefined. It must spend the budget for the child records that it reads. */
+export type ExamineChildren = (parent: JobKey, budget: EntryBudget) => string | undefined;
+
 export class ParentFailures {
   /** The failure reason of each parent that must still be moved. */
   readonly #queued: PagedIndex<JobKey, string>;
   readonly #lifecycle: MessageLifecycle;
   readonly #budget = new EntryBudget(FAILURES_PER_ENTRY_MAX);
+  readonly #examineChildren: ExamineChildren;
   #isRunning = false;
 
-  constructor(tables: Tables, lifecycle: MessageLifecycle) {
+  constructor(tables: Tables, lifecycle: MessageLifecycle, examineChildren: ExamineChildren) {
+    this.#examineChildren = examineChildren;
     this.#queued = openPagedV5(tables, 'queues.flows.failures', tupleKey('string', 'number'), {
       ...plainRow(text(REASON_LENGTH_MAX)),
       since: 5,
@@ -58,12 +66,14 @@ export class ParentFailures {
   }
 
   /** If the dead-letter queue is full, the parent stays blocked. */
-  #fail([queue, id]: JobKey, reason: string, at: Instant): void {
+  #fail([queue, id]: JobKey, queuedReason: string, at: Instant): void {
     const lifecycle = this.#lifecycle;
     const location = lifecycle.messages.find(queue)?.find(id);
     if (location === undefined || stateNameAt(location) !== 'blocked') return;
     if (!lifecycle.capacity.canAddDeadLetter(queue, location.page.lengthAt(location.slot))) return;
-    rejectJob(lifecycle, queue, location, reason, at);
+    const reason = queuedReason === UNEXAMINED ? this.#examineChildren([queue, id], this.#budget) : queuedReason;
+    if (reason === undefined) return;
+    rejectJob(lifecycle, queue, location, clipText(reason, REASON_LENGTH_MAX), at);
     // Waking the queue also notifies the listeners of its job events.
     lifecycle.wake(queue);
   }

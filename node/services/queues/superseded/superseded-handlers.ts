@@ -4,7 +4,7 @@ import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
 import { fromPositional, toPositional } from '../../../../protocol/schema/services/queue-settings.js';
 import type { SUPERSEDED_OPERATIONS } from '../../../../protocol/schema/services/queue-superseded.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import type { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import {
   type Command,
@@ -14,15 +14,11 @@ import {
   type Position,
   result,
 } from '../../../engine/service.js';
+import type { MessageQueue } from '../../messages/message-queue.js';
 import { STATES } from '../../messages/state-bits.js';
-import {
-  DEFAULT_PURGE_MASK,
-  encodeResult,
-  type QueueCommandContext,
-  type QueueCommands,
-  withQueueName,
-} from '../core/commands.js';
-import { firstMessageIds, purgeMessages } from '../core/maintenance.js';
+import { DEFAULT_PURGE_MASK, purgeMessages, redrivePage } from '../core/bulk-operations.js';
+import { encodeResult, type QueueCommandContext, type QueueCommands, withQueueName } from '../core/commands.js';
+import { cancelJob } from '../core/job-commands.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { getJobStatus, peekMessages } from '../core/queries.js';
 import { LEGACY_STATE_MASKS } from '../core/state-names.js';
@@ -61,7 +57,12 @@ export function createSupersededHandlers(service: QueueService): SupersededHandl
       ([rate], context) => service.commands.changeSettings({ rate }, context) ?? encodeResult(rate),
     ),
     'queue.purge': service.wrapHandler((argument, context) => purge(service.lifecycle, argument, context)),
-    'queue.remove': service.wrapHandler((argument, context) => service.commands.remove(argument, context, false)),
+    'queue.remove': service.wrapHandler(([id], context) => cancelJob(service.lifecycle, id, context, false)),
+    'queue.redrive': service.wrapHandler(([limit], context) => {
+      const page = redrivePage(service.lifecycle, limit, null, context);
+      if ('form' in page) return page;
+      return encodeResult([page.count, service.lifecycle.countInStates(context.queue, LEGACY_STATE_MASKS.dead)]);
+    }),
     'queue.look': withQueueName((argument, queue, now) =>
       result(encode(peekMessages(service.lifecycle, queue, argument, false, now))),
     ),
@@ -87,11 +88,7 @@ function purge(
 ): Outcome {
   const stateMask = state === '' ? DEFAULT_PURGE_MASK : LEGACY_STATE_MASKS[state] & ~(1 << STATES.reserved);
   const countBefore = lifecycle.countInStates(queue, stateMask);
-  const ids = firstMessageIds(
-    lifecycle.messages.find(queue),
-    stateMask,
-    QUEUE_SERVICE.limits.moves_per_command_max.value,
-  );
+  const ids = firstMessageIds(lifecycle.messages.find(queue), stateMask, lifecycle.limits.moves_per_command_max);
   const count = ids.length;
   purgeMessages(lifecycle, queue, ids, at);
   // Count before serving waiters, which can put other messages in flight. Under `RULES_V4`, also exclude the jobs
@@ -99,4 +96,14 @@ function purge(
   const remaining = at.rulesVersion >= RULES_V4 ? countBefore - count : lifecycle.countInStates(queue, stateMask);
   serveWaiters(queue);
   return encodeResult([count, remaining]);
+}
+
+/** Returns the IDs of the first `limit` messages that match `stateMask`, in delivery order. */
+function firstMessageIds(queue: MessageQueue | undefined, stateMask: number, limit: number): number[] {
+  const ids: number[] = [];
+  for (const [{ id }] of queue?.messagesAfter(Number.POSITIVE_INFINITY, 0, stateMask) ?? []) {
+    if (ids.length >= limit) break;
+    ids.push(id);
+  }
+  return ids;
 }

@@ -55,7 +55,7 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
   ): Outcome {
     const lifecycle = this.#lifecycle;
     if (lifecycle.endHoldOfRemovedJob(queue, id, delivery)) serveWaiters(queue);
-    const invalidReceipt = checkAckedJobsExist(lifecycle, queue, [[id, delivery]]);
+    const invalidReceipt = checkAckedJobsExist(lifecycle, [[queue, id, delivery]], at);
     if (invalidReceipt !== undefined) return invalidReceipt;
     const group = isGroupOnly ? lifecycle.groups.groupOf(queue, id) : '';
     const isDelayedAlone = isGroupOnly && group === '';

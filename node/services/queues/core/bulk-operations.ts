@@ -1,0 +1,111 @@
+/**
+ * Purges and redrives, which can need several commands. Other commands run in between, so a cursor limits each
+ * operation to the jobs that existed when it began.
+ */
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
+import type { Instant, Outcome } from '../../../engine/service.js';
+import { queueFullError } from './capacity.js';
+import { encodeResult, type QueueCommandContext } from './commands.js';
+import type { MessageLifecycle } from './message-lifecycle.js';
+import { STATE_MASKS } from './state-names.js';
+
+/** The states that a purge removes by default: all except in-flight messages. */
+export const DEFAULT_PURGE_MASK = STATE_MASKS.ready | STATE_MASKS.delayed | STATE_MASKS.blocked | STATE_MASKS.dead;
+
+type RedriveCursor = ArgumentOf<'queue.redrive_page'>[1];
+
+/** Purges one page of the jobs that have an ID below `belowId` (0: all) and a state in `stateMask`. */
+export function purgePage(
+  lifecycle: MessageLifecycle,
+  stateMask: number,
+  belowId: number,
+  { queue, at, serveWaiters }: QueueCommandContext,
+): Outcome {
+  const { moves_per_command_max: page_max } = lifecycle.limits;
+  const end = belowId || lifecycle.ids.last(queue) + 1;
+  const select = (mask: number, limit: number) => selectBelow(lifecycle, queue, end, mask, limit, at);
+  // A job that waits for a purged job must not reach a worker before a later page. If the purge covers blocked jobs,
+  // they therefore go first. Otherwise the highest IDs go first, so that later pages skip the unblocked jobs.
+  const otherStates = stateMask & ~STATE_MASKS.blocked;
+  const blockedGoFirst = at.rulesVersion >= RULES_V5 && otherStates !== 0 && otherStates !== stateMask;
+  const ids = select(blockedGoFirst ? STATE_MASKS.blocked : stateMask, page_max);
+  if (blockedGoFirst) ids.push(...select(otherStates, page_max - ids.length));
+  purgeMessages(lifecycle, queue, ids, at);
+  serveWaiters(queue);
+  return encodeResult([ids.length, ids.length < page_max ? 0 : blockedGoFirst ? end : ids.at(-1)]);
+}
+
+/** Returns the `limit` highest matching IDs below `end`, descending. `RULES_V5` adds the rest of the last job's flow. */
+function selectBelow(
+  { messages, features, limits }: MessageLifecycle,
+  queue: string,
+  end: number,
+  stateMask: number,
+  limit: number,
+  { rulesVersion }: Instant,
+): number[] {
+  const messageQueue = messages.find(queue);
+  if (messageQueue === undefined || limit <= 0 || messageQueue.countInStates(stateMask) === 0) return [];
+  const ids = messageQueue.idsBelow(end, stateMask, limit);
+  if (ids.length < limit || rulesVersion < RULES_V5) return ids;
+  // One command adds all jobs of a flow, so only the last flow of a page can continue below it.
+  for (let checked = Math.max(0, ids.length - limits.flow_jobs_max); checked < ids.length; ) {
+    const last = ids.at(-1) as number;
+    let lowest = last;
+    while (checked < ids.length) lowest = Math.min(lowest, features.lowestDependentId(queue, ids[checked++] as number));
+    if (lowest < last) ids.push(...messageQueue.idsBelow(last, stateMask, last - lowest).filter((id) => id >= lowest));
+  }
+  return ids;
+}
+
+export function purgeMessages(lifecycle: MessageLifecycle, queue: string, ids: readonly number[], at: Instant): void {
+  // A flow's parent has a lower ID than its children. It goes first, or the removal of a child would fail it.
+  for (const id of at.rulesVersion >= RULES_V4 ? [...ids].sort((a, b) => a - b) : ids) {
+    const location = lifecycle.locate(queue, id);
+    if (location !== undefined) lifecycle.cancel(queue, location, at);
+  }
+  lifecycle.events.recordMany(queue, ids, 'purged', at);
+}
+
+/** Redrives up to `limit` (0: a full page) of the dead letters that follow `cursor`. Returns an error if none fits. */
+export function redrivePage(
+  lifecycle: MessageLifecycle,
+  limit: number,
+  cursor: RedriveCursor,
+  { queue, at, serveWaiters }: QueueCommandContext,
+): { readonly count: number; readonly next: RedriveCursor } | Outcome {
+  const start = cursor ?? [PRIORITY.highest, 0, lifecycle.ids.last(queue)];
+  const page_max = Math.min(limit || Number.POSITIVE_INFINITY, lifecycle.limits.moves_per_command_max);
+  const page = deadLettersAfter(lifecycle, queue, start, page_max);
+  const ids = page.map(([, id]) => id);
+  const count = ids.length === 0 ? 0 : lifecycle.redrive(queue, ids, at);
+  if (count === 0 && ids.length > 0)
+    return queueFullError(queue, `cannot redrive dead letters: queue ${queue} is full`);
+  serveWaiters(queue);
+  const last = page[count - 1];
+  const isComplete = last === undefined || (count === page.length && count < page_max);
+  return { count, next: isComplete ? null : [...last, start[2]] };
+}
+
+function deadLettersAfter(
+  { messages }: MessageLifecycle,
+  queue: string,
+  [firstPriority, afterId, lastId]: NonNullable<RedriveCursor>,
+  limit: number,
+): [priority: number, id: number][] {
+  const messageQueue = messages.find(queue);
+  const page: [number, number][] = [];
+  if (messageQueue === undefined || messageQueue.countInStates(STATE_MASKS.dead) === 0) return page;
+  for (let priority = Math.min(firstPriority, PRIORITY.highest); priority >= PRIORITY.lowest; priority--)
+    for (const { id } of messageQueue.messagesWithPriority(
+      priority,
+      priority === firstPriority ? afterId : 0,
+      STATE_MASKS.dead,
+    )) {
+      if (id > lastId) break;
+      if (page.push([priority, id]) === limit) return page;
+    }
+  return page;
+}
