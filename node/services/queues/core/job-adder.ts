@@ -101,6 +101,8 @@ export class JobAdder {
     lifecycle.cancel(job.queue, lifecycle.locate(job.queue, holder.id) as MessageLocation, at);
     const id = this.#produce({ ...job, options }, at);
     lifecycle.uniqueJobs.recordReplacement(job.queue, holder.id, id, at);
+    // If the holder was a redriven dead letter, it can have been waiting for a job that is not in flight.
+    lifecycle.uniqueJobs.replaceIfOutdated(job.queue, lifecycle.uniqueJobs.previousIdOf(job.queue, id), at);
     return id;
   }
 

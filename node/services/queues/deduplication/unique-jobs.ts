@@ -172,16 +172,23 @@ export class UniqueJobs implements JobFeature {
       this.#latestDueTimes.put(queue, id, Math.min(at.date + max_wait_ms, Number.MAX_SAFE_INTEGER), true);
   }
 
-  /** A successor exists only because the job was in flight. Once the job waits again, the successor replaces it. */
+  /** The worker of an unconfirmed delivery can still be about to run the job, so that job stays. */
   onRequeued(queue: string, id: number, cause: RequeueCause, at: Instant): void {
-    // The worker of an unconfirmed delivery can still be about to run the job.
-    const job = at.rulesVersion < RULES_V5 || cause === 'unconfirmed' ? undefined : this.#jobs.get(queue, id);
-    if (job === undefined || job.nextId === 0) return;
-    const newest = this.#lifecycle.locate(queue, this.#lastIds.get([queue, job.group, job.key]) ?? 0);
-    // A job that was delivered before is a redriven dead letter, which does not have a newer value.
-    if (newest === undefined || this.#wasDelivered(queue, newest) || hasExpiredWaiting(newest, at.date)) return;
-    const replacementId = newest.id;
-    this.#lifecycle.cancel(queue, this.#lifecycle.locate(queue, id) as MessageLocation, at);
+    if (cause !== 'unconfirmed') this.replaceIfOutdated(queue, id, at);
+  }
+
+  /** Under `RULES_V5`, a successor waits only for a job in flight. It replaces a job that is ready or delayed. */
+  replaceIfOutdated(queue: string, id: number, at: Instant): void {
+    const job = at.rulesVersion < RULES_V5 ? undefined : this.#jobs.get(queue, id);
+    const location = job?.nextId ? this.#lifecycle.locate(queue, id) : undefined;
+    if (job === undefined || location === undefined || !['ready', 'delayed'].includes(stateNameAt(location))) return;
+    const replacementId = [this.#lastIds.get([queue, job.group, job.key]) ?? 0, job.nextId].find((otherId) => {
+      const other = this.#lifecycle.locate(queue, otherId);
+      // A job that was delivered before is a redriven dead letter, whose value is not newer.
+      return other !== undefined && !this.#wasDelivered(queue, other) && !hasExpiredWaiting(other, at.date);
+    });
+    if (replacementId === undefined) return;
+    this.#lifecycle.cancel(queue, location, at);
     this.recordReplacement(queue, id, replacementId, at);
   }
 
