@@ -31,6 +31,7 @@ import { FILE_MUTATIONS } from './definitions/files.js';
 import { FLOW_MUTATIONS } from './definitions/flows.js';
 import { HEALTH_MUTATIONS } from './definitions/health.js';
 import { JOB_ADMIN_MUTATIONS } from './definitions/job-admin.js';
+import { JOB_INTERACTION_MUTATIONS } from './definitions/job-interactions.js';
 import { JOB_QUEUE_MUTATIONS } from './definitions/job-queues.js';
 import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
@@ -61,6 +62,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...QUEUE_MUTATIONS,
   ...JOB_ADMIN_MUTATIONS,
   ...FLOW_MUTATIONS,
+  ...JOB_INTERACTION_MUTATIONS,
   ...TRANSACTION_MUTATIONS,
   ...LOCK_MUTATIONS,
   ...LEADER_ELECTION_MUTATIONS,

@@ -74,6 +74,8 @@ export function createQueueShard(limits: Partial<QueueLimits> = {}, useOldRules 
       return row?.slice(1, 5) ?? [0, 0, 0, 0];
     },
     end: (...sessions: number[]) => replica.apply(encodeSweepEntry(1000, sessions)),
+    /** Returns the names of the tables that have rows. */
+    tableNames: () => [...new Set([...tables.rows()].map(([key]) => key.toString('utf8', 0, key.indexOf(0))))],
     switchRules: (version: number) =>
       replica.machine.applyEntry(encodeTickEntry(), { index: ++replica.index, term: 1, time: replica.time, version }),
     /** Simulates cluster downtime of `ms`, in which only the wall clock advances. */
