@@ -12,8 +12,9 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Fence } from '../../protocol/schema/fence.js';
 import { writeAccess } from '../../protocol/schema/primitives/permissions.js';
 import type { WaitClaim } from './claims.js';
+import { indexBy } from './tables/indexes.js';
 import { plainRow } from './tables/stored-table.js';
-import { createIndex, type SortedIndex, type Table } from './tables/table.js';
+import type { ReadonlyIndex, Table } from './tables/table.js';
 import { pairKey, tupleKey } from './tables/table-keys.js';
 import type { Tables } from './tables/tables.js';
 
@@ -31,18 +32,14 @@ const FENCE = tuple(text(LIMITS.name_length_max), u53);
 export class FencedWaits {
   /** The lock name and fencing token of each waiting command, keyed by session and sequence number. */
   readonly #fenceByCommand: Table<readonly [number, number], readonly [string, number]>;
-  readonly #byFence: SortedIndex<FencedWaitKey, true> = createIndex(waitKey.compare);
+  readonly #byFence: ReadonlyIndex<FencedWaitKey, unknown>;
 
   constructor(tables: Tables) {
     this.#fenceByCommand = tables.open('fences.waits', pairKey, plainRow(FENCE));
-  }
-
-  onRestored(): void {
-    for (const [command, fence] of this.#fenceByCommand.scan()) this.#byFence.put([...fence, ...command], true);
+    this.#byFence = indexBy(this.#fenceByCommand, waitKey, (command, fence) => [...fence, ...command]);
   }
 
   add({ lock, token, session, lane }: FencedWait): void {
-    this.#byFence.put([lock, token, session, lane], true);
     this.#fenceByCommand.put([session, lane], [lock, token]);
   }
 
@@ -61,11 +58,7 @@ export class FencedWaits {
   }
 
   remove(session: number, lane: number): void {
-    if (this.#fenceByCommand.size === 0) return;
-    const fence = this.#fenceByCommand.get([session, lane]);
-    if (fence === undefined) return;
-    this.#byFence.delete([...fence, session, lane]);
-    this.#fenceByCommand.delete([session, lane]);
+    if (this.#fenceByCommand.size > 0) this.#fenceByCommand.delete([session, lane]);
   }
 
   removeSession(session: number): void {

@@ -4,8 +4,9 @@
  */
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';
 import { type GroupResourceUsage, type Outcome, rejection } from './service.js';
+import { indexBy } from './tables/indexes.js';
 import { numberRow } from './tables/stored-table.js';
-import { createIndex, lowestKeyElement, type SortedIndex, type Table } from './tables/table.js';
+import { lowestKeyElement, type ReadonlyIndex, type Table } from './tables/table.js';
 import { stringKey, tupleKey } from './tables/table-keys.js';
 import type { Tables } from './tables/tables.js';
 
@@ -20,14 +21,12 @@ const FLOOR_KEY = 'floor';
 
 type LockToken = readonly [token: number, lock: string];
 
-const lockTokenKey = tupleKey('number', 'string');
-
 /** Returns the lowest fencing token that any lock holder can have, as of the state before the entry at `index`. */
 export type TokenFloorSource = (index: number) => number;
 
 export class FencingTokens {
   readonly #highestTokenByLock: Table<string, number>;
-  readonly #byToken: SortedIndex<LockToken, true> = createIndex(lockTokenKey.compare);
+  readonly #byToken: ReadonlyIndex<LockToken, number>;
   readonly #tokenFloorTable: Table<string, number>;
   readonly #locks_max: number;
   readonly #tokenFloorSource: TokenFloorSource | undefined;
@@ -35,13 +34,10 @@ export class FencingTokens {
   /** Only the Raft group that stores the locks passes `ownFloor`. Shards get their minimum from `raiseFloor`. */
   constructor(tables: Tables, locks_max: number = TRACKED_LOCKS_MAX, ownFloor?: TokenFloorSource) {
     this.#highestTokenByLock = tables.open('fences.seen', stringKey, numberRow);
+    this.#byToken = indexBy(this.#highestTokenByLock, tupleKey('number', 'string'), (lock, token) => [token, lock]);
     this.#tokenFloorTable = tables.open('fences.numbers', stringKey, numberRow);
     this.#locks_max = locks_max;
     this.#tokenFloorSource = ownFloor;
-  }
-
-  onRestored(): void {
-    for (const [lock, token] of this.#highestTokenByLock.scan()) this.#byToken.put([token, lock], true);
   }
 
   get size(): number {
@@ -65,9 +61,7 @@ export class FencingTokens {
     const floor = this.floor(index);
     if (token < highest || token < floor) return rejectStaleToken(fence, highest, floor);
     if (token === highest) return undefined;
-    if (highest > 0) {
-      this.#byToken.delete([highest, lock]);
-    } else {
+    if (highest === 0) {
       this.#prune(floor, TOKENS_PRUNED_PER_NEW_LOCK);
       if (this.#highestTokenByLock.size >= this.#locks_max)
         return rejection(
@@ -76,7 +70,6 @@ export class FencingTokens {
         );
     }
     this.#highestTokenByLock.put(lock, token);
-    this.#byToken.put([token, lock], true);
     return undefined;
   }
 
@@ -96,7 +89,6 @@ export class FencingTokens {
       if (lowest === undefined) return;
       const [token, lock] = lowest;
       if (token >= floor) return;
-      this.#byToken.delete(lowest);
       this.#highestTokenByLock.delete(lock);
     }
   }

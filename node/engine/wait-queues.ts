@@ -1,8 +1,7 @@
-/** FIFO wait queues of commands, one per queue or semaphore name. Each command has a deadline in cluster time. */
-import { addCount } from '../../protocol/util/maps.js';
+import { indexBy, totalsBy } from './tables/indexes.js';
 import type { RowCodec } from './tables/stored-table.js';
-import { createIndex, lowestKeyElement, type SortedIndex, type Table } from './tables/table.js';
-import { comparePairs, type TupleKey, tupleKey } from './tables/table-keys.js';
+import { lowestKeyElement, type ReadonlyIndex, type Table } from './tables/table.js';
+import { pairKey, type TupleKey, tupleKey } from './tables/table-keys.js';
 import type { Tables } from './tables/tables.js';
 
 export interface Waiter {
@@ -24,20 +23,25 @@ type WaiterKey = TupleKey<readonly ['string', 'number']>;
 /** The row codec of a wait queue table. The waiter's name and log index are in the key. */
 export type WaiterCodec<W> = RowCodec<WaiterKey, W>;
 
+/** Returns the fields of a waiter that its key stores, for `recordRow`. */
+export function waiterKeyFields([name, logIndex]: WaiterKey): Pick<Waiter, 'name' | 'logIndex'> {
+  return { name, logIndex };
+}
+
 export class WaitQueues<W extends Waiter = Waiter> {
   /** All wait queues, ordered by name and then by arrival. */
   readonly #table: Table<WaiterKey, W>;
-  /** Derived from the table: waiters by (deadline, log index) and by (session, sequence number), and queue lengths. */
-  readonly #byDeadline: SortedIndex<WaiterIndexKey, W> = createIndex(comparePairs);
-  readonly #byCommand: SortedIndex<WaiterIndexKey, W> = createIndex(comparePairs);
-  readonly #lengthByName = new Map<string, number>();
+  /** The waiters by (deadline, log index). */
+  readonly #byDeadline: ReadonlyIndex<WaiterIndexKey, W>;
+  /** The waiters by (session, sequence number). */
+  readonly #byCommand: ReadonlyIndex<WaiterIndexKey, W>;
+  readonly #lengthByName: ReadonlyMap<string, number>;
 
   constructor(tables: Tables, tableName: string, row: WaiterCodec<W>) {
     this.#table = tables.open(tableName, WAITER_KEY, row);
-  }
-
-  onRestored(): void {
-    for (const waiter of this.all()) this.#addToIndexes(waiter);
+    this.#byDeadline = indexBy(this.#table, pairKey, (_, { deadline, logIndex }) => [deadline, logIndex]);
+    this.#byCommand = indexBy(this.#table, pairKey, (_, { session, lane }) => [session, lane]);
+    this.#lengthByName = totalsBy(this.#table, ([name]) => name);
   }
 
   get size(): number {
@@ -59,14 +63,10 @@ export class WaitQueues<W extends Waiter = Waiter> {
 
   add(waiter: W): void {
     this.#table.put([waiter.name, waiter.logIndex], waiter);
-    this.#addToIndexes(waiter);
   }
 
-  remove({ name, logIndex, session, lane, deadline }: W): void {
+  remove({ name, logIndex }: W): void {
     this.#table.delete([name, logIndex]);
-    this.#byDeadline.delete([deadline, logIndex]);
-    this.#byCommand.delete([session, lane]);
-    addCount(this.#lengthByName, name, -1);
   }
 
   /** Removes and returns a command's waiter. Returns undefined if the command is not waiting. */
@@ -111,13 +111,6 @@ export class WaitQueues<W extends Waiter = Waiter> {
 
   *ofSession(session: number): IterableIterator<W> {
     for (const [, waiter] of this.#byCommand.scan([session, 0], [session + 1, 0])) yield waiter;
-  }
-
-  #addToIndexes(waiter: W): void {
-    const { name, logIndex, session, lane, deadline } = waiter;
-    this.#byDeadline.put([deadline, logIndex], waiter);
-    this.#byCommand.put([session, lane], waiter);
-    this.#lengthByName.set(name, this.lengthOf(name) + 1);
   }
 
   #removeIfPresent(waiter: W | undefined): W | undefined {

@@ -160,8 +160,6 @@ export class GroupMachine {
     this.timeline.onRestored();
     this.rules.onRestored();
     this.#lanes.onRestored();
-    this.fences.onRestored();
-    this.#fencedWaits.onRestored();
     for (const service of this.#services) service.onRestored?.(time);
   }
 

@@ -8,23 +8,21 @@ import type { Tables } from '../../node/engine/tables/tables.js';
 import { openPermits, openPermitWaiters, openSemaphores } from '../../node/services/semaphores/semaphores.js';
 import type { SessionService } from '../../node/services/sessions/sessions.js';
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
+import { encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { responseOf } from '../support/services/test-replica.js';
 import { InvariantViolation } from './invariant-violation.js';
-
-interface SemaphoreRow {
-  readonly limit: number;
-  readonly held: number;
-}
 
 type PermitKey = readonly [session: number, owner: number, name: string];
 
 const ACQUIRE_OPERATION = OPERATIONS['sem.acquire'].number;
+const FIND_OPERATION = OPERATIONS['sem.find'].number;
 
 /** Checks the semaphore tables while the coordination group's log is replayed. */
 export class SemaphoreChecker {
   readonly #machine: GroupMachine;
   readonly #sessions: SessionService;
-  readonly #semaphores: Table<string, SemaphoreRow>;
+  readonly #semaphores: Table<string, number>;
   readonly #permits: Table<PermitKey, number>;
   readonly #waitQueues: ReturnType<typeof openPermitWaiters>;
   /** Commands that have completed. A retry returns the cached response, even if other requests are waiting by then. */
@@ -46,19 +44,19 @@ export class SemaphoreChecker {
         throw new InvariantViolation(`${permits} permits of ${name} are held by session ${session}, which has ended`);
       heldBySemaphore.set(name, (heldBySemaphore.get(name) ?? 0) + permits);
     }
-    for (const [name, row] of this.#semaphores.scan()) {
-      const { limit, held } = row;
-      const ownersTotal = heldBySemaphore.get(name) ?? 0;
-      if (held !== ownersTotal)
-        throw new InvariantViolation(`${name} counts ${held} permits as held, but its owners hold ${ownersTotal}`);
+    for (const [name, limit] of this.#semaphores.scan()) {
+      const held = heldBySemaphore.get(name) ?? 0;
       if (held > limit)
         throw new InvariantViolation(`Exclusion: ${held} permits of ${name} are held, but the limit is ${limit}`);
-      this.#checkWaiters(name, row, time);
+      const [, free] = responseOf(this.#machine.read(FIND_OPERATION, encode([name]))) as number[];
+      if (free !== limit - held)
+        throw new InvariantViolation(`${name} counts ${free} of ${limit} permits as free, but its owners hold ${held}`);
+      this.#checkWaiters(name, free, time);
     }
     this.#checkGrant(entry, applied, heldBySemaphore);
   }
 
-  #checkWaiters(name: string, { limit, held }: SemaphoreRow, time: number): void {
+  #checkWaiters(name: string, free: number, time: number): void {
     const first = this.#waitQueues.first(name);
     for (const wait of this.#waitQueues.waitersFor(name)) {
       const { session, lane, permits, deadline } = wait;
@@ -67,8 +65,7 @@ export class SemaphoreChecker {
       if (this.#machine.cachedResponse(session, lane)?.form !== 'pending')
         throw new InvariantViolation(`${description}, but its command ${lane} has already completed`);
       if (deadline <= time) throw new InvariantViolation(`${description} ${time - deadline} ms past its deadline`);
-      if (wait === first && permits <= limit - held)
-        throw new InvariantViolation(`${description} although they are free`);
+      if (wait === first && permits <= free) throw new InvariantViolation(`${description} although they are free`);
     }
   }
 

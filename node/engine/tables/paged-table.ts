@@ -15,7 +15,7 @@ import { ReadBudget, ReadCache } from './read-cache.js';
 import { ROWS_VERSION, type RowSink, type RowStore } from './row-store.js';
 import type { StoredRows } from './stored-rows.js';
 import type { RowCodec } from './stored-table.js';
-import { createIndex, type SortedIndex } from './table.js';
+import { createIndex, type RowObserver, type SortedIndex } from './table.js';
 import type { KeyCodec } from './table-keys.js';
 
 /** Marks a row as deleted in one layer, and hides its value in the layers below. */
@@ -37,8 +37,6 @@ const COUNT_KEY = Buffer.alloc(0);
 export interface PagedRowCodec<K, V> extends RowCodec<K, V> {
   /** Returns the approximate memory use of the row's strings, buffers and arrays. Default: 0. */
   bytesOf?(key: K, value: V): number;
-  /** Called for each loaded row if the state store has no derived tables yet, so that the caller can rebuild them. */
-  rebuildDerivedRows?(key: K, value: V): void;
   /** For a row count newer than `ROW_COUNTS_SINCE`: its row format version, and whether it can be stored now. */
   readonly rowCount?: { readonly since: number; isAllowed(): boolean };
 }
@@ -46,6 +44,11 @@ export interface PagedRowCodec<K, V> extends RowCodec<K, V> {
 export interface PagedIndex<K, V> extends SortedIndex<K, V> {
   /** With `isNew`, the caller guarantees that the key is absent, which saves a read of the state store. */
   put(key: K, value: V, isNew?: boolean): void;
+  /**
+   * Reports all later changes, for maintaining derived tables. Loaded rows are reported only if the state store has no
+   * derived tables yet, so call this before any row is loaded.
+   */
+  observe(observer: RowObserver<K, V>): void;
 }
 
 export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
@@ -59,6 +62,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   #recent: Layer<K, V>;
   #frozen: Layer<K, V>;
   readonly #readCache: ReadCache<K, V | typeof TOMBSTONE>;
+  readonly #observers: RowObserver<K, V>[] = [];
   #recentBytes = 0;
   #isCountEnabled = false;
   /** The row count in the state store once the current checkpoint is flushed, or -1 if no count is stored. */
@@ -94,7 +98,8 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
 
   put(key: K, value: V, isNew = false): void {
     const change = this.#recent.get(key) ?? this.#addToRecent(key, isNew ? TOMBSTONE : this.#getOlder(key, false));
-    if (change.value === TOMBSTONE) this.size++;
+    const previous = change.value;
+    if (previous === TOMBSTONE) this.size++;
     change.value = value;
     this.#setDirtyBytes(change, this.#bytesOf(key, value));
     this.#changeCount++;
@@ -103,6 +108,11 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     if (floor !== undefined && this.#keyCodec.compare(key, floor) < 0) this.#lowerBound = key;
     if (top !== undefined && (top.row === undefined || this.#keyCodec.compare(key, top.row[0]) <= 0))
       this.#firstRow = { row: [key, value] };
+    this.#notify(key, previous === TOMBSTONE ? undefined : previous, value);
+  }
+
+  observe(observer: RowObserver<K, V>): void {
+    this.#observers.push(observer);
   }
 
   delete(key: K): boolean {
@@ -121,6 +131,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
       this.#firstRow = undefined;
       this.#lowerBound = key;
     }
+    this.#notify(key, value, undefined);
     return true;
   }
 
@@ -228,7 +239,11 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     this.#storedRows.retain?.(key, value);
     if (this.hasStoredCount) return;
     this.size++;
-    this.#rowCodec.rebuildDerivedRows?.(decoded, unpacked);
+    this.#notify(decoded, undefined, unpacked);
+  }
+
+  #notify(key: K, previous: V | undefined, value: V | undefined): void {
+    for (const observer of this.#observers) observer(key, previous, value);
   }
 
   /** True while this derived table cannot be stored yet, and so is rebuilt from other tables at each startup. */

@@ -10,7 +10,7 @@ import type { Tables } from './tables.js';
 
 const ROW_FORMAT_V5 = 5;
 
-/** A `derived` table (see `RowStore`) is filled by the `index` function of its source table's row codec. */
+/** A `derived` table (see `RowStore`) is filled by an observer of its source table (see `indexes.ts`). */
 export function openPagedV5<K, V>(
   tables: Tables,
   name: string,

@@ -7,10 +7,10 @@
  * (copy-on-write). A row that is added and deleted between two checkpoints is never written.
  */
 import { decode, encode, encodeBorrowed } from '../../../protocol/encoding/codec.js';
-import { type Field, u53 } from '../../../protocol/encoding/fields.js';
+import { type Field, type FieldValue, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { ROWS_VERSION, type RowSink, type RowStore } from './row-store.js';
 import { type RowBlock, SortedBlocks } from './sorted-blocks.js';
-import { createIndex, type SortedIndex, type Table } from './table.js';
+import { createIndex, type RowObserver, type SortedIndex, type Table } from './table.js';
 import type { KeyCodec } from './table-keys.js';
 
 export interface RowCodec<K, V> {
@@ -27,6 +27,27 @@ export interface RowCodec<K, V> {
 /** Creates the codec for rows that are already MessagePack values. */
 export function plainRow<V>(field: Field<V>): RowCodec<unknown, V> {
   return { pack: (value) => value, unpack: (packed) => field.check(packed) };
+}
+
+/**
+ * Creates the codec for records that are stored as a list of their fields, in the order of `fields`. `fieldsOfKey`
+ * returns the record's other fields, which its key already stores.
+ */
+export function recordRow<F extends Record<string, Field<unknown>>, K = unknown, E extends object = object>(
+  fields: F,
+  fieldsOfKey?: (key: K) => E,
+): RowCodec<K, { readonly [N in keyof F]: FieldValue<F[N]> } & E> {
+  const names = Object.keys(fields);
+  const list = tuple(...Object.values(fields));
+  return {
+    pack: (record) => names.map((name) => record[name]),
+    unpack(packed, key) {
+      const values = list.check(packed);
+      const record = (fieldsOfKey?.(key) ?? {}) as Record<string, unknown>;
+      for (let i = 0; i < names.length; i++) record[names[i] as string] = values[i];
+      return record as { readonly [N in keyof F]: FieldValue<F[N]> } & E;
+    },
+  };
 }
 
 export const numberRow: RowCodec<unknown, number> = plainRow(u53);
@@ -48,6 +69,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   readonly #keyCodec: KeyCodec<K>;
   readonly #rowCodec: RowCodec<K, V>;
   readonly #blocks: SortedBlocks<K, V>;
+  readonly #observers: RowObserver<K, V>[] = [];
   /** The lowest change mark that a row can have if it changed since the last checkpoint began. */
   #dirtyMarkMin = 2;
   /** Number of rows that were changed or deleted since the last checkpoint began. */
@@ -84,15 +106,24 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     const blocks = this.#blocks;
     if (blocks.find(key) && blocks.block !== undefined) {
       this.#markChanged(blocks.block, blocks.row);
+      const previous = blocks.block.values[blocks.row];
       blocks.block.values[blocks.row] = value;
+      this.#notify(key, previous, value);
       return;
     }
     const storedBit = this.#deletedKeys.size > 0 && this.#deletedKeys.delete(key) ? IN_STORE_BIT : 0;
     blocks.insert(key, value, this.#dirtyMarkMin + storedBit);
     if (storedBit === 0) this.#changedRows++;
+    this.#notify(key, undefined, value);
+  }
+
+  observe(observer: RowObserver<K, V>): void {
+    this.#observers.push(observer);
+    for (const [key, value] of this.#blocks.scan()) observer(key, undefined, value);
   }
 
   touch(key: K): void {
+    if (this.#observers.length > 0) throw new Error('the rows of a table with indexes must not change in place');
     if (this.#blocks.find(key) && this.#blocks.block !== undefined)
       this.#markChanged(this.#blocks.block, this.#blocks.row);
   }
@@ -105,7 +136,9 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
       this.#deletedKeys.put(key, null);
       this.#changedRows++;
     }
+    const previous = blocks.block.values[blocks.row];
     blocks.removeAtCursor();
+    this.#notify(key, previous, undefined);
     return true;
   }
 
@@ -177,9 +210,15 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   load(key: Buffer, value: Buffer): void {
     const decoded = this.#keyCodec.decode(key);
     const unpacked = this.#rowCodec.unpack(decode(value), decoded);
-    if (this.#blocks.find(decoded) && this.#blocks.block !== undefined)
-      this.#blocks.block.values[this.#blocks.row] = unpacked;
-    else this.#blocks.insert(decoded, unpacked, CLEAN_MARK);
+    const block = this.#blocks.find(decoded) ? this.#blocks.block : undefined;
+    const previous = block?.values[this.#blocks.row];
+    if (block === undefined) this.#blocks.insert(decoded, unpacked, CLEAN_MARK);
+    else block.values[this.#blocks.row] = unpacked;
+    this.#notify(decoded, previous, unpacked);
+  }
+
+  #notify(key: K, previous: V | undefined, value: V | undefined): void {
+    for (const observer of this.#observers) observer(key, previous, value);
   }
 
   /** Marks a row as changed. Must be called before the change. */

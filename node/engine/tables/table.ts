@@ -3,16 +3,22 @@ import { SortedBlocks } from './sorted-blocks.js';
 import type { Compare } from './table-keys.js';
 
 /** A synchronous map that is sorted by key. Values are returned by reference, not copied. */
-export interface SortedIndex<K, V> {
+export interface ReadonlyIndex<K, V> {
   readonly size: number;
   get(key: K): V | undefined;
-  put(key: K, value: V): void;
-  /** Returns false if the row did not exist. */
-  delete(key: K): boolean;
   first(): [K, V] | undefined;
   /** Yields rows from `from` (inclusive) to `to` (exclusive). After a change, it resumes after the last yielded key. */
   scan(from?: K, to?: K): IterableIterator<[K, V]>;
 }
+
+export interface SortedIndex<K, V> extends ReadonlyIndex<K, V> {
+  put(key: K, value: V): void;
+  /** Returns false if the row did not exist. */
+  delete(key: K): boolean;
+}
+
+/** Called after a row was added or loaded (no `previous`), replaced, or deleted (no `row`). Must not change the table. */
+export type RowObserver<K, V> = (key: K, previous: V | undefined, row: V | undefined) => void;
 
 /**
  * Persistent state: a sorted map whose rows are checkpointed to the state store. Call `touch` BEFORE changing a value
@@ -23,9 +29,14 @@ export interface Table<K, V> extends SortedIndex<K, V> {
   readonly generation: number;
   /** Must be called before the row's value is changed in place. Does nothing if the row does not exist. */
   touch(key: K): void;
+  /**
+   * Reports the existing rows and all later changes, for `indexes.ts`. An observer cannot see a change in place, so
+   * `touch` then throws.
+   */
+  observe(observer: RowObserver<K, V>): void;
 }
 
-/** Creates an in-memory index. It is never stored, so use it only for data that can be rebuilt from tables. */
+/** Creates an in-memory index, which is never stored. If each row of one table implies its entry, use `indexBy`. */
 export function createIndex<K, V>(compare: Compare<K>): SortedIndex<K, V> {
   return new MemoryIndex(compare);
 }
@@ -66,7 +77,7 @@ class MemoryIndex<K, V> implements SortedIndex<K, V> {
 }
 
 /** Returns the first element of the lowest key, such as the earliest deadline, or Infinity if there are no rows. */
-export function lowestKeyElement<K extends readonly [number, ...unknown[]]>(index: SortedIndex<K, unknown>): number {
+export function lowestKeyElement<K extends readonly [number, ...unknown[]]>(index: ReadonlyIndex<K, unknown>): number {
   // Runs several times per log entry, so it avoids the iterators that destructuring would create.
   return index.first()?.[0][0] ?? Number.POSITIVE_INFINITY;
 }

@@ -2,11 +2,11 @@
 import { createHash } from 'node:crypto';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { CheckpointView, keyPrefixOf } from './checkpoint-view.js';
-import { PagedTable, ROW_COUNTS_SINCE } from './paged-table.js';
+import { type PagedIndex, PagedTable, ROW_COUNTS_SINCE } from './paged-table.js';
 import { ROWS_VERSION, type RowStore } from './row-store.js';
 import { InMemoryRows, type StoredRows } from './stored-rows.js';
 import { type RowCodec, StoredTable } from './stored-table.js';
-import type { SortedIndex, Table } from './table.js';
+import type { Table } from './table.js';
 import { compareStrings, type KeyCodec } from './table-keys.js';
 
 export type TableFactory = <K, V>(key: KeyCodec<K>, row: RowCodec<K, V>) => Table<K, V> & RowStore;
@@ -64,7 +64,7 @@ export class Tables {
     key: KeyCodec<K>,
     row: RowCodec<NoInfer<K>, V>,
     derived = false,
-  ): SortedIndex<K, V> & { readonly hasStoredCount: boolean } {
+  ): PagedIndex<K, V> & { readonly hasStoredCount: boolean } {
     const table = new PagedTable(key, row, this.#storedRowsOf(name), derived);
     this.add(name, table);
     this.#codecs.set(name, { key, row } as TableCodec);

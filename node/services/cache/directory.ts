@@ -59,8 +59,6 @@ export class CoherenceDirectory {
       if (line.isOrphaned) this.#orphanedKeysByBackup.put([line.backup, key], null);
     }
     this.keys.onRestored((key) => this.#isExpirySuspended(key));
-    this.targets.onRestored();
-    this.bindings.onRestored();
   }
 
   /** True if no cache can own the key, because the shard must see each of its changes. */

@@ -1,7 +1,8 @@
 /** Records which session each ephemeral key is bound to, and which keys must be deleted because it has ended. */
 import { either, oneOf, u53 } from '../../../protocol/encoding/fields.js';
+import { indexBy } from '../../engine/tables/indexes.js';
 import { plainRow } from '../../engine/tables/stored-table.js';
-import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
@@ -13,17 +14,14 @@ const NO_SESSION = 0;
 
 export class KeyBindings {
   readonly #table: Table<string, Binding>;
-  readonly #keysBySession: SortedIndex<readonly [number, string], null> = createIndex(
-    tupleKey('number', 'string').compare,
-  );
+  readonly #keysBySession: ReadonlyIndex<readonly [number, string], Binding>;
 
   constructor(tables: Tables) {
     const row = plainRow<Binding>(either(u53, oneOf('released', 'recalling')));
     this.#table = tables.open('cache.bindings', stringKey, { ...row, since: 5 });
-  }
-
-  onRestored(): void {
-    for (const [key, binding] of this.#table.scan()) this.#index(key, binding);
+    this.#keysBySession = indexBy(this.#table, tupleKey('number', 'string'), (key, binding) =>
+      binding === 'recalling' ? undefined : [binding === 'released' ? NO_SESSION : binding, key],
+    );
   }
 
   get size(): number {
@@ -53,19 +51,10 @@ export class KeyBindings {
   }
 
   set(key: string, binding: Binding): void {
-    this.delete(key);
     this.#table.put(key, binding);
-    this.#index(key, binding);
   }
 
   delete(key: string): void {
-    const binding = this.#table.size === 0 ? undefined : this.#table.get(key);
-    if (binding === undefined) return;
-    this.#table.delete(key);
-    this.#keysBySession.delete([typeof binding === 'number' ? binding : NO_SESSION, key]);
-  }
-
-  #index(key: string, binding: Binding): void {
-    if (binding !== 'recalling') this.#keysBySession.put([binding === 'released' ? NO_SESSION : binding, key], null);
+    if (this.#table.size > 0) this.#table.delete(key);
   }
 }

@@ -8,7 +8,7 @@ import { addCount } from '../../../protocol/util/maps.js';
 import { ChangeFeed } from '../../engine/change-feed.js';
 import type { PagedIndex } from '../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../engine/tables/paged-v5.js';
-import { plainRow, type RowCodec } from '../../engine/tables/stored-table.js';
+import { plainRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { numberKey, pairKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
@@ -33,14 +33,9 @@ const KEY_CHANGES_MAX = 16;
 const DISCARDED_PER_ENTRY_MAX = 2000;
 
 export const TARGET_KEY = tupleKey('number', 'string');
-const TARGET_FIELDS = tuple(u53, u53, u53, u53);
 const TARGET_ROW: RowCodec<unknown, Target> = {
+  ...recordRow({ id: u53, watchCount: u53, droppedChange: u53, lastChange: u53 }),
   since: 5,
-  pack: ({ id, watchCount, droppedChange, lastChange }) => [id, watchCount, droppedChange, lastChange],
-  unpack(packed) {
-    const [id, watchCount, droppedChange, lastChange] = TARGET_FIELDS.check(packed);
-    return { id, watchCount, droppedChange, lastChange };
-  },
 };
 const CHANGE_FIELDS = tuple(text(LIMITS.name_length_max), oneOf('set', 'deleted', 'expired'));
 
@@ -59,16 +54,15 @@ export class WatchTargets {
   constructor(tables: Tables, limits: CacheLineLimits) {
     this.#limits = limits;
     this.#targets = tables.open('cache.targets', TARGET_KEY, TARGET_ROW);
+    this.#targets.observe((targetKey, previous, target) => {
+      if (previous === undefined || target === undefined) this.#countPrefix(targetKey, target === undefined ? -1 : 1);
+    });
     this.#discarded = tables.open('cache.targets.discarded', numberKey, TARGET_ROW);
     this.#changes = openPagedV5(tables, 'cache.changes', pairKey, {
       ...plainRow(CHANGE_FIELDS),
       since: 5,
       bytesOf: (_, [key]) => 2 * key.length,
     });
-  }
-
-  onRestored(): void {
-    for (const [targetKey] of this.#targets.scan()) this.#countPrefix(targetKey, 1);
   }
 
   find(targetKey: TargetKey): Target | undefined {
@@ -95,7 +89,6 @@ export class WatchTargets {
   addWatch(targetKey: TargetKey, logIndex: number): boolean {
     const target = this.#targets.get(targetKey) ?? { id: logIndex, watchCount: 0, droppedChange: 0, lastChange: 0 };
     this.#targets.put(targetKey, { ...target, watchCount: target.watchCount + 1 });
-    if (target.watchCount === 0) this.#countPrefix(targetKey, 1);
     return target.watchCount === 0;
   }
 
@@ -106,7 +99,6 @@ export class WatchTargets {
       return;
     }
     this.#targets.delete(targetKey);
-    this.#countPrefix(targetKey, -1);
     if (target.lastChange > target.droppedChange) this.#discarded.put(target.id, target);
     // This ends the subscriptions of clients whose sessions have ended, so that they register again.
     const [, name] = targetKey;

@@ -3,7 +3,7 @@
  * proposes placement changes with the state that they are based on, so a late or duplicate entry has no effect.
  */
 import { encode } from '../../../protocol/encoding/codec.js';
-import { list, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+import { list, text, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import {
   REPLICAS_DEFAULT,
@@ -25,7 +25,7 @@ import {
   rejection,
   result,
 } from '../../engine/service.js';
-import type { RowCodec } from '../../engine/tables/stored-table.js';
+import { plainRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
@@ -44,28 +44,14 @@ export interface ClusterInfo {
   readonly changedIndex: number;
 }
 
-const CLUSTER_INFO_FIELDS = tuple(
-  text(LIMITS.name_length_max),
-  u32,
-  u32,
-  list(text(LIMITS.id_length_max), LIMITS.members_max),
-  u53,
-);
-export const CLUSTER_INFO_ROW: RowCodec<unknown, ClusterInfo> = {
-  pack: ({ cluster, shards, copies, initialMembers, changedIndex }) => [
-    cluster,
-    shards,
-    copies,
-    initialMembers,
-    changedIndex,
-  ],
-  unpack(packed) {
-    const [cluster, shards, copies, initialMembers, changedIndex] = CLUSTER_INFO_FIELDS.check(packed);
-    return { cluster, shards, copies, initialMembers, changedIndex };
-  },
-};
-const ZONE_FIELD = text(ZONE_LENGTH_MAX);
-const ZONE_ROW: RowCodec<string, string> = { since: 5, pack: (zone) => zone, unpack: (row) => ZONE_FIELD.check(row) };
+export const CLUSTER_INFO_ROW: RowCodec<unknown, ClusterInfo> = recordRow({
+  cluster: text(LIMITS.name_length_max),
+  shards: u32,
+  copies: u32,
+  initialMembers: list(text(LIMITS.id_length_max), LIMITS.members_max),
+  changedIndex: u53,
+});
+const ZONE_ROW: RowCodec<string, string> = { ...plainRow(text(ZONE_LENGTH_MAX)), since: 5 };
 const INFO_ROW_KEY = 'cluster';
 
 export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
@@ -100,10 +86,6 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     this.#zoneByMember = tables.open('cluster.zones', stringKey, ZONE_ROW);
     this.#membership = new MemberTable(tables, onChange, limits);
     this.#placements = new PlacementTable(tables, onChange);
-  }
-
-  onRestored(): void {
-    this.#membership.onRestored();
   }
 
   /** The cluster's name and basic settings. Undefined until the cluster is bootstrapped. */

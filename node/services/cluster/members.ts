@@ -4,7 +4,7 @@
  */
 
 import { encode } from '../../../protocol/encoding/codec.js';
-import { oneOf, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import { oneOf, text, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { isAddress } from '../../../protocol/platform/address.js';
 import {
@@ -16,9 +16,10 @@ import {
 import { isPrintable, isPrintableAscii } from '../../../protocol/util/printable.js';
 import type { JoiningNode } from '../../engine/log-entries.js';
 import { type GroupResourceUsage, type Outcome, rejection, result } from '../../engine/service.js';
-import type { RowCodec } from '../../engine/tables/stored-table.js';
-import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
-import { compareStrings, stringKey } from '../../engine/tables/table-keys.js';
+import { indexBy } from '../../engine/tables/indexes.js';
+import { type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
+import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
+import { stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
 export interface ClusterMember {
@@ -41,34 +42,27 @@ export interface MemberLimits {
 
 const MEMBER_LIMITS: MemberLimits = { members_max: LIMITS.members_max, nodeIds_max: LIMITS.member_names_max };
 
-const MEMBER_FIELDS = tuple(
-  text(LIMITS.address_length_max),
-  text(LIMITS.incarnation_length_max),
-  oneOf(...MEMBER_STATES),
-  u53,
-);
-export const MEMBER_ROW: RowCodec<string, ClusterMember> = {
-  pack: (member) => [member.address, member.incarnation, member.state, member.since],
-  unpack(packed, id) {
-    const [address, incarnation, state, since] = MEMBER_FIELDS.check(packed);
-    return { id, address, incarnation, state, since };
+export const MEMBER_ROW: RowCodec<string, ClusterMember> = recordRow(
+  {
+    address: text(LIMITS.address_length_max),
+    incarnation: text(LIMITS.incarnation_length_max),
+    state: oneOf(...MEMBER_STATES),
+    since: u53,
   },
-};
+  (id: string) => ({ id }),
+);
 
 export class MemberTable {
   readonly #rows: Table<string, ClusterMember>;
-  readonly #currentMembers: SortedIndex<string, ClusterMember> = createIndex(compareStrings);
+  readonly #currentMembers: ReadonlyIndex<string, ClusterMember>;
   readonly #onChange: (index: number) => void;
   readonly #limits: MemberLimits;
 
   constructor(tables: Tables, onChange: (index: number) => void, limits: MemberLimits = MEMBER_LIMITS) {
     this.#rows = tables.open('cluster.members', stringKey, MEMBER_ROW);
+    this.#currentMembers = indexBy(this.#rows, stringKey, (id, { state }) => (state === 'removed' ? undefined : id));
     this.#onChange = onChange;
     this.#limits = limits;
-  }
-
-  onRestored(): void {
-    for (const [id, member] of this.#rows.scan()) if (member.state !== 'removed') this.#currentMembers.put(id, member);
   }
 
   /** Returns the member with this ID, even if it was removed. */
@@ -168,8 +162,6 @@ export class MemberTable {
 
   #put(member: ClusterMember, index: number): void {
     this.#rows.put(member.id, member);
-    if (member.state === 'removed') this.#currentMembers.delete(member.id);
-    else this.#currentMembers.put(member.id, member);
     this.#onChange(index);
   }
 }

@@ -1,9 +1,9 @@
 /** The target replicas of each shard. A placement is settled once the shard's Raft configuration has reached it. */
-import { flag, list, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import { flag, list, text, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { shardGroupNames } from '../../../protocol/schema/shards.js';
 import type { ShardMove } from '../../engine/log-entries.js';
-import type { RowCodec } from '../../engine/tables/stored-table.js';
+import { type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { compareStrings, stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
@@ -21,14 +21,10 @@ export interface Placement {
 }
 
 const NODE_ID_FIELD = text(LIMITS.id_length_max);
-const PLACEMENT_FIELDS = tuple(list(NODE_ID_FIELD, LIMITS.members_max), NODE_ID_FIELD, u53, flag);
-export const PLACEMENT_ROW: RowCodec<string, Placement> = {
-  pack: ({ replicas, leader, epoch, settled }) => [replicas, leader, epoch, settled],
-  unpack(packed, group) {
-    const [replicas, leader, epoch, settled] = PLACEMENT_FIELDS.check(packed);
-    return { group, replicas, leader, epoch, settled };
-  },
-};
+export const PLACEMENT_ROW: RowCodec<string, Placement> = recordRow(
+  { replicas: list(NODE_ID_FIELD, LIMITS.members_max), leader: NODE_ID_FIELD, epoch: u53, settled: flag },
+  (group: string) => ({ group }),
+);
 
 export class PlacementTable {
   readonly #rows: Table<string, Placement>;

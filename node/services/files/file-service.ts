@@ -27,8 +27,15 @@ import {
   rejection,
   result,
 } from '../../engine/service.js';
+import { indexBy, totalOf } from '../../engine/tables/indexes.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
-import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import {
+  createIndex,
+  lowestKeyElement,
+  type ReadonlyIndex,
+  type SortedIndex,
+  type Table,
+} from '../../engine/tables/table.js';
 import { compareNumbers, numberKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { ClusterMember } from '../cluster/members.js';
@@ -79,8 +86,6 @@ const NO_DESCRIPTION: StoredDescription = ['', []];
 const LAST_CHANGE_KEY = 'last';
 const PURGED_AT_KEY = 'purged';
 
-const comparePurgeKeys = tupleKey('number', 'string').compare;
-
 /** Called for each file version that is permanently deleted, so that its contents can be freed. */
 export type OnVersionDeleted = (version: VersionRow) => void;
 
@@ -108,8 +113,8 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   // `#pathByVersion`, `#purgeQueue` and `#chunkCount` are derived from the rows.
   readonly #pathByVersion: SortedIndex<number, string> = createIndex(compareNumbers);
   /** (wall-clock time at which it is purged, path) of each deleted file. */
-  readonly #purgeQueue: SortedIndex<readonly [number, string], null> = createIndex(comparePurgeKeys);
-  #chunkCount = 0;
+  readonly #purgeQueue: ReadonlyIndex<readonly [number, string], FileVersionsRow>;
+  readonly #chunkCount: { readonly value: number };
   readonly #members: () => Iterable<ClusterMember>;
   readonly #limits: FileLimits;
   readonly #onVersionDeleted: OnVersionDeleted;
@@ -148,6 +153,16 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     this.#replication = replication;
     const since = 3;
     this.#fileByPath = tables.open('files', stringKey, FILE_ROW);
+    this.#fileByPath.observe((path, previous, file) => {
+      for (const { number } of previous?.versions ?? []) this.#pathByVersion.delete(number);
+      for (const { number } of file?.versions ?? []) this.#pathByVersion.put(number, path);
+    });
+    this.#purgeQueue = indexBy(this.#fileByPath, tupleKey('number', 'string'), (path, { deletionNumber, removedAt }) =>
+      deletionNumber > 0 ? [removedAt + limits.deletedRetention_ms, path] : undefined,
+    );
+    this.#chunkCount = totalOf(this.#fileByPath, ({ versions }) =>
+      versions.reduce((count, { size }) => count + countChunks(size), 0),
+    );
     this.#changeCounter = tables.open('files.changes', stringKey, { ...numberRow, since });
     this.#reportByNode = tables.open('files.holders', stringKey, CONTENTS_REPORT_ROW);
     this.#descriptionByVersion = tables.open('files.descriptions', numberKey, DESCRIPTION_ROW);
@@ -156,18 +171,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     this.#onVersionDeleted = onVersionDeleted;
   }
 
-  onRestored(): void {
-    for (const [path, { versions, deletionNumber, removedAt }] of this.#fileByPath.scan()) {
-      for (const version of versions) this.#indexVersion(path, version);
-      if (deletionNumber > 0) this.#purgeQueue.put([removedAt + this.#limits.deletedRetention_ms, path], null);
-    }
-  }
-
   // ---- queries for the chunk storage of nodes
 
   /** Total number of chunks in all file versions. A chunk that several versions share counts once for each. */
   get totalChunks(): number {
-    return this.#chunkCount;
+    return this.#chunkCount.value;
   }
 
   get lastChangeNumber(): number {
@@ -356,13 +364,9 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   #addVersion(path: string, newest: VersionRow): Outcome {
     const previous = this.#fileByPath.get(path);
-    const { versions_max, deletedRetention_ms } = this.#limits;
     const versions = [newest, ...(previous?.versions ?? [])];
-    const dropped = versions.splice(versions_max);
-    if (previous !== undefined && previous.deletionNumber > 0)
-      this.#purgeQueue.delete([previous.removedAt + deletedRetention_ms, path]);
+    const dropped = versions.splice(this.#limits.versions_max);
     this.#fileByPath.put(path, { versions, deletionNumber: 0, removedAt: 0 });
-    this.#indexVersion(path, newest);
     this.#deleteVersions(dropped);
     return versionResult(newest.number);
   }
@@ -371,7 +375,6 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   #markDeleted(path: string, row: FileVersionsRow, { date }: Position): number {
     const deletionNumber = this.#nextChangeNumber();
     this.#fileByPath.put(path, { ...row, deletionNumber, removedAt: date });
-    this.#purgeQueue.put([date + this.#limits.deletedRetention_ms, path], null);
     return deletionNumber;
   }
 
@@ -392,16 +395,9 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     if (hasDescription(description)) this.#descriptionByVersion.put(number, description);
   }
 
-  #indexVersion(path: string, { number, size }: VersionRow): void {
-    this.#pathByVersion.put(number, path);
-    this.#chunkCount += countChunks(size);
-  }
-
   #deleteVersions(versions: readonly VersionRow[]): void {
     for (const version of versions) {
-      this.#pathByVersion.delete(version.number);
       if (this.#descriptionByVersion.size > 0) this.#descriptionByVersion.delete(version.number);
-      this.#chunkCount -= countChunks(version.size);
       this.#onVersionDeleted(version);
     }
   }
@@ -480,7 +476,6 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
       const [next] = this.#purgeQueue.first() ?? [];
       if (next === undefined || !isDue(...next)) return i;
       const [, path] = next;
-      this.#purgeQueue.delete(next);
       const versions = this.#fileByPath.get(path)?.versions ?? [];
       this.#fileByPath.delete(path);
       this.#deleteVersions(versions);

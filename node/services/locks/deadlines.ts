@@ -1,7 +1,14 @@
 /** Indexes the deadlines of the lock service by cluster time: hold expiries, lock delays and request timeouts. */
 
-import { createIndex, lowestKeyElement, type SortedIndex } from '../../engine/tables/table.js';
-import { comparePairs, tupleKey } from '../../engine/tables/table-keys.js';
+import { indexBy } from '../../engine/tables/indexes.js';
+import {
+  createIndex,
+  lowestKeyElement,
+  type ReadonlyIndex,
+  type SortedIndex,
+  type Table,
+} from '../../engine/tables/table.js';
+import { pairKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { HoldRecord, LockRecord, LockRequest } from './model.js';
 
 export type LockDeadline =
@@ -19,7 +26,12 @@ const delayKey = tupleKey('number', 'string');
 export class LockDeadlines {
   readonly #holdExpiries: SortedIndex<ExpiryKey, HoldRecord> = createIndex(expiryKey.compare);
   readonly #locksByDelayEnd: SortedIndex<DelayKey, LockRecord> = createIndex(delayKey.compare);
-  readonly #requestTimeouts: SortedIndex<TimeoutKey, LockRequest> = createIndex(comparePairs);
+  readonly #requestTimeouts: ReadonlyIndex<TimeoutKey, LockRequest>;
+
+  /** Holds and locks change in place, so the caller must add and remove their deadlines. */
+  constructor(requests: Table<readonly [number, number], LockRequest>) {
+    this.#requestTimeouts = indexBy(requests, pairKey, (_, { deadline, logIndex }) => [deadline, logIndex]);
+  }
 
   addExpiry(hold: HoldRecord): void {
     if (hold.expiresAt > 0) this.#holdExpiries.put(expiryKeyOf(hold), hold);
@@ -35,14 +47,6 @@ export class LockDeadlines {
 
   removeDelay(lock: LockRecord): void {
     if (lock.blockedUntil > 0) this.#locksByDelayEnd.delete([lock.blockedUntil, lock.name]);
-  }
-
-  addTimeout(request: LockRequest): void {
-    this.#requestTimeouts.put([request.deadline, request.logIndex], request);
-  }
-
-  removeTimeout(request: LockRequest): void {
-    this.#requestTimeouts.delete([request.deadline, request.logIndex]);
   }
 
   /** The earliest deadline in ms of cluster time, or Infinity if there is none. */

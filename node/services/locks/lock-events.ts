@@ -1,9 +1,8 @@
 /** Stores events about a session's holds that it did not cause, such as revocations, until it confirms them. */
 import { encode } from '../../../protocol/encoding/codec.js';
-import { text, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import { text, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
-import { addCount } from '../../../protocol/util/maps.js';
 import {
   type CommandId,
   type Effects,
@@ -13,9 +12,10 @@ import {
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
-import { numberRow, type RowCodec } from '../../engine/tables/stored-table.js';
-import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';
-import { comparePairs, numberKey, pairKey, stringKey } from '../../engine/tables/table-keys.js';
+import { indexBy, totalsBy } from '../../engine/tables/indexes.js';
+import { numberRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
+import { lowestKeyElement, type ReadonlyIndex, type Table } from '../../engine/tables/table.js';
+import { numberKey, pairKey, stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { ApplyContext } from './grant-rules.js';
 import type { LockLimits, LockOwner } from './model.js';
@@ -37,23 +37,15 @@ interface LockEventListener {
 
 type NumberPair = readonly [number, number];
 
-const EVENT_FIELDS = tuple(u53, u53, text(LIMITS.name_length_max), u53, u53);
-const EVENT_ROW: RowCodec<unknown, LockEventRow> = {
-  pack: ({ kind, owner, lock, token, hold_ms }) => [kind, owner, lock, token, hold_ms],
-  unpack(packed) {
-    const [kind, owner, lock, token, hold_ms] = EVENT_FIELDS.check(packed);
-    return { kind, owner, lock, token, hold_ms };
-  },
-};
+const EVENT_ROW: RowCodec<unknown, LockEventRow> = recordRow({
+  kind: u53,
+  owner: u53,
+  lock: text(LIMITS.name_length_max),
+  token: u53,
+  hold_ms: u53,
+});
 
-const LISTENER_FIELDS = tuple(u53, u53);
-const LISTENER_ROW: RowCodec<unknown, LockEventListener> = {
-  pack: ({ lane, deadline }) => [lane, deadline],
-  unpack(packed) {
-    const [lane, deadline] = LISTENER_FIELDS.check(packed);
-    return { lane, deadline };
-  },
-};
+const LISTENER_ROW: RowCodec<unknown, LockEventListener> = recordRow({ lane: u53, deadline: u53 });
 
 const SEQUENCE_KEY = 'news';
 const NO_EVENTS = result(encode([]));
@@ -63,10 +55,10 @@ export class LockEvents {
   readonly #events: Table<NumberPair, LockEventRow>;
   readonly #sequenceCounter: Table<string, number>;
   readonly #listenersBySession: Table<number, LockEventListener>;
-  /** Index of the listeners by (deadline in cluster time, session). Not stored. */
-  readonly #listenersByDeadline: SortedIndex<NumberPair, null> = createIndex(comparePairs);
+  /** Index of the listeners by (deadline in cluster time, session). */
+  readonly #listenersByDeadline: ReadonlyIndex<NumberPair, LockEventListener>;
   readonly #limits: LockLimits;
-  readonly #countsBySession = new Map<number, number>();
+  readonly #countsBySession: ReadonlyMap<number, number>;
   /** Sessions that have a waiting listener and received a lock event in the current log entry. */
   #sessionsToNotify: number[] = [];
 
@@ -74,13 +66,9 @@ export class LockEvents {
     this.#events = openLockEvents(tables);
     this.#sequenceCounter = tables.open('locks.numbers', stringKey, numberRow);
     this.#listenersBySession = tables.open('locks.listeners', numberKey, LISTENER_ROW);
+    this.#listenersByDeadline = indexBy(this.#listenersBySession, pairKey, (session, row) => [row.deadline, session]);
+    this.#countsBySession = totalsBy(this.#events, ([session]) => session);
     this.#limits = limits;
-  }
-
-  onRestored(): void {
-    for (const [[session]] of this.#events.scan()) addCount(this.#countsBySession, session, 1);
-    for (const [session, { deadline }] of this.#listenersBySession.scan())
-      this.#listenersByDeadline.put([deadline, session], null);
   }
 
   get size(): number {
@@ -96,14 +84,13 @@ export class LockEvents {
     if (count >= this.#limits.session_news_max || this.#events.size >= this.#limits.lock_news_max) {
       if (count === 0) return;
       for (const [key] of this.#events.scan([session, 0])) {
-        this.#deleteEvent(key);
+        this.#events.delete(key);
         break;
       }
     }
     const seq = (this.#sequenceCounter.get(SEQUENCE_KEY) ?? 0) + 1;
     this.#sequenceCounter.put(SEQUENCE_KEY, seq);
     this.#events.put([session, seq], { kind, owner: number, lock, token, hold_ms });
-    addCount(this.#countsBySession, session, 1);
     if (this.#listenersBySession.get(session) !== undefined) this.#sessionsToNotify.push(session);
   }
 
@@ -113,17 +100,15 @@ export class LockEvents {
     [confirmed, wait_ms]: ArgumentOf<'lock.news'>,
     { at, effects }: ApplyContext,
   ): Outcome {
-    for (const [key] of this.#events.scan([session, 0], [session, confirmed + 1])) this.#deleteEvent(key);
+    for (const [key] of this.#events.scan([session, 0], [session, confirmed + 1])) this.#events.delete(key);
     const previous = this.#listenersBySession.get(session);
     if (previous !== undefined) {
-      this.#removeListener(session, previous);
+      this.#listenersBySession.delete(session);
       effects.settle(session, previous.lane, NO_EVENTS);
     }
     if (wait_ms === 0 || this.#countsBySession.has(session)) return this.#encodeEvents(session);
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
-    const listener = { lane, deadline: at.time + wait_ms };
-    this.#listenersBySession.put(session, listener);
-    this.#listenersByDeadline.put([listener.deadline, session], null);
+    this.#listenersBySession.put(session, { lane, deadline: at.time + wait_ms });
     return PENDING;
   }
 
@@ -132,7 +117,7 @@ export class LockEvents {
     for (const session of this.#sessionsToNotify) {
       const listener = this.#listenersBySession.get(session);
       if (listener === undefined) continue;
-      this.#removeListener(session, listener);
+      this.#listenersBySession.delete(session);
       const hasCapacity = effects.hasCapacity(session);
       effects.settle(session, listener.lane, hasCapacity ? this.#encodeEvents(session) : TOO_MANY_UNCONFIRMED);
     }
@@ -140,12 +125,10 @@ export class LockEvents {
   }
 
   expireListeners(time: number, effects: Effects): void {
-    for (const [[deadline, session]] of this.#listenersByDeadline.scan()) {
+    for (const [[deadline, session], { lane }] of this.#listenersByDeadline.scan()) {
       if (deadline > time) return;
-      const listener = this.#listenersBySession.get(session);
-      this.#listenersByDeadline.delete([deadline, session]);
       this.#listenersBySession.delete(session);
-      if (listener !== undefined) effects.settle(session, listener.lane, NO_EVENTS);
+      effects.settle(session, lane, NO_EVENTS);
     }
   }
 
@@ -153,14 +136,13 @@ export class LockEvents {
   cancelListener(session: number, lane: number): boolean {
     const listener = this.#listenersBySession.get(session);
     if (listener?.lane !== lane) return false;
-    this.#removeListener(session, listener);
+    this.#listenersBySession.delete(session);
     return true;
   }
 
   endSession(session: number): void {
-    for (const [key] of this.#events.scan([session, 0], [session + 1, 0])) this.#deleteEvent(key);
-    const listener = this.#listenersBySession.get(session);
-    if (listener !== undefined) this.#removeListener(session, listener);
+    for (const [key] of this.#events.scan([session, 0], [session + 1, 0])) this.#events.delete(key);
+    this.#listenersBySession.delete(session);
   }
 
   deadline(): number {
@@ -172,16 +154,6 @@ export class LockEvents {
     return result(
       encode(rows.map(([[, seq], { kind, owner, lock, token, hold_ms }]) => [seq, kind, owner, lock, token, hold_ms])),
     );
-  }
-
-  #removeListener(session: number, { deadline }: LockEventListener): void {
-    this.#listenersBySession.delete(session);
-    this.#listenersByDeadline.delete([deadline, session]);
-  }
-
-  #deleteEvent(key: NumberPair): void {
-    const [session] = key;
-    if (this.#events.delete(key)) addCount(this.#countsBySession, session, -1);
   }
 }
 

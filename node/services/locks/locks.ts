@@ -77,7 +77,6 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
 
   onRestored(): void {
     this.#tables.onRestored();
-    this.#events.onRestored();
   }
 
   holdCountInMode(mode: Mode): number {

@@ -37,7 +37,7 @@ export class LockTables {
   /** Waiting lock requests by (session, sequence number). */
   readonly requests: Table<SessionKey, LockRequest>;
   /** The lock deadlines. Like all fields below, they are derived from the tables and are not stored. */
-  readonly deadlines = new LockDeadlines();
+  readonly deadlines: LockDeadlines;
   readonly #holdCountsByMode: Record<Mode, number> = { 1: 0, 2: 0, 3: 0 };
   #heldLockCount = 0;
   #waitingItemCount = 0;
@@ -53,6 +53,7 @@ export class LockTables {
     this.#holdRows = tables.open('locks.holds', tupleKey('number', 'number', 'string'), HOLD_ROW);
     this.#owners = tables.open('locks.owners', pairKey, OWNER_ROW);
     this.requests = tables.open('locks.requests', pairKey, REQUEST_ROW);
+    this.deadlines = new LockDeadlines(this.requests);
   }
 
   /** Links the loaded rows and rebuilds the derived state. Throws `BadRow` if a referenced row is missing. */
@@ -80,7 +81,6 @@ export class LockTables {
       request.owner = requireRow(this.#owners.get([session, number]), 'a request refers to an owner');
       for (const item of items) item.lock = requireRow(this.locks.get(item.lock.name), 'a request refers to a lock');
       this.#linkRequest(request);
-      this.deadlines.addTimeout(request);
     }
   }
 
@@ -229,7 +229,6 @@ export class LockTables {
   enqueue(request: LockRequest): void {
     this.#storeOwnerIfNew(request.owner);
     this.requests.put([request.session, request.lane], request);
-    this.deadlines.addTimeout(request);
     for (const { lock } of request.items) this.#markDirty(lock);
     this.#linkRequest(request);
   }
@@ -237,7 +236,6 @@ export class LockTables {
   dequeue(request: LockRequest): void {
     const { session, lane, owner, items } = request;
     this.requests.delete([session, lane]);
-    this.deadlines.removeTimeout(request);
     for (const item of items) {
       const { lock } = item;
       if (item.alreadyHeld) continue;

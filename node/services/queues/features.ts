@@ -21,7 +21,6 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
     new JobHeaders(lifecycle.jobTables),
     flows,
     lifecycle.groups,
-    lifecycle.recurringDedupIds,
     lifecycle.dedupWindow,
     lifecycle.quarantine,
     lifecycle.groupThrottles,

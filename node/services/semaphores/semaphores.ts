@@ -1,6 +1,6 @@
 /** The semaphore service: named sets of permits that are granted in FIFO order. Every wait has a deadline. */
 import { encode } from '../../../protocol/encoding/codec.js';
-import { tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+import { u32, u53 } from '../../../protocol/encoding/fields.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
@@ -24,11 +24,12 @@ import {
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
-import { numberRow, type RowCodec } from '../../engine/tables/stored-table.js';
-import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
+import { indexBy, totalsBy } from '../../engine/tables/indexes.js';
+import { numberRow, plainRow, recordRow } from '../../engine/tables/stored-table.js';
+import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
 import { compareStrings, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
-import { type Waiter, type WaiterCodec, WaitQueues } from '../../engine/wait-queues.js';
+import { type Waiter, type WaiterCodec, WaitQueues, waiterKeyFields } from '../../engine/wait-queues.js';
 import { validateLockName } from '../locks/model.js';
 import type { ClientNameLookup } from '../locks/rejections.js';
 import { encodeIntegers } from '../locks/wire.js';
@@ -36,12 +37,6 @@ import { encodeIntegers } from '../locks/wire.js';
 export type SemaphoreLimits = LimitValues<typeof SEMAPHORE_SERVICE.limits>;
 
 export const SEMAPHORE_LIMITS: SemaphoreLimits = toLimitValues(SEMAPHORE_SERVICE.limits);
-
-export interface SemaphoreRow {
-  limit: number;
-  /** Number of held permits, derived from the permits table. Can exceed `limit` if the limit was lowered. */
-  held: number;
-}
 
 interface PermitWaiter extends Waiter {
   readonly owner: number;
@@ -52,18 +47,10 @@ type PermitKey = readonly [session: number, owner: number, name: string];
 type HolderKey = readonly [name: string, session: number, owner: number];
 
 const HOLDER_KEY = tupleKey('string', 'number', 'number');
-const SEMAPHORE_ROW: RowCodec<unknown, SemaphoreRow> = {
-  pack: ({ limit }) => limit,
-  unpack: (packed) => ({ limit: u32.check(packed), held: 0 }),
-};
-const WAITER_FIELDS = tuple(u53, u53, u53, u53, u53);
-const WAITER_ROW: WaiterCodec<PermitWaiter> = {
-  pack: ({ session, lane, owner, permits, deadline }) => [session, lane, owner, permits, deadline],
-  unpack(packed, [name, logIndex]) {
-    const [session, lane, owner, permits, deadline] = WAITER_FIELDS.check(packed);
-    return { name, logIndex, session, lane, owner, permits, deadline };
-  },
-};
+const WAITER_ROW: WaiterCodec<PermitWaiter> = recordRow(
+  { session: u53, lane: u53, owner: u53, permits: u53, deadline: u53 },
+  waiterKeyFields,
+);
 
 /** Maximum holders named in an error message. Client names can be long, and the message has a length limit. */
 const HOLDERS_IN_MESSAGE_MAX = 2;
@@ -72,10 +59,13 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   readonly declaration = SEMAPHORE_SERVICE;
   /** Notifies a holder that its permits were revoked because its user lost the permission. */
   onPermitsRevoked: (session: number, owner: number, name: string, effects: Effects) => void = () => {};
-  readonly #semaphores: Table<string, SemaphoreRow>;
+  /** The limit of each semaphore. A semaphore with a limit of 0 exists until its permits are released. */
+  readonly #semaphores: Table<string, number>;
   readonly #permits: Table<PermitKey, number>;
   /** Derived index: the `permits` table, keyed by semaphore name first. */
-  readonly #permitsByHolder: SortedIndex<HolderKey, number> = createIndex(HOLDER_KEY.compare);
+  readonly #permitsByHolder: ReadonlyIndex<HolderKey, number>;
+  /** The held permits of each semaphore. They can exceed its limit if the limit was lowered. */
+  readonly #heldByName: ReadonlyMap<string, number>;
   readonly #waiters: WaitQueues<PermitWaiter>;
   readonly #clientOf: ClientNameLookup;
   readonly #limits: SemaphoreLimits;
@@ -89,28 +79,25 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   constructor(tables: Tables, clientOf: ClientNameLookup, limits: SemaphoreLimits = SEMAPHORE_LIMITS) {
     this.#semaphores = openSemaphores(tables);
     this.#permits = openPermits(tables);
+    this.#permitsByHolder = indexBy(this.#permits, HOLDER_KEY, ([session, owner, name]) => [name, session, owner]);
+    this.#heldByName = totalsBy(
+      this.#permits,
+      ([, , name]) => name,
+      (permits) => permits,
+    );
     this.#waiters = openPermitWaiters(tables);
     this.#clientOf = clientOf;
     this.#limits = limits;
   }
 
-  onRestored(): void {
-    this.#waiters.onRestored();
-    for (const [[session, owner, name], permits] of this.#permits.scan()) {
-      this.#permitsByHolder.put([name, session, owner], permits);
-      const semaphore = this.#semaphores.get(name);
-      if (semaphore !== undefined) semaphore.held += permits;
-    }
-  }
-
   #find(name: string): Outcome {
-    const semaphore = this.#semaphores.get(name);
-    if (semaphore === undefined) return result(NULL_VALUE);
+    const limit = this.#semaphores.get(name);
+    if (limit === undefined) return result(NULL_VALUE);
     const holders = new ResponsePage(LOCK_SERVICE.limits.lock_rows_max.value);
     for (const [[holderSemaphore, session, owner], permits] of this.#permitsByHolder.scan([name, 0, 0])) {
       if (holderSemaphore !== name || !holders.add([session, this.#clientOf(session), owner, permits])) break;
     }
-    return result(encode([semaphore.limit, freePermits(semaphore), holders.rows, this.#waiters.lengthOf(name)]));
+    return result(encode([limit, this.#freePermits(name), holders.rows, this.#waiters.lengthOf(name)]));
   }
 
   permitsOf(session: number, owner: number, name: string): number {
@@ -163,9 +150,8 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
       waiter = this.#waiters.shiftExpired(time)
     ) {
       const { name, permits, session, lane } = waiter;
-      const semaphore = this.#semaphores.get(name);
-      const message = `${this.#describeShortage(name, permits, semaphore)}; timed out waiting for ${permits}`;
-      effects.settle(session, lane, rejection('LOCK_TIMEOUT', message, { name, free: freePermits(semaphore) }));
+      const message = `${this.#describeShortage(name, permits)}; timed out waiting for ${permits}`;
+      effects.settle(session, lane, rejection('LOCK_TIMEOUT', message, { name, free: this.#freePermits(name) }));
       this.#serveWaiters(name, effects);
     }
   }
@@ -186,33 +172,30 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   #setLimit([name, limit]: ArgumentOf<'sem.set'>, effects: Effects): Outcome {
     const problem = validateLockName(name);
     if (problem !== undefined) return rejection('INVALID', problem);
-    const semaphore = this.#semaphores.get(name) ?? { limit: 0, held: 0 };
     const { semaphores_max } = this.#limits;
     if (this.#semaphores.get(name) === undefined && limit > 0 && this.#semaphores.size >= semaphores_max)
       return rejection('LOCK_LIMIT', `semaphore limit reached (${semaphores_max} per cluster)`);
-    // Call `put` before changing `limit`, because a table row can be modified only after it is marked as changed.
-    this.#semaphores.put(name, semaphore);
-    semaphore.limit = limit;
+    this.#semaphores.put(name, limit);
     this.#rejectWaitersOverLimit(name, limit, effects);
     this.#serveWaiters(name, effects);
-    return result(encodeIntegers([limit, freePermits(semaphore), semaphore.held]));
+    return this.#permitsResponse(this.#heldByName.get(name) ?? 0, name);
   }
 
   #acquire(command: Command, argument: ArgumentOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
     const { session, lane } = command;
     const [owner, name, permits, wait_ms] = argument;
-    const semaphore = this.#semaphores.get(name);
-    if (semaphore === undefined) return noSuchSemaphoreError(name);
+    const limit = this.#semaphores.get(name);
+    if (limit === undefined) return noSuchSemaphoreError(name);
     if (permits === 0) return rejection('INVALID', 'the number of permits to acquire must be at least 1');
-    if (permits > semaphore.limit) return tooManyPermitsError(name, permits, semaphore.limit);
-    if (this.#waiters.lengthOf(name) === 0 && permits <= freePermits(semaphore)) {
+    if (permits > limit) return tooManyPermitsError(name, permits, limit);
+    if (this.#waiters.lengthOf(name) === 0 && permits <= this.#freePermits(name)) {
       if (this.#isHolderLimitReached(session, owner, name)) return this.#holderLimitError();
-      return this.#permitsResponse(this.#adjustPermits(name, session, owner, permits), semaphore);
+      return this.#permitsResponse(this.#adjustPermits(name, session, owner, permits), name);
     }
     if (wait_ms === 0)
-      return rejection('WOULD_BLOCK', this.#describeShortage(name, permits, semaphore), {
+      return rejection('WOULD_BLOCK', this.#describeShortage(name, permits), {
         name,
-        free: freePermits(semaphore),
+        free: this.#freePermits(name),
       });
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
     if (this.#waiters.size >= this.#limits.semaphore_waiters_max)
@@ -221,9 +204,9 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     return PENDING;
   }
 
-  #describeShortage(name: string, permits: number, semaphore: SemaphoreRow | undefined): string {
-    const available = freePermits(semaphore);
-    const summary = `semaphore ${name} has ${available} of ${semaphore?.limit ?? 0} permits free`;
+  #describeShortage(name: string, permits: number): string {
+    const available = this.#freePermits(name);
+    const summary = `semaphore ${name} has ${available} of ${this.#semaphores.get(name) ?? 0} permits free`;
     if (permits <= available) return `${summary}, but an earlier request is waiting for them`;
     const holders: string[] = [];
     for (const [[holderSemaphore, session], heldPermits] of this.#permitsByHolder.scan([name, 0, 0])) {
@@ -238,8 +221,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   }
 
   #release(session: number, [owner, name, permits]: ArgumentOf<'sem.release'>, effects: Effects): Outcome {
-    const semaphore = this.#semaphores.get(name);
-    if (semaphore === undefined) return noSuchSemaphoreError(name);
+    if (this.#semaphores.get(name) === undefined) return noSuchSemaphoreError(name);
     if (permits === 0) return rejection('INVALID', 'the number of permits to release must be at least 1');
     const heldPermits = this.#permits.get([session, owner, name]) ?? 0;
     if (heldPermits < permits)
@@ -250,25 +232,25 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
       );
     this.#adjustPermits(name, session, owner, -permits);
     this.#serveWaiters(name, effects);
-    return this.#permitsResponse(heldPermits - permits, semaphore);
+    return this.#permitsResponse(heldPermits - permits, name);
   }
 
   /** Grants permits in strict FIFO order. Deletes the semaphore if its limit is 0 and no permits are held. */
   #serveWaiters(name: string, effects: Effects): void {
-    const semaphore = this.#semaphores.get(name);
-    if (semaphore === undefined) return;
+    const limit = this.#semaphores.get(name);
+    if (limit === undefined) return;
     for (const waiter of this.#waiters.waitersFor(name)) {
-      if (waiter.permits > freePermits(semaphore)) return;
+      if (waiter.permits > this.#freePermits(name)) return;
       this.#waiters.remove(waiter);
-      effects.settle(waiter.session, waiter.lane, this.#grantToWaiter(waiter, semaphore, effects));
+      effects.settle(waiter.session, waiter.lane, this.#grantToWaiter(waiter, effects));
     }
-    if (semaphore.limit === 0 && semaphore.held === 0) this.#semaphores.delete(name);
+    if (limit === 0 && !this.#heldByName.has(name)) this.#semaphores.delete(name);
   }
 
-  #grantToWaiter({ name, session, owner, permits }: PermitWaiter, semaphore: SemaphoreRow, effects: Effects): Outcome {
+  #grantToWaiter({ name, session, owner, permits }: PermitWaiter, effects: Effects): Outcome {
     if (!effects.hasCapacity(session)) return TOO_MANY_UNCONFIRMED;
     if (this.#isHolderLimitReached(session, owner, name)) return this.#holderLimitError();
-    return this.#permitsResponse(this.#adjustPermits(name, session, owner, permits), semaphore);
+    return this.#permitsResponse(this.#adjustPermits(name, session, owner, permits), name);
   }
 
   #rejectWaitersOverLimit(name: string, limit: number, effects: Effects): void {
@@ -281,16 +263,9 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
 
   /** Adds `delta`, which can be negative, to the owner's permits. Returns the owner's new number of permits. */
   #adjustPermits(name: string, session: number, owner: number, delta: number): number {
-    const semaphore = this.#semaphores.get(name);
-    if (semaphore !== undefined) semaphore.held += delta;
-    const heldPermits = (this.#permits.get([session, owner, name]) ?? 0) + delta;
-    if (heldPermits === 0) {
-      this.#permits.delete([session, owner, name]);
-      this.#permitsByHolder.delete([name, session, owner]);
-    } else {
-      this.#permits.put([session, owner, name], heldPermits);
-      this.#permitsByHolder.put([name, session, owner], heldPermits);
-    }
+    const heldPermits = this.permitsOf(session, owner, name) + delta;
+    if (heldPermits === 0) this.#permits.delete([session, owner, name]);
+    else this.#permits.put([session, owner, name], heldPermits);
     return heldPermits;
   }
 
@@ -308,13 +283,17 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     );
   }
 
-  #permitsResponse(heldPermits: number, semaphore: SemaphoreRow): Outcome {
-    return result(encodeIntegers([semaphore.limit, freePermits(semaphore), heldPermits]));
+  #permitsResponse(heldPermits: number, name: string): Outcome {
+    return result(encodeIntegers([this.#semaphores.get(name) ?? 0, this.#freePermits(name), heldPermits]));
+  }
+
+  #freePermits(name: string): number {
+    return Math.max(0, (this.#semaphores.get(name) ?? 0) - (this.#heldByName.get(name) ?? 0));
   }
 }
 
-export function openSemaphores(tables: Tables): Table<string, SemaphoreRow> {
-  return tables.open('semaphores', stringKey, SEMAPHORE_ROW);
+export function openSemaphores(tables: Tables): Table<string, number> {
+  return tables.open('semaphores', stringKey, plainRow(u32));
 }
 
 export function openPermits(tables: Tables): Table<PermitKey, number> {
@@ -323,10 +302,6 @@ export function openPermits(tables: Tables): Table<PermitKey, number> {
 
 export function openPermitWaiters(tables: Tables): WaitQueues<PermitWaiter> {
   return new WaitQueues(tables, 'semaphores.lines', WAITER_ROW);
-}
-
-function freePermits(semaphore: SemaphoreRow | undefined): number {
-  return semaphore === undefined ? 0 : Math.max(0, semaphore.limit - semaphore.held);
 }
 
 function noSuchSemaphoreError(name: string): Outcome {

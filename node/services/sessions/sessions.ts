@@ -1,7 +1,7 @@
 /** The session service of the coordination group `c`. Only log entries open and end sessions. */
 
 import { encode } from '../../../protocol/encoding/codec.js';
-import { text, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import { text, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { isCacheClient, nodeOfCache } from '../../../protocol/schema/services/cache.js';
@@ -20,9 +20,10 @@ import {
   rejection,
   result,
 } from '../../engine/service.js';
-import { numberRow, plainRow, type RowCodec } from '../../engine/tables/stored-table.js';
-import type { Table } from '../../engine/tables/table.js';
-import { numberKey } from '../../engine/tables/table-keys.js';
+import { indexBy } from '../../engine/tables/indexes.js';
+import { numberRow, plainRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
+import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
+import { numberKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
 export interface OpenSession {
@@ -34,14 +35,10 @@ export interface OpenSession {
   readonly openedAt: number;
 }
 
-const SESSION_FIELDS = tuple(text(LIMITS.name_length_max), u53, u53);
-export const SESSION_ROW: RowCodec<number, OpenSession> = {
-  pack: ({ client, ttl_ms, openedAt }) => [client, ttl_ms, openedAt],
-  unpack(packed, id) {
-    const [client, ttl_ms, openedAt] = SESSION_FIELDS.check(packed);
-    return { id, client, ttl_ms, openedAt };
-  },
-};
+export const SESSION_ROW: RowCodec<number, OpenSession> = recordRow(
+  { client: text(LIMITS.name_length_max), ttl_ms: u53, openedAt: u53 },
+  (id: number) => ({ id }),
+);
 
 const { limits } = SESSION_SERVICE;
 
@@ -68,7 +65,7 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   readonly #cacheLookalikes: Table<number, number>;
   /** The user of each authenticated session. Ownership must be checked because session IDs can be guessed. */
   readonly #userBySession: Table<number, string>;
-  readonly #sessionsByUser = new Map<string, Set<number>>();
+  readonly #sessionsByUser: ReadonlyIndex<readonly [user: string, id: number], unknown>;
   readonly #sessions_max: number;
   readonly handlers: Handlers<typeof SESSION_SERVICE> = {
     'session.open': (argument, command, at) => this.#open(argument, command, at),
@@ -85,11 +82,8 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
     this.#expiringSessions = tables.open('sessions.leaving', numberKey, { ...numberRow, since: 3 });
     this.#cacheLookalikes = tables.open('sessions.namesakes', numberKey, { ...numberRow, since: 4 });
     this.#userBySession = tables.open('sessions.users', numberKey, SESSION_USER_ROW);
+    this.#sessionsByUser = indexBy(this.#userBySession, tupleKey('string', 'number'), (id, user) => [user, id]);
     this.#sessions_max = sessions_max;
-  }
-
-  onRestored(): void {
-    for (const [id, user] of this.#userBySession.scan()) this.#indexByUser(id, user);
   }
 
   get size(): number {
@@ -107,7 +101,7 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
 
   /** Returns the IDs of a user's open sessions, in ascending order. */
   sessionsOf(user: string): number[] {
-    return [...(this.#sessionsByUser.get(user) ?? [])];
+    return Array.from(this.#sessionsByUser.scan([user, 0], [user, Number.POSITIVE_INFINITY]), ([[, id]]) => id);
   }
 
   /**
@@ -177,15 +171,9 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
     if (at.hasTimestamp && command.name !== CACHE_SESSION_MARKER && nodeOfCache(client) !== undefined)
       this.#cacheLookalikes.put(at.index, at.index);
     const { principal = '' } = command;
-    if (principal !== '' && (at.version === undefined || at.version >= SESSION_USER_SINCE)) {
+    if (principal !== '' && (at.version === undefined || at.version >= SESSION_USER_SINCE))
       this.#userBySession.put(at.index, principal);
-      this.#indexByUser(at.index, principal);
-    }
     return result(writeInteger(at.index));
-  }
-
-  #indexByUser(id: number, user: string): void {
-    this.#sessionsByUser.set(user, (this.#sessionsByUser.get(user) ?? new Set<number>()).add(id));
   }
 
   #isCacheLookalike(id: number): boolean {
@@ -203,9 +191,6 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   #end(id: number, effects: Effects): boolean {
     this.#expiringSessions.delete(id);
     this.#cacheLookalikes.delete(id);
-    const user = this.userOf(id);
-    const userSessions = this.#sessionsByUser.get(user);
-    if (userSessions?.delete(id) && userSessions.size === 0) this.#sessionsByUser.delete(user);
     this.#userBySession.delete(id);
     if (!this.#table.delete(id)) return false;
     effects.endSession(id);

@@ -2,7 +2,7 @@
  * Schedules transactions. A transaction joins the wait queues of all its keys in one log entry, so all wait queues have
  * their transactions in the same order, and the oldest transaction never waits for another one.
  */
-import { bytes, list, text, tuple } from '../../../protocol/encoding/fields.js';
+import { bytes, list, text } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { TRANSACTION_SERVICE, transactionAccess } from '../../../protocol/schema/services/transactions.js';
@@ -23,7 +23,8 @@ import {
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
-import { numberRow, type RowCodec } from '../../engine/tables/stored-table.js';
+import { totalOf } from '../../engine/tables/indexes.js';
+import { numberRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { pairKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
@@ -52,14 +53,9 @@ const ITEMS_PER_ENTRY_MAX = 2000;
 const BYTES_PER_ITEM = 4096;
 /** The approximate memory for a transaction's place in the wait queue of one key. */
 const WAITER_BYTES = 256;
-const WAITING_FIELDS = tuple(list(text(LIMITS.name_length_max), LIMITS.items_max), bytes(LIMITS.body_bytes_max));
 const WAITING_ROW: RowCodec<unknown, WaitingTransaction> = {
+  ...recordRow({ keys: list(text(LIMITS.name_length_max), LIMITS.items_max), body: bytes(LIMITS.body_bytes_max) }),
   since: 5,
-  pack: ({ keys, body }) => [keys, body],
-  unpack(packed) {
-    const [keys, body] = WAITING_FIELDS.check(packed);
-    return { keys, body };
-  },
 };
 
 /** Must follow `CoherenceService` in the state machine, which removes cancelled transactions from the wait queues. */
@@ -76,18 +72,15 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
   readonly #budget = new EntryBudget(ITEMS_PER_ENTRY_MAX);
   /** The key that last blocked a transaction. Each of its keys tries the transaction, so that key is checked first. */
   readonly #blockingKeys = new WeakMap<WaitingTransaction, string>();
-  #waitingBytes = 0;
+  readonly #waitingBytes: { readonly value: number };
 
   constructor(tables: Tables, arbiter: LineArbiter, jobs: JobService) {
     this.#arbiter = arbiter;
     this.#jobs = jobs;
     this.#waiting = tables.open('transactions', pairKey, WAITING_ROW);
+    this.#waitingBytes = totalOf(this.#waiting, chargedBytesOf);
     this.#deferred = tables.open('transactions.deferred', pairKey, { ...numberRow, since: 5 });
     arbiter.tryTransaction = (waiter, at, effects) => this.#tryRun(waiter, at, effects);
-  }
-
-  onRestored(): void {
-    for (const [, waiting] of this.#waiting.scan()) this.#waitingBytes += chargedBytesOf(waiting);
   }
 
   cancelWaits(commands: readonly CommandId[]): void {
@@ -119,7 +112,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
 
   resourceUsage(): GroupResourceUsage {
     const limit = this.#arbiter.limits.transaction_waiting_bytes_max;
-    return { transaction_waiting_bytes: { held: this.#waitingBytes, limit } };
+    return { transaction_waiting_bytes: { held: this.#waitingBytes.value, limit } };
   }
 
   #commit(transaction: Transaction, command: Command, at: Position, effects: Effects): Outcome {
@@ -145,7 +138,6 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
     const full = effects.canWait(session) ? this.#checkWaitLimits(waiting) : TOO_MANY_PENDING;
     if (full !== undefined) return full;
     this.#waiting.put([session, lane], waiting);
-    this.#waitingBytes += chargedBytesOf(waiting);
     const waiter = { logIndex: at.index, session, lane, operation: TRANSACTION_OPERATION };
     for (const [key, access] of accessByKey)
       arbiter.enqueue(
@@ -160,7 +152,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
 
   #checkWaitLimits(waiting: WaitingTransaction): Outcome | undefined {
     const { keys } = waiting;
-    if (this.#waitingBytes + chargedBytesOf(waiting) > this.#arbiter.limits.transaction_waiting_bytes_max)
+    if (this.#waitingBytes.value + chargedBytesOf(waiting) > this.#arbiter.limits.transaction_waiting_bytes_max)
       return rejection('WAIT_LIMIT', 'too many transactions are waiting for keys of this shard: retry with backoff');
     for (const key of keys) {
       const full = this.#arbiter.checkWaitLimits(key, keys.length);
@@ -209,11 +201,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
   }
 
   #remove(commandKey: CommandKey): void {
-    const waiting = this.#waiting.get(commandKey);
-    if (waiting === undefined) return;
-    this.#waitingBytes -= chargedBytesOf(waiting);
-    this.#waiting.delete(commandKey);
-    this.#deferred.delete(commandKey);
+    if (this.#waiting.delete(commandKey)) this.#deferred.delete(commandKey);
   }
 
   #waitingOf(session: number): [CommandKey, WaitingTransaction][] {

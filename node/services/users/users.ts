@@ -29,9 +29,10 @@ import {
   rejection,
   result,
 } from '../../engine/service.js';
+import { indexBy } from '../../engine/tables/indexes.js';
 import type { RowCodec } from '../../engine/tables/stored-table.js';
-import type { Table } from '../../engine/tables/table.js';
-import { stringKey } from '../../engine/tables/table-keys.js';
+import { lowestKeyElement, type ReadonlyIndex, type Table } from '../../engine/tables/table.js';
+import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { SessionService } from '../sessions/sessions.js';
 
@@ -98,7 +99,7 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
   readonly #limits: UserLimits;
   readonly #sessions: SessionService;
   readonly #onChange: OnUserChange;
-  #nextExpiry = Number.POSITIVE_INFINITY;
+  readonly #byExpiry: ReadonlyIndex<readonly [expiresAt: number, name: string], User>;
   readonly handlers: Handlers<typeof USER_SERVICE> = {
     'user.set': (argument, _command, at) => this.#set(argument, at),
     'user.secret': (argument) => this.#addSecret(argument),
@@ -120,13 +121,10 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     this.#sessions = sessions;
     this.#onChange = onChange;
     this.#table = tables.open('users', stringKey, USER_ROW);
+    this.#byExpiry = indexBy(this.#table, tupleKey('number', 'string'), (name, { expiresAt }) =>
+      expiresAt > 0 ? [expiresAt, name] : undefined,
+    );
     this.#limits = limits;
-  }
-
-  onRestored(): void {
-    this.#nextExpiry = Number.POSITIVE_INFINITY;
-    for (const [, { expiresAt }] of this.#table.scan())
-      if (expiresAt > 0) this.#nextExpiry = Math.min(this.#nextExpiry, expiresAt);
   }
 
   get size(): number {
@@ -152,7 +150,6 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
   #remove(name: string, at: Position): Outcome {
     const wasRemoved = this.#table.delete(name);
     this.#revokeSessions(name, at);
-    this.onRestored();
     return result(encode(wasRemoved ? name : null));
   }
 
@@ -180,17 +177,16 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
 
   advance(at: Position): void {
     const { time } = at;
-    if (time < this.#nextExpiry) return;
+    if (time < this.deadline()) return;
     for (const [name, { expiresAt }] of this.#table.scan()) {
       if (expiresAt === 0 || expiresAt > time) continue;
       this.#table.delete(name);
       this.#revokeSessions(name, at);
     }
-    this.onRestored();
   }
 
   deadline(): number {
-    return this.#nextExpiry;
+    return lowestKeyElement(this.#byExpiry);
   }
 
   resourceUsage(): GroupResourceUsage {
@@ -226,7 +222,6 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
         : { rights, sessions: this.#sessions.sessionsOf(name) };
       this.#onChange({ user: name, revocation });
     }
-    this.onRestored();
     return result(encode([packPermissions(rights), secrets.length]));
   }
 

@@ -198,9 +198,15 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
   {
     name: 'fencing-token-order-not-restored',
     description:
-      'Fencing tokens are restored but their order is not, so this replica discards different tokens than the other replicas, and later none.',
+      'Loaded rows do not reach their indexes, such as the order of fencing tokens, so this replica discards different tokens than the other replicas, and later none.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
-    edits: [{ file: GROUP_MACHINE_FILE, before: '    this.fences.onRestored();\n', after: '' }],
+    edits: [
+      {
+        file: STORED_TABLE_FILE,
+        before: '    this.#notify(decoded, previous, unpacked);',
+        after: '    if (previous !== undefined) this.#notify(decoded, previous, unpacked);',
+      },
+    ],
     caughtBy: {
       file: 'test/unit/node/state-machine/checkpoint-restore.full.test.ts',
       title: 'behaves like the original for queues, waiters, cached responses, fences and session sweeps',

@@ -326,8 +326,8 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SEMAPHORES_FILE,
-        before: 'if (this.#waiters.lengthOf(name) === 0 && permits <= freePermits(semaphore)) {',
-        after: 'if (permits <= freePermits(semaphore)) {',
+        before: 'if (this.#waiters.lengthOf(name) === 0 && permits <= this.#freePermits(name)) {',
+        after: 'if (permits <= this.#freePermits(name)) {',
       },
     ],
     caughtBy: {

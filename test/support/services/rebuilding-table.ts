@@ -12,6 +12,8 @@ import type { TableFactory } from '../../../node/engine/tables/tables.js';
 export const rebuildingTable: TableFactory = (key, row) => {
   let inner = new StoredTable(key, row);
   let changes = 0;
+  // Receives the same changes and is never rebuilt, so that observers see each change once.
+  const observed = new StoredTable(key, row);
   const maybeRebuild = (): void => {
     if (++changes % 5 !== 0) return;
     const rows = [...inner.scan()].reverse();
@@ -31,16 +33,21 @@ export const rebuildingTable: TableFactory = (key, row) => {
       return inner.version;
     },
     get: (rowKey) => inner.get(rowKey),
-    touch: (rowKey) => inner.touch(rowKey),
+    touch: (rowKey) => observed.touch(rowKey),
+    observe: (observer) => observed.observe(observer),
     put(rowKey, value) {
       inner.put(rowKey, value);
+      observed.put(rowKey, value);
       maybeRebuild();
     },
-    delete: (rowKey) => inner.delete(rowKey),
+    delete: (rowKey) => inner.delete(rowKey) && observed.delete(rowKey),
     first: () => inner.first(),
     scan: (from, to) => [...inner.scan(from, to)][Symbol.iterator](),
     rows: () => inner.rows(),
-    load: (rowKey, value) => inner.load(rowKey, value),
+    load(rowKey, value) {
+      inner.load(rowKey, value);
+      observed.load(rowKey, value);
+    },
     beginCheckpoint: unsupported,
     write: unsupported,
     onFlushed: unsupported,

@@ -67,7 +67,7 @@ export interface JobFeature {
   blockReasonOf?(queue: string, id: number): BlockReason | undefined;
   /** The lowest ID of the jobs in the same queue that were added with this job and wait for it, or else its own ID. */
   lowestDependentId?(queue: string, id: number): number;
-  /** Rebuilds state that is not stored, after a checkpoint of cluster time `time` was loaded. */
+  /** Rebuilds state that no table maintains (see `indexBy`), after a checkpoint of cluster time `time` was loaded. */
   onRestored?(time: number): void;
   /** The earliest cluster time at which `advance` has work, or Infinity. */
   deadline?(): number;
@@ -159,7 +159,6 @@ export class JobFeatures {
   }
 
   onRestored(time: number): void {
-    this.#tables.onRestored();
     for (const feature of this.#with.onRestored) feature.onRestored(time);
   }
 

@@ -1,5 +1,6 @@
 /** Side tables with a row for some jobs. They share one byte limit, and a queue without rows never reads them. */
 import { tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { addCount } from '../../../../protocol/util/maps.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, plainRow, type RowCodec } from '../../../engine/tables/stored-table.js';
@@ -12,6 +13,8 @@ type JobKey = TupleKey<readonly ['string', 'number']>;
 
 /** What each row counts towards the byte limit, in addition to its queue's name and its own data. */
 const ROW_OVERHEAD_BYTES = 40;
+type Usage = readonly [rows: number, bytes: number];
+const NO_USAGE: Usage = [0, 0];
 const USAGE_ROW = { ...plainRow(tuple(u53, u53)), since: 5 };
 
 export interface JobRowCodec<V> extends Pick<RowCodec<JobKey, V>, 'pack' | 'unpack'> {
@@ -33,7 +36,6 @@ export class JobTables {
   /** The total size of all rows. */
   bytes = 0;
   readonly #tables: Tables;
-  readonly #opened: JobTable<unknown>[] = [];
   readonly #deletedWithJob: JobTable<unknown>[] = [];
   readonly #rowCountByQueue = new Map<string, number>();
 
@@ -44,15 +46,14 @@ export class JobTables {
 
   /** Opens a table whose row of a job is deleted together with the job. With `outlivesJob`, the caller deletes it. */
   open<V>(name: string, codec: JobRowCodec<V>, { outlivesJob = false } = {}): JobTable<V> {
-    const table = new JobTable(this.#tables, name, codec, (queue, rows, bytes) => this.#account(queue, rows, bytes));
-    this.#opened.push(table);
+    const usageByQueue = this.#tables.open(`${name}.usage`, stringKey, USAGE_ROW);
+    usageByQueue.observe((queue, [oldRows, oldBytes] = NO_USAGE, [rows, bytes] = NO_USAGE) => {
+      this.bytes += bytes - oldBytes;
+      addCount(this.#rowCountByQueue, queue, rows - oldRows);
+    });
+    const table = new JobTable(this.#tables, name, codec, usageByQueue);
     if (!outlivesJob) this.#deletedWithJob.push(table);
     return table;
-  }
-
-  onRestored(): void {
-    for (const table of this.#opened)
-      for (const [queue, [rows, bytes]] of table.usage()) this.#account(queue, rows, bytes);
   }
 
   hasRowsOf(queue: string): boolean {
@@ -66,37 +67,23 @@ export class JobTables {
   deleteJob(queue: string, id: number): void {
     for (const table of this.#deletedWithJob) table.delete(queue, id);
   }
-
-  #account(queue: string, rows: number, bytes: number): void {
-    this.bytes += bytes;
-    const count = (this.#rowCountByQueue.get(queue) ?? 0) + rows;
-    if (count === 0) this.#rowCountByQueue.delete(queue);
-    else this.#rowCountByQueue.set(queue, count);
-  }
 }
 
 /** A paged table keyed by queue and job ID. Rows must never change in place. `put` does not check the byte limit. */
 export class JobTable<V> {
   readonly #rows: PagedIndex<JobKey, V>;
-  readonly #usageByQueue: Table<string, readonly [rows: number, bytes: number]>;
+  readonly #usageByQueue: Table<string, Usage>;
   readonly #codec: JobRowCodec<V>;
-  readonly #onUsageChanged: (queue: string, rows: number, bytes: number) => void;
 
-  constructor(
-    tables: Tables,
-    name: string,
-    codec: JobRowCodec<V>,
-    onUsageChanged: (queue: string, rows: number, bytes: number) => void,
-  ) {
+  constructor(tables: Tables, name: string, codec: JobRowCodec<V>, usageByQueue: Table<string, Usage>) {
     this.#rows = openPagedV5(tables, name, JOB_KEY, {
       since: 5,
       pack: codec.pack,
       unpack: codec.unpack,
       bytesOf: ([queue], row) => jobRowBytes(queue, codec.sizeOf(row)),
     });
-    this.#usageByQueue = tables.open(`${name}.usage`, stringKey, USAGE_ROW);
+    this.#usageByQueue = usageByQueue;
     this.#codec = codec;
-    this.#onUsageChanged = onUsageChanged;
   }
 
   hasRowsOf(queue: string): boolean {
@@ -122,18 +109,13 @@ export class JobTable<V> {
     this.#addUsage(queue, -1, -this.#bytesOf(queue, row));
   }
 
-  usage(): Iterable<readonly [queue: string, usage: readonly [rows: number, bytes: number]]> {
-    return this.#usageByQueue.scan();
-  }
-
   #bytesOf(queue: string, row: V): number {
     return jobRowBytes(queue, this.#codec.sizeOf(row));
   }
 
   #addUsage(queue: string, rows: number, bytes: number): void {
-    const [oldRows, oldBytes] = this.#usageByQueue.get(queue) ?? [0, 0];
+    const [oldRows, oldBytes] = this.#usageByQueue.get(queue) ?? NO_USAGE;
     if (oldRows + rows === 0) this.#usageByQueue.delete(queue);
     else this.#usageByQueue.put(queue, [oldRows + rows, oldBytes + bytes]);
-    this.#onUsageChanged(queue, rows, bytes);
   }
 }

@@ -6,14 +6,14 @@
  * therefore blocked here, and no job is ever blocked for both reasons.
  */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { flag, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { flag, text, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { JobOptionValues } from '../../../../protocol/schema/services/job-options.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
-import { numberRow } from '../../../engine/tables/stored-table.js';
+import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
 import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
@@ -72,14 +72,9 @@ type ScopedKey = TupleKey<readonly ['string', 'string', 'string']>;
 /** The size of the numbers in a job's row, and of its key's row without the names. */
 const FIXED_BYTES = 64;
 const NAME = text(LIMITS.name_length_max);
-const JOB_FIELDS = tuple(NAME, NAME, flag, u53, u53, u53);
 const JOB_ROW: JobRowCodec<UniqueJob> = {
+  ...recordRow({ group: NAME, key: NAME, isDead: flag, previousId: u53, nextId: u53, due: u53 }),
   sizeOf: ({ group, key }) => sizeOfRows(group, key),
-  pack: ({ group, key, isDead, previousId, nextId, due }) => [group, key, isDead, previousId, nextId, due],
-  unpack(packed) {
-    const [group, key, isDead, previousId, nextId, due] = JOB_FIELDS.check(packed);
-    return { group, key, isDead, previousId, nextId, due };
-  },
 };
 
 export class UniqueJobs implements JobFeature {

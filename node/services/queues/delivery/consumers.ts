@@ -1,6 +1,6 @@
 /** Matches consumers with messages: delivers to a command or lets it wait, and tracks each delivery until it arrives. */
 
-import { tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { u53 } from '../../../../protocol/encoding/fields.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { type DeliveryTuple, NULL_VALUE, writeDeliveries, writeMessage } from '../../../engine/fast-codec.js';
 import { RESPONSE_FORGOTTEN } from '../../../engine/lanes.js';
@@ -18,9 +18,10 @@ import {
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../../engine/service.js';
+import { recordRow } from '../../../engine/tables/stored-table.js';
 import { compareStrings } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
-import { type Waiter, type WaiterCodec, WaitQueues } from '../../../engine/wait-queues.js';
+import { type Waiter, type WaiterCodec, WaitQueues, waiterKeyFields } from '../../../engine/wait-queues.js';
 import type { MessageStore } from '../../messages/message-store.js';
 import { failuresOf } from '../../messages/state-bits.js';
 import { TIMER_CLOCKS } from '../../messages/store-context.js';
@@ -60,14 +61,7 @@ export const ENCODED_NO_MESSAGES = writeDeliveries([]);
 /** Maximum number of waiters that are examined to find a recipient while messages are quarantined. */
 const SCANNED_WAITERS_MAX = 1000;
 
-const WAITER_FIELDS = tuple(u53, u53, u53);
-const WAITER_ROW: WaiterCodec<Waiter> = {
-  pack: ({ session, lane, deadline }) => [session, lane, deadline],
-  unpack(packed, [name, logIndex]) {
-    const [session, lane, deadline] = WAITER_FIELDS.check(packed);
-    return { name, logIndex, session, lane, deadline };
-  },
-};
+const WAITER_ROW: WaiterCodec<Waiter> = recordRow({ session: u53, lane: u53, deadline: u53 }, waiterKeyFields);
 
 export function openQueueWaiters(tables: Tables): WaitQueues {
   return new WaitQueues(tables, 'queues.waiters', WAITER_ROW);
@@ -97,11 +91,6 @@ export class Consumers implements JobFeature, Reservations {
     this.#unconfirmed = new UnconfirmedDeliveries(tables);
     this.#limits = limits;
     this.#recentQueues = recentQueues;
-  }
-
-  onRestored(): void {
-    this.#waiters.onRestored();
-    this.#unconfirmed.onRestored();
   }
 
   /** Runs several commands and serves waiters only then, so that a waiter gets all their messages in one response. */

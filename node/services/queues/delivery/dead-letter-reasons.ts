@@ -2,13 +2,13 @@
  * Stores the last failure of each dead letter, and of each job that is being retried. The two kinds have separate
  * tables and limits, so that the many retries of an outage cannot displace the errors of dead letters.
  */
-import { text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { text, u53 } from '../../../../protocol/encoding/fields.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
-import { plainRow } from '../../../engine/tables/stored-table.js';
+import { plainRow, recordRow } from '../../../engine/tables/stored-table.js';
 import type { SortedIndex } from '../../../engine/tables/table.js';
 import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
@@ -33,14 +33,9 @@ const { reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
 /** The limits of release 0.2.0, which apply to the entries before `RULES_V4`. */
 const LIMITS_V3 = { reasons_max: 10_000, stacks_max: 2000 };
 
-const FAILURE_FIELDS = tuple(u53, text(reason_length_max.value), text(stack_length_max.value));
 const FAILURE_ROW: PagedRowCodec<MessageKey, Required<StoredFailure>> = {
+  ...recordRow({ failedAt: u53, reason: text(reason_length_max.value), stack: text(stack_length_max.value) }),
   since: 5,
-  pack: ({ failedAt, reason, stack }) => [failedAt, reason, stack],
-  unpack(packed) {
-    const [failedAt, reason, stack] = FAILURE_FIELDS.check(packed);
-    return { failedAt, reason, stack };
-  },
   bytesOf: ([queue], { reason, stack }) => queue.length + 2 * (reason.length + stack.length),
 };
 

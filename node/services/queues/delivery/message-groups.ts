@@ -1,10 +1,11 @@
 /** Message groups: each message is delivered only after the previous one in its group is finished or dead-lettered. */
 
-import { list, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { list, text, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
+import { maintainCounts } from '../../../engine/tables/indexes.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
-import { numberRow } from '../../../engine/tables/stored-table.js';
+import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
 import type { SortedIndex } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
@@ -38,24 +39,14 @@ type GroupKey = TupleKey<readonly ['string', 'string']>;
 const OVERFLOW_KEY = tupleKey('string', 'string', 'number');
 type OverflowKey = TupleKey<readonly ['string', 'string', 'number']>;
 
-const MEMBER_FIELDS = tuple(text(LIMITS.name_length_max), u32);
 const MEMBER_ROW: PagedRowCodec<GroupMemberKey, GroupMember> = {
+  ...recordRow({ group: text(LIMITS.name_length_max), state: u32 }),
   since: 4,
   bytesOf: ([queue], { group }) => 80 + queue.length + group.length,
-  pack: ({ group, state }) => [group, state],
-  unpack(packed) {
-    const [group, state] = MEMBER_FIELDS.check(packed);
-    return { group, state };
-  },
 };
-const BLOCKED_LIST_FIELDS = tuple(list(u53, NEXT_BLOCKED_IDS_MAX), u53, u53);
 const BLOCKED_LIST_ROW: PagedRowCodec<GroupKey, BlockedList> = {
+  ...recordRow({ nextIds: list(u53, NEXT_BLOCKED_IDS_MAX), overflowCount: u53, activeId: u53 }),
   bytesOf: ([queue, group], { nextIds }) => 120 + queue.length + group.length + 8 * nextIds.length,
-  pack: ({ nextIds, overflowCount, activeId }) => [nextIds, overflowCount, activeId],
-  unpack(packed) {
-    const [nextIds, overflowCount, activeId] = BLOCKED_LIST_FIELDS.check(packed);
-    return { activeId, nextIds, overflowCount };
-  },
 };
 const OVERFLOW_ROW: PagedRowCodec<OverflowKey, number> = {
   ...numberRow,
@@ -68,26 +59,15 @@ export class MessageGroups implements JobFeature {
   readonly #blockedLists: SortedIndex<GroupKey, BlockedList>;
   readonly #overflowBlockedIds: PagedIndex<OverflowKey, number>;
   /** Derived count of grouped messages per queue, so that queues without message groups never read the state store. */
-  readonly #memberCounts: SortedIndex<string, number>;
+  readonly #memberCounts: PagedIndex<string, number>;
 
   constructor(tables: Tables) {
-    this.#members = openPagedV5(tables, 'queues.groups', MESSAGE_KEY, {
-      ...MEMBER_ROW,
-      rebuildDerivedRows: ([queue, id], { group, state }) => {
-        this.#adjustMemberCount(queue, 1);
-        if (state === MEMBER_STATE.dead) return;
-        const blockedList = this.#blockedLists.get([queue, group]) ?? EMPTY_BLOCKED_LIST;
-        this.#blockedLists.put(
-          [queue, group],
-          state === MEMBER_STATE.blocked
-            ? this.#addBlocked(queue, group, blockedList, id)
-            : { ...blockedList, activeId: id },
-        );
-      },
-    });
+    this.#members = openPagedV5(tables, 'queues.groups', MESSAGE_KEY, MEMBER_ROW);
     this.#blockedLists = openPagedV5(tables, 'queues.groups.lines', GROUP_KEY, BLOCKED_LIST_ROW, true);
     this.#overflowBlockedIds = openPagedV5(tables, 'queues.groups.overflow', OVERFLOW_KEY, OVERFLOW_ROW, true);
     this.#memberCounts = openPagedV5(tables, 'queues.groups.counts', stringKey, numberRow, true);
+    maintainCounts(this.#members, this.#memberCounts, ([queue]) => queue);
+    this.#members.observe(([queue, id], previous, member) => this.#updateBlockedList(queue, id, previous, member));
   }
 
   hasActiveMessage(queue: string, group: string): boolean {
@@ -101,19 +81,8 @@ export class MessageGroups implements JobFeature {
 
   /** Adds a new message or a redriven dead letter to its message group. */
   join(queue: string, group: string, id: number, isNew: boolean): void {
-    const blockedList = this.#blockedLists.get([queue, group]);
-    this.#members.put(
-      [queue, id],
-      { group, state: blockedList === undefined ? MEMBER_STATE.active : MEMBER_STATE.blocked },
-      isNew,
-    );
-    if (isNew) this.#adjustMemberCount(queue, 1);
-    this.#blockedLists.put(
-      [queue, group],
-      blockedList === undefined
-        ? { ...EMPTY_BLOCKED_LIST, activeId: id }
-        : this.#addBlocked(queue, group, blockedList, id),
-    );
+    const state = this.hasActiveMessage(queue, group) ? MEMBER_STATE.blocked : MEMBER_STATE.active;
+    this.#members.put([queue, id], { group, state }, isNew);
   }
 
   /** Returns the name of the message's group, or '' if it has none. */
@@ -130,25 +99,10 @@ export class MessageGroups implements JobFeature {
     const member = this.#findMember(queue, id);
     if (member === undefined) return undefined;
     const { group, state } = member;
-    if (isRemoved) {
-      this.#members.delete([queue, id]);
-      this.#adjustMemberCount(queue, -1);
-    } else this.#members.put([queue, id], { group, state: MEMBER_STATE.dead });
-    if (state === MEMBER_STATE.dead) return undefined;
-    const blockedList = this.#blockedLists.get([queue, group]) ?? EMPTY_BLOCKED_LIST;
-    if (state === MEMBER_STATE.blocked) {
-      this.#blockedLists.put([queue, group], this.#removeBlocked(queue, group, blockedList, id));
-      return undefined;
-    }
-    const [nextId] = blockedList.nextIds;
-    if (nextId === undefined) this.#blockedLists.delete([queue, group]);
-    else {
-      this.#blockedLists.put(
-        [queue, group],
-        this.#removeBlocked(queue, group, { ...blockedList, activeId: nextId }, nextId),
-      );
-      this.#members.put([queue, nextId], { group, state: MEMBER_STATE.active });
-    }
+    if (isRemoved) this.#members.delete([queue, id]);
+    else this.#members.put([queue, id], { group, state: MEMBER_STATE.dead });
+    const nextId = state === MEMBER_STATE.active ? this.#blockedLists.get([queue, group])?.nextIds[0] : undefined;
+    if (nextId !== undefined) this.#members.put([queue, nextId], { group, state: MEMBER_STATE.active });
     return nextId;
   }
 
@@ -157,10 +111,18 @@ export class MessageGroups implements JobFeature {
     return this.#members.get([queue, id]);
   }
 
-  #adjustMemberCount(queue: string, delta: number): void {
-    const count = (this.#memberCounts.get(queue) ?? 0) + delta;
-    if (count === 0) this.#memberCounts.delete(queue);
-    else this.#memberCounts.put(queue, count);
+  #updateBlockedList(queue: string, id: number, previous?: GroupMember, member?: GroupMember): void {
+    const { group } = (member ?? previous) as GroupMember;
+    const key: GroupKey = [queue, group];
+    const oldList = this.#blockedLists.get(key) ?? EMPTY_BLOCKED_LIST;
+    let list = oldList;
+    if (previous?.state === MEMBER_STATE.blocked) list = this.#removeBlocked(queue, group, list, id);
+    else if (previous?.state === MEMBER_STATE.active) list = withActiveId(list, 0);
+    if (member?.state === MEMBER_STATE.blocked) list = this.#addBlocked(queue, group, list, id);
+    else if (member?.state === MEMBER_STATE.active) list = withActiveId(list, id);
+    if (list === oldList) return;
+    if (list.activeId === 0 && list.nextIds.length === 0) this.#blockedLists.delete(key);
+    else this.#blockedLists.put(key, list);
   }
 
   /** Returns the list with `id` added. A redriven message can have a lower ID than the blocked messages. */
@@ -200,4 +162,8 @@ export class MessageGroups implements JobFeature {
     for (const otherId of ids) this.#overflowBlockedIds.delete([queue, group, otherId]);
     return { activeId, nextIds: ids, overflowCount: overflowCount - ids.length };
   }
+}
+
+function withActiveId({ nextIds, overflowCount }: BlockedList, activeId: number): BlockedList {
+  return { activeId, nextIds, overflowCount };
 }

@@ -3,12 +3,13 @@
  * It is therefore quarantined: it waits for an idle session, which then gets no other message for a limited time.
  */
 
-import { flag, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { flag, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import type { Instant } from '../../../engine/service.js';
-import type { RowCodec } from '../../../engine/tables/stored-table.js';
-import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../../engine/tables/table.js';
-import { comparePairs, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
+import { indexBy, totalsBy } from '../../../engine/tables/indexes.js';
+import { type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
+import { lowestKeyElement, type ReadonlyIndex, type Table } from '../../../engine/tables/table.js';
+import { numberKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobFeature } from '../core/job-feature.js';
 
@@ -32,6 +33,7 @@ export interface DeliveryRank {
 }
 /** The delivery order of quarantined messages: (queue, inverted priority, message ID). */
 const DELIVERY_ORDER_KEY = tupleKey('string', 'number', 'number');
+const ISOLATION_END_KEY = tupleKey('number', 'number', 'string', 'number');
 
 interface QuarantineRecord {
   readonly priority: number;
@@ -53,21 +55,15 @@ const EMPTY_RECORD: QuarantineRecord = {
   session: 0,
   isolatedUntil: 0,
 };
-const RECORD_FIELDS = tuple(u32, u32, u53, flag, u53, u53);
 const RECORD_ROW: RowCodec<unknown, QuarantineRecord> = {
-  pack: ({ priority, unconfirmedDeliveryCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil }) => [
-    priority,
-    unconfirmedDeliveryCount,
-    quarantine_ms,
-    awaitsIdleSession,
-    session,
-    isolatedUntil,
-  ],
-  unpack(packed) {
-    const [priority, unconfirmedDeliveryCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil] =
-      RECORD_FIELDS.check(packed);
-    return { priority, unconfirmedDeliveryCount, quarantine_ms, awaitsIdleSession, session, isolatedUntil };
-  },
+  ...recordRow({
+    priority: u32,
+    unconfirmedDeliveryCount: u32,
+    quarantine_ms: u53,
+    awaitsIdleSession: flag,
+    session: u53,
+    isolatedUntil: u53,
+  }),
   since: 4,
 };
 
@@ -78,21 +74,31 @@ export class PoisonQuarantine implements JobFeature {
   /** Sessions whose isolation has ended. The code that reads this set must clear it. */
   readonly isolationEndedSessions = new Set<number>();
   readonly #table: Table<QuarantineKey, QuarantineRecord>;
-  /** Derived index of the quarantined messages that wait for an idle session, in delivery order. */
-  readonly #waitingMessages: SortedIndex<TupleKey<readonly ['string', 'number', 'number']>, null> = createIndex(
-    DELIVERY_ORDER_KEY.compare,
-  );
-  readonly #waitingCountByQueue = new Map<string, number>();
-  /** Derived index: (end of the isolation, session) -> the message that the session has in isolation. */
-  readonly #byIsolationEnd: SortedIndex<readonly [number, number], QuarantineKey> = createIndex(comparePairs);
-  readonly #isolatedSessions = new Set<number>();
+  /** The quarantined messages that wait for an idle session, in delivery order. */
+  readonly #waitingMessages: ReadonlyIndex<readonly [string, number, number], unknown>;
+  readonly #waitingCountByQueue: ReadonlyMap<string, number>;
+  /** The messages that sessions have in isolation, by (end of the isolation, session, queue, message ID). */
+  readonly #byIsolationEnd: ReadonlyIndex<readonly [number, number, string, number], unknown>;
+  readonly #byIsolatedSession: ReadonlyIndex<number, unknown>;
 
   constructor(tables: Tables) {
-    this.#table = tables.open('queues.returned', MESSAGE_KEY, RECORD_ROW);
-  }
-
-  onRestored(): void {
-    for (const [key, record] of this.#table.scan()) this.#addToIndexes(key, record);
+    const table = tables.open('queues.returned', MESSAGE_KEY, RECORD_ROW);
+    this.#table = table;
+    this.#waitingMessages = indexBy(table, DELIVERY_ORDER_KEY, ([queue, id], { awaitsIdleSession, priority }) =>
+      awaitsIdleSession ? [queue, invertPriority(priority), id] : undefined,
+    );
+    this.#waitingCountByQueue = totalsBy(
+      table,
+      ([queue]) => queue,
+      (record) => Number(record.awaitsIdleSession),
+    );
+    this.#byIsolationEnd = indexBy(table, ISOLATION_END_KEY, (message, { session, isolatedUntil }) =>
+      session > 0 ? [isolatedUntil, session, ...message] : undefined,
+    );
+    this.#byIsolatedSession = indexBy(table, numberKey, (_, { session }) => session || undefined);
+    table.observe((_, previous) => {
+      if (previous?.session) this.isolationEndedSessions.add(previous.session);
+    });
   }
 
   get isEmpty(): boolean {
@@ -118,7 +124,7 @@ export class PoisonQuarantine implements JobFeature {
     heldBack: number,
     peekReady: () => DeliveryRank | undefined,
   ): DeliveryChoice {
-    if (this.#isolatedSessions.has(session)) return 'later';
+    if (this.#byIsolatedSession.get(session) !== undefined) return 'later';
     const waitingCount = this.waitingCountOf(queue);
     if (waitingCount === 0) return 'next';
     for (const [[, invertedPriority, id]] of this.#waitingMessages.scan([queue, 0, 0])) {
@@ -135,7 +141,7 @@ export class PoisonQuarantine implements JobFeature {
   recordUnconfirmed(queue: string, id: number): boolean {
     const record = this.#recordOf(queue, id);
     if (record.unconfirmedDeliveryCount >= UNCONFIRMED_DELIVERIES_MAX) return true;
-    this.#put([queue, id], {
+    this.#table.put([queue, id], {
       ...record,
       unconfirmedDeliveryCount: record.unconfirmedDeliveryCount + 1,
       session: 0,
@@ -150,7 +156,7 @@ export class PoisonQuarantine implements JobFeature {
     const quarantine_ms = wasAlone
       ? record.quarantine_ms
       : Math.min(record.quarantine_ms * QUARANTINE_GROWTH, QUARANTINE_MS_MAX);
-    this.#put([queue, id], {
+    this.#table.put([queue, id], {
       ...record,
       priority,
       quarantine_ms: quarantine_ms || QUARANTINE_MS,
@@ -163,13 +169,13 @@ export class PoisonQuarantine implements JobFeature {
   toggleIdleSessionWait(queue: string, id: number): number {
     const record = this.#recordOf(queue, id);
     if (record.quarantine_ms === 0) return 0;
-    this.#put([queue, id], { ...record, awaitsIdleSession: !record.awaitsIdleSession });
+    this.#table.put([queue, id], { ...record, awaitsIdleSession: !record.awaitsIdleSession });
     return record.awaitsIdleSession ? 0 : record.quarantine_ms;
   }
 
   startIsolation(queue: string, id: number, session: number, time: number): void {
     const record = this.#recordOf(queue, id);
-    this.#put([queue, id], {
+    this.#table.put([queue, id], {
       ...record,
       awaitsIdleSession: false,
       session,
@@ -180,22 +186,17 @@ export class PoisonQuarantine implements JobFeature {
   /** Ends a message's wait for an idle session, because its previous worker holds it again. */
   cancelIdleSessionWait(queue: string, id: number): void {
     const record = this.#recordOf(queue, id);
-    if (record.awaitsIdleSession) this.#put([queue, id], { ...record, awaitsIdleSession: false });
+    if (record.awaitsIdleSession) this.#table.put([queue, id], { ...record, awaitsIdleSession: false });
   }
 
   endIsolation(queue: string, id: number): void {
     const record = this.#recordOf(queue, id);
-    if (record.session > 0) this.#put([queue, id], { ...record, session: 0, isolatedUntil: 0 });
+    if (record.session > 0) this.#table.put([queue, id], { ...record, session: 0, isolatedUntil: 0 });
   }
 
   /** Ends the quarantine of a message that was deleted, or whose effect on workers is now known. */
   remove(queue: string, id: number): void {
-    if (this.isEmpty) return;
-    const key: QuarantineKey = [queue, id];
-    const record = this.#table.get(key);
-    if (record === undefined) return;
-    this.#unindex(key, record);
-    this.#table.delete(key);
+    if (!this.isEmpty) this.#table.delete([queue, id]);
   }
 
   /** The cluster time at which the next session's isolation ends, or Infinity. */
@@ -206,7 +207,7 @@ export class PoisonQuarantine implements JobFeature {
   /** Ends the isolations that have expired. */
   advance({ time }: Instant): void {
     for (let first = this.#byIsolationEnd.first(); first !== undefined; first = this.#byIsolationEnd.first()) {
-      const [[isolatedUntil], [queue, id]] = first;
+      const [[isolatedUntil, , queue, id]] = first;
       if (isolatedUntil > time) return;
       this.endIsolation(queue, id);
     }
@@ -214,38 +215,6 @@ export class PoisonQuarantine implements JobFeature {
 
   #recordOf(queue: string, id: number): QuarantineRecord {
     return this.isEmpty ? EMPTY_RECORD : (this.#table.get([queue, id]) ?? EMPTY_RECORD);
-  }
-
-  #put(key: QuarantineKey, record: QuarantineRecord): void {
-    const previous = this.#table.get(key);
-    if (previous !== undefined) this.#unindex(key, previous);
-    this.#table.put(key, record);
-    this.#addToIndexes(key, record);
-  }
-
-  #addToIndexes(key: QuarantineKey, { priority, awaitsIdleSession, session, isolatedUntil }: QuarantineRecord): void {
-    const [queue, id] = key;
-    if (awaitsIdleSession) {
-      this.#waitingMessages.put([queue, invertPriority(priority), id], null);
-      this.#waitingCountByQueue.set(queue, this.waitingCountOf(queue) + 1);
-    }
-    if (session === 0) return;
-    this.#byIsolationEnd.put([isolatedUntil, session], key);
-    this.#isolatedSessions.add(session);
-  }
-
-  #unindex(key: QuarantineKey, { priority, awaitsIdleSession, session, isolatedUntil }: QuarantineRecord): void {
-    const [queue, id] = key;
-    if (awaitsIdleSession) {
-      this.#waitingMessages.delete([queue, invertPriority(priority), id]);
-      const remaining = this.waitingCountOf(queue) - 1;
-      if (remaining > 0) this.#waitingCountByQueue.set(queue, remaining);
-      else this.#waitingCountByQueue.delete(queue);
-    }
-    if (session === 0) return;
-    this.#byIsolationEnd.delete([isolatedUntil, session]);
-    this.#isolatedSessions.delete(session);
-    this.isolationEndedSessions.add(session);
   }
 }
 

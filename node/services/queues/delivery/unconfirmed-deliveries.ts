@@ -1,8 +1,9 @@
 /** Tracks the deliveries that sessions have not confirmed yet, and the requests of waiting consumers. */
 import { flag, list, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
+import { indexBy } from '../../../engine/tables/indexes.js';
 import type { RowCodec } from '../../../engine/tables/stored-table.js';
-import type { Table } from '../../../engine/tables/table.js';
+import type { ReadonlyIndex, Table } from '../../../engine/tables/table.js';
 import { pairKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 
@@ -68,26 +69,20 @@ const DELIVERY_ROW: RowCodec<unknown, UnconfirmedDelivery> = {
 /** Unconfirmed deliveries by (session, sequence number). Bounded by each session's limit on such responses. */
 export class UnconfirmedDeliveries {
   readonly #table: Table<readonly [number, number], UnconfirmedDelivery>;
-  /** Derived index: for each session, the ascending sequence numbers of its commands that did not wait. */
-  readonly #nonWaitingLanesBySession = new Map<number, number[]>();
+  /** The rows of the commands that did not wait, so that a cumulative confirmation does not scan the other rows. */
+  readonly #nonWaiting: ReadonlyIndex<readonly [number, number], UnconfirmedDelivery>;
 
   constructor(tables: Tables) {
     this.#table = tables.open('queues.loans', pairKey, DELIVERY_ROW);
-  }
-
-  onRestored(): void {
-    for (const [[session, lane], { didCommandWait }] of this.#table.scan())
-      if (!didCommandWait) this.#indexNonWaiting(session, lane);
+    this.#nonWaiting = indexBy(this.#table, pairKey, (key, { didCommandWait }) => (didCommandWait ? undefined : key));
   }
 
   get(session: number, lane: number): UnconfirmedDelivery | undefined {
     return this.#table.size === 0 ? undefined : this.#table.get([session, lane]);
   }
 
-  /** A session's commands must be added in ascending sequence number, except for commands that waited. */
   put(session: number, lane: number, delivery: UnconfirmedDelivery): void {
     this.#table.put([session, lane], delivery);
-    if (!delivery.didCommandWait) this.#indexNonWaiting(session, lane);
   }
 
   delete(session: number, lane: number): void {
@@ -101,36 +96,24 @@ export class UnconfirmedDeliveries {
 
   /** Removes and returns the deliveries to commands that did not wait, up to the given sequence number. */
   removeUpTo(session: number, lane: number): readonly UnconfirmedDelivery[] {
-    const sequenceNumbers = this.#nonWaitingLanesBySession.get(session);
-    if (sequenceNumbers === undefined) return NO_DELIVERIES;
+    if (this.#nonWaiting.size === 0) return NO_DELIVERIES;
     const deliveries: UnconfirmedDelivery[] = [];
-    const count = sequenceNumbers.findIndex((sequence) => sequence > lane);
-    for (const sequence of sequenceNumbers.splice(0, count === -1 ? sequenceNumbers.length : count)) {
-      const delivery = this.#table.get([session, sequence]);
-      this.#table.delete([session, sequence]);
-      if (delivery !== undefined) deliveries.push(delivery);
+    for (const [key, delivery] of this.#nonWaiting.scan([session, 0], [session, lane + 1])) {
+      this.#table.delete(key);
+      deliveries.push(delivery);
     }
-    if (sequenceNumbers.length === 0) this.#nonWaitingLanesBySession.delete(session);
     return deliveries;
   }
 
   removeSessions(sessions: readonly number[]): UnconfirmedDelivery[] {
-    // The index can still have sequence numbers whose rows were deleted, so check both.
-    if (this.#table.size === 0 && this.#nonWaitingLanesBySession.size === 0) return [];
+    if (this.#table.size === 0) return [];
     const deliveries: UnconfirmedDelivery[] = [];
     for (const session of sessions) {
       for (const [key, delivery] of this.#table.scan([session, 0], [session + 1, 0])) {
         this.#table.delete(key);
         deliveries.push(delivery);
       }
-      this.#nonWaitingLanesBySession.delete(session);
     }
     return deliveries;
-  }
-
-  #indexNonWaiting(session: number, lane: number): void {
-    const sequenceNumbers = this.#nonWaitingLanesBySession.get(session);
-    if (sequenceNumbers === undefined) this.#nonWaitingLanesBySession.set(session, [lane]);
-    else sequenceNumbers.push(lane);
   }
 }

@@ -2,13 +2,14 @@
  * Tracks the `queue.listen` commands that wait for job events, and limits how many of them one log entry responds to.
  * Current clients use subscriptions instead, unless the leader runs release 0.2.0.
  */
-import { tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import { type Effects, type Outcome, type Position, TOO_MANY_UNCONFIRMED } from '../../../engine/service.js';
+import { recordRow } from '../../../engine/tables/stored-table.js';
 import { createIndex, type SortedIndex } from '../../../engine/tables/table.js';
 import { compareStrings } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
-import { type Waiter, type WaiterCodec, WaitQueues } from '../../../engine/wait-queues.js';
+import { type Waiter, type WaiterCodec, WaitQueues, waiterKeyFields } from '../../../engine/wait-queues.js';
 
 /** Limits on the listeners that one log entry responds to, by count and bytes. The next entry continues. */
 const BATCH_LISTENERS_MAX = 1000;
@@ -25,14 +26,9 @@ export interface JobEventSource {
   readPage(queue: string, after: number, limit: number, at: Position): Outcome;
 }
 
-const LISTENER_FIELDS = tuple(u53, u53, u53, u53, u32);
 const LISTENER_ROW: WaiterCodec<JobEventListener> = {
+  ...recordRow({ session: u53, lane: u53, deadline: u53, after: u53, limit: u32 }, waiterKeyFields),
   since: 4,
-  pack: ({ session, lane, deadline, after, limit }) => [session, lane, deadline, after, limit],
-  unpack(packed, [name, logIndex]) {
-    const [session, lane, deadline, after, limit] = LISTENER_FIELDS.check(packed);
-    return { name, logIndex, session, lane, deadline, after, limit };
-  },
 };
 
 export class EventListeners {
@@ -50,7 +46,6 @@ export class EventListeners {
   }
 
   onRestored(): void {
-    this.#waiters.onRestored();
     for (const queue of this.#waiters.names()) this.#updateUnread(queue);
   }
 

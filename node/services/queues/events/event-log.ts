@@ -6,7 +6,7 @@ import { JOB_EVENTS } from '../../../../protocol/schema/services/queue-model.js'
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
-import { numberRow, plainRow } from '../../../engine/tables/stored-table.js';
+import { numberRow, plainRow, recordRow } from '../../../engine/tables/stored-table.js';
 import type { SortedIndex } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
@@ -75,14 +75,13 @@ const LAST_EVENT_ROW: PagedRowCodec<QueueNumberKey, readonly number[]> = {
   ...plainRow<readonly number[]>(list(u53, JOBS_PER_LAST_EVENT_ROW)),
   bytesOf: ([queue]) => 50 + queue.length + 8 * JOBS_PER_LAST_EVENT_ROW,
 };
-const SUMMARY_FIELDS = tuple(u53, u53, list(tuple(u53, u53, any), PROGRESS_LOOKBACK_EVENTS + 1));
 const SUMMARY_ROW: PagedRowCodec<string, EventSummary> = {
+  ...recordRow({
+    valueBytes: u53,
+    oldestTimestamp: u53,
+    progress: list(tuple(u53, u53, any), PROGRESS_LOOKBACK_EVENTS + 1),
+  }),
   bytesOf: (queue, { progress }) => 100 + queue.length + 80 * progress.length,
-  pack: ({ valueBytes, oldestTimestamp, progress }) => [valueBytes, oldestTimestamp, progress],
-  unpack(packed) {
-    const [valueBytes, oldestTimestamp, progress] = SUMMARY_FIELDS.check(packed);
-    return { valueBytes, oldestTimestamp, progress };
-  },
 };
 
 /** The job events of each queue have consecutive numbers, which the caller assigns and tracks. */
@@ -96,13 +95,14 @@ export class JobEventLog {
   #totalValueBytes = 0;
 
   constructor(tables: Tables) {
-    this.#events = openPagedV5(tables, 'queues.events', QUEUE_NUMBER_KEY, {
-      ...EVENT_ROW,
-      rebuildDerivedRows: ([queue, eventNumber], event) => this.#indexEvent(queue, eventNumber, event),
-    });
+    this.#events = openPagedV5(tables, 'queues.events', QUEUE_NUMBER_KEY, EVENT_ROW);
     this.#lastEventByJob = openPagedV5(tables, 'queues.events.newest', QUEUE_NUMBER_KEY, LAST_EVENT_ROW, true);
     this.#rangeEvents = openPagedV5(tables, 'queues.events.ranges', RANGE_KEY, RANGE_EVENT_ROW, true);
     this.#summaryByQueue = openPagedV5(tables, 'queues.events.summaries', stringKey, SUMMARY_ROW, true);
+    this.#events.observe(([queue, eventNumber], removed, added) => {
+      if (removed !== undefined) this.#unindexOldest(queue, eventNumber, removed);
+      if (added !== undefined) this.#indexEvent(queue, eventNumber, added);
+    });
   }
 
   /** Restores the totals. Returns each queue that has job events, with the wall-clock time of its oldest event. */
@@ -161,29 +161,28 @@ export class JobEventLog {
   append(queue: string, eventNumber: number, event: StoredEvent): void {
     this.#events.put([queue, eventNumber], event, true);
     this.#totalValueBytes += event.value?.length ?? 0;
-    this.#indexEvent(queue, eventNumber, event);
   }
 
   /** Removes and returns the queue's oldest job event, whose number must be `eventNumber`. */
-  removeOldest(queue: string, eventNumber: number, isLast: boolean): StoredEvent | undefined {
+  removeOldest(queue: string, eventNumber: number): StoredEvent | undefined {
     const event = this.get(queue, eventNumber);
-    const summary = this.#summaryByQueue.get(queue);
-    if (event === undefined || summary === undefined) return undefined;
-    const bytes = event.value?.length ?? 0;
     this.#events.delete([queue, eventNumber]);
-    this.#totalValueBytes -= bytes;
+    this.#totalValueBytes -= event?.value?.length ?? 0;
+    return event;
+  }
+
+  #unindexOldest(queue: string, eventNumber: number, event: StoredEvent): void {
     if (isRangeEvent(event)) this.#rangeEvents.delete([queue, event.kind, rangeSpanOf(event.jobId), eventNumber]);
     else if (this.lastEventNumberOf(queue, event.jobId) === eventNumber)
       this.#setLastEventNumber(queue, event.jobId, 0);
-    const next = isLast ? undefined : this.get(queue, eventNumber + 1);
-    if (next === undefined) this.#summaryByQueue.delete(queue);
-    else
-      this.#summaryByQueue.put(queue, {
-        valueBytes: summary.valueBytes - bytes,
-        oldestTimestamp: next.timestamp,
-        progress: summary.progress,
-      });
-    return event;
+    const next = this.get(queue, eventNumber + 1);
+    if (next === undefined) {
+      this.#summaryByQueue.delete(queue);
+      return;
+    }
+    const summary = this.#summaryByQueue.get(queue) as EventSummary;
+    const valueBytes = summary.valueBytes - (event.value?.length ?? 0);
+    this.#summaryByQueue.put(queue, { valueBytes, oldestTimestamp: next.timestamp, progress: summary.progress });
   }
 
   /** Finds a range event of `kind`, later than event `after`, that covers job `id`. The scan limit is never reached. */

@@ -1,7 +1,7 @@
 /** Records job events for clients that query or listen to them. Only queues with a `keep_ms` have events. */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { encodeIdBitmap, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
 import { JOB_EVENTS, type JobEventKind, LEGACY_EVENTS } from '../../../../protocol/schema/services/queue-model.js';
@@ -20,8 +20,15 @@ import {
   result,
   TOO_MANY_PENDING,
 } from '../../../engine/service.js';
-import { numberRow, type RowCodec } from '../../../engine/tables/stored-table.js';
-import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../../engine/tables/table.js';
+import { indexBy } from '../../../engine/tables/indexes.js';
+import { numberRow, type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
+import {
+  createIndex,
+  lowestKeyElement,
+  type ReadonlyIndex,
+  type SortedIndex,
+  type Table,
+} from '../../../engine/tables/table.js';
 import { numberKey, stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobFeature } from '../core/job-feature.js';
@@ -65,14 +72,9 @@ const NO_EVENTS: EventRange = { firstEventNumber: 1, lastEventNumber: 0 };
 
 const FLOOR_KEY = 0;
 
-const RETENTION_FIELDS = tuple(u53, u53, u53);
 const RETENTION_ROW: RowCodec<unknown, EventRetention> = {
+  ...recordRow({ keep_ms: u53, firstEventNumber: u53, lastEventNumber: u53 }),
   since: 4,
-  pack: ({ keep_ms, firstEventNumber, lastEventNumber }) => [keep_ms, firstEventNumber, lastEventNumber],
-  unpack(packed) {
-    const [keep_ms, firstEventNumber, lastEventNumber] = RETENTION_FIELDS.check(packed);
-    return { keep_ms, firstEventNumber, lastEventNumber };
-  },
 };
 const compareExpiryKeys = tupleKey('number', 'string').compare;
 
@@ -89,7 +91,7 @@ export class JobEvents implements JobFeature {
   readonly #limits: QueueLimits;
   // The fields below are derived from the tables, and are not stored.
   /** The queues whose retention rows only remember their last event number. */
-  readonly #formerQueues: SortedIndex<string, null> = createIndex(stringKey.compare);
+  readonly #formerQueues: ReadonlyIndex<string, unknown>;
   /** The queues by the wall-clock time at which their oldest job event expires. */
   readonly #queuesByExpiry: SortedIndex<readonly [number, string], null> = createIndex(compareExpiryKeys);
   readonly #queuesByEventCount = new UsageRanking((queue) => {
@@ -100,6 +102,14 @@ export class JobEvents implements JobFeature {
 
   constructor(tables: Tables, limits: QueueLimits) {
     this.#retentionByQueue = tables.open('queues.kept', stringKey, RETENTION_ROW);
+    this.#formerQueues = indexBy(this.#retentionByQueue, stringKey, (queue, row) =>
+      isUnused(row) ? queue : undefined,
+    );
+    // A queue's retention row changes whenever one of its events is added or removed.
+    this.#retentionByQueue.observe((queue) => {
+      this.#queuesByEventCount.invalidate(queue);
+      this.#queuesByEventBytes.invalidate(queue);
+    });
     this.#eventNumberFloor = tables.open('queues.kept.floor', numberKey, { ...numberRow, since: 6 });
     this.#log = new JobEventLog(tables);
     this.#times = new JobTimes(tables, limits.job_time_rows_max);
@@ -113,12 +123,8 @@ export class JobEvents implements JobFeature {
 
   onRestored(): void {
     this.#listeners.onRestored();
-    for (const [queue, retention] of this.#retentionByQueue.scan())
-      if (isUnused(retention)) this.#formerQueues.put(queue, null);
-    for (const [queue, oldest] of this.#log.onRestored()) {
+    for (const [queue, oldest] of this.#log.onRestored())
       this.#updateExpiry(queue, undefined, expiryOf(oldest, this.retentionOf(queue)));
-      this.#onUsageChanged(queue);
-    }
   }
 
   /** The queue's retention period for job events, in ms. 0 if the queue records none. */
@@ -146,7 +152,7 @@ export class JobEvents implements JobFeature {
     const previous = this.#retentionByQueue.get(queue);
     if (previous === undefined && keep_ms === 0) return;
     const { firstEventNumber, lastEventNumber } = previous ?? this.#allocateEventRange();
-    this.#putRetention(queue, { keep_ms, firstEventNumber, lastEventNumber });
+    this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
     const oldest = this.#log.oldestTimestamp(queue);
     this.#updateExpiry(queue, expiryOf(oldest, previous?.keep_ms ?? 0), expiryOf(oldest, keep_ms));
   }
@@ -159,15 +165,8 @@ export class JobEvents implements JobFeature {
       floor = Math.max(floor, this.eventRangeOf(former).lastEventNumber);
       this.#eventNumberFloor.put(FLOOR_KEY, floor);
       this.#retentionByQueue.delete(former);
-      this.#formerQueues.delete(former);
     }
     return { firstEventNumber: floor + 1, lastEventNumber: floor };
-  }
-
-  #putRetention(queue: string, retention: EventRetention): void {
-    this.#retentionByQueue.put(queue, retention);
-    if (isUnused(retention)) this.#formerQueues.put(queue, null);
-    else if (this.#formerQueues.size > 0) this.#formerQueues.delete(queue);
   }
 
   /** Records a job event if the queue retains events. Copies `value`. */
@@ -275,7 +274,6 @@ export class JobEvents implements JobFeature {
     const lastEventNumber = retention.lastEventNumber + 1;
     this.#log.append(queue, lastEventNumber, { timestamp: date, kind, jobId, value: value && Buffer.from(value), job });
     this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
-    this.#onUsageChanged(queue);
     if (firstEventNumber === lastEventNumber) this.#updateExpiry(queue, undefined, expiryOf(date, keep_ms));
     if (rulesVersion >= RULES_V4) this.#evict();
     // Release 0.2.0 evicted from the queue that records the event.
@@ -423,21 +421,15 @@ export class JobEvents implements JobFeature {
     }
   }
 
-  #onUsageChanged(queue: string): void {
-    this.#queuesByEventCount.invalidate(queue);
-    this.#queuesByEventBytes.invalidate(queue);
-  }
-
   #removeOldest(queue: string): boolean {
     const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.firstEventNumber > retention.lastEventNumber) return false;
     const { keep_ms, firstEventNumber, lastEventNumber } = retention;
     const oldExpiry = expiryOf(this.#log.oldestTimestamp(queue), keep_ms);
-    const removed = this.#log.removeOldest(queue, firstEventNumber, firstEventNumber === lastEventNumber);
+    const removed = this.#log.removeOldest(queue, firstEventNumber);
     if (removed?.job !== undefined) this.#largeBodies.delete(removed.job.bodyNumber);
-    this.#putRetention(queue, { keep_ms, firstEventNumber: firstEventNumber + 1, lastEventNumber });
+    this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber: firstEventNumber + 1, lastEventNumber });
     this.#updateExpiry(queue, oldExpiry, expiryOf(this.#log.oldestTimestamp(queue), keep_ms));
-    this.#onUsageChanged(queue);
     return true;
   }
 

@@ -8,6 +8,7 @@ import { DEAD_CHILD_POLICIES, type DeadChildPolicy } from '../../../../protocol/
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import type { Instant, Outcome } from '../../../engine/service.js';
+import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { EntryBudget } from '../core/entry-budget.js';
@@ -37,14 +38,9 @@ interface ChildLink {
 type ChildStatus = Pick<ChildRecord, 'status' | 'result' | 'error'>;
 
 const ROW_NUMBERS_BYTES = 24;
-const PARENT_FIELDS = tuple(u53, u53, u53);
 const PARENT_ROW: JobRowCodec<ParentRow> = {
+  ...recordRow({ childCount: u53, pendingCount: u53, resultBytes: u53 }),
   sizeOf: () => ROW_NUMBERS_BYTES,
-  pack: ({ childCount, pendingCount, resultBytes }) => [childCount, pendingCount, resultBytes],
-  unpack(packed) {
-    const [childCount, pendingCount, resultBytes] = PARENT_FIELDS.check(packed);
-    return { childCount, pendingCount, resultBytes };
-  },
 };
 const LINK_FIELDS = tuple(text(LIMITS.name_length_max), u53, u53, oneOf(...DEAD_CHILD_POLICIES));
 const LINK_ROW: JobRowCodec<ChildLink> = {

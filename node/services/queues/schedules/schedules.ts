@@ -8,7 +8,7 @@
  * time of day, so an interval schedule that has one is due by the wall clock until its first run.
  */
 
-import { flag, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { flag, text, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import type { InternalEntry, PlannedCronRun, PlannedRun } from '../../../engine/log-entries.js';
@@ -20,9 +20,10 @@ import {
   rejection,
   type UnplannedSchedule,
 } from '../../../engine/service.js';
+import { maintainCounts, maintainIndex } from '../../../engine/tables/indexes.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
-import { numberRow } from '../../../engine/tables/stored-table.js';
+import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
 import { lowestKeyElement, type SortedIndex } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
@@ -70,43 +71,31 @@ const DUE_INDEX_ROW: PagedRowCodec<ScheduleDueKey, number> = {
   ...numberRow,
   bytesOf: ([, queue, name]) => queue.length + name.length,
 };
-const UNPLANNED_CRON_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53, u53, u53);
 /** The fields that the leader needs to compute a schedule's next run without reading its message body. */
 const UNPLANNED_ROW: PagedRowCodec<ScheduleKey, UnplannedSchedule> = {
+  ...recordRow(
+    { timingIndex: u53, cron: NAME_FIELD, timezone: NAME_FIELD, lastRunAt: u53, startAt: u53, endAt: u53 },
+    ([queue, name]: ScheduleKey) => ({ queue, name }),
+  ),
   bytesOf: ([queue, name], { cron }) => 120 + queue.length + name.length + cron.length,
-  pack: ({ timingIndex, cron, timezone, lastRunAt, startAt, endAt }) => [
-    timingIndex,
-    cron,
-    timezone,
-    lastRunAt,
-    startAt,
-    endAt,
-  ],
-  unpack(packed, [queue, name]) {
-    const [timingIndex, cron, timezone, lastRunAt, startAt, endAt] = UNPLANNED_CRON_FIELDS.check(packed);
-    return { queue, name, timingIndex, cron, timezone, lastRunAt, startAt, endAt };
-  },
 };
 
-const CRON_FIELDS = tuple(u53, NAME_FIELD, NAME_FIELD, u53, u53, CRON_PROBLEM_FIELD, flag, u53, u53);
 const CRON_ROW: PagedRowCodec<ScheduleDueKey, PlannedCron> = {
+  ...recordRow(
+    {
+      timingIndex: u53,
+      cron: NAME_FIELD,
+      timezone: NAME_FIELD,
+      lastRunAt: u53,
+      next: u53,
+      problem: CRON_PROBLEM_FIELD,
+      isOnTimeline: flag,
+      startAt: u53,
+      endAt: u53,
+    },
+    ([, queue, name]: ScheduleDueKey) => ({ queue, name }),
+  ),
   bytesOf: ([, queue, name], { cron, problem }) => 150 + queue.length + name.length + cron.length + problem.length,
-  pack: ({ timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline, startAt, endAt }) => [
-    timingIndex,
-    cron,
-    timezone,
-    lastRunAt,
-    next,
-    problem,
-    isOnTimeline,
-    startAt,
-    endAt,
-  ],
-  unpack(packed, [, queue, name]) {
-    const [timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline, startAt, endAt] =
-      CRON_FIELDS.check(packed);
-    return { queue, name, timingIndex, cron, timezone, lastRunAt, next, problem, isOnTimeline, startAt, endAt };
-  },
 };
 
 /** Adds a schedule's job to its queue. Returns the job's ID, or undefined if the queue is full. */
@@ -123,7 +112,7 @@ export class Schedules {
   appliedPlanCount = 0;
   /** Number of applied `wallPlan` entries that stopped early at `PLAN_BYTES_PER_ENTRY_MAX`. */
   truncatedPlanCount = 0;
-  readonly #table: SortedIndex<ScheduleKey, StoredSchedule>;
+  readonly #table: PagedIndex<ScheduleKey, StoredSchedule>;
   /** Derived index of the schedules that are due on the timeline, by (due time, queue, name). */
   readonly #byDueTime: PagedIndex<ScheduleDueKey, number>;
   readonly #unplanned: PagedIndex<ScheduleKey, UnplannedSchedule>;
@@ -133,22 +122,20 @@ export class Schedules {
    */
   readonly #byWallTime: PagedIndex<ScheduleDueKey, PlannedCron>;
   /** Derived count of schedules per queue, so that listing queues reads no message bodies. */
-  readonly #countsByQueue: SortedIndex<string, number>;
+  readonly #countsByQueue: PagedIndex<string, number>;
   readonly #messages: MessageStore;
   readonly #schedules_max: number;
 
   constructor(tables: Tables, messages: MessageStore, schedules_max: number) {
-    this.#table = openPagedV5(tables, 'queues.schedules', SCHEDULE_KEY, {
-      ...SCHEDULE_ROW,
-      rebuildDerivedRows: ([queue, name], schedule) => {
-        this.#addToIndexes(queue, name, schedule);
-        this.#adjustCount(queue, 1);
-      },
-    });
+    this.#table = openPagedV5(tables, 'queues.schedules', SCHEDULE_KEY, SCHEDULE_ROW);
     this.#byDueTime = openPagedV5(tables, 'queues.schedules.due', DUE_KEY, DUE_INDEX_ROW, true);
     this.#unplanned = openPagedV5(tables, 'queues.schedules.unplanned', SCHEDULE_KEY, UNPLANNED_ROW, true);
     this.#byWallTime = openPagedV5(tables, 'queues.schedules.wall', DUE_KEY, CRON_ROW, true);
     this.#countsByQueue = openPagedV5(tables, 'queues.schedules.counts', stringKey, numberRow, true);
+    maintainIndex(this.#table, this.#byDueTime, timelineKeyOf, () => 0);
+    maintainIndex(this.#table, this.#unplanned, (key, { due }) => (due === DUE_UNPLANNED ? key : undefined), timingOf);
+    maintainIndex(this.#table, this.#byWallTime, wallTimeKeyOf, plannedCronOf);
+    maintainCounts(this.#table, this.#countsByQueue, ([queue]) => queue);
     this.#messages = messages;
     this.#schedules_max = schedules_max;
   }
@@ -168,20 +155,15 @@ export class Schedules {
     const times = { cron, timezone, every_ms, startAt, endAt };
     const { changedAtIndex, due, nextRunWallTime, wallPlan } = cursorAfterSet(times, previous, at);
     const { lastJobId = 0, skippedCount = 0 } = (skipsOverlap && previous) || {};
-    this.#put(queue, name, previous, {
+    this.#table.put([queue, name], {
       ...times,
       ...{ changedAtIndex, due, nextRunWallTime, wallPlan },
       ...{ body: Buffer.from(body), priority, skipsMissed, skipsOverlap, lastJobId, skippedCount },
     });
-    if (previous === undefined) this.#adjustCount(queue, 1);
     return undefined;
   }
 
   remove(queue: string, name: string): boolean {
-    const previous = this.#table.get([queue, name]);
-    if (previous === undefined) return false;
-    this.#removeFromIndexes(queue, name, previous);
-    this.#adjustCount(queue, -1);
     return this.#table.delete([queue, name]);
   }
 
@@ -247,7 +229,7 @@ export class Schedules {
       // Skip the plan if the schedule changed after it was computed, or if it was proposed twice.
       if (schedule === undefined || schedule.changedAtIndex !== made || schedule.due !== DUE_UNPLANNED) continue;
       const due = next === 0 ? NEVER_DUE : addClamped(date, Math.max(1, next - leaderWallTime));
-      this.#put(queue, name, schedule, { ...schedule, due, nextRunWallTime: next });
+      this.#table.put([queue, name], { ...schedule, due, nextRunWallTime: next });
     }
   }
 
@@ -270,7 +252,7 @@ export class Schedules {
         continue;
       // A next run at or before the last run means that the clocks were wrong then, so the last run is disregarded.
       const wallPlan = { lastRunAt: next !== 0 && next <= last ? 0 : last, problem };
-      this.#put(queue, name, schedule, { ...schedule, due: NEVER_DUE, nextRunWallTime: next, wallPlan });
+      this.#table.put([queue, name], { ...schedule, due: NEVER_DUE, nextRunWallTime: next, wallPlan });
     }
   }
 
@@ -287,7 +269,7 @@ export class Schedules {
         const schedule = this.#table.get([queue, name]);
         if (schedule === undefined) throw new Error(`schedule ${name} of queue ${queue} is due, but does not exist`);
         const changes = this.#run(queue, schedule, overdue_ms, at, produce);
-        this.#put(queue, name, schedule, { ...schedule, wallPlan: undefined, ...changes });
+        this.#table.put([queue, name], { ...schedule, wallPlan: undefined, ...changes });
         bytes += schedule.body.length;
         if (++runCount === RUNS_PER_ENTRY_MAX || (bytes >= RUN_BYTES_PER_ENTRY_MAX && at.rulesVersion >= RULES_V4))
           return;
@@ -331,42 +313,26 @@ export class Schedules {
   wallDeadline(): number {
     return earliestDueIn(this.#byWallTime);
   }
+}
 
-  #put(queue: string, name: string, previous: StoredSchedule | undefined, schedule: StoredSchedule): void {
-    if (previous !== undefined) this.#removeFromIndexes(queue, name, previous);
-    this.#addToIndexes(queue, name, schedule);
-    this.#table.put([queue, name], schedule);
-  }
+function timelineKeyOf(key: ScheduleKey, { due, wallPlan }: StoredSchedule): ScheduleDueKey | undefined {
+  return due !== DUE_UNPLANNED && wallPlan === undefined ? [due, ...key] : undefined;
+}
 
-  #addToIndexes(queue: string, name: string, schedule: StoredSchedule): void {
-    const { due, changedAtIndex: timingIndex, cron, timezone, startAt, endAt, nextRunWallTime, wallPlan } = schedule;
-    const unplanned = { queue, name, timingIndex, cron, timezone, lastRunAt: lastRunOf(schedule), startAt, endAt };
-    if (due === DUE_UNPLANNED) {
-      this.#unplanned.put([queue, name], unplanned, true);
-      return;
-    }
-    const isOnTimeline = wallPlan === undefined;
-    if (isOnTimeline) this.#byDueTime.put([due, queue, name], 0, true);
-    if (cron === '' && isOnTimeline) return;
-    const state = { ...unplanned, next: nextRunWallTime, problem: wallPlan?.problem ?? '', isOnTimeline };
-    this.#byWallTime.put([dueWallTimeOf(schedule), queue, name], state, true);
-  }
+function wallTimeKeyOf(key: ScheduleKey, schedule: StoredSchedule): ScheduleDueKey | undefined {
+  const { due, cron, wallPlan } = schedule;
+  if (due === DUE_UNPLANNED || (cron === '' && wallPlan === undefined)) return undefined;
+  return [dueWallTimeOf(schedule), ...key];
+}
 
-  #removeFromIndexes(queue: string, name: string, schedule: StoredSchedule): void {
-    const { due, cron, wallPlan } = schedule;
-    if (due === DUE_UNPLANNED) {
-      this.#unplanned.delete([queue, name]);
-      return;
-    }
-    if (wallPlan === undefined) this.#byDueTime.delete([due, queue, name]);
-    if (cron !== '' || wallPlan !== undefined) this.#byWallTime.delete([dueWallTimeOf(schedule), queue, name]);
-  }
+function timingOf([queue, name]: ScheduleKey, schedule: StoredSchedule): UnplannedSchedule {
+  const { changedAtIndex: timingIndex, cron, timezone, startAt, endAt } = schedule;
+  return { queue, name, timingIndex, cron, timezone, lastRunAt: lastRunOf(schedule), startAt, endAt };
+}
 
-  #adjustCount(queue: string, delta: 1 | -1): void {
-    const count = (this.#countsByQueue.get(queue) ?? 0) + delta;
-    if (count > 0) this.#countsByQueue.put(queue, count);
-    else this.#countsByQueue.delete(queue);
-  }
+function plannedCronOf(key: ScheduleKey, schedule: StoredSchedule): PlannedCron {
+  const { nextRunWallTime: next, wallPlan } = schedule;
+  return { ...timingOf(key, schedule), next, problem: wallPlan?.problem ?? '', isOnTimeline: wallPlan === undefined };
 }
 
 function scanDue(index: SortedIndex<ScheduleDueKey, unknown>, now: number, limit: number): DueSchedule[] {

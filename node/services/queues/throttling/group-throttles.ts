@@ -3,12 +3,12 @@
  * delivered, so a throttled group delays that one job. Deliveries then find other groups' jobs without a scan.
  */
 
-import { text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { text, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
-import type { RowCodec } from '../../../engine/tables/stored-table.js';
+import { type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { stringKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
@@ -36,14 +36,9 @@ interface Sweep {
   readonly resumesBefore: number;
 }
 
-const SWEEP_FIELDS = tuple(text(LIMITS.name_length_max), u53);
 const SWEEP_ROW: RowCodec<unknown, Sweep> = {
+  ...recordRow({ nextGroup: text(LIMITS.name_length_max), resumesBefore: u53 }),
   since: 5,
-  pack: ({ nextGroup, resumesBefore }) => [nextGroup, resumesBefore],
-  unpack(packed) {
-    const [nextGroup, resumesBefore] = SWEEP_FIELDS.check(packed);
-    return { nextGroup, resumesBefore };
-  },
 };
 
 /** The part of `MessageLifecycle` that throttled message groups use. */

@@ -8,7 +8,7 @@
 import { list, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import type { Effects, Instant } from '../../../engine/service.js';
-import { plainRow, type RowCodec } from '../../../engine/tables/stored-table.js';
+import { plainRow, type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
 import { createIndex, lowestKeyElement, type SortedIndex, type Table } from '../../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
@@ -26,15 +26,7 @@ interface RateState {
   readonly next_us: number;
 }
 
-const RATE_FIELDS = tuple(u32, u53);
-const RATE_ROW: RowCodec<unknown, RateState> = {
-  since: 4,
-  pack: ({ rate, next_us }) => [rate, next_us],
-  unpack(packed) {
-    const [rate, next_us] = RATE_FIELDS.check(packed);
-    return { rate, next_us };
-  },
-};
+const RATE_ROW: RowCodec<unknown, RateState> = { ...recordRow({ rate: u32, next_us: u53 }), since: 4 };
 const WINDOW_ROW: RowCodec<unknown, RateWindow> = { ...plainRow(list(tuple(u53, u32), WINDOW_SLOTS_MAX)), since: 5 };
 const compareThrottleKeys = tupleKey('number', 'string').compare;
 

@@ -6,7 +6,7 @@
 
 import { list, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import type { PagedRowCodec } from '../../../engine/tables/paged-table.js';
-import { numberRow } from '../../../engine/tables/stored-table.js';
+import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
 import { lowestKeyElement, type SortedIndex } from '../../../engine/tables/table.js';
 import { type KeyCodec, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import {
@@ -56,15 +56,17 @@ export type ThrottleKey = TupleKey<readonly ['string', 'string']>;
 type TimerKey = TupleKey<readonly ['number', 'string', 'string']>;
 export type TableOpener = <K, V>(name: string, key: KeyCodec<K>, row: PagedRowCodec<K, V>) => SortedIndex<K, V>;
 
-const THROTTLE_FIELDS = tuple(list(tuple(u53, u32), WINDOW_SLOTS_MAX), u53, u53, u53, u53, u53);
 const THROTTLE_ROW: PagedRowCodec<ThrottleKey, Throttle> = {
+  ...recordRow({
+    window: list(tuple(u53, u32), WINDOW_SLOTS_MAX),
+    pausedAt: u53,
+    pausedUntil: u53,
+    closedUntil: u53,
+    timerDue: u53,
+    jobDue: u53,
+  }),
   since: 5,
   bytesOf: ([queue, group], { window }) => 240 + queue.length + group.length + 80 * window.length,
-  pack: (row) => [row.window, row.pausedAt, row.pausedUntil, row.closedUntil, row.timerDue, row.jobDue],
-  unpack(packed) {
-    const [window, pausedAt, pausedUntil, closedUntil, timerDue, jobDue] = THROTTLE_FIELDS.check(packed);
-    return { window, pausedAt, pausedUntil, closedUntil, timerDue, jobDue };
-  },
 };
 const TIMER_ROW: PagedRowCodec<TimerKey, number> = {
   ...numberRow,

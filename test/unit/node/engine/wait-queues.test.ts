@@ -61,7 +61,6 @@ describe('wait queues of blocked commands', () => {
     const copies = new Tables();
     const copy = openQueueWaiters(copies);
     for (const [key, value] of tables.rows()) copies.loadRow(key, value);
-    copy.onRestored();
     expect(copy.lengthOf('a')).to.equal(2);
     expect(copy.deadline()).to.equal(96);
     expect(copy.cancel(3, 1)?.name).to.equal('b');

@@ -108,7 +108,6 @@ describe('restoring a backup to a new cluster', () => {
       const after = new Tables();
       const fences = new FencingTokens(after);
       restoreRows('s0', before, after);
-      fences.onRestored();
       const accepts = (lock: string, token: number) => fences.checkAndRecord({ lock, token }, 0) === undefined;
       expect([
         accepts('seen', 7),
