@@ -13,8 +13,12 @@ import {
 } from './service.js';
 import { validateArgument } from './validate.js';
 
+/** Declarations have many shapes, which makes reading them slow. Each command reads this copy instead. */
 interface RegisteredOperation {
   readonly name: string;
+  readonly kind: OperationKind;
+  readonly since: number | undefined;
+  readonly nameRule: Operation<unknown, unknown>['nameRule'];
   readonly operation: Operation<unknown, unknown>;
   readonly handle: (argument: unknown, request: OperationRequest, at: Instant, effects: Effects) => Outcome;
   readonly readArgument: ((body: Buffer) => unknown) | undefined;
@@ -35,14 +39,17 @@ export class OperationDispatcher {
       for (const [name, operation] of Object.entries(declaration.operations))
         this.#operationsByNumber.set(operation.number, {
           name,
+          kind: operation.kind,
+          since: operation.since,
+          nameRule: operation.nameRule,
           operation,
           handle: handlers[name] as RegisteredOperation['handle'],
           readArgument: readers[name],
         });
   }
 
-  find(number: number): Operation<unknown, unknown> | undefined {
-    return this.#operationsByNumber.get(number)?.operation;
+  find(number: number): Pick<RegisteredOperation, 'kind' | 'since'> | undefined {
+    return this.#operationsByNumber.get(number);
   }
 
   /** Serves a read that did not go through the log, and so must still be checked against the declared bounds. */
@@ -67,13 +74,12 @@ export class OperationDispatcher {
   ): Outcome {
     const registered = this.#operationsByNumber.get(request.operation);
     if (registered === undefined) return rejection('UNKNOWN_COMMAND');
-    const { name, operation, readArgument, handle } = registered;
-    const { nameRule, argument: field } = operation;
+    const { name, nameRule, operation, readArgument, handle } = registered;
     if (nameRule !== undefined && !nameRule.isValid(request.name)) return rejection('INVALID', nameRule.rule);
-    if (operation.kind !== kind) return WRONG_KIND_REJECTIONS[kind];
+    if (registered.kind !== kind) return WRONG_KIND_REJECTIONS[kind];
     let argument: unknown;
     try {
-      argument = readArgument?.(request.body) ?? field.check(decode(request.body));
+      argument = readArgument?.(request.body) ?? operation.argument.check(decode(request.body));
     } catch (error) {
       const hasSpecificCode = useSpecificCodes && error instanceof FieldError && error.code !== undefined;
       return hasSpecificCode ? rejection(error.code, error.message) : rejectMalformed(name, operation);

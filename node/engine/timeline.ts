@@ -3,10 +3,10 @@
  * which leases use, it includes downtime. It follows a majority's clocks (`wall`), which the leader logs in timestamp
  * entries, and never decreases. It starts out equal to cluster time, so that no stored time has to be rewritten.
  */
-import { tuple, u53 } from '../../protocol/encoding/fields.js';
+import { u53 } from '../../protocol/encoding/fields.js';
 import { RULES_V3, RULES_V4 } from './rules.js';
 import type { LogPosition } from './service.js';
-import { numberRow, plainRow } from './tables/stored-table.js';
+import { numberRow, recordRow } from './tables/stored-table.js';
 import type { Table } from './tables/table.js';
 import { numberKey } from './tables/table-keys.js';
 import type { Tables } from './tables/tables.js';
@@ -15,8 +15,8 @@ import type { Tables } from './tables/tables.js';
 const AHEAD_OF_CLOCKS_MS_MAX = 3_600_000;
 
 /** The last timestamp entry. `wall` is 0 if unknown; `ahead` is the timeline's lead over the nodes' clocks in ms. */
-const TIMELINE_ROW_SCHEMA = tuple(u53, u53, u53, u53, u53);
-type TimelineRow = readonly [clusterTime: number, date: number, wall: number, ahead: number, lastJump: number];
+const TIMELINE_ROW = recordRow({ clusterTime: u53, date: u53, wall: u53, ahead: u53, lastJump: u53 });
+type TimelineRow = ReturnType<typeof TIMELINE_ROW.unpack>;
 const ROW_KEY = 0;
 
 export class WallClockTimeline {
@@ -32,7 +32,7 @@ export class WallClockTimeline {
   readonly #estimateTable: Table<number, number>;
 
   constructor(tables: Tables) {
-    this.#table = tables.open('dates', numberKey, { ...plainRow(TIMELINE_ROW_SCHEMA), since: 4 });
+    this.#table = tables.open('dates', numberKey, { ...TIMELINE_ROW, since: 4 });
     this.#uncertaintyTable = tables.open('dates.spread', numberKey, { ...numberRow, since: 5 });
     this.#estimateTable = tables.open('dates.estimate', numberKey, { ...numberRow, since: 5 });
   }
@@ -49,15 +49,14 @@ export class WallClockTimeline {
 
   /** Index of the last entry that advanced the timeline by more than the elapsed cluster time, or 0. */
   get lastJumpIndex(): number {
-    const [, , , , lastJump = 0] = this.#row ?? [];
-    return lastJump;
+    return this.#row?.lastJump ?? 0;
   }
 
   /** Converts a cluster time to a timeline value, in ms. `time` must not precede the last timestamp entry. */
   dateAt(time: number): number {
     const row = this.#row;
     if (row === undefined) return time;
-    const [clusterTime, date, , ahead] = row;
+    const { clusterTime, date, ahead } = row;
     return date + Math.max(minimumAdvance(time - clusterTime), time - clusterTime - ahead);
   }
 
@@ -65,7 +64,7 @@ export class WallClockTimeline {
   wallAt(time: number): number {
     const row = this.#row;
     if (row === undefined) return 0;
-    const [clusterTime, , wall] = row;
+    const { clusterTime, wall } = row;
     const known = wall || this.#wallEstimate;
     return known === 0 ? 0 : known + time - clusterTime;
   }
@@ -74,7 +73,7 @@ export class WallClockTimeline {
   clusterTimeOf(date: number): number {
     const row = this.#row;
     if (row === undefined) return date;
-    const [clusterTime, lastDate, , ahead] = row;
+    const { clusterTime, date: lastDate, ahead } = row;
     const remaining = date - lastDate;
     return clusterTime + Math.min(Math.ceil((remaining * 5) / 4), remaining + ahead);
   }
@@ -104,7 +103,7 @@ export class WallClockTimeline {
     this.#wallEstimate = estimate;
     const [date, ahead] = this.#computeNextDate(wall, spread, isClockReset, time, lastEntryTime);
     const lastJump = date > this.dateAt(time) ? index : this.lastJumpIndex;
-    this.#row = [time, date, wall, ahead, lastJump];
+    this.#row = { clusterTime: time, date, wall, ahead, lastJump };
     this.#table.put(ROW_KEY, this.#row);
     if (spread > 0) this.#uncertaintyTable.put(ROW_KEY, spread);
     else if (this.uncertainty_ms > 0) this.#uncertaintyTable.delete(ROW_KEY);
@@ -122,7 +121,7 @@ export class WallClockTimeline {
     time: number,
     lastEntryTime: number,
   ): readonly [date: number, ahead: number] {
-    const [clusterTime, date, previousWall, ahead] = this.#row ?? [0, 0, 0, 0];
+    const { clusterTime = 0, date = 0, wall: previousWall = 0, ahead = 0 } = this.#row ?? {};
     if (previousWall === 0 || wall === 0 || isClockReset) return [this.dateAt(time), 0];
     const byClocks = date - ahead + provenElapsed(wall - previousWall, this.uncertainty_ms, spread, time - clusterTime);
     const minimum = this.dateAt(lastEntryTime) + minimumAdvance(time - lastEntryTime);

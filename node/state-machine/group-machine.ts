@@ -87,6 +87,8 @@ export class GroupMachine {
   readonly #fencedWaits: FencedWaits;
   readonly #tables: Tables;
   readonly #services: readonly (GroupService & ClaimSource)[];
+  /** The services that can have due work. Each log entry checks their deadlines. */
+  readonly #timedServices: readonly GroupService[];
   readonly #operations: OperationDispatcher;
   readonly #reservations: Reservations | undefined;
   /** Defined only in group `c`, which stores the sessions. */
@@ -123,6 +125,7 @@ export class GroupMachine {
     this.group = group;
     this.#tables = tables;
     this.#services = services;
+    this.#timedServices = services.filter((service) => service.advance !== undefined);
     this.#operations = new OperationDispatcher([this.#laneOperations, ...services]);
     this.#reservations = services.find(({ reservations }) => reservations !== undefined)?.reservations;
     this.#sessionService = sessionTable;
@@ -198,7 +201,7 @@ export class GroupMachine {
       this.#endForbiddenWaits(new RevocationCheck(entry.revocations), at);
     const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
     if (!isDeferred)
-      for (const service of this.#services) if (hasDueWork(service, at)) service.advance?.(at, this.#effects);
+      for (const service of this.#timedServices) if (hasDueWork(service, at)) service.advance?.(at, this.#effects);
     let session = 0;
     let lane = 0;
     let outcome: Outcome | undefined;

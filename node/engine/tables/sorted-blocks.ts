@@ -184,11 +184,12 @@ function removeAt<K, V>(block: RowBlock<K, V>, row: number): void {
     keys.pop();
     values.pop();
     marks.pop();
+  } else if (row === 0) {
+    keys.shift();
+    values.shift();
+    marks.shift();
   } else {
-    for (const list of [keys, values, marks]) {
-      if (row === 0) list.shift();
-      else list.splice(row, 1);
-    }
+    for (const list of [keys, values, marks]) list.splice(row, 1);
   }
 }
 

@@ -20,7 +20,7 @@ export type TupleKey<E extends readonly KeyElementType[]> = {
 export const compareNumbers: Compare<number> = (a, b) => a - b;
 
 /** Compares UTF-16 code units, so that the order is independent of the machine's locale. */
-export const compareStrings: Compare<string> = (a, b) => (a < b ? -1 : a > b ? 1 : 0);
+export const compareStrings: Compare<string> = (a, b) => (a === b ? 0 : a < b ? -1 : 1);
 
 export const comparePairs: Compare<readonly [number, number]> = (a, b) => a[0] - b[0] || a[1] - b[1];
 
@@ -39,7 +39,7 @@ export const stringKey: KeyCodec<string> = {
 /** Creates a codec for tuple keys, which sort by their first element, then by the second, and so on. */
 export function tupleKey<const E extends readonly KeyElementType[]>(...elements: E): KeyCodec<TupleKey<E>> {
   return {
-    compare: compareTuples,
+    compare: elements.join() === 'string,number' ? compareNamedNumbers : compareTuples,
     encode: (key) => encodeKey(key, elements),
     decode: (bytes) => decodeKey(bytes, elements) as TupleKey<E>,
   };
@@ -63,6 +63,11 @@ const STRING_END = 0;
 const ESCAPE = 1;
 
 type Tuple = readonly (number | string)[];
+
+/** Compares the most common keys, such as (queue, job ID), faster than `compareTuples`. */
+function compareNamedNumbers(a: Tuple, b: Tuple): number {
+  return compareStrings(a[0] as string, b[0] as string) || (a[1] as number) - (b[1] as number);
+}
 
 function compareTuples(a: Tuple, b: Tuple): number {
   for (let i = 0; i < a.length; i++) {

@@ -382,10 +382,8 @@ export class MessagePage implements PageSource {
     const oldBits = index.get(slot, STATE_BITS_COLUMN);
     const oldState = stateOf(oldBits) === STATES.delayed ? this.effectiveStateAt(slot) : stateOf(oldBits);
     const newState = stateOf(bits) === STATES.delayed && due === BLOCKED_DUE_TIME ? BLOCKED_STATE : stateOf(bits);
-    const [oldHolder, newHolder] = [
-      oldState === STATES.taken ? index.getTime(slot, HOLDER_COLUMN) : 0,
-      newState === STATES.taken ? holder : 0,
-    ];
+    const oldHolder = oldState === STATES.taken ? index.getTime(slot, HOLDER_COLUMN) : 0;
+    const newHolder = newState === STATES.taken ? holder : 0;
     if (oldHolder !== newHolder) context.inFlight.transfer(oldHolder, newHolder);
     index.set(slot, STATE_BITS_COLUMN, bits);
     if (index.hasTimes || due + holder + expiry > 0) {

@@ -315,10 +315,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
 
   /** Returns the name of the command's queue, after updating the clock and marking the queue as recently active. */
   #prepareQueue({ name }: Pick<Command, 'name'>, at: Position): string {
-    const queue = name || DEFAULT_QUEUE;
+    const queue = this.#recentQueues.touch(name || DEFAULT_QUEUE);
     this.#messages.setTime(at.time);
     repairPriorities(this.lifecycle, this.#messages.find(queue), at);
-    this.#recentQueues.touch(queue);
     return queue;
   }
 

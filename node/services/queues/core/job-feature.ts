@@ -140,7 +140,8 @@ export class JobFeatures {
   /** Returns the encoded list of the properties that are delivered with a job, or undefined if it has none. */
   encodeDeliveryProperties(queue: string, id: number): Buffer | undefined {
     if (!this.#tables.hasRowsOf(queue)) return undefined;
-    const properties = this.#with.deliveryPropertiesOf.flatMap((feature) => feature.deliveryPropertiesOf(queue, id));
+    const properties: JobProperty[] = [];
+    for (const feature of this.#with.deliveryPropertiesOf) properties.push(...feature.deliveryPropertiesOf(queue, id));
     return properties.length === 0 ? undefined : encode(properties);
   }
 

@@ -297,7 +297,7 @@ export class Consumers implements JobFeature, Reservations {
     const worker = needsAck(request) ? { session, visibility_ms: request.visibility_ms } : undefined;
     const deliveries: DeliveryTuple[] = [];
     const messages: number[] = [];
-    for (let bytes = 0; next !== undefined && deliveries.length < limit; ) {
+    for (let bytes = 0; next !== undefined; ) {
       const properties = this.#propertiesOf(name, next.id, request);
       bytes += next.body.length + (properties?.length ?? 0);
       if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
@@ -305,7 +305,7 @@ export class Consumers implements JobFeature, Reservations {
       const [delivery, failures] = this.#lifecycle.deliver(queue, next, worker, at);
       deliveries.push([id, body, delivery, failures, properties]);
       messages.push(id, delivery);
-      next = this.#lifecycle.expireFirstReady(name, at) ? queue.firstReady() : undefined;
+      next = this.#lifecycle.expireFirstReady(name, at) && deliveries.length < limit ? queue.firstReady() : undefined;
     }
     this.#unconfirmed.put(session, lane, { queue: name, request, messages, didCommandWait });
     return deliveryResponse(request, deliveries);

@@ -99,10 +99,11 @@ export class MessageGroups implements JobFeature {
     const member = this.#findMember(queue, id);
     if (member === undefined) return undefined;
     const { group, state } = member;
+    const nextId = state === MEMBER_STATE.active ? this.#blockedLists.get([queue, group])?.nextIds[0] : undefined;
+    // Activating the next message first saves one write of the blocked list.
+    if (nextId !== undefined) this.#members.put([queue, nextId], { group, state: MEMBER_STATE.active });
     if (isRemoved) this.#members.delete([queue, id]);
     else this.#members.put([queue, id], { group, state: MEMBER_STATE.dead });
-    const nextId = state === MEMBER_STATE.active ? this.#blockedLists.get([queue, group])?.nextIds[0] : undefined;
-    if (nextId !== undefined) this.#members.put([queue, nextId], { group, state: MEMBER_STATE.active });
     return nextId;
   }
 
@@ -117,7 +118,7 @@ export class MessageGroups implements JobFeature {
     const oldList = this.#blockedLists.get(key) ?? EMPTY_BLOCKED_LIST;
     let list = oldList;
     if (previous?.state === MEMBER_STATE.blocked) list = this.#removeBlocked(queue, group, list, id);
-    else if (previous?.state === MEMBER_STATE.active) list = withActiveId(list, 0);
+    else if (list.activeId === id) list = withActiveId(list, 0);
     if (member?.state === MEMBER_STATE.blocked) list = this.#addBlocked(queue, group, list, id);
     else if (member?.state === MEMBER_STATE.active) list = withActiveId(list, id);
     if (list === oldList) return;

@@ -11,6 +11,7 @@ import type { QueueSettingsStore } from '../core/settings.js';
 
 type RetryOptions = Partial<RetryPolicyValues>;
 
+const OPTION_NAMES: ReadonlySet<string> = new Set(RETRY_POLICY_NAMES);
 const ROW_BYTES = 24;
 /** A row has one value per name in `RETRY_POLICY_NAMES`, or null where the queue's setting applies. */
 const ROW_FIELDS = tuple(...RETRY_POLICY_NAMES.map((name) => orNull<unknown>(RETRY_OPTIONS[name])));
@@ -52,7 +53,7 @@ export class RetryPolicies implements JobFeature {
 
 /** Runs for every new job, so it visits only the options that the job has. */
 function hasRetryOptions(options: AddOptions): boolean {
-  for (const name in options) if (name in RETRY_OPTIONS) return true;
+  for (const name in options) if (OPTION_NAMES.has(name)) return true;
   return false;
 }
 

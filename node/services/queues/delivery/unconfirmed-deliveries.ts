@@ -1,9 +1,9 @@
 /** Tracks the deliveries that sessions have not confirmed yet, and the requests of waiting consumers. */
 import { flag, list, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import { indexBy } from '../../../engine/tables/indexes.js';
+import { getOrInsert } from '../../../../protocol/util/maps.js';
 import type { RowCodec } from '../../../engine/tables/stored-table.js';
-import type { ReadonlyIndex, Table } from '../../../engine/tables/table.js';
+import type { Table } from '../../../engine/tables/table.js';
 import { pairKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 
@@ -69,18 +69,25 @@ const DELIVERY_ROW: RowCodec<unknown, UnconfirmedDelivery> = {
 /** Unconfirmed deliveries by (session, sequence number). Bounded by each session's limit on such responses. */
 export class UnconfirmedDeliveries {
   readonly #table: Table<readonly [number, number], UnconfirmedDelivery>;
-  /** The rows of the commands that did not wait, so that a cumulative confirmation does not scan the other rows. */
-  readonly #nonWaiting: ReadonlyIndex<readonly [number, number], UnconfirmedDelivery>;
+  /**
+   * For each session, the ascending sequence numbers of its commands that did not wait. Every command reads it, and
+   * scanning a sorted index would be slower.
+   */
+  readonly #nonWaitingLanesBySession = new Map<number, number[]>();
 
   constructor(tables: Tables) {
     this.#table = tables.open('queues.loans', pairKey, DELIVERY_ROW);
-    this.#nonWaiting = indexBy(this.#table, pairKey, (key, { didCommandWait }) => (didCommandWait ? undefined : key));
+    this.#table.observe(([session, lane], previous, delivery) => {
+      if (delivery?.didCommandWait === false && previous?.didCommandWait !== false)
+        getOrInsert(this.#nonWaitingLanesBySession, session, () => []).push(lane);
+    });
   }
 
   get(session: number, lane: number): UnconfirmedDelivery | undefined {
     return this.#table.size === 0 ? undefined : this.#table.get([session, lane]);
   }
 
+  /** A session's commands must be added in ascending sequence number, except for commands that waited. */
   put(session: number, lane: number, delivery: UnconfirmedDelivery): void {
     this.#table.put([session, lane], delivery);
   }
@@ -96,23 +103,29 @@ export class UnconfirmedDeliveries {
 
   /** Removes and returns the deliveries to commands that did not wait, up to the given sequence number. */
   removeUpTo(session: number, lane: number): readonly UnconfirmedDelivery[] {
-    if (this.#nonWaiting.size === 0) return NO_DELIVERIES;
+    const sequenceNumbers = this.#nonWaitingLanesBySession.get(session);
+    if (sequenceNumbers === undefined) return NO_DELIVERIES;
     const deliveries: UnconfirmedDelivery[] = [];
-    for (const [key, delivery] of this.#nonWaiting.scan([session, 0], [session, lane + 1])) {
-      this.#table.delete(key);
-      deliveries.push(delivery);
+    const count = sequenceNumbers.findIndex((sequence) => sequence > lane);
+    for (const sequence of sequenceNumbers.splice(0, count === -1 ? sequenceNumbers.length : count)) {
+      const delivery = this.#table.get([session, sequence]);
+      this.#table.delete([session, sequence]);
+      if (delivery !== undefined) deliveries.push(delivery);
     }
+    if (sequenceNumbers.length === 0) this.#nonWaitingLanesBySession.delete(session);
     return deliveries;
   }
 
   removeSessions(sessions: readonly number[]): UnconfirmedDelivery[] {
-    if (this.#table.size === 0) return [];
+    // The index can still have sequence numbers whose rows were deleted, so check both.
+    if (this.#table.size === 0 && this.#nonWaitingLanesBySession.size === 0) return [];
     const deliveries: UnconfirmedDelivery[] = [];
     for (const session of sessions) {
       for (const [key, delivery] of this.#table.scan([session, 0], [session + 1, 0])) {
         this.#table.delete(key);
         deliveries.push(delivery);
       }
+      this.#nonWaitingLanesBySession.delete(session);
     }
     return deliveries;
   }

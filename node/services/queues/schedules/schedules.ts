@@ -258,6 +258,7 @@ export class Schedules {
 
   /** Advances the due schedules, and calls `produce` for each run that is not skipped. */
   runDue(at: Instant, produce: JobProducer): void {
+    if (this.#table.size === 0) return;
     let [runCount, bytes] = [0, 0];
     // Loop, because an interval schedule that is catching up becomes due again immediately.
     for (

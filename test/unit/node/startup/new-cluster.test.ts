@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { FencingTokens } from '../../../../node/engine/fences.js';
 import type { Position } from '../../../../node/engine/service.js';
+import { ROWS_VERSION } from '../../../../node/engine/tables/row-store.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
 import { KeyStore, ValueStore } from '../../../../node/services/cache/key-store.js';
 import { MessageIds } from '../../../../node/services/messages/message-ids.js';
@@ -151,7 +152,7 @@ describe('restoring a backup to a new cluster', () => {
       term: 3,
       time: 1000,
       configuration: singleVoter,
-      rows: 5,
+      rows: ROWS_VERSION.newest,
     });
   });
 });
