@@ -7,6 +7,7 @@ import type { MessageVolume } from '../../messages/counts.js';
 import { DEDUP_ID_OVERHEAD_BYTES } from '../deduplication/dedup-window.js';
 import { NEVER_EXPIRES } from '../deduplication/recurring-dedup-ids.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
+import { NO_OPTIONS } from './job-feature.js';
 import type { QueueLimits } from './limits.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import { encodeProduceResults } from './wire.js';
@@ -88,7 +89,9 @@ export class ProduceHandler {
       const existingId = recurringDedupIds.findNonExpiring(queue, dedupId);
       if (existingId !== undefined) this.#lifecycle.remove(queue, existingId, at);
     }
-    const id = this.#lifecycle.add(queue, body, { delay_ms, priority, expire_ms, every_ms, group }, at);
+    const isPlain = priority === PRIORITY.normal && delay_ms + expire_ms + every_ms === 0 && group === '';
+    const options = isPlain ? NO_OPTIONS : { delay_ms, priority, expire_ms, every_ms, group };
+    const id = this.#lifecycle.add(queue, body, options, at);
     if (!dedup) return id;
     // The deduplication ID of a recurring message stays valid for as long as the message recurs.
     if (every_ms > 0) recurringDedupIds.add(queue, dedupId, id, NEVER_EXPIRES);

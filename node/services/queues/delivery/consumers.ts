@@ -318,9 +318,13 @@ export class Consumers implements JobFeature, Reservations {
   #confirmArrival(session: number, { queue, request, messages }: UnconfirmedDelivery, at: Position): void {
     const { mode, visibility_ms } = request;
     if (mode === CONSUME_MODES.prefetch) return;
-    for (const [id, delivery] of toPairs(messages))
-      if (!needsAck(request)) completeOnArrival(this.#lifecycle, queue, id, at);
-      else if (at.hasTimestamp) confirmDelivery(this.#lifecycle, queue, id, delivery, { session, visibility_ms }, at);
+    const worker = needsAck(request) ? { session, visibility_ms } : undefined;
+    // Runs for every delivered message, so it avoids the generator `toPairs`.
+    for (let i = 0; i < messages.length; i += 2) {
+      const id = messages[i] as number;
+      if (worker === undefined) completeOnArrival(this.#lifecycle, queue, id, at);
+      else if (at.hasTimestamp) confirmDelivery(this.#lifecycle, queue, id, messages[i + 1] as number, worker, at);
+    }
   }
 
   /** Delivers messages to waiting consumers. Call this whenever a queue may have more deliverable messages. */
