@@ -21,7 +21,7 @@ export function indexBy<K, V, I>(
   return index;
 }
 
-/** Returns the total amount of each group of rows (default: 1 per row). It omits totals of 0, and has no fixed order. */
+/** Returns the total amount of each group of rows (default: 1 per row), in no fixed order. Omits totals of 0. */
 export function totalsBy<K, V, G>(
   table: Table<K, V>,
   groupOf: (key: K) => G,

@@ -17,7 +17,7 @@ export interface SortedIndex<K, V> extends ReadonlyIndex<K, V> {
   delete(key: K): boolean;
 }
 
-/** Called after a row was added or loaded (no `previous`), replaced, or deleted (no `row`). Must not change the table. */
+/** Called after a row is added or loaded (no `previous`), replaced or deleted (no `row`). Must not change the table. */
 export type RowObserver<K, V> = (key: K, previous: V | undefined, row: V | undefined) => void;
 
 /**

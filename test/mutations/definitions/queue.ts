@@ -191,7 +191,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
       {
         file: CONSUMERS_FILE,
         before: 'completeOnArrival(this.#lifecycle, queue, id, at);',
-        after: 'cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
+        after: 'cancelDelivery(this.#lifecycle, queue, id, messages[i + 1] as number, at);',
       },
     ],
     caughtBy: {
