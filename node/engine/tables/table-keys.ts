@@ -39,7 +39,7 @@ export const stringKey: KeyCodec<string> = {
 /** Creates a codec for tuple keys, which sort by their first element, then by the second, and so on. */
 export function tupleKey<const E extends readonly KeyElementType[]>(...elements: E): KeyCodec<TupleKey<E>> {
   return {
-    compare: elements.join() === 'string,number' ? compareNamedNumbers : compareTuples,
+    compare: selectCompare(elements),
     encode: (key) => encodeKey(key, elements),
     decode: (bytes) => decodeKey(bytes, elements) as TupleKey<E>,
   };
@@ -64,9 +64,16 @@ const ESCAPE = 1;
 
 type Tuple = readonly (number | string)[];
 
-/** Compares the most common keys, such as (queue, job ID), faster than `compareTuples`. */
-function compareNamedNumbers(a: Tuple, b: Tuple): number {
-  return compareStrings(a[0] as string, b[0] as string) || (a[1] as number) - (b[1] as number);
+/** The most common keys, such as (queue, job ID) and (queue, message group), have faster functions without a loop. */
+function selectCompare(elements: readonly KeyElementType[]): Compare<Tuple> {
+  switch (elements.join()) {
+    case 'string,number':
+      return (a, b) => compareStrings(a[0] as string, b[0] as string) || (a[1] as number) - (b[1] as number);
+    case 'string,string':
+      return (a, b) => compareStrings(a[0] as string, b[0] as string) || compareStrings(a[1] as string, b[1] as string);
+    default:
+      return compareTuples;
+  }
 }
 
 function compareTuples(a: Tuple, b: Tuple): number {

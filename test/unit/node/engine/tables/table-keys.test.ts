@@ -50,6 +50,7 @@ describe('row key encoding', () => {
 
   it('preserves order and round-trips for tuples that contain strings', () => {
     assertOrderPreserved(tupleKey('string', 'number'), fc.tuple(anyKeyString, anyKeyNumber));
+    assertOrderPreserved(tupleKey('string', 'string'), fc.tuple(anyKeyString, anyKeyString));
     assertOrderPreserved(tupleKey('string', 'string', 'number'), fc.tuple(anyKeyString, anyKeyString, anyKeyNumber));
     assertOrderPreserved(tupleKey('number', 'number', 'string'), fc.tuple(anyKeyNumber, anyKeyNumber, anyKeyString));
   });
