@@ -25,6 +25,8 @@ export class SortedBlocks<K, V> {
   block: RowBlock<K, V> | undefined;
   blockIndex = 0;
   row = 0;
+  /** The key of the row at the cursor. Undefined if `find` found no row, or rows have moved since. */
+  #foundKey: K | undefined;
   readonly #compare: Compare<K>;
 
   constructor(compare: Compare<K>) {
@@ -33,12 +35,17 @@ export class SortedBlocks<K, V> {
 
   /** Moves the cursor to the key's row or insertion point. Returns true if the row exists. */
   find(key: K): boolean {
+    // A command usually looks up its session and its queue several times in a row.
+    if (key === this.#foundKey) return true;
+    this.#foundKey = undefined;
     this.blockIndex = this.#findBlock(key);
     const block = this.list[this.blockIndex];
     this.block = block;
     if (block === undefined) return false;
     this.row = this.#findRow(block, key);
-    return this.row < block.keys.length && this.#compare(block.keys[this.row] as K, key) === 0;
+    if (this.row === block.keys.length || this.#compare(block.keys[this.row] as K, key) !== 0) return false;
+    this.#foundKey = key;
+    return true;
   }
 
   /** Inserts a row at the cursor. The caller must first call `find` with the same key. */
@@ -52,6 +59,7 @@ export class SortedBlocks<K, V> {
   removeAtCursor(): void {
     const { block, blockIndex, row } = this;
     if (block === undefined) return;
+    this.#foundKey = undefined;
     removeAt(block, row);
     this.#compact(blockIndex, block);
     this.size--;
