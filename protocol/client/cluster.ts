@@ -133,7 +133,7 @@ export class Client implements Cluster {
       const destination = this.#destinationOf(name, options?.key ?? options?.queue);
       const run = () =>
         name === 'queue.dequeue'
-          ? this.#queues.dequeue(destination, argument as [number], options, fullResponse)
+          ? this.#connection.compatibility.call(destination, 'queue.take', argument as [number], options, fullResponse)
           : this.#connection.runAt(destination, name, argument, options, fullResponse, { isUnbatched: true });
       const onError = options?.onError;
       if (!onError) return run();

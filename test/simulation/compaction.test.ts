@@ -2,9 +2,9 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { CompactionState } from '../../protocol/schema/compaction.js';
-import type { SimulatedCluster } from './cluster.js';
+import { SimulatedCluster } from './cluster.js';
 import { FileClient, pseudoRandomBytes, sha256, splitIntoChunks } from './file-client.js';
-import { drainQueue, EnqueueLoad, startCluster, waitForConvergence } from './scenario-helpers.js';
+import { drainQueue, EnqueueLoad, makeLeader, startCluster, waitForConvergence } from './scenario-helpers.js';
 
 const BODY = 'x'.repeat(10_000);
 const BACKLOG_BYTES = 50 * BODY.length;
@@ -97,12 +97,14 @@ describe('compaction', () => {
     const commitOutcome = (data: Buffer, staged: [string[], number]) =>
       files.commit('new', data, staged).catch(({ code }) => code);
 
-    beforeEach(async () => {
+    async function storeFiles(): Promise<void> {
       files = await FileClient.connect(cluster);
       await files.put('kept', KEPT, 'n1', 'all');
       await files.put('removed', REMOVED, 'n1', 'all');
       await files.runCommand('file.remove', ['removed', null]);
-    });
+    }
+
+    beforeEach(storeFiles);
 
     it("deletes a removed file's chunks at once, but only if the purge is requested", async () => {
       await compact('n1');
@@ -141,10 +143,13 @@ describe('compaction', () => {
     });
 
     it('fails and deletes nothing while a node runs an older release', async () => {
-      cluster.kill('n3');
+      // A node cannot be downgraded once the log has newer entries, so this test needs its own cluster.
+      cluster = new SimulatedCluster(1);
       cluster.machine('n3').entriesVersion = 4;
-      cluster.start('n3');
-      await cluster.advance(3000);
+      cluster.start(...cluster.ids);
+      await makeLeader(cluster, 'n1', 'c', 's0');
+      client = await cluster.result(cluster.client('a'));
+      await storeFiles();
       expect((await compact('n1', { purge: true })).error).to.include('check that all nodes are upgraded');
       expect(await files.get('removed', 'n1', 2)).to.deep.equal(REMOVED);
     });

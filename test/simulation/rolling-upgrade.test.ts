@@ -154,6 +154,7 @@ describe('a cluster with one member on an older release that supports log entry 
 
 describe('a client that connected while a member ran release 0.2.0', () => {
   let cluster: SimulatedCluster;
+  let client: Cluster;
   let jobs: Queue;
 
   beforeEach(async () => {
@@ -161,7 +162,8 @@ describe('a client that connected while a member ran release 0.2.0', () => {
     cluster.machine('n3').entriesVersion = 3;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c', 's0');
-    jobs = (await cluster.result(cluster.client('worker', { ttl_ms: 2000 }))).queue('jobs');
+    client = await cluster.result(cluster.client('worker', { ttl_ms: 2000 }));
+    jobs = client.queue('jobs');
     await cluster.result(jobs.size());
   });
 
@@ -174,11 +176,24 @@ describe('a client that connected while a member ran release 0.2.0', () => {
     expect(await cluster.result(other.queue('jobs').consume({ wait_ms: 40_000 }))).to.deep.equal([]);
   });
 
-  it('receives the headers of a consumed job once all members are upgraded', async () => {
+  async function upgradeN3(): Promise<void> {
     cluster.kill('n3');
     cluster.machine('n3').entriesVersion = NEWEST_ENTRY_VERSION;
     cluster.start('n3');
     await cluster.advance(STEP_TIMEOUT_MS);
+  }
+
+  it('increments a counter in memory, without a log entry, once all members are upgraded', async () => {
+    await upgradeN3();
+    const increment = () => cluster.result(client.cache().increment('visits', 1, { node: 'n1' }));
+    await increment();
+    const committed = cluster.raftChecker.committed('s0');
+    for (let i = 0; i < 20; i++) await increment();
+    expect(cluster.raftChecker.committed('s0') - committed).to.be.below(10);
+  });
+
+  it('receives the headers of a consumed job once all members are upgraded', async () => {
+    await upgradeN3();
     await cluster.result(jobs.produce('job', { headers: { tenant: 'a' } }));
     const messages = await cluster.result(jobs.consume());
     expect(messages.map(({ headers }) => headers)).to.deep.equal([{ tenant: 'a' }]);

@@ -29,7 +29,6 @@ import type { QuerySpec } from '../session/query.js';
 import { encodeRequestBody } from '../session/request-body.js';
 import { fullResponse, responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
-import { hasOutdatedNode } from '../session/upgrade-fallback.js';
 import { IncrementBatcher, type IncrementSettings } from './increment-batcher.js';
 import { forEachConcurrent, listKeys } from './key-listing.js';
 import { KeyExistenceProbe } from './key-probe.js';
@@ -323,7 +322,7 @@ export class RemoteCache<T> implements Cache<T> {
     this.flushIncrements();
     if (isUnnamedWrite(name)) return this.#writeInMemory(key, encodeRequestBody(name, 'command', change), resolved);
     // The cache of release 0.2.0 would reject the write as malformed. Through the log, the error names the cause.
-    if (hasOutdatedNode(this.#connection.links)) return this.#writeThroughLog(key, name, change, resolved);
+    if (this.#connection.compatibility.hasNodeBefore030) return this.#writeThroughLog(key, name, change, resolved);
     return this.#writeInMemory(key, encode([name, change]), resolved);
   }
 

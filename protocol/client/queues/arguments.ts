@@ -1,7 +1,7 @@
 /** Validates the arguments that applications pass to queue methods. */
 import { PRIORITY } from '../../schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
+import { checkDuration, describeValue, throwInvalid } from '../session/arguments.js';
 
 const { messages_per_command_max, visibility_ms_max } = QUEUE_SERVICE.limits;
 
@@ -13,11 +13,6 @@ export function checkVisibility(value: number | null | undefined): number {
 /** @throws ConcordError INVALID */
 export function checkPriority(value: number | null | undefined): number {
   return checkInteger('`priority`', value ?? PRIORITY.normal, PRIORITY.lowest, PRIORITY.highest);
-}
-
-/** Validates a deduplication id, where '' means no deduplication. @throws ConcordError INVALID */
-export function checkDedupId(value: unknown): string {
-  return value === '' ? '' : checkName('`dedup`', value);
 }
 
 /** Validates a number of messages for one command (default: 1). @throws ConcordError INVALID */

@@ -27,11 +27,10 @@ import { decodeHeaders, type JobHeaders } from './job-headers.js';
 import { encodeJob, hasOnlyOptions, optionOf } from './job-options.js';
 import { traceSend } from './job-spans.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
-import { withLegacyFallback } from './queue-admin.js';
 import { checkJobValueSize } from './results.js';
 import type { RetentionCheck } from './retention-check.js';
 import type { ThrottleOptions } from './throttle-types.js';
-import { checkPauseDuration, isGroupScope, withUpgradeHint } from './throttling.js';
+import { checkPauseDuration, isGroupScope } from './throttling.js';
 import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } from './types.js';
 
 type QueueOperations = (typeof QUEUE_SERVICE)['operations'];
@@ -56,7 +55,7 @@ export class Delivery<Job> implements Message<Job> {
   readonly failures: number;
   readonly headers: JobHeaders;
   /** True if the job may be the child of a flow, whose result is stored even if its queue retains no events. */
-  needsResult: boolean;
+  readonly needsResult: boolean;
   /** `done`: acked. `back`: nacked or rejected. `lost`: redelivered or removed. Unset until the cluster responds. */
   finalState: 'done' | 'returned' | 'lost' | undefined;
   nackResult: NackResult | undefined;
@@ -102,7 +101,10 @@ export class Delivery<Job> implements Message<Job> {
       if (followUps.length > 0)
         return traceSend(this.#context.connection, followUps, options, (jobs, callOptions) =>
           this.#ackAndProduce(encodedResult, jobs, callOptions),
-        );
+        ).catch((error: unknown) => {
+          this.#releaseIfRemoved(error);
+          throw error;
+        });
       if (encodedResult !== null) return this.#sendResult(encodedResult, options);
       return this.#runCommand('queue.ack', [[[...this.#deliveryKey]], []], options, ACK_POLICY, (value) =>
         this.#checkAckResult((value as AckResults)[0]),
@@ -122,18 +124,16 @@ export class Delivery<Job> implements Message<Job> {
         this.nackResult = { state, again_ms };
         return this.nackResult;
       };
-      const nack = () =>
-        this.#runCommand(
+      if (error === undefined || error === null || release === true)
+        return await this.#runCommand(
           'queue.nack',
-          [this.id, this.deliveries, delay, release === true],
+          [...this.#deliveryKey, delay, release === true],
           options,
           ACK_POLICY,
           decode,
         );
-      if (error === undefined || error === null || release === true) return await nack();
-      const argument: ArgumentOf<'queue.fail'> = [this.id, this.deliveries, delay, ...describeError(error)];
-      // Fall back to a plain nack on release 0.1.0, which stores no failure reason.
-      return await withLegacyFallback(this.#runCommand('queue.fail', argument, options, ACK_POLICY, decode), nack);
+      const argument: ArgumentOf<'queue.fail'> = [...this.#deliveryKey, delay, ...describeError(error)];
+      return await this.#runCommand('queue.fail', argument, options, ACK_POLICY, decode);
     });
   }
 
@@ -150,7 +150,7 @@ export class Delivery<Job> implements Message<Job> {
         return this.nackResult;
       });
       if (!isGroupOnly) for (const worker of this.#context.inFlight.workers) worker.onThrottle(this.target.name, reply);
-      return withUpgradeHint(reply);
+      return reply;
     });
   }
 
@@ -170,6 +170,24 @@ export class Delivery<Job> implements Message<Job> {
         this.nackResult = { state: 'dead', again_ms: 0 };
       });
     });
+  }
+
+  /**
+   * Requeues jobs of one queue that no handler has started, so that they can still expire. Resolves when the cluster
+   * has responded or the client's timeout has passed, and never rejects.
+   */
+  static async returnUnstarted(
+    { connection, target }: QueueContext,
+    jobs: readonly Delivery<unknown>[],
+  ): Promise<void> {
+    for (const job of jobs) job.#markSettleRequested();
+    const receipts = jobs.map((job) => job.#deliveryKey);
+    try {
+      await connection.compatibility.request(target, 'queue.return', [receipts], undefined, ACK_POLICY);
+    } catch {
+      // After a timeout, an older node can still reject the command, and no caller would be left to run the fallback.
+      for (const job of jobs) job.#sendRelease();
+    }
   }
 
   children<Result>(options?: CallOptions): Promise<ChildJob<Result>[]> {
@@ -196,7 +214,9 @@ export class Delivery<Job> implements Message<Job> {
         this.pendingSettlement = undefined;
         // The transaction can have failed because of another message's receipt.
         const { queue, id } = error instanceof ConcordError ? error.details : ({} as ErrorDetails);
-        if (queue === this.target.name && id === this.id) this.#onError(error);
+        if (queue !== this.target.name || id !== this.id) return;
+        this.#releaseIfRemoved(error);
+        this.#onError(error);
       },
     );
   }
@@ -300,6 +320,21 @@ export class Delivery<Job> implements Message<Job> {
     );
   }
 
+  /**
+   * The job's message group or unique key stays blocked after a removal until the shard learns that the work has ended.
+   * Release 0.3.0 does not conclude that from a failed `ack({ produce })` or transaction.
+   */
+  #releaseIfRemoved(error: unknown): void {
+    if (error instanceof ConcordError && error.code === 'NOT_FOUND') this.#sendRelease();
+  }
+
+  /** Releases the delivery in the background. The shard ignores the command if the delivery has already ended. */
+  #sendRelease(): void {
+    const { connection, target } = this.#context;
+    const argument: ArgumentOf<'queue.nack'> = [...this.#deliveryKey, null, true];
+    connection.runAt(target, 'queue.nack', argument, undefined, () => {}, ACK_POLICY).catch(() => {});
+  }
+
   #sendResult(result: Buffer, options: CallOptions): Promise<{ readonly late: boolean }> {
     const argument: ArgumentOf<'queue.finish'> = [...this.#deliveryKey, result];
     return this.#runCommand('queue.finish', argument, options, ACK_POLICY, (value) =>
@@ -369,7 +404,14 @@ export class Delivery<Job> implements Message<Job> {
   ): Promise<T> {
     const { connection, target } = this.#context;
     if (name !== 'queue.extend') this.beforeSettling();
-    const reply = connection.runAt(target, name, argument, options, ({ value }: CallResponse) => decode(value), policy);
+    const reply = connection.compatibility.call(
+      target,
+      name,
+      argument,
+      options,
+      ({ value }: CallResponse) => decode(value),
+      policy,
+    );
     if (policy.spansSessions) this.#markSettleRequested();
     return reply;
   }

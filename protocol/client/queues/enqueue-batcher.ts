@@ -15,8 +15,6 @@ import type { CallOptions } from '../session/types.js';
 /** Limits of one batch of messages. Larger messages gain nothing from batching. */
 const BATCH_MESSAGES_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 const BATCH_BYTES_MAX = 64 << 10;
-/** If the cluster does not support batches, try again after this time, because its nodes may have been upgraded. */
-const BATCHING_RETRY_MS = 10_000;
 
 interface PendingEnqueue {
   readonly body: Buffer;
@@ -32,8 +30,6 @@ interface EnqueueBatch {
 export class EnqueueBatcher {
   readonly #connection: ClusterConnection;
   readonly #unsentBatchByQueue = new Map<string, EnqueueBatch>();
-  /** Until this monotonic time, each message is sent in its own command. */
-  #unbatchedUntil_ms = 0;
 
   constructor(connection: ClusterConnection) {
     this.#connection = connection;
@@ -41,8 +37,8 @@ export class EnqueueBatcher {
 
   /** Enqueues a message and resolves with its ID. A call with options is left to the lane. @throws ConcordError */
   add(target: RequestDestination, body: Buffer, options: CallOptions | undefined): Promise<number> {
-    const { timers } = this.#connection;
-    if (options !== undefined || body.length > BATCH_BYTES_MAX || timers.now() < this.#unbatchedUntil_ms)
+    const { compatibility } = this.#connection;
+    if (options !== undefined || body.length > BATCH_BYTES_MAX || compatibility.isRejected('queue.enqueue_many'))
       return this.#sendSingle(target, body, options);
     this.#connection.checkCall(undefined);
     const batch = this.#batchFor(target, body.length);
@@ -76,14 +72,14 @@ export class EnqueueBatcher {
       this.#sendSingle(target, first.body, undefined).then(first.resolve, createRejecter(first.resolve));
       return;
     }
-    const start_ms = this.#connection.timers.now();
-    if (this.#connection.links.all.some((link) => link.isUp && link.hasFeature('batches')))
-      this.#sendIndependent(batch, start_ms);
-    else this.#sendAtomic(batch, start_ms);
+    const { compatibility } = this.#connection;
+    const remainingOptions = compatibility.startDeadline<CallOptions>({});
+    if (compatibility.isBatchingConfirmed('some')) this.#sendIndependent(batch, remainingOptions);
+    else this.#sendAtomic(batch, remainingOptions);
   }
 
   /** Sends a batch in which the shard accepts or rejects each message separately, so nothing has to be retried. */
-  #sendIndependent(batch: EnqueueBatch, start_ms: number): void {
+  #sendIndependent(batch: EnqueueBatch, remainingOptions: () => CallOptions): void {
     const { target, pending } = batch;
     const bodies = pending.map(({ body }) => body);
     this.#connection
@@ -96,7 +92,7 @@ export class EnqueueBatcher {
             else createRejecter(resolve)(queueFullError(target.name));
           }
         },
-        (error) => this.#onBatchError(batch, error, start_ms, false),
+        (error) => this.#onBatchError(batch, error, remainingOptions, false),
       );
   }
 
@@ -104,7 +100,7 @@ export class EnqueueBatcher {
    * Sends an all-or-nothing batch, for releases up to 0.2.0. If the queue has no room for the whole batch, its messages
    * are retried one by one, unless that would reorder them with a later command to the queue.
    */
-  #sendAtomic(batch: EnqueueBatch, start_ms: number): void {
+  #sendAtomic(batch: EnqueueBatch, remainingOptions: () => CallOptions): void {
     const { target, pending } = batch;
     const messages = pending.map(({ body }) => [body, 0, PRIORITY.normal, '', 0] as const);
     const sent = this.#connection.runAt(
@@ -125,18 +121,22 @@ export class EnqueueBatcher {
       },
       (error: ConcordError) => {
         cancel();
-        this.#onBatchError(batch, error, start_ms, isLast && error.code === 'QUEUE_FULL');
+        this.#onBatchError(batch, error, remainingOptions, isLast && error.code === 'QUEUE_FULL');
       },
     );
   }
 
-  #onBatchError({ target, pending }: EnqueueBatch, error: ConcordError, start_ms: number, retriesEach: boolean): void {
-    const { timers, settings } = this.#connection;
-    if (isUnknownCommand(error)) this.#unbatchedUntil_ms = timers.now() + BATCHING_RETRY_MS;
-    const timeout_ms = Math.max(1, settings.timeout_ms - (timers.now() - start_ms));
+  #onBatchError(
+    { target, pending }: EnqueueBatch,
+    error: ConcordError,
+    remainingOptions: () => CallOptions,
+    retriesEach: boolean,
+  ): void {
+    if (isUnknownCommand(error)) this.#connection.compatibility.onRejected('queue.enqueue_many');
     for (const { body, resolve } of pending) {
       const reject = createRejecter(resolve);
-      if (retriesEach || isUnknownCommand(error)) this.#sendSingle(target, body, { timeout_ms }).then(resolve, reject);
+      if (retriesEach || isUnknownCommand(error))
+        this.#sendSingle(target, body, remainingOptions()).then(resolve, reject);
       // Create a separate error for each call, so that its stack trace shows the caller.
       else reject(new ConcordError(error.code, error.message, error));
     }

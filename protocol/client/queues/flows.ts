@@ -1,7 +1,7 @@
 /** Creates flows, and reads the children of a job. */
-import { ConcordError } from '../../errors.js';
+
 import { describeTagMismatch, findForbiddenOption } from '../../schema/flow-rules.js';
-import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import type { ResultOf } from '../../schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../schema/routing.js';
 import { DEAD_CHILD_POLICIES, FLOW_SERVICE } from '../../schema/services/flows.js';
 import type { AddressedJob } from '../../schema/services/jobs.js';
@@ -10,6 +10,7 @@ import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
 import type { CallOptions } from '../session/types.js';
 import type { ChildJob } from './child-job.js';
+import { type ChildRow, collectChildren, readChildPages } from './child-pages.js';
 import type { FlowChild, FlowJob, FlowResult } from './flow-types.js';
 import { encodeJob } from './job-options.js';
 import { traceSend } from './job-spans.js';
@@ -17,9 +18,6 @@ import { QUEUE_OPTION_NAMES } from './options.js';
 import { decodeResult } from './results.js';
 
 const { flow_jobs_max, flow_depth_max } = FLOW_SERVICE.limits;
-
-type ChildPage = ResultOf<'queue.children'>;
-type ChildRow = NonNullable<ChildPage>[1][number];
 
 export async function addFlow(
   connection: ClusterConnection,
@@ -82,29 +80,8 @@ export async function listChildren<Result>(
   options?: CallOptions,
 ): Promise<ChildJob<Result>[]> {
   QUEUE_OPTION_NAMES.children.check(options);
-  const rows = await fetchChildRows(target.name, id, (argument) =>
-    connection.readAt(target, 'queue.children', argument, options, responseValue<ChildPage>),
-  );
+  const rows = await collectChildren(target.name, id, readChildPages(connection.compatibility, target, id, options));
   return rows.map(decodeChild<Result>);
-}
-
-/** Reads all children of a job, in as many pages as their results need. @throws ConcordError NOT_FOUND */
-export async function fetchChildRows(
-  queue: string,
-  id: number,
-  readPage: (argument: ArgumentOf<'queue.children'>) => Promise<ChildPage>,
-): Promise<ChildRow[]> {
-  for (const rows: ChildRow[] = []; ; ) {
-    const page = await readPage([id, rows.length, flow_jobs_max.value]);
-    if (page === null)
-      throw new ConcordError(
-        'NOT_FOUND',
-        `queue ${queue} has no job ${id}: the children of a job can be read only until it completes or is removed`,
-        { details: { queue, id } },
-      );
-    const [childCount, pageRows] = page;
-    if (rows.push(...pageRows) >= childCount) return rows;
-  }
 }
 
 function decodeChild<Result>([queue, id, state, result, error]: ChildRow): ChildJob<Result> {

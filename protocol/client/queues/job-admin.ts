@@ -6,10 +6,10 @@ import type { RequestDestination } from '../../schema/routing.js';
 import type { Header } from '../../schema/services/job-headers.js';
 import type { MessageState } from '../../schema/services/queue-model.js';
 import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
-import type { ClusterConnection } from '../session/connection.js';
-import { responseValue } from '../session/results.js';
+import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
 import { checkInteger, checkMessageId } from './arguments.js';
+import { FlowAdmin } from './flow-admin.js';
 import type { CompletedJob, CompletedOptions, JobAdmin, JobInfo, RescheduleOptions } from './job-types.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { decodeResult } from './results.js';
@@ -20,11 +20,11 @@ const DEFAULT_COMPLETED_COUNT = 20;
 const U32_MAX = 2 ** 32 - 1;
 
 export class RemoteJobAdmin<Job, Result = unknown> implements Omit<JobAdmin<Job, Result>, 'cancel'> {
-  readonly #connection: Pick<ClusterConnection, 'runAt' | 'readAt'>;
+  readonly #compatibility: Compatibility;
   readonly #destination: () => RequestDestination;
 
-  constructor(connection: Pick<ClusterConnection, 'runAt' | 'readAt'>, target: () => RequestDestination) {
-    this.#connection = connection;
+  constructor(compatibility: Compatibility, target: () => RequestDestination) {
+    this.#compatibility = compatibility;
     this.#destination = target;
   }
 
@@ -32,21 +32,31 @@ export class RemoteJobAdmin<Job, Result = unknown> implements Omit<JobAdmin<Job,
     checkMessageId(id);
     QUEUE_OPTION_NAMES.get.check(options);
     for (;;) {
-      const row = await this.#read('queue.get', [id], options);
+      const row = await this.#request('queue.get', [id], options);
       if (row === null) return undefined;
       const [, state, body, [priority]] = row;
       if (body !== null || state === 'completed') return decodeJob(row, body);
       // A large body needs a response of its own. If the job has left the queue in between, read the job again.
-      const [[foundId, , largeBody = null] = []] = await this.#read('queue.look', ['', priority, id - 1, 1], options);
+      const [[foundId, , largeBody = null] = []] = await this.#request(
+        'queue.peek',
+        ['', priority, id - 1, 1],
+        options,
+      );
       if (foundId === id) return decodeJob(row, largeBody);
     }
   };
 
   readonly retry = async (id: number, options?: CallOptions): Promise<MessageState> =>
-    (await this.#run('queue.retry', [checkMessageId(id)], QUEUE_OPTION_NAMES.retry.check(options))) as MessageState;
+    (await this.#request('queue.retry', [checkMessageId(id)], QUEUE_OPTION_NAMES.retry.check(options))) as MessageState;
+
+  readonly retryFlow = async (id: number, options?: CallOptions): Promise<number> =>
+    await this.#flowAdmin(QUEUE_OPTION_NAMES.retryFlow.check(options)).retry(checkMessageId(id));
+
+  readonly cancelFlow = async (id: number, options?: CallOptions): Promise<number> =>
+    await this.#flowAdmin(QUEUE_OPTION_NAMES.cancelFlow.check(options)).cancel(checkMessageId(id));
 
   readonly promote = async (id: number, options?: CallOptions): Promise<void> => {
-    await this.#run('queue.reschedule', [checkMessageId(id), 0], QUEUE_OPTION_NAMES.promote.check(options));
+    await this.#request('queue.reschedule', [checkMessageId(id), 0], QUEUE_OPTION_NAMES.promote.check(options));
   };
 
   readonly reschedule = async (id: number, rawOptions: RescheduleOptions): Promise<void> => {
@@ -54,7 +64,7 @@ export class RemoteJobAdmin<Job, Result = unknown> implements Omit<JobAdmin<Job,
     if (typeof rawOptions !== 'object') throwInvalid(`${usage}, got ${describeValue(rawOptions)} as the options`);
     const { delay_ms, ...options } = checkOptions(QUEUE_OPTION_NAMES.reschedule.check(rawOptions));
     if (delay_ms === undefined || delay_ms === null) throwInvalid(`${usage}: \`delay_ms\` is missing`);
-    await this.#run('queue.reschedule', [checkMessageId(id), checkDuration('delay_ms', delay_ms)], options);
+    await this.#request('queue.reschedule', [checkMessageId(id), checkDuration('delay_ms', delay_ms)], options);
   };
 
   readonly completed = async (rawOptions?: CompletedOptions): Promise<CompletedJob<Job, Result>[]> => {
@@ -66,7 +76,7 @@ export class RemoteJobAdmin<Job, Result = unknown> implements Omit<JobAdmin<Job,
     const afterId = isFirstPage ? 0 : checkMessageId(after.id);
     const jobs: CompletedJob<Job, Result>[] = [];
     for (let cursor = 0; ; ) {
-      const [rows, next] = await this.#read('queue.completed', [afterId, cursor, limit - jobs.length], options);
+      const [rows, next] = await this.#request('queue.completed', [afterId, cursor, limit - jobs.length], options);
       for (const row of rows) {
         const [, , body] = row;
         jobs.push(decodeJob(row, body) as CompletedJob<Job, Result>);
@@ -76,12 +86,12 @@ export class RemoteJobAdmin<Job, Result = unknown> implements Omit<JobAdmin<Job,
     }
   };
 
-  #read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: CallOptions): Promise<ResultOf<N>> {
-    return this.#connection.readAt(this.#destination(), name, argument, options, responseValue<ResultOf<N>>);
+  #flowAdmin(options: CallOptions | undefined): FlowAdmin {
+    return new FlowAdmin(this.#compatibility, this.#destination(), options);
   }
 
-  #run<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: CallOptions): Promise<ResultOf<N>> {
-    return this.#connection.runAt(this.#destination(), name, argument, options, responseValue<ResultOf<N>>);
+  #request<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: CallOptions): Promise<ResultOf<N>> {
+    return this.#compatibility.request(this.#destination(), name, argument, options);
   }
 }
 

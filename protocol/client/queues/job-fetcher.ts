@@ -10,14 +10,11 @@ import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { timeoutWithWait } from '../session/arguments.js';
 import { responseValue } from '../session/results.js';
 import type { CallResponse } from '../session/types.js';
-import { hasOutdatedNode } from '../session/upgrade-fallback.js';
 import type { DeliveryFields, QueueContext } from './delivery.js';
 import { PREFETCH_TIMES_MS } from './prefetched-jobs.js';
 import type { WorkerTask } from './worker-task.js';
 
 const LONG_POLL_MS = 30_000;
-/** If the cluster does not support `queue.work`, try again after this time, because it may have been upgraded. */
-const LEGACY_PERIOD_MS = 10_000;
 const JOBS_PER_COMMAND_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** No more results are added to a command once they have this total size, which keeps it below the request limit. */
 const RESULT_BYTES_MAX = 256 << 10;
@@ -58,8 +55,6 @@ export class JobFetcher<Job> {
   #jobsInFlight: FinishedJob<Job>[] | undefined;
   /** True while a command requests jobs. It can wait for them after its first response. */
   #isFetching = false;
-  /** Until this monotonic time, the worker uses the commands of release 0.2.0. */
-  #legacyUntil_ms = 0;
 
   constructor(context: QueueContext, host: JobFetcherHost<Job>, visibility_ms: number, prefetches: boolean) {
     this.#context = context;
@@ -89,6 +84,7 @@ export class JobFetcher<Job> {
   send(probes: boolean): void {
     if (this.isStopped || this.#jobsInFlight !== undefined) return;
     const isLegacy = this.#isLegacy();
+    if (isLegacy) this.#ackSeparately(this.#unsentJobs);
     const prefetches = this.#prefetches && !isLegacy;
     const limit = this.#isFetching ? 0 : Math.min(this.#host.freeCapacity(prefetches), JOBS_PER_COMMAND_MAX);
     if (limit > 0 || this.#unsentJobs.length > 0 || probes) void this.#run(Math.max(limit, 0), isLegacy, prefetches);
@@ -108,8 +104,9 @@ export class JobFetcher<Job> {
     this.#ackSeparately(this.#unsentJobs);
   }
 
+  /** True while the worker uses the fallback of `queue.work`, which can neither carry acks nor prefetch. */
   #isLegacy(): boolean {
-    return this.#legacyUntil_ms > 0 && this.#context.connection.timers.now() < this.#legacyUntil_ms;
+    return this.#context.connection.compatibility.isRejected('queue.work');
   }
 
   async #run(limit: number, isLegacy: boolean, prefetches: boolean): Promise<void> {
@@ -125,10 +122,7 @@ export class JobFetcher<Job> {
       if (prefetches) this.#host.onPrefetched(tasks, requestedAt_ms);
       else this.#host.onDelivered(tasks);
     } catch (error) {
-      if (isUnknownCommand(error) && !isLegacy) {
-        this.#legacyUntil_ms = this.#context.connection.timers.now() + LEGACY_PERIOD_MS;
-        this.#ackSeparately(this.#unsentJobs);
-      }
+      if (isUnknownCommand(error) && !isLegacy) this.#context.connection.compatibility.onRejected('queue.work');
       // The acks can be the cause. If they are not, the next command gets the error again.
       else if (jobs.length === 0 && !signal.aborted) this.#host.onFetchError(error);
       this.#ackSeparately(jobs);
@@ -144,25 +138,9 @@ export class JobFetcher<Job> {
     const timeout_ms = timeoutWithWait(undefined, connection.settings.timeout_ms, wait_ms);
     const options = { timeout_ms, signal: this.#abort.signal };
     const decode = (response: CallResponse) =>
-      responseValue<DeliveryFields[]>(response).map((message) => {
-        const task = this.#host.createTask(message);
-        // `queue.consume` does not mark the children of flows, which can exist unless a node is outdated.
-        if (isLegacy) task.needsResult = !hasOutdatedNode(connection.links);
-        return task;
-      });
+      responseValue<DeliveryFields[]>(response).map((message) => this.#host.createTask(message));
     // Confirm the arrival of jobs before their handlers run, because a handler can block the event loop or crash.
     const policy = { confirmsEagerly: true, onPending: () => this.#onPending(jobs) };
-    // `queue.consume` cannot request 0 jobs.
-    if (isLegacy && limit === 0) return connection.runAt(target, 'queue.ack', [[], []], options, () => []);
-    if (isLegacy)
-      return connection.runAt(
-        target,
-        'queue.consume',
-        [limit, wait_ms, this.#visibility_ms, false],
-        options,
-        decode,
-        policy,
-      );
     const argument: ArgumentOf<'queue.work'> = [
       jobs.map(({ task, result }) => [task.id, task.deliveries, result]),
       limit,
@@ -170,6 +148,7 @@ export class JobFetcher<Job> {
       prefetches ? PREFETCH_TIMES_MS.reserved : this.#visibility_ms,
       prefetches,
     ];
+    if (isLegacy) return connection.compatibility.translate(target, 'queue.work', argument, options, decode, policy);
     const response = connection.runAt(target, 'queue.work', argument, options, decode, policy);
     connection.lane(target.group).flush();
     return response;

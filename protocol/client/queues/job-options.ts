@@ -1,32 +1,29 @@
 /** Converts the per-job options of the library to the wire format. Every way of adding a job goes through here. */
 
 import { encodeValue } from '../../encoding/user-value.js';
-import type { JobOptionEntry, JobOptionName } from '../../schema/services/job-options.js';
+import {
+  type JobOptionDeclaration,
+  type JobOptionEntry,
+  type JobOptionName,
+  type LibraryOptionName,
+  PUBLIC_JOB_OPTIONS,
+} from '../../schema/services/job-options.js';
 import type { AddResult } from '../../schema/services/jobs.js';
-import { PRIORITY } from '../../schema/services/queue-model.js';
-import { checkDuration, checkName, throwInvalid } from '../session/arguments.js';
+import { QUEUE_SETTINGS, type QueueSettingValue } from '../../schema/services/queue-settings.js';
+import { RETRY_POLICY_NAMES } from '../../schema/services/retry-policy.js';
+import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
 import type { KeysOf } from '../session/option-names.js';
-import { checkDedupId, checkPriority } from './arguments.js';
+import { checkInteger } from './arguments.js';
 import { encodeHeaders } from './job-headers.js';
-import { RETRY_KEYS } from './retry-policy.js';
-import { encodeRetryOptions } from './setting-values.js';
+import { encodeSetting } from './setting-values.js';
 import type { JobOptions, ProduceResult } from './types.js';
-import { encodeUniqueOptions } from './unique-options.js';
 
 export type SingleJobOptions = JobOptions & { readonly dedup?: string };
 export type EncodedJob = [body: Buffer, options: JobOptionEntry[]];
 
-export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
-  delay_ms: true,
-  priority: true,
-  expire_ms: true,
-  group: true,
-  dedup: true,
-  ...RETRY_KEYS,
-  headers: true,
-  unique: true,
-  onDuplicate: true,
-};
+export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = Object.fromEntries(
+  PUBLIC_JOB_OPTIONS.map(({ key }) => [key, true]),
+) as Record<LibraryOptionName, true>;
 
 export const GROUP_WITH_DELAY =
   '`group` cannot be combined with `delay_ms` or `every_ms`, because a message group is delivered in order';
@@ -37,26 +34,63 @@ export function encodeJob(body: unknown, options: SingleJobOptions): EncodedJob 
   return [encodeValue(body), entries];
 }
 
-/** Options that have their default value are left out. @throws ConcordError INVALID */
+const OPTION_ENCODERS = PUBLIC_JOB_OPTIONS.map(({ name, key, declared }) => ({
+  name,
+  key,
+  defaultValue: declared.default,
+  needsUnique: declared.needsUnique === true,
+  encode: createEncoder(name, key, declared),
+}));
+
+/** Leaves out default values. The cluster checks how the options combine. @throws ConcordError INVALID */
 export function encodeJobOptions(options: SingleJobOptions): JobOptionEntry[] {
   const entries: JobOptionEntry[] = [];
-  const delay_ms = checkDuration('delay_ms', options.delay_ms);
-  if (delay_ms > 0) entries.push(['delay_ms', delay_ms]);
-  const priority = checkPriority(options.priority);
-  if (priority !== PRIORITY.normal) entries.push(['priority', priority]);
-  const expire_ms = checkDuration('expire_ms', options.expire_ms);
-  if (expire_ms > 0) entries.push(['expire_ms', expire_ms]);
-  const { dedup = '', group } = options;
-  if (checkDedupId(dedup) !== '') entries.push(['dedup', dedup]);
-  entries.push(...encodeUniqueOptions(options));
-  if (group !== undefined && group !== null) {
-    if (delay_ms > 0) throwInvalid(GROUP_WITH_DELAY);
-    entries.push(['group', checkName('`group`', group)]);
+  for (const { name, key, defaultValue, needsUnique, encode } of OPTION_ENCODERS) {
+    const given = options[key];
+    if (given === undefined || given === null || given === defaultValue) continue;
+    const value = encode(given);
+    if (needsUnique && !('unique' in options))
+      throwInvalid(`\`${key}\` needs \`unique\`, the key that identifies duplicates`);
+    // In `produceMany()`, a `unique` function can return undefined for some of the jobs.
+    if (value === undefined || (needsUnique && (options.unique ?? null) === null)) continue;
+    if (name === 'group' && optionOf(entries, 'delay_ms') !== undefined) throwInvalid(GROUP_WITH_DELAY);
+    entries.push([name, value] as JobOptionEntry);
   }
-  entries.push(...encodeRetryOptions(options));
-  const headers = options.headers === undefined || options.headers === null ? [] : encodeHeaders(options.headers);
-  if (headers.length > 0) entries.push(['headers', headers]);
   return entries;
+}
+
+/** The encoder validates a value, and returns its form on the wire, or undefined if there is nothing to send. */
+function createEncoder(
+  name: JobOptionName,
+  key: string,
+  { shape, bound }: JobOptionDeclaration,
+): (value: unknown) => unknown {
+  const setting = RETRY_POLICY_NAMES.find((retryName) => retryName === name);
+  if (setting !== undefined) return (value) => encodeSetting(name, QUEUE_SETTINGS[setting], value as QueueSettingValue);
+  if (name === 'headers')
+    return (value) => {
+      const headers = encodeHeaders(value);
+      return headers.length > 0 ? headers : undefined;
+    };
+  const label = `\`${key}\``;
+  switch (shape?.kind) {
+    case 'text':
+      return (value) => checkName(label, value);
+    case 'integer': {
+      const { min, max } = bound?.kind === 'range' ? bound : shape;
+      if (!name.endsWith('_ms')) return (value) => checkInteger(label, value as number, min, max);
+      return (value) => checkInteger(label, checkDuration(key, value as number, max), min, max);
+    }
+    case 'oneOf': {
+      const choices = shape.choices.map((choice) => `'${choice}'`);
+      const expected = `${label} must be ${choices.slice(0, -1).join(', ')} or ${choices.at(-1)}`;
+      return (value) =>
+        shape.choices.includes(value as string) ? value : throwInvalid(`${expected}, got ${describeValue(value)}`);
+    }
+    // The field itself checks any other type when the request is encoded.
+    default:
+      return (value) => value;
+  }
 }
 
 /** Returns the options of one job of `produceMany()`, in which each option can be a function of the job's body. */

@@ -12,7 +12,6 @@ import { checkErrorHandler } from '../session/long-running-calls.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { JobEventSubscription } from './job-events.js';
 import { decodeJobStatus } from './job-status.js';
-import { withLegacyFallback } from './queue-admin.js';
 import type { JobStatus } from './types.js';
 
 /**
@@ -50,7 +49,8 @@ export async function getJobResult(
   const wait = checkWaitMs(wait_ms, 0);
   checkErrorHandler(onError);
   const { signal, node, fence, tracer, onReceipt } = connection.checkCall(options);
-  const lookUp = () => lookUpJob(connection, target, id, options);
+  const lookUp = () =>
+    connection.compatibility.request(target, 'queue.report', [id], options).then((report) => decodeLookup(id, report));
   // A subscription cannot carry these options, so a read applies them. The read also rejects an aborted signal.
   const needsRead = node !== '' || fence !== '' || tracer !== undefined || onReceipt !== undefined || signal?.aborted;
   if (wait === 0 || needsRead) {
@@ -155,23 +155,6 @@ function watchQueue(
         () => {},
       );
   };
-}
-
-function lookUpJob(
-  connection: ClusterConnection,
-  target: RequestDestination,
-  id: number,
-  options: CallOptions,
-): Promise<JobLookup> {
-  const current = connection.readAt(target, 'queue.report', [id], options, ({ value }) =>
-    decodeLookup(id, value as ResultOf<'queue.report'>),
-  );
-  return withLegacyFallback(current, () =>
-    connection.readAt(target, 'queue.recall', [id], options, ({ value }) => {
-      const found = value as ResultOf<'queue.recall'>;
-      return decodeLookup(id, [isFinalEvent(found?.[0]), found]);
-    }),
-  );
 }
 
 function decodeLookup(id: number, [hasEnded, found]: ResultOf<'queue.report'>): JobLookup {

@@ -6,7 +6,6 @@ import type { AddressedJob } from '../../schema/services/jobs.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { SpanAttributes, SpanOptions, TelemetryApi, TelemetrySpan } from '../session/telemetry.js';
 import type { CallOptions } from '../session/types.js';
-import { withUpgradeFallback } from '../session/upgrade-fallback.js';
 import type { JobHeaders } from './job-headers.js';
 import { optionOf } from './job-options.js';
 import type { Task } from './types.js';
@@ -56,14 +55,12 @@ export function traceSend<T, O extends CallOptions | undefined>(
   const context = Object.entries(carrier);
   return endAfter(span, async () => {
     const traced = jobs.map((job, i) => (links[i]?.length === 0 ? withHeaders(job, context) : job));
-    const result = await (traced.every((job, i) => job === jobs[i])
+    const { compatibility } = connection;
+    const remainingOptions = compatibility.startDeadline(options);
+    const result = await (traced.every((job, i) => job === jobs[i]) || compatibility.hasNodeBefore030
       ? send(jobs, options)
-      : withUpgradeFallback(
-          connection,
-          options,
-          (o) => send(traced, o),
-          (o) => send(jobs, o),
-          isCausedByHeaders,
+      : send(traced, options).catch((error: unknown) =>
+          isCausedByHeaders(error) ? send(jobs, remainingOptions()) : Promise.reject(error),
         ));
     const id = isBatch ? undefined : idOf?.(result);
     if (id !== undefined) span.setAttributes({ 'messaging.message.id': String(id) });

@@ -100,10 +100,24 @@ export interface JobAdmin<Job = unknown, Result = unknown> {
   get(id: number, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined>;
   /**
    * Moves one job from the dead-letter queue back to the queue, and resets its failure count. Resolves with its new
-   * state: `ready`, or `blocked` if it must wait for other jobs.
+   * state: `ready`, `blocked` if it must wait for other jobs, or `dead` for a parent with a child that cannot run.
    * @throws ConcordError WRONG_STATE if the job is not dead, NOT_FOUND or QUEUE_FULL
    */
   retry(id: number, options?: CallOptions): Promise<MessageState>;
+  /**
+   * Retries all dead jobs of the flow that contains job `id`, atomically. A job that is in no flow counts as a flow of
+   * one job. Resolves with the number of jobs that were retried. Needs release 0.4.0 on all nodes.
+   * @throws ConcordError WRONG_STATE if the flow cannot succeed because a child that it needs was removed, NOT_FOUND if
+   * job `id` has completed or is gone, or QUEUE_FULL
+   */
+  retryFlow(id: number, options?: CallOptions): Promise<number>;
+  /**
+   * Removes all unfinished and dead jobs of the flow that contains job `id`, atomically, and aborts their handlers. A
+   * job that is in no flow counts as a flow of one job. Resolves with the number of jobs that were removed. Needs
+   * release 0.4.0 on all nodes.
+   * @throws ConcordError NOT_FOUND if job `id` has completed or is gone
+   */
+  cancelFlow(id: number, options?: CallOptions): Promise<number>;
   /**
    * Makes a delayed job ready now, also if it waits for a retry. A recurring job produces its next copy now.
    * @throws ConcordError WRONG_STATE if the job is not delayed or its message group is throttled, or NOT_FOUND

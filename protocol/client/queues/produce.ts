@@ -62,7 +62,7 @@ function sendJobs(
     : connection.runAt(target, 'queue.line', [group, messages], options, decodeProduceResults);
 }
 
-export function toPositionalMessage([body, options]: EncodedJob): ArgumentOf<'queue.produce'>[0][number] {
+function toPositionalMessage([body, options]: EncodedJob): ArgumentOf<'queue.produce'>[0][number] {
   return [
     body,
     optionOf(options, 'delay_ms') ?? 0,

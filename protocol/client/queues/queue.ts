@@ -2,8 +2,8 @@
 
 import { decodeBody } from '../../encoding/body-value.js';
 import { encodeValue } from '../../encoding/user-value.js';
-import { ConcordError, isUnknownCommand } from '../../errors.js';
-import { type ArgumentOf, DEFAULT_QUEUE } from '../../schema/operations.js';
+import { ConcordError } from '../../errors.js';
+import { DEFAULT_QUEUE } from '../../schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../schema/routing.js';
 import {
   checkFunction,
@@ -17,7 +17,6 @@ import {
 import type { ClusterConnection } from '../session/connection.js';
 import { responseNumber, responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse, LongRunningOptions } from '../session/types.js';
-import { withUpgradeFallback } from '../session/upgrade-fallback.js';
 import { AckBatcher } from './ack-batcher.js';
 import { checkMessageCount, checkMessageId, checkVisibility } from './arguments.js';
 import type { ChildJob } from './child-job.js';
@@ -55,9 +54,6 @@ import type {
 import { QueueWorker } from './worker.js';
 import { startWorker } from './worker-handle.js';
 
-/** If the cluster does not support `queue.take`, try again after this time, because it may have been upgraded. */
-const LEGACY_DEQUEUE_PERIOD_MS = 10_000;
-
 type WaitOptions = CallOptions & LongRunningOptions & { readonly wait_ms?: number };
 
 /** The state that all queue handles of a client share. It must not be used until the number of shards is known. */
@@ -66,8 +62,6 @@ export class QueueService {
   readonly inFlight: InFlightMessages;
   readonly enqueueBatcher: EnqueueBatcher;
   readonly #subscriptionByQueue = new Map<string, JobEventSubscription>();
-  /** Until this monotonic time, `dequeue` avoids `queue.take`, because a node runs a release that lacks it. */
-  #legacyDequeueUntil_ms = 0;
   /** The handle of the default queue, cached because most applications request it repeatedly. */
   #defaultQueue: { readonly target: RequestDestination; readonly queue: Queue } | undefined;
 
@@ -101,27 +95,6 @@ export class QueueService {
     return routeQueue(checkName('the queue name', name), this.connection.links.shards);
   }
 
-  /** Dequeues a message, which the shard reserves until this client confirms receipt. Older releases just remove it. */
-  async dequeue<T>(
-    target: RequestDestination,
-    argument: ArgumentOf<'queue.dequeue'>,
-    options: CallOptions | undefined,
-    decode: (response: CallResponse) => T,
-  ): Promise<T> {
-    const { timers, settings } = this.connection;
-    const start_ms = timers.now();
-    if (start_ms < this.#legacyDequeueUntil_ms)
-      return await this.connection.runAt(target, 'queue.dequeue', argument, options, decode);
-    try {
-      return await this.connection.runAt(target, 'queue.take', argument, options, decode);
-    } catch (error) {
-      if (!isUnknownCommand(error)) throw error;
-      this.#legacyDequeueUntil_ms = timers.now() + LEGACY_DEQUEUE_PERIOD_MS;
-      const timeout_ms = Math.max(1, (options?.timeout_ms ?? settings.timeout_ms) - (timers.now() - start_ms));
-      return await this.connection.runAt(target, 'queue.dequeue', argument, { ...options, timeout_ms }, decode);
-    }
-  }
-
   #ensureDefaultQueue(): { readonly target: RequestDestination; readonly queue: Queue } {
     if (this.#defaultQueue === undefined) {
       const target = routeQueue(DEFAULT_QUEUE, this.connection.links.shards);
@@ -139,7 +112,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   #lazyContext: QueueContext | undefined;
 
   constructor(target: () => RequestDestination, queues: QueueService) {
-    super(queues.connection, target);
+    super(queues.connection.compatibility, target);
     // Routing validates and hashes the name, which is too slow to repeat for each message.
     let destination: RequestDestination | undefined;
     this.#destination = () => {
@@ -163,7 +136,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     tryAsync(() => {
       const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.dequeue.check(rawOptions));
       return this.#waitForMessage(options, () =>
-        this.#queues.dequeue(this.#destination(), [wait_ms], options, decodeDequeued<Job>),
+        this.#connection.compatibility.call(this.#destination(), 'queue.take', [wait_ms], options, decodeDequeued<Job>),
       );
     });
 
@@ -219,13 +192,14 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     const decode = ({ value }: CallResponse) =>
       (value as DeliveryFields[]).map((fields) => new Delivery<Job>(context, fields));
     const policy = { confirmsEagerly: true };
-    // Only `queue.work` delivers headers.
     const receiving = this.#waitForMessage(options, () =>
-      withUpgradeFallback(
-        connection,
+      connection.compatibility.call(
+        target,
+        'queue.work',
+        [[], n, wait_ms, visibility_ms, false],
         options,
-        (o) => connection.runAt(target, 'queue.work', [[], n, wait_ms, visibility_ms, false], o, decode, policy),
-        (o) => connection.runAt(target, 'queue.consume', [n, wait_ms, visibility_ms, false], o, decode, policy),
+        decode,
+        policy,
       ),
     );
     return await traceReceive(connection, target.name, receiving);
@@ -238,10 +212,20 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     });
 
   readonly schedule = async (name: string, body: Job, options: ScheduleOptions): Promise<void> =>
-    await setSchedule(this.#connection, this.#destination(), name, body, QUEUE_OPTION_NAMES.schedule.check(options));
+    await setSchedule(
+      this.#connection.compatibility,
+      this.#destination(),
+      name,
+      body,
+      QUEUE_OPTION_NAMES.schedule.check(options),
+    );
 
   readonly schedules = async (options?: CallOptions): Promise<Schedule<Job>[]> =>
-    await listSchedules<Job>(this.#connection, this.#destination(), QUEUE_OPTION_NAMES.schedules.check(options));
+    await listSchedules<Job>(
+      this.#connection.compatibility,
+      this.#destination(),
+      QUEUE_OPTION_NAMES.schedules.check(options),
+    );
 
   readonly unschedule = async (name: string, options?: CallOptions): Promise<boolean> =>
     await this.#connection.runAt(

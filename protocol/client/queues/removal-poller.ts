@@ -5,18 +5,15 @@
  * `queue.removals`, which triggers a check immediately after a removal.
  */
 
-import { ConcordError, isUnknownCommand } from '../../errors.js';
+import { ConcordError } from '../../errors.js';
 import { CallbackTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { responseValue } from '../session/results.js';
 import type { Subscription } from '../session/subscriptions.js';
 import type { QueueContext } from './delivery.js';
 import type { WorkerTask } from './worker-task.js';
 
 const POLL_INTERVAL_MS = 1000;
 const SUBSCRIBE_AFTER_MS = 200;
-/** The poll interval while the nodes run release 0.2.0, which does not support the query. */
-const LEGACY_POLL_INTERVAL_MS = 30_000;
 const IDS_PER_QUERY_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 
 export class RemovalPoller<Job> {
@@ -36,12 +33,12 @@ export class RemovalPoller<Job> {
   }
 
   /** Must be called after handlers have started. Polling then continues until no handler is running. */
-  ensurePolling(interval_ms = POLL_INTERVAL_MS): void {
+  ensurePolling(): void {
     if (this.#timer.slot !== UNSET_SLOT || this.#isPolling || this.#isStopped || this.#running.size === 0) return;
     this.#tasksAtIntervalStart = [...this.#running];
-    const { timers } = this.#context.connection;
-    timers.set(this.#timer, interval_ms);
-    if (this.#subscription === undefined && interval_ms === POLL_INTERVAL_MS)
+    const { timers, compatibility } = this.#context.connection;
+    timers.set(this.#timer, POLL_INTERVAL_MS);
+    if (this.#subscription === undefined && !compatibility.isRejected('queue.missing'))
       timers.set(this.#subscribeTimer, SUBSCRIBE_AFTER_MS);
   }
 
@@ -65,7 +62,6 @@ export class RemovalPoller<Job> {
   }
 
   async #poll(): Promise<void> {
-    let interval_ms = POLL_INTERVAL_MS;
     this.#isPolling = true;
     try {
       await this.#checkTasks(this.#tasksAtIntervalStart.splice(0));
@@ -73,10 +69,9 @@ export class RemovalPoller<Job> {
       if (error instanceof ConcordError && error.code === 'FORBIDDEN')
         for (const task of this.#running) if (this.#isActive(task)) task.abort(error);
       // Any other failure is retried by the next poll.
-      if (isUnknownCommand(error)) interval_ms = LEGACY_POLL_INTERVAL_MS;
     }
     this.#isPolling = false;
-    this.ensurePolling(interval_ms);
+    this.ensurePolling();
   }
 
   async #checkTasks(candidates: readonly WorkerTask<Job>[]): Promise<void> {
@@ -87,9 +82,7 @@ export class RemovalPoller<Job> {
   async #cancelRemoved(tasks: readonly WorkerTask<Job>[]): Promise<void> {
     const { connection, target } = this.#context;
     const ids = tasks.map(({ id }) => id);
-    const missing = new Set(
-      await connection.readAt(target, 'queue.missing', [ids], undefined, responseValue<number[]>),
-    );
+    const missing = new Set(await connection.compatibility.request(target, 'queue.missing', [ids], undefined));
     for (const task of tasks)
       if (missing.has(task.id) && this.#isActive(task)) {
         const details = { queue: target.name, id: task.id };

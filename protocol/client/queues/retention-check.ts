@@ -1,10 +1,7 @@
 /** Caches whether a queue retains job results and events. Workers check only if they have a result or progress. */
-import { ConcordError, isUnknownCommand } from '../../errors.js';
-import type { ResultOf } from '../../schema/operations.js';
+import { ConcordError } from '../../errors.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { responseValue } from '../session/results.js';
-import { decodeSummary } from './queue-admin.js';
 
 const RETENTION_CACHE_TTL_MS = { on: 30_000, off: 1000 };
 
@@ -30,21 +27,19 @@ export class RetentionCheck {
 
   async #fetchSetting(): Promise<boolean> {
     try {
-      const summary = await this.#connection.readAt(
+      const [, , , , , , , keep_ms] = await this.#connection.compatibility.request(
         this.#target,
         'queue.find',
         [],
         undefined,
-        responseValue<ResultOf<'queue.find'>>,
       );
-      const isEnabled = decodeSummary(summary).settings.keep_ms > 0;
+      const isEnabled = keep_ms > 0;
       if (isEnabled) this.#cachedUntil_ms = this.#connection.timers.now() + RETENTION_CACHE_TTL_MS.on;
       return isEnabled;
     } catch (error) {
-      // An earlier release retains nothing. Without permission a result would be rejected, but a plain ack is still
-      // allowed. After any other error, such as a lost response, send results and let the queue decide whether to keep
-      // them.
-      return !isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'FORBIDDEN');
+      // Without permission a result would be rejected, but a plain ack is still allowed. After any other error, such as
+      // a lost response, send results and let the queue decide whether to keep them.
+      return !(error instanceof ConcordError && error.code === 'FORBIDDEN');
     }
   }
 }

@@ -7,24 +7,21 @@ import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { SCHEDULE_TIME_MAX } from '../../schema/services/schedules.js';
 import { checkDuration, checkName, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
-import type { ClusterConnection } from '../session/connection.js';
-import { responseValue } from '../session/results.js';
+import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
 import { checkPriority } from './arguments.js';
-import { withLegacyFallback } from './queue-admin.js';
 import type { Schedule, ScheduleOptions } from './types.js';
 
 type SchedulePage = ResultOf<'schedule.list'>;
-type LegacySchedulePage = ResultOf<'queue.schedules'>;
-type ScheduleConnection = Pick<ClusterConnection, 'runAt' | 'readAt'>;
 
 const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
+const PARALLEL_DELETIONS_MAX = 500;
 /** An earlier start or end time is probably a duration, or a timestamp in seconds. */
 const SCHEDULE_TIME_MIN = Date.UTC(2000, 0);
 
 /** Creates a schedule, or replaces the one with the same name. @throws ConcordError INVALID */
 export async function setSchedule(
-  connection: ScheduleConnection,
+  compatibility: Compatibility,
   target: RequestDestination,
   name: string,
   body: unknown,
@@ -43,7 +40,7 @@ export async function setSchedule(
   if (![undefined, null, 'allow', 'skip'].includes(overlap))
     throwInvalid(`\`overlap\` must be "allow" or "skip", got ${describeValue(overlap)}`);
   const [startAt, endAt] = [checkTime('start_at', start_at), checkTime('end_at', end_at)];
-  const schedule: ArgumentOf<'queue.schedule'> = [
+  const schedule: ArgumentOf<'schedule.set'>[0] = [
     checkName('the schedule name', name),
     encodeValue(body),
     checkPriority(priority),
@@ -52,11 +49,7 @@ export async function setSchedule(
     every,
     missed === 'skip',
   ];
-  // Release 0.2.0 supports only `queue.schedule`.
-  if (overlap !== 'skip' && startAt + endAt === 0)
-    await connection.runAt(target, 'queue.schedule', schedule, options, () => {});
-  else
-    await connection.runAt(target, 'schedule.set', [schedule, overlap === 'skip', startAt, endAt], options, () => {});
+  await compatibility.request(target, 'schedule.set', [schedule, overlap === 'skip', startAt, endAt], options);
 }
 
 /** Returns a time in ms since 1970, or 0 if it is omitted. @throws ConcordError INVALID */
@@ -71,7 +64,7 @@ function checkTime(name: string, value: unknown): number {
 
 /** Returns all schedules of a queue, ordered by name. */
 export async function listSchedules<Job>(
-  connection: ScheduleConnection,
+  compatibility: Compatibility,
   target: RequestDestination,
   options: CallOptions | undefined,
 ): Promise<Schedule<Job>[]> {
@@ -79,22 +72,27 @@ export async function listSchedules<Job>(
   for (;;) {
     // Release 0.2.0 accepted a schedule with an empty name, and '' as a cursor would restart the listing.
     const after = schedules.length === 0 ? '' : schedules.at(-1)?.name || '\0';
-    const argument = [after, PAGE_SIZE] as const;
-    const page = await withLegacyFallback(
-      connection.readAt(target, 'schedule.list', argument, options, responseValue<SchedulePage>),
-      async () =>
-        (await connection.readAt(target, 'queue.schedules', argument, options, responseValue<LegacySchedulePage>)).map(
-          fromLegacyRow,
-        ),
-    );
+    const page = await compatibility.request(target, 'schedule.list', [after, PAGE_SIZE], options);
     if (page.length === 0) return schedules;
     schedules.push(...page.map(decodeSchedule<Job>));
   }
 }
 
-function fromLegacyRow(row: LegacySchedulePage[number]): SchedulePage[number] {
-  const [name, body, priority, cron, timezone, every_ms, skipsMissed, next_ms, problem = ''] = row;
-  return [name, body, priority, cron, timezone, every_ms, skipsMissed, next_ms, problem, 'active', false, 0, 0, 0, 0];
+/** Deletes all schedules of a queue, and returns their number. */
+export async function deleteSchedules(
+  compatibility: Compatibility,
+  target: RequestDestination,
+  options: CallOptions | undefined,
+): Promise<number> {
+  const schedules = await listSchedules(compatibility, target, options);
+  let count = 0;
+  while (schedules.length > 0) {
+    const deletions = schedules
+      .splice(0, PARALLEL_DELETIONS_MAX)
+      .map(({ name }) => compatibility.request(target, 'queue.unschedule', [name], options));
+    count += (await Promise.all(deletions)).filter(Boolean).length;
+  }
+  return count;
 }
 
 function decodeSchedule<Job>([

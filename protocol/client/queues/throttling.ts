@@ -1,5 +1,3 @@
-/** Validates the options of timed pauses, and explains their failure on a cluster of an earlier release. */
-import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../schema/services/queue-throttles.js';
 import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
 
@@ -18,13 +16,4 @@ export function checkOptionalGroup(group: unknown): string {
 export function isGroupScope(scope: unknown): boolean {
   if (scope === 'group' || (scope ?? 'queue') === 'queue') return scope === 'group';
   return throwInvalid(`\`scope\` must be 'queue' or 'group', got ${describeValue(scope)}`);
-}
-
-export async function withUpgradeHint<T>(request: Promise<T>): Promise<T> {
-  try {
-    return await request;
-  } catch (error) {
-    if (!isUnknownCommand(error)) throw error;
-    throw new ConcordError('UNKNOWN_COMMAND', 'cannot use a timed pause until all nodes are upgraded to 0.3.0');
-  }
 }

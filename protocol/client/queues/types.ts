@@ -33,6 +33,12 @@ export interface JobOptions extends Partial<RetryPolicy> {
    */
   readonly onDuplicate?: 'ignore' | 'replace' | 'debounce';
   /**
+   * With `onDuplicate: 'debounce'`, the longest time that duplicates can postpone the job, in milliseconds, counted
+   * from the first of the jobs that replace each other. It must be at least `delay_ms`. Needs release 0.4.0 on all
+   * nodes. Default: 0 (no limit).
+   */
+  readonly max_wait_ms?: number;
+  /**
    * String metadata that is delivered with the job as `task.headers`, such as a tenant or a request id: up to 32
    * headers, with 8 KiB of names and values in total. An undefined value is left out. Default: none.
    */
@@ -454,6 +460,14 @@ export interface PeekOptions extends CallOptions {
   readonly after?: Pick<QueuedMessage, 'id' | 'priority'>;
 }
 
+/** What `queue.delete()` has deleted. */
+export interface QueueDeletion {
+  /** The number of jobs that were deleted, in all states. */
+  readonly jobs: number;
+  /** The number of schedules that were deleted. */
+  readonly schedules: number;
+}
+
 /** The methods of a queue that inspect and administer it. None of them consumes or produces a message. */
 export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Job, Result> {
   /** Returns the number of messages in each state, the age of the oldest ready message and the number of workers. */
@@ -463,8 +477,8 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
   /** Returns messages of the dead-letter queue, each with the reason and stack trace of its last failure. */
   dead(options?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]>;
   /**
-   * Moves messages from the dead-letter queue back to the queue, and resets their failure counts. Resolves with the
-   * number of messages moved.
+   * Moves messages from the dead-letter queue back to the queue, and resets their failure counts. A message that fails
+   * again during the call is not moved again. Resolves with the number of messages moved.
    * @throws ConcordError QUEUE_FULL
    */
   redrive(
@@ -483,6 +497,11 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
       readonly state?: MessageState;
     },
   ): Promise<number>;
+  /**
+   * Deletes the queue: its schedules, its jobs in all states, its settings and its pauses. Aborts the handlers of the
+   * jobs in flight. It takes several commands, so call it again if it fails. A later job creates the queue again.
+   */
+  delete(options?: CallOptions): Promise<QueueDeletion>;
   /**
    * Another name for `cancel()`: removes one message, and aborts the `task.signal` of a handler that is processing it.
    * Resolves with the state that the message had.

@@ -12,7 +12,7 @@ import { isPermanent, type LongRunningCall } from '../session/long-running-calls
 import { Retrier } from '../session/retrier.js';
 import { AckBatcher } from './ack-batcher.js';
 import { checkInteger, checkMessageCount } from './arguments.js';
-import type { QueueContext } from './delivery.js';
+import { Delivery, type QueueContext } from './delivery.js';
 import { type FinishedJob, JobFetcher, type JobFetcherHost } from './job-fetcher.js';
 import { traceProcess } from './job-spans.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
@@ -69,6 +69,9 @@ export class QueueWorker<Job> implements ControlledWorker {
   #takesJobs = true;
   /** The monotonic time at which a graceful shutdown requeues the running jobs. */
   #drainEndsAt_ms = Number.POSITIVE_INFINITY;
+  #isDrainOver = false;
+  /** The commands without a response that return jobs to the queue. `pause()` and `close()` wait for them. */
+  #pendingRequeueCount = 0;
   #fatalFetchError: ConcordError | undefined;
   #isAdvanceScheduled = false;
   #burstEndsAt_ms = 0;
@@ -254,7 +257,8 @@ export class QueueWorker<Job> implements ControlledWorker {
 
   /** Sends the acks and the request for more jobs, and starts prefetched jobs. Ends a stopped worker once it is idle. */
   #advance(): void {
-    if (this.#fetcher.isStopped && this.#inFlightTasks.size === 0 && !this.#fetcher.isFetching) {
+    const isIdle = this.#inFlightTasks.size === 0 && !this.#fetcher.isFetching;
+    if (this.#fetcher.isStopped && this.#pendingRequeueCount === 0 && (isIdle || this.#isDrainOver)) {
       this.#end();
       return;
     }
@@ -262,7 +266,7 @@ export class QueueWorker<Job> implements ControlledWorker {
     for (const task of this.#newTasks.splice(0)) task.scheduleExtension();
     this.#removalPoller.ensurePolling();
     this.#waitingHandlers.update();
-    this.#pause?.update(this.#running.size, this.#inFlightTasks.size);
+    this.#pause?.update(this.#running.size, this.#inFlightTasks.size + this.#pendingRequeueCount);
     this.#fetcher.send(this.#needsProbe());
     if (this.#prefetched.size === 0) return;
     this.#burstEndsAt_ms = this.#context.connection.timers.now() + PREFETCH_BURST_MS;
@@ -326,15 +330,23 @@ export class QueueWorker<Job> implements ControlledWorker {
     this.#requeueUnstarted(tasks);
   }
 
-  /** Returns jobs whose handlers never ran. A stopped worker ends only after the cluster has responded. */
+  /** Returns jobs whose handlers never ran. */
   #requeueUnstarted(tasks: readonly WorkerTask<Job>[]): void {
-    for (const task of tasks) {
-      this.#inFlightTasks.add(task);
-      void this.#requeue(task).then(() => {
-        this.#inFlightTasks.delete(task);
-        this.#scheduleAdvance();
+    for (let start = 0; start < tasks.length; start += JOBS_MAX) {
+      const batch = tasks.slice(start, start + JOBS_MAX);
+      for (const task of batch) this.#inFlightTasks.add(task);
+      void this.#trackRequeue(Delivery.returnUnstarted(this.#context, batch)).then(() => {
+        for (const task of batch) this.#inFlightTasks.delete(task);
       });
     }
+  }
+
+  /** Keeps a stopped worker from ending until `requeuing` has settled. Never rejects. */
+  async #trackRequeue(requeuing: Promise<unknown>): Promise<void> {
+    this.#pendingRequeueCount++;
+    await requeuing.catch(() => {});
+    this.#pendingRequeueCount--;
+    this.#scheduleAdvance();
   }
 
   #onFetchError(error: unknown): void {
@@ -352,16 +364,18 @@ export class QueueWorker<Job> implements ControlledWorker {
   #startHandlers(tasks: readonly WorkerTask<Job>[], now_ms: number): void {
     if (tasks.length === 0) return;
     this.#scheduleAdvance();
+    const unstarted: WorkerTask<Job>[] = [];
     for (const task of tasks) {
       // Since the jobs were requested, the application or an earlier handler of this loop may have changed the worker.
       if (!this.#takesJobs || this.#running.size >= this.#concurrency) {
-        this.#requeueUnstarted([task]);
+        unstarted.push(task);
         continue;
       }
       task.start(now_ms);
       this.#newTasks.push(task);
       void this.#runHandler(task);
     }
+    this.#requeueUnstarted(unstarted);
   }
 
   /** Each worker has its own closure, by which `WaitingHandlers` recognizes the worker's handlers. */
@@ -454,7 +468,7 @@ export class QueueWorker<Job> implements ControlledWorker {
 
   #removeTask(task: WorkerTask<Job>): void {
     // If the job was removed, its message group waits until the cluster learns that the handler has ended.
-    if (task.finalState === 'lost' && !task.isSettleRequested) task.nack({ release: true }).catch(() => undefined);
+    if (task.isUndecided || (task.finalState === 'lost' && !task.isSettleRequested)) this.#release(task);
     task.stopExtending();
     this.#inFlightTasks.delete(task);
     if (this.#onProgress !== undefined) this.#notify('onProgress', this.#onProgress, this.progress);
@@ -466,7 +480,9 @@ export class QueueWorker<Job> implements ControlledWorker {
     // A message that was requeued during a graceful shutdown does not count as a failure.
     if (this.#fetcher.isStopped && task.isAborted && task.isSettleRequested && task.finalState !== 'lost') return;
     this.#failedCount++;
-    if (task.finalState === undefined && !task.isSettleRequested) await task.nack({ error }).catch(() => undefined);
+    // The handler may have thrown without awaiting its own `nack()` or `reject()`.
+    const settling = task.isUndecided ? task.nack({ error }) : task.pendingSettlement;
+    if (settling !== undefined) await this.#trackRequeue(settling);
     const { nackResult } = task;
     this.#reportFailure(nackResult === undefined ? { error, task } : { error, task, outcome: nackResult });
   }
@@ -475,12 +491,13 @@ export class QueueWorker<Job> implements ControlledWorker {
   #onDrainTimeout(): void {
     const running = [...this.#running];
     for (const task of this.#inFlightTasks) task.abort(shutdownError());
-    void Promise.all(running.map((task) => this.#requeue(task))).then(() => this.#end());
+    for (const task of running) this.#release(task);
+    this.#isDrainOver = true;
+    this.#advance();
   }
 
-  async #requeue(task: WorkerTask<Job>): Promise<void> {
-    task.abort(shutdownError());
-    await task.nack({ release: true }).catch(() => undefined);
+  #release(task: WorkerTask<Job>): void {
+    void this.#trackRequeue(task.nack({ release: true }));
   }
 
   #end(): void {

@@ -2,12 +2,13 @@
  * Sends the queue commands that a lane gets in one event loop iteration as one command, which is much cheaper. Any
  * other command ends the open batch first, so all commands keep their order.
  */
+
 import { type ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
 import { findBatchable, QUEUE_BATCH_SERVICE } from '../../schema/services/queue-batches.js';
-import type { LinkPool } from '../links/links.js';
 import { BatchCall, type BatchOwner } from './batch-call.js';
 import type { Call, CallOwner, CommandSpec } from './call.js';
+import type { Compatibility } from './compatibility.js';
 import type { IterationEnd } from './iteration-end.js';
 import type { CommandPipeline } from './pipeline.js';
 import type { Session } from './session.js';
@@ -15,8 +16,6 @@ import type { Session } from './session.js';
 const { batch_commands_max, batch_queues_max, batch_bytes_max } = QUEUE_BATCH_SERVICE.limits;
 /** Upper bounds of the bytes that a batch needs for itself, for each command, and for each queue besides its name. */
 const OVERHEAD_BYTES = { batch: 7, command: 10, queue: 3 };
-/** If the cluster does not support batches, try again after this time, because its nodes may have been upgraded. */
-const BATCHING_RETRY_MS = 10_000;
 /** Rejections of a whole batch that need not apply to each of its commands. */
 const BATCH_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_COMMAND', 'FORBIDDEN', 'NO_SPACE', 'TOO_BIG']);
 
@@ -36,29 +35,32 @@ export class CommandBatcher implements BatchOwner {
   readonly #pipeline: CommandPipeline;
   readonly #session: Session;
   readonly #iterationEnd: IterationEnd;
-  readonly #links: LinkPool;
+  readonly #compatibility: Compatibility;
   readonly #timers: TimerHeap;
   #open: OpenBatch | undefined;
-  #hasExecutedBatch = false;
-  /** Until this monotonic time, each call is sent in its own command. */
-  #unbatchedUntil_ms = 0;
   readonly #send = () => {
     if (this.close()) this.#lane.trySend();
   };
 
-  constructor(lane: BatchingLane, pipeline: CommandPipeline, session: Session, iterationEnd: IterationEnd) {
+  constructor(
+    lane: BatchingLane,
+    pipeline: CommandPipeline,
+    session: Session,
+    iterationEnd: IterationEnd,
+    compatibility: Compatibility,
+  ) {
     this.#lane = lane;
     this.#pipeline = pipeline;
     this.#session = session;
     this.#iterationEnd = iterationEnd;
-    this.#links = session.queries.links;
+    this.#compatibility = compatibility;
     this.#timers = session.queries.timers;
   }
 
   /** Adds a new call to the open batch, or opens a batch for it. Returns false if the call must be sent alone. */
   tryAdd(call: Call, spec: CommandSpec): boolean {
     if (!this.#canBatch(call, spec)) return false;
-    if (this.#open === undefined && !this.#links.all.some((link) => link.hasFeature('batches'))) return false;
+    if (this.#open === undefined && !this.#compatibility.mayBatch) return false;
     if (this.#open !== undefined && tryAppend(this.#open, call)) return true;
     this.#send();
     const batch: OpenBatch = { calls: [], queues: [], bytes: OVERHEAD_BYTES.batch };
@@ -95,8 +97,7 @@ export class CommandBatcher implements BatchOwner {
   }
 
   get isSupported(): boolean {
-    // A node of release 0.3.0 reports the feature if it knows that all members support batches.
-    return this.#hasExecutedBatch || this.#links.all.every((link) => link.hasFeature('batches'));
+    return this.#compatibility.isBatchingConfirmed('every');
   }
 
   finishMember(member: Call): void {
@@ -105,14 +106,11 @@ export class CommandBatcher implements BatchOwner {
   }
 
   onBatchExecuted(): void {
-    this.#hasExecutedBatch = true;
+    this.#compatibility.onBatchExecuted();
   }
 
   trySendSeparately(batch: BatchCall, error: ConcordError): boolean {
-    if (isUnknownCommand(error)) {
-      this.#hasExecutedBatch = false;
-      this.#unbatchedUntil_ms = this.#timers.now() + BATCHING_RETRY_MS;
-    }
+    if (isUnknownCommand(error)) this.#compatibility.onRejected('queue.batch');
     const { window, sendQueue } = this.#pipeline;
     // If a later command has been sent, the members would run after it.
     if (!error.definite || !BATCH_REJECTION_CODES.has(error.code) || window.next !== batch.sequence + 1) return false;
@@ -131,7 +129,7 @@ export class CommandBatcher implements BatchOwner {
       call.node === '' &&
       call.tracer === undefined &&
       this.#session.followsRedirects &&
-      call.started_ms >= this.#unbatchedUntil_ms
+      !this.#compatibility.isRejected('queue.batch')
     );
   }
 }

@@ -16,6 +16,7 @@ import type { LinkPool, LinksWatcher } from '../links/links.js';
 import { type ResolvedOptions, resolveOptions, tryAsync } from './arguments.js';
 import { createRejecter } from './async-stack.js';
 import type { CommandPolicy, CommandSpec } from './call.js';
+import { Compatibility } from './compatibility.js';
 import { IterationEnd } from './iteration-end.js';
 import { Lane } from './lane.js';
 import { LongRunningCalls } from './long-running-calls.js';
@@ -84,6 +85,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly links: LinkPool;
   readonly session: Session;
   readonly iterationEnd: IterationEnd;
+  readonly compatibility: Compatibility = new Compatibility(this);
   readonly #laneByGroup = new Map<string, Lane>();
   readonly #services: ClientService[] = [];
   readonly #defaultOptions: ResolvedOptions;
@@ -231,7 +233,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   lane(group: string): Lane {
     let lane = this.#laneByGroup.get(group);
     if (lane === undefined) {
-      lane = new Lane(group, this.session, this.iterationEnd);
+      lane = new Lane(group, this.session, this.iterationEnd, this.compatibility);
       this.#laneByGroup.set(group, lane);
       if (this.session.isOpen) lane.beginSession(this.session.info.id);
     }

@@ -17,6 +17,7 @@ import { BatchCall } from './batch-call.js';
 import { type AbandonReason, Call, type CommandSpec } from './call.js';
 import { abandonedCallError, formatCallError, withheldDetails } from './call-errors.js';
 import { type BatchingLane, CommandBatcher } from './command-batcher.js';
+import type { Compatibility } from './compatibility.js';
 import type { HopTracer } from './hop-tracer.js';
 import type { IterationEnd } from './iteration-end.js';
 import { CommandPipeline } from './pipeline.js';
@@ -51,14 +52,14 @@ export class Lane implements BatchingLane {
   /** Calls whose message is held back, because the session may have expired and the message been redelivered. */
   readonly #withheldDeliveries = new Map<Call, () => void>();
 
-  constructor(group: string, session: Session, iterationEnd: IterationEnd) {
+  constructor(group: string, session: Session, iterationEnd: IterationEnd, compatibility: Compatibility) {
     this.group = group;
     this.#session = session;
     this.#links = session.queries.links;
     this.#timers = session.queries.timers;
     this.#pipeline = new CommandPipeline(group, session, (call, error) => this.#rejectCall(call, error));
     this.#unsequenced = new UnsequencedCommands(group, this.#links, this.#timers, this.#pipeline);
-    this.#batcher = new CommandBatcher(this, this.#pipeline, session, iterationEnd);
+    this.#batcher = new CommandBatcher(this, this.#pipeline, session, iterationEnd, compatibility);
     this.#unconfirmed = new UnconfirmedOutcomes(this.#timers, {
       submit: (spec, onDone) => this.submitInternal(spec, Number.POSITIVE_INFINITY, onDone),
       confirmationOf: (sequence) =>

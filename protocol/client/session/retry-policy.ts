@@ -47,6 +47,9 @@ const GENERIC_UNKNOWN_COMMAND_MESSAGES: ReadonlySet<string> = new Set([
   'The node does not know this command, or a member does not.',
 ]);
 
+/** How a node rejects a job option of a later release. The client sends only options that it has validated. */
+const UNKNOWN_OPTION_MESSAGE = 'expected [name, value] with a known name';
+
 /** True if even a `mustRun` command must fail with `code`, because retrying it would block its lane. */
 export function isPermanentError(code: ErrorCode, operation: number): boolean {
   if (code === 'UNKNOWN_COMMAND') return (findOperation(operation)?.operation.since ?? 1) > RELEASE_OPERATIONS_VERSION;
@@ -72,6 +75,11 @@ export function errorFromFailure(failure: MessageOf<'failure'>): ConcordError {
 export function errorFromWire(code: string, message: string, details: unknown, definite?: boolean): ConcordError {
   if (code === 'UNKNOWN_COMMAND' && GENERIC_UNKNOWN_COMMAND_MESSAGES.has(message))
     return new ConcordError(code, 'a node runs an older release that does not support this request: upgrade all nodes');
+  if (code === 'INVALID' && message.endsWith(UNKNOWN_OPTION_MESSAGE))
+    return new ConcordError(
+      'UNKNOWN_COMMAND',
+      'a node runs an older release that does not support an option of this job: upgrade all nodes',
+    );
   const isKnown = isErrorCode(code);
   const errorCode: ErrorCode = isKnown ? code : 'INTERNAL';
   return new ConcordError(errorCode, isKnown ? message || CODES[errorCode].meaning : `${code}: ${message}`, {

@@ -14,27 +14,45 @@ import { PRIORITY } from './queue-model.js';
 import { cliNameOf } from './queue-settings.js';
 import { RETRY_OPTIONS } from './retry-policy.js';
 
-/** `since` is the log entry version that introduced the option, if that is later than that of the first options. */
-const option = <T>(field: Field<T>, help: string, since = 0) => ({ ...field, help, since });
+export interface JobOptionTraits {
+  /** The log entry version that introduced the option, if that is later than that of the first options. */
+  readonly since?: number;
+  /** The value that means the same as omitting the option. The library does not send it. */
+  readonly default?: number | string;
+  /** The option's name in the library, if it is not the name on the wire. null: only the library sets the option. */
+  readonly libraryName?: string | null;
+  /** True if the option applies only to a job with a `unique` key. */
+  readonly needsUnique?: true;
+}
+
+/** The library's validation and the CLI's flag follow from the field, and from the suffix `_ms` of a duration. */
+const option = <T, const R extends JobOptionTraits>(field: Field<T>, help: string, traits = {} as R) => ({
+  ...field,
+  help,
+  ...traits,
+});
 const nameField = (name: string) => ranged(name, text(LIMITS.name_length_max), 1, LIMITS.name_length_max);
 
 /** What happens to a job whose unique key is held. */
 export const DUPLICATE_POLICIES = ['ignore', 'replace', 'debounce'] as const;
 
 export const JOB_OPTIONS = {
-  delay_ms: option(quantity('delay_ms', u53), 'the time before the job can be delivered'),
-  priority: option(ranged('priority', u32, PRIORITY.lowest, PRIORITY.highest), '0 to 9 (default: 4)'),
-  expire_ms: option(quantity('expire_ms', u53), 'how long after its delay the undelivered job expires'),
-  dedup: option(nameField('dedup'), 'the deduplication ID'),
+  delay_ms: option(quantity('delay_ms', u53), 'the time before the job can be delivered', { default: 0 }),
+  priority: option(ranged('priority', u32, PRIORITY.lowest, PRIORITY.highest), '0 to 9 (default: 4)', {
+    default: PRIORITY.normal,
+  }),
+  expire_ms: option(quantity('expire_ms', u53), 'how long after its delay the undelivered job expires', { default: 0 }),
+  dedup: option(nameField('dedup'), 'the deduplication ID', { default: '' }),
   unique: option(nameField('unique'), 'a key that the job holds within its queue and message group until it ends'),
   on_duplicate: option(
     oneOf(...DUPLICATE_POLICIES),
     'if the unique key is held, add nothing (the default), replace the waiting job, or replace it and restart the delay',
+    { default: 'ignore', libraryName: 'onDuplicate', needsUnique: true },
   ),
   max_wait_ms: option(
     ranged('max_wait_ms', u53, 1, Number.MAX_SAFE_INTEGER),
     'how long debouncing can postpone the job, counted from the first of the jobs that replace each other',
-    5,
+    { since: 5, default: 0, needsUnique: true },
   ),
   group: option(nameField('group'), 'the message group'),
   ...RETRY_OPTIONS,
@@ -42,12 +60,30 @@ export const JOB_OPTIONS = {
   parent: option(
     PARENT_OPTION,
     'makes the job a child in a flow; the position of its parent among the earlier jobs of the command, counted from 0, and what happens to the parent if the job dies',
+    { libraryName: null },
   ),
 } as const;
 
 export type JobOptionName = keyof typeof JOB_OPTIONS;
 export type JobOptionEntry = NamedValue<typeof JOB_OPTIONS>;
 export type JobOptionValues = { readonly [N in JobOptionName]?: FieldValue<(typeof JOB_OPTIONS)[N]> };
+
+export type JobOptionDeclaration = Field<unknown> & JobOptionTraits & { readonly help: string };
+
+type LibraryNameOf<N extends JobOptionName> = (typeof JOB_OPTIONS)[N] extends { readonly libraryName: infer L }
+  ? L & string
+  : N;
+/** The names of the job options in the library. */
+export type LibraryOptionName = { [N in JobOptionName]: LibraryNameOf<N> }[JobOptionName];
+
+/** The options that an application can set, in the order in which the library sends them. */
+export const PUBLIC_JOB_OPTIONS = Object.entries<JobOptionDeclaration>(JOB_OPTIONS)
+  .filter(([, { libraryName }]) => libraryName !== null)
+  .map(([name, declared]) => ({
+    name: name as JobOptionName,
+    key: (declared.libraryName ?? name) as LibraryOptionName,
+    declared,
+  }));
 
 /** The maximum length of a list of options. It is fixed, so that all releases accept the same lists. */
 const OPTIONS_PER_JOB_MAX = 32;
@@ -58,10 +94,8 @@ export const JOB_OPTION_LIST = namedValues(JOB_OPTIONS, OPTIONS_PER_JOB_MAX);
 export function jobOptionsSince(jobs: readonly (readonly [...unknown[], readonly JobOptionEntry[]])[]): number {
   let since = 0;
   for (const job of jobs)
-    for (const [name] of job.at(-1) as readonly JobOptionEntry[]) {
-      const declared = JOB_OPTIONS[name];
-      if ('since' in declared) since = Math.max(since, declared.since);
-    }
+    for (const [name] of job.at(-1) as readonly JobOptionEntry[])
+      since = Math.max(since, (JOB_OPTIONS[name] as JobOptionDeclaration).since ?? 0);
   return since;
 }
 

@@ -29,6 +29,7 @@ export const DELIVERY_OPERATIONS = {
   'queue.dequeue': command(17, {
     lasting: ['wait'],
     since: 1,
+    supersededBy: 'queue.take',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
     argument: tuple(wait_ms),

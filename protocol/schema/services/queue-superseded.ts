@@ -29,6 +29,7 @@ import { command, read } from './service.js';
 export const SUPERSEDED_OPERATIONS = {
   'queue.set': command(29, {
     since: 2,
+    supersededBy: 'queue.configure',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
     argument: tuple(
@@ -44,6 +45,7 @@ export const SUPERSEDED_OPERATIONS = {
   }),
   'queue.redrive': command(26, {
     since: 2,
+    supersededBy: 'queue.redrive_page',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
     argument: tuple(clamped('most', u32, limits.moves_per_command_max.value)),
@@ -54,6 +56,7 @@ export const SUPERSEDED_OPERATIONS = {
   }),
   'queue.keep': command(99, {
     since: 3,
+    supersededBy: 'queue.configure',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
     argument: tuple(quantity('keep_ms', u53)),
@@ -64,6 +67,7 @@ export const SUPERSEDED_OPERATIONS = {
   }),
   'queue.rate': command(107, {
     since: 3,
+    supersededBy: 'queue.configure',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
     argument: tuple(quantity('rate', between(0, limits.rate_max.value))),
@@ -74,6 +78,7 @@ export const SUPERSEDED_OPERATIONS = {
   }),
   'queue.purge': command(27, {
     since: 2,
+    supersededBy: 'queue.clear',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
     argument: tuple(legacyStateOrAll),
@@ -84,6 +89,7 @@ export const SUPERSEDED_OPERATIONS = {
   }),
   'queue.remove': command(28, {
     since: 2,
+    supersededBy: 'queue.discard',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
     argument: tuple(id),
@@ -94,6 +100,7 @@ export const SUPERSEDED_OPERATIONS = {
   }),
   'queue.look': read(30, {
     since: 2,
+    supersededBy: 'queue.peek',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_READ_ACCESS,
     argument: tuple(legacyStateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
@@ -105,6 +112,7 @@ export const SUPERSEDED_OPERATIONS = {
   'queue.listen': command(102, {
     lasting: ['wait'],
     since: 3,
+    supersededBy: 'queue.events',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_READ_ACCESS,
     argument: tuple(orNull(identifier('number', u53)), maxCount, wait_ms),
@@ -115,6 +123,7 @@ export const SUPERSEDED_OPERATIONS = {
   }),
   'queue.recall': read(103, {
     since: 3,
+    supersededBy: 'queue.report',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_READ_ACCESS,
     argument: tuple(id),
@@ -125,6 +134,7 @@ export const SUPERSEDED_OPERATIONS = {
   }),
   'queue.schedule': command(104, {
     since: 3,
+    supersededBy: 'schedule.set',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
     grows: true,
@@ -137,6 +147,7 @@ export const SUPERSEDED_OPERATIONS = {
   }),
   'queue.schedules': read(106, {
     since: 3,
+    supersededBy: 'schedule.list',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_READ_ACCESS,
     argument: tuple(name, maxCount),

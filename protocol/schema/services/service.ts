@@ -63,6 +63,8 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
   readonly since: number;
   /** The log entry version that introduced the newest part of an argument, if that can be later than `since`. */
   argumentSince?(argument: A): number;
+  /** The name of the operation that replaces this one. Nodes still serve this one for clients of earlier releases. */
+  readonly supersededBy?: string;
   /** Returns the access that the caller must have. @throws if `body` is not a valid argument */
   needs(body: Buffer, name: string): readonly AccessRequirement[];
   /** What the command leaves active (a wait, a hold), which must end if the user loses permission. Default: none. */

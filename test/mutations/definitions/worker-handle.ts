@@ -11,8 +11,8 @@ export const WORKER_HANDLE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: WORKER_FILE,
-        before: 'this.#pause?.update(this.#running.size, this.#inFlightTasks.size);',
-        after: 'this.#pause?.update(0, this.#inFlightTasks.size - this.#running.size);',
+        before: 'this.#pause?.update(this.#running.size, this.#inFlightTasks.size + this.#pendingRequeueCount);',
+        after: 'this.#pause?.update(0, this.#inFlightTasks.size + this.#pendingRequeueCount - this.#running.size);',
       },
     ],
     caughtBy: {

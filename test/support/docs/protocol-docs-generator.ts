@@ -29,7 +29,8 @@ const INTEGER_TYPES_BY_MAX = new Map([
 const SECTION_GENERATORS = {
   shards: renderShards,
   envelope: renderEnvelope,
-  operations: renderOperations,
+  operations: () => renderOperations(false),
+  superseded: () => renderOperations(true),
   messages: renderMessages,
   limits: renderLimits,
 };
@@ -118,23 +119,25 @@ function renderEnvelope(content: string): string {
   ].join('\n');
 }
 
-function renderOperations(): string {
+function renderOperations(isAppendix: boolean): string {
   const rows = SERVICES.flatMap(({ home, operations }: ServiceDeclaration) =>
-    Object.entries(operations).map(([name, { number, kind, subscription, argument, result, description }]) =>
-      renderRow(
-        renderCode(name),
-        number,
-        subscription === undefined ? kind : 'read or subscription',
-        GROUP_LABELS[home],
-        renderCode(formatType(argument)),
-        renderCode(result.typeName),
-        description,
+    Object.entries(operations)
+      .filter(([, { supersededBy }]) => (supersededBy !== undefined) === isAppendix)
+      .map(([name, { number, kind, subscription, argument, result, description, supersededBy }]) =>
+        renderRow(
+          renderCode(name),
+          ...(supersededBy === undefined ? [] : [renderCode(supersededBy)]),
+          number,
+          subscription === undefined ? kind : 'read or subscription',
+          GROUP_LABELS[home],
+          renderCode(formatType(argument)),
+          renderCode(result.typeName),
+          description,
+        ),
       ),
-    ),
   );
-  return [renderTableHeader('Operation', 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join(
-    '\n',
-  );
+  const names = isAppendix ? ['Operation', 'Superseded by'] : ['Operation'];
+  return [renderTableHeader(...names, 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join('\n');
 }
 
 /** Formats the type of an argument, with the name and range of each number and encoded value. */

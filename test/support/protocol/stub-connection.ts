@@ -1,4 +1,5 @@
 /** A connection for testing the client library's request builders without a cluster. */
+import { Compatibility } from '../../../protocol/client/session/compatibility.js';
 import type { ClusterConnection } from '../../../protocol/client/session/connection.js';
 import type { CallOptions, CallResponse } from '../../../protocol/client/session/types.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
@@ -16,5 +17,12 @@ export type Responder = (
 export function stubConnection(respond: Responder, members: Partial<ClusterConnection> = {}): ClusterConnection {
   const send: ClusterConnection['readAt'] = async (destination, name, argument, options, toResult) =>
     toResult(await respond(destination, name, argument, options));
-  return stub({ runAt: send, readAt: send, ...members });
+  const compatibility = new Compatibility({
+    runAt: send,
+    readAt: send,
+    links: { all: [] },
+    timers: { now: () => 0 },
+    settings: { timeout_ms: 5000 },
+  });
+  return stub({ runAt: send, readAt: send, compatibility, ...members });
 }

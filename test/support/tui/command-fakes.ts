@@ -2,12 +2,11 @@
  * A fake cluster and a fake supervisor for testing CLI commands. Both return preset responses and record their
  * requests.
  */
+
 import { expect } from 'chai';
 import type { FlowJob, FlowResult } from '../../../protocol/client/queues/flow-types.js';
 import { addFlow } from '../../../protocol/client/queues/flows.js';
-import { RemoteJobAdmin } from '../../../protocol/client/queues/job-admin.js';
-import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
-import { listSchedules, setSchedule } from '../../../protocol/client/queues/schedules.js';
+import { QueueService } from '../../../protocol/client/queues/queue.js';
 import type {
   CallOptions,
   Cluster,
@@ -25,6 +24,7 @@ import type {
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../../protocol/schema/node-state.js';
+import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
 import { executeLine } from '../../../tui/commands/runtime/execute.js';
 import type { Reply } from '../../../tui/commands/runtime/reply.js';
@@ -95,16 +95,17 @@ export class FakeCluster implements Cluster {
     throw new Error('the CLI lists queues with `queue.list`, so that it can report unavailable shards');
   }
 
-  /** Implements only what CLI commands use. Queue administration runs the real library code on the preset responses. */
-  queue<Job>(queue = ''): Queue<Job> {
-    const destination = { group: this.groupOf(queue), name: queue };
-    const connection = stubConnection(async ({ name: queueName }, name, argument, options) => {
-      const request = { name, argument, options: queueName === '' ? options : { ...options, queue: queueName } };
-      const receipt = await this.#respond(request, destination.group);
-      options?.onReceipt?.(receipt);
-      return receipt;
-    });
-    const queueAdmin = new RemoteQueueAdmin<Job>(connection, () => destination);
+  /** Runs the real library code on the preset responses, except for `consume`, which would need a session. */
+  queue<Job>(queue = DEFAULT_QUEUE): Queue<Job> {
+    const connection = stubConnection(
+      async ({ name: queueName, group }, name, argument, options) => {
+        const request = { name, argument, options: queueName === '' ? options : { ...options, queue: queueName } };
+        const receipt = await this.#respond(request, group);
+        options?.onReceipt?.(receipt);
+        return receipt;
+      },
+      { settings: stub({ telemetry: undefined }), links: stub({ shards: this.groups.length - 1 }), watch() {} },
+    );
     const consume = async (options: ConsumeOptions = {}) => {
       const { n, wait_ms, visibility_ms } = options;
       const argument = [n, wait_ms, visibility_ms, false];
@@ -113,14 +114,7 @@ export class FakeCluster implements Cluster {
       );
       return [];
     };
-    const schedules: Pick<Queue, 'schedule' | 'schedules' | 'unschedule'> = {
-      schedule: (name, body, options) => setSchedule(connection, destination, name, body, options),
-      schedules: (options) => listSchedules(connection, destination, options),
-      unschedule: (name, options) =>
-        connection.runAt(destination, 'queue.unschedule', [name], options, ({ value }) => value as boolean),
-    };
-    const jobAdmin = new RemoteJobAdmin(connection, () => destination);
-    return Object.assign(queueAdmin, jobAdmin, schedules, { consume }) as Partial<Queue<Job>> as Queue<Job>;
+    return Object.assign(new QueueService(connection).handleFor<Job, unknown>(queue), { consume });
   }
 
   transaction(): never {

@@ -23,7 +23,7 @@ import {
 } from '../../support/docs/protocol-docs-generator.js';
 
 const GENERATED_GUIDE_SECTIONS = ['shards'] as const;
-const GENERATED_REFERENCE_SECTIONS = ['envelope', 'operations', 'messages', 'limits'] as const;
+const GENERATED_REFERENCE_SECTIONS = ['envelope', 'operations', 'messages', 'limits', 'superseded'] as const;
 
 /** Reads a documentation page. With UPDATE=1, regenerates its sections first. */
 function readPage(path: string, sections: readonly WireSectionName[]): string {
@@ -64,11 +64,19 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
   it('lists exactly the messages, operations and limits in the code', () => {
     const names = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map((match) => match[1]);
     expect(names(readGeneratedSection(reference, 'messages'), /^### `(\w+)`/gm)).to.deep.equal(Object.keys(MESSAGES));
-    for (const [name, registry] of Object.entries({
-      operations: OPERATIONS,
-      limits: { ...LIMITS, ...mergeDeclarations('limits') },
+    const operations = Object.entries(OPERATIONS);
+    for (const [name, expected] of Object.entries({
+      operations: operations.filter(([, { supersededBy }]) => supersededBy === undefined).map(([key]) => key),
+      superseded: operations.filter(([, { supersededBy }]) => supersededBy !== undefined).map(([key]) => key),
+      limits: Object.keys({ ...LIMITS, ...mergeDeclarations('limits') }),
     }))
-      expect(names(readGeneratedSection(reference, name), /^\| `([\w.]+)`/gm)).to.deep.equal(Object.keys(registry));
+      expect(names(readGeneratedSection(reference, name), /^\| `([\w.]+)`/gm)).to.deep.equal(expected);
+  });
+
+  it('names a current operation as the successor of each superseded one', () => {
+    const current = Object.entries(OPERATIONS).flatMap(([name, { supersededBy }]) => (supersededBy ? [] : name));
+    for (const { supersededBy } of Object.values(OPERATIONS))
+      if (supersededBy) expect(current).to.include(supersededBy);
   });
 
   for (const kind of Object.keys(MESSAGES))

@@ -1,11 +1,11 @@
 /** The `flow` and `children` commands. */
 
-import { fetchChildRows } from '../../../protocol/client/queues/flows.js';
+import { collectChildren } from '../../../protocol/client/queues/child-pages.js';
+import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import { decodeResult } from '../../../protocol/client/queues/results.js';
 import type { FlowJob, FlowResult } from '../../../protocol/client/types.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { pluralize } from '../../format/format.js';
 import { readJsonFile } from './body-file.js';
@@ -68,10 +68,7 @@ export const FLOW_COMMANDS = {
     format: 'rows',
     async run({ arguments: { queue, id } }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-        fetchChildRows(queue, id, async (argument) => {
-          const { value } = await cluster.read('queue.children', argument, { ...options, queue });
-          return value as ResultOf<'queue.children'>;
-        }),
+        collectChildren(queue, id, RemoteQueueAdmin.inspectorOf(cluster.queue(queue)).childPages(id, options)),
       );
       return toOutcome(
         entry.map(([queue, id, state, bytes, error]) => {

@@ -2,7 +2,7 @@
 import type { CallOptions, JobInfo, Queue } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { runWithReceipt } from '../../connection/command-call.js';
-import { formatDuration } from '../../format/format.js';
+import { formatDuration, pluralize } from '../../format/format.js';
 import { escapeHidden, formatValue } from '../../syntax/format-value.js';
 import { defineCommand } from './define-command.js';
 import { requireRetention } from './job-events.js';
@@ -18,6 +18,15 @@ interface ChangedJob {
   readonly id: number;
   readonly state: string;
 }
+
+/** The result of an action with --flow. `count` is the number of jobs that were retried or cancelled. */
+interface ChangedFlow {
+  readonly queue: string;
+  readonly id: number;
+  readonly count: number;
+}
+
+type JobResult = JobRow | ChangedJob | ChangedFlow;
 
 export const JOB_COMMANDS = {
   job: defineCommand({
@@ -45,29 +54,41 @@ export const JOB_COMMANDS = {
       },
       { name: 'delay', kind: 'span', help: 'for `reschedule`, the new delay, counted from now', optional: true },
     ],
+    flags: [
+      {
+        name: 'flow',
+        kind: 'switch',
+        help: "apply `retry` or `cancel` to all jobs of the job's flow, atomically (default: only this job)",
+      },
+    ],
     supportsFence: true,
     effect: 'reads',
     returns:
       '{queue, id, state, body, priority, group, deliveries, failures, until, reason, stack, failed, progress, result, resultError, created, started, finished, attributes}',
     help: 'show, retry, promote, reschedule or cancel one job',
     details:
-      'Fails with NOT_FOUND if the job is unknown. An action returns only {queue, id, state}, with the new state, or the state that a cancelled job had. Progress, results, times and completed jobs are recorded only after `queue <queue> set keep=1h`.\n`group`: the message group of the job.\n`until`: milliseconds until a delayed job is ready, or until the visibility timeout of a job in flight expires. A worker keeps a job for as long as its session lives, up to its time limit or else 12 hours.\n`reason`, `stack`, `failed`: the message, stack trace and time of the last error.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed or became dead, as ISO 8601 times.\n`resultError`: why the result could not be stored.\n`attributes`: further data that only some jobs have, such as `headers`, `unique` (the unique key), `blockedBy` (the earlier job with that key), `parent` and `children` (in a flow), and the retry options of the job.',
+      'Fails with NOT_FOUND if the job is unknown. An action returns only {queue, id, state}, with the new state, or the state that a cancelled job had. With --flow, it returns {queue, id, count}, with the number of jobs that it changed. Progress, results, times and completed jobs are recorded only after `queue <queue> set keep=1h`.\n`group`: the message group of the job.\n`until`: milliseconds until a delayed job is ready, or until the visibility timeout of a job in flight expires. A worker keeps a job for as long as its session lives, up to its time limit or else 12 hours.\n`reason`, `stack`, `failed`: the message, stack trace and time of the last error.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed or became dead, as ISO 8601 times.\n`resultError`: why the result could not be stored.\n`attributes`: further data that only some jobs have, such as `headers`, `unique` (the unique key), `blockedBy` (the earlier job with that key), `parent` and `children` (in a flow), and the retry options of the job.',
     examples: [
       'job jobs 17',
       'job jobs 17 retry',
+      'job jobs 17 retry --flow',
       'job jobs 17 promote',
       'job jobs 17 reschedule 10m',
       'job jobs 17 cancel --yes',
     ],
     format: {
       description: 'one line per field that has a value, and then the stack trace',
-      text: (job: JobRow | ChangedJob) => formatJob(job),
+      text: (job: JobResult) => formatJob(job),
     },
-    async run({ arguments: { queue, id, action, delay } }, call) {
+    async run({ arguments: { queue, id, action, delay }, flags }, call) {
+      if (flags.flow && action !== 'retry' && action !== 'cancel' && action !== 'remove')
+        throw new ConcordError('USAGE', '--flow needs the action `retry` or `cancel`: `job jobs 17 retry --flow`');
       if ((action === 'reschedule') !== (delay !== undefined))
         throw new ConcordError('USAGE', 'only `reschedule` takes a delay, and needs one: `job jobs 17 reschedule 10m`');
-      const { entry, toOutcome } = await runWithReceipt<JobRow | ChangedJob>(call, async (options, cluster) => {
+      const { entry, toOutcome } = await runWithReceipt<JobResult>(call, async (options, cluster) => {
         const handle = cluster.queue(queue);
+        if (flags.flow)
+          return { queue, id, count: await handle[action === 'retry' ? 'retryFlow' : 'cancelFlow'](id, options) };
         if (action !== undefined) return { queue, id, state: await changeJob(handle, id, action, delay ?? 0, options) };
         const job = await handle.get(id, options);
         if (job !== undefined) return toJobRow(queue, job);
@@ -79,8 +100,11 @@ export const JOB_COMMANDS = {
     screenResult: (job) =>
       'body' in job ? { text: `job ${job.id} of queue ${job.queue}\n${formatJob(job, ['queue', 'id'])}` } : job,
     printsSummary: true,
-    successText({ queue, id, state }, { arguments: { action, delay = 0 } }) {
-      const job = `job ${id} of queue ${queue}`;
+    successText(result, { arguments: { action, delay = 0 } }) {
+      const job = `job ${result.id} of queue ${result.queue}`;
+      if ('count' in result)
+        return `${action === 'retry' ? 'retried' : 'removed'} ${pluralize(result.count, 'job')} in the flow of ${job}`;
+      const { state } = result;
       if (action === 'retry') return `retried ${job}: it is ${state}`;
       if (action === 'promote') return `promoted ${job}`;
       if (action === 'reschedule') return `rescheduled ${job}: it is due in ${formatDuration(delay)}`;
@@ -162,7 +186,7 @@ export function toJobRow(queue: string, job: JobInfo) {
 
 const VALUE_FIELDS: ReadonlySet<string> = new Set(['body', 'progress', 'result']);
 
-function formatJob(job: JobRow | ChangedJob, omittedFields: readonly string[] = []): string {
+function formatJob(job: JobResult, omittedFields: readonly string[] = []): string {
   const { stack = null, attributes = {}, ...fields }: Partial<JobRow> = job as JobRow;
   const entries = [...Object.entries(fields), ...Object.entries(attributes)].filter(
     ([name, value]) => value !== null && !omittedFields.includes(name),

@@ -3,21 +3,22 @@
 import { type AckResults, isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
 import { decodeHeaders } from '../../../protocol/client/queues/job-headers.js';
 import {
-  type EncodedJob,
+  encodeJobOptions,
   hasOnlyOptions,
   optionOf,
+  type SingleJobOptions,
   toProduceResult,
 } from '../../../protocol/client/queues/job-options.js';
-import { POSITIONAL_OPTIONS, toPositionalMessage } from '../../../protocol/client/queues/produce.js';
-import { fetchStackTraces, peekPage } from '../../../protocol/client/queues/queue-admin.js';
-import type { CallOptions, Cluster, Queue, Receipt } from '../../../protocol/client/types.js';
+import { POSITIONAL_OPTIONS } from '../../../protocol/client/queues/produce.js';
+import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
+import type { CallOptions, Cluster, ProduceResult, Queue, Receipt } from '../../../protocol/client/types.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../protocol/schema/receipt.js';
 import type { AddResult, AddressedJob } from '../../../protocol/schema/services/jobs.js';
-import { PRIORITY } from '../../../protocol/schema/services/queue-model.js';
+import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queue-model.js';
 import {
   type CommandCall,
   type CommandOutcome,
@@ -26,11 +27,10 @@ import {
   runWithReceipt,
 } from '../../connection/command-call.js';
 import type { MessageArgument } from '../../syntax/command-spec.js';
-import { encodeJobFlags, JOB_FLAGS, type JobFlags } from './job-flags.js';
-import { describeProduced } from './unique-flags.js';
+import { JOB_FLAGS, type JobFlags, toJobOptions } from './job-flags.js';
+import { describeProduced } from './produced-text.js';
 
 type ConsumeResponse = ResultOf<'queue.work'>;
-type PeekedMessage = ResultOf<'queue.peek'>[number];
 
 interface ConsumeFlags {
   readonly n?: number;
@@ -39,32 +39,23 @@ interface ConsumeFlags {
   readonly 'auto-ack'?: true;
 }
 
-/** Adds one message. If it needs no newer option, this uses a command that release 0.2.0 also supports. */
-export async function produceMessage(queue: string, job: EncodedJob, every_ms: number, call: CommandCall) {
-  const [, jobOptions] = job;
-  const isPositional = hasOnlyOptions(jobOptions, POSITIONAL_OPTIONS);
-  if (every_ms > 0 && !isPositional)
+export async function produceMessage(
+  queue: string,
+  body: unknown,
+  job: SingleJobOptions,
+  every_ms: number,
+  call: CommandCall,
+) {
+  if (!hasOnlyOptions(encodeJobOptions(job), POSITIONAL_OPTIONS) && every_ms > 0)
     throw new ConcordError('USAGE', '--every can be combined only with --delay, --priority, --expire and --dedup');
-  const cluster = await call.cluster();
-  const options = { ...call.callOptions(call.node), queue };
-  if (!isPositional) {
-    const receipt = await cluster.command('queue.add', [[job]], options);
-    const [added] = receipt.value as [AddResult];
-    return outcomeOf(receipt, toProducedMessage(queue, added));
-  }
-  const group = optionOf(jobOptions, 'group');
-  const messages = [toPositionalMessage(job)];
-  const receipt =
-    group === undefined
-      ? await cluster.command('queue.produce', [messages, every_ms], options)
-      : await cluster.command('queue.line', [group, messages], options);
-  const [[id, duplicate]] = receipt.value as [[number, boolean]];
-  return outcomeOf(receipt, { queue, id, duplicate, replaced: null, blockedBy: null });
+  const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+    cluster.queue(queue).produce(body, { ...options, ...job, every_ms }),
+  );
+  return toOutcome(toProducedMessage(queue, entry));
 }
 
-function toProducedMessage(queue: string, added: AddResult) {
-  const { id, duplicate, replaced = null, blockedBy = null } = toProduceResult(added);
-  return { queue, id, duplicate, replaced, blockedBy };
+function toProducedMessage(queue: string, { id, duplicate, replaced, blockedBy }: ProduceResult) {
+  return { queue, id, duplicate, replaced: replaced ?? null, blockedBy: blockedBy ?? null };
 }
 
 export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {
@@ -110,7 +101,7 @@ export async function acknowledge(
   if (produce === undefined && jobFlag !== undefined)
     throw new ConcordError('USAGE', `--${jobFlag.name} needs --produce, because it applies to the new message`);
   const jobs: AddressedJob[] =
-    produce === undefined ? [] : [[produce.queue, encode(produce.body), encodeJobFlags(flags)]];
+    produce === undefined ? [] : [[produce.queue, encode(produce.body), encodeJobOptions(toJobOptions(flags))]];
   const cluster = await call.cluster();
   const queues = new Map<string, DeliveryReceipt[]>();
   for (const delivery of receipts) {
@@ -128,7 +119,7 @@ export async function acknowledge(
     const { receipt, statuses, added } = await sendAcks(queue, keys, jobs, call);
     lastReceipt = receipt;
     if (produce !== undefined && added !== undefined)
-      notes.push(describeProduced(toProducedMessage(produce.queue, added)));
+      notes.push(describeProduced(toProducedMessage(produce.queue, toProduceResult(added))));
     for (const [i, key] of keys.entries()) {
       const response = statuses[i];
       const rejection = toAckError(queue, key, response);
@@ -198,39 +189,25 @@ export function requireSameCluster(delivery: DeliveryReceipt, cluster: Cluster):
   );
 }
 
-/** Returns the first `n` messages in `state` ('' for any). Large messages can take several requests. */
-export async function peekMessages(queue: string, state: string, n: number, call: CommandCall) {
-  const cluster = await call.cluster();
-  const rows: PeekedMessage[] = [];
-  let receipt: Receipt | undefined;
-  while (rows.length < n) {
-    const [id = 0, , , , , , , priority = PRIORITY.highest] = rows.at(-1) ?? [];
-    const argument: ArgumentOf<'queue.peek'> = [state as '', priority, id, n - rows.length];
-    const page = await peekPage(argument, async (name) => {
-      receipt = await cluster.read(name, argument, { ...call.callOptions(call.node), queue });
-      return receipt.value as PeekedMessage[];
-    });
-    if (page.length === 0) break;
-    rows.push(...page);
-  }
-  const result = rows.map(([id, messageState, body, deliveries, failures, until, reason]) => ({
-    ...{ id, state: messageState, body: decodePlainBody(body), deliveries, failures },
-    until: messageState === 'delayed' || messageState === 'taken' ? until : null,
-    reason: reason || null,
-  }));
-  return receipt === undefined ? { result } : outcomeOf(receipt, result);
+/** Returns the first `n` messages in `state`, or in any state. */
+export async function peekMessages(queue: string, state: MessageState | undefined, n: number, call: CommandCall) {
+  const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+    RemoteQueueAdmin.inspectorOf(cluster.queue(queue)).messages({ state, n }, options),
+  );
+  return toOutcome(
+    entry.map(({ id, state, body, deliveries, failures, until_ms, reason }) => ({
+      ...{ id, state, body: decodePlainBody(body), deliveries, failures },
+      until: state === 'delayed' || state === 'taken' ? until_ms : null,
+      reason: reason || null,
+    })),
+  );
 }
 
 export async function peekDeadLetters(queue: string, n: number, call: CommandCall) {
   const response = await peekMessages(queue, 'dead', n, call);
-  const cluster = await call.cluster();
-  const deadLetters = response.result;
-  const stacks = await fetchStackTraces(
-    deadLetters.map(({ id }) => id),
-    async (ids) =>
-      (await cluster.read('queue.stacks', ids, { ...call.callOptions(call.node), queue })).value as string[],
-  );
-  return { ...response, result: deadLetters.map((letter, i) => ({ ...letter, stack: stacks[i] || null })) };
+  const inspector = RemoteQueueAdmin.inspectorOf((await call.cluster()).queue(queue));
+  const stacks = await inspector.stackTraces(response.result, call.callOptions(call.node));
+  return { ...response, result: response.result.map((letter, i) => ({ ...letter, stack: stacks[i] || null })) };
 }
 
 export async function runBulkOperation(

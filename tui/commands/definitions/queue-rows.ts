@@ -9,7 +9,6 @@ import {
   formatSetting,
   fromPositional,
   isSettingDisabled,
-  QUEUE_DEFAULTS,
   type QueueSettingDeclaration,
   type QueueSettingValue,
   type QueueSettingValues,
@@ -21,7 +20,6 @@ import { formatRecord } from '../../format/table.js';
 import { DURATION_MS_MAX } from '../../syntax/limits.js';
 import { parseDuration } from '../../syntax/value.js';
 import { ShardListing } from './partial-results.js';
-import { deleteSchedules } from './schedules.js';
 import { omitUsualColumns } from './screen-columns.js';
 import { expandRateSetting, formatRateLimits, parsePause, readThrottling } from './throttles.js';
 
@@ -140,15 +138,7 @@ export async function changeQueue(
       await handle.remove(parseMessageId(args), options);
       break;
     case 'delete': {
-      // Delete the schedules first, or they would refill the queue.
-      const deletedSchedules = await deleteSchedules(handle, options);
-      await handle.purge(options);
-      await handle.purge({ ...options, state: 'taken' });
-      // Setting the deduplication window to 0 discards the queue's stored deduplication IDs. Resuming ends timed pauses.
-      const current = await handle.settings({ dedup_window_ms: 0, paused: false }, options);
-      // Reset only changed settings: older nodes reject an unknown setting, even with its default value.
-      const custom = SETTING_ENTRIES.filter(([name]) => current[name] !== QUEUE_DEFAULTS[name]);
-      await handle.settings(Object.fromEntries(custom.map(([name]) => [name, QUEUE_DEFAULTS[name]])), options);
+      const { schedules: deletedSchedules } = await handle.delete(options);
       const outcome = await readQueueRow(queue, cluster, call.callOptions(call.node));
       return { ...outcome, result: { ...outcome.result, deletedSchedules } };
     }

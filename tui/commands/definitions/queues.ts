@@ -4,13 +4,13 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
 import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
-import { outcomeOf } from '../../connection/command-call.js';
+import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { formatList } from '../../syntax/names.js';
 import { bodyTooBigError, readBodyFile } from './body-file.js';
 import { defineCommand } from './define-command.js';
-import { encodeJobFlags, JOB_FLAGS } from './job-flags.js';
+import { JOB_FLAGS, toJobOptions } from './job-flags.js';
 import {
   acknowledge,
   changeDelivery,
@@ -21,8 +21,8 @@ import {
   runBulkOperation,
 } from './messages.js';
 import { PARTIAL_HELP } from './partial-results.js';
+import { describeProduced } from './produced-text.js';
 import { changeQueue, listQueues, SETTINGS_HELP, toScreenRows, toScreenText } from './queue-rows.js';
-import { describeProduced } from './unique-flags.js';
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const RECEIPT_ARGUMENT = {
@@ -73,10 +73,11 @@ export const QUEUE_COMMANDS = {
       'enqueue takes one value. To use a queue other than `default`: produce jobs 5. Quote a string that contains spaces: enqueue "hello world"',
     format: 'record',
     async run({ arguments: { x }, flags }, call) {
-      const body = await encodeBody(x, flags.file);
-      const cluster = await call.cluster();
-      const receipt = await cluster.command('queue.enqueue', [body], call.callOptions(call.node));
-      return outcomeOf(receipt, { queue: DEFAULT_QUEUE, id: receipt.value });
+      const body = await readBody(x, flags.file);
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.queue().enqueue(body, options),
+      );
+      return toOutcome({ queue: DEFAULT_QUEUE, id: entry });
     },
     successText: ({ queue, id }) => `added message ${id} to queue ${queue}`,
   }),
@@ -123,9 +124,8 @@ export const QUEUE_COMMANDS = {
     examples: ['size', 'size jobs', 'size @n2'],
     format: 'value',
     async run({ arguments: { queue = DEFAULT_QUEUE } }, call) {
-      const cluster = await call.cluster();
-      const receipt = await cluster.read('queue.size', [], { ...call.callOptions(call.node), queue });
-      return outcomeOf(receipt, receipt.value);
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) => cluster.queue(queue).size(options));
+      return toOutcome(entry);
     },
     rawValues: (size) => [size],
   }),
@@ -154,13 +154,13 @@ export const QUEUE_COMMANDS = {
       'produce jobs 5 --header tenant=acme --header source=cli',
       'publish mail hi --dedup 7',
       'produce jobs {pay: 7} --group "customer 7"',
-      'produce jobs {save: 7} --unique draft-7 --on-duplicate debounce --delay 5s',
+      'produce jobs {save: 7} --unique draft-7 --on-duplicate debounce --delay 5s --max-wait 1m',
       'produce jobs 5 --max-deliver 10 --backoff fixed --backoff-delay 30s --jitter 0%',
     ],
     format: 'record',
     async run({ arguments: { queue, body }, flags }, call) {
-      const entries = encodeJobFlags(flags);
-      return await produceMessage(queue, [await encodeBody(body, flags.file), entries], flags.every ?? 0, call);
+      const job = toJobOptions(flags);
+      return await produceMessage(queue, await readBody(body, flags.file), job, flags.every ?? 0, call);
     },
     successText: describeProduced,
   }),
@@ -346,7 +346,7 @@ export const QUEUE_COMMANDS = {
       'Messages are listed in delivery order.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
     examples: ['peek jobs', 'peek jobs 100', 'peek jobs delayed 5'],
     format: 'rows',
-    run: ({ arguments: { queue, state = '', n } }, call) => peekMessages(queue, state, n, call),
+    run: ({ arguments: { queue, state, n } }, call) => peekMessages(queue, state as MessageState | undefined, n, call),
     rawValues: getBodies,
   }),
   dead: defineCommand({
@@ -510,8 +510,9 @@ function getBodies(messages: readonly { readonly body: unknown }[]): unknown[] {
   return messages.map(({ body }) => body);
 }
 
-async function encodeBody(value: unknown, path: string | undefined): Promise<Buffer> {
-  const body = encode(path === undefined ? value : await readBodyFile(path));
-  if (body.length > LIMITS.body_bytes_max) throw bodyTooBigError(`this value has ${body.length} bytes`);
+async function readBody(value: unknown, path: string | undefined): Promise<unknown> {
+  const body = path === undefined ? value : await readBodyFile(path);
+  const { length } = encode(body);
+  if (length > LIMITS.body_bytes_max) throw bodyTooBigError(`this value has ${length} bytes`);
   return body;
 }

@@ -1,6 +1,6 @@
 /** CLI commands for schedules, which add messages to a queue at set times, even if no client is connected. */
 
-import type { CallOptions, Queue, Schedule } from '../../../protocol/client/types.js';
+import type { Schedule } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { formatExactMs } from '../../../protocol/schema/services/command-format.js';
 import { PRIORITY } from '../../../protocol/schema/services/queue-model.js';
@@ -9,8 +9,6 @@ import { formatDuration } from '../../format/format.js';
 import { readBodyFile } from './body-file.js';
 import { defineCommand } from './define-command.js';
 import { omitUsualColumns } from './screen-columns.js';
-
-const DELETE_BATCH_SIZE = 500;
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 const SCHEDULE_ARGUMENT = {
@@ -137,7 +135,7 @@ export const SCHEDULE_COMMANDS = {
       const { previewCronRuns, previewIntervalRuns } = await import('./next-runs.js');
       const next =
         cron === undefined
-          ? await previewIntervalRuns(cluster, { ...call.callOptions(call.node), queue }, schedule, end)
+          ? await previewIntervalRuns(cluster.queue(queue), call.callOptions(call.node), schedule, end)
           : previewCronRuns(cron, timezone ?? '', Math.max(Date.now(), (start ?? 0) - 1), end);
       return toOutcome({ queue, schedule, next });
     },
@@ -167,16 +165,6 @@ export const SCHEDULE_COMMANDS = {
     notFoundText: ({ arguments: { queue, schedule } }) => `queue ${queue} has no schedule ${schedule}`,
   }),
 } as const;
-
-export async function deleteSchedules(queue: Queue, options: CallOptions): Promise<number> {
-  const schedules = await queue.schedules(options);
-  let count = 0;
-  for (let start = 0; start < schedules.length; start += DELETE_BATCH_SIZE) {
-    const batch = schedules.slice(start, start + DELETE_BATCH_SIZE).map(({ name }) => queue.unschedule(name, options));
-    count += (await Promise.all(batch)).filter(Boolean).length;
-  }
-  return count;
-}
 
 /** The screen omits an option that is null or has one of these values. */
 const USUAL_OPTIONS: Readonly<Record<string, unknown>> = {

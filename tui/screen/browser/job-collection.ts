@@ -1,8 +1,7 @@
 /** The browser's list of one queue's jobs in one state, the details of each job, and the actions on it. */
-import { peekPage } from '../../../protocol/client/queues/queue-admin.js';
+import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import { decodeBody } from '../../../protocol/encoding/body-value.js';
 import { isUnknownCommand } from '../../../protocol/errors.js';
-import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import type { JobState } from '../../../protocol/schema/services/job-admin.js';
 import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queue-model.js';
 import { readThrottling } from '../../commands/definitions/throttles.js';
@@ -101,12 +100,10 @@ async function readChildren(
   parentQueue: string,
   parentId: number,
 ): Promise<TextBlock[]> {
-  const { value } = await cluster.read('queue.children', [parentId, 0, CHILDREN_SHOWN_MAX], {
-    ...options,
-    queue: parentQueue,
-  });
-  if (value === null) return [];
-  const [count, page] = value as NonNullable<ResultOf<'queue.children'>>;
+  const inspector = RemoteQueueAdmin.inspectorOf(cluster.queue(parentQueue));
+  const { value } = await inspector.childPages(parentId, options, CHILDREN_SHOWN_MAX).next();
+  if (value === undefined) return [];
+  const { total: count, rows: page } = value;
   const rows = page.map(([queue, id, state, , error]) => ({ queue, id, state, error }));
   const title = rows.length < count ? `Children (first ${rows.length} of ${formatCount(count)})` : 'Children';
   return [textBlock(title, formatTable(rows, CELL_LENGTH_MAX))];
@@ -118,18 +115,11 @@ async function* listQueued(
   queue: string,
   filter: MessageState | 'all',
 ): AsyncGenerator<ListedJob[], undefined> {
+  const inspector = RemoteQueueAdmin.inspectorOf(cluster.queue(queue));
   for (let position = decodeCursor(after); ; ) {
-    const argument: ArgumentOf<'queue.peek'> = [
-      filter === 'all' ? '' : filter,
-      position.priority,
-      position.id,
-      pageRows,
-    ];
-    const rows = await peekPage(
-      argument,
-      async (name) => (await cluster.read(name, argument, { ...options, queue })).value as ResultOf<'queue.peek'>,
-    );
-    const jobs = rows.map(([id, state, body, , failures, until_ms, outcome, priority]) => {
+    const selection = { state: filter === 'all' ? undefined : filter, after: position, n: pageRows };
+    const page = await inspector.messagePage(selection, options);
+    const jobs = page.map(({ id, state, body, failures, until_ms, reason: outcome, priority }) => {
       const time = state === 'delayed' ? `in ${formatAge(until_ms)}` : '';
       return { id, priority, state, body: decodeBody(body), failures, time, outcome };
     });

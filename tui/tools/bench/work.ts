@@ -73,7 +73,7 @@ export async function benchWork(
           return { what, ...(await measureWorker(worker, messageCount, ms, result, pids)) };
         }),
         async () => {
-          await purgeQueue(producer, QUEUE_NAME);
+          await producer.queue(QUEUE_NAME).purge();
           await queue.settings(DEFAULT_QUEUE_SETTINGS);
           const [delivered, enqueued] = await measureDelivery(producer, worker, value, ms);
           baseline = enqueued;
@@ -86,7 +86,11 @@ export async function benchWork(
       onResult,
     );
   } finally {
-    for (const name of [QUEUE_NAME, BASELINE_QUEUE_NAME]) await purgeQueue(producer, name).catch(() => {});
+    for (const name of [QUEUE_NAME, BASELINE_QUEUE_NAME])
+      await producer
+        .queue(name)
+        .purge()
+        .catch(() => {});
     await queue.settings(DEFAULT_QUEUE_SETTINGS).catch(() => {});
     await Promise.all(clients.map((client) => client.close()));
   }
@@ -98,11 +102,6 @@ async function prefillQueue(client: Cluster, value: Buffer, count: number): Prom
     Math.max(1, Math.min(batchMax, Math.floor(500_000 / Math.max(1, value.length)))),
   ).fill(value);
   for (let done = 0; done < count; done += batch.length) await client.queue(QUEUE_NAME).produceMany(batch);
-}
-
-async function purgeQueue(client: Cluster, queue: string): Promise<void> {
-  for (let remaining = 1; remaining > 0; )
-    [, remaining] = (await client.command('queue.purge', [''], { queue })).value as [number, number];
 }
 
 /** Measures a worker whose handler returns immediately, until `ms` has passed or all messages are done. */

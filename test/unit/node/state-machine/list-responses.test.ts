@@ -8,7 +8,7 @@ import type { ClusterMember } from '../../../../node/services/cluster/members.js
 import { MemberTable } from '../../../../node/services/cluster/members.js';
 import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { listMembers, listUsers } from '../../../../protocol/client/admin/listings.js';
-import { fetchStackTraces } from '../../../../protocol/client/queues/queue-admin.js';
+import { QueueInspector } from '../../../../protocol/client/queues/queue-inspector.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { Field } from '../../../../protocol/encoding/fields.js';
@@ -19,6 +19,7 @@ import {
   type OperationName,
   type ResultOf,
 } from '../../../../protocol/schema/operations.js';
+import { stubConnection } from '../../../support/protocol/stub-connection.js';
 import { TestReplica } from '../../../support/services/test-replica.js';
 import { patch, stub } from '../../../support/stub.js';
 
@@ -162,9 +163,11 @@ describe('size of list responses', () => {
     expect((await cluster.read('queue.look', ['dead', 9, 0, 1000])).value).to.have.length.within(500, 999);
     const ids = deliveries.slice(0, 400).map(([id]) => id);
     expect(group.query('queue.stacks', [ids])).to.equal('TOO_BIG');
-    const stacks = await fetchStackTraces(
-      ids,
-      async (batch) => (await cluster.read('queue.stacks', batch)).value as string[],
+    const { compatibility } = stubConnection((_, name, argument) => cluster.read(name, argument));
+    const inspector = new QueueInspector(compatibility, { group: 's0', name: '' });
+    const stacks = await inspector.stackTraces(
+      ids.map((id) => ({ id })),
+      {},
     );
     expect(stacks.filter(({ length }) => length === 2000)).to.have.length(400);
   });

@@ -7,6 +7,7 @@ import { renderText } from '../../../../../tui/line-mode/render.js';
 import {
   createCommandContext,
   FakeCluster,
+  jobResponse,
   type RecordedRequest,
   runForErrorCode,
   runForResult,
@@ -17,7 +18,6 @@ const DEFAULT_SETTINGS = [1_000_000, 5, 30_000, 300_000, false];
 const QUEUE_FIND_RESPONSE = [0, 0, 0, 0, 0, 0, DEFAULT_SETTINGS, 0, 0];
 /** Fake cluster responses, by operation, for a queue with default settings. */
 const SETTINGS_RESPONSES = {
-  'queue.set': DEFAULT_SETTINGS,
   'queue.find': QUEUE_FIND_RESPONSE,
   'queue.configure': [],
   'queue.settings': [],
@@ -62,8 +62,8 @@ describe('CLI queue commands', () => {
 
   it('reports which message a unique message replaced, and which it waits for', async () => {
     const responses = { 'queue.add': [[12, 'added', 11, 9]] };
-    const line = 'produce jobs 5 --unique k --on-duplicate debounce --delay 1s';
-    const options = Object.entries({ delay_ms: 1000, unique: 'k', on_duplicate: 'debounce' });
+    const line = 'produce jobs 5 --unique k --on-duplicate debounce --delay 1s --max-wait 1m';
+    const options = Object.entries({ delay_ms: 1000, unique: 'k', on_duplicate: 'debounce', max_wait_ms: 60_000 });
     expect(await sentRequests(line, responses)).to.deep.equal([['queue.add', [[[encode(5), options]]], 'jobs']]);
     expect(await runForResult(createCommandContext(new FakeCluster(responses)), line)).to.deep.equal({
       queue: 'jobs',
@@ -78,6 +78,8 @@ describe('CLI queue commands', () => {
     '--on-duplicate replace',
     '--unique k --on-duplicate update',
     '--unique k --on-duplicate debounce',
+    '--unique k --max-wait 1m',
+    '--unique k --on-duplicate debounce --delay 2m --max-wait 1m',
     '--unique k --dedup d',
     '--unique k --every 1s',
   ])
@@ -86,6 +88,36 @@ describe('CLI queue commands', () => {
         'USAGE',
       );
     });
+
+  for (const [action, operation, ids, verb] of [
+    ['retry', 'queue.retry_many', [2, 1], 'retried'],
+    ['cancel', 'queue.discard_many', [1, 2], 'removed'],
+  ] as const)
+    it(`sends all jobs of the flow in one command for \`job ${action} --flow\``, async () => {
+      const isRoot = ({ argument }: RecordedRequest) => (argument as [number])[0] === 1;
+      const responses = {
+        'queue.get': (request: RecordedRequest) =>
+          isRoot(request) ? jobResponse(1, 'dead') : jobResponse(2, 'dead', { parent: { queue: 'jobs', id: 1 } }),
+        'queue.children': (request: RecordedRequest) =>
+          isRoot(request) ? [1, [['jobs', 2, 'dead', null, '']]] : [0, []],
+        [operation]: 2,
+      };
+      const line = `job jobs 2 ${action} --flow --yes`;
+      expect((await sentRequests(line, responses)).at(-1)).to.deep.equal([
+        operation,
+        [ids.map((id) => ['jobs', id])],
+        'jobs',
+      ]);
+      const reply = await runLine(createCommandContext(new FakeCluster(responses)), line);
+      expect(reply.result).to.deep.equal({ queue: 'jobs', id: 2, count: 2 });
+      expect(summarizeReply(reply)).to.equal(`${verb} 2 jobs in the flow of job 2 of queue jobs`);
+    });
+
+  it('rejects --flow with an action other than `retry` or `cancel`', async () => {
+    expect(await runForErrorCode(createCommandContext(new FakeCluster()), 'job jobs 2 promote --flow')).to.equal(
+      'USAGE',
+    );
+  });
 
   it('returns a receipt from `consume` that `ack` accepts', async () => {
     const cluster = new FakeCluster({ 'queue.consume': [[3, encode('a'), 2, 1]], 'queue.ack': [[1, 2]] });
@@ -120,7 +152,7 @@ describe('CLI queue commands', () => {
     const custom = { concurrency: 3, max_deliver: 1, visibility_ms: 1, dedup_window_ms: 0, paused: true };
     const responses = {
       ...SETTINGS_RESPONSES,
-      'queue.clear': [3, 0],
+      'queue.empty': [3, 0],
       'queue.configure': Object.entries({ ...custom, keep_ms: 1, rate: 1 }),
     };
     expect(
@@ -130,8 +162,7 @@ describe('CLI queue commands', () => {
       ]),
     ).to.deep.equal([
       ['schedule.list', ['', 1000]],
-      ['queue.clear', ['', 0]],
-      ['queue.clear', ['taken', 0]],
+      ['queue.empty', [0]],
       configureRequest({ dedup_window_ms: 0, paused: false }),
       configureRequest({
         concurrency: 1_000_000,
@@ -213,12 +244,11 @@ describe('CLI queue commands', () => {
   });
 
   it('repeats `redrive` and `purge` until no messages remain', async () => {
-    let left = 20_000;
-    const redriveBatch = () => {
-      left -= 10_000;
-      return [10_000, left];
-    };
-    const cluster = new FakeCluster({ 'queue.redrive': redriveBatch, 'queue.clear': [3, 0] });
+    const redrivePage = ({ argument }: RecordedRequest) => [
+      10_000,
+      (argument as unknown[])[1] ? null : [4, 10_000, 20_000],
+    ];
+    const cluster = new FakeCluster({ 'queue.redrive_page': redrivePage, 'queue.clear': [3, 0] });
     expect(await runForResult(createCommandContext(cluster), 'redrive jobs')).to.deep.equal({
       queue: 'jobs',
       count: 20_000,
@@ -309,7 +339,7 @@ describe('CLI queue commands', () => {
 
   it('returns the next three run times from `schedule --every`, starting at the stored next run', async () => {
     const pulse = ['pulse', encode(1), 4, '', '', 3_600_000, false, 600_000];
-    const cluster = new FakeCluster({ 'queue.schedule': true, 'queue.schedules': [pulse] });
+    const cluster = new FakeCluster({ 'schedule.set': true, 'schedule.list': [pulse] });
     const { next } = (await runForResult(createCommandContext(cluster), 'schedule jobs pulse 1 --every 1h')) as {
       next: string[];
     };
@@ -337,21 +367,21 @@ describe('CLI queue commands', () => {
     const cluster = new FakeCluster({
       'schedule.list': ({ argument }: RecordedRequest) => ((argument as [string])[0] === '' ? rows : []),
       'queue.unschedule': true,
-      'queue.clear': [0, 0],
+      'queue.empty': [0, 0],
       ...SETTINGS_RESPONSES,
     });
     expect(summarizeReply(await runLine(createCommandContext(cluster), 'queue jobs delete --yes'))).to.contain(
       'and 2 schedules',
     );
     const names = cluster.requests.map(({ name }) => name);
-    expect(names.slice(2, 5)).to.deep.equal(['queue.unschedule', 'queue.unschedule', 'queue.clear']);
+    expect(names.slice(2, 5)).to.deep.equal(['queue.unschedule', 'queue.unschedule', 'queue.empty']);
   });
 
   it('creates, lists and deletes schedules with `schedule`, `schedules` and `unschedule`', async () => {
     const nightly = ['nightly', encode({ clean: true }), 4, '0 3 * * *', '', 0, false, 7_200_000];
     const pulse = ['pulse', encode(1), 9, '', '', 60_000, true, null];
     const cluster = new FakeCluster({
-      'queue.schedule': true,
+      'schedule.set': true,
       'schedule.list': new ConcordError('UNKNOWN_COMMAND'),
       'queue.schedules': ({ argument }: RecordedRequest) => ((argument as [string])[0] === '' ? [nightly, pulse] : []),
       'queue.unschedule': ({ argument }: RecordedRequest) => (argument as [string])[0] === 'pulse',
@@ -363,7 +393,7 @@ describe('CLI queue commands', () => {
     expect(await messageOf('schedule jobs pulse 1 --every 1m --missed skip --priority 9')).to.equal(
       'scheduled pulse in queue jobs every 1m 00s',
     );
-    expect(cluster.requests.slice(0, 2).map(({ argument }) => argument)).to.deep.equal([
+    expect(cluster.requests.slice(0, 2).map(({ argument }) => (argument as unknown[])[0])).to.deep.equal([
       ['nightly', encode({ clean: true }), 4, '0 3 * * *', 'Europe/Berlin', 0, false],
       ['pulse', encode(1), 9, '', '', 60_000, true],
     ]);
@@ -379,7 +409,7 @@ describe('CLI queue commands', () => {
   it('pauses a queue, changes its settings and removes a single message with `queue`', async () => {
     const responses = { ...SETTINGS_RESPONSES, 'queue.discard': 'delayed', 'queue.list': [] };
     const firstRequest = async (line: string) => (await sentRequests(line, responses))[0];
-    expect(await firstRequest('queue jobs pause')).to.deep.equal(['queue.set', [null, null, null, null, true], 'jobs']);
+    expect(await firstRequest('queue jobs pause')).to.deep.equal([...configureRequest({ paused: true }), 'jobs']);
     expect(await firstRequest('queue jobs set concurrency=3 visibility=2m')).to.deep.equal([
       ...configureRequest({ concurrency: 3, visibility_ms: 120_000 }),
       'jobs',

@@ -1,6 +1,8 @@
 /** Tests the browser within the TUI: opening and closing it, its refreshes, and errors from the cluster. */
+
 import { expect } from 'chai';
 import type { Queue } from '../../../../../protocol/client/index.js';
+import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-admin.js';
 import type { Cluster } from '../../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { BrowserLoader } from '../../../../../tui/screen/browser/browser-loader.js';
@@ -10,6 +12,7 @@ import { reduceScreen } from '../../../../../tui/screen/state/reducer.js';
 import type { ScreenState } from '../../../../../tui/screen/state/screen-state.js';
 import { ReducerStore } from '../../../../../tui/screen/state/store.js';
 import { TtyKeyReader } from '../../../../../tui/terminal/key-reader.js';
+import { stubConnection } from '../../../../support/protocol/stub-connection.js';
 import { stub } from '../../../../support/stub.js';
 import { BrowserDriver, deadJob } from '../../../../support/tui/browser-driver.js';
 import { FakeClock } from '../../../../support/tui/fake-clock.js';
@@ -23,14 +26,15 @@ async function createScreen(error: ConcordError, change = (state: ScreenState) =
     requests.push(name);
     throw error;
   };
+  const admin = new RemoteQueueAdmin(stubConnection(fail('read')).compatibility, () => ({ group: 's0', name: 'mail' }));
   const queue = <Job, Result>() =>
-    stub<Queue<Job, Result>>({
+    Object.assign(admin, {
       counts: fail('counts'),
       settings: fail('settings'),
       throttling: fail('throttling'),
       retry: fail('retry'),
-    });
-  const cluster = async () => stub<Cluster>({ groups: [], read: fail('read'), queue });
+    }) as Partial<Queue<Job, Result>> as Queue<Job, Result>;
+  const cluster = async () => stub<Cluster>({ groups: [], queue });
   const clock = new FakeClock();
   const initial = change((await new BrowserDriver([deadJob(7)]).refresh()).state);
   const store: ScreenStore = new ReducerStore(initial, reduceScreen, clock);

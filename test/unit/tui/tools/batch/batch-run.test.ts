@@ -1,5 +1,7 @@
 /** Tests running batch files: step order, parallel clients, what stops a run, and the exit code. */
+
 import { expect } from 'chai';
+import { encode } from '../../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { EXIT } from '../../../../../tui/line-mode/exit-code.js';
 import { BATCH_LIMITS } from '../../../../../tui/tools/batch/limits.js';
@@ -103,8 +105,8 @@ describe('step execution in batch files', () => {
     const missingField = await runBatchText(batchWithSteps('- run: size', '  capture: {x: result.id}'));
     expect(onlyFailedStep(missingField).reason).to.equal('cannot capture x: the reply has no field result.id');
     const large = 'x'.repeat(900_000);
-    const cluster = createQueueCluster({ 'queue.size': large });
-    const captures = ['a', 'b', 'c'].map((name) => `- {run: size, capture: {${name}: result}}`);
+    const cluster = createQueueCluster({ 'queue.dequeue': [1, encode(large)] });
+    const captures = ['a', 'b', 'c'].map((name) => `- {run: dequeue, capture: {${name}: result}}`);
     const tooLarge = await runBatchText(batchWithSteps(...captures), { cluster });
     expect(tooLarge.totals).to.include({ held: 2, missed: 1, code: EXIT.failed });
     expect(onlyFailedStep(tooLarge).reason).to.contain(String(BATCH_LIMITS.captured_bytes_max));

@@ -1,0 +1,97 @@
+/** Retries and cancels whole flows. The client finds the jobs of the flow, and one command changes them all. */
+import { ConcordError } from '../../errors.js';
+import type { RequestDestination } from '../../schema/routing.js';
+import type { Compatibility } from '../session/compatibility.js';
+import type { CallOptions } from '../session/types.js';
+import { readChildPages } from './child-pages.js';
+
+type JobKey = readonly [queue: string, id: number];
+
+/** The end of the reason with which a shard fails the parent of a removed child. */
+const REMOVED_CHILD_REASON = ' was removed, was purged or expired';
+
+/** One call of `retryFlow()` or `cancelFlow()`. All queues of a flow are in the shard of `target`. */
+export class FlowAdmin {
+  readonly #compatibility: Compatibility;
+  readonly #target: RequestDestination;
+  readonly #options: CallOptions | undefined;
+
+  constructor(compatibility: Compatibility, target: RequestDestination, options: CallOptions | undefined) {
+    this.#compatibility = compatibility;
+    this.#target = target;
+    this.#options = options;
+  }
+
+  async cancel(id: number): Promise<number> {
+    const { levels } = await this.#readFlow(id);
+    return await this.#compatibility.request(this.#target, 'queue.discard_many', [levels.flat()], this.#options);
+  }
+
+  async retry(id: number): Promise<number> {
+    const { levels, parentsOfRemoved } = await this.#readFlow(id);
+    await this.#checkParents(parentsOfRemoved, 0, (reason) => reason.endsWith(REMOVED_CHILD_REASON));
+    const childrenFirst = levels.reverse().flat();
+    const count = await this.#compatibility.request(this.#target, 'queue.retry_many', [childrenFirst], this.#options);
+    // If a parent was already dead when its child was removed, only the retry shows whether it needs that child.
+    await this.#checkParents(parentsOfRemoved, count, () => true);
+    return count;
+  }
+
+  /** @throws ConcordError WRONG_STATE if a parent is dead, still waits for a child, and has a final failure reason */
+  async #checkParents(parents: readonly JobKey[], retried: number, isFinal: (reason: string) => boolean) {
+    for (const job of await Promise.all(parents.map((key) => this.#readJob(key)))) {
+      if (job?.state !== 'dead' || !job.children?.pending || !isFinal(job.reason)) continue;
+      const [queue, id] = job.key;
+      const effect = retried === 0 ? 'No job was retried' : `The dead jobs (${retried}) were retried`;
+      throw new ConcordError(
+        'WRONG_STATE',
+        `the flow cannot succeed, because job ${id} of queue ${queue} needs a child that cannot run: ${job.reason}. ${effect}: cancel the flow and add it again`,
+        { definite: retried === 0, details: { queue, id } },
+      );
+    }
+  }
+
+  /** Returns the unfinished and dead jobs by level, from the highest remaining ancestor of job `id` downwards. */
+  async #readFlow(id: number): Promise<{ levels: JobKey[][]; parentsOfRemoved: JobKey[] }> {
+    const levels: JobKey[][] = [];
+    const parentsOfRemoved: JobKey[] = [];
+    const readChildren = async (parent: JobKey) => {
+      const children: JobKey[] = [];
+      const [queue, parentId] = parent;
+      const target = { ...this.#target, name: queue };
+      for await (const { rows } of readChildPages(this.#compatibility, target, parentId, this.#options))
+        for (const [childQueue, childId, state] of rows)
+          if (state !== 'removed' && state !== 'completed') children.push([childQueue, childId]);
+          else if (state === 'removed' && !parentsOfRemoved.includes(parent)) parentsOfRemoved.push(parent);
+      return children;
+    };
+    for (let level = [await this.#findRoot(id)]; level.length > 0; ) {
+      levels.push(level);
+      level = (await Promise.all(level.map(readChildren))).flat();
+    }
+    return { levels, parentsOfRemoved };
+  }
+
+  async #findRoot(id: number): Promise<JobKey> {
+    const queue = this.#target.name;
+    let root: JobKey | undefined;
+    for (let job = await this.#readJob([queue, id]); job !== undefined; ) {
+      root = job.key;
+      job = job.parent && (await this.#readJob([job.parent.queue, job.parent.id]));
+    }
+    if (root !== undefined) return root;
+    const message = `queue ${queue} has no unfinished or dead job ${id}: use the id of another job of the flow, such as its root`;
+    throw new ConcordError('NOT_FOUND', message, { details: { queue, id } });
+  }
+
+  /** Returns undefined if the job has completed or is gone. */
+  async #readJob(key: JobKey) {
+    const [name, id] = key;
+    const row = await this.#compatibility.request({ ...this.#target, name }, 'queue.get', [id], this.#options);
+    if (row === null) return undefined;
+    const [, state, , , error, , , , attributes] = row;
+    const { parent, children }: { parent?: { queue: string; id: number }; children?: { pending: number } } =
+      Object.fromEntries(attributes);
+    return state === 'completed' ? undefined : { key, state, reason: error?.[0] ?? '', parent, children };
+  }
+}

@@ -1,0 +1,149 @@
+/**
+ * Translates operations for a cluster that does not support them yet. Each entry gets the argument of the newest
+ * operation, and returns its result as well as the operations of earlier releases allow.
+ */
+import { ConcordError } from '../../errors.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
+import { PRIORITY } from '../../schema/services/queue-model.js';
+import {
+  fromPositional,
+  QUEUE_DEFAULTS,
+  type QueueSettingsChange,
+  SETTING_ENTRIES,
+  toPositional,
+} from '../../schema/services/queue-settings.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+
+/** The queue of the call that is being translated. */
+export interface FallbackQueue {
+  readonly name: string;
+  /** False if the cluster cannot contain a flow, because a node runs a release before 0.3.0. */
+  readonly mayHaveFlows: boolean;
+  /** Sends an operation, which can be translated in turn, within the time that the original call has left. */
+  send<N extends OperationName>(name: N, argument: ArgumentOf<N>): Promise<ResultOf<N>>;
+}
+
+export type Fallback<N extends OperationName> = (argument: ArgumentOf<N>, queue: FallbackQueue) => Promise<ResultOf<N>>;
+
+/** The log entry version of release 0.2.0, which is the last version without `queue.configure`. */
+const POSITIONAL_SETTINGS_VERSION = 3;
+const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
+/** Ends the deletion of a queue that producers keep refilling. */
+const EMPTYING_ROUNDS_MAX = 20;
+
+export const FALLBACKS: { readonly [N in OperationName]?: Fallback<N> } = {
+  // For release 0.3.0 and earlier.
+  async 'queue.return'([receipts], { send }) {
+    await Promise.allSettled(receipts.map(([id, delivery]) => send('queue.nack', [id, delivery, null, true])));
+    return null;
+  },
+  async 'queue.redrive_page'([limit, cursor], { send }) {
+    // `queue.redrive` also moves jobs that have failed again, so stop at the number of the original dead letters.
+    const allowed = remainderOf(cursor?.[2] ?? 0);
+    const [moved, left] = await send('queue.redrive', [cursor === null ? limit : Math.min(limit || allowed, allowed)]);
+    const next = moved === 0 ? 0 : toCursor(Math.min(left, allowed - moved));
+    return [moved, next === 0 ? null : [PRIORITY.highest, 0, next]];
+  },
+  async 'queue.empty'([cursor], { send }) {
+    // A job can change its state between the two purges, so only the counts show whether the queue is empty.
+    const [[waiting, next], [inFlight]] = await Promise.all([
+      send('queue.clear', ['', 0]),
+      send('queue.clear', ['taken', 0]),
+    ]);
+    const [ready, delayed, taken, dead] = await send('queue.find', []);
+    const rounds = Math.min(remainderOf(cursor), EMPTYING_ROUNDS_MAX) - (next === 0 ? 1 : 0);
+    return [waiting + inFlight, ready + delayed + taken + dead === 0 ? 0 : toCursor(rounds)];
+  },
+
+  // For release 0.2.0 and earlier.
+  async 'queue.work'([acks, limit, wait_ms, visibility_ms, prefetches], { send, mayHaveFlows }) {
+    if (acks.length > 0 || prefetches) throw upgradeError('combine acks with a request for jobs, or prefetch jobs');
+    // `queue.consume` cannot request 0 jobs, and does not mark the children of flows.
+    if (limit === 0) return await send('queue.ack', [[], []]).then(() => []);
+    const messages = await send('queue.consume', [limit, wait_ms, visibility_ms, false]);
+    return mayHaveFlows ? messages.map((message) => [...message, [['needs_result', true]]]) : messages;
+  },
+  async 'queue.clear'([state, cursor], { send }) {
+    if (state === 'blocked') return [0, 0];
+    const [removed, left] = await send('queue.purge', [state]);
+    return [removed, removed === 0 ? 0 : toCursor(Math.min(left, remainderOf(cursor) - removed))];
+  },
+  'queue.discard': (argument, { send }) => send('queue.remove', argument),
+  'queue.missing': async () => [],
+  'queue.peek': async ([state, ...page], { send }) =>
+    state === 'blocked' ? [] : await send('queue.look', [state, ...page]),
+  async 'queue.report'(argument, { send }) {
+    const event = await send('queue.recall', argument);
+    return [event?.[0] === 'completed' || event?.[0] === 'dead', event];
+  },
+  async 'queue.settings'(_, { send }) {
+    const [, , , , , , positional, keep_ms, rate] = await send('queue.find', []);
+    return Object.entries({ ...fromPositional(positional), keep_ms, rate }) as ResultOf<'queue.settings'>;
+  },
+  async 'queue.configure'([changes], { send }) {
+    const change: QueueSettingsChange = Object.fromEntries(changes);
+    for (const [name, setting] of SETTING_ENTRIES)
+      if (setting.since > POSITIONAL_SETTINGS_VERSION && (change[name] ?? setting.default) !== setting.default)
+        throw new ConcordError('UNKNOWN_COMMAND', `cannot set \`${name}\` until all nodes are upgraded`);
+    if (change.keep_ms !== undefined) await send('queue.keep', [change.keep_ms]);
+    if (change.rate !== undefined) await send('queue.rate', [change.rate]);
+    const positional = toPositional(change);
+    if (positional.some((value) => value !== null)) await send('queue.set', positional);
+    return await send('queue.settings', []);
+  },
+  'queue.pause': rejectTimedPause,
+  'queue.resume_group': rejectTimedPause,
+  'queue.throttle': rejectTimedPause,
+  'queue.throttling': rejectTimedPause,
+  async 'schedule.set'([schedule, skipsOverlap, startAt, endAt], { send }) {
+    if (skipsOverlap || startAt + endAt > 0) throw upgradeError('give a schedule a start, an end or an overlap policy');
+    return await send('queue.schedule', schedule);
+  },
+  async 'schedule.list'(argument, { send }) {
+    const rows = await send('queue.schedules', argument);
+    return rows.map(([name, body, priority, cron, zone, every_ms, skips, next_ms, problem = '']) => {
+      return [name, body, priority, cron, zone, every_ms, skips, next_ms, problem, 'active', false, 0, 0, 0, 0];
+    });
+  },
+
+  // For release 0.1.0, which stores no errors, retains no job events and has no rate limits.
+  'queue.fail': ([id, delivery, delay_ms], { send }) => send('queue.nack', [id, delivery, delay_ms, false]),
+  'queue.stacks': async ([ids]) => ids.map(() => ''),
+  'queue.keep': async ([keep_ms]) => acceptOnlyOff('keep_ms', keep_ms),
+  'queue.rate': async ([rate]) => acceptOnlyOff('rate', rate),
+  async 'queue.find'(_, { send, name }) {
+    const row = (await send('queue.list', [name, '', PAGE_SIZE])).find(([queue]) => queue === name);
+    if (row === undefined) return [0, 0, 0, 0, 0, 0, toPositional(QUEUE_DEFAULTS) as ResultOf<'queue.set'>, 0, 0];
+    const [, ready, delayed, taken, dead, oldest_ms, workers, settings] = row;
+    return [ready, delayed, taken, dead, oldest_ms, workers, settings, 0, 0];
+  },
+
+  // For the first release, which removes a message without waiting for the client's confirmation.
+  'queue.take': (argument, { send }) => send('queue.dequeue', argument),
+};
+
+/**
+ * Returns a cursor that stores how much work remains, or 0 if none does. If the cluster is upgraded before the next
+ * page, the shard reads the cursor as an ID above all jobs.
+ */
+function toCursor(remainder: number): number {
+  return remainder > 0 ? Number.MAX_SAFE_INTEGER - remainder : 0;
+}
+
+/** The inverse of `toCursor`. The first cursor, 0, stands for an unlimited remainder. */
+function remainderOf(cursor: number): number {
+  return Math.min(Number.MAX_SAFE_INTEGER - cursor, 2 ** 32 - 1);
+}
+
+function acceptOnlyOff(setting: string, value: number): number {
+  if (value > 0) throw upgradeError(`set \`${setting}\``);
+  return 0;
+}
+
+function rejectTimedPause(): Promise<never> {
+  return Promise.reject(upgradeError('use a timed pause'));
+}
+
+function upgradeError(action: string): ConcordError {
+  return new ConcordError('UNKNOWN_COMMAND', `cannot ${action} until all nodes are upgraded to 0.3.0`);
+}
