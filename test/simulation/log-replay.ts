@@ -42,7 +42,9 @@ const FIRST_APPLICATION_KIND = 16;
 const ENQUEUE_OP = OPERATIONS['queue.enqueue'].number;
 const TAKE_OP = OPERATIONS['queue.take'].number;
 const SIZE_OP = OPERATIONS['queue.size'].number;
-const PURGE_OPS: readonly number[] = [OPERATIONS['queue.purge'].number, OPERATIONS['queue.clear'].number];
+const PURGE_OPS: readonly number[] = (['queue.purge', 'queue.clear', 'queue.empty'] as const).map(
+  (name) => OPERATIONS[name].number,
+);
 const VOID_OP = OPERATIONS['lane.void'].number;
 const CONFIRM_OP = OPERATIONS['lane.confirm'].number;
 

@@ -1,6 +1,7 @@
 /**
  * Replays the committed log of a Raft group and lists its successful commands, as the reference for the feature checks.
  */
+
 import { decodeEntry } from '../../../node/engine/log-entries.js';
 import type { Outcome } from '../../../node/engine/service.js';
 import {
@@ -9,15 +10,17 @@ import {
   type MachineLimits,
 } from '../../../node/state-machine/create-machines.js';
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
-import { decode } from '../../../protocol/encoding/codec.js';
+import { decode, encode } from '../../../protocol/encoding/codec.js';
 import {
   type ArgumentOf,
   findOperation,
+  OPERATIONS,
   type OperationName,
   type ResultOf,
 } from '../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import type { Envelope } from '../../../protocol/wire/envelope.js';
+import { InvariantViolation } from '../invariant-violation.js';
 import type { CommittedEntry } from '../log-replay.js';
 import { acksOfWork, workAsConsume } from './work-command.js';
 
@@ -98,6 +101,23 @@ export function replayCommands(
     allCompleted.push(...completed);
   }
   return allCompleted;
+}
+
+/** A new leader can reject `queue.redrive_page` for a moment, and the library then sends `queue.redrive`. */
+export function isRedrive(operation: OperationName): operation is 'queue.redrive_page' | 'queue.redrive' {
+  return operation === 'queue.redrive_page' || operation === 'queue.redrive';
+}
+
+/** Runs a read of a queue on the replayed state machine. @throws InvariantViolation if it is rejected */
+export function readMachine<N extends OperationName>(
+  machine: GroupMachine,
+  queue: string,
+  name: N,
+  argument: ArgumentOf<N>,
+): ResultOf<N> {
+  const outcome = machine.read(OPERATIONS[name].number, encode(argument), queue);
+  if (outcome.form !== 'result') throw new InvariantViolation(`${name} on ${queue} was rejected`);
+  return decode(outcome.bytes) as ResultOf<N>;
 }
 
 function isVoid({ operation }: Envelope): boolean {

@@ -7,7 +7,7 @@ import type { JobNews, JobReport } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { TIMER_EARLY_MS_MAX } from '../wall-time-checker.js';
-import type { CompletedCommand, LogPoint } from './command-replay.js';
+import { type CompletedCommand, isRedrive, type LogPoint } from './command-replay.js';
 import { extractCompletions } from './group-check.js';
 import type { AffectedJobs } from './removal-check.js';
 
@@ -67,7 +67,7 @@ export class ExpectedJobEvents {
       if (operation === 'queue.reject' && !deadEventKeys.has(argument[0]))
         deadEventKeys.set(argument[0], this.#addEvent(eventKey(argument[0], 'dead', argument[2]), at).key);
       for (const [i, id] of (affected.get(command) ?? []).entries()) {
-        const kind = operation === 'queue.redrive' ? 'redriven' : operation === 'queue.clear' ? 'purged' : 'removed';
+        const kind = isRedrive(operation) ? 'redriven' : operation === 'queue.discard' ? 'removed' : 'purged';
         const event = this.#addEvent(eventKey(id, kind, ''), at, i > 0);
         if (kind === 'redriven') this.#redriveIndexByDeadEvent.set(deadEventKeys.get(id) ?? '', at.index);
         else this.#finalEventByJob.set(id, { ...event, delivery: 0 });

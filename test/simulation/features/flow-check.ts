@@ -49,10 +49,11 @@ export function checkChildren(parent: TrackedJob, reported: readonly ChildJob[])
   if (parent.childrenAtDelivery !== json) fail(`have changed from ${parent.childrenAtDelivery}`);
 }
 
-/** Checks a job that is still blocked after every other job was processed or redriven. @throws InvariantViolation */
-export function checkStillBlocked({ key, children }: TrackedJob, reported: readonly ChildJob[]): void {
+/** Checks the job that `retryFlow()` has named as the reason why a flow cannot succeed. @throws InvariantViolation */
+export function checkCannotRun({ key, children }: TrackedJob, reported: readonly ChildJob[]): void {
   const isExplained = reported.some(
-    ({ state }, i) => state === 'blocked' || (state === 'removed' && children[i]?.onDead !== 'ignore'),
+    ({ state }, i) => (state === 'removed' || state === 'dead') && children[i]?.onDead !== 'ignore',
   );
-  if (!isExplained) throw new InvariantViolation(`Flows: job ${key} is stuck behind ${JSON.stringify(reported)}`);
+  if (!isExplained)
+    throw new InvariantViolation(`Flows: job ${key} can still run, with the children ${JSON.stringify(reported)}`);
 }

@@ -1,23 +1,29 @@
-/** Workload of nested flows whose jobs complete, fail, expire, and are removed, purged and redriven. */
+/** Workload of nested flows whose jobs complete, fail, expire, and are removed, purged, redriven and retried. */
+
 import type { Cluster, FlowChild, Message } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
 import { MESSAGE_STATES } from '../../../protocol/schema/services/queue-model.js';
 import type { CallChecker } from '../call-checker.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
+import { checkExpiry } from './expiry-check.js';
 import {
+  checkCannotRun,
   checkChildren,
   checkDelivery,
-  checkStillBlocked,
   DEQUEUED_QUEUE,
   expectedResultOf,
   type TrackedJob,
 } from './flow-check.js';
+import { RedrivenParentChecker } from './redriven-parent-check.js';
 
 /** These queues have no `keep_ms`, so a worker sends a result only because its job is a child. */
 const WORKED_QUEUES = ['first{flows}', 'second{flows}'] as const;
 const ALL_QUEUES = [...WORKED_QUEUES, DEQUEUED_QUEUE] as const;
 const ALLOW_STALE_RECEIPT = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
+/** The limits of a call that makes up to ten requests in a row, each with its own timeout. */
+const SEVERAL_REQUESTS = { timeout_ms: 3000, wait_ms: 27_000 };
 const LEVELS_MAX = 3;
 const WORKER_LIFETIME_MS_MAX = 8000;
 const POLL_INTERVAL_MS = 100;
@@ -53,6 +59,8 @@ export class FlowWorkload implements ClientWorkload {
     if (roll < 0.22) return context.call(client, `redrive ${name}`, (options) => queue.redrive(options));
     if (roll < 0.25) return this.#removeJob(client);
     if (roll < 0.255) return this.#purge(client, name);
+    if (roll < 0.257) return this.#deleteQueue(client, name);
+    if (roll < 0.28) return this.#changeFlow(client);
     if (roll < 0.3) return this.#checkDeadLetters(client, name);
     if (roll < 0.45) return this.#dequeue(client);
     return this.#consume(client, name);
@@ -66,7 +74,7 @@ export class FlowWorkload implements ClientWorkload {
     return this.#addFlow(client, timeout_ms);
   }
 
-  /** Completes every job that can run. Only the parents of removed children may remain. */
+  /** Completes every flow that can succeed, and cancels the others. No job may remain. */
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
     const { time } = this.#context.cluster;
     const deadline = time.now() + timeout_ms;
@@ -77,22 +85,28 @@ export class FlowWorkload implements ClientWorkload {
       idleRounds = active === 0 ? idleRounds + 1 : 0;
       if (time.now() > deadline) throw new InvariantViolation(`Flows: ${active} jobs have not ended`);
     }
-    for (const name of WORKED_QUEUES) {
-      const queue = client.queue<number>(name);
-      for (const { id, body } of await queue.peek({ state: 'blocked', n: 1000 }))
-        checkStillBlocked(this.#jobOf(body), await queue.children(id));
-    }
   }
 
   check(): void {
     if (this.#handlerViolation !== undefined) throw this.#handlerViolation;
+    const context = this.#context;
+    const parents = new RedrivenParentChecker(ALL_QUEUES, (key) => this.#jobOf(key));
+    const commands = context.completedCommands(context.groupOf(DEQUEUED_QUEUE), parents.visit);
+    context.recordCoverage('redriven parent that waits for its dead child', parents.counts.waiting);
+    context.recordCoverage('redriven parent that is dead again', parents.counts.deadAgain);
+    checkExpiry(commands);
+    for (const { operation, argument, result } of commands) {
+      if (operation === 'queue.return') context.recordCoverage('job that was returned unstarted', argument[0].length);
+      if (operation === 'queue.retry_many') context.recordCoverage('job of a retried flow', result);
+      if (operation === 'queue.discard_many') context.recordCoverage('job of a cancelled flow', result);
+    }
   }
 
-  /** Returns the number of the queue's jobs that were not blocked. */
+  /** Returns the number of the queue's jobs before the round, plus those that it consumed. */
   async #drainOnce(client: Cluster, name: string): Promise<number> {
     const queue = client.queue<number>(name);
-    const { ready, delayed, taken, dead } = await queue.counts();
-    await queue.redrive();
+    const { ready, delayed, blocked, taken, dead } = await queue.counts();
+    for (const { id } of await queue.peek({ state: 'dead', n: 1000 })) await this.#retryOrCancelFlow(client, name, id);
     const messages = await queue.consume({ n: 1000, wait_ms: POLL_INTERVAL_MS });
     await Promise.all(
       messages.map(async (message) => {
@@ -101,7 +115,21 @@ export class FlowWorkload implements ClientWorkload {
         await message.ack(name === DEQUEUED_QUEUE ? undefined : { result: expectedResultOf(job) });
       }),
     );
-    return ready + delayed + taken + dead + messages.length;
+    return ready + delayed + blocked + taken + dead + messages.length;
+  }
+
+  async #retryOrCancelFlow(client: Cluster, name: string, id: number): Promise<void> {
+    try {
+      await client.queue(name).retryFlow(id);
+    } catch (error) {
+      // The cancellation of a flow also removes its other dead letters.
+      if (error instanceof ConcordError && error.code === 'NOT_FOUND') return;
+      if (!(error instanceof ConcordError) || error.code !== 'WRONG_STATE') throw error;
+      const [queue, parentId] = [client.queue<number>(String(error.details['queue'])), Number(error.details['id'])];
+      checkCannotRun(this.#jobOf((await queue.get(parentId))?.body as number), await queue.children(parentId));
+      this.#context.recordCoverage('flow that cannot succeed');
+      await queue.cancelFlow(parentId);
+    }
   }
 
   #jobOf(key: number): TrackedJob {
@@ -127,7 +155,18 @@ export class FlowWorkload implements ClientWorkload {
   #declare({ key, queue, onDead, children }: TrackedJob): FlowChild {
     const job = { queue, body: key, onDead };
     if (children.length > 0) return { ...job, children: children.map((child) => this.#declare(child)) };
-    return { ...job, ...this.#context.dice.pick([{}, {}, {}, {}, { delay_ms: 300 }, { expire_ms: 300 }]) };
+    return {
+      ...job,
+      ...this.#context.dice.pick([
+        {},
+        {},
+        {},
+        {},
+        { delay_ms: 300 },
+        { expire_ms: 300 },
+        { expire_ms: 2000, group: 'g' },
+      ]),
+    };
   }
 
   async #addFlow(client: Cluster, timeout_ms?: number): Promise<string> {
@@ -149,6 +188,27 @@ export class FlowWorkload implements ClientWorkload {
       (options) => client.command('queue.discard', [id], { ...options, queue }),
       { allowed: ['NOT_FOUND'] },
     );
+  }
+
+  #changeFlow(client: Cluster): Promise<unknown> {
+    const { queue, id } = this.#lastAdded;
+    const method = this.#context.dice.pick(['retryFlow', 'retryFlow', 'cancelFlow'] as const);
+    return this.#context.call(
+      client,
+      `${method} ${id} of ${queue}`,
+      (options) => client.queue(queue)[method](id, options),
+      {
+        ...SEVERAL_REQUESTS,
+        allowed: ['NOT_FOUND', 'WRONG_STATE'],
+      },
+    );
+  }
+
+  #deleteQueue(client: Cluster, name: string): Promise<unknown> {
+    const queue = client.queue(name);
+    const recreate = (options: { readonly timeout_ms: number }) =>
+      queue.delete(options).then(() => queue.settings({ max_deliver: 2 }, options));
+    return this.#context.call(client, `delete ${name}`, recreate, SEVERAL_REQUESTS);
   }
 
   #dequeue(client: Cluster): Promise<unknown> {
@@ -226,11 +286,14 @@ export class FlowWorkload implements ClientWorkload {
   async #runWorker(client: Cluster, queue: string): Promise<void> {
     const { cluster, dice } = this.#context;
     const stop = new AbortController();
+    const isSlow = dice.happens(0.5);
     const handler = async (_: number, task: Message<number>) => {
       const job = await this.#receive(client, task).catch((error) => {
         this.#handlerViolation ??= error;
         throw error;
       });
+      // A slow handler leaves prefetched jobs, which the worker returns when it stops.
+      if (isSlow) await this.#context.sleep(dice.between(0, 800), client);
       if (dice.happens(0.1)) throw new Error('failed');
       job.mayBeCompleted = true;
       this.#context.recordCoverage('job of a flow in a worker');

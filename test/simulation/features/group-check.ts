@@ -1,7 +1,7 @@
 /** Checks message groups: a job is delivered only after all earlier jobs of its group have ended. */
 import { ACK_STATUS } from '../../../protocol/schema/services/queue-model.js';
 import { InvariantViolation } from '../invariant-violation.js';
-import type { CompletedCommand } from './command-replay.js';
+import { type CompletedCommand, isRedrive } from './command-replay.js';
 
 /**
  * Checks the delivery order within message groups. `commands` are those of one queue, in which only `reject`
@@ -30,7 +30,7 @@ export function checkMessageGroups(
     if (operation === 'queue.reject') byJob.get(argument[0])?.delete(argument[0]);
     for (const id of affected.get(command) ?? []) {
       const unfinished = byJob.get(id);
-      if (operation === 'queue.redrive') byJob.delete(id);
+      if (isRedrive(operation)) byJob.delete(id);
       else if (unfinished !== undefined) {
         const [first] = unfinished;
         if (first === id) removedAt.set(id, at.index);

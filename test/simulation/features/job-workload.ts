@@ -174,16 +174,16 @@ export class JobFeatureWorkload implements ClientWorkload {
   }
 
   #purge(client: Cluster, { name }: QueueObservations): Promise<unknown> {
-    const state = this.#context.dice.pick(MESSAGE_STATES);
+    const state = this.#context.dice.pick([...MESSAGE_STATES, 'all'] as const);
     return this.#context.call(client, `purge ${state} of ${name}`, (options) =>
-      client.command('queue.clear', [state, 0], { ...options, queue: name }),
+      state === 'all'
+        ? client.command('queue.empty', [0], { ...options, queue: name })
+        : client.command('queue.clear', [state, 0], { ...options, queue: name }),
     );
   }
 
   #redrive(client: Cluster, { name }: QueueObservations): Promise<unknown> {
-    return this.#context.call(client, `redrive ${name}`, (options) =>
-      client.command('queue.redrive', [0], { ...options, queue: name }),
-    );
+    return this.#context.call(client, `redrive ${name}`, (options) => client.queue(name).redrive(options));
   }
 
   /** Simulates work on a job, and records the commit index at which the work ended. */

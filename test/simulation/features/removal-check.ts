@@ -1,11 +1,11 @@
 /**
  * Checks purges and redrives, and that the handler of a removed job does not overlap the next job of its message group.
  */
+
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
-import { decode, encode } from '../../../protocol/encoding/codec.js';
-import { OPERATIONS, type ResultOf } from '../../../protocol/schema/operations.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { InvariantViolation } from '../invariant-violation.js';
-import type { CompletedCommand, LogPoint, ReplayVisitor } from './command-replay.js';
+import { type CompletedCommand, isRedrive, type LogPoint, type ReplayVisitor, readMachine } from './command-replay.js';
 import { extractCompletions } from './group-check.js';
 
 /** Maps a command to the IDs of the jobs that it removed, purged or redrove, in ascending order. */
@@ -57,22 +57,24 @@ export class RemovalChecker {
 
   #checkCommand(command: CompletedCommand, machine: GroupMachine): void {
     const { operation, argument, result, session, at } = command;
-    const hasEnded = (id: number) => this.#read(machine, 'queue.report', id)[0];
+    const hasEnded = (id: number) => readMachine(machine, this.#queue, 'queue.report', [id])[0];
     if (operation === 'queue.produce') for (const [id] of result) this.#messageGroupByJob.set(id, '');
     if (operation === 'queue.line') for (const [id] of result) this.#messageGroupByJob.set(id, argument[0]);
     if (operation === 'queue.reject') this.#deadLetterIds.add(argument[0]);
     for (const { id } of extractCompletions(command)) this.#forgetJob(id);
     if (operation === 'queue.discard') this.#recordRemoval(command, [argument[0]], result === 'taken', machine);
-    if (operation === 'queue.clear') {
+    if (operation === 'queue.clear' || operation === 'queue.empty') {
       const ids = [...this.#messageGroupByJob.keys()].filter(
-        (id) => this.#read(machine, 'queue.missing', [id]).length > 0,
+        (id) => readMachine(machine, this.#queue, 'queue.missing', [[id]]).length > 0,
       );
       this.#checkCount(command, ids, result[0]);
-      this.#recordRemoval(command, ids, argument[0] === 'taken', machine);
+      this.#recordRemoval(command, ids, operation === 'queue.empty' || argument[0] === 'taken', machine);
+      if (operation === 'queue.empty' && this.#messageGroupByJob.size > 0)
+        throw new InvariantViolation(`queue.empty left jobs in ${this.#queue} (entry ${at.index})`);
     }
-    if (operation === 'queue.redrive') {
+    if (isRedrive(operation)) {
       const ids = [...this.#deadLetterIds].filter((id) => !hasEnded(id)).sort((a, b) => a - b);
-      this.#checkCount(command, ids, result[0]);
+      this.#checkCount(command, ids, (result as ResultOf<typeof operation>)[0]);
       this.affectedJobs.set(command, ids);
       for (const id of ids) this.#deadLetterIds.delete(id);
     }
@@ -127,11 +129,5 @@ export class RemovalChecker {
       throw new InvariantViolation(
         `${operation} on ${this.#queue} changed ${ids.length} jobs and reported ${reported} (entry ${at.index})`,
       );
-  }
-
-  #read<N extends 'queue.report' | 'queue.missing'>(machine: GroupMachine, name: N, argument: unknown): ResultOf<N> {
-    const outcome = machine.read(OPERATIONS[name].number, encode([argument]), this.#queue);
-    if (outcome.form !== 'result') throw new InvariantViolation(`${name} on ${this.#queue} was rejected`);
-    return decode(outcome.bytes) as ResultOf<N>;
   }
 }

@@ -126,6 +126,7 @@ export class ScheduleWorkload implements ClientWorkload {
         check.checkEntry(size - before, at, machine.rules.version >= RULES_V4);
         for (const { operation, name, argument } of commands) {
           if (name === queue && operation === 'queue.schedule') check.setTiming(parseTiming(argument), at);
+          if (name === queue && operation === 'schedule.set') check.setTiming(parseTiming(argument[0]), at);
           if (name === queue && operation === 'queue.unschedule') check.setTiming(undefined, at);
         }
       });

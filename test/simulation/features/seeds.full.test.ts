@@ -75,6 +75,12 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'root of a nested flow',
       'parent that a child has failed',
       'job of a flow in a worker',
+      'redriven parent that waits for its dead child',
+      'redriven parent that is dead again',
+      'job of a retried flow',
+      'job of a cancelled flow',
+      'flow that cannot succeed',
+      'job that was returned unstarted',
     ],
   },
   elections: {
@@ -114,6 +120,9 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'run of a debounced job',
       'removal of a running unique job',
       'redrive of a job whose key is held',
+      'requeued job that its successor replaced',
+      'replacement of a delivered job',
+      'debounce at its maximum wait',
     ],
   },
   transactions: {

@@ -1,10 +1,11 @@
 /** Checks unique jobs: a key has one unfinished run at a time, and no job or latest value is lost. */
+import { RULES_V5 } from '../../../node/engine/rules.js';
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import type { JobOptionEntry, JobOptionValues } from '../../../protocol/schema/services/job-options.js';
 import type { AddResult } from '../../../protocol/schema/services/jobs.js';
 import { InvariantViolation } from '../invariant-violation.js';
-import type { CompletedCommand, LogPoint, ReplayVisitor } from './command-replay.js';
+import { type CompletedCommand, isRedrive, type LogPoint, type ReplayVisitor, readMachine } from './command-replay.js';
 import { extractCompletions } from './group-check.js';
 import type { WorkEndIndexByDelivery } from './removal-check.js';
 
@@ -14,6 +15,8 @@ interface TrackedJob {
   readonly value: unknown;
   /** The wall-clock time before which a debounced job must not be delivered. */
   readonly notBefore: number;
+  /** The wall-clock time beyond which debouncing cannot postpone the job, or Infinity. */
+  readonly latestDue: number;
   state: 'waiting' | 'started' | 'dead' | 'gone';
   /** The log index of the last change to `dead` or `gone`. */
   endedAt: number;
@@ -33,6 +36,9 @@ export class UniqueJobChecker {
   readonly #unfinishedByKey = new Map<string, Set<TrackedJob>>();
   /** For each key, the last job that was removed while its handler ran. */
   readonly #removedByKey = new Map<string, TrackedJob>();
+  /** The jobs that were in flight, and those that had a successor, before the current entry. */
+  #inFlight = new Set<TrackedJob>();
+  #withSuccessor = new Set<TrackedJob>();
 
   constructor(queue: string, workEnds: WorkEndIndexByDelivery) {
     this.#queue = queue;
@@ -40,8 +46,18 @@ export class UniqueJobChecker {
   }
 
   /** @throws InvariantViolation */
-  readonly visit: ReplayVisitor = (_, commands, machine) => {
+  readonly visit: ReplayVisitor = (at, commands, machine) => {
     for (const command of commands) if (command.name === this.#queue) this.#checkCommand(command, machine);
+    const inFlight = new Set<TrackedJob>();
+    for (const job of this.#allUnfinished()) {
+      // A visibility timeout or the end of a session also requeues a job, without a command.
+      if (this.#endIfReplaced(job, at, machine)) continue;
+      const { state } =
+        this.#read(job.id, machine) ?? this.#fail(`job ${job.id} is gone, although it has no successor`, at);
+      if (state === 'taken') inFlight.add(job);
+    }
+    this.#inFlight = inFlight;
+    this.#withSuccessor = new Set(this.#allUnfinished().filter((job) => this.#hasSuccessor(job, at)));
   };
 
   /** Call after the queue was drained. Only a replacement or a removal excuses a job from running. */
@@ -71,8 +87,12 @@ export class UniqueJobChecker {
       }
       this.#end(job.id, 'gone', at);
     }
-    if (operation === 'queue.redrive')
-      for (const job of this.#jobs.values()) if (job.state === 'dead') this.#redrive(job);
+    if (operation === 'queue.nack') {
+      const job = this.#jobs.get(argument[0]) as TrackedJob;
+      if (!this.#endIfReplaced(job, at, machine) && this.#inFlight.has(job) && this.#hasSuccessor(job, at))
+        this.#fail(`job ${job.id} is requeued, although its successor must replace it`, at);
+    }
+    if (isRedrive(operation)) for (const job of this.#jobs.values()) if (job.state === 'dead') this.#redrive(job);
     if (operation === 'queue.consume')
       for (const [id, body, number] of result) {
         const job = this.#jobs.get(id) as TrackedJob;
@@ -83,7 +103,13 @@ export class UniqueJobChecker {
 
   #checkAdd(body: Buffer, entries: JobOptionEntry[], added: AddResult, at: LogPoint, machine: GroupMachine): void {
     const [id, status, replacedId = 0, blockedBy = 0] = added;
-    const { unique, group = '', on_duplicate = 'ignore', delay_ms = 0 }: JobOptionValues = Object.fromEntries(entries);
+    const {
+      unique,
+      group = '',
+      on_duplicate = 'ignore',
+      delay_ms = 0,
+      max_wait_ms = Number.POSITIVE_INFINITY,
+    }: JobOptionValues = Object.fromEntries(entries);
     const key = `${group}/${unique}`;
     const unfinished = this.#unfinishedOf(key);
     const newest = [...unfinished].at(-1);
@@ -100,10 +126,23 @@ export class UniqueJobChecker {
       this.#end(replacedId, 'gone', at);
       this.#count(blockedBy === 0 ? 'replaced job' : 'replaced successor');
     } else if (newest !== undefined) this.#count('successor of a running job');
-    const notBefore = on_duplicate === 'debounce' ? at.wallTime + delay_ms : 0;
-    const job: TrackedJob = { id, key, value: decode(body), notBefore, state: 'waiting', endedAt: 0 };
+    const replaced = this.#jobs.get(replacedId);
+    // A job that replaces a delivered job starts afresh.
+    const isFresh = replaced === undefined || (replaced.lastDelivery !== undefined && hasCurrentRules(at));
+    const latestDue = Math.min(at.wallTime + max_wait_ms, isFresh ? Number.POSITIVE_INFINITY : replaced.latestDue);
+    const wait_ms = Math.max(0, Math.min(delay_ms, latestDue - at.wallTime));
+    const { state, until_ms = 0 } = this.#read(id, machine) ?? {};
+    if ((isFresh || on_duplicate === 'debounce') && state === 'delayed' && until_ms > wait_ms)
+      this.#fail(`job ${id} is delayed for ${until_ms} ms instead of ${wait_ms} ms`, at);
+    if (wait_ms < delay_ms) this.#count('debounce at its maximum wait');
+    if (isFresh && replaced !== undefined) this.#count('replacement of a delivered job');
+    const notBefore = on_duplicate === 'debounce' ? at.wallTime + wait_ms : 0;
+    const job: TrackedJob = { id, key, value: decode(body), notBefore, latestDue, state: 'waiting', endedAt: 0 };
+    const previous = [...unfinished].at(-1);
     this.#jobs.set(id, job);
     unfinished.add(job);
+    // The replacement of a redriven dead letter also replaces the waiting job before it.
+    if (replaced !== undefined && previous !== undefined) this.#endIfReplaced(previous, at, machine);
   }
 
   #checkDelivery(job: TrackedJob, value: unknown, at: LogPoint, machine: GroupMachine): void {
@@ -116,13 +155,39 @@ export class UniqueJobChecker {
     }
     if (at.wallTime < job.notBefore) this.#fail(`debounced job ${id} is delivered before its delay has passed`, at);
     for (const other of this.#unfinishedOf(key))
-      if (other !== job && other.state === 'started')
+      if (other !== job && other.state === 'started' && !this.#endIfReplaced(other, at, machine))
         this.#fail(`job ${id} is delivered while job ${other.id} with key ${key} is unfinished`, at);
     const removed = this.#removedByKey.get(key);
     if (removed !== undefined && this.#isRunning(removed, at, machine))
       this.#fail(`job ${id} is delivered while removed job ${removed.id} with key ${key} runs`, at);
     if (job.notBefore > 0) this.#count('run of a debounced job');
     job.state = 'started';
+  }
+
+  /** True if the next or the newest of the key's later jobs was never delivered. It replaces `job` at a requeue. */
+  #hasSuccessor(job: TrackedJob, at: LogPoint): boolean {
+    const unfinished = [...this.#unfinishedOf(job.key)];
+    const later = unfinished.includes(job) ? unfinished.slice(unfinished.indexOf(job) + 1) : [];
+    return hasCurrentRules(at) && [later[0], later.at(-1)].some((other) => other && other.lastDelivery === undefined);
+  }
+
+  /** Records and returns whether the job's successor has replaced it during the current entry. */
+  #endIfReplaced(job: TrackedJob, at: LogPoint, machine: GroupMachine): boolean {
+    const canBeReplaced = this.#withSuccessor.has(job) || this.#hasSuccessor(job, at);
+    if (!canBeReplaced || this.#read(job.id, machine) !== undefined) return false;
+    this.#end(job.id, 'gone', at);
+    this.#count('requeued job that its successor replaced');
+    return true;
+  }
+
+  /** Reads a job as it is after the current entry. Returns undefined if it has left the queue. */
+  #read(id: number, machine: GroupMachine) {
+    const [, state, , [, , , , until_ms = 0] = []] = readMachine(machine, this.#queue, 'queue.get', [id]) ?? [];
+    return state === undefined || state === 'completed' ? undefined : { state, until_ms };
+  }
+
+  #allUnfinished(): TrackedJob[] {
+    return [...this.#unfinishedByKey.values()].flatMap((jobs) => [...jobs]);
   }
 
   #redrive(job: TrackedJob): void {
@@ -160,4 +225,8 @@ export class UniqueJobChecker {
   #fail(problem: string, { index }: LogPoint): never {
     throw new InvariantViolation(`Unique jobs: ${problem} (entry ${index})`);
   }
+}
+
+function hasCurrentRules({ rules = RULES_V5 }: LogPoint): boolean {
+  return rules >= RULES_V5;
 }

@@ -39,7 +39,7 @@ export class UniqueJobWorkload implements ClientWorkload {
     const roll = context.dice.fraction();
     const id = this.#lastDeliveredId + context.dice.pick([0, 0, 1]);
     const remove: Action = (options) => client.command('queue.discard', [id], { ...options, queue: QUEUE_NAME });
-    const redrive: Action = (options) => client.command('queue.redrive', [0], { ...options, queue: QUEUE_NAME });
+    const redrive: Action = (options) => client.queue(QUEUE_NAME).redrive(options);
     if (roll < 0.06) return context.call(client, `remove ${id}`, remove, { allowed: ['NOT_FOUND'] });
     if (roll < 0.1) return context.call(client, 'redrive', redrive);
     return roll < 0.55 ? this.#produce(client) : this.#consume(client);
@@ -81,7 +81,8 @@ export class UniqueJobWorkload implements ClientWorkload {
   #randomJob(): JobOptions & { readonly body: number } {
     const { dice } = this.#context;
     const job = { body: this.#valueCount++, unique: dice.pick(KEYS), onDuplicate: dice.pick(DUPLICATE_POLICIES) };
-    if (job.onDuplicate === 'debounce') return { ...job, delay_ms: dice.pick([20, 300]) };
+    if (job.onDuplicate === 'debounce')
+      return { ...job, delay_ms: dice.pick([20, 300]), max_wait_ms: dice.pick([0, 300, 400]) };
     return dice.happens(0.2) ? { ...job, group: 'g' } : job;
   }
 
@@ -95,6 +96,7 @@ export class UniqueJobWorkload implements ClientWorkload {
           unique: (_, i) => jobs[i]?.unique,
           onDuplicate: (_, i) => jobs[i]?.onDuplicate,
           delay_ms: (_, i) => jobs[i]?.delay_ms,
+          max_wait_ms: (_, i) => jobs[i]?.max_wait_ms,
           group: (_, i) => jobs[i]?.group,
         },
       );
