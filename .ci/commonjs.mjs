@@ -52,11 +52,13 @@ const MODULE_URLS = {
 const NODE_ONLY_MEMBER =
   /^( +)(?:(?:description|malformedMessage): ['"`]|needs: |text: \()(?:.*,\n|.*\{\n(?:\1 .*\n)*\1\},\n)(?!\1 )/gm;
 const METRICS = /^( +)metrics: \{\n(?:\1 .*\n)*\1\},\n/gm;
+const METRICS_TABLE = /^(export const \w+_METRICS = )\{\n(?: .*\n)*\};\n/gm;
 const LIMIT_DESCRIPTION = /( limit\([^'"`\n]+), (['"`]).*\2\),$/gm;
 
 const SCHEMA_EDITS = new Map([
   [NODE_ONLY_MEMBER, ''],
   [METRICS, '$1metrics: {},\n'],
+  [METRICS_TABLE, '$1{};\n'],
   [LIMIT_DESCRIPTION, '$1),'],
 ]);
 

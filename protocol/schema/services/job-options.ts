@@ -6,7 +6,7 @@
 import { type Field, type FieldValue, oneOf, text, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { quantity, ranged } from '../primitives/bounds.js';
-import { type NamedValue, namedValues } from '../primitives/named-values.js';
+import { namedValues } from '../primitives/named-values.js';
 import { formatExactMs } from './command-format.js';
 import { PARENT_OPTION } from './flows.js';
 import { HEADER_LIST } from './job-headers.js';
@@ -26,7 +26,11 @@ export interface JobOptionTraits {
 }
 
 /** The library's validation and the CLI's flag follow from the field, and from the suffix `_ms` of a duration. */
-const option = <T, const R extends JobOptionTraits>(field: Field<T>, help: string, traits = {} as R) => ({
+const option = <T, const R extends JobOptionTraits>(
+  field: Field<T>,
+  help: string,
+  traits = {} as R,
+): Field<T> & R & { help: string } => ({
   ...field,
   help,
   ...traits,
@@ -65,7 +69,7 @@ export const JOB_OPTIONS = {
 } as const;
 
 export type JobOptionName = keyof typeof JOB_OPTIONS;
-export type JobOptionEntry = NamedValue<typeof JOB_OPTIONS>;
+export type JobOptionEntry = { [N in JobOptionName]: [N, FieldValue<(typeof JOB_OPTIONS)[N]>] }[JobOptionName];
 export type JobOptionValues = { readonly [N in JobOptionName]?: FieldValue<(typeof JOB_OPTIONS)[N]> };
 
 export type JobOptionDeclaration = Field<unknown> & JobOptionTraits & { readonly help: string };
@@ -88,7 +92,8 @@ export const PUBLIC_JOB_OPTIONS = Object.entries<JobOptionDeclaration>(JOB_OPTIO
 /** The maximum length of a list of options. It is fixed, so that all releases accept the same lists. */
 const OPTIONS_PER_JOB_MAX = 32;
 
-export const JOB_OPTION_LIST = namedValues(JOB_OPTIONS, OPTIONS_PER_JOB_MAX);
+// The annotation keeps the compiler from repeating all of `JOB_OPTIONS` in the declaration of each operation.
+export const JOB_OPTION_LIST: Field<JobOptionEntry[]> = namedValues(JOB_OPTIONS, OPTIONS_PER_JOB_MAX);
 
 /** Returns the log entry version that introduced the newest option of the jobs, whose last field is their options. */
 export function jobOptionsSince(jobs: readonly (readonly [...unknown[], readonly JobOptionEntry[]])[]): number {

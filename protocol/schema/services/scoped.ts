@@ -24,7 +24,7 @@ export function scopedListing<A, R>(
   kind: ResourceKind,
   name: string,
   listing: Operation<A, R, 'read'>,
-) {
+): Operation<readonly [string[], A], R, 'read'> & { readonly scoping: ListingScope } {
   const operation = read(number, {
     since: 4,
     needs: ([patterns]) => patterns.map((pattern) => patternReadAccess(kind, pattern)),
