@@ -1,24 +1,21 @@
 /** Implements the CLI commands that consume, settle and inspect queue messages. */
 
-import { type AckResults, isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
+import { ReceiptCommands, type Responded } from '../../../protocol/client/admin/receipt-commands.js';
+import { isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
 import { decodeHeaders } from '../../../protocol/client/queues/job-headers.js';
 import {
   encodeJobOptions,
   hasOnlyOptions,
-  optionOf,
   type SingleJobOptions,
-  toProduceResult,
 } from '../../../protocol/client/queues/job-options.js';
 import { POSITIONAL_OPTIONS } from '../../../protocol/client/queues/produce.js';
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import type { CallOptions, Cluster, ProduceResult, Queue, Receipt } from '../../../protocol/client/types.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
-import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../protocol/schema/receipt.js';
-import type { AddResult, AddressedJob } from '../../../protocol/schema/services/jobs.js';
-import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queue-model.js';
+import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
 import {
   type CommandCall,
   type CommandOutcome,
@@ -62,11 +59,11 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
   const { n = 1, wait = 0, visibility = 0 } = flags;
   const cluster = await call.cluster();
   const consuming = flags['auto-ack']
-    ? cluster.command('queue.consume', [n, wait, visibility, true], {
-        ...call.callOptions(call.node, wait),
-        queue,
-        onError: call.onError,
-      })
+    ? new ReceiptCommands(cluster, { ...call.callOptions(call.node, wait), queue, onError: call.onError }).takeAll(
+        n,
+        wait,
+        visibility,
+      )
     : captureReceipt(call.callOptions(call.node), (options) =>
         // Consume through the client library, which requeues unacknowledged messages when the CLI exits.
         cluster
@@ -100,8 +97,7 @@ export async function acknowledge(
   const jobFlag = JOB_FLAGS.find(({ name }) => flags[name] !== undefined);
   if (produce === undefined && jobFlag !== undefined)
     throw new ConcordError('USAGE', `--${jobFlag.name} needs --produce, because it applies to the new message`);
-  const jobs: AddressedJob[] =
-    produce === undefined ? [] : [[produce.queue, encode(produce.body), encodeJobOptions(toJobOptions(flags))]];
+  const followUp = produce && { ...produce, options: toJobOptions(flags) };
   const cluster = await call.cluster();
   const queues = new Map<string, DeliveryReceipt[]>();
   for (const delivery of receipts) {
@@ -116,10 +112,11 @@ export async function acknowledge(
   let lastReceipt: Receipt | undefined;
   for (const [queue, deliveries] of queues) {
     const keys = deliveries.map(({ id, delivery }) => [id, delivery] as const);
-    const { receipt, statuses, added } = await sendAcks(queue, keys, jobs, call);
+    const commands = new ReceiptCommands(cluster, { ...call.callOptions(call.node), queue });
+    const { receipt, statuses, produced } = await commands.ack(deliveries, followUp);
     lastReceipt = receipt;
-    if (produce !== undefined && added !== undefined)
-      notes.push(describeProduced(toProducedMessage(produce.queue, toProduceResult(added))));
+    if (produce !== undefined && produced !== undefined)
+      notes.push(describeProduced(toProducedMessage(produce.queue, produced)));
     for (const [i, key] of keys.entries()) {
       const response = statuses[i];
       const rejection = toAckError(queue, key, response);
@@ -133,50 +130,23 @@ export async function acknowledge(
   return notes.length === 0 ? outcome : { ...outcome, notes };
 }
 
-/** If the jobs need no newer option, this uses a command that release 0.2.0 also supports, which returns no job. */
-async function sendAcks(
-  queue: string,
-  keys: (readonly [id: number, delivery: number])[],
-  jobs: AddressedJob[],
-  call: CommandCall,
-): Promise<{ receipt: Receipt; statuses: AckResults; added?: AddResult | undefined }> {
-  const cluster = await call.cluster();
-  const options = { ...call.callOptions(call.node), queue };
-  if (jobs.every(([, , entries]) => hasOnlyOptions(entries, ['delay_ms', 'priority']))) {
-    const receipt = await cluster.command('queue.ack', [keys, jobs.map(toFollowUpMessage)], options);
-    return { receipt, statuses: receipt.value as AckResults };
-  }
-  const receipt = await cluster.command('queue.commit', [keys.map((key) => [...key, null] as const), jobs], options);
-  const [statuses, [added]] = receipt.value as ResultOf<'queue.commit'>;
-  // The second field is used only to describe a stale receipt, for which `queue.commit` fails as a whole.
-  return { receipt, statuses: statuses.map((status) => [status, 0]), added };
-}
-
 function partialAckError(error: ConcordError, rows: readonly { readonly receipt: string }[]): ConcordError {
   const done = rows.map(({ receipt }) => receipt);
   const message = `${error.message}; these receipts were acknowledged: ${done.join(' ')}`;
   return new ConcordError(error.code, message, { definite: false, details: { ...error.details, done } });
 }
 
-function toFollowUpMessage([queue, body, entries]: AddressedJob): [string, Buffer, number, number] {
-  return [queue, body, optionOf(entries, 'delay_ms') ?? 0, optionOf(entries, 'priority') ?? PRIORITY.normal];
-}
-
-/** Nacks, extends, rejects or throttles one message. `toFields` converts the cluster's response to result fields. */
-export async function changeDelivery<
-  N extends 'queue.nack' | 'queue.extend' | 'queue.reject' | 'queue.throttle',
-  S extends object,
->(
-  operation: N,
+/** Nacks, extends, rejects or throttles one message. */
+export async function changeDelivery<State extends string, Until extends number | null>(
   delivery: DeliveryReceipt,
-  argument: ArgumentOf<N>,
   call: CommandCall,
-  toFields: (value: ResultOf<N>) => S,
-): Promise<CommandOutcome<{ readonly id: number } & S>> {
+  change: (commands: ReceiptCommands) => Promise<Responded<{ readonly state: State; readonly until_ms: Until }>>,
+) {
   const cluster = await call.cluster();
   requireSameCluster(delivery, cluster);
-  const receipt = await cluster.command(operation, argument, { ...call.callOptions(call.node), queue: delivery.queue });
-  return outcomeOf(receipt, { id: delivery.id, ...toFields(receipt.value as ResultOf<N>) });
+  const commands = new ReceiptCommands(cluster, { ...call.callOptions(call.node), queue: delivery.queue });
+  const { receipt, state, until_ms } = await change(commands);
+  return outcomeOf(receipt, { id: delivery.id, state, until: until_ms });
 }
 
 export function requireSameCluster(delivery: DeliveryReceipt, cluster: Cluster): void {

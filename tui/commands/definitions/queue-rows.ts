@@ -1,13 +1,12 @@
 /** Lists and changes queues for the `queues` and `queue` commands, returning their counts and settings as rows. */
 
+import { type ListedQueue, readQueuePage } from '../../../protocol/client/admin/queue-pages.js';
 import type { CallOptions, Cluster, QueueSettings } from '../../../protocol/client/types.js';
 import { ConcordError, isUnavailable } from '../../../protocol/errors.js';
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import {
   cliNameOf,
   formatSetting,
-  fromPositional,
   isSettingDisabled,
   type QueueSettingDeclaration,
   type QueueSettingValue,
@@ -22,8 +21,6 @@ import { parseDuration } from '../../syntax/value.js';
 import { ShardListing } from './partial-results.js';
 import { omitUsualColumns } from './screen-columns.js';
 import { expandRateSetting, formatRateLimits, parsePause, readThrottling } from './throttles.js';
-
-type ListedQueue = ResultOf<'queue.list'>[number];
 
 const QUEUES_PER_PAGE = 1000;
 const DAY_MS = 86_400_000;
@@ -47,8 +44,7 @@ export async function listQueues(glob: string, call: CommandCall): Promise<Comma
 async function listShardQueues(group: string, glob: string, cluster: Cluster, options: CallOptions) {
   const rows: QueueListingRow[] = [];
   for (let after = ''; ; ) {
-    const { value } = await cluster.read('queue.list', [glob, after, QUEUES_PER_PAGE], { ...options, group });
-    const page = value as ListedQueue[];
+    const page = await readQueuePage(cluster, { group, glob, after, n: QUEUES_PER_PAGE }, options);
     rows.push(...page.map((listed) => toQueueRow(listed, group)));
     if (page.length < QUEUES_PER_PAGE) return rows;
     after = rows.at(-1)?.queue ?? '';
@@ -58,15 +54,13 @@ async function listShardQueues(group: string, glob: string, cluster: Cluster, op
 type QueueListingRow = ReturnType<typeof toQueueRow>;
 type QueueRow = QueueListingRow & { readonly limitedFor: number | null };
 
-function toQueueRow(
-  [queue, ready, delayed, taken, dead, oldest, workers, positionalSettings, blocked = 0, limits]: ListedQueue,
-  group: string,
-) {
-  const counts = { ready, delayed: delayed - blocked, blocked, taken, dead };
-  const settings = settingsToJson(fromPositional(positionalSettings), isSettingDisabled);
-  const [rate = 0, rate_period_ms = 0, group_rate = 0, group_rate_period_ms = 0, paused_ms = 0] = limits ?? [];
-  const rates = formatRateLimits({ rate, rate_period_ms, group_rate, group_rate_period_ms });
-  return { queue, ...counts, oldest, workers, group, settings, ...rates, pausedFor: paused_ms || null };
+function toQueueRow({ name, counts, oldest_ms, workers, settings, rates, paused_ms }: ListedQueue, group: string) {
+  return {
+    ...{ queue: name, ...counts, oldest: oldest_ms, workers, group },
+    settings: settingsToJson(settings, isSettingDisabled),
+    ...formatRateLimits(rates),
+    pausedFor: paused_ms || null,
+  };
 }
 
 /** Omits the settings, which `queue <name>` shows, and the columns of rate limits and pauses that no queue has. */

@@ -1,4 +1,5 @@
 /** CLI commands for queues and their messages. */
+import { ReceiptCommands } from '../../../protocol/client/admin/receipt-commands.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
@@ -96,14 +97,11 @@ export const QUEUE_COMMANDS = {
     format: 'value',
     async run({ flags: { wait = 0 } }, call) {
       const cluster = await call.cluster();
-      const dequeuing = cluster.command('queue.dequeue', [wait], {
-        ...call.callOptions(call.node, wait),
-        onError: call.onError,
-      });
-      const receipt = await call.withWaitNotice('waiting for a message', wait, dequeuing);
-      if (receipt.value === null) return { ...outcomeOf(receipt, null), found: false };
-      const [, body] = receipt.value as [number, Buffer];
-      return outcomeOf(receipt, decodePlainBody(body));
+      const commands = new ReceiptCommands(cluster, { ...call.callOptions(call.node, wait), onError: call.onError });
+      const { receipt, body } = await call.withWaitNotice('waiting for a message', wait, commands.dequeue(wait));
+      return body === undefined
+        ? { ...outcomeOf(receipt, null), found: false }
+        : outcomeOf(receipt, decodePlainBody(body));
     },
     rawValues: (value) => [value],
     notFoundText: () => 'queue default is empty',
@@ -261,10 +259,7 @@ export const QUEUE_COMMANDS = {
     examples: ['nack s7.jobs.1042.1', 'nack s7.jobs.1042.1 --delay 1m', 'nack s7.jobs.1042.1 --release'],
     format: 'record',
     run: ({ arguments: { receipt }, flags: { delay = null, release = false } }, call) =>
-      changeDelivery('queue.nack', receipt, [receipt.id, receipt.delivery, delay, release], call, (response) => {
-        const [state, retry_ms] = response;
-        return { state, until: state === 'dead' ? null : retry_ms };
-      }),
+      changeDelivery(receipt, call, (commands) => commands.nack(receipt, delay, release)),
     successText({ id, state, until }) {
       if (state === 'dead') return `message ${id} failed too often and moved to the dead-letter queue`;
       return until
@@ -293,10 +288,7 @@ export const QUEUE_COMMANDS = {
     examples: ['extend s7.jobs.1042.1 2m'],
     format: 'record',
     run: ({ arguments: { receipt, time = 0 } }, call) =>
-      changeDelivery('queue.extend', receipt, [receipt.id, receipt.delivery, time], call, (until) => ({
-        state: 'taken',
-        until,
-      })),
+      changeDelivery(receipt, call, (commands) => commands.extend(receipt, time)),
     successText: ({ id, until }) => `extended the visibility timeout of message ${id}: ${formatDuration(until)} left`,
   }),
   reject: defineCommand({
@@ -319,10 +311,7 @@ export const QUEUE_COMMANDS = {
     examples: ['reject s7.jobs.1042.1 "no such file"'],
     format: 'record',
     run: ({ arguments: { receipt, reason = '' } }, call) =>
-      changeDelivery('queue.reject', receipt, [receipt.id, receipt.delivery, reason], call, (state) => ({
-        state,
-        until: null,
-      })),
+      changeDelivery(receipt, call, (commands) => commands.reject(receipt, reason)),
     successText: ({ id }) => `moved message ${id} to the dead-letter queue`,
     settledDeliveries: ({ arguments: { receipt } }) => [receipt],
   }),

@@ -35,14 +35,12 @@ export const THROTTLE_COMMANDS = {
       'Use it if a service rejects a request because of its own rate limit. The message keeps its position, and no failure is counted. `queue <queue> resume` ends the pause early.\n`until`: milliseconds until the message can be redelivered.',
     examples: ['throttle s7.jobs.1042.1 30s', 'throttle s7.jobs.1042.1 1m --only-group'],
     format: 'record',
-    run: ({ arguments: { receipt, time }, flags }, call) =>
-      changeDelivery(
-        'queue.throttle',
-        receipt,
-        [receipt.id, receipt.delivery, checkPause(time), flags['only-group'] === true],
-        call,
-        ([state, until]) => ({ state, until }),
-      ),
+    run({ arguments: { receipt, time }, flags }, call) {
+      const pause_ms = checkPause(time);
+      return changeDelivery(receipt, call, (commands) =>
+        commands.throttle(receipt, pause_ms, flags['only-group'] === true),
+      );
+    },
     successText: ({ id, until }) => `requeued message ${id}: it can be redelivered in ${formatDuration(until)}`,
     settledDeliveries: ({ arguments: { receipt } }) => [receipt],
   }),

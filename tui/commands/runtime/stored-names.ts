@@ -2,10 +2,10 @@
  * Resolves typed names to their stored Unicode normalization. An é can be one character (NFC), or an e plus an accent
  * (NFD, as in macOS file names). Both look alike, so a user who types either means the name that exists.
  */
+import { readQueuePage } from '../../../protocol/client/admin/queue-pages.js';
 import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { Fence } from '../../../protocol/schema/fence.js';
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import type { DeliveryReceipt } from '../../../protocol/schema/receipt.js';
 import type { CommandCall } from '../../connection/command-call.js';
 import type { ArgumentKind, ArgumentSpec, FlagSpec, MessageArgument } from '../../syntax/command-spec.js';
@@ -15,9 +15,8 @@ type ExistenceCheck = (name: string, cluster: Cluster, options: CallOptions) => 
 
 const EXISTENCE_CHECKS = {
   async queue(name, cluster, options) {
-    const readOptions = { ...options, group: cluster.groupOf(name) };
-    const { value } = await cluster.read('queue.list', [name, '', MATCHING_QUEUES_MAX], readOptions);
-    return (value as ResultOf<'queue.list'>).some(([queue]) => queue === name);
+    const page = { group: cluster.groupOf(name), glob: name, after: '', n: MATCHING_QUEUES_MAX };
+    return (await readQueuePage(cluster, page, options)).some((queue) => queue.name === name);
   },
   key: async (name, cluster, options) =>
     (await cluster.read('line.find', [], { ...options, queue: name })).value !== null,
