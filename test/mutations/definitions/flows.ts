@@ -8,7 +8,13 @@ export const FLOW_MUTATIONS: readonly Mutation[] = [
     name: 'redriven-parent-not-blocked',
     description: 'A failed parent that is redriven before its dead child is delivered without waiting for that child.',
     source: 'analysis of Concord',
-    edits: [{ file: FLOWS_FILE, before: '!== undefined) this.#block(queue, id);', after: '=== \'group\') this.#block(queue, id);' }],
+    edits: [
+      {
+        file: FLOWS_FILE,
+        before: '!== undefined) this.#block(queue, id);',
+        after: "=== 'group') this.#block(queue, id);",
+      },
+    ],
     caughtBy: { workload: 'flows', seed: 154 },
   },
   {

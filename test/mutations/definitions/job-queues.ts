@@ -49,8 +49,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       {
         file: LIFECYCLE_FILE,
         before: 'due: until,',
-        after:
-          'due: location.page.recordAt(location.slot).due || until,',
+        after: 'due: location.page.recordAt(location.slot).due || until,',
       },
     ],
     caughtBy: {
