@@ -88,7 +88,7 @@ export class GroupMachine {
   readonly #tables: Tables;
   readonly #services: readonly (GroupService & ClaimSource)[];
   /** The services that can have due work. Each log entry checks their deadlines. */
-  readonly #timedServices: readonly GroupService[];
+  readonly #timedServices: readonly TimedService[];
   readonly #operations: OperationDispatcher;
   readonly #reservations: Reservations | undefined;
   /** Defined only in group `c`, which stores the sessions. */
@@ -125,7 +125,7 @@ export class GroupMachine {
     this.group = group;
     this.#tables = tables;
     this.#services = services;
-    this.#timedServices = services.filter((service) => service.advance !== undefined);
+    this.#timedServices = services.filter((service) => service.advance !== undefined).map(toTimedService);
     this.#operations = new OperationDispatcher([this.#laneOperations, ...services]);
     this.#reservations = services.find(({ reservations }) => reservations !== undefined)?.reservations;
     this.#sessionService = sessionTable;
@@ -201,7 +201,7 @@ export class GroupMachine {
       this.#endForbiddenWaits(new RevocationCheck(entry.revocations), at);
     const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
     if (!isDeferred)
-      for (const service of this.#timedServices) if (hasDueWork(service, at)) service.advance?.(at, this.#effects);
+      for (const timed of this.#timedServices) if (hasDueWork(timed, at)) timed.service.advance?.(at, this.#effects);
     let session = 0;
     let lane = 0;
     let outcome: Outcome | undefined;
@@ -607,8 +607,27 @@ function wallDeadlineOf(service: GroupService): number {
   return service.wallDeadline?.() ?? Number.POSITIVE_INFINITY;
 }
 
-function hasDueWork(service: GroupService, { time, date, wall = 0 }: Instant): boolean {
-  return clusterDeadlineOf(service) <= time || dateDeadlineOf(service) <= date || wallDeadlineOf(service) <= wall;
+/** Each log entry reads all deadlines. Bound methods save the slow lookups on objects of many classes. */
+function toTimedService(service: GroupService) {
+  return {
+    service,
+    deadline: service.deadline?.bind(service),
+    dateDeadline: service.dateDeadline?.bind(service),
+    wallDeadline: service.wallDeadline?.bind(service),
+  };
+}
+
+type TimedService = ReturnType<typeof toTimedService>;
+
+function hasDueWork(
+  { deadline, dateDeadline, wallDeadline }: TimedService,
+  { time, date, wall = 0 }: Instant,
+): boolean {
+  return (
+    (deadline !== undefined && deadline() <= time) ||
+    (dateDeadline !== undefined && dateDeadline() <= date) ||
+    (wallDeadline !== undefined && wallDeadline() <= wall)
+  );
 }
 
 function isOutcome(value: Fence | Outcome | undefined): value is Outcome {

@@ -48,7 +48,7 @@ export interface JobFeature {
   check?(jobs: readonly NewJob[], at: Instant): Outcome | undefined;
   /** The bytes that `onAdded` will store in job tables for this job (see `jobRowBytes`). */
   rowBytesOf?(job: NewJob): number;
-  /** Called for every new job. `earlierJobs` are the jobs that the same command has added before. */
+  /** Called for every new job that can have options. `earlierJobs` are the jobs that the same command has added before. */
   onAdded?(queue: string, id: number, options: AddOptions, at: Instant, earlierJobs: readonly JobKey[]): void;
   /** The job was acknowledged or dequeued. Its rows are deleted after this call. */
   onCompleted?(queue: string, id: number, result: Buffer | null, at: Instant): void;
@@ -84,6 +84,9 @@ type FeaturesByHook = { readonly [H in Hook]-?: readonly Required<Pick<JobFeatur
 export class JobFeatures {
   readonly #tables: JobTables;
   #with = groupByHook([]);
+  /** Each log entry reads all deadlines. Bound methods save the slow lookups on objects of many classes. */
+  #deadlines: readonly (() => number)[] = [];
+  #dateDeadlines: readonly (() => number)[] = [];
 
   constructor(tables: JobTables) {
     this.#tables = tables;
@@ -92,6 +95,8 @@ export class JobFeatures {
   /** Sets the list. It is not an argument of the constructor, because features need the lifecycle that calls them. */
   register(features: readonly JobFeature[]): void {
     this.#with = groupByHook(features);
+    this.#deadlines = this.#with.deadline.map((feature) => feature.deadline.bind(feature));
+    this.#dateDeadlines = this.#with.dateDeadline.map((feature) => feature.dateDeadline.bind(feature));
   }
 
   check(jobs: readonly NewJob[], at: Instant): Outcome | undefined {
@@ -109,6 +114,7 @@ export class JobFeatures {
   }
 
   onAdded(queue: string, id: number, options: AddOptions, at: Instant, earlierJobs: readonly JobKey[]): void {
+    if (options === NO_OPTIONS) return;
     for (const feature of this.#with.onAdded) feature.onAdded(queue, id, options, at, earlierJobs);
   }
 
@@ -164,20 +170,22 @@ export class JobFeatures {
   }
 
   deadline(): number {
-    let deadline = Number.POSITIVE_INFINITY;
-    for (const feature of this.#with.deadline) deadline = Math.min(deadline, feature.deadline());
-    return deadline;
+    return earliestOf(this.#deadlines);
   }
 
   dateDeadline(): number {
-    let deadline = Number.POSITIVE_INFINITY;
-    for (const feature of this.#with.dateDeadline) deadline = Math.min(deadline, feature.dateDeadline());
-    return deadline;
+    return earliestOf(this.#dateDeadlines);
   }
 
   advance(at: Position, effects: Effects, serveWaiters: ServeWaiters): void {
     for (const feature of this.#with.advance) feature.advance(at, effects, serveWaiters);
   }
+}
+
+function earliestOf(deadlines: readonly (() => number)[]): number {
+  let earliest = Number.POSITIVE_INFINITY;
+  for (const deadline of deadlines) earliest = Math.min(earliest, deadline());
+  return earliest;
 }
 
 function groupByHook(features: readonly JobFeature[]): FeaturesByHook {
