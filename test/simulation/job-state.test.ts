@@ -69,6 +69,14 @@ for (const isCurrent of [true, false])
     });
 
     for (const method of ['close', 'pause'] as const)
+      it(`resolves ${method}() only after the jobs of a response in transit are requeued`, async () => {
+        await cluster.result(jobs.produceMany([1, 2]));
+        const worker = jobs.work(untilAborted, { ...QUIET, concurrency: 2 });
+        await expectToWaitForCluster(() => worker[method]());
+        expect(await cluster.result(counts())).to.include({ ready: 2, taken: 0 });
+      });
+
+    for (const method of ['close', 'pause'] as const)
       it(`resolves ${method}() only after a nack that a throwing handler did not await`, async () => {
         let fail = () => {};
         await cluster.result(jobs.produce(1));
@@ -238,6 +246,17 @@ for (const isCurrent of [true, false])
       const { code, definite, message } = await expectFailure(cluster, jobs.retryFlow(rootId));
       expect([code, definite]).to.deep.equal(['WRONG_STATE', false]);
       expect(message).to.include(`child ${second} of queue ${nameOf('leaves')} was removed`);
+    });
+
+    it('retries a flow in which an ignored child has lost its own child', async () => {
+      const queue = nameOf('jobs');
+      const optional = { queue, body: 2, onDead: 'ignore', children: [{ queue, body: 3, delay_ms: HOUR_MS }] } as const;
+      const root = await cluster.result(client.flow({ queue, body: 0, children: [{ queue, body: 1 }, optional] }));
+      await cluster.result(jobs.cancel(root.children[1]?.children[0]?.id as number));
+      await cluster.result((await consume()).reject('dead'));
+      await cluster.result(jobs.retryFlow(root.id));
+      await cluster.result((await consume()).ack());
+      expect((await consume()).id).to.equal(root.id);
     });
 
     it('retries a flow whose removed child is ignored', async () => {

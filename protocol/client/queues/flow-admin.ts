@@ -7,6 +7,11 @@ import { readChildPages } from './child-pages.js';
 
 type JobKey = readonly [queue: string, id: number];
 
+interface FlowAttributes {
+  readonly parent?: { readonly queue: string; readonly id: number; readonly onDead: string };
+  readonly children?: { readonly pending: number };
+}
+
 /** The end of the reason with which a shard fails the parent of a removed child. */
 const REMOVED_CHILD_REASON = ' was removed, was purged or expired';
 
@@ -41,6 +46,7 @@ export class FlowAdmin {
   async #checkParents(parents: readonly JobKey[], retried: number, isFinal: (reason: string) => boolean) {
     for (const job of await Promise.all(parents.map((key) => this.#readJob(key)))) {
       if (job?.state !== 'dead' || !job.children?.pending || !isFinal(job.reason)) continue;
+      if (await this.#isOptional(job.key)) continue;
       const [queue, id] = job.key;
       const effect = retried === 0 ? 'No job was retried' : `The dead jobs (${retried}) were retried`;
       throw new ConcordError(
@@ -49,6 +55,12 @@ export class FlowAdmin {
         { definite: retried === 0, details: { queue, id } },
       );
     }
+  }
+
+  /** True if the root can run without this job, because the job or one of its ancestors has `onDead: 'ignore'`. */
+  async #isOptional(key: JobKey): Promise<boolean> {
+    const { parent } = (await this.#readJob(key)) ?? {};
+    return parent !== undefined && (parent.onDead === 'ignore' || (await this.#isOptional([parent.queue, parent.id])));
   }
 
   /** Returns the unfinished and dead jobs by level, from the highest remaining ancestor of job `id` downwards. */
@@ -90,8 +102,7 @@ export class FlowAdmin {
     const row = await this.#compatibility.request({ ...this.#target, name }, 'queue.get', [id], this.#options);
     if (row === null) return undefined;
     const [, state, , , error, , , , attributes] = row;
-    const { parent, children }: { parent?: { queue: string; id: number }; children?: { pending: number } } =
-      Object.fromEntries(attributes);
+    const { parent, children }: FlowAttributes = Object.fromEntries(attributes);
     return state === 'completed' ? undefined : { key, state, reason: error?.[0] ?? '', parent, children };
   }
 }

@@ -7,7 +7,7 @@
 import { isUnknownCommand } from '../../errors.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { timeoutWithWait } from '../session/arguments.js';
+import { timeoutWithWait, tryAsync } from '../session/arguments.js';
 import { responseValue } from '../session/results.js';
 import type { CallResponse } from '../session/types.js';
 import type { DeliveryFields, QueueContext } from './delivery.js';
@@ -102,6 +102,16 @@ export class JobFetcher<Job> {
     this.#abort.abort();
     this.#ackSeparately(this.#jobsInFlight ?? []);
     this.#ackSeparately(this.#unsentJobs);
+  }
+
+  /**
+   * Call after `stop`. Resolves once the shard has requeued any jobs that it had sent to the cancelled request, which
+   * the response to a later command proves. Returns undefined if there was no request, or no leader is connected.
+   */
+  confirmCancellation(): Promise<unknown> | undefined {
+    const { connection, target } = this.#context;
+    if (!this.#isFetching || !connection.lane(target.group).canSendNow) return undefined;
+    return tryAsync(() => connection.compatibility.request(target, 'queue.work', [[], 0, 0, 0, false], undefined));
   }
 
   /** True while the worker uses the fallback of `queue.work`, which can neither carry acks nor prefetch. */

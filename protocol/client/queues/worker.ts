@@ -210,7 +210,10 @@ export class QueueWorker<Job> implements ControlledWorker {
     const drainEndsAt_ms = timers.now() + drain_ms;
     if (this.#hasEnded || drainEndsAt_ms >= this.#drainEndsAt_ms) return;
     this.#drainEndsAt_ms = drainEndsAt_ms;
+    const wasStopped = this.#fetcher.isStopped;
     this.#stopFetching();
+    const cancelling = wasStopped ? undefined : this.#fetcher.confirmCancellation();
+    if (cancelling !== undefined) void this.#trackRequeue(cancelling);
     timers.set(this.#drainTimer, drain_ms);
     this.#advance();
   }
