@@ -5,7 +5,7 @@ const DIRECTORY = 'node/services/queues';
 const source = 'a past Concord bug';
 const caughtBy = {
   file: 'test/unit/node/services/queues/job-combinations.test.ts',
-  title: 'never run after their expiry, never wait in vain, end exactly once and leave no rows',
+  title: 'never run after their expiry, never block forever, end exactly once and leave no rows',
 };
 
 export const JOB_INTERACTION_MUTATIONS: readonly Mutation[] = [

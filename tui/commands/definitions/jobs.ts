@@ -105,6 +105,8 @@ export const JOB_COMMANDS = {
       if ('count' in result)
         return `${action === 'retry' ? 'retried' : 'removed'} ${pluralize(result.count, 'job')} in the flow of ${job}`;
       const { state } = result;
+      if (action === 'retry' && state === 'dead')
+        return `retried ${job}, but it is dead again, because one of its children cannot run: see \`children\``;
       if (action === 'retry') return `retried ${job}: it is ${state}`;
       if (action === 'promote') return `promoted ${job}`;
       if (action === 'reschedule') return `rescheduled ${job}: it is due in ${formatDuration(delay)}`;

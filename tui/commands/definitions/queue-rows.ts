@@ -107,7 +107,7 @@ export async function changeQueue(
   args: readonly string[],
   messageGroup: string | undefined,
   call: CommandCall,
-): Promise<CommandOutcome<QueueRow & { readonly deletedSchedules?: number }>> {
+): Promise<CommandOutcome<QueueRow & { readonly deletedSchedules?: number; readonly deletedJobs?: number }>> {
   const cluster = await call.cluster();
   const options = call.callOptions(call.node);
   const handle = cluster.queue(queue);
@@ -132,9 +132,9 @@ export async function changeQueue(
       await handle.remove(parseMessageId(args), options);
       break;
     case 'delete': {
-      const { schedules: deletedSchedules } = await handle.delete(options);
+      const { schedules: deletedSchedules, jobs: deletedJobs } = await handle.delete(options);
       const outcome = await readQueueRow(queue, cluster, call.callOptions(call.node));
-      return { ...outcome, result: { ...outcome.result, deletedSchedules } };
+      return { ...outcome, result: { ...outcome.result, deletedSchedules, deletedJobs } };
     }
     default:
   }

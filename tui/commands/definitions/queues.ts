@@ -467,7 +467,7 @@ export const QUEUE_COMMANDS = {
     returns:
       '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor, limitedFor}',
     help: 'show, configure, pause, resume or delete a queue',
-    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules, the number of schedules that it deleted. \`pausedFor\` and \`limitedFor\` are the times until a timed pause ends, and until the rate limit allows a delivery, or null.\n\`rate=30/1m\` and \`group-rate=5/1h\` set a rate limit together with its period. A rate without a period is per second.\n\`set\` accepts these settings:\n${SETTINGS_HELP}`,
+    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules and deletedJobs, the numbers of schedules and jobs that it deleted. \`pausedFor\` and \`limitedFor\` are the times until a timed pause ends, and until the rate limit allows a delivery, or null.\n\`rate=30/1m\` and \`group-rate=5/1h\` set a rate limit together with its period. A rate without a period is per second.\n\`set\` accepts these settings:\n${SETTINGS_HELP}`,
     examples: [
       'queue jobs',
       'queue jobs pause',
@@ -480,7 +480,8 @@ export const QUEUE_COMMANDS = {
     run: ({ arguments: { queue, action, what = [] }, flags }, call) =>
       changeQueue(queue, action, what, flags.group, call),
     screenResult: toScreenText,
-    successText({ queue, deletedSchedules, pausedFor }, { arguments: { action, what = [] }, flags: { group } }) {
+    successText(result, { arguments: { action, what = [] }, flags: { group } }) {
+      const { queue, deletedSchedules, deletedJobs = 0, pausedFor } = result;
       const subject = `${group === undefined ? '' : `message group ${group} of `}queue ${queue}`;
       if (action === 'pause' && what.length > 0) return `paused ${subject}: ${formatDuration(pausedFor ?? 0)} left`;
       if (action === 'pause')
@@ -488,9 +489,9 @@ export const QUEUE_COMMANDS = {
       if (action === 'resume') return `resumed ${subject}`;
       if (action === 'set') return `set ${formatList(what)} on queue ${queue}`;
       if (action === 'remove') return `deleted message ${what[0]} from queue ${queue}`;
-      if (deletedSchedules)
-        return `deleted queue ${queue} with its messages, settings and ${pluralize(deletedSchedules, 'schedule')}`;
-      return action === 'delete' ? `deleted queue ${queue} with its messages and settings` : '';
+      if (action !== 'delete') return '';
+      const schedules = deletedSchedules ? [pluralize(deletedSchedules, 'schedule')] : [];
+      return `deleted queue ${queue} with ${formatList(['its settings', pluralize(deletedJobs, 'job'), ...schedules])}`;
     },
   }),
 } as const;

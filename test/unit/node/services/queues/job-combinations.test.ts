@@ -9,7 +9,7 @@ const SEEDS = Array.from({ length: 15 }, (_, i) => i + 1);
 describe('jobs with random combinations of all options', function () {
   this.timeout(60_000);
 
-  it('never run after their expiry, never wait in vain, end exactly once and leave no rows', () => {
+  it('never run after their expiry, never block forever, end exactly once and leave no rows', () => {
     const covered = new Set<string>();
     for (const seed of SEEDS) {
       const { violations, coverage } = runJobScenario(seed, RULES_V5);

@@ -137,6 +137,8 @@ describe('TUI output of a reply', () => {
       '  ✓ set concurrency=3 and visibility=2m on queue jobs',
     );
     expect(firstRow('queue jobs remove 17')).to.equal('  ✓ deleted message 17 from queue jobs');
-    expect(firstRow('queue jobs delete')).to.equal('  ✓ deleted queue jobs with its messages and settings');
+    expect(renderReply('queue jobs delete', { ...QUEUE_RESULT, deletedJobs: 3 }, 100)[0]).to.contain(
+      '  ✓ deleted queue jobs with its settings and 3 jobs',
+    );
   });
 });
