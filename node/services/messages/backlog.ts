@@ -2,7 +2,7 @@
 
 import { type QueueTotals, StateCounts } from './counts.js';
 import { MessagePage, NEW_RECORD, type StateRecord } from './message-page.js';
-import { STATES } from './state-bits.js';
+import { STATES, stateOf } from './state-bits.js';
 import { StoreContext } from './store-context.js';
 
 /** Locates a message. Valid only until a message is added to or removed from its backlog. */
@@ -51,6 +51,20 @@ export class Backlog {
     page.append(id, body, record, isImmutable);
     this.#firstReadyPageIndex = Math.min(this.#firstReadyPageIndex, this.pages.length - 1);
     this.readyCount += page.readyCount - readyCount;
+    this.#adjustCounts(1, body.length);
+  }
+
+  /** Adds a message with any ID that the backlog does not have. Unlike `append`, it copies up to one page. */
+  insert(id: number, body: Buffer, record: StateRecord): void {
+    const pageIndex = this.#pageIndexOf(id);
+    const page = this.pages[pageIndex];
+    if (page === undefined) {
+      this.append(id, body, record);
+      return;
+    }
+    this.pages.splice(pageIndex, 1, ...page.rebuildWith(id, body, record));
+    this.#firstReadyPageIndex = Math.min(this.#firstReadyPageIndex, pageIndex);
+    if (stateOf(record.bits) === STATES.ready) this.readyCount++;
     this.#adjustCounts(1, body.length);
   }
 

@@ -55,6 +55,7 @@ export class InFlightCounts {
   /** Sessions whose in-flight count has decreased. The code that reads this set must clear it. */
   readonly decreasedSessions = new Set<number>();
   readonly #countBySession = new Map<number, number>();
+  #isMoving = false;
 
   countOf(session: number): number {
     return this.#countBySession.get(session) ?? 0;
@@ -67,6 +68,13 @@ export class InFlightCounts {
     const remaining = this.countOf(from) - 1;
     if (remaining > 0) this.#countBySession.set(from, remaining);
     else this.#countBySession.delete(from);
-    this.decreasedSessions.add(from);
+    if (!this.#isMoving) this.decreasedSessions.add(from);
+  }
+
+  /** Runs `move`, which must add back each in-flight message that it removes, without reporting a decrease. */
+  whileMoving(move: () => void): void {
+    this.#isMoving = true;
+    move();
+    this.#isMoving = false;
   }
 }

@@ -245,6 +245,41 @@ export class MessagePage implements PageSource {
     }
   }
 
+  /** Disposes of this page, and returns one or more new pages with its messages and a further one, in ID order. */
+  rebuildWith(id: number, body: Buffer, record: StateRecord): MessagePage[] {
+    const { context, index } = this;
+    const messages = [...this.messages(), [id, body, record] as const].sort(([a], [b]) => a - b);
+    // Half-full pages leave room, so that repeated insertions do not create a page for each message.
+    const isFull = messages.length > PAGE_MESSAGES_MAX || this.bytes + body.length > ARENA_BYTES_MAX;
+    const perPage_max = isFull ? Math.ceil(messages.length / 2) : messages.length;
+    const pages: MessagePage[] = [];
+    // Replicas differ in page boundaries, so moving the neighbours must not look like the end of their deliveries.
+    context.inFlight.whileMoving(() => {
+      for (let slot = 0; slot < index.slotCount; slot++) if (this.stateAt(slot) !== STATES.removed) this.remove(slot);
+      this.dispose();
+      for (const [messageId, messageBody, messageRecord] of messages) {
+        let page = pages.at(-1);
+        if (!page?.canAppend(messageId, messageBody.length) || page.liveCount === perPage_max) {
+          page = new MessagePage(this.backlogName, messageId, context, this.#counts);
+          pages.push(page);
+        }
+        page.append(messageId, messageBody, messageRecord);
+      }
+    });
+    if (messages.some(([otherId, , { bits }]) => otherId !== id && stateOf(bits) === STATES.ready))
+      for (const page of pages) page.#readySince = this.#readySince;
+    return pages;
+  }
+
+  /** Call before a checkpoint for two pages with the same key. The one with messages overwrites the other's rows. */
+  static resolveKeyConflict(a: MessagePage, b: MessagePage): void {
+    const [live, empty] = a.liveCount > 0 ? [a, b] : [b, a];
+    if (live.liveCount === 0) return;
+    live.#hasStatesRow ||= empty.#hasStatesRow;
+    empty.#storedSlotCount = 0;
+    empty.#hasChangedStates = false;
+  }
+
   /** Disposes of a permanently empty page. Its memory is freed once a checkpoint in progress has written its rows. */
   dispose(): void {
     this.#isDisposed = true;

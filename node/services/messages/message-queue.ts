@@ -74,6 +74,11 @@ export class MessageQueue {
     this.getOrCreateBacklog(priority).append(id, body, record);
   }
 
+  /** Adds a message with an ID that the queue has had before, at that ID's position. Copies the body. */
+  insert(id: number, body: Buffer, priority: number, record: StateRecord): void {
+    this.getOrCreateBacklog(priority).insert(id, body, record);
+  }
+
   getOrCreateBacklog(priority: number): Backlog {
     const isValid = priority <= PRIORITY.highest;
     const existing = isValid ? this.#backlogsByPriority[priority] : this.#invalidPriorityBacklogs?.get(priority);

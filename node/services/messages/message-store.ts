@@ -12,7 +12,7 @@ import { lowestKeyElement } from '../../engine/tables/table.js';
 import { compareStrings } from '../../engine/tables/table-keys.js';
 import type { Backlog } from './backlog.js';
 import type { InFlightCounts, MessageVolume } from './counts.js';
-import type { MessagePage } from './message-page.js';
+import { MessagePage } from './message-page.js';
 import { MessageQueue, parseBacklogName } from './message-queue.js';
 import { PAGE_KEY, type ReadStoredRow, ROW_KIND } from './row-formats.js';
 import { compareTimerKeys, StoreContext, TIMER_CLOCKS, type TimerClock } from './store-context.js';
@@ -173,8 +173,13 @@ export class MessageStore implements RowStore {
   beginCheckpoint(): void {
     if (this.#checkpointPages !== undefined)
       throw new Error('a checkpoint view of the messages began before the previous one was flushed');
-    const pages = [...this.#context.dirtyPages].filter((page) => page.beginCheckpoint());
-    this.#checkpointPages = pages.sort((a, b) => compareStrings(a.backlogName, b.backlogName) || a.baseId - b.baseId);
+    const pages = [...this.#context.dirtyPages].sort(comparePageKeys);
+    // After an insertion, a new page can have the key of a stored page that has not been deleted yet.
+    for (const [i, page] of pages.entries()) {
+      const next = pages[i + 1];
+      if (next !== undefined && comparePageKeys(page, next) === 0) MessagePage.resolveKeyConflict(page, next);
+    }
+    this.#checkpointPages = pages.filter((page) => page.beginCheckpoint());
     this.#nextPageToWrite = 0;
     this.#context.checkpointGeneration++;
     this.#context.dirtyPages = new Set();
@@ -270,6 +275,10 @@ export class MessageStore implements RowStore {
       queue.dispose();
     }
   }
+}
+
+function comparePageKeys(a: MessagePage, b: MessagePage): number {
+  return compareStrings(a.backlogName, b.backlogName) || a.baseId - b.baseId;
 }
 
 function isDueBefore(a: DueSlot, b: DueSlot): boolean {

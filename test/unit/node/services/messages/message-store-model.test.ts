@@ -2,9 +2,11 @@
 
 import { expect } from 'chai';
 import fc from 'fast-check';
+import { NEW_RECORD } from '../../../../../node/services/messages/message-page.js';
 import type { MessageQueue } from '../../../../../node/services/messages/message-queue.js';
 import { MessageStore } from '../../../../../node/services/messages/message-store.js';
 import { markDelivered, STATES, withState } from '../../../../../node/services/messages/state-bits.js';
+import { PRIORITY } from '../../../../../protocol/schema/services/queue-model.js';
 import { comparableRows, FakeMessageStateStore } from '../../../../support/services/fake-message-state-store.js';
 
 /** Changes the state bits of a message. Returns false if the message is not in `state`. */
@@ -25,6 +27,7 @@ type StoreStep =
   | { do: 'append'; queue: string; anyBodyLengths: readonly number[]; skip: number }
   | { do: 'shift'; queue: string; count: number }
   | { do: 'remove'; queue: string; which: readonly number[] }
+  | { do: 'insert'; queue: string; which: readonly number[]; length: number }
   | { do: 'lend'; queue: string; count: number }
   | { do: 'requeue'; queue: string; which: readonly number[] }
   | { do: 'cut' }
@@ -89,6 +92,12 @@ const anySteps = fc.array(
         .tuple(anyQueueName, fc.array(fc.nat(2000), { maxLength: 30 }))
         .map(([to, which]): StoreStep => ({ do: 'requeue', queue: to, which })),
     },
+    {
+      weight: 6,
+      arbitrary: fc
+        .tuple(anyQueueName, fc.array(fc.oneof(fc.nat(2), fc.nat(2000)), { maxLength: 8 }), anyBodyLength)
+        .map(([queue, which, length]): StoreStep => ({ do: 'insert', queue, which, length })),
+    },
     { weight: 5, arbitrary: fc.constant<StoreStep>({ do: 'cut' }) },
     {
       weight: 8,
@@ -126,6 +135,9 @@ class StoreAndModel {
         break;
       case 'remove':
         for (const which of step.which) this.#removeMessage(step.queue, which);
+        break;
+      case 'insert':
+        for (const which of step.which) this.#insert(step.queue, which, step.length);
         break;
       case 'lend':
         for (let i = 0; i < step.count; i++) this.#reserve(step.queue);
@@ -192,6 +204,22 @@ class StoreAndModel {
     this.#modelQueue(name).push({ id, body: Buffer.from(body), deliveries: 0, isReserved: false });
     this.store.getOrCreate(name).append(id, body);
     body.fill(0);
+  }
+
+  /** Inserts a message with an earlier ID, after removing the message that has this ID. */
+  #insert(name: string, which: number, size: number): void {
+    const list = this.#modelQueue(name);
+    const id = (which % 2 === 0 ? list[which % list.length]?.id : undefined) ?? 1 + (which % this.#nextId);
+    this.#nextId = Math.max(this.#nextId, id + 1);
+    this.#hasAppended = true;
+    const others = list.filter((message) => message.id !== id);
+    const inserted = { id, body: Buffer.alloc(size, `${which},`), deliveries: 0, isReserved: false };
+    this.modelQueues.set(
+      name,
+      [...others, inserted].sort((a, b) => a.id - b.id),
+    );
+    this.store.getOrCreate(name).remove(id);
+    this.store.getOrCreate(name).insert(id, inserted.body, PRIORITY.normal, NEW_RECORD);
   }
 
   #removeFirstReady(name: string): void {
