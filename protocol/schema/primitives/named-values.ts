@@ -7,6 +7,31 @@ type FieldTable = Readonly<Record<string, Field<unknown>>>;
 /** One `[name, value]` pair of the table `T`. */
 export type NamedValue<T extends FieldTable> = { [N in keyof T & string]: [N, FieldValue<T[N]>] }[keyof T & string];
 
+/** The values of a list of pairs, by name. */
+export type ValuesByName<P extends readonly [string, unknown]> = {
+  readonly [N in P[0]]?: Extract<P, readonly [N, unknown]>[1] | undefined;
+};
+
+/** The maximum length of a list of named fields. It is fixed, so that all releases accept the same lists. */
+const NAMED_FIELDS_MAX = 64;
+
+/**
+ * Declares the argument or result of an operation to which a later release can add names. A node rejects an unknown
+ * name in an argument, and a client ignores one in a result. If a name is repeated, its last value applies.
+ */
+export function namedFields<T extends FieldTable>(table: T): Field<NamedValue<T>[]> {
+  return namedValues(table, NAMED_FIELDS_MAX);
+}
+
+export function fromPairs<P extends readonly [string, unknown]>(pairs: readonly P[]): ValuesByName<P> {
+  return Object.fromEntries(pairs) as ValuesByName<P>;
+}
+
+/** Leaves out undefined values. */
+export function toPairs<P extends readonly [string, unknown]>(values: ValuesByName<P>): P[] {
+  return Object.entries(values).filter(([, value]) => value !== undefined) as readonly unknown[] as P[];
+}
+
 /** Unlike nested `either` fields, this field finds the type by name, without an exception for each other name. */
 export function namedValues<T extends FieldTable>(table: T, length_max: number): Field<NamedValue<T>[]> {
   const pairs = new Map(Object.entries(table).map(([name, value]) => [name, tuple(oneOf(name), value)]));

@@ -2,6 +2,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { JobOptionValues } from '../../../../protocol/schema/services/job-options.js';
 import type { Effects, Instant, Outcome, Position } from '../../../engine/service.js';
+import type { MessageLocation } from '../../messages/backlog.js';
 import type { JobTables } from './job-table.js';
 
 export type JobKey = readonly [queue: string, id: number];
@@ -40,7 +41,7 @@ export type JobProperty = readonly [name: string, value: unknown];
 export type ServeWaiters = (queue: string) => void;
 
 /**
- * A feature changes a job only through `MessageLifecycle`. The hooks from `onCompleted` to `deliveryPropertiesOf` are
+ * A feature changes a job only through `MessageLifecycle`. The hooks from `onStateChanged` to `deliveryPropertiesOf` are
  * called only for queues that have rows in a job table, so that plain queues do not pay for them.
  */
 export interface JobFeature {
@@ -50,14 +51,16 @@ export interface JobFeature {
   rowBytesOf?(job: NewJob): number;
   /** Called for every new job that can have options. `earlierJobs` are the jobs that the same command has added before. */
   onAdded?(queue: string, id: number, options: AddOptions, at: Instant, earlierJobs: readonly JobKey[]): void;
-  /** The job was acknowledged or dequeued. Its rows are deleted after this call. */
+  /** The job's stored state or priority has changed. One transition can change it several times. */
+  onStateChanged?(queue: string, location: MessageLocation): void;
+  /** The job was acknowledged or dequeued. Its rows are deleted after this call, or when its retention ends. */
   onCompleted?(queue: string, id: number, result: Buffer | null, at: Instant): void;
   /** The job was removed, purged or replaced, or has expired. Its rows are deleted after this call. */
   onDeleted?(queue: string, id: number, at: Instant): void;
   onDead?(queue: string, id: number, at: Instant): void;
   /** The job is ready or delayed again, or its delay has ended. */
   onRequeued?(queue: string, id: number, cause: RequeueCause, at: Instant): void;
-  /** Called once for all dead letters that a command has requeued. */
+  /** Called once for all dead letters or retained completed jobs that a command has requeued. */
   onRedriven?(queue: string, ids: readonly number[], at: Instant): void;
   /** The properties that `queue.work` delivers with the job. Their total size must stay below 16 KiB. */
   deliveryPropertiesOf?(queue: string, id: number): readonly JobProperty[];
@@ -116,6 +119,11 @@ export class JobFeatures {
   onAdded(queue: string, id: number, options: AddOptions, at: Instant, earlierJobs: readonly JobKey[]): void {
     if (options === NO_OPTIONS) return;
     for (const feature of this.#with.onAdded) feature.onAdded(queue, id, options, at, earlierJobs);
+  }
+
+  onStateChanged(queue: string, location: MessageLocation): void {
+    if (this.#tables.hasRowsOf(queue))
+      for (const feature of this.#with.onStateChanged) feature.onStateChanged(queue, location);
   }
 
   onCompleted(queue: string, id: number, result: Buffer | null, at: Instant): void {
@@ -195,6 +203,7 @@ function groupByHook(features: readonly JobFeature[]): FeaturesByHook {
     check: having('check'),
     rowBytesOf: having('rowBytesOf'),
     onAdded: having('onAdded'),
+    onStateChanged: having('onStateChanged'),
     onCompleted: having('onCompleted'),
     onDeleted: having('onDeleted'),
     onDead: having('onDead'),

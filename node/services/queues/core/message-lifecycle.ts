@@ -85,7 +85,7 @@ export class MessageLifecycle extends QueueStores {
     const bits = markDelivered(previousBits, worker === undefined ? STATES.reserved : STATES.taken);
     const { session = 0, visibility_ms = 0 } = worker ?? {};
     const mustConfirm = at.hasTimestamp && worker !== undefined;
-    queue.setState(location, {
+    this.#setState(name, location, {
       bits: mustConfirm ? markUnconfirmed(bits) : bits,
       due:
         worker === undefined
@@ -112,7 +112,7 @@ export class MessageLifecycle extends QueueStores {
   extendDelivery(queue: string, location: MessageLocation, session: number, until: number): void {
     const { bits, holder, expiry } = location.page.recordAt(location.slot);
     this.quarantine.cancelIdleSessionWait(queue, location.id);
-    location.backlog.setState(location, {
+    this.#setState(queue, location, {
       bits: withState(bits, STATES.taken),
       due: until,
       holder: holder || session,
@@ -122,7 +122,7 @@ export class MessageLifecycle extends QueueStores {
 
   /** Returns a message to its position in the queue, immediately or after `delay_ms`, unless it has expired. */
   requeue(queue: string, location: MessageLocation, cause: RequeueCause, delay_ms: number, at: Instant): void {
-    const { id, backlog } = location;
+    const { id } = location;
     const record = location.page.recordAt(location.slot);
     const counted = cause === 'failed' ? incrementFailures(record.bits) : record.bits;
     // A job that a handler has started in time no longer expires.
@@ -133,14 +133,14 @@ export class MessageLifecycle extends QueueStores {
     latencies.stopTiming(queue, id, at.time);
     if (delay_ms > 0) {
       const due = dueTimeAfter(at, delay_ms);
-      backlog.setState(location, { bits: withState(bits, STATES.delayed), due, holder: 0, expiry });
+      this.#setState(queue, location, { bits: withState(bits, STATES.delayed), due, holder: 0, expiry });
     } else if (expiry > 0 && expiry <= at.date) {
       this.expire(queue, location, at);
       return;
     } else {
       const readyBits = withState(bits, STATES.ready);
       const storedBits = cause === 'unconfirmed' ? markUnconfirmed(readyBits) : readyBits;
-      backlog.setState(location, { bits: storedBits, due: expiry, holder: 0, expiry });
+      this.#setState(queue, location, { bits: storedBits, due: expiry, holder: 0, expiry });
       latencies.startTiming(queue, id, at.time);
     }
     this.groupThrottles.holdBack(queue, id, at.date);
@@ -158,7 +158,7 @@ export class MessageLifecycle extends QueueStores {
       ids.push(id);
       const { bits } = location.page.recordAt(location.slot);
       this.deadLetterReasons.remove(queue, id);
-      location.backlog.setState(location, { ...NEW_RECORD, bits: withState(resetFailures(bits), STATES.ready) });
+      this.#setState(queue, location, { ...NEW_RECORD, bits: withState(resetFailures(bits), STATES.ready) });
       this.counts.latencies.startTiming(queue, id, this.messages.time);
       const group = this.groups.groupOf(queue, id);
       if (group === '') continue;
@@ -175,7 +175,7 @@ export class MessageLifecycle extends QueueStores {
   /** Blocks a ready or delayed message. The calling feature must report its reason until it calls `unblock`. */
   block(queue: string, location: MessageLocation): void {
     const record = location.page.recordAt(location.slot);
-    location.backlog.setState(location, {
+    this.#setState(queue, location, {
       ...record,
       bits: withState(record.bits, STATES.delayed),
       due: BLOCKED_DUE_TIME,
@@ -195,7 +195,7 @@ export class MessageLifecycle extends QueueStores {
       return;
     }
     const { bits, expiry } = location.page.recordAt(location.slot);
-    location.backlog.setState(location, { bits: withState(bits, STATES.ready), due: expiry, holder: 0, expiry });
+    this.#setState(queue, location, { bits: withState(bits, STATES.ready), due: expiry, holder: 0, expiry });
     this.counts.latencies.startTiming(queue, id, this.messages.time);
     this.groupThrottles.holdBack(queue, id);
     // The job that ends before the next one of its message group is in the same queue, which the caller serves.
@@ -209,7 +209,24 @@ export class MessageLifecycle extends QueueStores {
     this.quarantine.cancelIdleSessionWait(queue, location.id);
     this.counts.latencies.stopTiming(queue, location.id, this.messages.time);
     const bits = withState(record.bits, STATES.delayed);
-    location.backlog.setState(location, { bits, due, holder: record.holder, expiry: expiry ?? record.expiry });
+    this.#setState(queue, location, { bits, due, holder: record.holder, expiry: expiry ?? record.expiry });
+  }
+
+  /**
+   * Replaces the body or the priority of a job, which keeps its ID and state. The caller must have checked the queue's
+   * capacity. The body is copied. Returns the job's new location, because the call moves other messages too.
+   */
+  rewrite(queue: string, location: MessageLocation, change: { body?: Buffer; priority?: number }): MessageLocation {
+    const { id, page, slot, backlog } = location;
+    const messageQueue = this.messages.getOrCreate(queue);
+    const { body = backlog.bodyOf(page, slot), priority = messageQueue.priorityOf(location) } = change;
+    const record = page.recordAt(slot);
+    messageQueue.removeAt(location);
+    messageQueue.insert(id, body, priority, record);
+    this.quarantine.setPriority(queue, id, priority);
+    const moved = messageQueue.find(id) as MessageLocation;
+    this.features.onStateChanged(queue, moved);
+    return moved;
   }
 
   /** Moves a message to the dead-letter queue. `hasFailed`: its delivery has failed, and was not rejected. */
@@ -219,7 +236,7 @@ export class MessageLifecycle extends QueueStores {
     const bits = withExpiryFlag(hasFailed ? incrementFailures(record.bits) : record.bits, false);
     if (this.events.retentionOf(queue) > 0) this.events.record(queue, id, 'dead', encode(details.reason), at);
     this.quarantine.remove(queue, id);
-    location.backlog.setState(location, { ...NEW_RECORD, bits: withState(bits, STATES.dead) });
+    this.#setState(queue, location, { ...NEW_RECORD, bits: withState(bits, STATES.dead) });
     this.counts.deadLettered++;
     this.counts.latencies.stopTiming(queue, id, this.messages.time);
     this.#advanceGroup(queue, this.groups.leave(queue, id, false));
@@ -306,6 +323,11 @@ export class MessageLifecycle extends QueueStores {
    */
   rateLimiterTime({ rulesVersion, time }: Instant): number {
     return rulesVersion >= RULES_V4 ? time : this.messages.time;
+  }
+
+  #setState(queue: string, location: MessageLocation, record: StateRecord): void {
+    location.backlog.setState(location, record);
+    this.features.onStateChanged(queue, location);
   }
 
   /** Counts a delivery, also against the rate limits of its queue and message group. `time` is for the limit per second. */

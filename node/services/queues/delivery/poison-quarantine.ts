@@ -189,6 +189,11 @@ export class PoisonQuarantine implements JobFeature {
     if (record.awaitsIdleSession) this.#table.put([queue, id], { ...record, awaitsIdleSession: false });
   }
 
+  setPriority(queue: string, id: number, priority: number): void {
+    const record = this.#recordOf(queue, id);
+    if (record !== EMPTY_RECORD) this.#table.put([queue, id], { ...record, priority });
+  }
+
   endIsolation(queue: string, id: number): void {
     const record = this.#recordOf(queue, id);
     if (record.session > 0) this.#table.put([queue, id], { ...record, session: 0, isolatedUntil: 0 });
