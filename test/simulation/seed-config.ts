@@ -40,6 +40,7 @@ export const FEATURE_NAMES = [
   'retries',
   'unique',
   'transactions',
+  'steps',
 ] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 

@@ -27,6 +27,7 @@ import { checkIdleTimers } from './features/idle-check.js';
 import { JobFeatureWorkload } from './features/job-workload.js';
 import { RetryWorkload } from './features/retry-workload.js';
 import { ScheduleWorkload } from './features/schedule-workload.js';
+import { StepWorkload } from './features/step-workload.js';
 import { ThrottleWorkload } from './features/throttle-workload.js';
 import { TransactionWorkload } from './features/transaction-workload.js';
 import { UniqueJobWorkload } from './features/unique-workload.js';
@@ -126,6 +127,7 @@ const FEATURE_WORKLOADS = {
   retries: RetryWorkload,
   unique: UniqueJobWorkload,
   transactions: TransactionWorkload,
+  steps: StepWorkload,
 };
 
 /** The result of a seed that violated no invariant. */

@@ -2,19 +2,24 @@
 
 import { types } from 'node:util';
 import { decodeBody } from '../../encoding/body-value.js';
+import { decode } from '../../encoding/codec.js';
 import { clipText, type FieldValue } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError, type ErrorDetails } from '../../errors.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import { formatReceipt } from '../../schema/receipt.js';
 import type { RequestDestination } from '../../schema/routing.js';
+import type { JobUpdate, JobUpdateField, SavedStateField } from '../../schema/services/job-updates.js';
 import type { AddressedJob } from '../../schema/services/jobs.js';
 import { ACK_STATUS, PRIORITY } from '../../schema/services/queue-model.js';
+import { QUEUE_DEFAULTS } from '../../schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { checkDuration, checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
 import { ACK_POLICY, type CommandPolicy } from '../session/call.js';
 import { emitErrorWarning } from '../session/callbacks.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { callOptionNames } from '../session/option-names.js';
 import { OptionalPromise } from '../session/optional-promise.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { type AckBatcher, type AckResults, isLateAck, toAckError } from './ack-batcher.js';
@@ -29,12 +34,20 @@ import { traceSend } from './job-spans.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { checkJobValueSize } from './results.js';
 import type { RetentionCheck } from './retention-check.js';
+import { checkLogLine, decodeEntries, encodeStateChanges, type SavedState, toSavedState } from './saved-state.js';
 import type { ThrottleOptions } from './throttle-types.js';
 import { checkPauseDuration, isGroupScope } from './throttling.js';
 import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } from './types.js';
 
 type QueueOperations = (typeof QUEUE_SERVICE)['operations'];
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
+const OPTION_NAMES = {
+  log: callOptionNames('message.log'),
+  save: callOptionNames('message.save'),
+  state: callOptionNames('message.state'),
+};
+/** Unlike an ack, a release with changes is not idempotent, so it is not resent in the next session. */
+const RELEASE_POLICY: CommandPolicy = { mustRun: true };
 
 /** A delivered message in wire format: [id, body, delivery, failures, properties if it has any]. */
 export type DeliveryFields = FieldValue<QueueOperations['queue.work']['result']>[number];
@@ -69,6 +82,9 @@ export class Delivery<Job> implements Message<Job> {
   pendingSettlement: Promise<unknown> | undefined;
   readonly #context: QueueContext;
   readonly #deliveryKey: DeliveryKey;
+  readonly #properties: DeliveryFields[4];
+  /** Created lazily, because most handlers use neither state nor steps. */
+  #savedState: Promise<SavedState> | undefined;
   #hasWarned = false;
 
   constructor(context: QueueContext, [id, body, delivery, failures, properties]: DeliveryFields) {
@@ -79,12 +95,34 @@ export class Delivery<Job> implements Message<Job> {
     this.failures = failures;
     this.headers = decodeHeaders(properties);
     this.needsResult = properties?.some(([name]) => name === 'needs_result') ?? false;
+    this.#properties = properties;
     this.#deliveryKey = [id, delivery];
     context.inFlight.add(this.#deliveryKey, context.target);
   }
 
   get target(): RequestDestination {
     return this.#context.target;
+  }
+
+  get queue(): string {
+    return this.target.name;
+  }
+
+  get name(): string | null {
+    return this.#property<string>('name') ?? null;
+  }
+
+  get key(): string | null {
+    return this.#property<string>('key') ?? null;
+  }
+
+  get created_at(): Date | null {
+    const unix_ms = this.#property<number>('created');
+    return unix_ms === undefined ? null : new Date(unix_ms);
+  }
+
+  get max_deliver(): number {
+    return this.#property<number>('max_deliver') ?? QUEUE_DEFAULTS.max_deliver;
   }
 
   get receipt(): string {
@@ -172,6 +210,34 @@ export class Delivery<Job> implements Message<Job> {
     });
   }
 
+  log(line: string, options?: CallOptions): Promise<number> {
+    const append = async () => {
+      const { log_lines = 0 } = await this.sendUpdate({ log: [checkLogLine(line)] }, OPTION_NAMES.log.check(options));
+      return log_lines;
+    };
+    return this.warnIfIgnored('log', append());
+  }
+
+  save(entries: Readonly<Record<string, unknown>>, options?: CallOptions): Promise<void> {
+    const store = async () => {
+      const changes = encodeStateChanges(entries);
+      await this.sendUpdate({ state: changes }, OPTION_NAMES.save.check(options));
+      // A large state that has not been read yet needs no change, because the read will return these entries.
+      if (this.#savedState === undefined && this.#property('state') === null) return;
+      const saved = await this.loadState(options).catch(() => undefined);
+      for (const [name, value] of changes)
+        if (value === null) saved?.state.delete(name);
+        else saved?.state.set(name, value);
+    };
+    return this.warnIfIgnored('save', store());
+  }
+
+  async state<State extends object>(options?: CallOptions): Promise<Partial<State>> {
+    const { state } = await this.loadState(OPTION_NAMES.state.check(options));
+    // The cast is unchecked, because the application declares the type of the state.
+    return decodeEntries(state) as Partial<State>;
+  }
+
   /**
    * Requeues jobs of one queue that no handler has started, so that they can still expire. Resolves when the cluster
    * has responded or the client's timeout has passed, and never rejects.
@@ -233,6 +299,45 @@ export class Delivery<Job> implements Message<Job> {
 
   protected beforeSettling(): void {}
 
+  /** Returns the state that was delivered with the job, or reads it if it was too large for that. */
+  protected loadState(options: CallOptions | undefined): Promise<SavedState> {
+    if (this.#savedState !== undefined) return this.#savedState;
+    const { connection, target } = this.#context;
+    const delivered = this.#property<Buffer | null>('state');
+    const fields =
+      delivered === null
+        ? connection.compatibility.request(target, 'queue.state', [['id', this.id]], options)
+        : Promise.resolve(delivered === undefined ? [] : (decode(delivered) as SavedStateField[]));
+    this.#savedState = fields.then(toSavedState, (error: unknown) => {
+      this.#savedState = undefined;
+      throw error;
+    });
+    return this.#savedState;
+  }
+
+  /** Changes the job unless it was redelivered. A failure does not undo an ack or nack that is under way. */
+  protected async sendUpdate(change: JobUpdate, options: CallOptions | undefined, policy?: CommandPolicy) {
+    const { connection, target } = this.#context;
+    const argument = toPairs<JobUpdateField>({ id: this.id, delivery: this.deliveries, ...change });
+    try {
+      return fromPairs(await connection.compatibility.request(target, 'queue.update', argument, options, policy));
+    } catch (error) {
+      if (!this.isSettleRequested) this.#onError(error);
+      throw error;
+    }
+  }
+
+  /** Applies `change`, which must end the delivery. */
+  protected returnWithUpdate(change: JobUpdate, options: CallOptions): Promise<unknown> {
+    const settling = this.#settle('returned', () => {
+      this.beforeSettling();
+      this.#markSettleRequested();
+      return this.sendUpdate(change, options, RELEASE_POLICY);
+    });
+    this.pendingSettlement = settling;
+    return settling;
+  }
+
   /** Wraps the promise that `method` returns, so that ignored failures cause one process warning per message. */
   protected warnIfIgnored<T>(method: string, call: Promise<T>, onIgnored?: () => void): Promise<T> {
     return OptionalPromise.of(call, (error) => {
@@ -276,6 +381,10 @@ export class Delivery<Job> implements Message<Job> {
         failed(error);
       },
     );
+  }
+
+  #property<T>(name: string): T | undefined {
+    return this.#properties?.find(([other]) => other === name)?.[1] as T | undefined;
   }
 
   #checkAckResult(result: AckResults[number] | undefined): { readonly late: boolean } {

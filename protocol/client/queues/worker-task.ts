@@ -5,7 +5,9 @@ import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { tryAsync } from '../session/arguments.js';
+import { throwInvalid, tryAsync } from '../session/arguments.js';
+import { ACK_POLICY } from '../session/call.js';
+import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import type { AckBatcher } from './ack-batcher.js';
 import { checkVisibility } from './arguments.js';
@@ -14,6 +16,7 @@ import { describeError } from './error-description.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { ProgressReporter } from './progress-reporter.js';
 import { checkJobValueSize, encodeResultError } from './results.js';
+import { StepRunner } from './step-runner.js';
 import type { Task } from './types.js';
 
 /** The visibility timeout of a job without `limit_ms`. The job is still released when its handler or session ends. */
@@ -25,6 +28,12 @@ const EXTEND_RETRY_MS = 3000;
 const DELIVERY_CHECK_TIMEOUT_MS = 30_000;
 /** A worker reports a job timeout itself. If the worker is too busy, the cluster fails the job after this margin. */
 const JOB_TIMEOUT_MARGIN = { fraction: 0.05, ms: 1000 };
+/** The longest delay that a timer supports, so that an ack or a step result effectively never times out. */
+export const ACK_TIMEOUT_MS = 2 ** 31 - 1;
+const NO_TIMEOUT: CallOptions = { timeout_ms: ACK_TIMEOUT_MS };
+
+/** The clients whose cluster has accepted `queue.update`. */
+const clientsWithSteps = new WeakSet<ClusterConnection>();
 
 /** Returns the visibility timeout to request for a job timeout of `limit_ms` (0: no limit), in ms. */
 export function visibilityForJobTimeout(limit_ms: number): number {
@@ -36,6 +45,8 @@ export function visibilityForJobTimeout(limit_ms: number): number {
 export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   /** True if the job was removed from its queue while the handler was running. */
   isRemoved = false;
+  /** True once `sleep()` has requeued the job, which is not a failure. */
+  isSleeping = false;
   readonly #context: QueueContext;
   readonly #acks: AckBatcher;
   readonly #jobTimeout_ms: number;
@@ -47,7 +58,10 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   #jobDeadline_ms = Number.POSITIVE_INFINITY;
   /** The monotonic time until which the message cannot be redelivered to another worker. */
   #reservedUntil_ms = Number.NEGATIVE_INFINITY;
-  #rejectOnTimeout: ((error: ConcordError) => void) | undefined;
+  #resolveAttempt: ((result: undefined) => void) | undefined;
+  #rejectAttempt: ((error: unknown) => void) | undefined;
+  /** Created lazily, because most handlers have no steps. */
+  #steps: StepRunner | undefined;
   /** Created lazily, because most handlers report no progress. */
   #progressReporter: ProgressReporter | undefined;
   #lastProgressReport: { readonly sent: Promise<void>; readonly returned: Promise<void> } | undefined;
@@ -83,15 +97,64 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     return this.#abortReason !== undefined && this.#abortController !== undefined;
   }
 
-  /** Returns the handler's result, or rejects at the job timeout even if the handler is still running. */
-  withTimeout(result: unknown): unknown {
-    if (this.#jobTimeout_ms === 0) return result;
-    return Promise.race([
-      result,
-      new Promise((_, reject) => {
-        this.#rejectOnTimeout = reject;
-      }),
-    ]);
+  /** Returns the handler's result. The job timeout or a sleep ends the attempt even if the handler is still running. */
+  untilAttemptEnds(result: unknown): unknown {
+    if (typeof (result as Partial<PromiseLike<unknown>> | null | undefined)?.then !== 'function') return result;
+    return new Promise((resolve, reject) => {
+      this.#resolveAttempt = resolve;
+      this.#rejectAttempt = reject;
+      Promise.resolve(result).then(resolve, reject);
+    });
+  }
+
+  step<T>(name: string, run: () => T | PromiseLike<T>): Promise<T> {
+    return this.#ensureSteps().step(name, run);
+  }
+
+  sleep(name: string, ms: number): Promise<void> {
+    return this.#ensureSteps().sleep(name, ms);
+  }
+
+  /** Settles when every `sleep()` of the handler is skipped or stored. Undefined if there was none. */
+  get pendingSleeps(): Promise<unknown> | undefined {
+    return this.#steps?.pendingSleeps;
+  }
+
+  /** Reports the handler's error. A job whose step result cannot be stored is not retried, which would repeat the step. */
+  fail(error: unknown): Promise<unknown> {
+    if (!this.#steps?.isResultError(error)) return this.nack({ error });
+    return this.reject(error as Error).catch(() => (this.isUndecided ? this.nack({ error }) : undefined));
+  }
+
+  #ensureSteps(): StepRunner {
+    const { connection } = this.#context;
+    this.#steps ??= new StepRunner({
+      loadState: () => this.loadState(NO_TIMEOUT),
+      checkActive: () => {
+        // After reading `signal`, the worker does not ack the job even if the handler catches the error.
+        if (this.isAborted) throw this.signal.reason;
+        if (this.finalState === 'lost')
+          throw new ConcordError('STALE_RECEIPT', `message ${this.id} was redelivered or removed`);
+        if (!this.isUndecided) throwInvalid(`cannot run a step or sleep: the attempt of message ${this.id} has ended`);
+      },
+      checkSupport: async () => {
+        if (clientsWithSteps.has(connection)) return;
+        await this.sendUpdate({}, NO_TIMEOUT, ACK_POLICY);
+        clientsWithSteps.add(connection);
+      },
+      storeResult: (name, result) => this.sendUpdate({ steps: [[name, result]] }, NO_TIMEOUT, ACK_POLICY),
+      release: async (sleeps, release_ms) => {
+        await this.returnWithUpdate({ sleeps, release_ms }, NO_TIMEOUT);
+        this.isSleeping = true;
+      },
+      endAttempt: (outcome) =>
+        void outcome.then(
+          () => this.#resolveAttempt?.(undefined),
+          (error: unknown) => this.#rejectAttempt?.(error),
+        ),
+      nextIteration: () => new Promise((resolve) => connection.timers.defer(resolve)),
+    });
+    return this.#steps;
   }
 
   /** Acks the job after its handler has returned. Exactly one of `done` and `failed` is called, with no timeout. */
@@ -226,7 +289,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
         `the handler of message ${this.id} did not finish within ${this.#jobTimeout_ms} ms (\`limit_ms\`)`,
       );
       this.abort(error);
-      this.#rejectOnTimeout?.(error);
+      this.#rejectAttempt?.(error);
       return;
     }
     try {

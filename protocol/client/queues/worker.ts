@@ -23,7 +23,7 @@ import { shutdownSignals } from './shutdown-signals.js';
 import type { Handler, WorkerCloseOptions, WorkerState, WorkFailure, WorkOptions, WorkProgress } from './types.js';
 import { warnOfFailure } from './work-failures.js';
 import type { ControlledWorker } from './worker-handle.js';
-import { visibilityForJobTimeout, WorkerTask } from './worker-task.js';
+import { ACK_TIMEOUT_MS, visibilityForJobTimeout, WorkerTask } from './worker-task.js';
 import { WaitingHandlers, WorkerPause } from './worker-waits.js';
 
 // Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
@@ -31,8 +31,6 @@ const { queueMicrotask } = globalThis;
 
 const DEFAULT_DRAIN_MS = 25_000;
 const JOB_TIMEOUT_MS_MIN = 1000;
-/** The longest delay that a timer supports, so that an ack effectively never times out. */
-const ACK_TIMEOUT_MS = 2 ** 31 - 1;
 /** Prefetched jobs run back to back for at most this long. The worker then yields to the event loop and sends acks. */
 const PREFETCH_BURST_MS = 1;
 /** The maximum of `concurrency` and of `prefetch`. */
@@ -387,6 +385,8 @@ export class QueueWorker<Job> implements ControlledWorker {
     this.#running.add(task);
     try {
       const result = await this.#callHandler(task);
+      // The handler may have called `sleep()` without awaiting it.
+      if (task.pendingSleeps !== undefined) await task.untilAttemptEnds(task.pendingSleeps);
       // The client has closed and requeued the message, which may be why the handler returned.
       if (!this.#running.has(task)) return;
       // A handler that saw its signal aborted may have returned without finishing the job.
@@ -414,7 +414,7 @@ export class QueueWorker<Job> implements ControlledWorker {
   #callHandler(task: WorkerTask<Job>): unknown {
     const { connection } = this.#context;
     const { telemetry } = connection.settings;
-    const call = () => task.withTimeout(this.#handler(task.body, task));
+    const call = () => task.untilAttemptEnds(this.#handler(task.body, task));
     return telemetry === undefined ? call() : traceProcess(telemetry, connection, task, call);
   }
 
@@ -462,6 +462,7 @@ export class QueueWorker<Job> implements ControlledWorker {
   /** Records the outcome of a job whose handler has returned, once the cluster has responded. */
   #onSettled(task: WorkerTask<Job>): void {
     if (task.finalState === 'done') this.#doneCount++;
+    else if (task.isSleeping) task.abort(cancelledError('the job sleeps, and continues in a later delivery'));
     else if (!task.isThrottled) this.#failedCount++;
     // The handler continued after its signal was aborted, and another worker may run the same job again.
     if (task.finalState === 'lost')
@@ -484,7 +485,7 @@ export class QueueWorker<Job> implements ControlledWorker {
     if (this.#fetcher.isStopped && task.isAborted && task.isSettleRequested && task.finalState !== 'lost') return;
     this.#failedCount++;
     // The handler may have thrown without awaiting its own `nack()` or `reject()`.
-    const settling = task.isUndecided ? task.nack({ error }) : task.pendingSettlement;
+    const settling = task.isUndecided ? task.fail(error) : task.pendingSettlement;
     if (settling !== undefined) await this.#trackRequeue(settling);
     const { nackResult } = task;
     this.#reportFailure(nackResult === undefined ? { error, task } : { error, task, outcome: nackResult });

@@ -61,7 +61,15 @@ export const FALLBACKS: { readonly [N in OperationName]?: Fallback<N> } = {
     // `queue.consume` cannot request 0 jobs, and does not mark the children of flows.
     if (limit === 0) return await send('queue.ack', [[], []]).then(() => []);
     const messages = await send('queue.consume', [limit, wait_ms, visibility_ms, false]);
-    return mayHaveFlows ? messages.map((message) => [...message, [['needs_result', true]]]) : messages;
+    if (!mayHaveFlows) return messages;
+    // Nor does it deliver saved state, which a handler must then read.
+    return messages.map((message) => [
+      ...message,
+      [
+        ['needs_result', true],
+        ['state', null],
+      ],
+    ]);
   },
   async 'queue.clear'([state, cursor], { send }) {
     if (state === 'blocked') return [0, 0];

@@ -146,6 +146,18 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'TTL after a change of the expiry',
     ],
   },
+  steps: {
+    seeds: [154],
+    checks: [
+      'stored step',
+      'skipped step',
+      'delivery after a sleep',
+      'finished job with steps',
+      'redriven job with steps',
+      'changed job with steps',
+      'log of a job',
+    ],
+  },
   users: {
     seeds: [207, 248],
     checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],

@@ -43,6 +43,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
   'Job results and events': ['result', 'events'],
   Schedules: ['schedule', 'schedules', 'unschedule'],
   Flows: ['flow', 'children'],
+  'Job state and logs': ['job-update', 'job-log'],
   'Locks and semaphores': [
     'acquire',
     'try',

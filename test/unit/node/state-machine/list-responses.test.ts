@@ -41,6 +41,8 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'schedule.list',
   'queue.get',
   'queue.completed',
+  'queue.state',
+  'queue.logs',
   'lock.find',
   'member.list',
   'member.page',

@@ -19,6 +19,7 @@ describe('jobs with random combinations of all options', function () {
     expect([...covered], 'add a new option to OPTION_VALUES').to.include.members(Object.keys(JOB_OPTIONS));
     expect([...covered]).to.include.members(['completed', 'removed', 'purged', 'expired', 'replaced']);
     expect([...covered]).to.include.members(['queue.clear', 'queue.empty', 'queue.redrive_page', 'queue.retry_many']);
+    expect([...covered]).to.include('queue.update');
   });
 
   it('break these guarantees under the rules of 0.3.0', () => {

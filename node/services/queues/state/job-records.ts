@@ -1,0 +1,147 @@
+/** Stores the saved state and the log of jobs. Both stay until the job is deleted, so redrives need no code. */
+import { decode, encode } from '../../../../protocol/encoding/codec.js';
+import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import {
+  JOB_UPDATE_SERVICE,
+  type JobUpdate,
+  type SavedStateField,
+} from '../../../../protocol/schema/services/job-updates.js';
+import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+import { queueFullError } from '../core/capacity.js';
+import type { JobFeature, JobProperty } from '../core/job-feature.js';
+import type { JobTables } from '../core/job-table.js';
+import { saturatingAdd } from '../core/message-lifecycle.js';
+import { JobBlobs } from './job-blobs.js';
+
+const { job_state_bytes_max, job_state_entries_max, job_log_lines_max, job_log_bytes_max } = JOB_UPDATE_SERVICE.limits;
+
+/** The new values of a job. An absent value stays unchanged, and null deletes it. */
+export interface RecordChange {
+  readonly state?: Buffer | null | undefined;
+  readonly log?: Buffer | null | undefined;
+  readonly lineCount?: number | undefined;
+}
+
+export class JobRecords implements JobFeature {
+  readonly #jobTables: JobTables;
+  /** Each value is an encoded result of `queue.state`. */
+  readonly #states: JobBlobs;
+  /** Each value is an encoded list of lines. */
+  readonly #logs: JobBlobs;
+
+  constructor(tables: Tables, jobTables: JobTables) {
+    this.#jobTables = jobTables;
+    this.#states = new JobBlobs(tables, jobTables, 'queues.states');
+    this.#logs = new JobBlobs(tables, jobTables, 'queues.logs');
+  }
+
+  stateOf(queue: string, id: number): SavedStateField[] {
+    return decodeList(this.#states.get(queue, id));
+  }
+
+  linesOf(queue: string, id: number): string[] {
+    return decodeList(this.#logs.get(queue, id));
+  }
+
+  /** Computes what `update` changes in the state and the log, or returns an error response if it exceeds a limit. */
+  prepare(queue: string, id: number, update: JobUpdate, at: Instant): RecordChange | Outcome {
+    const changesState = (update.state ?? update.steps ?? update.sleeps) !== undefined;
+    const fields = changesState ? changeState(this.stateOf(queue, id), update, at) : undefined;
+    const state = fields && encodeList(fields);
+    const excess = fields && describeExcess(fields, state?.length ?? 0);
+    if (excess !== undefined)
+      return rejection('TOO_BIG', `cannot save the state of job ${id} of queue ${queue}: ${excess}`, { queue, id });
+    const changesLog = (update.log ?? update.keep_lines) !== undefined;
+    const lines = changesLog ? changeLog(this.linesOf(queue, id), update) : undefined;
+    const log = lines && encodeList(lines);
+    const growth =
+      (state === undefined ? 0 : this.#states.growthOf(queue, id, state)) +
+      (log === undefined ? 0 : this.#logs.growthOf(queue, id, log));
+    if (growth <= 0 || this.#jobTables.hasCapacity(growth)) return { state, log, lineCount: lines?.length };
+    return queueFullError(
+      queue,
+      `cannot update job ${id} of queue ${queue}: the shard's job data has reached its limit of ${this.#jobTables.bytes_max} bytes; complete or remove jobs`,
+    );
+  }
+
+  apply(queue: string, id: number, { state, log }: RecordChange): void {
+    if (state !== undefined) this.#states.set(queue, id, state);
+    if (log !== undefined) this.#logs.set(queue, id, log);
+  }
+
+  /** Deletes a job's step results and sleeps, so that its next delivery runs all steps. Its state entries stay. */
+  clearSteps(queue: string, id: number): void {
+    this.#states.set(queue, id, encodeList(this.stateOf(queue, id).filter(([name]) => name === 'state')));
+  }
+
+  deliveryPropertiesOf(queue: string, id: number): JobProperty[] {
+    const state = this.#states.getIfSmall(queue, id);
+    return state === undefined ? [] : [['state', state]];
+  }
+
+  describe(queue: string, id: number): JobProperty[] {
+    // A job's details already have a field `state`.
+    return this.stateOf(queue, id).map(([name, entries]) => [name === 'state' ? 'saved_state' : name, entries]);
+  }
+
+  deadline(): number {
+    return this.#states.hasDiscarded || this.#logs.hasDiscarded ? 0 : Number.POSITIVE_INFINITY;
+  }
+
+  advance(at: Instant): void {
+    this.#states.deleteDiscarded(at);
+    this.#logs.deleteDiscarded(at);
+  }
+}
+
+function changeState(current: SavedStateField[], update: JobUpdate, { wall = 0 }: Instant): SavedStateField[] {
+  const { state, steps, sleeps } = fromPairs(current);
+  const wakeTime = saturatingAdd(wall, update.release_ms ?? 0);
+  const newSleeps = update.sleeps?.map((name) => [name, wakeTime] as const);
+  const fields: SavedStateField[] = [
+    ['state', changeEntries(state, update.state)],
+    ['steps', changeEntries(steps, update.steps)],
+    ['sleeps', changeEntries(sleeps, newSleeps)],
+  ];
+  return fields.filter(([, entries]) => entries.length > 0);
+}
+
+function changeEntries<V>(
+  current: readonly (readonly [string, V])[] = [],
+  changes: readonly (readonly [string, V | null])[] = [],
+): [string, V][] {
+  const entries = new Map(current);
+  for (const [name, value] of changes)
+    if (value === null) entries.delete(name);
+    else entries.set(name, value);
+  return [...entries];
+}
+
+function describeExcess(fields: readonly SavedStateField[], size: number): string | undefined {
+  const [name, entries] = fields.find(([, { length }]) => length > job_state_entries_max.value) ?? [];
+  if (entries !== undefined)
+    return `it would have ${entries.length} entries in \`${name}\` (maximum: ${job_state_entries_max.value}); split the work into several jobs`;
+  if (size <= job_state_bytes_max.value) return undefined;
+  return `it would have ${size} bytes with its step results (maximum: ${job_state_bytes_max.value}); store large data in a file or cache key`;
+}
+
+/** Appends lines, and drops the oldest lines that exceed `keep_lines` or a limit. */
+function changeLog(current: string[], { log = [], keep_lines = job_log_lines_max.value }: JobUpdate): string[] {
+  const lines = current.concat(log);
+  const firstAllowed = Math.max(0, lines.length - Math.min(keep_lines, job_log_lines_max.value));
+  let first = lines.length;
+  for (let size = 0; first > firstAllowed; first--) {
+    size += Buffer.byteLength(lines[first - 1] as string);
+    if (size > job_log_bytes_max.value) break;
+  }
+  return lines.slice(first);
+}
+
+function encodeList(items: readonly unknown[]): Buffer | null {
+  return items.length === 0 ? null : encode(items);
+}
+
+function decodeList<T>(blob: Buffer | undefined): T[] {
+  return blob === undefined ? [] : (decode(blob) as T[]);
+}

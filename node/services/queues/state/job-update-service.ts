@@ -1,0 +1,169 @@
+/** Handles `queue.update`, and the reads of a job's saved state and log. */
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../../protocol/schema/services/job-updates.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import {
+  type GroupResourceUsage,
+  type GroupService,
+  type Handlers,
+  type Instant,
+  type Outcome,
+  rejection,
+} from '../../../engine/service.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import { isUnconfirmed, STATES, stateOf } from '../../messages/state-bits.js';
+import { queueFullError } from '../core/capacity.js';
+import {
+  checkAndCountReceipt,
+  encodeResult,
+  type QueueCommandContext,
+  receiptError,
+  withQueueName,
+} from '../core/commands.js';
+import { rejectChange, rejectMissingJob } from '../core/job-errors.js';
+import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { RESPONSE_BYTES_MAX } from '../core/queries.js';
+import { releaseJob } from '../delivery/settlement.js';
+import type { ShardQueueService } from '../queues.js';
+import { SMALL_BLOB_BYTES_MAX } from './job-blobs.js';
+import type { JobRecords, RecordChange } from './job-records.js';
+
+export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE> {
+  readonly declaration = JOB_UPDATE_SERVICE;
+  readonly handlers: Handlers<typeof JOB_UPDATE_SERVICE>;
+  readonly #lifecycle: MessageLifecycle;
+  readonly #records: JobRecords;
+
+  constructor(queues: ShardQueueService) {
+    this.#lifecycle = queues.lifecycle;
+    this.#records = queues.records;
+    this.handlers = {
+      'queue.update': queues.wrapHandler((fields, context) => this.#update(fromPairs(fields), context)),
+      'queue.state': withQueueName((fields, queue, now) => {
+        const { id = 0 } = fromPairs(fields);
+        return (
+          this.#checkJobExists('read the state of', queue, id, now) ?? encodeResult(this.#records.stateOf(queue, id))
+        );
+      }),
+      'queue.logs': withQueueName((fields, queue, now) => this.#readLog(fields, queue, now)),
+    };
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    return {};
+  }
+
+  #checkJobExists(verb: string, queue: string, id: number, at: Instant): Outcome | undefined {
+    if (id === 0) return rejection('INVALID', `cannot ${verb} a job of queue ${queue}: \`id\` is missing`);
+    const location = this.#lifecycle.locate(queue, id);
+    const exists = location !== undefined && location.page.stateAt(location.slot) !== STATES.reserved;
+    return exists ? undefined : rejectMissingJob(this.#lifecycle, verb, queue, id, at);
+  }
+
+  #readLog(fields: ArgumentOf<'queue.logs'>, queue: string, now: Instant): Outcome {
+    const { id = 0, offset = 0, most = Number.POSITIVE_INFINITY, reverse } = fromPairs(fields);
+    const missing = this.#checkJobExists('read the log of', queue, id, now);
+    if (missing !== undefined) return missing;
+    const lines = this.#records.linesOf(queue, id);
+    if (reverse) lines.reverse();
+    return encodeResult([
+      ['lines', lines.slice(offset, offset + most)],
+      ['total', lines.length],
+    ]);
+  }
+
+  #update(update: JobUpdate, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+    const { id = 0, delivery = 0 } = update;
+    const problem = describeConflict(update);
+    if (problem !== undefined) return rejection('INVALID', `cannot update job ${id} of queue ${queue}: ${problem}`);
+    if (endsDelivery(update) && this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery)) serveWaiters(queue);
+    const invalid = this.#checkJobExists('update', queue, id, at) ?? this.#checkReceipt(queue, id, update);
+    if (invalid !== undefined) return invalid;
+    const change = this.#records.prepare(queue, id, update, at);
+    if ('form' in change) return change;
+    const location = this.#lifecycle.locate(queue, id);
+    if (location !== undefined) {
+      const full =
+        this.#checkCapacity(queue, location, update, at) ?? this.#checkDeliverySize(queue, location, update, change);
+      if (full !== undefined) return full;
+    } else if ((update.body ?? update.priority) !== undefined)
+      return rejectChange(this.#lifecycle, 'update', queue, id, at);
+    // The state comes first, because ending the delivery can delete the job or deliver it again.
+    this.#records.apply(queue, id, change);
+    if (location !== undefined) this.#changeMessage(queue, location, update, at);
+    serveWaiters(queue);
+    return encodeResult(change.lineCount === undefined ? [] : [['log_lines', change.lineCount]]);
+  }
+
+  /** A worker can write until the job is redelivered, so that a step that ends after its attempt is still stored. */
+  #checkReceipt(queue: string, id: number, update: JobUpdate): Outcome | undefined {
+    const { delivery } = update;
+    if (delivery === undefined) return undefined;
+    const status = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
+    const isInFlight = status.location?.page.stateAt(status.location.slot) === STATES.taken;
+    const invalid = receiptError(queue, id, status);
+    if (invalid !== undefined || isInFlight || !endsDelivery(update)) return invalid;
+    const message = `stale receipt: delivery ${delivery} of message ${id} of queue ${queue} is no longer in flight`;
+    return rejection('STALE_RECEIPT', message, { queue, id, delivery });
+  }
+
+  #checkCapacity(queue: string, { page, slot }: MessageLocation, update: JobUpdate, at: Instant): Outcome | undefined {
+    const { capacity } = this.#lifecycle;
+    const { body, reject } = update;
+    const tooBig = body && capacity.checkBodySize(body);
+    if (tooBig !== undefined) return tooBig;
+    const length = body?.length ?? page.lengthAt(slot);
+    const growth = length - page.lengthAt(slot);
+    if (reject === undefined && growth <= 0) return undefined;
+    if (reject === undefined && page.stateAt(slot) !== STATES.dead)
+      return capacity.checkAdd(queue, { messages: 0, bytes: growth }, at);
+    if (capacity.canAddDeadLetter(queue, reject === undefined ? growth : length)) return undefined;
+    return queueFullError(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
+  }
+
+  /**
+   * Until a worker confirms a response, a retry rebuilds it from the current jobs. A response starts with at most half a
+   * frame, so the worker's changed jobs can share the other half. A receipt proves that the response has arrived.
+   */
+  #checkDeliverySize(
+    queue: string,
+    { id, page, slot }: MessageLocation,
+    { delivery, body }: JobUpdate,
+    { state }: RecordChange,
+  ): Outcome | undefined {
+    const { bits, holder } = page.recordAt(slot);
+    if (delivery !== undefined || !(body || state) || !isUnconfirmed(bits) || stateOf(bits) !== STATES.taken)
+      return undefined;
+    const size = (body?.length ?? 0) + Math.min(state?.length ?? 0, SMALL_BLOB_BYTES_MAX);
+    if (size * this.#lifecycle.messages.inFlight.countOf(holder) <= RESPONSE_BYTES_MAX) return undefined;
+    const message = `cannot update job ${id} of queue ${queue}: it is being delivered to a worker; retry in a few seconds`;
+    return rejection('WRONG_STATE', message, { queue, id, state: 'taken' });
+  }
+
+  #changeMessage(queue: string, current: MessageLocation, update: JobUpdate, at: Instant): void {
+    const lifecycle = this.#lifecycle;
+    const { delivery, body, priority, release_ms, reject } = update;
+    const change = { ...(body && { body }), ...(priority !== undefined && { priority }) };
+    const location = (body ?? priority) === undefined ? current : lifecycle.rewrite(queue, current, change);
+    const { bits } = location.page.recordAt(location.slot);
+    if (release_ms !== undefined) releaseJob(lifecycle, queue, location, release_ms, at, true);
+    else if (reject !== undefined)
+      lifecycle.deadLetter(queue, location, { reason: reject[0], stack: reject[1] }, false, at);
+    // A rebuilt response also contains the jobs that were requeued unconfirmed. This takes the job out of it.
+    else if (delivery === undefined && stateOf(bits) === STATES.ready && isUnconfirmed(bits))
+      lifecycle.requeue(queue, location, 'unstarted', 0, at);
+  }
+}
+
+function endsDelivery({ release_ms, reject }: JobUpdate): boolean {
+  return (release_ms ?? reject) !== undefined;
+}
+
+function describeConflict(update: JobUpdate): string | undefined {
+  const { delivery, priority = PRIORITY.normal, release_ms, sleeps, reject } = update;
+  if (priority > PRIORITY.highest) return `\`priority\` must be ${PRIORITY.lowest} to ${PRIORITY.highest}`;
+  if (release_ms !== undefined && reject !== undefined) return 'set only one of `release_ms` and `reject`';
+  if (sleeps !== undefined && release_ms === undefined) return '`sleeps` needs `release_ms`';
+  return endsDelivery(update) && delivery === undefined ? '`release_ms` and `reject` need `delivery`' : undefined;
+}

@@ -1,0 +1,64 @@
+/** The methods that change a stored job and read its log. */
+import { encodeValue } from '../../encoding/user-value.js';
+import type { ArgumentOf } from '../../schema/operations.js';
+import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
+import type { RequestDestination } from '../../schema/routing.js';
+import type { JobUpdateField } from '../../schema/services/job-updates.js';
+import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import type { Compatibility } from '../session/compatibility.js';
+import { CALL_KEYS, type KeysOf, OptionNames } from '../session/option-names.js';
+import { checkInteger, checkMessageId, checkPriority } from './arguments.js';
+import { encodeStateChanges } from './saved-state.js';
+import type { JobChange, JobLog, JobLogOptions, JobUpdates } from './step-types.js';
+
+const U32_MAX = 2 ** 32 - 1;
+const UPDATE_KEYS: KeysOf<JobChange> = { body: true, priority: true, state: true, ...CALL_KEYS };
+const UPDATE_NAMES = new OptionNames('queue.update', UPDATE_KEYS, {
+  data: 'body',
+  delay: 'reschedule(id, { delay_ms })',
+});
+const LOG_KEYS: KeysOf<JobLogOptions> = { n: true, offset: true, reverse: true, ...CALL_KEYS };
+const LOG_NAMES = new OptionNames('queue.logs', LOG_KEYS, { start: 'offset', end: 'n', limit: 'n', asc: 'reverse' });
+
+export class RemoteJobUpdates<Job> implements JobUpdates<Job> {
+  readonly #compatibility: Compatibility;
+  readonly #destination: () => RequestDestination;
+
+  constructor(compatibility: Compatibility, target: () => RequestDestination) {
+    this.#compatibility = compatibility;
+    this.#destination = target;
+  }
+
+  readonly update = async (id: number, change: JobChange<Job>): Promise<void> => {
+    // An unknown key is probably a field of the new body, which would be lost.
+    const { body, priority, state, ...options } = UPDATE_NAMES.checkExact(checkOptions(change));
+    const changes = toPairs<JobUpdateField>({
+      body: body === undefined ? undefined : encodeValue(body),
+      priority: priority === undefined || priority === null ? undefined : checkPriority(priority),
+      state: state === undefined || state === null ? undefined : encodeStateChanges(state),
+    });
+    if (changes.length === 0) throwInvalid('queue.update() takes (id, { body, priority, state }): set at least one');
+    await this.#compatibility.request(
+      this.#destination(),
+      'queue.update',
+      [['id', checkMessageId(id)], ...changes],
+      options,
+    );
+  };
+
+  readonly logs = async (id: number, rawOptions?: JobLogOptions): Promise<JobLog> => {
+    const { n, offset, reverse, ...options } = checkOptions(LOG_NAMES.check(rawOptions));
+    if (typeof (reverse ?? false) !== 'boolean')
+      throwInvalid(`\`reverse\` must be a boolean, got ${describeValue(reverse)}`);
+    const argument: ArgumentOf<'queue.logs'> = [
+      ['id', checkMessageId(id)],
+      ['offset', checkInteger('`offset`', offset ?? 0, 0, U32_MAX)],
+      ['most', checkInteger('`n`', n ?? U32_MAX, 0, U32_MAX)],
+      ['reverse', reverse ?? false],
+    ];
+    const { lines = [], total = 0 } = fromPairs(
+      await this.#compatibility.request(this.#destination(), 'queue.logs', argument, options),
+    );
+    return { lines, total };
+  };
+}

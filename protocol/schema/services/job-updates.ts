@@ -1,0 +1,111 @@
+/** Declares the operations that change a stored job, and those that read its saved state and its log. */
+
+import { type FieldValue, flag, list, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { clamped, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
+import { fromPairs, namedFields, type ValuesByName } from '../primitives/named-values.js';
+import { formatExactMs } from './command-format.js';
+import { body, delay_ms, delivery, id, priority, reason, stackTrace } from './queue-fields.js';
+import {
+  QUEUE_LIMIT_DECLARATIONS,
+  QUEUE_NAMING,
+  QUEUE_READ_ACCESS,
+  QUEUE_WRITE_ACCESS,
+  queuePrefix,
+} from './queue-model.js';
+import { command, limit, read } from './service.js';
+
+const limits = {
+  job_state_bytes_max: limit(
+    256 << 10,
+    'Total encoded size of the state entries, step results and sleeps of one job, with their names. One value can have up to `job_value_bytes_max`. Error: `TOO_BIG`.',
+  ),
+  job_state_entries_max: limit(
+    1000,
+    'State entries of one job. Its step results and its sleeps each have a separate limit of the same size. Error: `TOO_BIG`.',
+  ),
+  job_log_lines_max: limit(1000, 'Lines in the log of one job. At the limit, the oldest lines are dropped.'),
+  job_log_bytes_max: limit(
+    128 << 10,
+    'Total size of the lines in the log of one job, in UTF-8. At the limit, the oldest lines are dropped.',
+  ),
+  job_log_line_length_max: limit(16_384, 'Length of one line in the log of a job.'),
+};
+
+const { value: ENTRIES_MAX } = limits.job_state_entries_max;
+const { value: LINES_MAX } = limits.job_log_lines_max;
+const entryName = ranged('name', text(LIMITS.name_length_max), 1, LIMITS.name_length_max);
+const entryValue = opaqueBytes('value', QUEUE_LIMIT_DECLARATIONS.job_value_bytes_max.value);
+const ENTRIES = list(tuple(entryName, entryValue), ENTRIES_MAX);
+const ENTRY_CHANGES = list(tuple(entryName, orNull(entryValue)), ENTRIES_MAX);
+const LINES = list(text(limits.job_log_line_length_max.value), LINES_MAX);
+
+const UPDATE = namedFields({
+  id,
+  delivery,
+  body,
+  priority,
+  state: ENTRY_CHANGES,
+  steps: ENTRY_CHANGES,
+  log: LINES,
+  keep_lines: clamped('keep_lines', u32, LINES_MAX),
+  release_ms: delay_ms,
+  sleeps: list(entryName, ENTRIES_MAX),
+  reject: tuple(reason, stackTrace),
+});
+const SAVED_STATE = namedFields({ state: ENTRIES, steps: ENTRIES, sleeps: list(tuple(entryName, u53), ENTRIES_MAX) });
+
+export type JobUpdateField = FieldValue<typeof UPDATE>[number];
+export type JobUpdate = ValuesByName<JobUpdateField>;
+export type SavedStateField = FieldValue<typeof SAVED_STATE>[number];
+
+export const JOB_UPDATE_SERVICE = {
+  home: 'shard',
+  limits,
+  metrics: {},
+  operations: {
+    'queue.update': command(226, {
+      since: 5,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      // As with `queue.finish`, a small change is accepted even if disks are nearly full, so that jobs can finish.
+      grows: (argument) => argument.length > 1024,
+      argument: UPDATE,
+      result: namedFields({ log_lines: u32 }),
+      description:
+        'Changes one job, all or nothing. Argument: `[[name, value]...]`. `id`: the job ID (required). `delivery`: a delivery number; the command fails with `STALE_RECEIPT` if the job was redelivered since. `body`, `priority`: the new values. `state`, `steps`: `[[name, value, or nil to delete it]...]`, for the state entries and the step results of the job. `log`: lines to append to the log of the job. `keep_lines`: how many of the newest lines the log keeps after that (0 clears it). The following names end the delivery, which must be in flight. `release_ms`: requeues the job after this delay, without counting a failure. `sleeps`: with `release_ms`, the names under which the end of that delay is stored. `reject`: `[reason, stack trace]`, which moves the job to the dead-letter queue. Result: `[[name, value]...]`, with `log_lines`, the new number of lines, if `log` or `keep_lines` was given. Fails with `NOT_FOUND` if the job is unknown, with `TOO_BIG` or `QUEUE_FULL` at a limit, and with `WRONG_STATE` if a job would become too large for a delivery that its worker has not confirmed yet. `queue.work` delivers a job that has state entries, step results or sleeps with the property `state`: the result of `queue.state` encoded as bytes, or nil if it has more than 4,096 bytes.',
+      text: (fields, queue) => {
+        const { id: jobId = 0, delivery: number, release_ms, reject, ...changes } = fromPairs(fields);
+        const words = [`update ${jobId}${number === undefined ? '' : `.${number}`}`, ...Object.keys(changes)];
+        if (release_ms !== undefined) words.push(`--release ${formatExactMs(release_ms)}`);
+        if (reject !== undefined) words.push('--reject');
+        return queuePrefix(queue) + words.join(' ');
+      },
+    }),
+    'queue.state': read(227, {
+      since: 5,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_READ_ACCESS,
+      argument: namedFields({ id }),
+      result: SAVED_STATE,
+      description:
+        'Returns what `queue.update` has saved for a job. Argument: `[[name, value]...]` with `id`, the job ID. Result: `[[name, value]...]`, without empty lists. `state`, `steps`: `[[name, value]...]`. `sleeps`: `[[name, wake time as Unix time in ms]...]`. Fails with `NOT_FOUND` if the job is unknown.',
+      text: (fields, queue) => `${queuePrefix(queue)}queue.state ${fromPairs(fields).id ?? 0}`,
+    }),
+    'queue.logs': read(228, {
+      since: 5,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_READ_ACCESS,
+      argument: namedFields({
+        id,
+        offset: quantity('offset', u32),
+        most: clamped('most', u32, LINES_MAX),
+        reverse: flag,
+      }),
+      result: namedFields({ lines: LINES, total: u32 }),
+      description:
+        'Returns lines of the log of a job. Argument: `[[name, value]...]`. `id`: the job ID (required). `reverse`: if true, the newest line comes first. `offset`: how many lines to skip in that order (default: 0). `most`: the maximum number of lines (default: all). Result: `[[name, value]...]` with `lines`, and `total`, the number of lines in the log. Fails with `NOT_FOUND` if the job is unknown.',
+      text: (fields, queue) => `${queuePrefix(queue)}job-log ${fromPairs(fields).id ?? 0}`,
+    }),
+  },
+} as const;

@@ -1,0 +1,93 @@
+/** CLI commands that change a stored job and show its log. */
+import type { JobChange } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/job-updates.js';
+import { runWithReceipt } from '../../connection/command-call.js';
+import { escapeHidden } from '../../syntax/format-value.js';
+import { defineCommand } from './define-command.js';
+
+const JOB_ARGUMENTS = [
+  { name: 'queue', kind: 'queue', help: 'the queue name' },
+  { name: 'id', kind: 'index', help: 'the job ID, as returned by `produce` or listed by `peek`' },
+] as const;
+
+export const JOB_UPDATE_COMMANDS = {
+  'job-update': defineCommand({
+    section: 'queue',
+    arguments: JOB_ARGUMENTS,
+    flags: [
+      { name: 'body', kind: 'value', help: 'replace the body of the job' },
+      { name: 'priority', kind: 'priority', help: 'set the priority of the job, from 0 (lowest) to 9 (highest)' },
+      { name: 'state', kind: 'value', help: "store the entries of this JSON object in the job's saved state" },
+      { name: 'unset', kind: 'text', placeholder: 'name', help: "delete this entry of the job's saved state" },
+    ],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{queue, id}',
+    help: 'change the body, priority or saved state of one job',
+    details:
+      'Applies all changes or none. The job keeps its ID, its state and its delay, and a running handler keeps the old body. `job <queue> <id>` shows the saved state, the step results and the sleeps of a job.',
+    examples: [
+      'job-update jobs 17 --priority 9',
+      'job-update jobs 17 --body {to: "ada@example.com"}',
+      'job-update jobs 17 --state {offset: 0}',
+    ],
+    format: 'record',
+    async run({ arguments: { queue, id }, flags: { body, priority, state, unset } }, call) {
+      if ([body, priority, state, unset].every((flag) => flag === undefined))
+        throw new ConcordError('USAGE', 'missing the change: pass --body, --priority, --state or --unset');
+      if (state !== undefined && (typeof state !== 'object' || state === null || Symbol.iterator in state))
+        throw new ConcordError('USAGE', '--state needs a JSON object, such as {offset: 0}');
+      const change: JobChange = {
+        body,
+        ...(priority !== undefined && { priority }),
+        ...((state ?? unset) !== undefined && {
+          state: { ...state, ...(unset !== undefined && { [unset]: undefined }) },
+        }),
+      };
+      const { toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.queue(queue).update(id, { ...options, ...change }),
+      );
+      return toOutcome({ queue, id });
+    },
+    printsSummary: true,
+    successText: ({ queue, id }) => `updated job ${id} of queue ${queue}`,
+  }),
+  'job-log': defineCommand({
+    section: 'queue',
+    arguments: [
+      ...JOB_ARGUMENTS,
+      {
+        name: 'n',
+        kind: 'count',
+        max: JOB_UPDATE_SERVICE.limits.job_log_lines_max.value,
+        help: 'the maximum number of lines to show (default: all)',
+        optional: true,
+      },
+    ],
+    flags: [
+      { name: 'offset', kind: 'index', placeholder: 'lines', help: 'skip this many lines (default: 0)' },
+      { name: 'reverse', kind: 'switch', help: 'start with the newest line (default: the oldest)' },
+    ],
+    supportsFence: true,
+    effect: 'reads',
+    returns: '{lines, total}',
+    help: 'show the log of one job',
+    details:
+      'A handler appends lines with task.log(). A job keeps its newest 1,000 lines, up to 128 KiB, until it is deleted.\n`total`: the number of lines in the whole log.',
+    examples: ['job-log jobs 17', 'job-log jobs 17 10 --reverse'],
+    format: {
+      description: 'the lines of the log',
+      text: ({ lines }: { lines: readonly string[] }) =>
+        lines.flatMap((line) => line.split('\n').map(escapeHidden)).join('\n'),
+    },
+    async run({ arguments: { queue, id, n }, flags: { offset = 0, reverse = false } }, call) {
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.queue(queue).logs(id, { ...options, ...(n !== undefined && { n }), offset, reverse }),
+      );
+      return toOutcome(entry);
+    },
+    successText: ({ total }, { arguments: { queue, id } }) =>
+      total === 0 ? `job ${id} of queue ${queue} has no log lines` : '',
+  }),
+} as const;
