@@ -171,6 +171,19 @@ describe('durable sleeps', () => {
     expect([trace, worker.progress.done]).to.deep.equal([['a', 'b'], 1]);
   });
 
+  it('are not skipped by a stale handler that reads the sleep of a later delivery', async () => {
+    const { id } = await cluster.result(jobs.produce(0, { backoff_ms: 0 }));
+    await cluster.result(jobs.update(id, { state: { large: 'x'.repeat(10_000) } }));
+    const handler: Handler = async (_, task) => {
+      if (task.deliveries === 1) await wait(1500);
+      await task.sleep('wait', HOUR_MS);
+      trace.push('woke');
+    };
+    jobs.work(handler, { signals: false, limit_ms: 1000, onFailure() {} });
+    await cluster.advance(2000);
+    expect([trace, (await getJob(id))?.deliveries]).to.deep.equal([[], 2]);
+  });
+
   it('are not stored if a parallel step fails', async () => {
     const { id } = await runJob((_, task) =>
       Promise.all([

@@ -304,12 +304,18 @@ export class Delivery<Job> implements Message<Job> {
     if (this.#savedState !== undefined) return this.#savedState;
     const { connection, target } = this.#context;
     const delivered = this.#property<Buffer | null>('state');
+    // Without the receipt, a stale worker could read the sleep of a later delivery, and skip it before its end.
+    const receipt: ArgumentOf<'queue.state'> = [
+      ['id', this.id],
+      ['delivery', this.deliveries],
+    ];
     const fields =
       delivered === null
-        ? connection.compatibility.request(target, 'queue.state', [['id', this.id]], options)
+        ? connection.compatibility.request(target, 'queue.state', receipt, options)
         : Promise.resolve(delivered === undefined ? [] : (decode(delivered) as SavedStateField[]));
     this.#savedState = fields.then(toSavedState, (error: unknown) => {
       this.#savedState = undefined;
+      if (!this.isSettleRequested) this.#onError(error);
       throw error;
     });
     return this.#savedState;

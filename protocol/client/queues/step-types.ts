@@ -20,6 +20,7 @@ export interface JobRecorder {
   /**
    * Returns the job's saved state as it was delivered, with the changes of this delivery's completed `save()` calls.
    * Only a state of more than 4 KiB needs a request, which returns the current state.
+   * @throws ConcordError STALE_RECEIPT or NOT_FOUND from that request, if the job was redelivered or removed
    */
   state<State extends object = Record<string, unknown>>(options?: CallOptions): Promise<Partial<State>>;
 }

@@ -86,10 +86,10 @@ export const JOB_UPDATE_SERVICE = {
       since: 5,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
-      argument: namedFields({ id }),
+      argument: namedFields({ id, delivery }),
       result: SAVED_STATE,
       description:
-        'Returns what `queue.update` has saved for a job. Argument: `[[name, value]...]` with `id`, the job ID. Result: `[[name, value]...]`, without empty lists. `state`, `steps`: `[[name, value]...]`. `sleeps`: `[[name, wake time as Unix time in ms]...]`. Fails with `NOT_FOUND` if the job is unknown.',
+        'Returns what `queue.update` has saved for a job. Argument: `[[name, value]...]`. `id`: the job ID (required). `delivery`: a delivery number; the read fails with `STALE_RECEIPT` if the job was redelivered since. Result: `[[name, value]...]`, without empty lists. `state`, `steps`: `[[name, value]...]`. `sleeps`: `[[name, wake time as Unix time in ms]...]`. Fails with `NOT_FOUND` if the job is unknown.',
       text: (fields, queue) => `${queuePrefix(queue)}queue.state ${fromPairs(fields).id ?? 0}`,
     }),
     'queue.logs': read(228, {

@@ -59,9 +59,9 @@ export class StepWorkload implements ClientWorkload {
   }
 
   async probe(client: Cluster, timeout_ms?: number): Promise<string> {
-    const produce = (options: object) => client.queue(QUEUE_NAME).enqueue(0, options);
+    const produce = (options: object) => client.queue(QUEUE_NAME).produce(0, options);
     const { code, value } = await this.#context.call(client, 'add a job with steps', produce, { timeout_ms });
-    if (value !== undefined) this.#producedIds.push(value);
+    if (value !== undefined) this.#producedIds.push(value.id);
     return code;
   }
 

@@ -41,9 +41,11 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     this.handlers = {
       'queue.update': queues.wrapHandler((fields, context) => this.#update(fromPairs(fields), context)),
       'queue.state': withQueueName((fields, queue, now) => {
-        const { id = 0 } = fromPairs(fields);
+        const { id = 0, delivery } = fromPairs(fields);
         return (
-          this.#checkJobExists('read the state of', queue, id, now) ?? encodeResult(this.#records.stateOf(queue, id))
+          this.#checkJobExists('read the state of', queue, id, now) ??
+          this.#checkReceipt(queue, id, { delivery }) ??
+          encodeResult(this.#records.stateOf(queue, id))
         );
       }),
       'queue.logs': withQueueName((fields, queue, now) => this.#readLog(fields, queue, now)),

@@ -24,10 +24,8 @@ describe('jobs with random combinations of all options', function () {
 
   it('break these guarantees under the rules of 0.3.0', () => {
     const unseen = new Set(['expiry', 'flow', 'replacement', 'hold']);
-    for (const seed of SEEDS) {
+    for (let seed = 1; unseen.size > 0 && seed <= 100; seed++)
       for (const violation of runJobScenario(seed, RULES_V4).violations) unseen.delete(violation.split(':')[0] ?? '');
-      if (unseen.size === 0) break;
-    }
     expect([...unseen]).to.deep.equal([]);
   });
 });
