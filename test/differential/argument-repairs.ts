@@ -9,6 +9,9 @@ const REPAIR_CHANCE = 0.8;
 
 /** Returns a variant of `argument` that is more likely to be valid in a request with the name `name`. */
 export function repairArgument(operation: OperationName, name: string, argument: unknown, random: RandomChoices) {
+  // A list of named fields rarely contains the required job ID.
+  if (/^queue\.(update|state|logs)$/.test(operation) && random.chance(REPAIR_CHANCE))
+    return [['id', 1 + random.below(5)], ...random.subset(argument as unknown[], 0.5)].slice(0, 8);
   const isRepaired = operation === 'transaction.commit' && random.chance(REPAIR_CHANCE);
   return isRepaired ? repairTransaction(name, argument as Transaction, random) : argument;
 }

@@ -153,8 +153,9 @@ describe('durable sleeps', () => {
   });
 
   it('delay the job even if the handler returns without awaiting them', async () => {
-    const { id } = await runJob((_, task) => void task.sleep('wait', HOUR_MS));
-    expect((await getJob(id))?.state).to.equal('delayed');
+    const { id } = await runJob((_, task) => task.step('a', () => {}).then(() => void task.sleep('wait', HOUR_MS)));
+    const job = await getJob(id);
+    expect([job?.state, job?.attributes['steps']]).to.deep.equal(['delayed', { a: null }]);
   });
 
   it('wait for parallel steps, and last as long as the longest parallel sleep', async () => {

@@ -57,7 +57,12 @@ export function decodeEntries(entries: Iterable<readonly [string, Buffer]>): Rec
 
 /** Decodes the attributes of `queue.get` that contain saved state. Returns any other attribute's value unchanged. */
 export function decodeSavedAttribute(name: string, value: unknown): unknown {
-  if (name === 'saved_state' || name === 'steps') return decodeEntries(value as [string, Buffer][]);
+  if (name === 'saved_state') return decodeEntries(value as [string, Buffer][]);
+  // JSON output would omit a step whose result is undefined.
+  if (name === 'steps')
+    return Object.fromEntries(
+      (value as [string, Buffer][]).map(([step, bytes]) => [step, decodeSavedValue(bytes) ?? null]),
+    );
   if (name !== 'sleeps') return value;
   // A sleep can end after the last time that a Date can represent.
   const toDate = (unix_ms: number) => new Date(Math.min(unix_ms, 8.64e15));

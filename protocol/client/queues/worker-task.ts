@@ -120,7 +120,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     return this.#steps?.pendingSleeps;
   }
 
-  /** Reports the handler's error. A job whose step result cannot be stored is not retried, which would repeat the step. */
+  /** Reports the handler's error. If a step result cannot be stored, a retry would only repeat the step. */
   fail(error: unknown): Promise<unknown> {
     if (!this.#steps?.isResultError(error)) return this.nack({ error });
     return this.reject(error as Error).catch(() => (this.isUndecided ? this.nack({ error }) : undefined));

@@ -125,8 +125,8 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
   }
 
   /**
-   * Until a worker confirms a response, a retry rebuilds it from the current jobs. A response starts with at most half a
-   * frame, so the worker's changed jobs can share the other half. A receipt proves that the response has arrived.
+   * Until a worker confirms a response, a retry rebuilds it from the current jobs. A response starts with at most half
+   * a frame, so the worker's changed jobs can share the other half. A receipt proves that the response has arrived.
    */
   #checkDeliverySize(
     queue: string,
