@@ -25,6 +25,7 @@ import type { QueueLimits } from '../services/queues/core/limits.js';
 import { FlowService } from '../services/queues/flows/flow-service.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import { ScheduleService } from '../services/queues/schedules/schedule-service.js';
+import { JobUpdateService } from '../services/queues/state/job-update-service.js';
 import { QueueThrottleService } from '../services/queues/throttling/throttle-service.js';
 import { type SemaphoreLimits, SemaphoreService } from '../services/semaphores/semaphores.js';
 import { SessionService } from '../services/sessions/sessions.js';
@@ -111,6 +112,7 @@ export function createShardMachine(
       new QueueBatchService(queues, jobs),
       new ScheduleService(queues),
       new QueueThrottleService(queues),
+      new JobUpdateService(queues),
       lines,
       new KeyService(lines.arbiter),
       new WatchService(tables, lines.arbiter),

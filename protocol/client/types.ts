@@ -34,6 +34,7 @@ export type * from './queues/child-job.js';
 export type * from './queues/flow-types.js';
 export type * from './queues/job-types.js';
 export type { RetryPolicy } from './queues/retry-policy.js';
+export type * from './queues/step-types.js';
 export type * from './queues/throttle-types.js';
 export type * from './queues/types.js';
 export type * from './session/types.js';

@@ -42,6 +42,7 @@ import { RETRY_MUTATIONS } from './definitions/retries.js';
 import { SCHEDULE_MUTATIONS } from './definitions/schedules.js';
 import { SESSION_MUTATIONS } from './definitions/sessions.js';
 import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
+import { STEP_MUTATIONS } from './definitions/steps.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
 import { THROTTLE_MUTATIONS } from './definitions/throttles.js';
 import { TRANSACTION_MUTATIONS } from './definitions/transactions.js';
@@ -77,6 +78,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...THROTTLE_MUTATIONS,
   ...RETRY_MUTATIONS,
   ...UNIQUE_JOB_MUTATIONS,
+  ...STEP_MUTATIONS,
   ...FILE_MUTATIONS,
   ...HEALTH_MUTATIONS,
 ];

@@ -27,6 +27,7 @@ const SEED_BY_WORKLOAD: Readonly<Record<WorkloadName, number>> = {
   retries: 193,
   unique: 189,
   transactions: 3,
+  steps: 154,
 };
 
 describe('a short simulator seed', () => {

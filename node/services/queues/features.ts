@@ -8,11 +8,13 @@ import type { Consumers } from './delivery/consumers.js';
 import { Flows } from './flows/flows.js';
 import { ScheduleRunner } from './schedules/schedule-runner.js';
 import { Schedules } from './schedules/schedules.js';
+import { JobRecords } from './state/job-records.js';
 
 /** Creates the features, and returns those that other services use. */
 export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, consumers: Consumers, limits: QueueLimits) {
   const flows = new Flows(tables, lifecycle, limits);
   const schedules = new Schedules(tables, lifecycle.messages, limits.schedules_max);
+  const records = new JobRecords(tables, lifecycle.jobTables);
   // The order is replicated behaviour: it decides which error a command gets, the order of a job's properties, and
   // which due work runs first. Never reorder the list. A new feature can be added anywhere.
   const features: readonly JobFeature[] = [
@@ -30,7 +32,8 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
     lifecycle.queueThrottles,
     lifecycle.events,
     new ScheduleRunner(schedules, lifecycle),
+    records,
   ];
   lifecycle.features.register(features);
-  return { flows, schedules };
+  return { flows, schedules, records };
 }

@@ -60,6 +60,7 @@ import { CONSUME_MODES } from './delivery/unconfirmed-deliveries.js';
 import { createFeatures } from './features.js';
 import type { Flows } from './flows/flows.js';
 import type { Schedules } from './schedules/schedules.js';
+import type { JobRecords } from './state/job-records.js';
 import { repairPriorities } from './superseded/priority-repair.js';
 import { createSupersededHandlers } from './superseded/superseded-handlers.js';
 
@@ -81,6 +82,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   readonly commands: QueueCommands;
   readonly schedules: Schedules;
   readonly flows: Flows;
+  readonly records: JobRecords;
   readonly #waiters: WaitQueues;
   readonly #recentQueues = new RecentNames();
   readonly #configure = this.wrapHandler((argument: ArgumentOf<'queue.configure'>, context) =>
@@ -219,7 +221,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     this.commands = new QueueCommands(this.lifecycle, limits);
     this.consumers = new Consumers(tables, this.lifecycle, this.#waiters, limits, this.#recentQueues);
     this.reservations = this.consumers;
-    ({ flows: this.flows, schedules: this.schedules } = createFeatures(tables, this.lifecycle, this.consumers, limits));
+    const features = createFeatures(tables, this.lifecycle, this.consumers, limits);
+    ({ flows: this.flows, schedules: this.schedules, records: this.records } = features);
   }
 
   get changes(): ChangeFeed {

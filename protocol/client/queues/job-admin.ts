@@ -11,19 +11,25 @@ import type { CallOptions } from '../session/types.js';
 import { checkInteger, checkMessageId } from './arguments.js';
 import { FlowAdmin } from './flow-admin.js';
 import type { CompletedJob, CompletedOptions, JobAdmin, JobInfo, RescheduleOptions } from './job-types.js';
+import { RemoteJobUpdates } from './job-updates.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { decodeResult } from './results.js';
+import { decodeSavedAttribute } from './saved-state.js';
 
 type JobRow = NonNullable<ResultOf<'queue.get'>>;
 
 const DEFAULT_COMPLETED_COUNT = 20;
 const U32_MAX = 2 ** 32 - 1;
 
-export class RemoteJobAdmin<Job, Result = unknown> implements Omit<JobAdmin<Job, Result>, 'cancel'> {
+export class RemoteJobAdmin<Job, Result = unknown>
+  extends RemoteJobUpdates<Job>
+  implements Omit<JobAdmin<Job, Result>, 'cancel'>
+{
   readonly #compatibility: Compatibility;
   readonly #destination: () => RequestDestination;
 
   constructor(compatibility: Compatibility, target: () => RequestDestination) {
+    super(compatibility, target);
     this.#compatibility = compatibility;
     this.#destination = target;
   }
@@ -123,7 +129,7 @@ function decodeJob<Job, Result>(row: JobRow, body: Buffer | null): JobInfo<Job, 
 }
 
 function decodeAttribute([name, value]: readonly [string, unknown]): [string, unknown] {
-  return [name, name === 'headers' ? Object.fromEntries(value as Header[]) : value];
+  return [name, name === 'headers' ? Object.fromEntries(value as Header[]) : decodeSavedAttribute(name, value)];
 }
 
 function toDate(unix_ms: number | null): Date | null {

@@ -14,8 +14,8 @@ const EXT_16 = 0xc8;
 const EXT_16_HEADER_BYTES = 4;
 const RESULT_ERROR_EXT_TYPE = 1;
 
-/** Returns the encoded result or progress if a queue can store it. @throws ConcordError TOO_BIG */
-export function checkJobValueSize(kind: 'result' | 'progress', bytes: Buffer): Buffer {
+/** Returns the encoded value, such as a result, if a queue can store it. @throws ConcordError TOO_BIG */
+export function checkJobValueSize(kind: string, bytes: Buffer): Buffer {
   if (bytes.length <= VALUE_BYTES_MAX) return bytes;
   const advice = 'store the data in a file or cache key, and pass only the path or key';
   throw new ConcordError(

@@ -5,6 +5,7 @@ import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { ChildJob } from './child-job.js';
 import type { JobAdmin } from './job-types.js';
 import type { RetryPolicy } from './retry-policy.js';
+import type { DeliveredJob, DurableSteps, JobRecorder, JobUpdates } from './step-types.js';
 import type { MessageGroupOptions, PauseOptions, ThrottleOptions, Throttling } from './throttle-types.js';
 
 /** The options of one job, wherever it is added. */
@@ -141,7 +142,7 @@ export interface NackOptions extends CallOptions {
  * (30 s, unless the queue or `consume()` sets another) or the session ends. If it has not been acknowledged by then, it
  * is redelivered.
  */
-export interface Message<Job = unknown, Result = unknown> {
+export interface Message<Job = unknown, Result = unknown> extends DeliveredJob, JobRecorder {
   /** The message id, as returned when the message was produced. */
   readonly id: number;
   /** The value that was produced. */
@@ -205,7 +206,7 @@ export interface Message<Job = unknown, Result = unknown> {
  * until the worker's `limit_ms` expires. `extend()` postpones that limit, by default to `limit_ms` from now, and never
  * shortens it.
  */
-export interface Task<Job = unknown, Result = unknown> extends Message<Job, Result> {
+export interface Task<Job = unknown, Result = unknown> extends Message<Job, Result>, DurableSteps {
   /**
    * Aborted if the job was removed or purged (within about 2 s), if it may have been redelivered to another worker, if
    * `limit_ms` or `drain_ms` has expired, or if the client is closed.
@@ -219,6 +220,21 @@ export interface Task<Job = unknown, Result = unknown> extends Message<Job, Resu
    * @throws ConcordError STALE_RECEIPT, INVALID or TOO_BIG
    */
   progress(value: unknown, options?: CallOptions): Promise<void>;
+  /** Reports a failed attempt. A handler with any result type can return this call, whose value the worker ignores. */
+  nack<R extends NackResult | Result = NackResult>(options?: NackOptions): Promise<R>;
+  /** Reports a failed attempt, as `Message.nack()` does. */
+  nack(options?: NackOptions): Promise<NackResult>;
+  /**
+   * Requeues the job without a failure, and pauses its queue. A handler with any result type can return this call,
+   * whose value the worker ignores.
+   */
+  throttle<R extends NackResult | Result = NackResult>(options: ThrottleOptions): Promise<R>;
+  /** Requeues the job without a failure, and pauses its queue, as `Message.throttle()` does. */
+  throttle(options: ThrottleOptions): Promise<NackResult>;
+  /** Moves the job to the dead-letter queue without a retry. A handler with any result type can return this call. */
+  reject<R = void>(reason?: string | Error, options?: CallOptions): Promise<R>;
+  /** Moves the job to the dead-letter queue without a retry, as `Message.reject()` does. */
+  reject(reason?: string | Error, options?: CallOptions): Promise<void>;
 }
 
 /** A worker's counters since it started. */
@@ -469,7 +485,7 @@ export interface QueueDeletion {
 }
 
 /** The methods of a queue that inspect and administer it. None of them consumes or produces a message. */
-export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Job, Result> {
+export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Job, Result>, JobUpdates<Job> {
   /** Returns the number of messages in each state, the age of the oldest ready message and the number of workers. */
   counts(options?: CallOptions): Promise<QueueCounts>;
   /** Returns messages in delivery order, without delivering or changing them. */

@@ -6,6 +6,7 @@ import { ELECTION_SERVICE } from './elections.js';
 import { FILE_SERVICE } from './files.js';
 import { FLOW_SERVICE } from './flows.js';
 import { JOB_ADMIN_SERVICE } from './job-admin.js';
+import { JOB_UPDATE_SERVICE } from './job-updates.js';
 import { JOB_SERVICE } from './jobs.js';
 import { KEY_SERVICE } from './key-operations.js';
 import { LANE_SERVICE } from './lanes.js';
@@ -30,6 +31,7 @@ export const SERVICES = [
   FLOW_SERVICE,
   SCHEDULE_SERVICE,
   JOB_ADMIN_SERVICE,
+  JOB_UPDATE_SERVICE,
   LOCK_SERVICE,
   ELECTION_SERVICE,
   SEMAPHORE_SERVICE,

@@ -10,6 +10,7 @@ import {
   type JobOptionEntry,
   type JobOptionValues,
 } from '../../../protocol/schema/services/job-options.js';
+import type { JobUpdateField } from '../../../protocol/schema/services/job-updates.js';
 import type { AddResult, AddressedJob } from '../../../protocol/schema/services/jobs.js';
 import { MESSAGE_STATES } from '../../../protocol/schema/services/queue-model.js';
 import { RandomChoices } from '../../differential/random-choices.js';
@@ -234,6 +235,7 @@ class JobScenario {
       return;
     }
     this.#start(receipt);
+    const update: JobUpdateField[] = [['delivery', delivery], ...this.#pickUpdate(id)];
     random.pick([
       () => send('queue.finish', [id, delivery, encode(id)]),
       () => send('queue.ack', [[[id, delivery]], []]),
@@ -243,9 +245,23 @@ class JobScenario {
       () => send('queue.nack', [id, delivery, random.pick([0, 200]), true]),
       () => send('queue.throttle', [id, delivery, 200, true]),
       () => send('queue.reject', [id, delivery, 'rejected']),
+      () => send('queue.update', [...update, ['sleeps', ['wait']], ['release_ms', random.pick([0, 200])]]),
+      () => send('queue.update', [...update, ['reject', ['rejected', '']]]),
     ])();
     if (this.#shard.replica.machine.service(ShardQueueService)?.lifecycle.groupHolds.has(queue, id, delivery))
       this.#ledger.violate('hold', job, 'still blocks its key after its worker has settled it');
+  }
+
+  /** Large values are deleted later than their job. */
+  #pickUpdate(id: number): JobUpdateField[] {
+    const text = 'x'.repeat(this.#random.pick([1, 5000]));
+    const changes: JobUpdateField[] = [
+      ['body', encode('changed')],
+      ['priority', this.#random.pick([0, 4, 9])],
+      ['steps', [['step', encode(text)]]],
+      ['log', [text]],
+    ];
+    return [['id', id], ...this.#random.subset(changes, 0.5)];
   }
 
   #crash(session: number): void {
@@ -270,6 +286,7 @@ class JobScenario {
     random.pick([
       withJob(unfinished, (job) => this.#send('queue.discard', job.queue, [job.id])),
       withJob(unfinished, (job) => this.#send('queue.discard_many', job.queue, [flowOf(job)])),
+      withJob(unfinished, (job) => this.#send('queue.update', job.queue, this.#pickUpdate(job.id))),
       withJob(inState('dead'), (job) => this.#send('queue.retry', job.queue, [job.id])),
       withJob(inState('dead'), (job) => this.#send('queue.retry_many', job.queue, [flowOf(job).reverse()])),
       withJob(inState('delayed'), (job) => this.#reschedule(job)),

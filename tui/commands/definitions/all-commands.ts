@@ -12,6 +12,7 @@ import { FLOW_COMMANDS } from './flows.js';
 import { INTEGRITY_COMMANDS } from './integrity.js';
 import { INTERACTIVE_COMMANDS } from './interactive.js';
 import { JOB_EVENT_COMMANDS } from './job-events.js';
+import { JOB_UPDATE_COMMANDS } from './job-updates.js';
 import { JOB_COMMANDS } from './jobs.js';
 import { KEY_COMMANDS } from './keys.js';
 import { LOCK_COMMANDS } from './locks.js';
@@ -31,6 +32,7 @@ export type { AnyCommandDefinition } from './define-command.js';
 export const CLI_COMMANDS = {
   ...QUEUE_COMMANDS,
   ...JOB_COMMANDS,
+  ...JOB_UPDATE_COMMANDS,
   ...THROTTLE_COMMANDS,
   ...SCHEDULE_COMMANDS,
   ...FLOW_COMMANDS,

@@ -286,7 +286,12 @@ export function checkAckedJobsExist(
   return error;
 }
 
-function checkAndCountReceipt(lifecycle: MessageLifecycle, queue: string, id: number, delivery: number): ReceiptStatus {
+export function checkAndCountReceipt(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  id: number,
+  delivery: number,
+): ReceiptStatus {
   const status = checkReceipt(lifecycle, queue, id, delivery);
   if (status.code === ACK_STATUS.stale) lifecycle.counts.staleReceipts++;
   return status;
@@ -296,7 +301,7 @@ export function encodeResult(value: unknown): Outcome {
   return result(encode(value));
 }
 
-function receiptError(queue: string, id: number, { code, delivery }: ReceiptStatus): Outcome | undefined {
+export function receiptError(queue: string, id: number, { code, delivery }: ReceiptStatus): Outcome | undefined {
   const details = { queue, id, delivery };
   if (code === ACK_STATUS.unknown)
     return rejection(

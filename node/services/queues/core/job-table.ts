@@ -15,7 +15,7 @@ type JobKey = TupleKey<readonly ['string', 'number']>;
 const ROW_OVERHEAD_BYTES = 40;
 type Usage = readonly [rows: number, bytes: number];
 const NO_USAGE: Usage = [0, 0];
-const USAGE_ROW = { ...plainRow(tuple(u53, u53)), since: 5 };
+const USAGE_ROW = plainRow(tuple(u53, u53));
 
 export interface JobRowCodec<V> extends Pick<RowCodec<JobKey, V>, 'pack' | 'unpack'> {
   /** The size of the row's data. Replicas must agree on it, so it must never change for a released table. */
@@ -36,7 +36,7 @@ export class JobTables {
   /** The total size of all rows. */
   bytes = 0;
   readonly #tables: Tables;
-  readonly #deletedWithJob: JobTable<unknown>[] = [];
+  readonly #deletedWithJob: Pick<JobTable<unknown>, 'delete'>[] = [];
   readonly #rowCountByQueue = new Map<string, number>();
 
   constructor(tables: Tables, bytes_max: number) {
@@ -45,15 +45,20 @@ export class JobTables {
   }
 
   /** Opens a table whose row of a job is deleted together with the job. With `outlivesJob`, the caller deletes it. */
-  open<V>(name: string, codec: JobRowCodec<V>, { outlivesJob = false } = {}): JobTable<V> {
-    const usageByQueue = this.#tables.open(`${name}.usage`, stringKey, USAGE_ROW);
+  open<V>(name: string, codec: JobRowCodec<V>, { outlivesJob = false, since = 5 } = {}): JobTable<V> {
+    const usageByQueue = this.#tables.open(`${name}.usage`, stringKey, { ...USAGE_ROW, since });
     usageByQueue.observe((queue, [oldRows, oldBytes] = NO_USAGE, [rows, bytes] = NO_USAGE) => {
       this.bytes += bytes - oldBytes;
       addCount(this.#rowCountByQueue, queue, rows - oldRows);
     });
-    const table = new JobTable(this.#tables, name, codec, usageByQueue);
+    const table = new JobTable(this.#tables, name, codec, usageByQueue, since);
     if (!outlivesJob) this.#deletedWithJob.push(table);
     return table;
+  }
+
+  /** Has `store.delete` called whenever the rows of a job are deleted. */
+  deleteWithJob(store: Pick<JobTable<unknown>, 'delete'>): void {
+    this.#deletedWithJob.push(store);
   }
 
   hasRowsOf(queue: string): boolean {
@@ -75,9 +80,9 @@ export class JobTable<V> {
   readonly #usageByQueue: Table<string, Usage>;
   readonly #codec: JobRowCodec<V>;
 
-  constructor(tables: Tables, name: string, codec: JobRowCodec<V>, usageByQueue: Table<string, Usage>) {
+  constructor(tables: Tables, name: string, codec: JobRowCodec<V>, usageByQueue: Table<string, Usage>, since: number) {
     this.#rows = openPagedV5(tables, name, JOB_KEY, {
-      since: 5,
+      since,
       pack: codec.pack,
       unpack: codec.unpack,
       bytesOf: ([queue], row) => jobRowBytes(queue, codec.sizeOf(row)),

@@ -172,6 +172,7 @@ export class Consumers implements JobFeature, Reservations {
     if (pending === undefined || (pending.messages.length === 0 && pending.didCommandWait)) return undefined;
     const { queue, request, messages } = pending;
     const deliveries: DeliveryTuple[] = [];
+    let bytes = 0;
     for (const [id, delivery] of toPairs(messages)) {
       const location = this.#messages.find(queue)?.find(id);
       // When a response is rebuilt for a retry, omit the messages that this worker no longer holds and cannot regain.
@@ -182,7 +183,11 @@ export class Consumers implements JobFeature, Reservations {
         continue;
       const { bits } = location.page.recordAt(location.slot);
       const body = location.backlog.bodyOf(location.page, location.slot);
-      deliveries.push([id, body, delivery, failuresOf(bits), this.#propertiesOf(queue, id, request)]);
+      const properties = this.#propertiesOf(queue, id, request);
+      bytes += body.length + (properties?.length ?? 0);
+      // Only updates with the receipts of a response that never arrived can make its jobs outgrow a frame.
+      if (deliveries.length > 0 && bytes > 2 * RESPONSE_BYTES_MAX) break;
+      deliveries.push([id, body, delivery, failuresOf(bits), properties]);
     }
     const isForgotten = messages.length === 0 || (deliveries.length === 0 && request.mode === CONSUME_MODES.take);
     return isForgotten ? RESPONSE_FORGOTTEN : deliveryResponse(request, deliveries);
