@@ -240,6 +240,21 @@ export const CODES = {
     'The job is not in the state that this operation requires. `details.state` is its current state.',
     'Only a dead job can be retried, and only a delayed job can be promoted or rescheduled.',
   ),
+  KEY_TAKEN: defineCode(
+    true,
+    'A child of the flow has a key that another job holds, so no job of the flow was added.',
+    'Give the child another key, or remove the job in `details.id`. To add a flow only once, give its root a key.',
+  ),
+  JOB_FAILED: defineCode(
+    true,
+    'The job ended without a result: it is dead, was removed or has expired.',
+    'Inspect the job with queue.get(). After you have fixed the cause, retry a dead job with queue.retry().',
+  ),
+  JOB_PENDING: defineCode(
+    true,
+    'The job has not ended within the wait time. It is still in its queue.',
+    'Wait again, or set a larger `wait_ms`. Do not add the job again.',
+  ),
   // Lock and semaphore errors.
   WOULD_BLOCK: defineCode(
     true,

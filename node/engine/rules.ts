@@ -33,18 +33,15 @@ export class StateMachineRules {
         return rules.version + 1;
       },
     });
-  }
-
-  onRestored(): void {
-    this.version = this.#table.get(RULES_ROW_KEY) ?? RULES_V3;
+    // A service can have an instance of its own, which shares the table.
+    this.#table.observe((_, __, version = RULES_V3) => {
+      this.version = version;
+    });
   }
 
   /** Switches to the version of the entry's batch if that is newer. Returns the version that applies to the entry. */
   advance({ version = RULES_V3 }: LogPosition): number {
-    if (version > this.version) {
-      this.version = version;
-      this.#table.put(RULES_ROW_KEY, version);
-    }
+    if (version > this.version) this.#table.put(RULES_ROW_KEY, version);
     return this.version;
   }
 }

@@ -191,6 +191,8 @@ export interface UnplannedSchedule {
 export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration> extends OperationProvider<D> {
   /** Rebuilds derived state after loading a checkpoint of cluster time `time`. Called at most once, before any use. */
   onRestored?(time: number): void;
+  /** Called before the first log entry of the rules `at.rulesVersion` is applied. */
+  onRulesChanged?(previousVersion: number, at: Position): void;
   readonly reservations?: Reservations;
   /** Required if any of the service's reads declares `subscription`. */
   readonly changes?: ChangeFeed;

@@ -161,7 +161,6 @@ export class GroupMachine {
   onRestored(time: number): void {
     this.time = time;
     this.timeline.onRestored();
-    this.rules.onRestored();
     this.#lanes.onRestored();
     for (const service of this.#services) service.onRestored?.(time);
   }
@@ -177,6 +176,7 @@ export class GroupMachine {
     const lastEntryTime = this.time;
     this.time = position.time;
     const entry = decodeEntry(bytes);
+    const previousRules = this.rules.version;
     const rulesVersion = this.rules.advance(position);
     // Apply a timestamp first, so that work which is due at the new wall-clock time runs in this same entry.
     if (entry?.kind === 'date')
@@ -196,6 +196,8 @@ export class GroupMachine {
       lastJumpIndex,
       rulesVersion,
     };
+    if (rulesVersion !== previousRules)
+      for (const service of this.#services) service.onRulesChanged?.(previousRules, at);
     // End waits whose permission was revoked before time advances, so that they get no message or lock that is due.
     if (entry?.kind === 'revoke' && rulesVersion >= RULES_V4)
       this.#endForbiddenWaits(new RevocationCheck(entry.revocations), at);

@@ -18,6 +18,7 @@ export { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../error
 export type * from '../schema/node-state.js';
 export type { ArgumentOf, OperationName } from '../schema/operations.js';
 export { WAIT_MS } from './locks/defaults.js';
+export { defineQueue } from './queues/queue-definition.js';
 export type * from './types.js';
 
 const DEFAULT_TTL_MS = 10_000;

@@ -36,6 +36,7 @@ export type * from './queues/job-types.js';
 export type { RetryPolicy } from './queues/retry-policy.js';
 export type * from './queues/step-types.js';
 export type * from './queues/throttle-types.js';
+export type * from './queues/typed-queue.js';
 export type * from './queues/types.js';
 export type * from './session/types.js';
 export type * from './transactions/types.js';

@@ -105,8 +105,8 @@ export interface ArgumentSpec {
   readonly max?: number;
   /** The command's effect if this argument is given. Applies only if it is more severe than the command's own. */
   readonly effect?: CommandEffect;
-  /** The name of a flag that can be given instead of this argument. */
-  readonly replacedByFlag?: string;
+  /** The name of a flag that can be given instead of this argument, or the names of several. */
+  readonly replacedByFlag?: string | readonly string[];
   /** Shown in the usage line instead of `name`. */
   readonly placeholder?: string;
   /** Literal values that are accepted in addition to the values of the argument's kind, such as `auto`. */
@@ -156,7 +156,7 @@ type ParsedArgument<A extends ArgumentSpec> =
   | ArgumentKinds[A['kind']]
   | (A extends { readonly default: number }
       ? never
-      : A extends { readonly optional: true } | { readonly replacedByFlag: string }
+      : A extends { readonly optional: true } | { readonly replacedByFlag: unknown }
         ? undefined
         : never);
 

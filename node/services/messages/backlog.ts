@@ -29,6 +29,7 @@ export class Backlog {
   readonly name: string;
   size = 0;
   readyCount = 0;
+  readonly stateCounts: StateCounts;
   /** Message pages sorted by `baseId`. An unstored last page is kept even if empty, to take the next messages. */
   readonly pages: MessagePage[] = [];
   readonly #context: StoreContext<MessagePage, Backlog>;
@@ -42,6 +43,7 @@ export class Backlog {
     this.name = name;
     this.#context = context;
     this.#totals = totals;
+    this.stateCounts = new StateCounts(totals.stateCounts);
   }
 
   /** Adds a message as `MessagePage.append` does. `id` must be higher than every ID that the queue has ever had. */
@@ -70,7 +72,7 @@ export class Backlog {
 
   /** Appends a page from its stored bodies row. Throws if the row is malformed. */
   load(baseId: number, value: Buffer, keepBodies: boolean): void {
-    const page = new MessagePage(this.name, baseId, this.#context, this.#totals.stateCounts);
+    const page = new MessagePage(this.name, baseId, this.#context, this.stateCounts);
     page.load(value, keepBodies);
     this.pages.push(page);
     this.readyCount += page.readyCount;
@@ -226,7 +228,7 @@ export class Backlog {
     if (last?.canAppend(id, length)) return last;
     if (last?.liveCount === 0) this.#discardPage(pageIndex, last);
     // Most queues are short, but a queue that has filled one page will probably fill the next, so preallocate for it.
-    const page = new MessagePage(this.name, id, this.#context, this.#totals.stateCounts, last?.arena.usedBytes);
+    const page = new MessagePage(this.name, id, this.#context, this.stateCounts, last?.arena.usedBytes);
     this.pages.push(page);
     return page;
   }

@@ -51,8 +51,8 @@ export function markDelivered(bits: number, state: typeof STATES.reserved | type
   return withState(bits, state) + increment;
 }
 
-export function resetDeliveries(bits: number): number {
-  return bits - (deliveriesOf(bits) << DELIVERIES_SHIFT);
+export function withDeliveries(bits: number, count: number): number {
+  return bits + ((count - deliveriesOf(bits)) << DELIVERIES_SHIFT);
 }
 
 export function markUnconfirmed(bits: number): number {

@@ -4,8 +4,10 @@ import type { JobFeature } from './core/job-feature.js';
 import { JobHeaders } from './core/job-headers.js';
 import type { QueueLimits } from './core/limits.js';
 import type { MessageLifecycle } from './core/message-lifecycle.js';
+import { TaskProperties } from './core/task-properties.js';
 import type { Consumers } from './delivery/consumers.js';
 import { Flows } from './flows/flows.js';
+import { RetentionUpgrade } from './retention/retention-upgrade.js';
 import { ScheduleRunner } from './schedules/schedule-runner.js';
 import { Schedules } from './schedules/schedules.js';
 import { JobRecords } from './state/job-records.js';
@@ -18,6 +20,7 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
   // The order is replicated behaviour: it decides which error a command gets, the order of a job's properties, and
   // which due work runs first. Never reorder the list. A new feature can be added anywhere.
   const features: readonly JobFeature[] = [
+    lifecycle.identities,
     lifecycle.retryPolicies,
     lifecycle.uniqueJobs,
     new JobHeaders(lifecycle.jobTables),
@@ -33,6 +36,10 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
     lifecycle.events,
     new ScheduleRunner(schedules, lifecycle),
     records,
+    new RetentionUpgrade(tables, lifecycle),
+    lifecycle.retention,
+    new TaskProperties(lifecycle),
+    lifecycle.lifecycleEvents,
   ];
   lifecycle.features.register(features);
   return { flows, schedules, records };

@@ -21,6 +21,7 @@ import {
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
+  type Instant,
   type Outcome,
   type Position,
   type Reservations,
@@ -31,7 +32,7 @@ import {
 import type { Tables } from '../../engine/tables/tables.js';
 import type { WaitQueues } from '../../engine/wait-queues.js';
 import { MESSAGES_TABLE, MessageStore } from '../messages/message-store.js';
-import { DEFAULT_PURGE_MASK, purgePage, redrivePage } from './core/bulk-operations.js';
+import { DEFAULT_PURGE_MASK, emptyPage, purgePage, redrivePage } from './core/bulk-operations.js';
 import { QueueCapacity } from './core/capacity.js';
 import { INVALID_VISIBILITY_TIMEOUT, type QueueCommandContext, QueueCommands, withQueueName } from './core/commands.js';
 import { ShardQueueCounts } from './core/counts.js';
@@ -47,6 +48,7 @@ import {
   listQueues,
   peekMessages,
   type QueueView,
+  queueActivityOf,
   queueStatsRow,
   toQueueView,
 } from './core/queries.js';
@@ -57,6 +59,7 @@ import { Consumers, ENCODED_NO_MESSAGES, openQueueWaiters, SINGLE_MESSAGE_REQUES
 import { confirmDelivery } from './delivery/dispatch.js';
 import { checkReceipt, completeJobs } from './delivery/settlement.js';
 import { CONSUME_MODES } from './delivery/unconfirmed-deliveries.js';
+import { emitEvent, followEvents } from './events/event-pages.js';
 import { createFeatures } from './features.js';
 import type { Flows } from './flows/flows.js';
 import type { Schedules } from './schedules/schedules.js';
@@ -155,9 +158,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.clear': this.wrapHandler(([state, belowId], context) =>
       purgePage(this.lifecycle, state === '' ? DEFAULT_PURGE_MASK : STATE_MASKS[state], belowId, context),
     ),
-    'queue.empty': this.wrapHandler(([belowId], context) =>
-      purgePage(this.lifecycle, DEFAULT_PURGE_MASK | STATE_MASKS.taken, belowId, context),
-    ),
+    'queue.empty': this.wrapHandler(([belowId], context) => emptyPage(this.lifecycle, belowId, context)),
     // Reject a newer setting before any side effect, as a replica of an earlier release would reject it as malformed.
     'queue.configure': (argument, command, at, effects) => {
       const [changes] = argument;
@@ -200,6 +201,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.finish': this.wrapHandler((argument, context) => this.commands.acknowledgeWithResult(argument, context)),
     'queue.progress': this.wrapHandler((argument, context) => this.commands.reportProgress(argument, context)),
     'queue.events': withQueueName(([after], queue, now) => this.lifecycle.events.readAfter(queue, after, now)),
+    'queue.follow': withQueueName((argument, queue, now) => followEvents(this.lifecycle, queue, argument, now)),
+    'queue.emit': this.wrapHandler((argument, { queue, at }) => emitEvent(this.lifecycle, queue, argument, at)),
     'queue.result': withQueueName((argument, queue, now) => getJobResult(this.lifecycle, queue, argument, now)),
     'queue.stacks': withQueueName((argument, queue) => getStackTraces(this.lifecycle, queue, argument)),
     ...createSupersededHandlers(this),
@@ -236,6 +239,15 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     let count = 0;
     for (const { name } of this.#messages.nonEmptyQueues())
       if (count++ < INITIAL_RECENT_QUEUES_MAX) this.#recentQueues.touch(name);
+  }
+
+  onRulesChanged(previousVersion: number, at: Position): void {
+    this.lifecycle.features.onRulesChanged(previousVersion, at);
+  }
+
+  /** Returns the age of the oldest ready message, and the number of workers. */
+  activityOf(queue: string, now: Instant) {
+    return queueActivityOf(this.lifecycle, this.#waiters, queue, now);
   }
 
   /** Returns the most recently active queues that still have messages or workers. */
@@ -330,6 +342,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
       const queue = this.#prepareQueue(command, at);
       const serveWaiters = (name: string) => this.consumers.serveWaiters(name, at, effects);
       const outcome = handle(argument, { queue, session: command.session, at, serveWaiters });
+      this.lifecycle.features.afterCommand(at);
       this.consumers.serveUnblockedSessions(at, effects);
       return outcome;
     };
@@ -339,6 +352,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   runOnQueue<T>(name: string, at: Position, effects: Effects, run: () => T): T {
     this.#prepareQueue({ name }, at);
     const outcome = run();
+    this.lifecycle.features.afterCommand(at);
     this.consumers.serveUnblockedSessions(at, effects);
     return outcome;
   }
@@ -363,6 +377,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     if (rejection !== undefined) return rejection;
     const id = this.lifecycle.add(queue, body, NO_OPTIONS, at);
     this.consumers.serveWaiters(queue, at, effects);
+    this.lifecycle.lifecycleEvents.afterCommand(at);
     return result(writeInteger(id));
   }
 
@@ -379,6 +394,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     if (stale !== undefined) return stale;
     // Consumers that are already waiting come first, if the acks have made messages deliverable.
     this.consumers.serveWaiters(queue, at, effects);
+    if (acks.length > 0) this.lifecycle.features.afterCommand(at);
     this.consumers.serveUnblockedSessions(at, effects);
     if (messages_max === 0) return result(ENCODED_NO_MESSAGES);
     const mode = prefetch ? CONSUME_MODES.prefetch : CONSUME_MODES.work;

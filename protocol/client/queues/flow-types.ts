@@ -30,6 +30,8 @@ export interface FlowResult {
   readonly queue: string;
   /** The job's message id. */
   readonly id: number;
-  /** The job's children, in the order in which the flow declared them. */
+  /** The job's children, in the order in which the flow declared them. Empty for a duplicate. */
   readonly children: readonly FlowResult[];
+  /** True if nothing was added, because the job `id` has the root's `jobKey`. Absent otherwise. */
+  readonly duplicate?: true;
 }

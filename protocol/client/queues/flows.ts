@@ -41,6 +41,8 @@ export async function addFlow(
   const [, added] = await traceSend(connection, jobs, options, (traced, callOptions) =>
     connection.runAt(target, 'queue.commit', [[], traced], callOptions, decode),
   );
+  const [rootId = 0, status] = added[0] ?? [];
+  if (status === 'duplicate') return { queue: root.queue, id: rootId, children: [], duplicate: true };
   const results = jobs.map(([queue], i) => ({ queue, id: added[i]?.[0] ?? 0, children: [] as FlowResult[] }));
   for (const [i, result] of results.entries()) results[parentIndexes[i] ?? -1]?.children.push(result);
   return results[0] as FlowResult;

@@ -1,96 +1,119 @@
-/** The methods that read and change the jobs of a queue by their ids. */
+/** The methods that read and change the jobs of a queue by their ids or keys. */
 
 import { decodeBody } from '../../encoding/body-value.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
+import { fromPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { Header } from '../../schema/services/job-headers.js';
 import type { MessageState } from '../../schema/services/queue-model.js';
 import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { Compatibility } from '../session/compatibility.js';
+import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
-import { checkInteger, checkMessageId } from './arguments.js';
+import { checkAfter, checkFlag, checkMessageId, parseListingOptions } from './arguments.js';
 import { FlowAdmin } from './flow-admin.js';
-import type { CompletedJob, CompletedOptions, JobAdmin, JobInfo, RescheduleOptions } from './job-types.js';
+import { JobResolver } from './job-references.js';
+import type {
+  CompletedJob,
+  CompletedOptions,
+  JobAdmin,
+  JobChangeOptions,
+  JobInfo,
+  JobReference,
+  RescheduleOptions,
+} from './job-types.js';
 import { RemoteJobUpdates } from './job-updates.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
+import { type JobRow, QueueInspector } from './queue-inspector.js';
 import { decodeResult } from './results.js';
 import { decodeSavedAttribute } from './saved-state.js';
 
-type JobRow = NonNullable<ResultOf<'queue.get'>>;
-
-const DEFAULT_COMPLETED_COUNT = 20;
-const U32_MAX = 2 ** 32 - 1;
-
-export class RemoteJobAdmin<Job, Result = unknown>
-  extends RemoteJobUpdates<Job>
-  implements Omit<JobAdmin<Job, Result>, 'cancel'>
-{
+export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job> implements JobAdmin<Job, Result> {
   readonly #compatibility: Compatibility;
   readonly #destination: () => RequestDestination;
+  readonly #jobs: JobResolver;
 
   constructor(compatibility: Compatibility, target: () => RequestDestination) {
     super(compatibility, target);
     this.#compatibility = compatibility;
     this.#destination = target;
+    this.#jobs = new JobResolver(compatibility, target);
   }
 
-  readonly get = async (id: number, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined> => {
-    checkMessageId(id);
-    QUEUE_OPTION_NAMES.get.check(options);
-    for (;;) {
-      const row = await this.#request('queue.get', [id], options);
-      if (row === null) return undefined;
-      const [, state, body, [priority]] = row;
-      if (body !== null || state === 'completed') return decodeJob(row, body);
-      // A large body needs a response of its own. If the job has left the queue in between, read the job again.
-      const [[foundId, , largeBody = null] = []] = await this.#request(
-        'queue.peek',
-        ['', priority, id - 1, 1],
-        options,
-      );
-      if (foundId === id) return decodeJob(row, largeBody);
-    }
+  readonly get = async (job: JobReference, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined> =>
+    await this.#jobs.find(job, QUEUE_OPTION_NAMES.get.check(options), async (id, callOptions) => {
+      for (;;) {
+        const row = await this.#request('queue.get', [id], callOptions);
+        if (row === null) return undefined;
+        // If the job has changed its state before its large body was read, read the job again.
+        const whole = await this.#inspector().withBody(row, callOptions);
+        if (whole !== undefined) return decodeJob<Job, Result>(whole);
+      }
+    });
+
+  readonly retry = async (job: JobReference, rawOptions?: JobChangeOptions): Promise<MessageState> => {
+    const { completed, ...options } = checkOptions(QUEUE_OPTION_NAMES.retry.check(rawOptions));
+    const state = await this.#jobs.run(job, options, async (id, callOptions) =>
+      checkFlag('completed', completed)
+        ? fromPairs(await this.#request('queue.rerun', [['id', id]], callOptions)).state
+        : await this.#request('queue.retry', [id], callOptions),
+    );
+    return state as MessageState;
   };
 
-  readonly retry = async (id: number, options?: CallOptions): Promise<MessageState> =>
-    (await this.#request('queue.retry', [checkMessageId(id)], QUEUE_OPTION_NAMES.retry.check(options))) as MessageState;
+  readonly cancel = this.#createCancel(QUEUE_OPTION_NAMES.cancel);
 
-  readonly retryFlow = async (id: number, options?: CallOptions): Promise<number> =>
-    await this.#flowAdmin(QUEUE_OPTION_NAMES.retryFlow.check(options)).retry(checkMessageId(id));
+  readonly remove = this.#createCancel(QUEUE_OPTION_NAMES.remove);
 
-  readonly cancelFlow = async (id: number, options?: CallOptions): Promise<number> =>
-    await this.#flowAdmin(QUEUE_OPTION_NAMES.cancelFlow.check(options)).cancel(checkMessageId(id));
+  readonly retryFlow = async (job: JobReference, options?: CallOptions): Promise<number> =>
+    await this.#jobs.run(job, QUEUE_OPTION_NAMES.retryFlow.check(options), (id, left) =>
+      this.#flowAdmin(left).retry(id),
+    );
 
-  readonly promote = async (id: number, options?: CallOptions): Promise<void> => {
-    await this.#request('queue.reschedule', [checkMessageId(id), 0], QUEUE_OPTION_NAMES.promote.check(options));
-  };
+  readonly cancelFlow = async (job: JobReference, options?: CallOptions): Promise<number> =>
+    await this.#jobs.run(job, QUEUE_OPTION_NAMES.cancelFlow.check(options), (id, left) =>
+      this.#flowAdmin(left).cancel(id),
+    );
 
-  readonly reschedule = async (id: number, rawOptions: RescheduleOptions): Promise<void> => {
+  readonly promote = async (job: JobReference, options?: CallOptions): Promise<void> =>
+    await this.#reschedule(job, 0, QUEUE_OPTION_NAMES.promote.check(options));
+
+  readonly reschedule = async (job: JobReference, rawOptions: RescheduleOptions): Promise<void> => {
     const usage = 'queue.reschedule() takes (id, { delay_ms })';
     if (typeof rawOptions !== 'object') throwInvalid(`${usage}, got ${describeValue(rawOptions)} as the options`);
     const { delay_ms, ...options } = checkOptions(QUEUE_OPTION_NAMES.reschedule.check(rawOptions));
     if (delay_ms === undefined || delay_ms === null) throwInvalid(`${usage}: \`delay_ms\` is missing`);
-    await this.#request('queue.reschedule', [checkMessageId(id), checkDuration('delay_ms', delay_ms)], options);
+    await this.#reschedule(job, checkDuration('delay_ms', delay_ms), options);
   };
 
   readonly completed = async (rawOptions?: CompletedOptions): Promise<CompletedJob<Job, Result>[]> => {
-    const { n, after, ...options } = checkOptions(QUEUE_OPTION_NAMES.completed.check(rawOptions));
-    const limit = checkInteger('`n`', n ?? DEFAULT_COMPLETED_COUNT, 1, U32_MAX);
-    const isFirstPage = after === undefined || after === null;
-    if (!isFirstPage && typeof after !== 'object')
-      throwInvalid(`\`after\` must be the last job of the previous page, got ${describeValue(after)}`);
-    const afterId = isFirstPage ? 0 : checkMessageId(after.id);
-    const jobs: CompletedJob<Job, Result>[] = [];
-    for (let cursor = 0; ; ) {
-      const [rows, next] = await this.#request('queue.completed', [afterId, cursor, limit - jobs.length], options);
-      for (const row of rows) {
-        const [, , body] = row;
-        jobs.push(decodeJob(row, body) as CompletedJob<Job, Result>);
-      }
-      if (next === 0 || jobs.length >= limit) return jobs;
-      cursor = next;
-    }
+    const { after, ...listing } = checkOptions(QUEUE_OPTION_NAMES.completed.check(rawOptions));
+    const [selection, options] = parseListingOptions(listing);
+    const cursor = after === undefined || after === null ? undefined : [checkMessageId(checkAfter(after).id)];
+    const rows = await this.#inspector().jobs({ ...selection, state: 'completed', cursor }, options);
+    return rows.map((row) => decodeJob(row) as CompletedJob<Job, Result>);
   };
+
+  /** The cast selects the overload: only the option `completed` lets the call return that state. */
+  #createCancel(names: OptionNames): JobAdmin['cancel'] {
+    const cancel = async (job: JobReference, rawOptions?: JobChangeOptions) => {
+      const { completed, ...options } = checkOptions(names.check(rawOptions));
+      return await this.#jobs.run(job, options, async (id, callOptions) =>
+        checkFlag('completed', completed)
+          ? fromPairs(await this.#request('queue.clean', [['id', id]], callOptions)).state
+          : await this.#request('queue.discard', [id], callOptions),
+      );
+    };
+    return cancel as JobAdmin['cancel'];
+  }
+
+  async #reschedule(job: JobReference, delay_ms: number, options: CallOptions | undefined): Promise<void> {
+    await this.#jobs.run(job, options, (id, left) => this.#request('queue.reschedule', [id, delay_ms], left));
+  }
+
+  #inspector(): QueueInspector {
+    return new QueueInspector(this.#compatibility, this.#destination());
+  }
 
   #flowAdmin(options: CallOptions | undefined): FlowAdmin {
     return new FlowAdmin(this.#compatibility, this.#destination(), options);
@@ -101,15 +124,27 @@ export class RemoteJobAdmin<Job, Result = unknown>
   }
 }
 
-function decodeJob<Job, Result>(row: JobRow, body: Buffer | null): JobInfo<Job, Result> {
-  const [id, state, , [priority, group, deliveries, failures, until_ms], error, progress, result, times, attributes] =
-    row;
+export function decodeJob<Job, Result>(row: JobRow): JobInfo<Job, Result> {
+  const [
+    id,
+    state,
+    body,
+    [priority, group, deliveries, failures, until_ms],
+    error,
+    progress,
+    result,
+    times,
+    attributes,
+  ] = row;
   const [reason = '', stack = '', failed = null] = error ?? [];
   const [created, started, finished] = times;
   const { value, ...resultError } = decodeResult(result);
+  const { name = null, key = null, ...otherAttributes } = Object.fromEntries(attributes.map(decodeAttribute));
   // The cast is unchecked, because the application declares the types of bodies and results.
   return {
     id,
+    name,
+    key,
     state,
     body: body === null ? undefined : decodeBody(body),
     priority,
@@ -124,7 +159,7 @@ function decodeJob<Job, Result>(row: JobRow, body: Buffer | null): JobInfo<Job, 
     created_at: toDate(created),
     started_at: toDate(started),
     finished_at: toDate(finished),
-    attributes: Object.fromEntries(attributes.map(decodeAttribute)),
+    attributes: otherAttributes,
   } as JobInfo<Job, Result>;
 }
 

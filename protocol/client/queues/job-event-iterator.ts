@@ -39,7 +39,7 @@ export class BufferedJobEvents implements JobEventIterator {
         onError: options?.onError,
         onRefused: (error) => this.#fail(error),
       });
-      this.#reader = new JobEventReader(connection, destination, call, (page) => this.#onPage(page));
+      this.#reader = new JobEventReader(connection, destination, call, options ?? {}, (page) => this.#onPage(page));
       this.#removeAbortListener = onAbort(signal, () => void this.return());
       if (signal?.aborted) void this.return();
       else this.#read();
@@ -93,7 +93,7 @@ export class BufferedJobEvents implements JobEventIterator {
 
   #onPage(page: EventPage): void {
     this.#status.markReady();
-    const [, missed, events] = page;
+    const { missed, events } = page;
     if (missed === 0 && events.length === 0) return;
     this.#pages.push(page);
     this.#countPage(page, 1);
@@ -101,9 +101,9 @@ export class BufferedJobEvents implements JobEventIterator {
     this.#wake();
   }
 
-  #countPage([, missed, events]: EventPage, sign: 1 | -1): void {
+  #countPage({ missed, events }: EventPage, sign: 1 | -1): void {
     this.#buffered.events += sign * (events.length + (missed > 0 ? 1 : 0));
-    for (const [, , , value] of events) this.#buffered.bytes += sign * (value?.length ?? 0);
+    for (const [, , , , value] of events) this.#buffered.bytes += sign * (value?.length ?? 0);
   }
 
   #fail(error: unknown): void {

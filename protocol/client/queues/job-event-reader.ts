@@ -3,7 +3,8 @@
 import { isUnknownCommand } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { decodeIdBitmap, hasIdBitmap } from '../../schema/job-ids.js';
-import type { ResultOf } from '../../schema/operations.js';
+import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import { fromPairs, toPairs, type ValuesByName } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { onAbort } from '../session/abort.js';
@@ -12,11 +13,22 @@ import type { ClusterConnection } from '../session/connection.js';
 import type { LongRunningCall } from '../session/long-running-calls.js';
 import { responseValue } from '../session/results.js';
 import { Retrier } from '../session/retrier.js';
-import { decodeJobStatus } from './job-status.js';
-import type { JobEvent } from './types.js';
+import { checkFlag, checkInteger } from './arguments.js';
+import { JobResolver } from './job-references.js';
+import { decodeJobEvent } from './job-status.js';
+import type { JobReference } from './job-types.js';
+import type { JobEvent, LifecycleOption, ListenOptions } from './types.js';
 
-export type EventPage = ResultOf<'queue.events'>;
+type FollowResult = ValuesByName<ResultOf<'queue.follow'>[number]>;
+
+export interface EventPage {
+  /** The cursor that lies between the `missed` events and `events`. */
+  readonly start: number;
+  readonly missed: number;
+  readonly events: NonNullable<FollowResult['events']>;
+}
 export type QueueEvent = Exclude<JobEvent, { kind: 'over' }>;
+export type EventSelection = ListenOptions & Partial<LifecycleOption>;
 
 const LONG_POLL_MS = 30_000;
 const EVENTS_PER_POLL_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
@@ -26,16 +38,25 @@ export class JobEventReader {
   readonly #target: RequestDestination;
   readonly #call: LongRunningCall;
   readonly #onPage: (page: EventPage) => void;
-  /** The number of the last event received, or null until the first page. */
-  #cursor: number | null = null;
+  /** The number of the last event received. Undefined until the first page, unless the application has passed one. */
+  #cursor: number | undefined;
+  #hasStarted = false;
+  readonly #hasLifecycle: boolean;
+  /** The selected job. A key is replaced by the job's id before the first subscription. */
+  #job: JobReference | undefined;
 
   /** `onPage` must not run application code. Its first call means that no later event can be missed. */
   constructor(
     connection: ClusterConnection,
     target: RequestDestination,
     call: LongRunningCall,
+    { after, job, lifecycle }: EventSelection,
     onPage: (page: EventPage) => void,
   ) {
+    if (after !== undefined && after !== null)
+      this.#cursor = checkInteger('`after`', after, 0, Number.MAX_SAFE_INTEGER);
+    this.#job = job ?? undefined;
+    this.#hasLifecycle = checkFlag('lifecycle', lifecycle);
     this.#connection = connection;
     this.#target = target;
     this.#call = call;
@@ -48,30 +69,53 @@ export class JobEventReader {
    */
   async read(signal: AbortSignal): Promise<void> {
     const retrier = new Retrier(this.#connection, this.#call);
+    if (this.#job !== undefined)
+      this.#job = await new JobResolver(this.#connection.compatibility, () => this.#target).run(
+        this.#job,
+        { signal },
+        async (id) => id,
+      );
+    const job = this.#job;
+    const hasFallback = job === undefined && !this.#hasLifecycle;
     while (!signal.aborted)
       try {
-        const error = await this.#subscribe(signal);
+        const argument = toPairs<ArgumentOf<'queue.follow'>[number]>({
+          after: this.#cursor,
+          job,
+          lifecycle: this.#hasLifecycle,
+        });
+        let error = await this.#subscribe('queue.follow', argument, signal, (page) => this.#receive(fromPairs(page)));
+        if (hasFallback && isUnknownCommand(error))
+          error = await this.#subscribe('queue.events', [this.#cursor ?? null], signal, (page) =>
+            this.#receiveOlder(page),
+          );
         if (signal.aborted) return;
-        if (!isUnknownCommand(error)) throw error;
+        if (!hasFallback || !isUnknownCommand(error)) throw error;
         await this.#pollOnce(signal);
         retrier.onSuccess();
       } catch (error) {
         if (signal.aborted) return;
-        if (this.#cursor === null) throw error;
+        if (!this.#hasStarted) throw error;
         await retrier.wait(error, signal);
       }
   }
 
   /** Receives pages from the leader. Resolves with the error that ends them, or when `signal` is aborted. */
-  #subscribe(signal: AbortSignal): Promise<unknown> {
+  #subscribe<N extends 'queue.follow' | 'queue.events'>(
+    name: N,
+    argument: ArgumentOf<N>,
+    signal: AbortSignal,
+    onPage: (page: ResultOf<N>) => void,
+  ): Promise<unknown> {
     const { subscriptions, timers, settings } = this.#connection;
     this.#connection.checkCall(undefined);
+    if (signal.aborted) return Promise.resolve();
     return new Promise((resolve) => {
-      const subscription = subscriptions.open(this.#target, 'queue.events', [this.#cursor], {
+      const subscription = subscriptions.open(this.#target, name, argument, {
         call: this.#call,
         onPage: (page) => {
           timers.clear(timeout);
-          this.#receive(page);
+          onPage(page);
         },
         onEnd: (error) => {
           timers.clear(timeout);
@@ -81,13 +125,16 @@ export class JobEventReader {
       });
       const removeAbortListener = onAbort(signal, () => subscription.end(undefined));
       const timeout = new CallbackTimer(() => subscription.end(subscription.delayError), false);
-      if (this.#cursor === null) timers.set(timeout, settings.timeout_ms);
+      if (this.#hasStarted) return;
+      // An older node sends no first page for a cursor after which it has no events.
+      if (name === 'queue.events' && this.#cursor !== undefined) this.#receive({ last: this.#cursor });
+      else timers.set(timeout, settings.timeout_ms);
     });
   }
 
   /** Gets the next page through the log, from a leader of release 0.2.0, which has no subscriptions. */
   async #pollOnce(signal: AbortSignal): Promise<void> {
-    const after = this.#cursor;
+    const after = this.#cursor ?? null;
     const wait_ms = after === null ? 0 : LONG_POLL_MS;
     const timeout_ms = timeoutWithWait(undefined, this.#connection.settings.timeout_ms, wait_ms);
     const page = await this.#connection.runAt(
@@ -95,27 +142,41 @@ export class JobEventReader {
       'queue.listen',
       [after, EVENTS_PER_POLL_MAX, wait_ms],
       { timeout_ms, signal },
-      responseValue<EventPage>,
+      responseValue<ResultOf<'queue.events'>>,
     );
     const [last, missed, events] = page;
     if (signal.aborted) return;
     // If the cluster was upgraded during the wait, the page can omit events of the newer kinds. A subscription then
     // reads the same events again.
-    if (after === null || last - after === missed + events.length) this.#receive(page);
+    if (after === null || last - after === missed + events.length) this.#receiveOlder(page);
   }
 
-  #receive(page: EventPage): void {
-    [this.#cursor] = page;
-    this.#onPage(page);
+  /** The pages of earlier releases have no gaps, and do not number their events. */
+  #receiveOlder([last, missed, events]: ResultOf<'queue.events'>): void {
+    const first = last - events.length + 1;
+    this.#receive({ last, missed, events: events.map((event, i) => [first + i, ...event, '', '']) });
+  }
+
+  #receive({ last = 0, missed = 0, events = [] }: FollowResult): void {
+    const start = (events[0]?.[0] ?? last + 1) - 1;
+    this.#cursor = last;
+    this.#hasStarted = true;
+    this.#onPage({ start, missed, events });
   }
 }
 
 /** Decodes lazily, because one event of a purge or a redrive stands for up to 1,024 jobs. */
-export function* decodeEventPage([, missed, events]: EventPage): Generator<QueueEvent> {
-  if (missed > 0) yield { kind: 'missed', count: missed };
-  for (const event of events) {
-    const [first, kind, ago_ms, value] = event;
-    if (!hasIdBitmap(kind, value)) yield decodeJobStatus(event);
-    else for (const id of decodeIdBitmap(first, value)) yield decodeJobStatus([id, kind, ago_ms, null]);
+export function* decodeEventPage({ start, missed, events }: EventPage): Generator<QueueEvent> {
+  if (missed > 0) yield { kind: 'missed', count: missed, number: start };
+  for (const [number, firstId, kind, ago_ms, value, name, key] of events) {
+    const isRange = hasIdBitmap(kind, value);
+    const ids = isRange ? [...decodeIdBitmap(firstId, value)] : [firstId];
+    for (const id of ids) {
+      const event = decodeJobEvent(id, kind, ago_ms, isRange ? null : value);
+      // A listener that resumes within a range must get the rest of it, even if that repeats the range's start.
+      const fields = { number: id === ids.at(-1) ? number : number - 1, ...(name && { name }), ...(key && { key }) };
+      // Lifecycle events arrive only if the application has asked for them, and so has the wider type.
+      if (event !== undefined) yield { ...event, ...fields } as QueueEvent;
+    }
   }
 }

@@ -1,13 +1,13 @@
-/** Delivers a queue's job events. All of a client's listeners on one queue share a single subscription. */
+/** Delivers a queue's job events. A client's listeners on one queue share a subscription, unless they select events. */
 
 import type { ConcordError } from '../../errors.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import { checkFunction } from '../session/arguments.js';
+import { checkFunction, tryAsync } from '../session/arguments.js';
 import { callListener } from '../session/callbacks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { checkErrorHandler, type LongRunningCall, RETRYING_TEXT } from '../session/long-running-calls.js';
 import type { LongRunningOptions } from '../session/types.js';
-import { decodeEventPage, type EventPage, JobEventReader } from './job-event-reader.js';
+import { decodeEventPage, type EventPage, type EventSelection, JobEventReader } from './job-event-reader.js';
 import type { JobEvent } from './types.js';
 
 type JobListener = (event: JobEvent) => void;
@@ -27,6 +27,7 @@ export class JobEventSubscription {
   #call: LongRunningCall | undefined;
   readonly #target: RequestDestination;
   readonly #onIdle: () => void;
+  readonly #selection: EventSelection;
   /** Listeners by job ID, so that purging many jobs does not call every waiting `result()` once per job. */
   readonly #listenersByJob = new Map<number, Set<ListenerEntry>>();
   #isActive = false;
@@ -37,7 +38,13 @@ export class JobEventSubscription {
   readonly #stop = new AbortController();
 
   /** `onIdle` is called once, when the last listener is removed or the subscription ends. */
-  constructor(connection: ClusterConnection, target: RequestDestination, onIdle: () => void) {
+  constructor(
+    connection: ClusterConnection,
+    target: RequestDestination,
+    onIdle: () => void,
+    selection: EventSelection = {},
+  ) {
+    this.#selection = selection;
     this.#connection = connection;
     this.#target = target;
     this.#onIdle = onIdle;
@@ -79,8 +86,10 @@ export class JobEventSubscription {
       onError: (error) => this.#reportToListeners(subject, error),
       onRefused: (error) => queueMicrotask(() => this.#fail(error)),
     });
-    const reader = new JobEventReader(this.#connection, this.#target, this.#call, (page) => this.#receive(page));
-    reader.read(this.#stop.signal).catch((error: ConcordError) => this.#fail(error));
+    const call = this.#call;
+    const createReader = () =>
+      new JobEventReader(this.#connection, this.#target, call, this.#selection, (page) => this.#receive(page));
+    tryAsync(() => createReader().read(this.#stop.signal)).catch((error: ConcordError) => this.#fail(error));
   }
 
   #reportToListeners(subject: string, error: ConcordError): void {

@@ -13,7 +13,7 @@ import { QUEUE_SETTINGS, type QueueSettingValue } from '../../schema/services/qu
 import { RETRY_POLICY_NAMES } from '../../schema/services/retry-policy.js';
 import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
 import type { KeysOf } from '../session/option-names.js';
-import { checkInteger } from './arguments.js';
+import { checkInteger, checkJobKey } from './arguments.js';
 import { encodeHeaders } from './job-headers.js';
 import { encodeSetting } from './setting-values.js';
 import type { JobOptions, ProduceResult } from './types.js';
@@ -73,6 +73,7 @@ function createEncoder(
       return headers.length > 0 ? headers : undefined;
     };
   const label = `\`${key}\``;
+  if (name === 'key') return (value) => checkJobKey(label, value);
   switch (shape?.kind) {
     case 'text':
       return (value) => checkName(label, value);

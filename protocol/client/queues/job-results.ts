@@ -12,7 +12,7 @@ import { checkErrorHandler } from '../session/long-running-calls.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { JobEventSubscription } from './job-events.js';
 import { decodeJobStatus } from './job-status.js';
-import type { JobStatus } from './types.js';
+import type { EventFields, JobStatus } from './types.js';
 
 /**
  * Once a client has this many subscriptions, further calls share their queue's event subscription. The number of
@@ -141,8 +141,8 @@ function watchQueue(
           void recheck().then(() => settle(event.error));
         else if (event.kind === 'over') settle(event.error);
         // The shared subscription can lag, and deliver a `dead` event for a job that has been redriven since.
-        else if (event.kind === 'dead') void recheck(event);
-        else if (isFinalEvent(event.kind)) settle({ hasEnded: true, status: event });
+        else if (event.kind === 'dead') void recheck(toStatus(event));
+        else if (isFinalEvent(event.kind)) settle({ hasEnded: true, status: toStatus(event) });
       },
       onError,
       id,
@@ -155,6 +155,11 @@ function watchQueue(
         () => {},
       );
   };
+}
+
+/** Drops the fields that only the events of a listener have. */
+function toStatus({ number: _, name: __, key: ___, ...status }: EventFields): JobStatus {
+  return status as JobStatus;
 }
 
 function decodeLookup(id: number, [hasEnded, found]: ResultOf<'queue.report'>): JobLookup {

@@ -1,6 +1,50 @@
 /** The public types for reading and changing single jobs, and for listing queues. */
+
+import type { JobState } from '../../schema/services/job-admin.js';
 import type { MessageState } from '../../schema/services/queue-model.js';
-import type { CallOptions } from '../session/types.js';
+import type { CallOptions, LongRunningOptions } from '../session/types.js';
+
+/** Selects a job of a queue: by its id, by an object that has its id, by its `jobKey` or by its `unique` key. */
+export type JobReference =
+  | number
+  | {
+      /** The job id, as in the result of `produce()` or `get()`. */
+      readonly id: number;
+    }
+  | {
+      /** The `jobKey` of a job that the queue has or retains. */
+      readonly key: string;
+    }
+  | {
+      /** Selects the newest job that holds this `unique` key. */
+      readonly unique: string;
+      /** The job's message group, to which its unique key belongs. Default: none. */
+      readonly group?: string | undefined;
+    };
+
+/** Options of `queue.awaitResult()`. */
+export interface AwaitResultOptions extends CallOptions, LongRunningOptions {
+  /** How long to wait for the job to end, in milliseconds. Default: 30,000. */
+  readonly wait_ms?: number;
+}
+
+/** Options of `queue.retry()` and `queue.cancel()`. */
+export interface JobChangeOptions extends CallOptions {
+  /** If true, the call also accepts a retained completed job. Needs release 0.4.0 on all nodes. Default: false. */
+  readonly completed?: boolean;
+}
+
+/** The options of all listings of jobs. `offset`, `reverse` and `priority` need release 0.4.0 on all nodes. */
+export interface ListingOptions extends CallOptions {
+  /** The maximum number of jobs to return. Default: 20. */
+  readonly n?: number;
+  /** The number of jobs to skip. The time of the call grows with it, so prefer `after` for deep pages. Default: 0. */
+  readonly offset?: number;
+  /** If true, the listing starts at its other end. Default: false. */
+  readonly reverse?: boolean;
+  /** Returns only jobs with this priority. Default: all. */
+  readonly priority?: number;
+}
 
 /** The last error of a job that is dead or is being retried. */
 export interface JobError {
@@ -16,6 +60,10 @@ export interface JobError {
 export interface JobFields {
   /** The job id. */
   readonly id: number;
+  /** The job's `jobName`, or null if it has none. */
+  readonly name: string | null;
+  /** The job's `jobKey`, or null if it has none. */
+  readonly key: string | null;
   /** The job's priority, from 0 to 9. Higher priorities are delivered first. */
   readonly priority: number;
   /** The job's message group, or null if it has none. */
@@ -33,13 +81,13 @@ export interface JobFields {
    * milliseconds. 0 in other states.
    */
   readonly until_ms: number;
-  /** When the job was produced. Null if the queue had no `keep_ms` at that time. */
+  /** When the job was produced. Null unless the job has a name or a key, or it or its queue had retention then. */
   readonly created_at: Date | null;
-  /** When the job was last delivered. Null if it was never delivered, or if the queue had no `keep_ms` at that time. */
+  /** When the job was last delivered. Null if it was never delivered, or if the job's times are not recorded. */
   readonly started_at: Date | null;
-  /** When the job completed or became dead. Null in other states, or if the queue had no `keep_ms` at that time. */
+  /** When the job completed or became dead. Null in other states, or if the job's times are not recorded. */
   readonly finished_at: Date | null;
-  /** Further data that only some jobs have, such as `every_ms` for a recurring job. Empty for a completed job. */
+  /** Further data that only some jobs have, such as `every_ms` for a recurring job. */
   readonly attributes: Readonly<Record<string, unknown>>;
 }
 
@@ -53,11 +101,11 @@ export interface UnfinishedJob<Job = unknown> extends JobFields {
   readonly result: undefined;
 }
 
-/** A completed job, which its queue retains for `keep_ms`. */
+/** A completed job that its queue retains. */
 export interface CompletedJob<Job = unknown, Result = unknown> extends JobFields {
   /** Always `completed`. */
   readonly state: 'completed';
-  /** The value that was produced. Undefined if it has more than 64 KiB, or was dropped at the shard's limit. */
+  /** The value that was produced. Undefined only if the job completed under release 0.3.0, which dropped large bodies. */
   readonly body: Job | undefined;
   /** The value that the handler returned. Undefined if it returned nothing, or if the value could not be stored. */
   readonly result: Result | undefined;
@@ -69,12 +117,10 @@ export interface CompletedJob<Job = unknown, Result = unknown> extends JobFields
 export type JobInfo<Job = unknown, Result = unknown> = UnfinishedJob<Job> | CompletedJob<Job, Result>;
 
 /** Options of `queue.completed()`. */
-export interface CompletedOptions extends CallOptions {
-  /** The maximum number of jobs to return. Default: 20. */
-  readonly n?: number;
+export interface CompletedOptions extends ListingOptions {
   /**
-   * Returns only jobs that completed before this one. Pass the last job of a page to get the next page. Default: start
-   * at the most recently completed job.
+   * Returns only jobs that follow this one in the listing's order. Pass the last job of a page to get the next page.
+   * Default: start at the first job.
    */
   readonly after?: Pick<JobFields, 'id'>;
 }
@@ -91,53 +137,56 @@ export interface QueuesOptions extends CallOptions {
   readonly match?: string;
 }
 
-/** The methods of a queue that read and change jobs by their ids. */
+/** The methods of a queue that read and change jobs by their ids or keys. */
 export interface JobAdmin<Job = unknown, Result = unknown> {
   /**
    * Returns a job without changing it. Resolves with undefined if the job never existed, was cancelled, has expired, or
-   * has completed and is not retained. Progress, results, times and completed jobs need the queue setting `keep_ms`.
+   * has completed and is not retained. Progress needs the queue setting `keep_ms`.
    */
-  get(id: number, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined>;
+  get(job: JobReference, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined>;
   /**
    * Moves one job from the dead-letter queue back to the queue, and resets its failure count. Resolves with its new
    * state: `ready`, `blocked` if it must wait for other jobs, or `dead` for a parent with a child that cannot run.
+   * With `completed: true`, it also runs a retained completed job again.
    * @throws ConcordError WRONG_STATE if the job is not dead, NOT_FOUND or QUEUE_FULL
    */
-  retry(id: number, options?: CallOptions): Promise<MessageState>;
+  retry(job: JobReference, options?: JobChangeOptions): Promise<MessageState>;
   /**
-   * Retries all dead jobs of the flow that contains job `id`, atomically. A job that is in no flow counts as a flow of
+   * Retries all dead jobs of the flow that contains `job`, atomically. A job that is in no flow counts as a flow of
    * one job. Resolves with the number of jobs that were retried. Needs release 0.4.0 on all nodes.
    * @throws ConcordError WRONG_STATE if the flow cannot succeed because a child that it needs was removed, NOT_FOUND if
-   * job `id` has completed or is gone, or QUEUE_FULL
+   * `job` has completed or is gone, or QUEUE_FULL
    */
-  retryFlow(id: number, options?: CallOptions): Promise<number>;
+  retryFlow(job: JobReference, options?: CallOptions): Promise<number>;
   /**
-   * Removes all unfinished and dead jobs of the flow that contains job `id`, atomically, and aborts their handlers. A
+   * Removes all unfinished and dead jobs of the flow that contains `job`, atomically, and aborts their handlers. A
    * job that is in no flow counts as a flow of one job. Resolves with the number of jobs that were removed. Needs
    * release 0.4.0 on all nodes.
-   * @throws ConcordError NOT_FOUND if job `id` has completed or is gone
+   * @throws ConcordError NOT_FOUND if `job` has completed or is gone
    */
-  cancelFlow(id: number, options?: CallOptions): Promise<number>;
+  cancelFlow(job: JobReference, options?: CallOptions): Promise<number>;
   /**
    * Makes a delayed job ready now, also if it waits for a retry. A recurring job produces its next copy now.
    * @throws ConcordError WRONG_STATE if the job is not delayed or its message group is throttled, or NOT_FOUND
    */
-  promote(id: number, options?: CallOptions): Promise<void>;
+  promote(job: JobReference, options?: CallOptions): Promise<void>;
   /**
    * Replaces the remaining delay of a delayed job. The job's `expire_ms` counts from the end of the new delay.
    * @throws ConcordError WRONG_STATE if the job is not delayed or its message group is throttled for longer than the
    * new delay, or NOT_FOUND
    */
-  reschedule(id: number, options: RescheduleOptions): Promise<void>;
+  reschedule(job: JobReference, options: RescheduleOptions): Promise<void>;
   /**
    * Removes a job in any state, and frees its deduplication id. If a handler is processing the job, its `task.signal`
    * is aborted. Resolves with the state that the job had.
    * @throws ConcordError NOT_FOUND if the job has completed or is no longer in the queue
    */
-  cancel(id: number, options?: CallOptions): Promise<MessageState>;
+  cancel(job: JobReference, options?: CallOptions & Partial<Record<'completed', false>>): Promise<MessageState>;
+  /** With `completed: true`, also removes a retained completed job, which frees its key. */
+  cancel(job: JobReference, options: JobChangeOptions): Promise<JobState>;
   /**
    * Returns the completed jobs that the queue retains, most recently completed first.
-   * @throws ConcordError INVALID if the queue retains no jobs; enable that with `settings({ keep_ms })`
+   * @throws ConcordError INVALID if the queue retains no jobs; enable that with `settings({ keep_completed })`
    */
   completed(options?: CompletedOptions): Promise<CompletedJob<Job, Result>[]>;
 }

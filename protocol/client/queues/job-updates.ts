@@ -4,10 +4,12 @@ import type { ArgumentOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { JobUpdateField } from '../../schema/services/job-updates.js';
-import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import { checkOptions, throwInvalid } from '../session/arguments.js';
 import type { Compatibility } from '../session/compatibility.js';
 import { CALL_KEYS, type KeysOf, OptionNames } from '../session/option-names.js';
-import { checkInteger, checkMessageId, checkPriority } from './arguments.js';
+import { checkFlag, checkInteger, checkPriority } from './arguments.js';
+import { JobResolver } from './job-references.js';
+import type { JobReference } from './job-types.js';
 import { encodeStateChanges } from './saved-state.js';
 import type { JobChange, JobLog, JobLogOptions, JobUpdates } from './step-types.js';
 
@@ -23,13 +25,15 @@ const LOG_NAMES = new OptionNames('queue.logs', LOG_KEYS, { start: 'offset', end
 export class RemoteJobUpdates<Job> implements JobUpdates<Job> {
   readonly #compatibility: Compatibility;
   readonly #destination: () => RequestDestination;
+  readonly #jobs: JobResolver;
 
   constructor(compatibility: Compatibility, target: () => RequestDestination) {
     this.#compatibility = compatibility;
     this.#destination = target;
+    this.#jobs = new JobResolver(compatibility, target);
   }
 
-  readonly update = async (id: number, change: JobChange<Job>): Promise<void> => {
+  readonly update = async (job: JobReference, change: JobChange<Job>): Promise<void> => {
     // An unknown key is probably a field of the new body, which would be lost.
     const { body, priority, state, ...options } = UPDATE_NAMES.checkExact(checkOptions(change));
     const changes = toPairs<JobUpdateField>({
@@ -38,26 +42,22 @@ export class RemoteJobUpdates<Job> implements JobUpdates<Job> {
       state: state === undefined || state === null ? undefined : encodeStateChanges(state),
     });
     if (changes.length === 0) throwInvalid('queue.update() takes (id, { body, priority, state }): set at least one');
-    await this.#compatibility.request(
-      this.#destination(),
-      'queue.update',
-      [['id', checkMessageId(id)], ...changes],
-      options,
+    await this.#jobs.run(job, options, (id, left) =>
+      this.#compatibility.request(this.#destination(), 'queue.update', [['id', id], ...changes], left),
     );
   };
 
-  readonly logs = async (id: number, rawOptions?: JobLogOptions): Promise<JobLog> => {
+  readonly logs = async (job: JobReference, rawOptions?: JobLogOptions): Promise<JobLog> => {
     const { n, offset, reverse, ...options } = checkOptions(LOG_NAMES.check(rawOptions));
-    if (typeof (reverse ?? false) !== 'boolean')
-      throwInvalid(`\`reverse\` must be a boolean, got ${describeValue(reverse)}`);
     const argument: ArgumentOf<'queue.logs'> = [
-      ['id', checkMessageId(id)],
       ['offset', checkInteger('`offset`', offset ?? 0, 0, U32_MAX)],
       ['most', checkInteger('`n`', n ?? U32_MAX, 0, U32_MAX)],
-      ['reverse', reverse ?? false],
+      ['reverse', checkFlag('reverse', reverse)],
     ];
     const { lines = [], total = 0 } = fromPairs(
-      await this.#compatibility.request(this.#destination(), 'queue.logs', argument, options),
+      await this.#jobs.run(job, options, (id, left) =>
+        this.#compatibility.request(this.#destination(), 'queue.logs', [['id', id], ...argument], left),
+      ),
     );
     return { lines, total };
   };

@@ -3,6 +3,7 @@ import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import type { FlowChild } from './flow-types.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
+import type { JobChangeOptions } from './job-types.js';
 import { RETRY_ALIASES, RETRY_KEYS } from './retry-policy.js';
 import type { MessageGroupOptions, PauseOptions, ThrottleOptions } from './throttle-types.js';
 import type {
@@ -10,6 +11,8 @@ import type {
   ConsumeOptions,
   FollowUpMessage,
   JobEventsOptions,
+  LifecycleOption,
+  ListenOptions,
   NackOptions,
   PeekOptions,
   ProduceOptions,
@@ -25,7 +28,7 @@ const suggestFor = (names: object, suggestion: string) =>
 const PRODUCE_ONLY_KEYS = { ...JOB_OPTION_KEYS, every_ms: true } as const;
 const PRODUCE_KEYS: KeysOf<ProduceOptions & { dedup: unknown }> = { ...PRODUCE_ONLY_KEYS, ...CALL_KEYS };
 const PRODUCE_ALIASES = {
-  jobId: 'dedup',
+  jobId: 'jobKey',
   deduplication: 'unique',
   debounce: "{ unique, onDuplicate: 'debounce', delay_ms }",
   singletonKey: 'unique',
@@ -53,6 +56,7 @@ const ENQUEUE_ALIASES = Object.fromEntries([
 ]);
 
 const WAIT_KEYS = { wait_ms: true, onError: true, ...CALL_KEYS } as const;
+const RESULT_ALIASES = { ttl: 'wait_ms', timeout: 'wait_ms or timeout_ms' };
 const CONSUME_KEYS: KeysOf<ConsumeOptions> = { n: true, visibility_ms: true, ...WAIT_KEYS };
 const COUNT_ALIASES = { count: 'n', limit: 'n', max: 'n' };
 const VISIBILITY_ALIASES = { lockDuration: 'visibility_ms', visibilityTimeout: 'visibility_ms' };
@@ -78,7 +82,16 @@ const WORK_ALIASES = {
   autorun: 'pause() and resume() of the handle that work() returns',
 };
 const CLOSE_WORKER_KEYS: KeysOf<WorkerCloseOptions> = { drain_ms: true };
-const EVENTS_KEYS: KeysOf<JobEventsOptions> = { signal: true, onError: true };
+const LISTEN_KEYS: KeysOf<ListenOptions & LifecycleOption> = { onError: true, lifecycle: true, after: true, job: true };
+const LISTEN_ALIASES = {
+  lastEventId: 'after',
+  from: 'after',
+  since: 'after',
+  id: 'job',
+  jobId: 'job',
+  key: 'job: { key }',
+};
+const EVENTS_KEYS: KeysOf<JobEventsOptions> = { signal: true, ...LISTEN_KEYS };
 
 const SCHEDULE_KEYS: KeysOf<ScheduleOptions> = {
   cron: true,
@@ -96,6 +109,7 @@ const SCHEDULE_ALIASES = {
   ...suggestFor(UNSCHEDULABLE_KEYS, 'a handler that produces the job with that option'),
   ...suggestFor({ ...RETRY_KEYS, ...RETRY_ALIASES }, 'the retry policy of the queue, in settings()'),
   unique: "overlap: 'skip'",
+  jobName: 'the name of the schedule, which is also the name of its jobs',
   pattern: 'cron',
   cronTime: 'cron',
   repeat: 'cron or every_ms',
@@ -124,22 +138,42 @@ const SETTINGS_ALIASES = {
   period: 'rate_period_ms',
   groupLimit: 'group_rate',
   globalConcurrency: 'concurrency',
-  removeOnComplete: 'keep_ms',
+  removeOnComplete: 'keep_completed',
+  removeOnFail: 'keep_dead',
   ...VISIBILITY_ALIASES,
 };
 
 const STATE_ALIASES = { status: 'state', type: 'state', types: 'state', kind: 'state' };
-const DEAD_OPTION_KEYS: KeysOf<Omit<PeekOptions, 'state'>> = { n: true, after: true, ...CALL_KEYS };
+const DEAD_OPTION_KEYS: KeysOf<Omit<PeekOptions, 'state'>> = {
+  n: true,
+  after: true,
+  offset: true,
+  reverse: true,
+  priority: true,
+  ...CALL_KEYS,
+};
+const LISTING_ALIASES = {
+  ...COUNT_ALIASES,
+  start: 'offset',
+  skip: 'offset',
+  end: 'n',
+  asc: 'reverse',
+  desc: 'reverse',
+};
 const PEEK_KEYS: KeysOf<PeekOptions> = { state: true, ...DEAD_OPTION_KEYS };
 /** Filters that `purge` must reject, because ignoring one would remove more messages than the caller intended. */
 const PURGE_ALIASES = {
   ...STATE_ALIASES,
-  ...Object.fromEntries(['dead', 'failed', 'delayed', 'ready', 'waiting'].map((state) => [state, 'state'])),
   ...Object.fromEntries(
-    ['id', 'ids', 'n', 'limit', 'grace', 'group'].map((filter) => [filter, 'peek() and remove(id)']),
+    ['completed', 'dead', 'failed', 'delayed', 'ready', 'waiting'].map((state) => [state, 'state']),
   ),
+  ...Object.fromEntries(
+    ['id', 'ids', 'key', 'n', 'limit', 'group', 'priority'].map((filter) => [filter, 'peek() and remove(id)']),
+  ),
+  ...Object.fromEntries(['grace', 'age', 'maxAge', 'before'].map((filter) => [filter, 'older_than_ms'])),
 };
 
+const JOB_CHANGE_KEYS: KeysOf<JobChangeOptions> = { completed: true, ...CALL_KEYS };
 const RESCHEDULE_CALL = 'reschedule(id, { delay_ms })';
 const QUEUES_ALIASES = { glob: 'match', pattern: 'match', prefix: 'match', name: 'match' };
 
@@ -157,6 +191,8 @@ const FLOW_JOB_KEYS: KeysOf<FlowChild> = { queue: true, body: true, children: tr
 const FLOW_JOB_ALIASES = {
   ...PRODUCE_ALIASES,
   queueName: 'queue',
+  name: 'jobName',
+  key: 'jobKey',
   data: 'body',
   opts: 'the job options directly, such as { queue, body, priority }',
   parent: '`children` of the parent',
@@ -189,32 +225,35 @@ export const QUEUE_OPTION_NAMES = {
     timeout: 'drain_ms',
     timeout_ms: 'drain_ms',
   }),
-  events: new OptionNames('queue.events', EVENTS_KEYS, {
-    lastEventId: 'result(id) for events before the subscription',
-  }),
+  events: new OptionNames('queue.events', EVENTS_KEYS, LISTEN_ALIASES),
+  emit: callOptionNames('queue.emit'),
   schedule: new OptionNames('queue.schedule', SCHEDULE_KEYS, SCHEDULE_ALIASES),
   schedules: callOptionNames('queue.schedules'),
   unschedule: callOptionNames('queue.unschedule'),
-  result: new OptionNames('queue.result', WAIT_KEYS, { ttl: 'wait_ms', timeout: 'wait_ms or timeout_ms' }),
-  listen: new OptionNames('queue.listen', { onError: true }, { signal: 'the function that listen returns' }),
-  counts: callOptionNames('queue.counts'),
-  peek: new OptionNames('queue.peek', PEEK_KEYS, { ...STATE_ALIASES, ...COUNT_ALIASES }),
-  dead: new OptionNames('queue.dead', DEAD_OPTION_KEYS, COUNT_ALIASES),
+  result: new OptionNames('queue.result', WAIT_KEYS, RESULT_ALIASES),
+  awaitResult: new OptionNames('queue.awaitResult', WAIT_KEYS, RESULT_ALIASES),
+  listen: new OptionNames('queue.listen', LISTEN_KEYS, {
+    ...LISTEN_ALIASES,
+    signal: 'the function that listen returns',
+  }),
+  counts: new OptionNames('queue.counts', { priority: true, ...CALL_KEYS }),
+  peek: new OptionNames('queue.peek', PEEK_KEYS, { ...STATE_ALIASES, ...LISTING_ALIASES }),
+  dead: new OptionNames('queue.dead', DEAD_OPTION_KEYS, LISTING_ALIASES),
   redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, REDRIVE_ALIASES),
-  purge: new OptionNames('queue.purge', { state: true, ...CALL_KEYS }, PURGE_ALIASES),
-  remove: callOptionNames('queue.remove'),
+  purge: new OptionNames('queue.purge', { state: true, older_than_ms: true, ...CALL_KEYS }, PURGE_ALIASES),
+  remove: new OptionNames('queue.remove', JOB_CHANGE_KEYS),
   get: callOptionNames('queue.get'),
-  retry: callOptionNames('queue.retry', { flow: 'retryFlow(id)' }),
+  retry: new OptionNames('queue.retry', JOB_CHANGE_KEYS, { flow: 'retryFlow(id)' }),
   retryFlow: callOptionNames('queue.retryFlow'),
   cancelFlow: callOptionNames('queue.cancelFlow'),
   delete: callOptionNames(
     'queue.delete',
-    suggestFor({ state: true, ...PURGE_ALIASES }, 'purge({ state }) or cancel(id)'),
+    suggestFor({ state: true, older_than_ms: true, ...PURGE_ALIASES }, 'purge({ state }) or cancel(id)'),
   ),
   promote: callOptionNames('queue.promote', { delay: RESCHEDULE_CALL, delay_ms: RESCHEDULE_CALL }),
   reschedule: new OptionNames('queue.reschedule', { delay_ms: true, ...CALL_KEYS }, { startAfter: 'delay_ms' }),
-  cancel: callOptionNames('queue.cancel', { flow: 'cancelFlow(id)' }),
-  completed: new OptionNames('queue.completed', DEAD_OPTION_KEYS, { ...COUNT_ALIASES, start: 'after', end: 'n' }),
+  cancel: new OptionNames('queue.cancel', JOB_CHANGE_KEYS, { flow: 'cancelFlow(id)' }),
+  completed: new OptionNames('queue.completed', DEAD_OPTION_KEYS, LISTING_ALIASES),
   queues: new OptionNames('cluster.queues', { match: true, ...CALL_KEYS }, QUEUES_ALIASES),
   pause: new OptionNames('queue.pause', PAUSE_KEYS, { ...pauseAliases('for_ms'), ...GROUP_ALIASES }),
   resume: new OptionNames('queue.resume', GROUP_KEYS, GROUP_ALIASES),
@@ -226,7 +265,11 @@ export const QUEUE_OPTION_NAMES = {
   settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES),
   settings: callOptionNames('the second argument of queue.settings'),
   ack: new OptionNames('message.ack', ACK_KEYS, { returnValue: 'result' }),
-  followUp: new OptionNames('a message produced by ack', FOLLOW_UP_KEYS, { data: 'body', ...RETRY_ALIASES }),
+  followUp: new OptionNames('a message produced by ack', FOLLOW_UP_KEYS, {
+    data: 'body',
+    children: 'cluster.flow()',
+    ...RETRY_ALIASES,
+  }),
   nack: new OptionNames('message.nack', NACK_KEYS, { reason: 'error' }),
   extend: callOptionNames('message.extend'),
   reject: callOptionNames('message.reject'),

@@ -2,8 +2,10 @@
 
 import { decodeBody } from '../../encoding/body-value.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
+import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import { MESSAGE_STATES, type MessageState } from '../../schema/services/queue-model.js';
+import { JOB_STATES, type JobState } from '../../schema/services/job-admin.js';
+import { MESSAGE_STATES } from '../../schema/services/queue-model.js';
 import {
   isSettingDisabled,
   mapSettings,
@@ -13,11 +15,12 @@ import {
   SETTING_ENTRIES,
 } from '../../schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
-import { checkInteger, checkMessageId } from './arguments.js';
+import { checkAfter, checkInteger, checkOptionalPriority, parseListingOptions } from './arguments.js';
 import { RemoteJobAdmin } from './job-admin.js';
+import { JobResolver } from './job-references.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { QueueInspector } from './queue-inspector.js';
 import { deleteSchedules } from './schedules.js';
@@ -25,16 +28,16 @@ import { encodeSetting } from './setting-values.js';
 import type { MessageGroupOptions, PauseOptions, Throttling } from './throttle-types.js';
 import { checkOptionalGroup, checkPauseDuration } from './throttling.js';
 import type {
+  CountsOptions,
   DeadLetter,
+  JobCounts,
   PeekOptions,
   QueueAdmin,
-  QueueCounts,
   QueueDeletion,
   QueuedMessage,
   QueueSettings,
 } from './types.js';
 
-const DEFAULT_PEEK_COUNT = 20;
 const JOBS_PER_PURGE = QUEUE_SERVICE.limits.moves_per_command_max.value;
 const U32_MAX = 2 ** 32 - 1;
 
@@ -55,11 +58,19 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     return new QueueInspector(admin.#compatibility, admin.#destination());
   }
 
-  readonly counts = async (options?: CallOptions): Promise<QueueCounts> => {
-    const summary = await this.#request('queue.find', [], QUEUE_OPTION_NAMES.counts.check(options));
-    // The `delayed` count of the response includes the blocked messages.
-    const [ready, delayed, taken, dead, oldest_ms, workers, , , , blocked = 0] = summary;
-    return { ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers };
+  /** Like `inspectorOf`, for finding the id of a job. */
+  static resolverOf(queue: object): JobResolver {
+    const admin = queue as RemoteQueueAdmin<unknown>;
+    return new JobResolver(admin.#compatibility, admin.#destination);
+  }
+
+  readonly counts = async (rawOptions?: CountsOptions): Promise<JobCounts> => {
+    const { priority, ...options } = checkOptions(QUEUE_OPTION_NAMES.counts.check(rawOptions));
+    const argument = toPairs<ArgumentOf<'queue.counts'>[number]>({ priority: checkOptionalPriority(priority) });
+    const { ready, delayed, blocked, taken, dead, completed, oldest_ms, workers } = fromPairs(
+      await this.#request('queue.counts', argument, options),
+    );
+    return { ready, delayed, blocked, taken, dead, completed, oldest_ms, workers } as JobCounts;
   };
 
   readonly peek = async (rawOptions?: PeekOptions): Promise<QueuedMessage<Job>[]> =>
@@ -90,14 +101,23 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     return count;
   };
 
-  readonly purge = async (rawOptions?: CallOptions & { readonly state?: MessageState }): Promise<number> => {
-    const { state, ...options } = checkOptions(rawOptions);
+  readonly purge = async (rawOptions?: Parameters<QueueAdmin['purge']>[0]): Promise<number> => {
+    const { state: rawState, older_than_ms: rawAge, ...options } = checkOptions(rawOptions);
     // Reject a state that is passed under any other option name, because ignoring it would purge live jobs.
-    const [key] = Object.entries(options).find(([, value]) => MESSAGE_STATES.includes(value as MessageState)) ?? [];
-    if (key !== undefined && !state) throwInvalid(`queue.purge has no option ${describeValue(key)}: use state`);
+    const [key] = Object.entries(options).find(([, value]) => JOB_STATES.includes(value as JobState)) ?? [];
+    if (key !== undefined && !rawState) throwInvalid(`queue.purge has no option ${describeValue(key)}: use state`);
     QUEUE_OPTION_NAMES.purge.check(rawOptions);
-    const filter = checkState(state) ?? '';
-    return await removeInPages((cursor) => this.#request('queue.clear', [filter, cursor], options));
+    const state = checkState(rawState, JOB_STATES);
+    const older_than_ms = checkDuration('older_than_ms', rawAge);
+    if (state !== 'completed' && older_than_ms === 0)
+      return await removeInPages((cursor) => this.#request('queue.clear', [state ?? '', cursor], options));
+    for (let total = 0, cursor: number[] | undefined; ; ) {
+      const argument = toPairs<ArgumentOf<'queue.clean'>[number]>({ state, older_than_ms, cursor });
+      const page = fromPairs(await this.#request('queue.clean', argument, options));
+      total += page.count ?? 0;
+      if (page.cursor === undefined) return total;
+      ({ cursor } = page);
+    }
   };
 
   readonly delete = async (options?: CallOptions): Promise<QueueDeletion> => {
@@ -115,12 +135,6 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     await this.settings(Object.fromEntries(custom.map(([name]) => [name, QUEUE_DEFAULTS[name]])), options);
     return { jobs, schedules };
   };
-
-  readonly cancel = async (id: number, options?: CallOptions): Promise<MessageState> =>
-    await this.#request('queue.discard', [checkMessageId(id)], QUEUE_OPTION_NAMES.cancel.check(options));
-
-  readonly remove = async (id: number, options?: CallOptions): Promise<MessageState> =>
-    await this.#request('queue.discard', [checkMessageId(id)], QUEUE_OPTION_NAMES.remove.check(options));
 
   readonly pause = async (rawOptions?: PauseOptions): Promise<void> => {
     const { for_ms, group, ...options } = checkOptions(QUEUE_OPTION_NAMES.pause.check(rawOptions));
@@ -163,10 +177,12 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     return this.#compatibility.request(this.#destination(), name, argument, options);
   }
 
-  async #peek({ state, n, after, ...options }: Partial<PeekOptions>): Promise<QueuedMessage<Job>[]> {
-    const limit = checkInteger('`n`', n ?? DEFAULT_PEEK_COUNT, 1, U32_MAX);
-    const selection = { state: checkState(state), after: after ?? undefined, n: limit };
-    const messages = await RemoteQueueAdmin.inspectorOf(this).messages(selection, options);
+  async #peek({ state, after, ...listing }: Partial<PeekOptions>): Promise<QueuedMessage<Job>[]> {
+    const [selection, options] = parseListingOptions(listing);
+    const messages = await RemoteQueueAdmin.inspectorOf(this).messages(
+      { ...selection, state: checkState(state, MESSAGE_STATES), after: checkAfter(after ?? null) ?? undefined },
+      options,
+    );
     return messages.map((message) => ({ ...message, body: decodeBody(message.body) as Job }));
   }
 }
@@ -181,7 +197,11 @@ async function removeInPages(removePage: (cursor: number) => Promise<ResultOf<'q
   }
 }
 
-function checkState(state: MessageState | null | undefined): MessageState | undefined {
-  if (state === undefined || state === null || MESSAGE_STATES.includes(state)) return state ?? undefined;
-  return throwInvalid(`\`state\` must be one of ${MESSAGE_STATES.join(', ')}, got ${describeValue(state)}`);
+function checkState<State extends string>(
+  state: State | null | undefined,
+  states: readonly State[],
+): State | undefined {
+  if (state === undefined || state === null || states.includes(state)) return state ?? undefined;
+  const advice = state === 'completed' ? ': use completed() to list completed jobs' : '';
+  return throwInvalid(`\`state\` must be one of ${states.join(', ')}, got ${describeValue(state)}${advice}`);
 }

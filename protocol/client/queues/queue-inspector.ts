@@ -1,6 +1,9 @@
 /** Reads a queue's jobs and schedules one response at a time, without decoding bodies, for the library and the CLI. */
+
+import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import { fromPairs, toPairs, type ValuesByName } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import { type MessageState, PRIORITY } from '../../schema/services/queue-model.js';
+import type { MessageState } from '../../schema/services/queue-model.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
 import { type ChildPage, readChildPages } from './child-pages.js';
@@ -10,12 +13,16 @@ import type { QueuedMessage } from './types.js';
 const STACK_TRACES_PER_PAGE = 170;
 const SCHEDULES_PER_PAGE = 1000;
 
-export interface MessageSelection {
+export type JobRow = NonNullable<ResultOf<'queue.get'>>;
+
+/** The fields of `queue.jobs`, with the total number of jobs in place of the page size. */
+export type JobSelection = Omit<ValuesByName<ArgumentOf<'queue.jobs'>[number]>, 'most'> & { readonly n: number };
+
+export interface MessageSelection extends Pick<JobSelection, 'n' | 'offset' | 'reverse' | 'priority'> {
   /** Default: all states. */
   readonly state?: MessageState | undefined;
   /** The last message of the previous page. Default: start at the first message. */
   readonly after?: Pick<QueuedMessage, 'priority' | 'id'> | undefined;
-  readonly n: number;
 }
 
 export class QueueInspector {
@@ -27,23 +34,61 @@ export class QueueInspector {
     this.#target = target;
   }
 
+  /** Returns `n` jobs, or fewer if the queue has no more. With `isOnePage`, stops at the first page that has any. */
+  async jobs(
+    { n, ...selection }: JobSelection,
+    options: CallOptions | undefined,
+    isOnePage = false,
+  ): Promise<JobRow[]> {
+    const rows: JobRow[] = [];
+    for (let position = {}; ; ) {
+      const argument = toPairs<ArgumentOf<'queue.jobs'>[number]>({ ...selection, ...position, most: n - rows.length });
+      const {
+        jobs = [],
+        cursor,
+        offset,
+      } = fromPairs(await this.#compatibility.request(this.#target, 'queue.jobs', argument, options));
+      for (const row of jobs) {
+        const whole = await this.withBody(row, options);
+        if (whole !== undefined) rows.push(whole);
+      }
+      if (cursor === undefined || rows.length >= n || (isOnePage && rows.length > 0)) return rows;
+      position = { cursor, offset: offset || undefined };
+    }
+  }
+
+  /** A large body needs a response of its own. Returns undefined if the job has left its queue since `row` was read. */
+  async withBody(row: JobRow, options: CallOptions | undefined): Promise<JobRow | undefined> {
+    const [id, state, ownBody, ...rest] = row;
+    if (ownBody !== null) return row;
+    const argument: ArgumentOf<'queue.lookup'> = [
+      ['id', id],
+      ['with_body', true],
+    ];
+    const { body = null } = fromPairs(
+      await this.#compatibility.request(this.#target, 'queue.lookup', argument, options),
+    );
+    return body === null && state !== 'completed' ? undefined : [id, state, body, ...rest];
+  }
+
   /** Returns up to `n` messages in delivery order. Large messages shorten a page, so only an empty one is last. */
-  async messagePage(selection: MessageSelection, options: CallOptions): Promise<QueuedMessage<Buffer>[]> {
-    const { state = '', after = { priority: PRIORITY.highest, id: 0 }, n } = selection;
-    const argument = [state, after.priority, after.id, n] as const;
-    const rows = await this.#compatibility.request(this.#target, 'queue.peek', argument, options);
-    return rows.map(([id, state, body, deliveries, failures, until_ms, reason, priority]) => {
-      return { id, state, body, deliveries, failures, priority, until_ms, reason };
-    });
+  messagePage(selection: MessageSelection, options: CallOptions): Promise<QueuedMessage<Buffer>[]> {
+    return this.messages(selection, options, true);
   }
 
   /** Returns `n` messages in delivery order, or fewer if the queue has no more. */
-  async messages({ state, after, n }: MessageSelection, options: CallOptions): Promise<QueuedMessage<Buffer>[]> {
-    const messages: QueuedMessage<Buffer>[] = [];
-    for (;;) {
-      const page = await this.messagePage({ state, after: messages.at(-1) ?? after, n: n - messages.length }, options);
-      if (messages.push(...page) >= n || page.length === 0) return messages;
-    }
+  async messages(
+    { after, ...selection }: MessageSelection,
+    options: CallOptions,
+    isOnePage = false,
+  ): Promise<QueuedMessage<Buffer>[]> {
+    const cursor = after && [after.priority, after.id];
+    const rows = await this.jobs({ ...selection, cursor, brief: true }, options, isOnePage);
+    return rows.map(([id, state, body, [priority, , deliveries, failures, until_ms], error, , , , identity]) => ({
+      ...{ id, state: state as MessageState, body: body as Buffer, deliveries, failures, priority, until_ms },
+      reason: error?.[0] ?? '',
+      ...Object.fromEntries(identity),
+    }));
   }
 
   /** Returns the stack trace of each dead letter's last error, or '' if it has none. */

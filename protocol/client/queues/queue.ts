@@ -3,7 +3,8 @@
 import { decodeBody } from '../../encoding/body-value.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
-import { DEFAULT_QUEUE } from '../../schema/operations.js';
+import { type ArgumentOf, DEFAULT_QUEUE } from '../../schema/operations.js';
+import { fromPairs } from '../../schema/primitives/named-values.js';
 import { type RequestDestination, routeQueue } from '../../schema/routing.js';
 import {
   checkFunction,
@@ -18,25 +19,30 @@ import type { ClusterConnection } from '../session/connection.js';
 import { responseNumber, responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse, LongRunningOptions } from '../session/types.js';
 import { AckBatcher } from './ack-batcher.js';
-import { checkMessageCount, checkMessageId, checkVisibility } from './arguments.js';
+import { checkMessageCount, checkVisibility } from './arguments.js';
+import { awaitJobResult } from './await-result.js';
 import type { ChildJob } from './child-job.js';
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { listChildren } from './flows.js';
 import { InFlightMessages } from './in-flight-messages.js';
 import { BufferedJobEvents } from './job-event-iterator.js';
+import type { EventSelection } from './job-event-reader.js';
 import { JobEventSubscription } from './job-events.js';
 import { encodeJob, resolveJobOptions } from './job-options.js';
+import { JobResolver } from './job-references.js';
 import { getJobResult } from './job-results.js';
 import { traceReceive } from './job-spans.js';
+import type { AwaitResultOptions, JobReference } from './job-types.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { produceJobs } from './produce.js';
 import { RemoteQueueAdmin } from './queue-admin.js';
+import { toHandler } from './queue-definition.js';
+import { checkJobValueSize } from './results.js';
 import { RetentionCheck } from './retention-check.js';
 import { listSchedules, setSchedule } from './schedules.js';
 import type {
   ConsumeOptions,
-  Handler,
   JobEvent,
   JobEventIterator,
   JobEventsOptions,
@@ -109,6 +115,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   readonly #destination: () => RequestDestination;
   readonly #queues: QueueService;
   readonly #connection: ClusterConnection;
+  readonly #jobs: JobResolver;
   #lazyContext: QueueContext | undefined;
 
   constructor(target: () => RequestDestination, queues: QueueService) {
@@ -120,6 +127,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       return destination;
     };
     this.#queues = queues;
+    this.#jobs = new JobResolver(queues.connection.compatibility, this.#destination);
     this.#connection = queues.connection;
   }
 
@@ -157,9 +165,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     extraArgument?: unknown,
   ): Promise<ProduceResult> => {
     if (extraArgument !== undefined)
-      throwInvalid(
-        'queue.produce() takes (body, options): jobs have no name argument, so put the job type in the body',
-      );
+      throwInvalid("queue.produce() takes (body, options): pass the job's name as the option jobName");
     const job = encodeJob(body, checkOptions(QUEUE_OPTION_NAMES.produce.check(options)));
     const [produced] = await produceJobs(this.#connection, this.#destination(), [job], options);
     if (produced === undefined)
@@ -180,8 +186,10 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     return await produceJobs(this.#connection, this.#destination(), jobs, rawOptions, true);
   };
 
-  readonly children = async <Result>(id: number, options?: CallOptions): Promise<ChildJob<Result>[]> =>
-    await listChildren(this.#connection, this.#destination(), checkMessageId(id), options);
+  readonly children = async <Result>(job: JobReference, options?: CallOptions): Promise<ChildJob<Result>[]> =>
+    await this.#jobs.run(job, options, (id, left) =>
+      listChildren<Result>(this.#connection, this.#destination(), id, left),
+    );
 
   readonly consume = async (rawOptions?: ConsumeOptions): Promise<Message<Job>[]> => {
     const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.consume.check(rawOptions));
@@ -205,10 +213,10 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     return await traceReceive(connection, target.name, receiving);
   };
 
-  readonly work = (handler: Handler<Job>, options?: WorkOptions<Job>): WorkerHandle =>
+  readonly work = (handler: Parameters<Queue<Job>['work']>[0], options?: WorkOptions<Job>): WorkerHandle =>
     startWorker(() => {
       this.#connection.checkCall(undefined);
-      return new QueueWorker(this.#context(), handler, checkOptions(QUEUE_OPTION_NAMES.work.check(options)));
+      return new QueueWorker(this.#context(), toHandler(handler), checkOptions(QUEUE_OPTION_NAMES.work.check(options)));
     });
 
   readonly schedule = async (name: string, body: Job, options: ScheduleOptions): Promise<void> =>
@@ -236,16 +244,37 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       responseValue<boolean>,
     );
 
-  readonly listen = async (listener: (event: JobEvent) => void, options?: LongRunningOptions): Promise<() => void> => {
+  readonly listen = async (listener: (event: JobEvent) => void, options?: EventSelection): Promise<() => void> => {
     QUEUE_OPTION_NAMES.listen.checkSurplusArgument(options);
-    return await this.#queues.subscriptionFor(this.#destination()).listen(listener, options?.onError);
+    const subscription =
+      (options?.after ?? options?.job ?? (options?.lifecycle || null)) === null
+        ? this.#queues.subscriptionFor(this.#destination())
+        : new JobEventSubscription(this.#connection, this.#destination(), () => {}, options);
+    return await subscription.listen(listener, options?.onError);
+  };
+
+  readonly emit = async (value: unknown, options?: CallOptions): Promise<number> => {
+    const argument: ArgumentOf<'queue.emit'> = [['value', checkJobValueSize('event', encodeValue(value))]];
+    QUEUE_OPTION_NAMES.emit.check(options);
+    return (
+      fromPairs(await this.#connection.compatibility.request(this.#destination(), 'queue.emit', argument, options))
+        .number ?? 0
+    );
   };
 
   readonly events = (options?: JobEventsOptions): JobEventIterator =>
     new BufferedJobEvents(this.#connection, this.#destination, options);
 
-  readonly result = async (id: number, options?: WaitOptions): Promise<JobStatus | undefined> =>
-    await getJobResult(this.#queues, this.#destination(), checkMessageId(id), QUEUE_OPTION_NAMES.result.check(options));
+  readonly result = async (job: JobReference, options?: WaitOptions): Promise<JobStatus | undefined> =>
+    // The wait does not count towards `timeout_ms`, so the call keeps its own options.
+    await this.#jobs.find(job, QUEUE_OPTION_NAMES.result.check(options), (id) =>
+      getJobResult(this.#queues, this.#destination(), id, options),
+    );
+
+  readonly awaitResult = async (job: JobReference, options?: AwaitResultOptions): Promise<unknown> =>
+    await awaitJobResult(this, this.#destination().name, job, QUEUE_OPTION_NAMES.awaitResult.check(options), () =>
+      this.#connection.timers.now(),
+    );
 
   #context(): QueueContext {
     if (this.#lazyContext !== undefined) return this.#lazyContext;

@@ -1,5 +1,6 @@
 /** The public types of durable steps, and of the saved state and the log of a job. */
 import type { CallOptions } from '../session/types.js';
+import type { JobReference } from './job-types.js';
 
 /** The methods with which a consumer reads and writes the saved state and the log of a delivered job. */
 export interface JobRecorder {
@@ -80,12 +81,12 @@ export interface JobUpdates<Job = unknown> {
    * @throws ConcordError NOT_FOUND, TOO_BIG or QUEUE_FULL; WRONG_STATE for a large change of a job that is just being
    * delivered
    */
-  update(id: number, change: JobChange<Job>): Promise<void>;
+  update(job: JobReference, change: JobChange<Job>): Promise<void>;
   /**
    * Returns the lines that handlers have appended with `task.log()`, oldest first.
    * @throws ConcordError NOT_FOUND if the queue has no job with this id
    */
-  logs(id: number, options?: JobLogOptions): Promise<JobLog>;
+  logs(job: JobReference, options?: JobLogOptions): Promise<JobLog>;
 }
 
 /** The properties of a job that are delivered with its body. */

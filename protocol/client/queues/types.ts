@@ -1,15 +1,46 @@
 /** The public types of queues. */
 import type { ConcordError } from '../../errors.js';
+import type { JobState } from '../../schema/services/job-admin.js';
 import type { MessageState } from '../../schema/services/queue-model.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { ChildJob } from './child-job.js';
-import type { JobAdmin } from './job-types.js';
+import type { AwaitResultOptions, JobAdmin, JobReference, ListingOptions } from './job-types.js';
 import type { RetryPolicy } from './retry-policy.js';
 import type { DeliveredJob, DurableSteps, JobRecorder, JobUpdates } from './step-types.js';
 import type { MessageGroupOptions, PauseOptions, ThrottleOptions, Throttling } from './throttle-types.js';
 
 /** The options of one job, wherever it is added. */
 export interface JobOptions extends Partial<RetryPolicy> {
+  /**
+   * The job's name, of up to 255 characters, such as `welcome`. A worker gets it as `task.name`, and can have a handler
+   * for each name. Needs release 0.4.0 on all nodes. Default: none.
+   */
+  readonly jobName?: string | undefined;
+  /**
+   * A key of up to 1,024 bytes that identifies the job in its queue, as `{ key }` in place of its id. While the queue has
+   * or retains the job, adding a job with this key returns that job. Needs release 0.4.0 on all nodes. Default: none.
+   */
+  readonly jobKey?: string | undefined;
+  /**
+   * How many of the queue's completed jobs with the same retention options are retained, up to 1,000,000. With 0, the job
+   * is not retained. Default: the queue's settings, or no limit if the job has `keep_completed_ms`.
+   */
+  readonly keep_completed?: number;
+  /**
+   * How long the job is retained after it has completed, in milliseconds. Default: the queue's settings, or no limit if
+   * the job has `keep_completed`.
+   */
+  readonly keep_completed_ms?: number;
+  /**
+   * How many of the queue's dead letters with the same retention options are kept, up to 1,000,000. With 0, the job is
+   * deleted when it dies. Default: the queue's settings, or no limit if the job has `keep_dead_ms`.
+   */
+  readonly keep_dead?: number;
+  /**
+   * How long the job is kept as a dead letter, in milliseconds. Default: the queue's settings, or no limit if the job
+   * has `keep_dead`.
+   */
+  readonly keep_dead_ms?: number;
   /** The delay before the message can be delivered, in milliseconds. Default: 0. */
   readonly delay_ms?: number;
   /** The message's priority, from 0 to 9. Higher priorities are delivered first. Default: 4. */
@@ -84,7 +115,7 @@ export interface ConsumeOptions extends CallOptions, LongRunningOptions {
 export interface ProduceResult {
   /** The message id. For a duplicate, this is the id of the original message. */
   readonly id: number;
-  /** True if nothing was added, because the `unique` key is held or the `dedup` id is within its window. */
+  /** True if nothing was added, because the `jobKey` or `unique` key is taken, or the `dedup` id is within its window. */
   readonly duplicate: boolean;
   /** The id of the waiting job with the same `unique` key that this job replaced. Absent if it replaced none. */
   readonly replaced?: number;
@@ -118,8 +149,8 @@ export interface AckOptions<Result = unknown> extends CallOptions {
   /** Messages to produce atomically with the acknowledgement. Default: none. */
   readonly produce?: readonly FollowUpMessage[];
   /**
-   * The job's result, of up to 64 KiB. It is stored if the queue has a `keep_ms` setting, or if the job is a child in a
-   * flow. Default: none.
+   * The job's result, of up to 64 KiB. It is stored if the job is retained or is a child in a flow, or if the queue has
+   * a `keep_ms` setting. Default: none.
    */
   readonly result?: Result;
 }
@@ -390,6 +421,18 @@ export interface QueueCounts {
   readonly workers: number;
 }
 
+/** The result of `queue.counts()`. */
+export interface JobCounts extends QueueCounts {
+  /** The number of completed jobs that the queue retains. 0 until all nodes run 0.4.0. */
+  readonly completed: number;
+}
+
+/** Options of `queue.counts()`. */
+export interface CountsOptions extends CallOptions {
+  /** Counts only the jobs with this priority. `oldest_ms` and `workers` still cover the whole queue. Default: all. */
+  readonly priority?: number;
+}
+
 /** A queue as `cluster.queues()` lists it. */
 export interface QueueSummary extends QueueCounts {
   /** The queue's name. */
@@ -408,8 +451,24 @@ export interface QueueSettings extends RetryPolicy {
   readonly dedup_window_ms: number;
   /** If true, no messages are delivered. Producers can still add messages. Default: false. */
   readonly paused: boolean;
-  /** The retention period of job results and events, in milliseconds. Default: 0 (not retained). */
+  /**
+   * The retention period of job events, in milliseconds. It also applies to completed jobs, unless `keep_completed` or
+   * `keep_completed_ms` is set. Default: 0 (not retained).
+   */
   readonly keep_ms: number;
+  /** How many of the most recently completed jobs are retained, up to 1,000,000. Default: 0 (no retention by count). */
+  readonly keep_completed: number;
+  /** How long completed jobs are retained, in milliseconds. Default: 0 (no retention by age). */
+  readonly keep_completed_ms: number;
+  /** How many of the most recent dead letters are kept. 0 keeps none. Default: 1,000,000 (all that a queue can have). */
+  readonly keep_dead: number;
+  /** How long dead letters are kept, in milliseconds. Default: 0 (no limit). */
+  readonly keep_dead_ms: number;
+  /**
+   * If true, the queue also records the events `added`, `ready`, `delayed`, `taken`, `drained`, `paused`, `resumed` and
+   * `custom`, for listeners with the option `lifecycle`. Needs `keep_ms`. Default: false.
+   */
+  readonly lifecycle_events: boolean;
   /**
    * The rate limit: maximum deliveries in any `rate_period_ms` over all workers, up to 100,000. Default: 0 (no limit).
    */
@@ -432,6 +491,10 @@ export interface QueueSettings extends RetryPolicy {
 export interface QueuedMessage<Job = unknown> {
   /** The message id. */
   readonly id: number;
+  /** The job's `jobName`. Absent if it has none. */
+  readonly name?: string;
+  /** The job's `jobKey`. Absent if it has none. */
+  readonly key?: string;
   /**
    * `ready`: can be delivered now. `delayed`: waiting for a delay or a retry. `blocked`: waiting for an earlier message
    * of its message group, or for its children. `taken`: in flight. `dead`: in the dead-letter queue.
@@ -464,13 +527,11 @@ export interface DeadLetter<Job = unknown> extends QueuedMessage<Job> {
 }
 
 /** Options of `queue.peek()` and `queue.dead()`. */
-export interface PeekOptions extends CallOptions {
+export interface PeekOptions extends ListingOptions {
   /** Returns only messages in this state: `ready`, `delayed`, `blocked`, `taken` or `dead`. Default: all states. */
   readonly state?: MessageState;
-  /** The maximum number of messages to return. Default: 20. */
-  readonly n?: number;
   /**
-   * Returns only messages that follow this one in delivery order. Pass the last message of a page to get the next page.
+   * Returns only messages that follow this one in the listing's order. Pass the last message of a page to get the next page.
    * Default: start at the first message.
    */
   readonly after?: Pick<QueuedMessage, 'id' | 'priority'>;
@@ -487,7 +548,7 @@ export interface QueueDeletion {
 /** The methods of a queue that inspect and administer it. None of them consumes or produces a message. */
 export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Job, Result>, JobUpdates<Job> {
   /** Returns the number of messages in each state, the age of the oldest ready message and the number of workers. */
-  counts(options?: CallOptions): Promise<QueueCounts>;
+  counts(options?: CountsOptions): Promise<JobCounts>;
   /** Returns messages in delivery order, without delivering or changing them. */
   peek(options?: PeekOptions): Promise<QueuedMessage<Job>[]>;
   /** Returns messages of the dead-letter queue, each with the reason and stack trace of its last failure. */
@@ -507,10 +568,15 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
   purge(
     options?: CallOptions & {
       /**
-       * Removes the messages that `counts()` reports in this state: `ready`, `delayed`, `blocked`, `taken` or `dead`.
-       * Default: all states except `taken`.
+       * Removes the jobs that `counts()` reports in this state: `ready`, `delayed`, `blocked`, `taken`, `dead` or
+       * `completed`. Default: all states except `taken` and `completed`.
        */
-      readonly state?: MessageState;
+      readonly state?: JobState;
+      /**
+       * Removes only jobs of at least this age, in milliseconds: since they ended for completed and dead jobs, and since
+       * `created_at` for others. A job whose `created_at` is null stays. Default: 0 (any age).
+       */
+      readonly older_than_ms?: number;
     },
   ): Promise<number>;
   /**
@@ -523,7 +589,7 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
    * Resolves with the state that the message had.
    * @throws ConcordError NOT_FOUND if the queue has no message with this id
    */
-  remove(id: number, options?: CallOptions): Promise<MessageState>;
+  remove: JobAdmin['cancel'];
   /**
    * Stops deliveries for all clients, until `resume()` or for `for_ms`. Messages in flight can still complete, and
    * producers can still add messages.
@@ -606,63 +672,99 @@ export interface Schedule<Job = unknown> extends Omit<ScheduleOptions, keyof Cal
   readonly problem?: string;
 }
 
+/** The fields that all events of a queue have. */
+export interface EventFields {
+  /** The job's message id, or 0 for an event of the whole queue. */
+  readonly id: number;
+  /** The age of the event, in milliseconds. */
+  readonly ago_ms: number;
+  /** Store it, and pass it as the option `after` to continue after this event. Absent only in `queue.result()`. */
+  readonly number?: number;
+  /** The job's `jobName`. Absent if it has none, in `queue.result()`, and after a purge or a redrive of several jobs. */
+  readonly name?: string;
+  /** The job's `jobKey`. Absent if it has none, in `queue.result()`, and after a purge or a redrive of several jobs. */
+  readonly key?: string;
+}
+
+/** An event that a queue records only with the setting `lifecycle_events`, and sends only with the option `lifecycle`. */
+export type LifecycleEvent = EventFields & {
+  /** A fixed description of the event, such as `the job was added`. */
+  readonly reason: string;
+} & (
+    | {
+        /**
+         * `added`: the job was produced. `ready`: it can be delivered. `taken`: it was delivered. `drained`: a job has
+         * ended, and no other is ready or in flight. `paused` and `resumed`: the queue's setting `paused` has changed.
+         */
+        readonly kind: 'added' | 'ready' | 'taken' | 'drained' | 'paused' | 'resumed';
+      }
+    | {
+        /** The job waits for a delay or a retry. */
+        readonly kind: 'delayed';
+        /** The time from the event until the job is due, in milliseconds. */
+        readonly delay_ms: number;
+      }
+    | {
+        /** A client called `queue.emit()`. */
+        readonly kind: 'custom';
+        /** The value that was passed to `queue.emit()`. */
+        readonly value: unknown;
+      }
+  );
+
 /**
  * The status of one job, as an event. `queue.result()` returns the latest one. A queue records events only if it has a
  * `keep_ms` setting.
  */
-export type JobStatus<Result = unknown> = {
-  /** The job's message id. */
-  readonly id: number;
-  /** The age of the event, in milliseconds. */
-  readonly ago_ms: number;
-} & (
-  | {
-      /** The handler called `task.progress()`. */
-      readonly kind: 'progress';
-      /** The value that the handler passed to `task.progress()`. */
-      readonly value: unknown;
-    }
-  | {
-      /** The job was acknowledged or dequeued. */
-      readonly kind: 'completed';
-      /** The handler's return value; undefined if it returned nothing, or if `resultError` is set. */
-      readonly value: Result;
-      /** Why the handler's return value was not stored, for example because it exceeds 64 KiB. Absent otherwise. */
-      readonly resultError?: string;
-    }
-  | {
-      /** An attempt failed, and the job will be retried. */
-      readonly kind: 'failed';
-      /** The message of the attempt's error, or `''` if there is none. */
-      readonly reason: string;
-    }
-  | {
-      /** The job moved to the dead-letter queue. */
-      readonly kind: 'dead';
-      /** The message of the last error, or the reason passed to `reject()`. `''` if there is none. */
-      readonly reason: string;
-    }
-  | {
-      /** The job ended without a result: by `remove()`, by `purge()` or deletion of its queue, or by `expire_ms`. */
-      readonly kind: 'removed' | 'purged' | 'expired';
-      /** A fixed description of the event, such as `the job was removed`. */
-      readonly reason: string;
-    }
-  | {
-      /** The job ended without a result, because a job with the same `unique` key replaced it. */
-      readonly kind: 'replaced';
-      /** A description of the event, such as `the job was replaced by job 8`. */
-      readonly reason: string;
-      /** The id of the job that replaced this job. */
-      readonly replacedBy: number;
-    }
-  | {
-      /** The job will be delivered again: it was redriven from the dead-letter queue, or released without a failure. */
-      readonly kind: 'redriven' | 'released';
-      /** A fixed description of the event, such as `the job was redriven`. */
-      readonly reason: string;
-    }
-);
+export type JobStatus<Result = unknown> = EventFields &
+  (
+    | {
+        /** The handler called `task.progress()`. */
+        readonly kind: 'progress';
+        /** The value that the handler passed to `task.progress()`. */
+        readonly value: unknown;
+      }
+    | {
+        /** The job was acknowledged or dequeued. */
+        readonly kind: 'completed';
+        /** The handler's return value; undefined if it returned nothing, or if `resultError` is set. */
+        readonly value: Result;
+        /** Why the handler's return value was not stored, for example because it exceeds 64 KiB. Absent otherwise. */
+        readonly resultError?: string;
+      }
+    | {
+        /** An attempt failed, and the job will be retried. */
+        readonly kind: 'failed';
+        /** The message of the attempt's error, or `''` if there is none. */
+        readonly reason: string;
+      }
+    | {
+        /** The job moved to the dead-letter queue. */
+        readonly kind: 'dead';
+        /** The message of the last error, or the reason passed to `reject()`. `''` if there is none. */
+        readonly reason: string;
+      }
+    | {
+        /** The job ended without a result: by `remove()`, by `purge()` or deletion of its queue, or by `expire_ms`. */
+        readonly kind: 'removed' | 'purged' | 'expired';
+        /** A fixed description of the event, such as `the job was removed`. */
+        readonly reason: string;
+      }
+    | {
+        /** The job ended without a result, because a job with the same `unique` key replaced it. */
+        readonly kind: 'replaced';
+        /** A description of the event, such as `the job was replaced by job 8`. */
+        readonly reason: string;
+        /** The id of the job that replaced this job. */
+        readonly replacedBy: number;
+      }
+    | {
+        /** The job will be delivered again: it was redriven from the dead-letter queue, or released without a failure. */
+        readonly kind: 'redriven' | 'released';
+        /** A fixed description of the event, such as `the job was redriven`. */
+        readonly reason: string;
+      }
+  );
 
 /**
  * An event that is passed to the listener of `queue.listen()`: a `JobStatus`, or a notice about the subscription
@@ -675,6 +777,8 @@ export type JobEvent<Result = unknown> =
       readonly kind: 'missed';
       /** The number of events that were discarded. */
       readonly count: number;
+      /** Store it, and pass it as the option `after` to continue after the discarded events. */
+      readonly number?: number;
     }
   | {
       /** The final event: the subscription has ended, such as after the client closed or retention was disabled. */
@@ -683,8 +787,25 @@ export type JobEvent<Result = unknown> =
       readonly error: ConcordError;
     };
 
+/** Options of `queue.listen()`. */
+export interface ListenOptions extends LongRunningOptions {
+  /**
+   * Starts after the event with this `number`. 0 starts at the queue's first event. Default: after the latest event, or
+   * with `job`, at the job's oldest retained event.
+   */
+  readonly after?: number | undefined;
+  /** Selects the events of one job: its id, or `{ key }` of a job that the queue has or retains. Default: all events. */
+  readonly job?: JobReference;
+}
+
+/** The option of `queue.listen()` and `queue.events()` that adds each `LifecycleEvent`. */
+export interface LifecycleOption {
+  /** If true, the lifecycle events are included. The queue must have the setting `lifecycle_events`. Default: false. */
+  readonly lifecycle: boolean;
+}
+
 /** Options of `queue.events()`. */
-export interface JobEventsOptions extends LongRunningOptions {
+export interface JobEventsOptions extends ListenOptions {
   /** Ends the iteration without an error when aborted, and discards unread events. Default: none. */
   readonly signal?: AbortSignal;
 }
@@ -693,8 +814,8 @@ export interface JobEventsOptions extends LongRunningOptions {
  * The events of a queue, in order, as returned by `queue.events()`. The iteration ends when its `signal` is aborted or
  * the client closes. It throws if the subscription fails, for example because the user loses permission.
  */
-export interface JobEventIterator<Result = unknown>
-  extends AsyncIterableIterator<Exclude<JobEvent<Result>, Record<'kind', 'over'>>> {
+export interface JobEventIterator<Result = unknown, OtherEvent = never>
+  extends AsyncIterableIterator<Exclude<JobEvent<Result>, Record<'kind', 'over'>> | OtherEvent> {
   /**
    * Resolves once the subscription is active: the iterator then yields every later event. Rejects if the subscription
    * fails or is ended before that. Awaiting it is optional.
@@ -760,25 +881,29 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    */
   produceMany(bodies: Iterable<Job>, options?: ProduceManyOptions<Job>): Promise<ProduceResult[]>;
   /**
-   * Returns the children of the job `id` with their states and results, in the order in which `cluster.flow()` declared
+   * Returns the children of a job with their states and results, in the order in which `cluster.flow()` declared
    * them. The array is empty if the job has no children.
-   * @throws ConcordError NOT_FOUND if the queue has no job with this id, for example because the job has completed
+   * @throws ConcordError NOT_FOUND if the queue neither has nor retains the job
    */
-  children<Result = unknown>(id: number, options?: CallOptions): Promise<ChildJob<Result>[]>;
+  children<Result = unknown>(job: JobReference, options?: CallOptions): Promise<ChildJob<Result>[]>;
   /**
    * Receives up to `n` messages. The caller must settle each with `ack()`, `nack()` or `reject()` before its visibility
    * timeout expires. Resolves with an empty array if no message is ready within `wait_ms`.
    */
   consume(options?: ConsumeOptions): Promise<Message<Job, Result>[]>;
   /**
-   * Starts a worker, which calls `handler` for each job. A job is acknowledged when the handler returns, and is retried
+   * Starts a worker, which calls `handler` for each job. `handler` can also be an object with a handler for each
+   * `jobName`. A job is acknowledged when the handler returns, and is retried
    * if the handler throws or the process dies. The worker runs until its `close()`, SIGTERM, SIGINT, `signal` or
    * `cluster.close()` stops it. Returns the worker's handle, which is also a promise that resolves with the worker's
    * counters once it has shut down.
    * @throws ConcordError if fetching messages fails permanently, for example with FORBIDDEN; after any other failure
    * the worker continues
    */
-  work(handler: Handler<Job, Result>, options?: WorkOptions<Job>): WorkerHandle;
+  work(
+    handler: Handler<Job, Result> | Readonly<Record<string, Handler<Job, Result>>>,
+    options?: WorkOptions<Job>,
+  ): WorkerHandle;
   /**
    * Creates or updates a schedule, which produces `body` periodically even while no client is connected. Setting the
    * same schedule again changes nothing, so an application can set its schedules at each start.
@@ -794,7 +919,12 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    * resolves, also across reconnects. Resolves with a function that removes the listener.
    * @throws ConcordError INVALID if the queue retains no events; enable that with `settings({ keep_ms })`
    */
-  listen(listener: (event: JobEvent<Result>) => void, options?: LongRunningOptions): Promise<() => void>;
+  listen(listener: (event: JobEvent<Result>) => void, options?: ListenOptions): Promise<() => void>;
+  /** With `lifecycle: true`, the listener also receives lifecycle events, such as `added` and `taken`. */
+  listen(
+    listener: (event: JobEvent<Result> | LifecycleEvent) => void,
+    options: ListenOptions & LifecycleOption,
+  ): Promise<() => void>;
   /**
    * Subscribes to the events of all jobs in the queue, and returns them as an async iterator. If the consumer is slow,
    * the iterator buffers about 1,000 events or 1 MiB, and reads the later events from the queue when the buffer is empty.
@@ -802,13 +932,28 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
    * `settings({ keep_ms })`
    */
   events(options?: JobEventsOptions): JobEventIterator<Result>;
+  /** With `lifecycle: true`, the iterator also yields lifecycle events, such as `added` and `taken`. */
+  events(options: JobEventsOptions & LifecycleOption): JobEventIterator<Result, LifecycleEvent>;
+  /**
+   * Sends a `custom` event with a value of up to 64 KiB to the listeners of the queue's lifecycle events. Resolves with
+   * the event's number.
+   * @throws ConcordError INVALID if the queue does not have the setting `lifecycle_events`
+   */
+  emit(value: unknown, options?: CallOptions): Promise<number>;
+  /**
+   * Waits for a job to end, and resolves with the value that its handler returned. If a unique job is replaced, the call
+   * waits for the replacement, provided that the queue has `keep_ms`.
+   * @throws ConcordError JOB_FAILED if the job is dead, was removed or has expired; JOB_PENDING if it has not ended within
+   * `wait_ms`; NOT_FOUND if the queue neither has nor retains it; INVALID if the job will not be retained
+   */
+  awaitResult(job: JobReference, options?: AwaitResultOptions): Promise<Result>;
   /**
    * Returns the latest retained event of a job, or undefined if there is none.
-   * @throws ConcordError INVALID with `wait_ms` if the queue retains no events; enable that with
+   * @throws ConcordError INVALID with `wait_ms` if the queue retains neither events nor the job; enable that with
    * `settings({ keep_ms })`
    */
   result(
-    id: number,
+    job: JobReference,
     options?: CallOptions &
       LongRunningOptions & {
         /**

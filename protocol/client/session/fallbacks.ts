@@ -4,6 +4,7 @@
  */
 import { ConcordError } from '../../errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
+import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import { PRIORITY } from '../../schema/services/queue-model.js';
 import {
   fromPositional,
@@ -25,6 +26,8 @@ export interface FallbackQueue {
 
 export type Fallback<N extends OperationName> = (argument: ArgumentOf<N>, queue: FallbackQueue) => Promise<ResultOf<N>>;
 
+type JobRow = NonNullable<ResultOf<'queue.get'>>;
+
 /** The log entry version of release 0.2.0, which is the last version without `queue.configure`. */
 const POSITIONAL_SETTINGS_VERSION = 3;
 const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
@@ -36,6 +39,46 @@ export const FALLBACKS: { readonly [N in OperationName]?: Fallback<N> } = {
   async 'queue.return'([receipts], { send }) {
     await Promise.allSettled(receipts.map(([id, delivery]) => send('queue.nack', [id, delivery, null, true])));
     return null;
+  },
+  async 'queue.counts'(argument, { send }) {
+    if (argument.length > 0) throw upgradeError('count jobs by priority', '0.4.0');
+    // The `delayed` count of the response includes the blocked messages.
+    const [ready, delayed, taken, dead, oldest_ms, workers, , , , blocked = 0] = await send('queue.find', []);
+    return toPairs({ ready, delayed: delayed - blocked, blocked, taken, dead, completed: 0, oldest_ms, workers });
+  },
+  async 'queue.jobs'(argument, { send }) {
+    const { state = '', most = PAGE_SIZE, cursor = [], brief: _, ...newer } = fromPairs(argument);
+    if (Object.keys(newer).length > 0) throw upgradeError('list jobs by offset, in reverse or by priority', '0.4.0');
+    if (state === 'completed') {
+      const [afterId = 0, eventNumber = 0] = cursor;
+      const [jobs, next] = await send('queue.completed', [afterId, eventNumber, most]);
+      return toPairs({ jobs, cursor: next === 0 ? undefined : [afterId, next] });
+    }
+    const [fromPriority = PRIORITY.highest, afterId = 0] = cursor;
+    const rows = await send('queue.peek', [state, fromPriority, afterId, most]);
+    const jobs = rows.map(([id, jobState, body, deliveries, failures, until_ms, reason, priority]): JobRow => {
+      return [
+        id,
+        jobState,
+        body,
+        [priority, '', deliveries, failures, until_ms],
+        [reason, '', null],
+        null,
+        null,
+        [null, null, null],
+        [],
+      ];
+    });
+    const [lastId, , , [lastPriority] = []] = jobs.at(-1) ?? [];
+    return toPairs({ jobs, cursor: lastId === undefined ? undefined : [lastPriority as number, lastId] });
+  },
+  async 'queue.lookup'(argument, { send }) {
+    const { id } = fromPairs(argument);
+    if (id === undefined) throw upgradeError('find a job by its key', '0.4.0');
+    const [, state, , [priority] = [0]] = (await send('queue.get', [id])) ?? [];
+    if (state === undefined || state === 'completed') return [];
+    const [[foundId, , body] = []] = await send('queue.peek', ['', priority, id - 1, 1]);
+    return foundId === id ? toPairs({ id, body }) : [];
   },
   async 'queue.redrive_page'([limit, cursor], { send }) {
     // `queue.redrive` also moves jobs that have failed again, so stop at the number of the original dead letters.
@@ -152,6 +195,6 @@ function rejectTimedPause(): Promise<never> {
   return Promise.reject(upgradeError('use a timed pause'));
 }
 
-function upgradeError(action: string): ConcordError {
-  return new ConcordError('UNKNOWN_COMMAND', `cannot ${action} until all nodes are upgraded to 0.3.0`);
+function upgradeError(action: string, release = '0.3.0'): ConcordError {
+  return new ConcordError('UNKNOWN_COMMAND', `cannot ${action} until all nodes are upgraded to ${release}`);
 }

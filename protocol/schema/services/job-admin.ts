@@ -4,6 +4,7 @@ import {
   any,
   type Field,
   type FieldValue,
+  flag,
   list,
   named,
   oneOf,
@@ -15,8 +16,11 @@ import {
 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier, opaqueBytes, quantity } from '../primitives/bounds.js';
+import { limitedGauge } from '../primitives/metric.js';
+import { fromPairs, namedFields } from '../primitives/named-values.js';
 import { writeAccess } from '../primitives/permissions.js';
-import { formatExactMs } from './command-format.js';
+import { formatExactMs, formatMsFlag } from './command-format.js';
+import { jobKey, priority } from './queue-fields.js';
 import {
   MESSAGE_STATES,
   QUEUE_NAMING,
@@ -25,6 +29,7 @@ import {
   queueOrDefault,
   queuePrefix,
 } from './queue-model.js';
+import { FINISHED_JOBS_MAX } from './queue-settings.js';
 import { QUEUE_SERVICE } from './queues.js';
 import { command, limit, read } from './service.js';
 
@@ -41,10 +46,21 @@ const limits = {
     500_000,
     'Rows with the times of unfinished and dead jobs in a shard. One row covers 16 consecutive job IDs. At the limit, jobs that need another row have no times.',
   ),
-  completed_body_bytes_max: limit(65_536, 'Size of a body that is retained after its job has completed.'),
+  completed_jobs_max: limit(
+    FINISHED_JOBS_MAX,
+    'Completed jobs that a shard retains. At the limit, the oldest are dropped, which frees their keys.',
+  ),
+  completed_bytes_max: limit(
+    256 << 20,
+    'Total size of the bodies and results of the completed jobs that a shard retains. At the limit, the oldest jobs are dropped.',
+  ),
+  completed_body_bytes_max: limit(
+    65_536,
+    'Size of a body that is retained after its job has completed, while a node of an earlier release is a member.',
+  ),
   completed_bodies_bytes_max: limit(
     64 << 20,
-    'Total size of the retained bodies of completed jobs in a shard, counting only bodies over 512 bytes. At the limit, the oldest of these bodies are dropped.',
+    'Total size of the retained bodies of completed jobs in a shard, counting only bodies over 512 bytes, while a node of an earlier release is a member. At the limit, the oldest of these bodies are dropped.',
   ),
   job_attributes_max: limit(64, 'Named attributes of one job in a `queue.get` response.'),
 };
@@ -68,6 +84,8 @@ const JOB = tuple(
   list(tuple(name, named('value', any)), limits.job_attributes_max.value),
 );
 
+const CURSOR = list(identifier('cursor', u53), 3);
+
 const JOB_LIST = tuple(list(tuple(name, id), messages_per_command_max.value));
 const jobListAccess = ([jobs]: FieldValue<typeof JOB_LIST>, queueName: string) =>
   [...new Set([queueName, ...jobs.map(([queue]) => queue)])].map((queue) =>
@@ -77,7 +95,18 @@ const jobListAccess = ([jobs]: FieldValue<typeof JOB_LIST>, queueName: string) =
 export const JOB_ADMIN_SERVICE = {
   home: 'shard',
   limits,
-  metrics: {},
+  metrics: {
+    queue_completed_jobs: limitedGauge(
+      '',
+      ['group'],
+      'Completed jobs that the shard retains. At the limit, the oldest are dropped.',
+    ),
+    queue_completed_bytes: limitedGauge(
+      'bytes',
+      ['group'],
+      'Total size of the bodies and results of the completed jobs that the shard retains. At the limit, the oldest jobs are dropped.',
+    ),
+  },
   operations: {
     'queue.get': read(201, {
       since: 4,
@@ -86,7 +115,7 @@ export const JOB_ADMIN_SERVICE = {
       argument: tuple(id),
       result: orNull(JOB),
       description:
-        'Returns one job. Argument: `[job ID]`. Result: nil if the queue neither has nor retains the job, or else `[id, state, body, [priority, message group or "", deliveries, failures, ms until the state changes], [reason, stack trace, time] of the last error or nil, progress, job result, [time created, time last delivered, time finished], [[attribute name, value]...]]`. Times are Unix times in ms, or nil if they were not recorded. The body is nil if the job has completed and its body is not retained, or if the body has more than 500,000 bytes: read such a body with `queue.look`.',
+        'Returns one job. Argument: `[job ID]`. Result: nil if the queue neither has nor retains the job, or else `[id, state, body, [priority, message group or "", deliveries, failures, ms until the state changes], [reason, stack trace, time] of the last error or nil, progress, job result, [time created, time last delivered, time finished], [[attribute name, value]...]]`. Times are Unix times in ms, or nil if they were not recorded. The body is nil if the job has completed and its body is not retained, or if the body has more than 500,000 bytes: read such a body with `queue.lookup`.',
       text: ([jobId], queue) => `${queuePrefix(queue)}job ${jobId}`,
     }),
     'queue.retry': command(202, {
@@ -98,6 +127,79 @@ export const JOB_ADMIN_SERVICE = {
       description:
         'Moves one dead letter back to its queue, and resets its failure count. Argument: `[job ID]`. Result: the new state of the job: `ready`, `blocked`, or `dead` for a parent with a child that cannot run. Fails with `WRONG_STATE` if the job is not a dead letter, with `NOT_FOUND` if it is unknown, and with `QUEUE_FULL` if the queue has no capacity.',
       text: ([jobId], queue) => `${queuePrefix(queue)}job ${jobId} retry`,
+    }),
+    'queue.lookup': read(211, {
+      since: 5,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_READ_ACCESS,
+      argument: namedFields({ id, key: jobKey, unique: name, group: name, with_body: flag }),
+      result: namedFields({ id, body: opaqueBytes('body', LIMITS.body_bytes_max) }),
+      description:
+        'Finds a job that the queue has or retains. Argument: one of `id`, `key` and `unique` (with the message group `group`), which selects the newest unfinished job with that unique key. `with_body`: also return the body, whatever its size. Result: `id` and `body`, or no fields if there is no such job.',
+      text: (_, queue) => `${queuePrefix(queue)}job lookup`,
+    }),
+    'queue.jobs': read(212, {
+      since: 5,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_READ_ACCESS,
+      argument: namedFields({
+        state: jobState,
+        priority,
+        by_finish: flag,
+        reverse: flag,
+        brief: flag,
+        offset: quantity('offset', u53),
+        most: clamped('most', u32, messages_per_command_max.value, 1),
+        cursor: CURSOR,
+      }),
+      result: namedFields({ jobs: list(JOB, messages_per_command_max.value), cursor: CURSOR, offset: u53 }),
+      description:
+        'Lists jobs in delivery order. Argument: `state` (default: all except `completed`) and `priority` select jobs. `by_finish`: list the most recently finished job first, which is possible for `dead` and the only order for `completed`. `reverse`: reverse the order. `offset`: skip this many jobs. `most`: the page size. `brief`: of a job that has not completed, omit the stack trace, the progress and all attributes except `name` and `key`. `cursor`: from the previous result, or `[priority, job ID]` to start after that job, or with `by_finish`, `[job ID]`. Result: `jobs`: each as from `queue.get`. If the result has a `cursor`, more jobs can follow, even after an empty page: repeat the read with that `cursor` and the returned `offset`.',
+      text: (_, queue) => `${queuePrefix(queue)}peek`,
+    }),
+    'queue.counts': read(213, {
+      since: 5,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_READ_ACCESS,
+      argument: namedFields({ priority }),
+      result: namedFields({
+        ready: u53,
+        delayed: u53,
+        blocked: u53,
+        taken: u53,
+        dead: u53,
+        completed: u53,
+        oldest_ms: u53,
+        workers: u53,
+      }),
+      description:
+        'Counts the jobs of a queue. Argument: `priority`: count only the jobs with this priority. Result: the count of each state, and for the whole queue `oldest_ms` (the age of the oldest ready job) and `workers`.',
+      text: (_, queue) => `${queuePrefix(queue)}counts`,
+    }),
+    'queue.clean': command(214, {
+      since: 5,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      argument: namedFields({ state: jobState, older_than_ms: quantity('older_than_ms', u53), id, cursor: CURSOR }),
+      result: namedFields({ count: u53, state: jobState, cursor: CURSOR }),
+      description:
+        'Removes one job in any state, or a page of jobs by their state and age. Argument: `id`: the one job, which can be a retained completed job. Otherwise `state` (default: all except `taken` and `completed`), `older_than_ms`, and `cursor` from the previous result. The age of a completed or dead job counts from its end, and that of another job from its creation; a job whose creation time was not recorded stays. Result: `count`; with `id`, the `state` that the job had; and a `cursor` if the command must be repeated. Fails with `NOT_FOUND` if the job `id` is unknown.',
+      text(argument, queue) {
+        const { id: jobId, state, older_than_ms } = fromPairs(argument);
+        if (jobId !== undefined) return `${queuePrefix(queue)}job ${jobId} cancel --completed`;
+        return `${queuePrefix(queue)}purge${state ? ` ${state}` : ''}${formatMsFlag('older-than', older_than_ms ?? 0)}`;
+      },
+    }),
+    'queue.rerun': command(215, {
+      since: 5,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_WRITE_ACCESS,
+      grows: true,
+      argument: namedFields({ id }),
+      result: namedFields({ state: jobState }),
+      description:
+        'Like `queue.retry`, but also returns a retained completed job to its queue, with its ID and without its result. Argument: `id`. Result: the new `state` of the job.',
+      text: (argument, queue) => `${queuePrefix(queue)}job ${fromPairs(argument).id ?? 0} retry --completed`,
     }),
     'queue.retry_many': command(209, {
       since: 5,
@@ -134,6 +236,7 @@ export const JOB_ADMIN_SERVICE = {
       since: 4,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
+      supersededBy: 'queue.jobs',
       argument: tuple(id, identifier('cursor', u53), clamped('most', u32, messages_per_command_max.value, 1)),
       result: tuple(list(JOB, messages_per_command_max.value), u53),
       description:

@@ -10,8 +10,9 @@ import { namedValues } from '../primitives/named-values.js';
 import { formatExactMs } from './command-format.js';
 import { PARENT_OPTION } from './flows.js';
 import { HEADER_LIST } from './job-headers.js';
+import { jobKey } from './queue-fields.js';
 import { PRIORITY } from './queue-model.js';
-import { cliNameOf } from './queue-settings.js';
+import { cliNameOf, settingField } from './queue-settings.js';
 import { RETRY_OPTIONS } from './retry-policy.js';
 
 export interface JobOptionTraits {
@@ -61,6 +62,34 @@ export const JOB_OPTIONS = {
   group: option(nameField('group'), 'the message group'),
   ...RETRY_OPTIONS,
   headers: option(HEADER_LIST, 'string metadata that `queue.work` delivers with the job'),
+  name: option(nameField('name'), 'the name of the job, which selects its handler', {
+    since: 5,
+    libraryName: 'jobName',
+  }),
+  key: option(jobKey, 'a key that identifies the job for as long as the queue has or retains it', {
+    since: 5,
+    libraryName: 'jobKey',
+  }),
+  keep_completed: option(
+    settingField('keep_completed'),
+    'how many of the completed jobs with the same retention options are retained',
+    { since: 5 },
+  ),
+  keep_completed_ms: option(settingField('keep_completed_ms'), 'how long the job is retained after it has completed', {
+    since: 5,
+    default: 0,
+  }),
+  keep_dead: option(
+    settingField('keep_dead'),
+    'how many of the dead letters with the same retention options are kept',
+    {
+      since: 5,
+    },
+  ),
+  keep_dead_ms: option(settingField('keep_dead_ms'), 'how long the job is kept as a dead letter', {
+    since: 5,
+    default: 0,
+  }),
   parent: option(
     PARENT_OPTION,
     'makes the job a child in a flow; the position of its parent among the earlier jobs of the command, counted from 0, and what happens to the parent if the job dies',

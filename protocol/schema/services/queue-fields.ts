@@ -17,8 +17,7 @@ import {
 import { LIMITS } from '../../limits.js';
 import { clamped, decodableBytes, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
 import {
-  JOB_EVENTS,
-  type JobEventKind,
+  JOB_KEY_BYTES_MAX,
   LEGACY_EVENTS,
   LEGACY_STATES,
   type LegacyMessageState,
@@ -27,6 +26,8 @@ import {
   PRIORITY,
   QUEUE_LIMIT_DECLARATIONS,
   queuePrefix,
+  STATUS_EVENTS,
+  type StatusEventKind,
 } from './queue-model.js';
 import {
   cliNameOf,
@@ -40,6 +41,7 @@ export const limits = QUEUE_LIMIT_DECLARATIONS;
 export const batchLimit = limits.messages_per_command_max;
 const { reason_length_max, stack_length_max } = limits;
 export const name = text(LIMITS.name_length_max);
+export const jobKey = ranged('key', text(JOB_KEY_BYTES_MAX), 1, JOB_KEY_BYTES_MAX);
 export const body = opaqueBytes('body', LIMITS.body_bytes_max);
 export const reason = text(reason_length_max.value);
 export const stackTrace = text(stack_length_max.value);
@@ -47,7 +49,7 @@ export const jobValue = orNull(opaqueBytes('result', limits.job_value_bytes_max.
 // A node decodes a progress value that is short enough to be a number, to report it as a percentage in its status.
 export const progress = orNull(decodableBytes('progress', limits.job_value_bytes_max.value, 9));
 export const legacyEvent = named('event', oneOf(...LEGACY_EVENTS));
-export const anyEvent: Field<JobEventKind> = named('event', oneOf(...JOB_EVENTS));
+export const anyEvent: Field<StatusEventKind> = named('event', oneOf(...STATUS_EVENTS));
 export const JOB_STATUS = tuple(flag, orNull(tuple(anyEvent, u53, jobValue)));
 export const id = named('id', identifier('id', u53));
 export const delivery = named('delivery', identifier('delivery', u32));
@@ -73,7 +75,7 @@ export const NEW_MESSAGES = list(tuple(body, delay_ms, priority, name, quantity(
 export const DELIVERIES = list(tuple(id, body, delivery, u32), batchLimit.value);
 /** As `DELIVERIES`, but a job that has properties such as headers has a fifth value: [[name, value]...]. */
 export const JOB_DELIVERIES = list(
-  either(tuple(id, body, delivery, u32), tuple(id, body, delivery, u32, list(tuple(name, any), 8))),
+  either(tuple(id, body, delivery, u32), tuple(id, body, delivery, u32, list(tuple(name, any), 16))),
   batchLimit.value,
 );
 

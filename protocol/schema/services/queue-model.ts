@@ -17,7 +17,10 @@ export const queueOrDefault = (name: string) => (name === '' ? DEFAULT_QUEUE : n
 export const QUEUE_READ_ACCESS = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
 export const QUEUE_WRITE_ACCESS = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
 
+export const JOB_KEY_BYTES_MAX = 1024;
+
 export const QUEUE_LIMIT_DECLARATIONS = {
+  job_key_bytes_max: limit(JOB_KEY_BYTES_MAX, 'Size of the key of a job, in UTF-8.'),
   queue_messages_max: limit(
     1_000_000,
     'Messages in one queue. Dead letters have a separate limit of the same size. The limit for a whole shard is four times as high.',
@@ -98,8 +101,8 @@ export type MessageState = (typeof MESSAGE_STATES)[number];
 /** The job events of release 0.2.0. The operations of that release return no other events. */
 export const LEGACY_EVENTS = ['progress', 'completed', 'failed', 'dead'] as const;
 
-/** The kinds of job events. Stored rows contain the index, so new kinds must be appended. */
-export const JOB_EVENTS = [
+/** The job events of release 0.3.0. The last of these that a job has is its status. */
+export const STATUS_EVENTS = [
   ...LEGACY_EVENTS,
   'removed',
   'purged',
@@ -107,6 +110,20 @@ export const JOB_EVENTS = [
   'redriven',
   'released',
   'replaced',
+] as const;
+export type StatusEventKind = (typeof STATUS_EVENTS)[number];
+
+/** The kinds of job events. Stored rows contain the index, so new kinds must be appended. */
+export const JOB_EVENTS = [
+  ...STATUS_EVENTS,
+  'added',
+  'ready',
+  'delayed',
+  'taken',
+  'drained',
+  'paused',
+  'resumed',
+  'custom',
 ] as const;
 export type JobEventKind = (typeof JOB_EVENTS)[number];
 

@@ -35,6 +35,9 @@ const U32_MAX = 2 ** 32 - 1;
 /** No queue holds more messages than this, so this concurrency or a higher one means unlimited. */
 const UNLIMITED_CONCURRENCY = 1_000_000;
 
+/** A queue has at most this many dead letters, and a shard at most this many completed jobs. */
+export const FINISHED_JOBS_MAX = 1_000_000;
+
 /** The periods of rate limits. The minimum also rejects most periods that were meant as seconds. */
 export const RATE_PERIOD_MS = { default: 1000, min: 100, max: 31 * 86_400_000 } as const;
 
@@ -158,6 +161,54 @@ export const QUEUE_SETTINGS = {
     ...RATE_PERIOD_MS,
     help: "the period of each message group's rate limit",
     example: '1m',
+  },
+  keep_completed: {
+    since: 5,
+    type: 'count',
+    default: 0,
+    min: 0,
+    max: FINISHED_JOBS_MAX,
+    off: { value: 0, meaning: 'not retained by count' },
+    help: 'the number of most recently completed jobs that are retained',
+    example: '1000',
+  },
+  keep_completed_ms: {
+    since: 5,
+    type: 'duration',
+    default: 0,
+    min: 0,
+    max: Number.MAX_SAFE_INTEGER,
+    cliName: 'keep-completed-for',
+    off: { value: 0, meaning: 'not retained by age' },
+    help: 'how long completed jobs are retained',
+    example: '1d',
+  },
+  keep_dead: {
+    since: 5,
+    type: 'count',
+    default: FINISHED_JOBS_MAX,
+    min: 0,
+    max: FINISHED_JOBS_MAX,
+    help: 'the number of most recent dead letters that are kept',
+    example: '5000',
+  },
+  keep_dead_ms: {
+    since: 5,
+    type: 'duration',
+    default: 0,
+    min: 0,
+    max: Number.MAX_SAFE_INTEGER,
+    cliName: 'keep-dead-for',
+    off: { value: 0, meaning: 'no limit' },
+    help: 'how long dead letters are kept',
+    example: '14d',
+  },
+  lifecycle_events: {
+    since: 5,
+    type: 'flag',
+    default: false,
+    help: 'whether the queue also records lifecycle events, such as added and taken; needs keep',
+    example: 'true',
   },
 } as const satisfies Record<string, QueueSettingDeclaration>;
 

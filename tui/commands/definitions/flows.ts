@@ -10,12 +10,14 @@ import { runWithReceipt } from '../../connection/command-call.js';
 import { pluralize } from '../../format/format.js';
 import { readJsonFile } from './body-file.js';
 import { defineCommand } from './define-command.js';
+import { findJobId, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS } from './job-selection.js';
 import { omitUsualColumns } from './screen-columns.js';
 
 interface FlowRow {
   readonly queue: string;
   readonly id: number;
   readonly parent: string | null;
+  readonly duplicate?: true;
 }
 
 export const FLOW_COMMANDS = {
@@ -37,7 +39,7 @@ export const FLOW_COMMANDS = {
     returns: '[{queue, id, parent}]',
     help: 'add a tree of jobs in which each parent waits for its children',
     details:
-      'Adds all jobs or none. Their queues must share a {tag}, unless all jobs are in one queue. A job can have the job options of the library, such as `priority`.\n`onDead` sets what a dead child does to its parent: `fail` (default) makes the parent a dead letter, `ignore` lets the parent run, and `wait` keeps the parent blocked until the child is redriven and completes.\n`parent`: the queue and ID of the parent of a job, or null for the root.',
+      'Adds all jobs or none. Their queues must share a {tag}, unless all jobs are in one queue. A job can have the job options of the library, such as `priority`. If the `jobKey` of the root is taken, nothing is added, and the only row has `duplicate`.\n`onDead` sets what a dead child does to its parent: `fail` (default) makes the parent a dead letter, `ignore` lets the parent run, and `wait` keeps the parent blocked until the child is redriven and completes.\n`parent`: the queue and ID of the parent of a job, or null for the root.',
     examples: ['flow {queue: "ship{shop}", body: 7, children: [{queue: "charge{shop}", body: 7}]}'],
     format: 'rows',
     async run({ arguments: { flow }, flags: { file } }, call) {
@@ -48,25 +50,27 @@ export const FLOW_COMMANDS = {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) => cluster.flow(root, options));
       return toOutcome(toFlowRows(entry, null));
     },
-    successText: (rows) => `added a flow of ${pluralize(rows.length, 'job')}`,
+    successText: (rows) =>
+      rows[0]?.duplicate
+        ? `the key of the root is taken by job ${rows[0].id}: nothing was added`
+        : `added a flow of ${pluralize(rows.length, 'job')}`,
     showsResultRows: true,
   }),
   children: defineCommand({
     section: 'queue',
     synonyms: ['dependencies'],
-    arguments: [
-      { name: 'queue', kind: 'queue', help: 'the queue of the parent job' },
-      { name: 'id', kind: 'index', help: 'the message ID of the parent job' },
-    ],
+    arguments: [{ name: 'queue', kind: 'queue', help: 'the queue of the parent job' }, JOB_ID_ARGUMENT],
+    flags: JOB_SELECTION_FLAGS,
     supportsFence: true,
     effect: 'reads',
     returns: '[{queue, id, state, result, error}]',
     help: 'list the children of a job of a flow, with their results',
     details:
-      'Works until the parent job completes or is removed.\n`state`: completed, dead, removed (also if purged or expired), or the state of an unfinished child.\n`error`: the reason of a dead child, or why the result of a completed child was not stored; otherwise null.',
+      'Works while the queue has or retains the parent job.\n`state`: completed, dead, removed (also if purged or expired), or the state of an unfinished child.\n`error`: the reason of a dead child, or why the result of a completed child was not stored; otherwise null.',
     examples: ['children "ship{shop}" 1'],
     format: 'rows',
-    async run({ arguments: { queue, id } }, call) {
+    async run({ arguments: { queue, id: givenId }, flags }, call) {
+      const id = await findJobId(queue, givenId, flags, call);
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         collectChildren(queue, id, RemoteQueueAdmin.inspectorOf(cluster.queue(queue)).childPages(id, options)),
       );
@@ -82,6 +86,9 @@ export const FLOW_COMMANDS = {
   }),
 } as const;
 
-function toFlowRows({ queue, id, children }: FlowResult, parent: string | null): FlowRow[] {
-  return [{ queue, id, parent }, ...children.flatMap((child) => toFlowRows(child, `${queue} ${id}`))];
+function toFlowRows({ queue, id, children, duplicate }: FlowResult, parent: string | null): FlowRow[] {
+  return [
+    { queue, id, parent, ...(duplicate && { duplicate }) },
+    ...children.flatMap((child) => toFlowRows(child, `${queue} ${id}`)),
+  ];
 }

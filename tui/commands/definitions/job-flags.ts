@@ -36,6 +36,12 @@ const FLAG_OVERRIDES: { readonly [N in JobOptionName]?: Partial<FlagSpec> } = {
       debounce: { help: 'replace the waiting message, and restart --delay', effect: 'changes' },
     },
   },
+  name: { help: 'set the name of the job, which selects its handler (default: none)' },
+  key: { help: 'set a key that identifies the job: while the queue has or retains it, the key adds no other job' },
+  keep_completed: { help: `retain this many completed jobs with the same retention flags ${QUEUE_DEFAULT}` },
+  keep_completed_ms: { help: `retain the job for this long after it has completed ${QUEUE_DEFAULT}` },
+  keep_dead: { help: `keep this many dead letters with the same retention flags ${QUEUE_DEFAULT}` },
+  keep_dead_ms: { help: `keep the job for this long as a dead letter ${QUEUE_DEFAULT}` },
   max_deliver: {
     kind: 'value',
     help: `move the message to the dead-letter queue after this many failures; 0 for no limit ${QUEUE_DEFAULT}`,

@@ -5,17 +5,16 @@ import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/job-update
 import { runWithReceipt } from '../../connection/command-call.js';
 import { escapeHidden } from '../../syntax/format-value.js';
 import { defineCommand } from './define-command.js';
+import { findJobId, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS } from './job-selection.js';
 
-const JOB_ARGUMENTS = [
-  { name: 'queue', kind: 'queue', help: 'the queue name' },
-  { name: 'id', kind: 'index', help: 'the job ID, as returned by `produce` or listed by `peek`' },
-] as const;
+const JOB_ARGUMENTS = [{ name: 'queue', kind: 'queue', help: 'the queue name' }, JOB_ID_ARGUMENT] as const;
 
 export const JOB_UPDATE_COMMANDS = {
   'job-update': defineCommand({
     section: 'queue',
     arguments: JOB_ARGUMENTS,
     flags: [
+      ...JOB_SELECTION_FLAGS,
       { name: 'body', kind: 'value', help: 'replace the body of the job' },
       { name: 'priority', kind: 'priority', help: 'set the priority of the job, from 0 (lowest) to 9 (highest)' },
       { name: 'state', kind: 'value', help: "store the entries of this JSON object in the job's saved state" },
@@ -33,7 +32,8 @@ export const JOB_UPDATE_COMMANDS = {
       'job-update jobs 17 --state {offset: 0}',
     ],
     format: 'record',
-    async run({ arguments: { queue, id }, flags: { body, priority, state, unset } }, call) {
+    async run({ arguments: { queue, id: givenId }, flags }, call) {
+      const { body, priority, state, unset } = flags;
       if ([body, priority, state, unset].every((flag) => flag === undefined))
         throw new ConcordError('USAGE', 'missing the change: pass --body, --priority, --state or --unset');
       if (state !== undefined && (typeof state !== 'object' || state === null || Symbol.iterator in state))
@@ -45,6 +45,7 @@ export const JOB_UPDATE_COMMANDS = {
           state: { ...state, ...(unset !== undefined && { [unset]: undefined }) },
         }),
       };
+      const id = await findJobId(queue, givenId, flags, call);
       const { toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.queue(queue).update(id, { ...options, ...change }),
       );
@@ -66,6 +67,7 @@ export const JOB_UPDATE_COMMANDS = {
       },
     ],
     flags: [
+      ...JOB_SELECTION_FLAGS,
       { name: 'offset', kind: 'index', placeholder: 'lines', help: 'skip this many lines (default: 0)' },
       { name: 'reverse', kind: 'switch', help: 'start with the newest line (default: the oldest)' },
     ],
@@ -74,20 +76,22 @@ export const JOB_UPDATE_COMMANDS = {
     returns: '{lines, total}',
     help: 'show the log of one job',
     details:
-      'A handler appends lines with task.log(). A job keeps its newest 1,000 lines, up to 128 KiB, until it is deleted.\n`total`: the number of lines in the whole log.',
+      'A handler appends lines with task.log(). A job keeps its newest 1,000 lines, up to 128 KiB, while the queue has or retains it.\n`total`: the number of lines in the whole log.',
     examples: ['job-log jobs 17', 'job-log jobs 17 10 --reverse'],
     format: {
       description: 'the lines of the log',
       text: ({ lines }: { lines: readonly string[] }) =>
         lines.flatMap((line) => line.split('\n').map(escapeHidden)).join('\n'),
     },
-    async run({ arguments: { queue, id, n }, flags: { offset = 0, reverse = false } }, call) {
+    async run({ arguments: { queue, id: givenId, n }, flags }, call) {
+      const { offset = 0, reverse = false } = flags;
+      const id = await findJobId(queue, givenId, flags, call);
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.queue(queue).logs(id, { ...options, ...(n !== undefined && { n }), offset, reverse }),
       );
       return toOutcome(entry);
     },
     successText: ({ total }, { arguments: { queue, id } }) =>
-      total === 0 ? `job ${id} of queue ${queue} has no log lines` : '',
+      total === 0 ? `${id === undefined ? 'the job' : `job ${id}`} of queue ${queue} has no log lines` : '',
   }),
 } as const;

@@ -1,11 +1,12 @@
-/** CLI commands that show and change one job by its ID, and list completed jobs. */
-import type { CallOptions, JobInfo, Queue } from '../../../protocol/client/types.js';
+/** CLI commands that show and change one job by its ID or key, and list completed jobs. */
+import type { JobChangeOptions, JobInfo, Queue } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
 import { escapeHidden, formatValue } from '../../syntax/format-value.js';
 import { defineCommand } from './define-command.js';
-import { requireRetention } from './job-events.js';
+import { explainRetention } from './job-events.js';
+import { findJobId, identityColumns, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS, LISTING_FLAGS } from './job-selection.js';
 import { omitUsualColumns } from './screen-columns.js';
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
@@ -34,7 +35,7 @@ export const JOB_COMMANDS = {
     synonyms: ['promote', 'reschedule', 'cancel'],
     arguments: [
       QUEUE_ARGUMENT,
-      { name: 'id', kind: 'index', help: 'the job ID, as returned by `produce` or listed by `peek`' },
+      JOB_ID_ARGUMENT,
       {
         name: 'action',
         kind: 'choice',
@@ -55,6 +56,12 @@ export const JOB_COMMANDS = {
       { name: 'delay', kind: 'span', help: 'for `reschedule`, the new delay, counted from now', optional: true },
     ],
     flags: [
+      ...JOB_SELECTION_FLAGS,
+      {
+        name: 'completed',
+        kind: 'switch',
+        help: 'let `retry` or `cancel` accept a retained completed job (default: fail for such a job)',
+      },
       {
         name: 'flow',
         kind: 'switch',
@@ -64,12 +71,13 @@ export const JOB_COMMANDS = {
     supportsFence: true,
     effect: 'reads',
     returns:
-      '{queue, id, state, body, priority, group, deliveries, failures, until, reason, stack, failed, progress, result, resultError, created, started, finished, attributes}',
+      '{queue, id, state, body, priority, group, deliveries, failures, until, reason, stack, failed, progress, result, resultError, created, started, finished, attributes, name, key}',
     help: 'show, retry, promote, reschedule or cancel one job',
     details:
-      'Fails with NOT_FOUND if the job is unknown. An action returns only {queue, id, state}, with the new state, or the state that a cancelled job had. With --flow, it returns {queue, id, count}, with the number of jobs that it changed. Progress, results, times and completed jobs are recorded only after `queue <queue> set keep=1h`.\n`group`: the message group of the job.\n`until`: milliseconds until a delayed job is ready, or until the visibility timeout of a job in flight expires. A worker keeps a job for as long as its session lives, up to its time limit or else 12 hours.\n`reason`, `stack`, `failed`: the message, stack trace and time of the last error.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed or became dead, as ISO 8601 times.\n`resultError`: why the result could not be stored.\n`attributes`: further data that only some jobs have, such as `headers`, `unique` (the unique key), `blockedBy` (the earlier job with that key), `parent` and `children` (in a flow), and the retry options of the job.',
+      'Fails with NOT_FOUND if the job is unknown. An action returns only {queue, id, state}, with the new state, or the state that a cancelled job had. With --flow, it returns {queue, id, count}, with the number of jobs that it changed. Progress needs `queue <queue> set keep=1h`. Results and completed jobs need that setting, `keep-completed` or `keep-completed-for`.\n`name`, `key`: the name and key that the producer gave the job.\n`group`: the message group of the job.\n`until`: milliseconds until a delayed job is ready, or until the visibility timeout of a job in flight expires. A worker keeps a job for as long as its session lives, up to its time limit or else 12 hours.\n`reason`, `stack`, `failed`: the message, stack trace and time of the last error.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed or became dead, as ISO 8601 times.\n`resultError`: why the result could not be stored.\n`attributes`: further data that only some jobs have, such as `headers`, `unique` (the unique key), `blockedBy` (the earlier job with that key), `parent` and `children` (in a flow), and the retry options of the job.',
     examples: [
       'job jobs 17',
+      'job jobs --key order-7',
       'job jobs 17 retry',
       'job jobs 17 retry --flow',
       'job jobs 17 promote',
@@ -80,19 +88,24 @@ export const JOB_COMMANDS = {
       description: 'one line per field that has a value, and then the stack trace',
       text: (job: JobResult) => formatJob(job),
     },
-    async run({ arguments: { queue, id, action, delay }, flags }, call) {
+    async run({ arguments: { queue, id: givenId, action, delay }, flags }, call) {
+      if (flags.completed && (flags.flow || (action !== 'retry' && action !== 'cancel' && action !== 'remove')))
+        throw new ConcordError('USAGE', '--completed needs the action `retry` or `cancel`, without --flow');
       if (flags.flow && action !== 'retry' && action !== 'cancel' && action !== 'remove')
         throw new ConcordError('USAGE', '--flow needs the action `retry` or `cancel`: `job jobs 17 retry --flow`');
       if ((action === 'reschedule') !== (delay !== undefined))
         throw new ConcordError('USAGE', 'only `reschedule` takes a delay, and needs one: `job jobs 17 reschedule 10m`');
+      const id = await findJobId(queue, givenId, flags, call);
       const { entry, toOutcome } = await runWithReceipt<JobResult>(call, async (options, cluster) => {
         const handle = cluster.queue(queue);
         if (flags.flow)
           return { queue, id, count: await handle[action === 'retry' ? 'retryFlow' : 'cancelFlow'](id, options) };
-        if (action !== undefined) return { queue, id, state: await changeJob(handle, id, action, delay ?? 0, options) };
+        const changeOptions = { ...options, ...(flags.completed && { completed: true }) };
+        if (action !== undefined)
+          return { queue, id, state: await changeJob(handle, id, action, delay ?? 0, changeOptions) };
         const job = await handle.get(id, options);
         if (job !== undefined) return toJobRow(queue, job);
-        const message = `queue ${queue} has no job ${id}; completed jobs are retained only with the queue setting keep`;
+        const message = `queue ${queue} has no job ${id}; completed jobs are retained only with the queue setting keep-completed or keep`;
         throw new ConcordError('NOT_FOUND', message, { details: { queue, id } });
       });
       return toOutcome(entry);
@@ -126,28 +139,41 @@ export const JOB_COMMANDS = {
         placeholder: 'id',
         help: 'continue after the job with this ID, the last of the previous page',
       },
+      ...LISTING_FLAGS,
     ],
     effect: 'reads',
     returns: '[{id, body, result, failures, created, started, finished}]',
     help: 'list the completed jobs of a queue, newest first',
     details:
-      'A queue retains completed jobs only after `queue <queue> set keep=1h`.\n`failures`: how many attempts failed before the job completed.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed, as ISO 8601 times.',
+      'A queue retains completed jobs only after `queue <queue> set keep-completed=1000`, `keep-completed-for=1d` or `keep=1h`.\n`name`, `key`: added if a listed job has one.\n`failures`: how many attempts failed before the job completed.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed, as ISO 8601 times.',
     examples: ['completed jobs', 'completed jobs 50 --after 17'],
     format: 'rows',
-    async run({ arguments: { queue, n }, flags: { after } }, call) {
-      const handle = await requireRetention(queue, call);
+    async run({ arguments: { queue, n }, flags: { after, offset = 0, reverse = false, priority } }, call) {
+      const handle = (await call.cluster()).queue(queue);
       if (after !== undefined && (await handle.get(after, call.callOptions(call.node)))?.state !== 'completed')
         throw new ConcordError(
           'NOT_FOUND',
           `queue ${queue} retains no completed job ${after}: pass the last ID of the previous page to --after, or omit --after`,
         );
       const { entry, toOutcome } = await runWithReceipt(call, (options) =>
-        handle.completed({ ...options, n, ...(after !== undefined && { after: { id: after } }) }),
+        explainRetention(
+          queue,
+          call,
+          handle.completed({
+            ...options,
+            n,
+            offset,
+            reverse,
+            ...(priority !== undefined && { priority }),
+            ...(after !== undefined && { after: { id: after } }),
+          }),
+        ),
       );
+      const identityOf = identityColumns(entry);
       return toOutcome(
         entry.map((job) => {
           const { id, body, result, failures, created, started, finished } = toJobRow(queue, job);
-          return { id, body, result, failures, created, started, finished };
+          return { id, body, result, failures, created, started, finished, ...identityOf(job) };
         }),
       );
     },
@@ -161,7 +187,7 @@ export const JOB_COMMANDS = {
 } as const;
 
 /** Applies an action, and returns the job's new state, or the state that a cancelled job had. */
-async function changeJob(queue: Queue, id: number, action: string, delay_ms: number, options: CallOptions) {
+async function changeJob(queue: Queue, id: number, action: string, delay_ms: number, options: JobChangeOptions) {
   if (action === 'retry') return await queue.retry(id, options);
   if (action === 'cancel' || action === 'remove') return await queue.cancel(id, options);
   await queue.reschedule(id, { ...options, delay_ms });
@@ -183,6 +209,8 @@ export function toJobRow(queue: string, job: JobInfo) {
     started: job.started_at?.toISOString() ?? null,
     finished: job.finished_at?.toISOString() ?? null,
     attributes,
+    name: job.name,
+    key: job.key,
   };
 }
 

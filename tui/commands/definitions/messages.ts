@@ -2,6 +2,7 @@
 
 import { ReceiptCommands, type Responded } from '../../../protocol/client/admin/receipt-commands.js';
 import { isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
+import { parseListingOptions } from '../../../protocol/client/queues/arguments.js';
 import { decodeHeaders } from '../../../protocol/client/queues/job-headers.js';
 import {
   encodeJobOptions,
@@ -10,12 +11,19 @@ import {
 } from '../../../protocol/client/queues/job-options.js';
 import { POSITIONAL_OPTIONS } from '../../../protocol/client/queues/produce.js';
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
-import type { CallOptions, Cluster, ProduceResult, Queue, Receipt } from '../../../protocol/client/types.js';
+import type {
+  CallOptions,
+  Cluster,
+  PeekOptions,
+  ProduceResult,
+  Queue,
+  QueuedMessage,
+  Receipt,
+} from '../../../protocol/client/types.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../protocol/schema/receipt.js';
-import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
 import {
   type CommandCall,
   type CommandOutcome,
@@ -25,6 +33,7 @@ import {
 } from '../../connection/command-call.js';
 import type { MessageArgument } from '../../syntax/command-spec.js';
 import { JOB_FLAGS, type JobFlags, toJobOptions } from './job-flags.js';
+import { identityColumns } from './job-selection.js';
 import { describeProduced } from './produced-text.js';
 
 type ConsumeResponse = ResultOf<'queue.work'>;
@@ -77,6 +86,10 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
     .map(([, , , , properties]) => decodeHeaders(properties))
     .map((object) => (Object.keys(object).length === 0 ? null : object));
   const hasHeaders = headers.some((object) => object !== null);
+  const identities = messages.map(
+    ([, , , , properties = []]): Pick<QueuedMessage, 'name' | 'key'> => Object.fromEntries(properties),
+  );
+  const identityOf = identityColumns(identities);
   const rows = messages.map(([id, body, delivery, failures], i) => ({
     id,
     body: decodePlainBody(body),
@@ -84,6 +97,7 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
     deliveries: delivery,
     failures,
     ...(hasHeaders && { headers: headers[i] }),
+    ...identityOf(identities[i] ?? {}),
   }));
   return outcomeOf(receipt, rows);
 }
@@ -159,25 +173,34 @@ export function requireSameCluster(delivery: DeliveryReceipt, cluster: Cluster):
   );
 }
 
-/** Returns the first `n` messages in `state`, or in any state. */
-export async function peekMessages(queue: string, state: MessageState | undefined, n: number, call: CommandCall) {
-  const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-    RemoteQueueAdmin.inspectorOf(cluster.queue(queue)).messages({ state, n }, options),
-  );
-  return toOutcome(
-    entry.map(({ id, state, body, deliveries, failures, until_ms, reason }) => ({
-      ...{ id, state, body: decodePlainBody(body), deliveries, failures },
-      until: state === 'delayed' || state === 'taken' ? until_ms : null,
-      reason: reason || null,
-    })),
-  );
-}
+type PeekSelection = Pick<PeekOptions, 'state' | 'n' | 'offset' | 'reverse' | 'priority'>;
 
-export async function peekDeadLetters(queue: string, n: number, call: CommandCall) {
-  const response = await peekMessages(queue, 'dead', n, call);
+/** `withStacks` adds the stack trace of each message's last error. */
+export async function peekMessages(
+  queue: string,
+  { state, ...listing }: PeekSelection,
+  call: CommandCall,
+  withStacks = false,
+) {
+  const [selection] = parseListingOptions(listing);
   const inspector = RemoteQueueAdmin.inspectorOf((await call.cluster()).queue(queue));
-  const stacks = await inspector.stackTraces(response.result, call.callOptions(call.node));
-  return { ...response, result: response.result.map((letter, i) => ({ ...letter, stack: stacks[i] || null })) };
+  const { entry, toOutcome } = await runWithReceipt(call, (options) =>
+    inspector.messages({ ...selection, state }, options),
+  );
+  const stacks = withStacks ? await inspector.stackTraces(entry, call.callOptions(call.node)) : [];
+  const identityOf = identityColumns(entry);
+  return toOutcome(
+    entry.map((message, i) => {
+      const { id, state, body, deliveries, failures, until_ms, reason } = message;
+      return {
+        ...{ id, state, body: decodePlainBody(body), deliveries, failures },
+        until: state === 'delayed' || state === 'taken' ? until_ms : null,
+        reason: reason || null,
+        ...(withStacks && { stack: stacks[i] || null }),
+        ...identityOf(message),
+      };
+    }),
+  );
 }
 
 export async function runBulkOperation(

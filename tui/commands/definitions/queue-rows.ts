@@ -52,7 +52,7 @@ async function listShardQueues(group: string, glob: string, cluster: Cluster, op
 }
 
 type QueueListingRow = ReturnType<typeof toQueueRow>;
-type QueueRow = QueueListingRow & { readonly limitedFor: number | null };
+type QueueRow = QueueListingRow & { readonly limitedFor: number | null; readonly completed: number };
 
 function toQueueRow({ name, counts, oldest_ms, workers, settings, rates, paused_ms }: ListedQueue, group: string) {
   return {
@@ -77,7 +77,9 @@ export function toScreenText({ queue, settings, ...fields }: QueueRow): { readon
   const assignments = CLI_QUEUE_SETTINGS.flatMap(([name, setting]) => {
     const value = settings[jsonKeyOf(name)] ?? null;
     // The fields `rate` and `groupRate` show each rate limit together with its period.
-    return value === null || /(^|_)rate/.test(name) ? [] : [`${cliNameOf(name)}=${formatSetting(setting, value)}`];
+    const isHidden =
+      /(^|_)rate/.test(name) || (value === setting.default && /^(keep_dead|lifecycle_events)$/.test(name));
+    return value === null || isHidden ? [] : [`${cliNameOf(name)}=${formatSetting(setting, value)}`];
   });
   const lines = [
     `queue ${queue}${settings['paused'] ? ' (paused)' : ''}`,
@@ -151,11 +153,20 @@ async function readQueueRow(
   const queueHandle = cluster.queue(queue);
   const group = cluster.groupOf(queue);
   return await runAsOutcome(group, options, async (callOptions) => {
-    const { ready, delayed, blocked, taken, dead, oldest_ms: oldest, workers } = await queueHandle.counts(callOptions);
+    const {
+      ready,
+      delayed,
+      blocked,
+      taken,
+      dead,
+      completed,
+      oldest_ms: oldest,
+      workers,
+    } = await queueHandle.counts(callOptions);
     const values = await queueHandle.settings(undefined, callOptions);
     const settings = settingsToJson(values, ({ off }, value) => off !== undefined && value === 0);
     const limits = { ...formatRateLimits(values), ...(await readThrottling(queueHandle, messageGroup, callOptions)) };
-    return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, ...limits };
+    return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, ...limits, completed };
   });
 }
 
@@ -177,8 +188,8 @@ function parseSettings(args: readonly string[]): Partial<QueueSettings> {
         'USAGE',
         `invalid queue setting ${arg}; valid examples: ${/^(group-)?rate=/.test(arg) ? RATE_EXAMPLES : SETTINGS_EXAMPLES}`,
       );
-    // A rate period gets the range error below, which has its lower maximum.
-    if (Number(value) > DURATION_MS_MAX && !name.endsWith('period_ms'))
+    // A rate period gets the range error below, which has its lower maximum. Finished jobs can be kept for years.
+    if (Number(value) > DURATION_MS_MAX && !/(period|completed|dead)_ms$/.test(name))
       throw new ConcordError('USAGE', `the duration in ${arg} is too long (maximum: 49d)`);
     if ('min' in setting && (Number(value) < setting.min || Number(value) > setting.max)) {
       const range = `from ${formatLimit(setting, setting.min)} to ${formatLimit(setting, setting.max)}`;

@@ -4,6 +4,7 @@ import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
+import type { JobState } from '../../../protocol/schema/services/job-admin.js';
 import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
 import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
@@ -12,11 +13,11 @@ import { formatList } from '../../syntax/names.js';
 import { bodyTooBigError, readBodyFile } from './body-file.js';
 import { defineCommand } from './define-command.js';
 import { JOB_FLAGS, toJobOptions } from './job-flags.js';
+import { LISTING_FLAGS } from './job-selection.js';
 import {
   acknowledge,
   changeDelivery,
   consumeMessages,
-  peekDeadLetters,
   peekMessages,
   produceMessage,
   runBulkOperation,
@@ -328,19 +329,22 @@ export const QUEUE_COMMANDS = {
       },
       PEEK_COUNT_ARGUMENT,
     ],
+    flags: LISTING_FLAGS,
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason}]',
     help: 'list the messages in a queue without consuming them',
     details:
-      'Messages are listed in delivery order.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
+      'Messages are listed in delivery order.\n`name`, `key`: added if a listed job has one.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
     examples: ['peek jobs', 'peek jobs 100', 'peek jobs delayed 5'],
     format: 'rows',
-    run: ({ arguments: { queue, state, n } }, call) => peekMessages(queue, state as MessageState | undefined, n, call),
+    run: ({ arguments: { queue, state, n }, flags }, call) =>
+      peekMessages(queue, { ...flags, n, ...(state !== undefined && { state: state as MessageState }) }, call),
     rawValues: getBodies,
   }),
   dead: defineCommand({
     section: 'queue',
     arguments: [QUEUE_ARGUMENT, PEEK_COUNT_ARGUMENT],
+    flags: LISTING_FLAGS,
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason, stack}]',
     help: "list the messages in a queue's dead-letter queue",
@@ -348,7 +352,7 @@ export const QUEUE_COMMANDS = {
       'Dead letters failed too often or were rejected, and are not delivered. Retry them with `redrive`, retry one with `job <queue> <id> retry`, or delete one with `job <queue> <id> cancel`.\n`reason`, `stack`: the message and stack trace of the last error, or the reason given to `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
     examples: ['dead jobs'],
     format: 'rows',
-    run: ({ arguments: { queue, n } }, call) => peekDeadLetters(queue, n, call),
+    run: ({ arguments: { queue, n }, flags }, call) => peekMessages(queue, { ...flags, n, state: 'dead' }, call, true),
     rawValues: getBodies,
   }),
   redrive: defineCommand({
@@ -383,9 +387,16 @@ export const QUEUE_COMMANDS = {
       {
         name: 'state',
         kind: 'choice',
-        help: 'delete only messages in this state (default: all states except taken)',
+        help: 'delete only messages in this state (default: all states except taken and completed)',
         optional: true,
-        choices: MESSAGE_STATES,
+        choices: { ...MESSAGE_STATES, completed: { help: 'retained completed jobs', effect: 'reads' } },
+      },
+    ],
+    flags: [
+      {
+        name: 'older-than',
+        kind: 'span',
+        help: 'delete only jobs that ended this long ago, or for unfinished jobs with a recorded creation time, were produced this long ago (default: any age)',
       },
     ],
     effect: 'destroys',
@@ -393,11 +404,11 @@ export const QUEUE_COMMANDS = {
     help: 'delete the messages in a queue, except those in flight',
     details:
       'Without a state, deletes ready, delayed, blocked and dead messages. The state `taken` deletes the messages in flight and aborts their handlers.\n`count`: the number of messages that were deleted.',
-    examples: ['purge jobs --yes', 'purge jobs dead --yes'],
+    examples: ['purge jobs --yes', 'purge jobs dead --yes', 'purge jobs completed --older-than 7d --yes'],
     format: 'record',
-    run: ({ arguments: { queue, state } }, call) =>
+    run: ({ arguments: { queue, state }, flags: { 'older-than': older_than_ms = 0 } }, call) =>
       runBulkOperation(queue, call, (handle, options) =>
-        handle.purge(state === undefined ? options : { ...options, state: state as MessageState }),
+        handle.purge({ ...options, older_than_ms, ...(state !== undefined && { state: state as JobState }) }),
       ),
     successText: ({ queue, count }) => `deleted ${pluralize(count, 'message')} from queue ${queue}`,
   }),
@@ -465,9 +476,9 @@ export const QUEUE_COMMANDS = {
     ],
     effect: 'reads',
     returns:
-      '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor, limitedFor}',
+      '{queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, rate, groupRate, pausedFor, limitedFor, completed}',
     help: 'show, configure, pause, resume or delete a queue',
-    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`delete\` also returns deletedSchedules and deletedJobs, the numbers of schedules and jobs that it deleted. \`pausedFor\` and \`limitedFor\` are the times until a timed pause ends, and until the rate limit allows a delivery, or null.\n\`rate=30/1m\` and \`group-rate=5/1h\` set a rate limit together with its period. A rate without a period is per second.\n\`set\` accepts these settings:\n${SETTINGS_HELP}`,
+    details: `In the result, durations are in milliseconds, and a setting that is off is null. \`completed\` is the number of retained completed jobs. \`delete\` also returns deletedSchedules and deletedJobs, the numbers of schedules and jobs that it deleted. \`pausedFor\` and \`limitedFor\` are the times until a timed pause ends, and until the rate limit allows a delivery, or null.\n\`rate=30/1m\` and \`group-rate=5/1h\` set a rate limit together with its period. A rate without a period is per second.\n\`set\` accepts these settings:\n${SETTINGS_HELP}`,
     examples: [
       'queue jobs',
       'queue jobs pause',

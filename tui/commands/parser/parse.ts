@@ -140,8 +140,11 @@ function canOmit(argument: ArgumentSpec, flags: Readonly<Record<string, unknown>
   return optional === true || argument.default !== undefined || isReplacedByFlag(replacedByFlag, flags);
 }
 
-function isReplacedByFlag(flagName: string | undefined, flags: Readonly<Record<string, unknown>>): boolean {
-  return flagName !== undefined && Object.hasOwn(flags, flagName);
+function isReplacedByFlag(
+  flagNames: ArgumentSpec['replacedByFlag'],
+  flags: Readonly<Record<string, unknown>>,
+): boolean {
+  return [flagNames ?? []].flat().some((name) => Object.hasOwn(flags, name));
 }
 
 function isFlag(token: Token): boolean {

@@ -21,10 +21,18 @@ export function purgePage(
   lifecycle: MessageLifecycle,
   stateMask: number,
   belowId: number,
-  { queue, at, serveWaiters }: QueueCommandContext,
+  context: QueueCommandContext,
 ): Outcome {
+  return encodeResult(purgeBelow(lifecycle, stateMask, belowId || lifecycle.ids.last(context.queue) + 1, context));
+}
+
+function purgeBelow(
+  lifecycle: MessageLifecycle,
+  stateMask: number,
+  end: number,
+  { queue, at, serveWaiters }: QueueCommandContext,
+): readonly [count: number, next: number] {
   const { moves_per_command_max: page_max } = lifecycle.limits;
-  const end = belowId || lifecycle.ids.last(queue) + 1;
   const select = (mask: number, limit: number) => selectBelow(lifecycle, queue, end, mask, limit, at);
   // A job that waits for a purged job must not reach a worker before a later page. If the purge covers blocked jobs,
   // they therefore go first. Otherwise the highest IDs go first, so that later pages skip the unblocked jobs.
@@ -34,11 +42,20 @@ export function purgePage(
   if (blockedGoFirst) ids.push(...select(otherStates, page_max - ids.length));
   purgeMessages(lifecycle, queue, ids, at);
   serveWaiters(queue);
-  return encodeResult([ids.length, ids.length < page_max ? 0 : blockedGoFirst ? end : ids.at(-1)]);
+  return [ids.length, ids.length < page_max ? 0 : blockedGoFirst ? end : (ids.at(-1) as number)];
+}
+
+/** Purges one page of all jobs. The completed jobs go last, and are not counted, because they were not in the queue. */
+export function emptyPage(lifecycle: MessageLifecycle, belowId: number, context: QueueCommandContext): Outcome {
+  const { queue, at } = context;
+  const end = belowId || lifecycle.ids.last(queue) + 1;
+  const [count, next] = purgeBelow(lifecycle, DEFAULT_PURGE_MASK | STATE_MASKS.taken, end, context);
+  const hasMore = next === 0 && lifecycle.retention.purgeCompleted(queue, Number.MAX_SAFE_INTEGER, at).hasMore;
+  return encodeResult([count, hasMore ? end : next]);
 }
 
 /** Returns the `limit` highest matching IDs below `end`, descending. `RULES_V5` adds the rest of the last job's flow. */
-function selectBelow(
+export function selectBelow(
   { messages, features, limits }: MessageLifecycle,
   queue: string,
   end: number,

@@ -5,6 +5,7 @@ import { type Instant, type Outcome, rejection } from '../../../engine/service.j
 import { findViolation } from '../../../engine/validate.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
+import { selectNewJobs } from '../deduplication/taken-keys.js';
 import { type AckedJobs, chooseAction, UniqueGrowth } from '../deduplication/unique-growth.js';
 import type { KeyHolder } from '../deduplication/unique-jobs.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
@@ -51,20 +52,29 @@ export class JobAdder {
       const invalid = options.group && options.delay_ms ? GROUP_WITH_DELAY : capacity.checkBodySize(body);
       if (invalid !== undefined) return invalid;
     }
-    return features.check(jobs, at) ?? this.#checkCapacity(jobs, at, acked);
+    const invalid = features.check(jobs, at);
+    if (invalid !== undefined) return invalid;
+    const newJobs = selectNewJobs(this.#lifecycle.identities, jobs, acked);
+    return 'form' in newJobs ? newJobs : this.#checkCapacity(newJobs, at, acked);
   }
 
   /** Adds jobs that have passed `check`, and wakes their queues. */
   add(jobs: readonly NewJob[], at: Instant): AddResult[] {
     const lifecycle = this.#lifecycle;
+    /** The jobs by their position in the command. A duplicate has the ID 0. */
     const added: JobKey[] = [];
     const results = jobs.map((job): AddResult => {
       this.#deleteExpiredHolders(job, at);
       const holder = lifecycle.uniqueJobs.findHolder(job, at.date);
       const action = chooseAction(job, holder);
-      const existingId = action === 'ignore' ? holder?.id : this.#findDuplicate(job, at);
+      const isInDuplicateFlow = job.options.parent !== undefined && added[job.options.parent[0]]?.[1] === 0;
+      const existingId = isInDuplicateFlow
+        ? 0
+        : (lifecycle.identities.findId(job.queue, job.options.key) ??
+          (action === 'ignore' ? holder?.id : this.#findDuplicate(job, at)));
       if (existingId !== undefined) {
         lifecycle.counts.duplicates++;
+        added.push([job.queue, 0]);
         return [existingId, 'duplicate'];
       }
       const { queue, options } = job;
@@ -74,7 +84,7 @@ export class JobAdder {
       const blockedBy = options.unique === undefined ? 0 : lifecycle.uniqueJobs.previousIdOf(queue, id);
       return replaced === undefined && blockedBy === 0 ? [id, 'added'] : [id, 'added', replaced?.id ?? 0, blockedBy];
     });
-    for (const queue of new Set(added.map(([queue]) => queue))) lifecycle.wake(queue);
+    for (const queue of new Set(added.filter(([, id]) => id > 0).map(([queue]) => queue))) lifecycle.wake(queue);
     return results;
   }
 
@@ -98,9 +108,10 @@ export class JobAdder {
   #replace(holder: KeyHolder, job: NewJob, at: Instant): number {
     const lifecycle = this.#lifecycle;
     const options = lifecycle.uniqueJobs.replacementOptions(job, holder, at);
-    lifecycle.cancel(job.queue, lifecycle.locate(job.queue, holder.id) as MessageLocation, at);
+    const location = lifecycle.locate(job.queue, holder.id) as MessageLocation;
+    const recordReplacement = lifecycle.uniqueJobs.cancelForReplacement(job.queue, location, at);
     const id = this.#produce({ ...job, options }, at);
-    lifecycle.uniqueJobs.recordReplacement(job.queue, holder.id, id, at);
+    recordReplacement(id);
     // If the holder was a redriven dead letter, it can have been waiting for a job that is not in flight.
     lifecycle.uniqueJobs.replaceIfOutdated(job.queue, lifecycle.uniqueJobs.previousIdOf(job.queue, id), at);
     return id;

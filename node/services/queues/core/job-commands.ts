@@ -2,7 +2,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
 import { NULL_VALUE, writeInteger } from '../../../engine/fast-codec.js';
-import { type Instant, type Outcome, result } from '../../../engine/service.js';
+import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import { hasExpiry } from '../../messages/state-bits.js';
 import { fireTimer } from '../delivery/settlement.js';
@@ -14,17 +14,43 @@ import { dueTimeAfter, type MessageLifecycle, saturatingAdd } from './message-li
 import { stateNameAt } from './state-names.js';
 
 export function retryJob(lifecycle: MessageLifecycle, id: number, context: QueueCommandContext): Outcome {
-  const { queue, at, serveWaiters } = context;
+  const { queue, at } = context;
+  return redriveJob(lifecycle, queue, id, at) ?? result(encode(serveRetriedJob(lifecycle, id, context)));
+}
+
+/** Retries a dead letter or a retained completed job. */
+export function rerunJob(lifecycle: MessageLifecycle, id: number, context: QueueCommandContext): Outcome {
+  const { queue, at } = context;
+  const retry = lifecycle.retention.isCompleted(queue, id) ? rerunCompleted : redriveJob;
+  return retry(lifecycle, queue, id, at) ?? result(encode([['state', serveRetriedJob(lifecycle, id, context)]]));
+}
+
+function redriveJob(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): Outcome | undefined {
   const location = lifecycle.locate(queue, id);
   if (location === undefined || stateNameAt(location) !== 'dead')
     return rejectChange(lifecycle, 'retry', queue, id, at);
-  if (lifecycle.redrive(queue, [id], at) === 0)
-    return queueFullError(queue, `cannot retry job ${id}: queue ${queue} is full; retry when it has fewer jobs`);
+  if (lifecycle.redrive(queue, [id], at) > 0) return undefined;
+  return queueFullError(queue, `cannot retry job ${id}: queue ${queue} is full; retry when it has fewer jobs`);
+}
+
+function rerunCompleted(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): Outcome | undefined {
+  const body = lifecycle.retention.completed.get(queue, id)?.body;
+  if (!body) {
+    const message = `cannot retry job ${id} of queue ${queue}: release 0.3.0 did not retain its body; produce a new job`;
+    return rejection('WRONG_STATE', message, { queue, id, state: 'completed' });
+  }
+  const full = lifecycle.capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at);
+  if (full === undefined) lifecycle.rerun(queue, id, at);
+  return full;
+}
+
+/** Returns the state of a retried job before any delivery. */
+function serveRetriedJob(lifecycle: MessageLifecycle, id: number, { queue, serveWaiters }: QueueCommandContext) {
   // A feature can have changed or deleted the job in response to the redrive.
-  const retried = lifecycle.messages.find(queue)?.find(id);
+  const retried = lifecycle.locate(queue, id);
   const state = retried === undefined ? 'dead' : stateNameAt(retried);
   serveWaiters(queue);
-  return result(encode(state));
+  return state;
 }
 
 /** Redrives those of the jobs that are dead letters, or none if a queue has no capacity for them. */

@@ -1,5 +1,6 @@
 /** The errors for a job that cannot be changed. Each names the job's state, and the call that applies in that state. */
 import type { JobState } from '../../../../protocol/schema/services/job-admin.js';
+import { RULES_V5 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import { stateNameAt } from './state-names.js';
@@ -11,7 +12,7 @@ const ADVICE_BY_STATE: Readonly<Record<JobState, string>> = {
     'it is blocked until the jobs that it waits for have ended (earlier jobs of its message group or unique key, or its children); to remove it, use `cancel`',
   taken: 'it is taken by a worker; to abort it, use `cancel`',
   dead: 'it is dead; to run it again, use `retry`',
-  completed: 'it has completed; to run it again, produce a new job',
+  completed: 'it has completed; to run it again, use `retry` with the option `completed`',
 };
 
 export function rejectChange(
@@ -23,7 +24,8 @@ export function rejectChange(
 ): Outcome {
   const location = lifecycle.messages.find(queue)?.find(id);
   const [event] = lifecycle.events.lastEventOf(queue, id, at.date) ?? [];
-  if (location === undefined && event !== 'completed') return rejectMissingJob(lifecycle, verb, queue, id, at);
+  const isCompleted = at.rulesVersion < RULES_V5 ? event === 'completed' : lifecycle.retention.isCompleted(queue, id);
+  if (location === undefined && !isCompleted) return rejectMissingJob(lifecycle, verb, queue, id, at);
   const state = location === undefined ? 'completed' : stateNameAt(location);
   const message = `cannot ${verb} job ${id} of queue ${queue}: ${ADVICE_BY_STATE[state]}`;
   return rejection('WRONG_STATE', message, { queue, id, state });
@@ -49,6 +51,10 @@ export function rejectThrottledJob(
   return rejection('WRONG_STATE', message, { queue, id, state: 'delayed' });
 }
 
+export function rejectNoCompletedJobs(queue: string): Outcome {
+  return rejection('INVALID', `queue ${queue} does not retain completed jobs: set its keep_completed or keep_ms first`);
+}
+
 export function rejectMissingJob(
   lifecycle: MessageLifecycle,
   verb: string,
@@ -62,6 +68,8 @@ export function rejectMissingJob(
 
 function explainMissingJob(lifecycle: MessageLifecycle, queue: string, id: number, { date }: Instant): string {
   if (lifecycle.messages.find(queue)?.find(id) !== undefined) return 'a consumer has just dequeued it';
+  if (lifecycle.retention.isCompleted(queue, id))
+    return 'it has completed; to remove it anyway, set the option `completed`';
   const [event] = lifecycle.events.lastEventOf(queue, id, date) ?? [];
   if (event === 'completed' || event === 'expired') return `it has ${event}`;
   if (event === 'removed' || event === 'purged' || event === 'replaced') return `it was ${event}`;

@@ -54,22 +54,34 @@ export interface JobFeature {
   /** The job's stored state or priority has changed. One transition can change it several times. */
   onStateChanged?(queue: string, location: MessageLocation): void;
   /** The job was acknowledged or dequeued. Its rows are deleted after this call, or when its retention ends. */
-  onCompleted?(queue: string, id: number, result: Buffer | null, at: Instant): void;
+  onCompleted?(queue: string, id: number, result: Buffer | null, at: Instant, isRetained: boolean): void;
   /** The job was removed, purged or replaced, or has expired. Its rows are deleted after this call. */
   onDeleted?(queue: string, id: number, at: Instant): void;
+  /** The job's rows in job tables are deleted after this call, because the queue neither has nor retains the job. */
+  onDiscarded?(queue: string, id: number, at: Instant): void;
   onDead?(queue: string, id: number, at: Instant): void;
   /** The job is ready or delayed again, or its delay has ended. */
   onRequeued?(queue: string, id: number, cause: RequeueCause, at: Instant): void;
+  /** A retained completed job is in its queue again. `onRedriven` follows. */
+  onRerun?(queue: string, id: number, at: Instant): void;
   /** Called once for all dead letters or retained completed jobs that a command has requeued. */
   onRedriven?(queue: string, ids: readonly number[], at: Instant): void;
   /** The properties that `queue.work` delivers with the job. Their total size must stay below 16 KiB. */
   deliveryPropertiesOf?(queue: string, id: number): readonly JobProperty[];
+  /** True if the queue's jobs have delivery properties even if the queue has no rows in job tables. */
+  hasDeliveryProperties?(queue: string): boolean;
   /** The properties that `queue.get` returns among the job's attributes. */
   describe?(queue: string, id: number): readonly JobProperty[];
   /** Returns why this feature blocks a job that is not a dead letter, or undefined if it does not. */
   blockReasonOf?(queue: string, id: number): BlockReason | undefined;
   /** The lowest ID of the jobs in the same queue that were added with this job and wait for it, or else its own ID. */
   lowestDependentId?(queue: string, id: number): number;
+  /** True if a table outside the job tables, in which retained jobs have rows, will soon reject new jobs. */
+  isNearLimit?(): boolean;
+  /** Runs due work at the end of a queue command, which otherwise needs a further log entry. */
+  afterCommand?(at: Instant): void;
+  /** The shard has switched from `previousVersion` to the rules of `at`. */
+  onRulesChanged?(previousVersion: number, at: Instant): void;
   /** Rebuilds state that no table maintains (see `indexBy`), after a checkpoint of cluster time `time` was loaded. */
   onRestored?(time: number): void;
   /** The earliest cluster time at which `advance` has work, or Infinity. */
@@ -126,15 +138,22 @@ export class JobFeatures {
       for (const feature of this.#with.onStateChanged) feature.onStateChanged(queue, location);
   }
 
-  onCompleted(queue: string, id: number, result: Buffer | null, at: Instant): void {
+  onCompleted(queue: string, id: number, result: Buffer | null, at: Instant, isRetained: boolean): void {
     if (!this.#tables.hasRowsOf(queue)) return;
-    for (const feature of this.#with.onCompleted) feature.onCompleted(queue, id, result, at);
-    this.#tables.deleteJob(queue, id);
+    for (const feature of this.#with.onCompleted) feature.onCompleted(queue, id, result, at, isRetained);
+    if (!isRetained) this.discard(queue, id, at);
   }
 
   onDeleted(queue: string, id: number, at: Instant): void {
     if (!this.#tables.hasRowsOf(queue)) return;
     for (const feature of this.#with.onDeleted) feature.onDeleted(queue, id, at);
+    this.discard(queue, id, at);
+  }
+
+  /** Deletes the rows of a job that the queue neither has nor retains. */
+  discard(queue: string, id: number, at: Instant): void {
+    if (!this.#tables.hasRowsOf(queue)) return;
+    for (const feature of this.#with.onDiscarded) feature.onDiscarded(queue, id, at);
     this.#tables.deleteJob(queue, id);
   }
 
@@ -147,16 +166,40 @@ export class JobFeatures {
       for (const feature of this.#with.onRequeued) feature.onRequeued(queue, id, cause, at);
   }
 
+  onRerun(queue: string, id: number, at: Instant): void {
+    if (this.#tables.hasRowsOf(queue)) for (const feature of this.#with.onRerun) feature.onRerun(queue, id, at);
+  }
+
   onRedriven(queue: string, ids: readonly number[], at: Instant): void {
     if (this.#tables.hasRowsOf(queue)) for (const feature of this.#with.onRedriven) feature.onRedriven(queue, ids, at);
   }
 
   /** Returns the encoded list of the properties that are delivered with a job, or undefined if it has none. */
   encodeDeliveryProperties(queue: string, id: number): Buffer | undefined {
-    if (!this.#tables.hasRowsOf(queue)) return undefined;
+    if (!this.#tables.hasRowsOf(queue) && !this.#hasDeliveryProperties(queue)) return undefined;
     const properties: JobProperty[] = [];
-    for (const feature of this.#with.deliveryPropertiesOf) properties.push(...feature.deliveryPropertiesOf(queue, id));
+    for (const feature of this.#with.deliveryPropertiesOf)
+      for (const property of feature.deliveryPropertiesOf(queue, id))
+        if (!properties.some(([name]) => name === property[0])) properties.push(property);
     return properties.length === 0 ? undefined : encode(properties);
+  }
+
+  #hasDeliveryProperties(queue: string): boolean {
+    for (const feature of this.#with.hasDeliveryProperties) if (feature.hasDeliveryProperties(queue)) return true;
+    return false;
+  }
+
+  isNearLimit(): boolean {
+    for (const feature of this.#with.isNearLimit) if (feature.isNearLimit()) return true;
+    return false;
+  }
+
+  afterCommand(at: Instant): void {
+    for (const feature of this.#with.afterCommand) feature.afterCommand(at);
+  }
+
+  onRulesChanged(previousVersion: number, at: Instant): void {
+    for (const feature of this.#with.onRulesChanged) feature.onRulesChanged(previousVersion, at);
   }
 
   describe(queue: string, id: number): JobProperty[] {
@@ -206,9 +249,15 @@ function groupByHook(features: readonly JobFeature[]): FeaturesByHook {
     onStateChanged: having('onStateChanged'),
     onCompleted: having('onCompleted'),
     onDeleted: having('onDeleted'),
+    onDiscarded: having('onDiscarded'),
+    hasDeliveryProperties: having('hasDeliveryProperties'),
+    isNearLimit: having('isNearLimit'),
+    afterCommand: having('afterCommand'),
+    onRulesChanged: having('onRulesChanged'),
     onDead: having('onDead'),
     onRequeued: having('onRequeued'),
     lowestDependentId: having('lowestDependentId'),
+    onRerun: having('onRerun'),
     onRedriven: having('onRedriven'),
     deliveryPropertiesOf: having('deliveryPropertiesOf'),
     describe: having('describe'),

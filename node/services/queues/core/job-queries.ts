@@ -1,66 +1,77 @@
-/** Serves `queue.get` and `queue.completed`. */
+/** Serves `queue.get` and `queue.lookup`. */
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, ResultOf } from '../../../../protocol/schema/operations.js';
+import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/job-admin.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
-import { fillPage, ResponsePage } from '../../../engine/paging.js';
-import { type Instant, type Outcome, result } from '../../../engine/service.js';
+import { fillPage } from '../../../engine/paging.js';
+import { RULES_V5 } from '../../../engine/rules.js';
+import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { failuresOf, hasExpiry } from '../../messages/state-bits.js';
-import type { StoredEvent } from '../events/event-log.js';
-import { rejectNotRetained } from '../events/events.js';
 import type { JobTimeline } from '../events/job-times.js';
+import type { RetainedJob } from '../retention/retained-jobs.js';
+import type { JobProperty } from './job-feature.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import { RESPONSE_BYTES_MAX, timeUntilStateChange } from './queries.js';
 import { stateNameAt } from './state-names.js';
 
-type JobRow = NonNullable<ResultOf<'queue.get'>>;
-type JobAttribute = [name: string, value: unknown];
+export type JobRow = NonNullable<ResultOf<'queue.get'>>;
 
-const PAGE_JOBS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 const ATTRIBUTES_MAX = JOB_ADMIN_SERVICE.limits.job_attributes_max.value;
-/** Leaves room in a frame for a body of `RESPONSE_BYTES_MAX`, a progress value and an error. */
+/** Leaves room in a frame for a body of `RESPONSE_BYTES_MAX`, a progress value, and an error or a result. */
 const ATTRIBUTES_BYTES_MAX = 300_000;
-/** One page of completed jobs reads at most this many events and value bytes, as most events can be of other kinds. */
-const SCANNED_EVENTS_MAX = 2000;
-const SCANNED_BYTES_MAX = 4 << 20;
 
-export function getJob(lifecycle: MessageLifecycle, queue: string, id: number, now: Instant): JobRow | null {
-  const location = lifecycle.messages.find(queue)?.find(id);
-  if (location !== undefined) return toQueuedJobRow(lifecycle, queue, location, now);
-  const { events } = lifecycle;
-  return toCompletedJobRow(lifecycle, queue, events.eventAt(queue, events.lastEventNumberOf(queue, id))) ?? null;
-}
-
-export function listCompletedJobs(
+/** With `isBrief`, a job in its queue has no stack trace and no progress, and only its name and key as attributes. */
+export function getJob(
   lifecycle: MessageLifecycle,
   queue: string,
-  [afterId, cursor, limit]: ArgumentOf<'queue.completed'>,
-): Outcome {
-  const { events } = lifecycle;
-  if (events.retentionOf(queue) === 0) return rejectNotRetained(queue);
-  const { firstEventNumber, lastEventNumber } = events.eventRangeOf(queue);
-  // Events expire in order, so if the job `afterId` is no longer retained, neither is any earlier job.
-  const start = cursor || (afterId === 0 ? lastEventNumber : events.lastEventNumberOf(queue, afterId) - 1);
-  const page = new ResponsePage<JobRow>(Math.min(Math.max(limit, 1), PAGE_JOBS_MAX));
-  let eventNumber = Math.min(start, lastEventNumber);
-  for (let scanned = 0, bytes = 0; eventNumber >= firstEventNumber; eventNumber--) {
-    if (page.isFull || scanned++ === SCANNED_EVENTS_MAX || bytes > SCANNED_BYTES_MAX) break;
-    const event = events.eventAt(queue, eventNumber);
-    bytes += event?.value?.length ?? 0;
-    const row = toCompletedJobRow(lifecycle, queue, event);
-    if (row !== undefined && !page.add(row)) break;
-  }
-  return result(encode([page.rows, eventNumber >= firstEventNumber ? eventNumber : 0]));
+  id: number,
+  now: Instant,
+  isBrief = false,
+): JobRow | null {
+  const location = lifecycle.messages.find(queue)?.find(id);
+  if (location !== undefined) return toQueuedJobRow(lifecycle, queue, location, now, isBrief);
+  const { events, retention } = lifecycle;
+  const job =
+    now.rulesVersion >= RULES_V5
+      ? retention.completed.get(queue, id)
+      : events.completedJobOf(events.eventAt(queue, events.lastEventNumberOf(queue, id)));
+  return job === undefined ? null : toCompletedJobRow(lifecycle, queue, id, job);
 }
 
-function toQueuedJobRow(lifecycle: MessageLifecycle, queue: string, location: MessageLocation, now: Instant): JobRow {
+export function lookUpJob(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  argument: ArgumentOf<'queue.lookup'>,
+  now: Instant,
+): Outcome {
+  const { identities, uniqueJobs, retention, messages } = lifecycle;
+  const { key, unique, group = '', with_body, ...given } = fromPairs(argument);
+  if ([given.id, key, unique].filter((value) => value !== undefined).length !== 1)
+    return rejection('INVALID', 'select the job by exactly one of its ID, its key and its unique key');
+  const id =
+    given.id ??
+    (unique === undefined ? identities.findId(queue, key) : uniqueJobs.findId(queue, group, unique, now.date));
+  if (id === undefined || !lifecycle.hasJob(queue, id)) return result(encode([]));
+  const body = with_body ? (messages.find(queue)?.findBody(id) ?? retention.completed.get(queue, id)?.body) : undefined;
+  return result(encode(toPairs({ id, body: body ?? undefined })));
+}
+
+function toQueuedJobRow(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  location: MessageLocation,
+  now: Instant,
+  isBrief: boolean,
+): JobRow {
   const { id, page, slot, backlog } = location;
   const { bits, due } = page.recordAt(slot);
   const state = stateNameAt(location);
   const timeline = lifecycle.events.timelineOf(queue, id);
   const priority = lifecycle.messages.getOrCreate(queue).priorityOf(location);
   const deliveries = lifecycle.deliveryNumbers.lastNumber(queue, id, bits);
+  const error = lastErrorOf(lifecycle, queue, id, now);
+  const attributes = isBrief ? lifecycle.identities.describe(queue, id) : attributesOf(lifecycle, queue, location, now);
   return [
     id,
     state,
@@ -72,33 +83,27 @@ function toQueuedJobRow(lifecycle: MessageLifecycle, queue: string, location: Me
       failuresOf(bits),
       timeUntilStateChange(state, due, now),
     ],
-    lastErrorOf(lifecycle, queue, id, now),
-    progressOf(lifecycle, queue, timeline),
+    error && isBrief ? [error[0], '', error[2]] : error,
+    isBrief ? null : progressOf(lifecycle, queue, timeline),
     null,
     // A job that was redriven still has the time at which it became a dead letter.
     toTimes(state === 'dead' ? timeline : { ...timeline, finished: 0 }),
-    fillPage(attributesOf(lifecycle, queue, location, now), ATTRIBUTES_MAX, ATTRIBUTES_BYTES_MAX).rows,
+    fillPage(attributes, ATTRIBUTES_MAX, ATTRIBUTES_BYTES_MAX).rows,
   ];
 }
 
-/** Returns undefined unless `event` is a `completed` event that was recorded under `RULES_V4`. */
-function toCompletedJobRow(
-  lifecycle: MessageLifecycle,
-  queue: string,
-  event: StoredEvent | undefined,
-): JobRow | undefined {
-  if (event?.job === undefined) return undefined;
-  const { jobId, job, value } = event;
+export function toCompletedJobRow(lifecycle: MessageLifecycle, queue: string, id: number, job: RetainedJob): JobRow {
+  const { body } = job;
   return [
-    jobId,
+    id,
     'completed',
-    lifecycle.events.bodyOf(job),
+    body === null || body.length > RESPONSE_BYTES_MAX ? null : body,
     [job.priority, job.group, job.deliveries, job.failures, 0],
     null,
     progressOf(lifecycle, queue, job),
-    value,
+    job.result,
     toTimes(job),
-    [],
+    fillPage(lifecycle.features.describe(queue, id), ATTRIBUTES_MAX, ATTRIBUTES_BYTES_MAX).rows,
   ];
 }
 
@@ -128,7 +133,7 @@ function* attributesOf(
   queue: string,
   location: MessageLocation,
   now: Instant,
-): IterableIterator<JobAttribute> {
+): IterableIterator<JobProperty> {
   const { bits, holder, expiry } = location.page.recordAt(location.slot);
   const state = stateNameAt(location);
   if (state === 'delayed' && holder > 0) yield ['every_ms', holder];
@@ -140,5 +145,5 @@ function* attributesOf(
     if (rate_limited_ms > 0) yield ['group_rate_limited_ms', rate_limited_ms];
   }
   if (lifecycle.quarantine.has(queue, location.id)) yield ['quarantined', true];
-  for (const [name, value] of lifecycle.features.describe(queue, location.id)) yield [name, value];
+  yield* lifecycle.features.describe(queue, location.id);
 }

@@ -4,7 +4,7 @@ import { addCount } from '../../../../protocol/util/maps.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, plainRow, type RowCodec } from '../../../engine/tables/stored-table.js';
-import type { Table } from '../../../engine/tables/table.js';
+import type { RowObserver, Table } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 
@@ -89,6 +89,11 @@ export class JobTable<V> {
     });
     this.#usageByQueue = usageByQueue;
     this.#codec = codec;
+  }
+
+  /** Reports each change, for an index in a derived table (see `maintainIndex`). */
+  observe(observer: RowObserver<JobKey, V>): void {
+    this.#rows.observe(observer);
   }
 
   hasRowsOf(queue: string): boolean {

@@ -85,7 +85,11 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     const invalidReceipt = checkAckedJobsExist(lifecycle, acks, at);
     if (invalidReceipt !== undefined) return invalidReceipt;
     const acked = new Set(acks.map(([queue, id]) => `${id} ${queue}`));
-    const rejection = this.#adder.check(jobs, at, (queue, id) => acked.has(`${id} ${queue}`));
+    const rejection = this.#adder.check(
+      jobs,
+      at,
+      acks.length === 0 ? undefined : (queue, id) => acked.has(`${id} ${queue}`),
+    );
     if (rejection !== undefined) return rejection;
     const statuses = acks.map(([queue, id, delivery, jobResult]) => {
       const { code, location } = checkReceipt(lifecycle, queue, id, delivery);

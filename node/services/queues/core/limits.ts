@@ -35,6 +35,9 @@ export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
   readonly job_events_bytes_max: number;
   /** Maximum number of rows with job times. Jobs that need a further row have no times. */
   readonly job_time_rows_max: number;
+  /** Maximum number of retained completed jobs, and their maximum total size. The oldest are dropped. */
+  readonly completed_jobs_max: number;
+  readonly completed_bytes_max: number;
   /** Maximum total size of the large bodies of completed jobs. The oldest are dropped. */
   readonly completed_bodies_bytes_max: number;
   /** Maximum number of message groups that wait for the handler of a removed job. */
@@ -44,6 +47,9 @@ export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
   /** Maximum total size of the rows of all job tables. Error: `QUEUE_FULL`. */
   readonly job_data_bytes_max: number;
 }
+
+/** Above this share of a limit that their rows count towards, the oldest completed jobs are dropped. */
+export const NEAR_LIMIT_RATIO = 0.9;
 
 const { limits } = QUEUE_SERVICE;
 
@@ -64,6 +70,8 @@ export const QUEUE_LIMITS: QueueLimits = {
   job_events_max: limits.job_events_max.value,
   job_events_bytes_max: limits.job_events_bytes_max.value,
   job_time_rows_max: JOB_ADMIN_SERVICE.limits.job_time_rows_max.value,
+  completed_jobs_max: JOB_ADMIN_SERVICE.limits.completed_jobs_max.value,
+  completed_bytes_max: JOB_ADMIN_SERVICE.limits.completed_bytes_max.value,
   completed_bodies_bytes_max: JOB_ADMIN_SERVICE.limits.completed_bodies_bytes_max.value,
   group_holds_max: limits.group_holds_max.value,
   throttled_groups_max: QUEUE_THROTTLE_SERVICE.limits.throttled_groups_max.value,

@@ -30,8 +30,16 @@ import {
 import { TIMER_CLOCKS } from '../../messages/store-context.js';
 import type { FailureDetails } from '../delivery/dead-letter-reasons.js';
 import { RETAINED_BODY_BYTES_MAX } from '../events/completed-jobs.js';
+import { hasRetentionOptions } from '../retention/retention-options.js';
 import { EntryBudget, TIMERS_PER_ENTRY_MAX } from './entry-budget.js';
-import { type AddOptions, type BlockReason, type JobKey, NO_JOBS, type RequeueCause } from './job-feature.js';
+import {
+  type AddOptions,
+  type BlockReason,
+  type JobKey,
+  NO_JOBS,
+  NO_OPTIONS,
+  type RequeueCause,
+} from './job-feature.js';
 import { QueueStores } from './queue-stores.js';
 import { stateNameAt } from './state-names.js';
 
@@ -58,7 +66,7 @@ export class MessageLifecycle extends QueueStores {
     const record = initialRecord(options, group !== '' && this.groups.hasActiveMessage(queue, group), at);
     const id = this.ids.next(queue);
     this.messages.getOrCreate(queue).append(id, body, priority, record);
-    this.events.recordTime(queue, id, 'created', at);
+    this.events.recordCreation(queue, id, needsOwnTimes(options), at);
     this.counts.produced++;
     if (stateOf(record.bits) === STATES.ready) this.counts.latencies.startTiming(queue, id, this.messages.time);
     if (group !== '') {
@@ -66,6 +74,8 @@ export class MessageLifecycle extends QueueStores {
       this.groupThrottles.holdBack(queue, id, at.date);
     }
     this.features.onAdded(queue, id, options, at, earlierJobs);
+    this.lifecycleEvents.record(queue, id, 'added', at);
+    this.lifecycleEvents.onWaiting(queue, id);
     return id;
   }
 
@@ -156,20 +166,43 @@ export class MessageLifecycle extends QueueStores {
       const volume = { messages: 1, bytes: location.page.lengthAt(location.slot) };
       if (at.hasTimestamp && this.capacity.checkAdd(queue, volume, at) !== undefined) break;
       ids.push(id);
-      const { bits } = location.page.recordAt(location.slot);
       this.deadLetterReasons.remove(queue, id);
-      this.#setState(queue, location, { ...NEW_RECORD, bits: withState(resetFailures(bits), STATES.ready) });
-      this.counts.latencies.startTiming(queue, id, this.messages.time);
-      const group = this.groups.groupOf(queue, id);
-      if (group === '') continue;
-      if (this.groups.hasActiveMessage(queue, group)) this.block(queue, location);
-      this.groups.join(queue, group, id, false);
-      this.groupThrottles.holdBack(queue, id, at.date);
+      this.retention.remove(queue, id);
+      this.#restart(queue, location, this.groups.groupOf(queue, id), at);
     }
-    this.events.recordMany(queue, ids, 'redriven', at);
     this.counts.redriven += ids.length;
-    this.features.onRedriven(queue, ids, at);
+    this.#reportRedriven(queue, ids, at);
     return ids.length;
+  }
+
+  /** Returns a retained completed job to its queue. The caller must have checked that it has a body, which fits. */
+  rerun(queue: string, id: number, at: Instant): void {
+    const { body, priority, group, deliveries, created } = this.retention.takeCompleted(queue, id);
+    const messageQueue = this.messages.getOrCreate(queue);
+    // The delivery numbers continue, so that no receipt of the first run is valid for the second.
+    const bits = this.deliveryNumbers.restore(queue, id, NEW_MESSAGE_BITS, deliveries);
+    messageQueue.insert(id, body as Buffer, priority, { ...NEW_RECORD, bits });
+    this.events.restoreCreation(queue, id, created);
+    this.#restart(queue, messageQueue.find(id) as MessageLocation, group, at);
+    this.features.onRerun(queue, id, at);
+    this.#reportRedriven(queue, [id], at);
+  }
+
+  /** Makes a finished job ready with a failure count of 0, or blocks it at the back of its message group. */
+  #restart(queue: string, location: MessageLocation, group: string, at: Instant): void {
+    const { id } = location;
+    const { bits } = location.page.recordAt(location.slot);
+    this.#setState(queue, location, { ...NEW_RECORD, bits: withState(resetFailures(bits), STATES.ready) });
+    this.counts.latencies.startTiming(queue, id, this.messages.time);
+    if (group === '') return;
+    if (this.groups.hasActiveMessage(queue, group)) this.block(queue, location);
+    this.groups.join(queue, group, id, false);
+    this.groupThrottles.holdBack(queue, id, at.date);
+  }
+
+  #reportRedriven(queue: string, ids: readonly number[], at: Instant): void {
+    this.events.recordMany(queue, ids, 'redriven', at);
+    this.features.onRedriven(queue, ids, at);
   }
 
   /** Blocks a ready or delayed message. The calling feature must report its reason until it calls `unblock`. */
@@ -235,6 +268,11 @@ export class MessageLifecycle extends QueueStores {
     const record = location.page.recordAt(location.slot);
     const bits = withExpiryFlag(hasFailed ? incrementFailures(record.bits) : record.bits, false);
     if (this.events.retentionOf(queue) > 0) this.events.record(queue, id, 'dead', encode(details.reason), at);
+    this.events.recordTime(queue, id, 'finished', at);
+    if (at.rulesVersion >= RULES_V5)
+      this.retention.addDead(queue, id, this.messages.getOrCreate(queue).priorityOf(location), at.date);
+    this.#reportEnd(queue, id);
+    this.lifecycleEvents.onFinished(queue);
     this.quarantine.remove(queue, id);
     this.#setState(queue, location, { ...NEW_RECORD, bits: withState(bits, STATES.dead) });
     this.counts.deadLettered++;
@@ -248,13 +286,13 @@ export class MessageLifecycle extends QueueStores {
   complete(queue: string, location: MessageLocation, jobResult: Buffer | null, at: Instant, isAcked = true): void {
     const { id } = location;
     const { latencies } = this.counts;
-    if (this.events.retainsJobs(queue, at)) this.#retainCompleted(queue, location, jobResult, at);
-    else if (isAcked) this.events.record(queue, id, 'completed', jobResult, at);
+    const isRetained = this.#recordCompletion(queue, location, jobResult, isAcked, at);
+    this.lifecycleEvents.onFinished(queue);
     if (location.page.stateAt(location.slot) === STATES.taken)
       latencies.stopTiming(queue, id, this.messages.time, latencies.processingTimes);
     this.#delete(queue, location, false);
     this.counts.acknowledged++;
-    this.features.onCompleted(queue, id, jobResult, at);
+    this.features.onCompleted(queue, id, jobResult, at, isRetained);
   }
 
   /** Deletes a job that was not completed. Under `RULES_V4`, also frees its deduplication ID for immediate reuse. */
@@ -265,6 +303,7 @@ export class MessageLifecycle extends QueueStores {
       this.recurringDedupIds.removeForMessage(queue, location.id);
       if (location.page.stateAt(location.slot) === STATES.taken) this.inFlightRemovals.record(queue);
     }
+    this.#reportEnd(queue, location.id);
     this.#delete(queue, location, rulesVersion >= RULES_V4 && this.#holdGroup(queue, location));
     this.features.onDeleted(queue, location.id, at);
   }
@@ -328,6 +367,8 @@ export class MessageLifecycle extends QueueStores {
   #setState(queue: string, location: MessageLocation, record: StateRecord): void {
     location.backlog.setState(location, record);
     this.features.onStateChanged(queue, location);
+    const state = stateOf(record.bits);
+    if (state === STATES.ready || state === STATES.delayed) this.lifecycleEvents.onWaiting(queue, location.id);
   }
 
   /** Counts a delivery, also against the rate limits of its queue and message group. `time` is for the limit per second. */
@@ -339,6 +380,7 @@ export class MessageLifecycle extends QueueStores {
     this.counts.deliveries++;
     this.counts.latencies.stopTiming(queue, id, at.time, this.counts.latencies.waitTimes);
     this.events.recordTime(queue, id, 'started', at);
+    this.lifecycleEvents.record(queue, id, 'taken', at);
   }
 
   /** `nextId` is the new first message of a message group, if there is one. */
@@ -346,17 +388,43 @@ export class MessageLifecycle extends QueueStores {
     if (nextId !== undefined) this.unblock(queue, nextId, 'group');
   }
 
-  #retainCompleted(queue: string, location: MessageLocation, jobResult: Buffer | null, at: Instant): void {
+  /** Records the `completed` event, and retains the job. Returns true if its rows in job tables must stay. */
+  #recordCompletion(
+    queue: string,
+    location: MessageLocation,
+    jobResult: Buffer | null,
+    isAcked: boolean,
+    at: Instant,
+  ): boolean {
+    const { events, retention } = this;
     const { id, page, slot, backlog } = location;
+    const isCurrent = at.rulesVersion >= RULES_V5;
+    if (isCurrent || (isAcked && !events.retainsJobs(queue, at))) events.record(queue, id, 'completed', jobResult, at);
+    if (!(isCurrent ? retention.willRetain(queue, id) : events.retainsJobs(queue, at))) return false;
     const { bits } = page.recordAt(slot);
+    const { created, started, progressEvent } = events.timelineOf(queue, id);
+    const hasBody = isCurrent || page.lengthAt(slot) <= RETAINED_BODY_BYTES_MAX;
     const job = {
-      body: page.lengthAt(slot) > RETAINED_BODY_BYTES_MAX ? null : backlog.bodyOf(page, slot),
+      body: hasBody ? Buffer.from(backlog.bodyOf(page, slot)) : null,
+      result: jobResult && Buffer.from(jobResult),
       priority: this.messages.getOrCreate(queue).priorityOf(location),
       group: this.groups.groupOf(queue, id),
       deliveries: this.deliveryNumbers.lastNumber(queue, id, bits),
       failures: failuresOf(bits),
+      created,
+      started,
+      finished: at.wall ?? 0,
+      progressEvent,
     };
-    this.events.recordCompletedJob(queue, id, job, jobResult, at);
+    if (isCurrent) retention.addCompleted(queue, id, job, at.date, at);
+    else events.recordCompletedJob(queue, id, job, at);
+    this.events.changes.report(queue, id);
+    return isCurrent;
+  }
+
+  /** Ends the waits for the result of a job that would have been retained, which need no event. */
+  #reportEnd(queue: string, id: number): void {
+    if (this.retention.willRetain(queue, id)) this.events.changes.report(queue, id);
   }
 
   /** If the job is in flight, keeps its message group or unique key blocked for its delivery and returns true. */
@@ -376,6 +444,7 @@ export class MessageLifecycle extends QueueStores {
     const { id } = location;
     const { bits, holder } = location.page.recordAt(location.slot);
     this.deadLetterReasons.onJobDeleted(queue, id, bits);
+    if (stateOf(bits) === STATES.dead) this.retention.remove(queue, id);
     if (stateOf(bits) === STATES.delayed && holder > 0) this.recurringDedupIds.removeForMessage(queue, id);
     this.counts.latencies.stopTiming(queue, id, this.messages.time);
     this.quarantine.remove(queue, id);
@@ -385,6 +454,13 @@ export class MessageLifecycle extends QueueStores {
     this.messages.getOrCreate(queue).removeAt(location);
     this.#advanceGroup(queue, nextId);
   }
+}
+
+/** True if a job has its times recorded even if its queue records none. Such a job has a row in a job table anyway. */
+function needsOwnTimes(options: AddOptions): boolean {
+  return (
+    options !== NO_OPTIONS && (options.name !== undefined || options.key !== undefined || hasRetentionOptions(options))
+  );
 }
 
 /** The state in which a job with these options starts. A job without a delay or an expiry allocates no record. */

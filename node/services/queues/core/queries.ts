@@ -12,6 +12,7 @@ import { RULES_V4 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, result } from '../../../engine/service.js';
 import { compareStrings } from '../../../engine/tables/table-keys.js';
 import type { WaitQueues } from '../../../engine/wait-queues.js';
+import type { MessageLocation } from '../../messages/backlog.js';
 import { BLOCKED_DUE_TIME, failuresOf } from '../../messages/state-bits.js';
 import { type LastJobEvent, rejectNotRetained } from '../events/events.js';
 import type { Schedules } from '../schedules/schedules.js';
@@ -21,7 +22,7 @@ import { LEGACY_STATE_MASKS, legacyStateName, STATE_MASKS, stateNameAt } from '.
 const RESPONSE_ROWS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** Maximum size of the message bodies that one response contains or loads, unless a single body is larger. */
 export const RESPONSE_BYTES_MAX = 500_000;
-const ALL_STATES_MASK = MESSAGE_STATES.reduce((stateMask, state) => stateMask | STATE_MASKS[state], 0);
+export const ALL_STATES_MASK = MESSAGE_STATES.reduce((stateMask, state) => stateMask | STATE_MASKS[state], 0);
 
 /**
  * Returns rows of [id, state, body, deliveries, failures, ms until the state changes, reason, priority]. Unless
@@ -40,8 +41,7 @@ export function peekMessages(
   let bytes = 0;
   for (const [location, priority] of lifecycle.messages.find(queue)?.messagesAfter(fromPriority, id, stateMask) ?? []) {
     const { page } = location;
-    // An evicted body costs a read of its whole page from the state store, which delays all other requests.
-    bytes += page.isEvicted && !isFencedRead(now) ? page.bytes : page.lengthAt(location.slot);
+    bytes += loadedBytesOf(location, now);
     if (responsePage.isFull || (responsePage.rows.length > 0 && bytes > RESPONSE_BYTES_MAX)) break;
     const body = location.backlog.bodyOf(page, location.slot);
     const { bits, due } = page.recordAt(location.slot);
@@ -52,6 +52,11 @@ export function peekMessages(
     responsePage.add([location.id, stateName, body, deliveries, failuresOf(bits), left_ms, reason, priority]);
   }
   return responsePage.rows;
+}
+
+/** An evicted body costs a read of its whole page from the state store, which delays all other requests. */
+export function loadedBytesOf({ page, slot }: MessageLocation, now: Instant): number {
+  return page.isEvicted && !isFencedRead(now) ? page.bytes : page.lengthAt(slot);
 }
 
 /** Returns the ms until a delay or a visibility timeout ends, or 0 if the message has neither. */
@@ -73,7 +78,18 @@ export function getJobStatus(
   const [event] = lastEvent ?? [];
   // A redrive before `RULES_V4` recorded no event, so a `dead` event can be out of date.
   const isOutdated = now.rulesVersion >= RULES_V4 && event === 'dead' && !hasEnded;
-  return [hasEnded, isOutdated ? null : lastEvent];
+  return [hasEnded, (isOutdated ? null : lastEvent) ?? retainedEventOf(lifecycle, queue, id, now)];
+}
+
+/** Returns the event with which a job has finished, for a job that is retained although its events are not. */
+function retainedEventOf(lifecycle: MessageLifecycle, queue: string, id: number, now: Instant): LastJobEvent | null {
+  const { retention, deadLetterReasons } = lifecycle;
+  const finished = retention.lists.get(queue, id);
+  if (finished === undefined || !retention.willRetain(queue, id)) return null;
+  const ago_ms = Math.max(0, now.date - finished.finishedAt);
+  return finished.state === 'dead'
+    ? ['dead', ago_ms, encode(deadLetterReasons.reasonOf(queue, id))]
+    : ['completed', ago_ms, retention.completed.get(queue, id)?.result ?? null];
 }
 
 /** Serves `queue.result`. A caller that was waiting when the queue was deleted learns that its job has ended. */
@@ -85,7 +101,7 @@ export function getJobResult(
 ): Outcome {
   const status = getJobStatus(lifecycle, queue, id, now);
   const [hasEnded] = status;
-  if (lifecycle.events.retentionOf(queue) > 0) return result(encode(status));
+  if (lifecycle.retention.isEnabled(queue) || lifecycle.retention.willRetain(queue, id)) return result(encode(status));
   if (!isWaiting || !hasEnded) return rejectNotRetained(queue);
   return result(encode([true, lifecycle.events.lastStoredEventOf(queue, id, now.date)]));
 }
@@ -150,6 +166,7 @@ export function listQueues(
     for (const name of [
       ...schedules.queueNames(),
       ...lifecycle.events.retainingQueues(),
+      ...Array.from(lifecycle.retention.lists.queuesWith('completed').scan(), ([name]) => name),
       ...lifecycle.rates.limitedQueues(),
       ...lifecycle.queueThrottles.queueNames(),
     ])
@@ -181,13 +198,13 @@ export function getStackTraces(lifecycle: MessageLifecycle, queue: string, [ids]
 /** Returns [ready, delayed, taken, dead, age of the oldest ready message, workers, settings]. */
 export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant): unknown[] {
   const counts = LEGACY_STATES.map((state) => lifecycle.countInStates(name, LEGACY_STATE_MASKS[state]));
-  const age = isFencedRead(now) ? 0 : (lifecycle.messages.find(name)?.readyAge(now.time) ?? 0);
-  return [
-    ...counts,
-    age,
-    workerSessionsOf(lifecycle, waiters, name).length,
-    toPositional(lifecycle.settings.get(name)),
-  ];
+  const { oldest_ms, workers } = queueActivityOf(lifecycle, waiters, name, now);
+  return [...counts, oldest_ms, workers, toPositional(lifecycle.settings.get(name))];
+}
+
+export function queueActivityOf(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant) {
+  const oldest_ms = isFencedRead(now) ? 0 : (lifecycle.messages.find(name)?.readyAge(now.time) ?? 0);
+  return { oldest_ms, workers: workerSessionsOf(lifecycle, waiters, name).length };
 }
 
 /** The blocked count of `queue.list` and `queue.find`. Omitted before `RULES_V4`, as responses can be replicated. */

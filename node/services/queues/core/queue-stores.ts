@@ -1,5 +1,6 @@
 /** The stores that hold the state of a shard's queues. Only `MessageLifecycle` changes the state of a message. */
 
+import { StateMachineRules } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import { numberRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
@@ -19,12 +20,15 @@ import { MessageGroups } from '../delivery/message-groups.js';
 import { PoisonQuarantine } from '../delivery/poison-quarantine.js';
 import { RetryPolicies } from '../delivery/retry-policies.js';
 import { JobEvents } from '../events/events.js';
+import { LifecycleEvents } from '../events/lifecycle-events.js';
+import { JobRetention } from '../retention/job-retention.js';
 import { GroupThrottles } from '../throttling/group-throttles.js';
 import { QueueThrottles } from '../throttling/queue-throttles.js';
 import { RateLimiter } from '../throttling/rate-limiter.js';
 import type { QueueCapacity } from './capacity.js';
 import type { ShardQueueCounts } from './counts.js';
 import { type BlockReason, JobFeatures } from './job-feature.js';
+import { JobIdentities } from './job-identities.js';
 import { JobTables } from './job-table.js';
 import type { QueueLimits } from './limits.js';
 import { QueueSettingsStore } from './settings.js';
@@ -53,6 +57,11 @@ export abstract class QueueStores {
   readonly jobTables: JobTables;
   readonly features: JobFeatures;
   readonly retryPolicies: RetryPolicies;
+  readonly identities: JobIdentities;
+  readonly retention: JobRetention;
+  readonly lifecycleEvents: LifecycleEvents;
+  /** For the few reads that have no `Instant`. */
+  readonly rules: StateMachineRules;
   /** The queues whose waiters must be served. They are stored, because some entries cannot serve waiters. */
   readonly wokenQueues: Table<string, number>;
 
@@ -73,7 +82,7 @@ export abstract class QueueStores {
     this.ids = new MessageIds(tables);
     this.deliveryNumbers = new DeliveryNumbers(tables);
     this.deadLetterReasons = new DeadLetterReasons(tables, limits);
-    this.events = new JobEvents(tables, limits);
+    this.events = new JobEvents(tables, limits, this);
     this.inFlightRemovals = new InFlightRemovals(tables, this.events.changes);
     this.rates = new RateLimiter(tables);
     this.queueThrottles = new QueueThrottles(tables, limits.queues_max, (queue) => ({
@@ -91,6 +100,10 @@ export abstract class QueueStores {
     this.features = new JobFeatures(this.jobTables);
     this.retryPolicies = new RetryPolicies(this.jobTables, this.settings);
     this.uniqueJobs = new UniqueJobs(tables, this);
+    this.identities = new JobIdentities(tables, this.jobTables);
+    this.retention = new JobRetention(tables, this);
+    this.lifecycleEvents = new LifecycleEvents(tables, this);
+    this.rules = new StateMachineRules(tables);
     this.wokenQueues = tables.open('queues.woken', stringKey, { ...numberRow, since: 5 });
   }
 
@@ -114,6 +127,11 @@ export abstract class QueueStores {
 
   countInStates(queue: string, stateMask: number): number {
     return this.messages.find(queue)?.countInStates(stateMask) ?? 0;
+  }
+
+  /** True if the job is in its queue, or has completed and is retained. */
+  hasJob(queue: string, id: number): boolean {
+    return this.locate(queue, id) !== undefined || this.retention.lists.get(queue, id) !== undefined;
   }
 
   locate(queue: string, id: number): MessageLocation | undefined {

@@ -20,6 +20,8 @@ import type { Table } from '../../../engine/tables/table.js';
 import { compareStrings, stringKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobEvents } from '../events/events.js';
+import type { LifecycleEvents } from '../events/lifecycle-events.js';
+import type { JobRetention } from '../retention/job-retention.js';
 import type { GroupThrottles } from '../throttling/group-throttles.js';
 import type { QueueThrottles } from '../throttling/queue-throttles.js';
 import type { RateLimiter } from '../throttling/rate-limiter.js';
@@ -49,6 +51,8 @@ interface SettingsDependents {
   readonly rates: RateLimiter;
   readonly queueThrottles: QueueThrottles;
   readonly groupThrottles: GroupThrottles;
+  readonly retention: JobRetention;
+  readonly lifecycleEvents: LifecycleEvents;
   onDedupWindowChanged(queue: string): void;
 }
 
@@ -88,6 +92,8 @@ export class QueueSettingsStore {
     const isCustom = nonDefaultEntries(row).length > 0;
     const invalid = checkBounds(change);
     if (invalid !== undefined) return invalid;
+    if (change.lifecycle_events && (keep_ms ?? events.retentionOf(queue)) === 0)
+      return rejection('INVALID', 'lifecycle events need a retention period for events: set keep_ms as well');
     if (isCustom && previous === QUEUE_DEFAULTS && this.#table.size >= this.#queues_max)
       return this.#limitError('have custom settings');
     if (keep_ms && !events.canRetain(queue, at))
@@ -102,6 +108,9 @@ export class QueueSettingsStore {
     if (rate !== undefined) rates.set(queue, rate, at.time, at.rulesVersion);
     this.#dependents.queueThrottles.onSettingsChanged(queue, change, at.date);
     this.#dependents.groupThrottles.onSettingsChanged(queue, change, at.date);
+    this.#dependents.retention.onSettingsChanged(queue, change);
+    if (row.paused !== previous.paused)
+      this.#dependents.lifecycleEvents.record(queue, 0, row.paused ? 'paused' : 'resumed', at);
     return undefined;
   }
 

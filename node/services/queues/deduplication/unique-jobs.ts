@@ -19,6 +19,7 @@ import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { hasExpired, STATES } from '../../messages/state-bits.js';
 import type { AddOptions, BlockReason, JobFeature, JobProperty, NewJob, RequeueCause } from '../core/job-feature.js';
+import type { JobIdentities } from '../core/job-identities.js';
 import {
   JOB_NUMBER_ROW,
   type JobRowCodec,
@@ -38,6 +39,7 @@ interface UniqueJobHost {
   readonly groupHolds: GroupHolds;
   readonly deliveryNumbers: DeliveryNumbers;
   readonly events: JobEvents;
+  readonly identities: JobIdentities;
   locate(queue: string, id: number): MessageLocation | undefined;
   block(queue: string, location: MessageLocation): void;
   unblock(queue: string, id: number, reason: BlockReason, due: number): void;
@@ -111,7 +113,7 @@ export class UniqueJobs implements JobFeature {
   }
 
   /** Returns the job of which `job` is a duplicate, or undefined if `job` has no key or its key is free. */
-  findHolder(job: NewJob, date: number): KeyHolder | undefined {
+  findHolder(job: Omit<NewJob, 'body'>, date: number): KeyHolder | undefined {
     const { queue, options } = job;
     const { group = '' } = options;
     let location = this.#locateLast(job);
@@ -149,9 +151,20 @@ export class UniqueJobs implements JobFeature {
     };
   }
 
-  recordReplacement(queue: string, id: number, replacementId: number, at: Instant): void {
-    const { events } = this.#lifecycle;
-    if (events.retentionOf(queue) > 0) events.record(queue, id, 'replaced', encode(replacementId), at);
+  /** Deletes a job. Returns a function that records the job's `replaced` event, once its replacement has an ID. */
+  cancelForReplacement(queue: string, location: MessageLocation, at: Instant): (replacementId: number) => void {
+    const { events, identities } = this.#lifecycle;
+    const identity = identities.get(queue, location.id);
+    this.#lifecycle.cancel(queue, location, at);
+    return (replacementId) => {
+      if (events.retentionOf(queue) > 0)
+        events.record(queue, location.id, 'replaced', encode(replacementId), at, identity);
+    };
+  }
+
+  /** Returns the ID of the newest unfinished job with this unique key. */
+  findId(queue: string, group: string, unique: string, date: number): number | undefined {
+    return this.findHolder({ queue, options: { unique, group } }, date)?.id;
   }
 
   /** Returns the newest job with the key of `job` if it has expired, but is still stored because it is waiting. */
@@ -183,8 +196,7 @@ export class UniqueJobs implements JobFeature {
       return other !== undefined && !this.#wasDelivered(queue, other) && !hasExpiredWaiting(other, at.date);
     });
     if (replacementId === undefined) return;
-    this.#lifecycle.cancel(queue, location, at);
-    this.recordReplacement(queue, id, replacementId, at);
+    this.cancelForReplacement(queue, location, at)(replacementId);
   }
 
   /** Returns the ID of the job with the same key that a unique job waits for, or 0. */
@@ -280,7 +292,7 @@ export class UniqueJobs implements JobFeature {
     return this.#jobs.get(queue, id) as UniqueJob;
   }
 
-  #locateLast({ queue, options: { unique, group = '' } }: NewJob): MessageLocation | undefined {
+  #locateLast({ queue, options: { unique, group = '' } }: Omit<NewJob, 'body'>): MessageLocation | undefined {
     const id = unique === undefined ? undefined : this.#lastIds.get([queue, group, unique]);
     return id === undefined ? undefined : this.#lifecycle.locate(queue, id);
   }

@@ -4,7 +4,7 @@ import { numberRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
-import { DELIVERIES_MAX, deliveriesOf, resetDeliveries } from '../../messages/state-bits.js';
+import { DELIVERIES_MAX, deliveriesOf, withDeliveries } from '../../messages/state-bits.js';
 
 export class DeliveryNumbers {
   readonly #wrapCounts: Table<TupleKey<readonly ['string', 'number']>, number>;
@@ -22,7 +22,14 @@ export class DeliveryNumbers {
   wrapCounterIfFull(queue: string, id: number, bits: number): number {
     if (deliveriesOf(bits) < DELIVERIES_MAX) return bits;
     this.#wrapCounts.put([queue, id], this.#wrapCountOf(queue, id) + 1);
-    return resetDeliveries(bits);
+    return withDeliveries(bits, 0);
+  }
+
+  /** Returns the state bits for a message that has had `count` deliveries. */
+  restore(queue: string, id: number, bits: number, count: number): number {
+    const wraps = Math.max(0, Math.ceil(count / DELIVERIES_MAX) - 1);
+    if (wraps > 0) this.#wrapCounts.put([queue, id], wraps);
+    return withDeliveries(bits, count - wraps * DELIVERIES_MAX);
   }
 
   remove(queue: string, id: number): void {

@@ -1,5 +1,5 @@
 /**
- * What a queue retains of a completed job. The record is part of the job's `completed` event, so it needs no row of its
+ * What a queue retains of a completed job under `RULES_V4`. The record is part of the job's `completed` event, so it needs no row of its
  * own and expires with the event. Large bodies have a separate table and limit, so that they never displace results.
  */
 import { bytes, orNull, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';

@@ -1,8 +1,9 @@
 /** Stores the job events of a shard's queues in paged tables, with indexes that avoid reading the events. */
 import { decodePlainBody } from '../../../../protocol/encoding/body-value.js';
-import { any, bytes, either, list, orNull, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { any, bytes, either, list, orNull, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../../protocol/limits.js';
 import { bitmapHasId, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
-import { JOB_EVENTS } from '../../../../protocol/schema/services/queue-model.js';
+import { JOB_EVENTS, JOB_KEY_BYTES_MAX, STATUS_EVENTS } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
@@ -10,6 +11,7 @@ import { numberRow, plainRow, recordRow } from '../../../engine/tables/stored-ta
 import type { SortedIndex } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import type { JobIdentity } from '../core/job-identities.js';
 import { bytesOfCompletedJob, type CompletedJob, packCompletedJob, unpackCompletedJob } from './completed-jobs.js';
 
 const PROGRESS_KIND = JOB_EVENTS.indexOf('progress');
@@ -37,6 +39,7 @@ export interface StoredEvent {
   readonly value: Buffer | null;
   /** Set only in a `completed` event that was recorded under `RULES_V4`. */
   readonly job?: CompletedJob | undefined;
+  readonly identity?: JobIdentity | undefined;
 }
 
 type ProgressReport = readonly [eventNumber: number, id: number, percent: unknown];
@@ -59,16 +62,27 @@ type RangeKey = TupleKey<readonly ['string', 'number', 'number', 'number']>;
 const RANGE_EVENT_ROW: PagedRowCodec<RangeKey, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
 
 const EVENT_VALUE = orNull(bytes(QUEUE_SERVICE.limits.job_value_bytes_max.value));
-const EVENT_FIELDS = either(tuple(u53, u32, u53, EVENT_VALUE, any), tuple(u53, u32, u53, EVENT_VALUE));
+const EVENT_FIELDS = either(
+  either(tuple(u53, u32, u53, EVENT_VALUE), tuple(u53, u32, u53, EVENT_VALUE, any)),
+  tuple(u53, u32, u53, EVENT_VALUE, text(LIMITS.name_length_max), text(JOB_KEY_BYTES_MAX)),
+);
 const EVENT_ROW: PagedRowCodec<QueueNumberKey, StoredEvent> = {
   since: 4,
-  bytesOf: ([queue], { value, job }) =>
-    100 + queue.length + (value === null ? 0 : 100 + value.length) + (job === undefined ? 0 : bytesOfCompletedJob(job)),
-  pack: ({ timestamp, kind, jobId, value, job }) =>
-    job === undefined ? [timestamp, kind, jobId, value] : [timestamp, kind, jobId, value, packCompletedJob(job)],
+  bytesOf: ([queue], { value, job, identity }) =>
+    100 +
+    queue.length +
+    (value === null ? 0 : 100 + value.length) +
+    (job === undefined ? 0 : bytesOfCompletedJob(job)) +
+    (identity === undefined ? 0 : 50 + identity.name.length + identity.key.length),
+  pack({ timestamp, kind, jobId, value, job, identity }) {
+    if (identity !== undefined) return [timestamp, kind, jobId, value, identity.name, identity.key];
+    return job === undefined ? [timestamp, kind, jobId, value] : [timestamp, kind, jobId, value, packCompletedJob(job)];
+  },
   unpack(packed) {
-    const [timestamp, kind, jobId, value, job] = EVENT_FIELDS.check(packed);
-    return { timestamp, kind, jobId, value, job: job === undefined ? undefined : unpackCompletedJob(job) };
+    const [timestamp, kind, jobId, value, jobOrName, key] = EVENT_FIELDS.check(packed);
+    const identity = key === undefined ? undefined : { name: jobOrName as string, key };
+    const job = identity !== undefined || jobOrName === undefined ? undefined : unpackCompletedJob(jobOrName);
+    return { timestamp, kind, jobId, value, job, identity };
   },
 };
 const LAST_EVENT_ROW: PagedRowCodec<QueueNumberKey, readonly number[]> = {
@@ -219,7 +233,7 @@ export class JobEventLog {
     const { timestamp, kind, jobId, value } = stored;
     const summary = this.#summaryByQueue.get(queue);
     if (isRangeEvent(stored)) this.#rangeEvents.put([queue, kind, rangeSpanOf(jobId), eventNumber], 0, true);
-    else this.#setLastEventNumber(queue, jobId, eventNumber);
+    else if (!isLifecycleEvent(stored)) this.#setLastEventNumber(queue, jobId, eventNumber);
     let progress = summary?.progress ?? [];
     if (progress.length > 0)
       progress = progress.filter(
@@ -236,11 +250,16 @@ export function rangeSpanOf(id: number): number {
   return Math.floor(id / IDS_PER_RANGE_SPAN);
 }
 
-function isRangeEvent({ kind, value }: StoredEvent): boolean {
+/** These events are never the status of a job. */
+export function isLifecycleEvent({ kind }: StoredEvent): boolean {
+  return kind >= STATUS_EVENTS.length && kind < JOB_EVENTS.length;
+}
+
+export function isRangeEvent({ kind, value }: StoredEvent): boolean {
   return hasIdBitmap(JOB_EVENTS[kind], value);
 }
 
-function coversJob({ kind, jobId, value }: StoredEvent, job: number): boolean {
+export function coversJob({ kind, jobId, value }: StoredEvent, job: number): boolean {
   return hasIdBitmap(JOB_EVENTS[kind], value) ? bitmapHasId(jobId, value, job) : jobId === job;
 }
 

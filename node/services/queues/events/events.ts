@@ -4,7 +4,12 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { encodeIdBitmap, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
-import { JOB_EVENTS, type JobEventKind, LEGACY_EVENTS } from '../../../../protocol/schema/services/queue-model.js';
+import {
+  JOB_EVENTS,
+  type JobEventKind,
+  LEGACY_EVENTS,
+  STATUS_EVENTS,
+} from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { ChangeFeed } from '../../../engine/change-feed.js';
 import { fillPage } from '../../../engine/paging.js';
@@ -32,15 +37,17 @@ import {
 import { numberKey, stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobFeature } from '../core/job-feature.js';
+import type { JobIdentity } from '../core/job-identities.js';
 import type { QueueLimits } from '../core/limits.js';
-import { type CompletedJob, INLINE_BODY_BYTES_MAX, LargeBodies } from './completed-jobs.js';
+import type { RetainedJob } from '../retention/retained-jobs.js';
+import { INLINE_BODY_BYTES_MAX, LargeBodies } from './completed-jobs.js';
 import { EventListeners, type JobEventListener } from './event-listeners.js';
 import { JobEventLog, rangeSpanOf, type StoredEvent } from './event-log.js';
-import { EMPTY_TIMELINE, type JobTimeline, JobTimes } from './job-times.js';
+import { type JobTimeline, JobTimes } from './job-times.js';
 import { UsageRanking } from './usage-ranking.js';
 
 /** Maximum total size of the event values in one response, unless a single value is larger. */
-const RESPONSE_BYTES_MAX = 500_000;
+export const EVENT_BYTES_PER_PAGE_MAX = 500_000;
 const PAGE_EVENTS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** The most events that release 0.2.0 could encode in a response: 5 codec items per event, plus 4. */
 const V3_RESPONSE_EVENTS_MAX = Math.floor((LIMITS.items_max - 4) / 5);
@@ -78,6 +85,13 @@ const RETENTION_ROW: RowCodec<unknown, EventRetention> = {
 };
 const compareExpiryKeys = tupleKey('number', 'string').compare;
 
+/** The part of `MessageLifecycle` that events use. */
+interface EventHost {
+  readonly identities: { get(queue: string, id: number): JobIdentity | undefined };
+  readonly retention: { needsTimes(queue: string): boolean };
+  readonly lifecycleEvents: { flush(queue: string, id: number, at: Instant): void };
+}
+
 export class JobEvents implements JobFeature {
   /** Reports each event with its queue and job ID. */
   readonly changes = new ChangeFeed();
@@ -89,6 +103,7 @@ export class JobEvents implements JobFeature {
   readonly #largeBodies: LargeBodies;
   readonly #listeners: EventListeners;
   readonly #limits: QueueLimits;
+  readonly #host: EventHost;
   // The fields below are derived from the tables, and are not stored.
   /** The queues whose retention rows only remember their last event number. */
   readonly #formerQueues: ReadonlyIndex<string, unknown>;
@@ -100,7 +115,8 @@ export class JobEvents implements JobFeature {
   });
   readonly #queuesByEventBytes = new UsageRanking((queue) => this.#log.valueBytesOf(queue));
 
-  constructor(tables: Tables, limits: QueueLimits) {
+  constructor(tables: Tables, limits: QueueLimits, host: EventHost) {
+    this.#host = host;
     this.#retentionByQueue = tables.open('queues.kept', stringKey, RETENTION_ROW);
     this.#formerQueues = indexBy(this.#retentionByQueue, stringKey, (queue, row) =>
       isUnused(row) ? queue : undefined,
@@ -112,11 +128,16 @@ export class JobEvents implements JobFeature {
     });
     this.#eventNumberFloor = tables.open('queues.kept.floor', numberKey, { ...numberRow, since: 6 });
     this.#log = new JobEventLog(tables);
-    this.#times = new JobTimes(tables, limits.job_time_rows_max);
+    this.#times = new JobTimes(
+      tables,
+      limits.job_time_rows_max,
+      // When `keep_ms` returns to 0, the queue keeps its retention row until that is evicted.
+      (queue) => this.#eventNumberFloor.size > 0 || this.#retentionByQueue.get(queue) !== undefined,
+    );
     this.#largeBodies = new LargeBodies(tables, limits.completed_bodies_bytes_max);
     this.#listeners = new EventListeners(tables, {
       lastEventNumber: (queue) => this.#retentionByQueue.get(queue)?.lastEventNumber ?? 0,
-      readPage: (queue, after, limit, at) => this.#readPage(queue, after, limit, false, at),
+      readPage: (queue, after, limit, at) => this.#readPage(queue, after, limit, LEGACY_EVENTS, at),
     });
     this.#limits = limits;
   }
@@ -169,65 +190,73 @@ export class JobEvents implements JobFeature {
     return { firstEventNumber: floor + 1, lastEventNumber: floor };
   }
 
-  /** Records a job event if the queue retains events. Copies `value`. */
-  record(queue: string, id: number, event: JobEventKind, value: Buffer | null, at: Instant): void {
-    if (this.#retentionByQueue.size === 0) return;
-    this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at);
-    if (event === 'dead') this.recordTime(queue, id, 'finished', at);
-    else if (event === 'progress' && this.retainsJobs(queue, at))
+  /** Records a job event if the queue retains events. Copies `value`. Pass `identity` if the job's rows are gone. */
+  record(
+    queue: string,
+    id: number,
+    event: JobEventKind,
+    value: Buffer | null,
+    at: Instant,
+    identity?: JobIdentity,
+  ): void {
+    if (this.retentionOf(queue) === 0) return;
+    // A redrive is recorded after it has changed the job's state.
+    if (event !== 'added' && event !== 'redriven') this.#host.lifecycleEvents.flush(queue, id, at);
+    const jobIdentity = hasIdBitmap(event, value) ? undefined : (identity ?? this.#host.identities.get(queue, id));
+    this.#append(queue, id, JOB_EVENTS.indexOf(event), value, at, { identity: jobIdentity });
+    if (event === 'progress' && this.retainsJobs(queue, at))
       this.#times.set(queue, id, 'progressEvent', this.eventRangeOf(queue).lastEventNumber);
   }
 
-  /** True if the queue records the times of its jobs, and retains them when they complete. */
+  /** True if the queue's `keep_ms` applies to its completed jobs too. */
   retainsJobs(queue: string, { rulesVersion }: Instant): boolean {
     return this.retentionOf(queue) > 0 && rulesVersion >= RULES_V4;
   }
 
-  recordTime(queue: string, id: number, field: 'created' | 'started' | 'finished', at: Instant): void {
-    if (this.retainsJobs(queue, at)) this.#times.set(queue, id, field, at.wall ?? 0);
+  /** `isForced`: the job has its times recorded even if its queue needs none. */
+  recordCreation(queue: string, id: number, isForced: boolean, at: Instant): void {
+    if (isForced || this.#needsTimes(queue, at)) this.#times.set(queue, id, 'created', at.wall ?? 0);
   }
 
-  /** Records a `completed` event with the job itself. `retainsJobs` must be true. Copies the body and the result. */
+  restoreCreation(queue: string, id: number, created: number): void {
+    this.#times.set(queue, id, 'created', created);
+  }
+
+  recordTime(queue: string, id: number, field: 'started' | 'finished', at: Instant): void {
+    if (this.#needsTimes(queue, at) || (at.rulesVersion >= RULES_V5 && this.#times.get(queue, id).created > 0))
+      this.#times.set(queue, id, field, at.wall ?? 0);
+  }
+
+  #needsTimes(queue: string, { rulesVersion }: Instant): boolean {
+    return rulesVersion >= RULES_V4 && this.#host.retention.needsTimes(queue);
+  }
+
+  /** Under `RULES_V4`, records a `completed` event that contains the job itself. `retainsJobs` must be true. */
   recordCompletedJob(
     queue: string,
     id: number,
-    { body, priority, group, deliveries, failures }: Omit<CompletedJob, keyof JobTimeline | 'bodyNumber'>,
-    jobResult: Buffer | null,
+    { result: jobResult, body, ...fields }: RetainedJob,
     at: Instant,
   ): void {
-    const { created, started, progressEvent } = this.#times.get(queue, id);
     const isLarge = body !== null && body.length > INLINE_BODY_BYTES_MAX;
-    this.#append(queue, id, COMPLETED_KIND, jobResult, at, {
-      body: body === null || isLarge ? null : Buffer.from(body),
-      bodyNumber: isLarge ? this.#largeBodies.add(body) : 0,
-      priority,
-      group,
-      deliveries,
-      failures,
-      created,
-      started,
-      finished: at.wall ?? 0,
-      progressEvent,
-    });
+    const job = { ...fields, body: isLarge ? null : body, bodyNumber: isLarge ? this.#largeBodies.add(body) : 0 };
+    this.#append(queue, id, COMPLETED_KIND, jobResult, at, { job });
+  }
+
+  /** Returns the job that `recordCompletedJob` has put into an event. Its body is null if that has been dropped. */
+  completedJobOf(event: StoredEvent | undefined): RetainedJob | undefined {
+    if (event?.job === undefined) return undefined;
+    const { bodyNumber, body, ...fields } = event.job;
+    return { ...fields, body: body ?? this.#largeBodies.get(bodyNumber) ?? null, result: event.value };
   }
 
   /** Deletes the times of a job that leaves its queue. */
   onJobDeleted(queue: string, id: number): void {
-    if (this.#mayHaveTimes(queue)) this.#times.delete(queue, id);
+    this.#times.delete(queue, id);
   }
 
   timelineOf(queue: string, id: number): JobTimeline {
-    return this.#mayHaveTimes(queue) ? this.#times.get(queue, id) : EMPTY_TIMELINE;
-  }
-
-  /** When `keep_ms` returns to 0, jobs keep their times, and the queue keeps its retention row until it is evicted. */
-  #mayHaveTimes(queue: string): boolean {
-    return !this.#times.isEmpty && (this.#eventNumberFloor.size > 0 || this.#retentionByQueue.get(queue) !== undefined);
-  }
-
-  /** Returns the body of a completed job, or null if it was too large or has been dropped. */
-  bodyOf({ body, bodyNumber }: CompletedJob): Buffer | null {
-    return body ?? this.#largeBodies.get(bodyNumber) ?? null;
+    return this.#times.get(queue, id);
   }
 
   eventRangeOf(queue: string): EventRange {
@@ -237,6 +266,11 @@ export class JobEvents implements JobFeature {
   /** Returns the event with this number, unless it has been removed or the queue no longer retains events. */
   eventAt(queue: string, eventNumber: number): StoredEvent | undefined {
     return eventNumber === 0 || this.retentionOf(queue) === 0 ? undefined : this.#log.get(queue, eventNumber);
+  }
+
+  /** Also finds the events of a queue whose retention was just disabled, until a later entry removes them. */
+  storedEventAt(queue: string, eventNumber: number): StoredEvent | undefined {
+    return this.#log.get(queue, eventNumber);
   }
 
   /** Returns the number of the job's last event other than a purge or redrive of several jobs, or 0. */
@@ -266,13 +300,20 @@ export class JobEvents implements JobFeature {
     kind: number,
     value: Buffer | null,
     { date, rulesVersion }: Instant,
-    job?: CompletedJob,
+    { job, identity }: Pick<StoredEvent, 'job' | 'identity'> = {},
   ): void {
     const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.keep_ms === 0) return;
     const { keep_ms, firstEventNumber } = retention;
     const lastEventNumber = retention.lastEventNumber + 1;
-    this.#log.append(queue, lastEventNumber, { timestamp: date, kind, jobId, value: value && Buffer.from(value), job });
+    this.#log.append(queue, lastEventNumber, {
+      timestamp: date,
+      kind,
+      jobId,
+      value: value && Buffer.from(value),
+      job,
+      identity,
+    });
     this.#retentionByQueue.put(queue, { keep_ms, firstEventNumber, lastEventNumber });
     if (firstEventNumber === lastEventNumber) this.#updateExpiry(queue, undefined, expiryOf(date, keep_ms));
     if (rulesVersion >= RULES_V4) this.#evict();
@@ -284,13 +325,23 @@ export class JobEvents implements JobFeature {
 
   /** Serves `queue.events`: returns the job events after number `after`, or only the last number if that is null. */
   readAfter(queue: string, after: number | null, now: Instant): Outcome {
-    const last = this.#retentionByQueue.get(queue)?.lastEventNumber ?? 0;
+    const last = this.eventRangeOf(queue).lastEventNumber;
+    return (
+      this.checkCursor(queue, after ?? last) ??
+      (after !== null && after < last
+        ? this.#readPage(queue, after, PAGE_EVENTS_MAX, STATUS_EVENTS, now)
+        : result(encode([last, 0, []])))
+    );
+  }
+
+  /** Returns an error response if no events can follow the event number `after`. */
+  checkCursor(queue: string, after: number): Outcome | undefined {
+    const last = this.eventRangeOf(queue).lastEventNumber;
     // Event numbers never decrease, so the cursor is from another cluster. Lowering it would hide the lost events.
-    if (after !== null && after > last)
+    if (after > last)
       return rejection('INVALID', `queue ${queue} has not reached event ${after}: listen again without a cursor`);
     // The last events of a queue whose retention was disabled are still delivered, or reported as missed.
-    if (after !== null && after < last) return this.#readPage(queue, after, PAGE_EVENTS_MAX, true, now);
-    return this.retentionOf(queue) === 0 ? rejectNotRetained(queue) : result(encode([last, 0, []]));
+    return after === last && this.retentionOf(queue) === 0 ? rejectNotRetained(queue) : undefined;
   }
 
   /** Returns the job events after number `after`, or waits for one. If `after` is null, returns the last number. */
@@ -304,7 +355,8 @@ export class JobEvents implements JobFeature {
     const retention = this.#retentionByQueue.get(queue);
     if (retention === undefined || retention.keep_ms === 0) return rejectNotRetained(queue);
     if (after === null) return result(encode([retention.lastEventNumber, 0, []]));
-    if (after !== retention.lastEventNumber || wait_ms === 0) return this.#readPage(queue, after, limit, false, at);
+    if (after !== retention.lastEventNumber || wait_ms === 0)
+      return this.#readPage(queue, after, limit, LEGACY_EVENTS, at);
     if (!effects.canWait(command.session)) return TOO_MANY_PENDING;
     if (this.#listeners.size >= this.#limits.waiters_max)
       return rejection('WAIT_LIMIT', 'too many commands are waiting for job events');
@@ -369,7 +421,13 @@ export class JobEvents implements JobFeature {
   }
 
   /** Builds a page of job events: [last event number, missed events, [[id, event, ms ago, value]...]]. */
-  #readPage(queue: string, after: number, limit: number, allKinds: boolean, { date, rulesVersion }: Instant): Outcome {
+  #readPage(
+    queue: string,
+    after: number,
+    limit: number,
+    kinds: readonly JobEventKind[],
+    { date, rulesVersion }: Instant,
+  ): Outcome {
     const { firstEventNumber, lastEventNumber } = this.eventRangeOf(queue);
     const lastSeen = Math.min(after, lastEventNumber);
     const start = Math.max(firstEventNumber, lastSeen + 1);
@@ -379,17 +437,17 @@ export class JobEvents implements JobFeature {
     let rows = rulesVersion < RULES_V4 ? [...rowsUpTo(Math.min(limit, V3_RESPONSE_EVENTS_MAX + 1))] : undefined;
     if (rows === undefined || rows.length > V3_RESPONSE_EVENTS_MAX)
       rows = fillPage(rowsUpTo(Math.min(limit, PAGE_EVENTS_MAX)), PAGE_EVENTS_MAX).rows;
-    const visible = rows.filter(([, event]) => event !== undefined && (allKinds || isLegacyEvent(event)));
+    const visible = rows.filter(([, event]) => event !== undefined && kinds.includes(event));
     return result(encode([start - 1 + rows.length, start - 1 - lastSeen, visible]));
   }
 
-  /** Yields the response rows of events `from` to `to` inclusive, up to `RESPONSE_BYTES_MAX` bytes of values. */
+  /** Yields the response rows of events `from` to `to` inclusive, up to `EVENT_BYTES_PER_PAGE_MAX` bytes of values. */
   *#responseRows(queue: string, from: number, to: number, date: number): IterableIterator<EventRow> {
     let bytes = 0;
     for (let eventNumber = from; eventNumber <= to; eventNumber++) {
       const stored = this.#log.get(queue, eventNumber);
       bytes += stored?.value?.length ?? 0;
-      if (stored === undefined || (eventNumber > from && bytes > RESPONSE_BYTES_MAX)) return;
+      if (stored === undefined || (eventNumber > from && bytes > EVENT_BYTES_PER_PAGE_MAX)) return;
       yield [stored.jobId, JOB_EVENTS[stored.kind], Math.max(0, date - stored.timestamp), stored.value];
     }
   }

@@ -1,9 +1,10 @@
-/** Stores when the jobs of queues with a `keep_ms` were created, delivered and dead-lettered, until they are deleted. */
+/** Stores when the jobs that need their times were created, delivered and dead-lettered, until they are deleted. */
 import { list, u53 } from '../../../../protocol/encoding/fields.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
-import { plainRow } from '../../../engine/tables/stored-table.js';
-import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
+import { numberRow, plainRow } from '../../../engine/tables/stored-table.js';
+import type { Table } from '../../../engine/tables/table.js';
+import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 
 /** Times are Unix times in ms. In every field, 0 means that nothing was recorded. */
@@ -34,17 +35,22 @@ const TIMES_ROW: PagedRowCodec<RowKey, readonly number[]> = {
 export class JobTimes {
   readonly #rows: PagedIndex<RowKey, readonly number[]>;
   readonly #rows_max: number;
+  readonly #rowCounts: Table<string, number>;
+  readonly #hasRetainedEvents: (queue: string) => boolean;
 
-  constructor(tables: Tables, rows_max: number) {
+  /**
+   * `hasRetainedEvents` must stay true once it is true. Release 0.3.0 recorded times only for such queues, and did not
+   * count their rows, so only the rows of other queues are counted.
+   */
+  constructor(tables: Tables, rows_max: number, hasRetainedEvents: (queue: string) => boolean) {
+    this.#rowCounts = tables.open('queues.times.counts', stringKey, { ...numberRow, since: 6 });
+    this.#hasRetainedEvents = hasRetainedEvents;
     this.#rows = openPagedV5(tables, 'queues.times', ROW_KEY, TIMES_ROW);
     this.#rows_max = rows_max;
   }
 
-  get isEmpty(): boolean {
-    return this.#rows.size === 0;
-  }
-
   get(queue: string, id: number): JobTimeline {
+    if (!this.#mayHaveRows(queue)) return EMPTY_TIMELINE;
     return readTimeline(this.#rows.get(keyOf(queue, id)) ?? EMPTY_ROW, offsetOf(id));
   }
 
@@ -57,9 +63,11 @@ export class JobTimes {
     const row = (previous ?? EMPTY_ROW).slice();
     row[offsetOf(id) + FIELD_OFFSETS[field]] = value;
     this.#rows.put(key, row, previous === undefined);
+    if (previous === undefined && !this.#hasRetainedEvents(queue)) this.#addRowCount(queue, 1);
   }
 
   delete(queue: string, id: number): void {
+    if (!this.#mayHaveRows(queue)) return;
     const key = keyOf(queue, id);
     const previous = this.#rows.get(key);
     if (previous === undefined) return;
@@ -67,7 +75,18 @@ export class JobTimes {
     const row = previous.slice().fill(0, offset, offset + FIELDS_PER_JOB);
     // Later jobs usually end last, so searching from the end stops early.
     if (row.findLastIndex((value) => value > 0) >= 0) this.#rows.put(key, row);
-    else this.#rows.delete(key);
+    else if (this.#rows.delete(key)) this.#addRowCount(queue, -1);
+  }
+
+  /** Keeps a queue without times from reading the state store. */
+  #mayHaveRows(queue: string): boolean {
+    return this.#rows.size > 0 && (this.#hasRetainedEvents(queue) || this.#rowCounts.get(queue) !== undefined);
+  }
+
+  #addRowCount(queue: string, delta: number): void {
+    const count = (this.#rowCounts.get(queue) ?? 0) + delta;
+    if (count > 0) this.#rowCounts.put(queue, count);
+    else this.#rowCounts.delete(queue);
   }
 }
 

@@ -44,8 +44,7 @@ export class FlowService implements GroupService<typeof FLOW_SERVICE> {
   }
 
   #listChildren(queue: string, [id, from, limit]: ArgumentOf<'queue.children'>): Outcome {
-    const { messages } = this.#queues.lifecycle;
-    if (messages.find(queue)?.find(id) === undefined) return result(NULL_VALUE);
+    if (!this.#queues.lifecycle.hasJob(queue, id)) return result(NULL_VALUE);
     const childCount = this.#flows.childCountOf(queue, id);
     const { rows } = fillPage(this.#childRows([queue, id], from, childCount), limit, RESPONSE_BYTES_MAX);
     return result(encode([childCount, rows]));

@@ -14,7 +14,7 @@ import type { MessageLocation } from '../../messages/backlog.js';
 import type { EntryBudget } from '../core/entry-budget.js';
 import type { AddOptions, BlockReason, JobFeature, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
 import { JOB_NUMBER_ROW, type JobRowCodec, type JobTable, jobRowBytes } from '../core/job-table.js';
-import type { QueueLimits } from '../core/limits.js';
+import { NEAR_LIMIT_RATIO, type QueueLimits } from '../core/limits.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { stateNameAt } from '../core/state-names.js';
 import { type ChildRecord, ChildRecords } from './child-records.js';
@@ -113,14 +113,29 @@ export class Flows implements JobFeature {
     if (position === 0) this.#block(...parent);
   }
 
-  onCompleted(queue: string, id: number, result: Buffer | null, at: Instant): void {
-    this.#discardChildren(queue, id, at);
+  onCompleted(queue: string, id: number, result: Buffer | null, at: Instant, isRetained: boolean): void {
+    if (!isRetained) this.onDiscarded(queue, id, at);
     this.#updateChild(queue, id, { status: 'completed', result, error: '' }, at);
   }
 
   onDeleted(queue: string, id: number, at: Instant): void {
-    this.#discardChildren(queue, id, at);
+    this.onDiscarded(queue, id, at);
     this.#updateChild(queue, id, { status: 'removed', result: null, error: '' }, at);
+  }
+
+  /** The other hooks call this one early, because the freed result bytes can decide whether a result is stored. */
+  onDiscarded(queue: string, id: number, at: Instant): void {
+    const childCount = this.childCountOf(queue, id);
+    if (childCount === 0) return;
+    this.#parents.delete(queue, id);
+    this.children.discard([queue, id], childCount, at);
+  }
+
+  isNearLimit(): boolean {
+    const { flow_children_max, flow_result_bytes_max } = this.#limits;
+    const { size, resultBytes, hasDiscarded } = this.children;
+    // Records that only wait for their deletion must not cause further jobs to be dropped.
+    return !hasDiscarded && Math.max(size / flow_children_max, resultBytes / flow_result_bytes_max) > NEAR_LIMIT_RATIO;
   }
 
   onDead(queue: string, id: number, at: Instant): void {
@@ -187,6 +202,8 @@ export class Flows implements JobFeature {
     if (link === undefined || row === undefined || row.pendingCount === 0) return;
     const { parent, position, onDead } = link;
     const { status: previous } = this.children.get(parent, position) as ChildRecord;
+    // A completed child that runs again no longer affects its parent.
+    if (previous === 'completed') return;
     const record = { queue, id, ...this.#limitResult(change, row) };
     this.children.put(parent, position, record);
     const pendingCount = row.pendingCount - countPending(previous, onDead) + countPending(record.status, onDead);
@@ -234,11 +251,6 @@ export class Flows implements JobFeature {
     if (this.children.resultBytes + result.length > flow_result_bytes_max)
       return omit(`the flows of one shard can have up to ${flow_result_bytes_max} bytes of results`);
     return { ...change, result: Buffer.from(result) };
-  }
-
-  #discardChildren(queue: string, id: number, at: Instant): void {
-    const childCount = this.childCountOf(queue, id);
-    if (childCount > 0) this.children.discard([queue, id], childCount, at);
   }
 
   #block(queue: string, id: number): void {

@@ -1,6 +1,6 @@
-/** Adds a job for each due schedule. If the queue is full, that run is skipped. */
+/** Adds a job for each due schedule, which is named after the schedule. If the queue is full, that run is skipped. */
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
-import { RULES_V4 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import type { Effects, Position } from '../../../engine/service.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
@@ -20,13 +20,15 @@ export class ScheduleRunner implements JobFeature {
   }
 
   advance(at: Position, _effects: Effects, serveWaiters: ServeWaiters): void {
-    this.#schedules.runDue(at, (queue, schedule) => {
+    this.#schedules.runDue(at, (queue, name, schedule) => {
       const { body } = schedule;
       // Release 0.2.0 stored schedules without validating their priority.
       const priority = at.rulesVersion >= RULES_V4 ? Math.min(schedule.priority, PRIORITY.highest) : schedule.priority;
       if (this.#lifecycle.capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at) !== undefined)
         return undefined;
-      const id = this.#lifecycle.add(queue, body, { priority }, at);
+      // The name can exceed the limit of the job tables, so that the jobs of other queues cannot stop a schedule.
+      const options = at.rulesVersion >= RULES_V5 ? { priority, name } : { priority };
+      const id = this.#lifecycle.add(queue, body, options, at);
       serveWaiters(queue);
       return id;
     });

@@ -99,7 +99,7 @@ const CRON_ROW: PagedRowCodec<ScheduleDueKey, PlannedCron> = {
 };
 
 /** Adds a schedule's job to its queue. Returns the job's ID, or undefined if the queue is full. */
-type JobProducer = (queue: string, schedule: StoredSchedule) => number | undefined;
+type JobProducer = (queue: string, name: string, schedule: StoredSchedule) => number | undefined;
 
 interface DueSchedule {
   readonly queue: string;
@@ -269,7 +269,7 @@ export class Schedules {
       for (const { queue, name, overdue_ms } of due) {
         const schedule = this.#table.get([queue, name]);
         if (schedule === undefined) throw new Error(`schedule ${name} of queue ${queue} is due, but does not exist`);
-        const changes = this.#run(queue, schedule, overdue_ms, at, produce);
+        const changes = this.#run(queue, schedule, overdue_ms, at, () => produce(queue, name, schedule));
         this.#table.put([queue, name], { ...schedule, wallPlan: undefined, ...changes });
         bytes += schedule.body.length;
         if (++runCount === RUNS_PER_ENTRY_MAX || (bytes >= RUN_BYTES_PER_ENTRY_MAX && at.rulesVersion >= RULES_V4))
@@ -283,7 +283,7 @@ export class Schedules {
     schedule: StoredSchedule,
     overdue_ms: number,
     at: Instant,
-    produce: JobProducer,
+    produce: () => number | undefined,
   ): Partial<StoredSchedule> {
     if (isNextRunAfterEnd(schedule, at)) return stoppedCursor(schedule);
     const { skipsMissed, skipsOverlap, lastJobId, skippedCount } = schedule;
@@ -291,7 +291,7 @@ export class Schedules {
     const cursor = cursorAfterRun(schedule, overdue_ms, isMissed, at);
     if (isMissed) return cursor;
     if (skipsOverlap && this.#isUnfinished(queue, lastJobId)) return { ...cursor, skippedCount: skippedCount + 1 };
-    const id = produce(queue, schedule);
+    const id = produce();
     return skipsOverlap ? { ...cursor, lastJobId: id ?? lastJobId } : cursor;
   }
 

@@ -70,8 +70,8 @@ export class JobRecords implements JobFeature {
     if (log !== undefined) this.#logs.set(queue, id, log);
   }
 
-  /** Deletes a job's step results and sleeps, so that its next delivery runs all steps. Its state entries stay. */
-  clearSteps(queue: string, id: number): void {
+  /** A completed job that runs again must run all its steps. Its state entries stay. */
+  onRerun(queue: string, id: number): void {
     this.#states.set(queue, id, encodeList(this.stateOf(queue, id).filter(([name]) => name === 'state')));
   }
 

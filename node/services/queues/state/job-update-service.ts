@@ -59,7 +59,10 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
   #checkJobExists(verb: string, queue: string, id: number, at: Instant): Outcome | undefined {
     if (id === 0) return rejection('INVALID', `cannot ${verb} a job of queue ${queue}: \`id\` is missing`);
     const location = this.#lifecycle.locate(queue, id);
-    const exists = location !== undefined && location.page.stateAt(location.slot) !== STATES.reserved;
+    const exists =
+      location === undefined
+        ? this.#lifecycle.retention.isCompleted(queue, id)
+        : location.page.stateAt(location.slot) !== STATES.reserved;
     return exists ? undefined : rejectMissingJob(this.#lifecycle, verb, queue, id, at);
   }
 
@@ -89,8 +92,9 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
       const full =
         this.#checkCapacity(queue, location, update, at) ?? this.#checkDeliverySize(queue, location, update, change);
       if (full !== undefined) return full;
-    } else if ((update.body ?? update.priority) !== undefined)
-      return rejectChange(this.#lifecycle, 'update', queue, id, at);
+    } else if (update.priority !== undefined)
+      return rejectChange(this.#lifecycle, 'change the priority of', queue, id, at);
+    else if (update.body !== undefined) this.#lifecycle.retention.completed.setBody(queue, id, update.body);
     // The state comes first, because ending the delivery can delete the job or deliver it again.
     this.#records.apply(queue, id, change);
     if (location !== undefined) this.#changeMessage(queue, location, update, at);
@@ -105,7 +109,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     const status = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
     const isInFlight = status.location?.page.stateAt(status.location.slot) === STATES.taken;
     const invalid = receiptError(queue, id, status);
-    if (invalid !== undefined || isInFlight || !endsDelivery(update)) return invalid;
+    if (invalid !== undefined || isInFlight || (status.location !== undefined && !endsDelivery(update))) return invalid;
     const message = `stale receipt: delivery ${delivery} of message ${id} of queue ${queue} is no longer in flight`;
     return rejection('STALE_RECEIPT', message, { queue, id, delivery });
   }

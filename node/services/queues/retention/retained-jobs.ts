@@ -1,0 +1,108 @@
+/** Stores the completed jobs that a shard retains, with their bodies and results. */
+import { bytes, orNull, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../../protocol/limits.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import type { PagedIndex } from '../../../engine/tables/paged-table.js';
+import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
+import { numberRow, plainRow, recordRow } from '../../../engine/tables/stored-table.js';
+import type { Table } from '../../../engine/tables/table.js';
+import { numberKey, tupleKey } from '../../../engine/tables/table-keys.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+import type { JobKey } from '../core/job-feature.js';
+import type { JobTimeline } from '../events/job-times.js';
+
+export interface RetainedJob extends JobTimeline {
+  /** Null only if the job completed under release 0.3.0, which dropped large bodies. */
+  readonly body: Buffer | null;
+  readonly result: Buffer | null;
+  readonly priority: number;
+  readonly group: string;
+  readonly deliveries: number;
+  readonly failures: number;
+}
+
+const NAME = text(LIMITS.name_length_max);
+const BYTES_KEY = 0;
+
+export class RetainedJobs {
+  /** The total of `bytesOf`. It is a copy of a row, because each log entry reads it. */
+  bytes = 0;
+  readonly #jobs: PagedIndex<JobKey, RetainedJob>;
+  /** The jobs of all queues, by their sequence numbers. */
+  readonly #order: PagedIndex<number, JobKey>;
+  readonly #totals: Table<number, number>;
+
+  constructor(tables: Tables) {
+    this.#jobs = openPagedV5(tables, 'queues.retained', tupleKey('string', 'number'), {
+      ...recordRow({
+        body: orNull(bytes(LIMITS.body_bytes_max)),
+        result: orNull(bytes(QUEUE_SERVICE.limits.job_value_bytes_max.value)),
+        priority: u32,
+        group: NAME,
+        deliveries: u53,
+        failures: u32,
+        created: u53,
+        started: u53,
+        finished: u53,
+        progressEvent: u53,
+      }),
+      since: 6,
+      bytesOf: ([queue], job) => 350 + queue.length + bytesOf(job),
+    });
+    this.#order = openPagedV5(tables, 'queues.retained.order', numberKey, {
+      ...plainRow<JobKey>(tuple(NAME, u53)),
+      since: 6,
+      bytesOf: (_, [queue]) => 40 + queue.length,
+    });
+    this.#totals = tables.open('queues.retained.totals', numberKey, { ...numberRow, since: 6 });
+    this.#totals.observe((_, __, total = 0) => {
+      this.bytes = total;
+    });
+  }
+
+  get size(): number {
+    return this.#jobs.size;
+  }
+
+  get(queue: string, id: number): RetainedJob | undefined {
+    return this.size === 0 ? undefined : this.#jobs.get([queue, id]);
+  }
+
+  /** The job that completed first, among all queues. */
+  oldest(): JobKey | undefined {
+    return this.#order.first()?.[1];
+  }
+
+  /** The job's buffers must not share memory with a log entry or a message page. */
+  add(queue: string, id: number, sequence: number, job: RetainedJob): void {
+    const key: JobKey = [queue, id];
+    this.#jobs.put(key, job, true);
+    this.#order.put(sequence, key, true);
+    this.#addBytes(bytesOf(job));
+  }
+
+  /** Copies the body. */
+  setBody(queue: string, id: number, body: Buffer): void {
+    const job = this.#jobs.get([queue, id]) as RetainedJob;
+    this.#jobs.put([queue, id], { ...job, body: Buffer.from(body) });
+    this.#addBytes(body.length - (job.body?.length ?? 0));
+  }
+
+  remove(queue: string, id: number, sequence: number): RetainedJob {
+    const job = this.#jobs.get([queue, id]) as RetainedJob;
+    this.#jobs.delete([queue, id]);
+    this.#order.delete(sequence);
+    this.#addBytes(-bytesOf(job));
+    return job;
+  }
+
+  #addBytes(delta: number): void {
+    if (this.bytes + delta === 0) this.#totals.delete(BYTES_KEY);
+    else this.#totals.put(BYTES_KEY, this.bytes + delta);
+  }
+}
+
+/** What a job counts towards `completed_bytes_max`. Replicas must agree on it. */
+export function bytesOf({ body, result, group }: RetainedJob): number {
+  return (body?.length ?? 0) + (result?.length ?? 0) + group.length;
+}

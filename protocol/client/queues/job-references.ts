@@ -1,0 +1,102 @@
+/** Lets each call that takes a job id also take the job's key or its unique key. */
+import { ConcordError } from '../../errors.js';
+import type { ArgumentOf } from '../../schema/operations.js';
+import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
+import type { RequestDestination } from '../../schema/routing.js';
+import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
+import type { Compatibility } from '../session/compatibility.js';
+import type { CallOptions } from '../session/types.js';
+import { checkJobKey, checkMessageId } from './arguments.js';
+import type { JobReference } from './job-types.js';
+
+type Lookup = ArgumentOf<'queue.lookup'>;
+
+export class JobResolver {
+  readonly #compatibility: Compatibility;
+  readonly #destination: () => RequestDestination;
+
+  constructor(compatibility: Compatibility, destination: () => RequestDestination) {
+    this.#compatibility = compatibility;
+    this.#destination = destination;
+  }
+
+  /**
+   * Runs `call` with the job's id. A job never changes its key, so the call acts on the job that has the key at that
+   * moment, or finds no job. The key is then looked up again, because a new job can have taken it. With an id, `call`
+   * runs synchronously, which keeps the client's commands in call order.
+   * @throws ConcordError INVALID; NOT_FOUND if no job has the key
+   */
+  async run<T, O extends CallOptions | undefined>(
+    job: JobReference,
+    options: O,
+    call: (id: number, options: O) => Promise<T>,
+  ): Promise<T> {
+    const lookup = parseReference(job);
+    if (typeof lookup === 'number') return await call(lookup, options);
+    const remainingOptions = this.#compatibility.startDeadline(options);
+    let missing: { readonly id: number; readonly error: unknown } | undefined;
+    for (;;) {
+      const { id } = fromPairs(
+        await this.#compatibility.request(this.#destination(), 'queue.lookup', lookup, remainingOptions()),
+      );
+      if (id === undefined) throw missingJobError(this.#destination().name, job);
+      if (id === missing?.id) throw missing.error;
+      try {
+        return await call(id, remainingOptions());
+      } catch (error) {
+        if (!isNotFound(error)) throw error;
+        missing = { id, error };
+      }
+    }
+  }
+
+  /** Like `run`, for a read that resolves with undefined if there is no such job. */
+  async find<T, O extends CallOptions | undefined>(
+    job: JobReference,
+    options: O,
+    read: (id: number, options: O) => Promise<T | undefined>,
+  ): Promise<T | undefined> {
+    if (typeof job === 'number') return await this.run(job, options, read);
+    try {
+      return await this.run(job, options, async (id, callOptions) => {
+        const found = await read(id, callOptions);
+        if (found === undefined) throw missingJobError(this.#destination().name, job);
+        return found;
+      });
+    } catch (error) {
+      if (isNotFound(error)) return undefined;
+      throw error;
+    }
+  }
+}
+
+/** Returns the job's id, or the argument that looks it up. @throws ConcordError INVALID */
+function parseReference(job: JobReference): number | Lookup {
+  if (typeof job === 'string')
+    throwInvalid(`the job id must be a number, got ${describeValue(job)}: to select a job by its key, pass { key }`);
+  if (typeof job !== 'object' || job === null) return checkMessageId(job);
+  const { id, key, unique, group } = job as { id?: number; key?: string; unique?: string; group?: string | null };
+  if (id !== undefined) return checkMessageId(id);
+  if ((key === undefined) === (unique === undefined))
+    throwInvalid(`select a job by its id, { key } or { unique, group }, got ${describeValue(job)}`);
+  if (key !== undefined) return [['key', checkJobKey('`key`', key)]];
+  return toPairs<Lookup[number]>({
+    unique: checkName('`unique`', unique),
+    group: group === undefined || group === null ? undefined : checkName('`group`', group),
+  });
+}
+
+export function missingJobError(queue: string, job: JobReference): ConcordError {
+  const { id, key, unique } = (typeof job === 'number' ? { id: job } : job) as {
+    id?: number;
+    key?: string;
+    unique?: string;
+  };
+  const subject = id ?? `with the ${key === undefined ? 'unique key' : 'key'} ${describeValue(key ?? unique)}`;
+  const message = `queue ${queue} has no job ${subject}: it was never added, was removed, or has ended and is not retained`;
+  return new ConcordError('NOT_FOUND', message, { details: id === undefined ? { queue } : { queue, id } });
+}
+
+function isNotFound(error: unknown): boolean {
+  return error instanceof ConcordError && error.code === 'NOT_FOUND';
+}
