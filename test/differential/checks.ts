@@ -117,6 +117,8 @@ export function checkReadsEqual(name: string, replayed: Outcome, rebuilt: Outcom
 /** Sets the age of each queue's oldest message to 0 in the result of a read, because a replica only estimates it. */
 export function withoutQueueAges(name: string, result: Buffer): Buffer {
   if (name === 'queue.find') return encode((decode(result) as unknown[]).with(4, 0));
+  if (name === 'queue.counts')
+    return encode((decode(result) as unknown[][]).filter(([field]) => field !== 'oldest_ms'));
   if (name !== 'queue.list' && name !== 'queue.list_scoped') return result;
   return encode((decode(result) as unknown[][]).map((row) => row.with(5, 0)));
 }

@@ -8,7 +8,9 @@ import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
+import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
 import { DEAD_CHILD_POLICIES } from '../../protocol/schema/services/flows.js';
+import { JOB_STATES } from '../../protocol/schema/services/job-admin.js';
 import { DUPLICATE_POLICIES, type JobOptionEntry } from '../../protocol/schema/services/job-options.js';
 import type { AddressedJob } from '../../protocol/schema/services/jobs.js';
 import { LEGACY_STATES, MESSAGE_STATES, QUEUE_NAMING } from '../../protocol/schema/services/queue-model.js';
@@ -22,7 +24,7 @@ import { DifferentialWorkload } from './workload.js';
 
 const FEATURES = [
   ...['delays', 'expiry', 'priorities', 'dedup', 'groups', 'unique', 'retries', 'headers', 'flows'],
-  ...['retention', 'rates', 'throttles', 'concurrency', 'schedules', 'transactions', 'removals', 'crashes'],
+  ...['retention', 'rates', 'throttles', 'concurrency', 'schedules', 'transactions', 'removals', 'crashes', 'keys'],
 ] as const;
 type Feature = (typeof FEATURES)[number];
 
@@ -109,6 +111,10 @@ class JobMix {
     return this.#features.has(feature) && this.#random.chance(probability);
   }
 
+  #usesKeys(probability: number): boolean {
+    return this.#pair.rulesVersion >= RULES_V5 && this.#uses('keys', probability);
+  }
+
   #send<N extends OperationName>(
     operation: N,
     name: string,
@@ -156,6 +162,11 @@ class JobMix {
         group_rate: random.pick([0, 1, 2]),
         group_rate_period_ms: random.pick([200, 1000]),
       }),
+      ...(this.#usesKeys(1) && {
+        ...{ keep_completed: random.pick([0, 3]), keep_completed_ms: random.pick([0, 700]) },
+        ...{ keep_dead: random.pick([1, 100]), keep_dead_ms: random.pick([0, 700]) },
+        ...(random.chance(0.6) && { keep_ms: 5000, lifecycle_events: true }),
+      }),
     });
     this.#send('queue.configure', queue, [settings] as ArgumentOf<'queue.configure'>);
   }
@@ -175,6 +186,9 @@ class JobMix {
     if (this.#uses('retries'))
       options.push(['max_deliver', random.pick([1, 4])], ['backoff_ms', 30], ['jitter_percent', 20]);
     if (this.#uses('headers')) options.push(['headers', [['tenant', random.pick(GROUPS)]]]);
+    if (this.#usesKeys(0.5)) options.push(['name', 'n'], ['key', `k${random.below(20)}`.repeat(random.pick([1, 200]))]);
+    if (this.#usesKeys(0.2)) options.push(['keep_completed', random.below(3)], ['keep_dead_ms', 300]);
+    if (this.#usesKeys(0.2)) options.push(['keep_dead', random.below(3)], ['keep_completed_ms', 300]);
     return options;
   }
 
@@ -304,6 +318,7 @@ class JobMix {
     if (this.#uses('schedules', 0.4)) this.#changeSchedule(queue);
     if (this.#uses('throttles', 0.3)) this.#send('queue.pause', queue, [group, random.pick([0, 200, 1500])]);
     if (this.#uses('throttles', 0.2)) this.#send('queue.resume_group', queue, [group]);
+    if (this.#usesKeys(0.8)) this.#administerFinished(queue, id);
     if (this.#uses('removals'))
       random.pick([
         () => this.#send('queue.remove', queue, [id]),
@@ -324,6 +339,38 @@ class JobMix {
       () => this.#send('queue.set', queue, [null, null, null, null, random.chance(0.2)]),
       () => this.#configure(queue),
     ])();
+  }
+
+  #administerFinished(queue: string, id: number): void {
+    const random = this.#random;
+    const { jobs = [] } = fromPairs(
+      this.#send('queue.jobs', queue, [
+        ['state', 'completed'],
+        ['reverse', random.chance(0.5)],
+      ]) ?? [],
+    );
+    const [[completedId = id] = []] = jobs;
+    const [operation, argument] = random.pick<readonly [OperationName, unknown]>([
+      ['queue.rerun', [['id', completedId]]],
+      ['queue.clean', [['id', completedId]]],
+      [
+        'queue.clean',
+        [
+          ['state', random.pick(JOB_STATES)],
+          ['older_than_ms', 200],
+        ],
+      ],
+      ['queue.lookup', [['key', `k${random.below(20)}`]]],
+      ['queue.emit', [['value', encode(id)]]],
+      [
+        'queue.follow',
+        [
+          ['job', id],
+          ['lifecycle', true],
+        ],
+      ],
+    ]);
+    if (this.#send(operation, queue, argument as never) !== undefined) this.#observed.add(operation);
   }
 
   #changeSchedule(queue: string): void {

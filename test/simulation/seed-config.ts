@@ -41,6 +41,7 @@ export const FEATURE_NAMES = [
   'unique',
   'transactions',
   'steps',
+  'keys',
 ] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 

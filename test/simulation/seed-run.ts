@@ -25,6 +25,7 @@ import { drawFeatureConfig, isFeatureWorkload, pickFeatureWorkload } from './fea
 import { FlowWorkload } from './features/flow-workload.js';
 import { checkIdleTimers } from './features/idle-check.js';
 import { JobFeatureWorkload } from './features/job-workload.js';
+import { KeyedJobWorkload } from './features/keyed-workload.js';
 import { RetryWorkload } from './features/retry-workload.js';
 import { ScheduleWorkload } from './features/schedule-workload.js';
 import { StepWorkload } from './features/step-workload.js';
@@ -128,6 +129,7 @@ const FEATURE_WORKLOADS = {
   unique: UniqueJobWorkload,
   transactions: TransactionWorkload,
   steps: StepWorkload,
+  keys: KeyedJobWorkload,
 };
 
 /** The result of a seed that violated no invariant. */

@@ -28,6 +28,7 @@ const SEED_BY_WORKLOAD: Readonly<Record<WorkloadName, number>> = {
   unique: 189,
   transactions: 3,
   steps: 154,
+  keys: 1,
 };
 
 describe('a short simulator seed', () => {

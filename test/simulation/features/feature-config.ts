@@ -20,6 +20,7 @@ const SEPARATE_DRAWS: { names: [FeatureName, ...FeatureName[]]; share: number }[
   { names: ['watches', 'watched-caches'], share: 0.04 },
   { names: ['transactions'], share: 0.03 },
   { names: ['steps'], share: 0.03 },
+  { names: ['keys'], share: 0.03 },
 ];
 const SEPARATELY_DRAWN = SEPARATE_DRAWS.flatMap(({ names }) => names);
 /** A watcher that misses two changes must list the keys again. */

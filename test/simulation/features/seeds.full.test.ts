@@ -158,6 +158,19 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'log of a job',
     ],
   },
+  keys: {
+    seeds: [1],
+    checks: [
+      'duplicate of a queued job',
+      'duplicate of a completed job',
+      'retried job with a key',
+      'completed job that retention dropped',
+      'dead job that retention dropped',
+      'reverse listing with an offset',
+      'event taken',
+      'event custom',
+    ],
+  },
   users: {
     seeds: [207, 248],
     checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],

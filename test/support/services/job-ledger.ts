@@ -18,7 +18,11 @@ export interface TrackedJob {
   /** The wall-clock time by which debouncing must let the job become due. */
   latestDue: number;
   deliveries: number;
+  /** `dead` stands for a dead letter that retention has dropped, which has no event. */
   endings: JobEventKind[];
+  isDead?: boolean;
+  /** True once the job has completed, even if it runs again. */
+  hasCompleted?: boolean;
   /** The log index at which the job ended. A timer of that entry can still have delivered it. */
   endedAt?: number;
   /** For a parent: the dead child that failed it, until that child is redriven. */
@@ -43,6 +47,10 @@ export class JobLedger {
 
   get unfinished(): TrackedJob[] {
     return this.jobs.filter(({ endings }) => endings.length === 0);
+  }
+
+  get retained(): TrackedJob[] {
+    return this.jobs.filter((job) => job.endings[0] === 'completed' && this.inspect(job).state === 'completed');
   }
 
   get #date(): number {
@@ -88,14 +96,17 @@ export class JobLedger {
       job.expiresAt = this.#date + expires_in_ms;
   }
 
+  onRerun(job: TrackedJob): void {
+    job.endings = [];
+    delete job.endedAt;
+  }
+
   onDelivered(job: TrackedJob): void {
     job.deliveries++;
     if (job.endedAt !== undefined && job.endedAt < this.#replica.index)
       this.violate('ending', job, `was delivered after it was ${job.endings}`);
     if (job.expiresAt <= this.#date) this.violate('expiry', job, 'was delivered after its expiry');
-    const missing = job.children.find(
-      ({ options, endings }) => options.parent?.[1] !== 'ignore' && endings[0] !== 'completed',
-    );
+    const missing = job.children.find(({ options, hasCompleted }) => options.parent?.[1] !== 'ignore' && !hasCompleted);
     if (missing !== undefined) this.violate('flow', job, `was delivered without its child ${missing.id}`);
   }
 
@@ -110,6 +121,7 @@ export class JobLedger {
         for (const id of hasIdBitmap(event, value) ? decodeIdBitmap(firstId, value) : [firstId]) {
           const job = this.find(queue, id);
           events.push([job, event]);
+          if (event === 'dead' || event === 'redriven') job.isDead = event === 'dead';
           if (event === 'dead') deaths.push([job, decode(value as Buffer) as string]);
           else if (event === 'redriven') this.#onRedriven(job);
           else if (FINAL_EVENTS.includes(event)) this.#onEnded(job, event);
@@ -118,6 +130,13 @@ export class JobLedger {
     // In one command, deaths follow redrives, also across queues.
     for (const [job, reason] of deaths)
       job.failedBy = job.children.find(({ queue, id }) => reason.startsWith(`child ${id} of queue ${queue} is dead`));
+    for (const job of this.unfinished)
+      if (
+        job.isDead &&
+        (job.options.keep_dead ?? job.options.keep_dead_ms) !== undefined &&
+        this.inspect(job).state === 'missing'
+      )
+        this.#onEnded(job, 'dead');
     return events;
   }
 
@@ -128,8 +147,9 @@ export class JobLedger {
       if (state === 'missing' || state === 'completed') this.violate('ending', job, 'is gone without an event');
       if (state !== 'blocked') continue;
       for (const child of job.children) {
+        if (child.hasCompleted) continue;
         const policy = child.options.parent?.[1];
-        const isLost = child.endings.length > 0 && child.endings[0] !== 'completed' && policy !== 'ignore';
+        const isLost = child.endings.length > 0 && policy !== 'ignore';
         const isDead = policy === 'fail' && child !== job.failedBy && this.inspect(child).state === 'dead';
         if (isLost || isDead) this.violate('flow', job, `waits for its child ${child.id}, which cannot run`);
       }
@@ -140,7 +160,26 @@ export class JobLedger {
     }
   }
 
+  /** Checks that each key belongs to one job, and that no retention class exceeds its count. */
+  checkRetention(): void {
+    const seen = new Map<string, number>();
+    const exceeds = (name: string, limit: number) => seen.set(name, (seen.get(name) ?? 0) + 1).get(name) === limit + 1;
+    for (const job of [...this.unfinished, ...this.retained]) {
+      const { key, keep_completed, keep_completed_ms, keep_dead, keep_dead_ms } = job.options;
+      const { state } = this.inspect(job);
+      if (key !== undefined && exceeds(`${job.queue} key ${key}`, 1)) this.violate('key', job, `shares the key ${key}`);
+      const [count, age_ms] = state === 'dead' ? [keep_dead, keep_dead_ms] : [keep_completed, keep_completed_ms];
+      if (
+        count !== undefined &&
+        (state === 'dead' || state === 'completed') &&
+        exceeds(`${job.queue} ${state} ${count} ${age_ms}`, count)
+      )
+        this.violate('retention', job, `is ${state} beyond its count of ${count}`);
+    }
+  }
+
   #onEnded(job: TrackedJob, event: JobEventKind): void {
+    job.hasCompleted ||= event === 'completed';
     job.endedAt = this.#replica.index;
     if (job.endings.push(event) > 1) this.violate('ending', job, `ended twice: ${job.endings}`);
   }

@@ -1,10 +1,12 @@
 /** Gives each job of one shard a random combination of all options, applies random operations, and drains the shard. */
+import { RULES_V5 } from '../../../node/engine/rules.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import type { ApplyResult } from '../../../node/state-machine/group-machine.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { findForbiddenOption } from '../../../protocol/schema/flow-rules.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { DEAD_CHILD_POLICIES } from '../../../protocol/schema/services/flows.js';
+import { JOB_STATES } from '../../../protocol/schema/services/job-admin.js';
 import {
   DUPLICATE_POLICIES,
   type JobOptionEntry,
@@ -24,7 +26,7 @@ const HOUR_MS = 3_600_000;
 /** Small enough that most purges and redrives take several commands. */
 const PAGE_JOBS = 3;
 /** Counters and clocks, which outlive all jobs. A retention row keeps its queue's last event number. */
-const PERMANENT_TABLES = /^(queues\.(ids|kept|removals)|rules|dates|marks)$/;
+const PERMANENT_TABLES = /^(queues\.(ids|kept|removals|finished\.sequences)|rules|dates|marks)$/;
 
 /** The values from which a job's options are picked. `parent` is not listed, because only flows have it. */
 const OPTION_VALUES: { readonly [N in keyof JobOptionValues]: readonly JobOptionValues[N][] } = {
@@ -42,6 +44,12 @@ const OPTION_VALUES: { readonly [N in keyof JobOptionValues]: readonly JobOption
   backoff_max_ms: [700],
   jitter_percent: [0, 50],
   headers: [[['tenant', 'acme']]],
+  name: ['n'],
+  key: ['k', 'l', 'm', 'n', 'o', 'p'],
+  keep_completed: [0, 2],
+  keep_completed_ms: [300],
+  keep_dead: [0, 1],
+  keep_dead_ms: [900],
 };
 
 interface Receipt {
@@ -66,6 +74,7 @@ class JobScenario {
   readonly #shard = createQueueShard({ moves_per_command_max: PAGE_JOBS });
   readonly #ledger = new JobLedger(this.#shard.replica, QUEUES);
   readonly #random: RandomChoices;
+  readonly #isCurrent: boolean;
   readonly #coverage = new Set<string>();
   readonly #workers = [101, 102, 103];
   #receipts: Receipt[] = [];
@@ -76,6 +85,7 @@ class JobScenario {
 
   constructor(seed: number, rulesVersion: number) {
     this.#random = new RandomChoices(seed);
+    this.#isCurrent = rulesVersion >= RULES_V5;
     this.#shard.switchRules(rulesVersion);
     for (const queue of QUEUES)
       this.#shard.ask(
@@ -85,6 +95,7 @@ class JobScenario {
           [
             ['keep_ms', 1000 * HOUR_MS],
             ['visibility_ms', 1500],
+            ...(this.#isCurrent ? [['lifecycle_events', true] as const] : []),
           ],
         ],
         queue,
@@ -103,6 +114,7 @@ class JobScenario {
       if (random.chance(0.02)) this.#crash(random.pick(this.#workers));
       this.#advance(random.pick([0, 0, 20, 100, 400]));
       this.#ledger.checkWaits();
+      if (this.#isCurrent) this.#ledger.checkRetention();
     }
     this.#drain();
     for (const { endings } of this.#ledger.jobs) this.#coverage.add(String(endings));
@@ -158,9 +170,11 @@ class JobScenario {
 
   #pickOptions(flowRole?: 'parent' | 'leaf'): JobOptionEntry[] {
     const random = this.#random;
-    const picked = Object.entries(OPTION_VALUES).filter(([name]) =>
-      random.chance(/unique|duplicate|wait/.test(name) ? 0.6 : 0.3),
-    );
+    const picked = Object.entries(OPTION_VALUES)
+      .filter(([name]) => this.#isCurrent || !/^(name|key|keep)/.test(name))
+      .filter(([name]) =>
+        random.chance(/unique|duplicate|wait/.test(name) ? 0.6 : /^(key|keep)/.test(name) ? 0.1 : 0.3),
+      );
     const options = new Map(picked.map(([name, values]) => [name, random.pick<unknown>(values ?? [])]));
     // Remove what the shard would reject, so that the rarer combinations occur too.
     if (flowRole !== undefined)
@@ -199,7 +213,7 @@ class JobScenario {
         const options: JobOptionValues = Object.fromEntries(entries);
         const job = this.#ledger.onAdded(target, id, options, replacedId);
         added[options.parent?.[0] ?? -1]?.children.push(job);
-        added.push(job);
+        added[i] = job;
         for (const [name] of entries) this.#coverage.add(name);
       }
     });
@@ -290,12 +304,26 @@ class JobScenario {
       withJob(inState('dead'), (job) => this.#send('queue.retry', job.queue, [job.id])),
       withJob(inState('dead'), (job) => this.#send('queue.retry_many', job.queue, [flowOf(job).reverse()])),
       withJob(inState('delayed'), (job) => this.#reschedule(job)),
+      withJob(this.#isCurrent ? this.#ledger.jobs : [], (job) =>
+        this.#send('queue.clean', job.queue, [['id', job.id]]),
+      ),
+      withJob(this.#isCurrent ? this.#ledger.retained : [], (job) => this.#rerun(job)),
+      () =>
+        this.#isCurrent &&
+        this.#send('queue.clean', queue, [
+          ['older_than_ms', 4000],
+          ['state', random.pick(JOB_STATES)],
+        ]),
       () => this.#send('queue.pause', queue, [random.pick(['', 'g']), 300]),
       startBulk(this.#redrive(queue)),
       startBulk(
         random.chance(0.5) ? this.#redrive(queue) : this.#purge(queue, random.pick(['all', '', ...MESSAGE_STATES])),
       ),
     ])();
+  }
+
+  #rerun(job: TrackedJob): void {
+    this.#send('queue.rerun', job.queue, [['id', job.id]], PRODUCER, () => this.#ledger.onRerun(job));
   }
 
   #reschedule(job: TrackedJob): void {
@@ -332,7 +360,7 @@ class JobScenario {
           ? this.#send('queue.empty', queue, [cursor])
           : this.#send('queue.clear', queue, [state, cursor]);
       for (const [job, event] of events)
-        if (event === 'purged' && !existing.includes(job))
+        if (event === 'purged' && !existing.includes(job) && !job.hasCompleted)
           this.#ledger.violate('bulk', job, 'was added during its purge');
       for (const job of ['all', '', 'blocked'].includes(state) ? served : [])
         if (blocked.includes(job)) this.#ledger.violate('bulk', job, 'was delivered because of its purge');
@@ -368,10 +396,12 @@ class JobScenario {
           [
             ['keep_ms', 0],
             ['visibility_ms', 30_000],
+            ...(this.#isCurrent ? [['lifecycle_events', false] as const] : []),
           ],
         ],
         queue,
       );
+    for (const queue of this.#isCurrent ? QUEUES : []) Array.from(this.#purge(queue, 'all'));
     // Only a new deduplication ID removes expired ones, and cancelling its job removes that one too.
     for (const _ of this.#ledger.jobs.filter(({ options }) => options.dedup)) {
       const [[id]] = this.#shard.produce('job', { dedup: 'last' }) as [[number]];

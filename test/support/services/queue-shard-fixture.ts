@@ -17,7 +17,7 @@ export const WORKER_B = 13;
 /** The wall-clock time in the shard's first timestamp entry. */
 const START_WALL_TIME = 1_700_000_000_000;
 
-interface ProduceOptions {
+export interface ProduceOptions {
   readonly delay_ms?: number;
   readonly priority?: number;
   readonly dedup?: string;

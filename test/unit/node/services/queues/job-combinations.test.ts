@@ -20,6 +20,7 @@ describe('jobs with random combinations of all options', function () {
     expect([...covered]).to.include.members(['completed', 'removed', 'purged', 'expired', 'replaced']);
     expect([...covered]).to.include.members(['queue.clear', 'queue.empty', 'queue.redrive_page', 'queue.retry_many']);
     expect([...covered]).to.include('queue.update');
+    expect([...covered]).to.include.members(['queue.clean', 'queue.rerun', 'dead']);
   });
 
   it('break these guarantees under the rules of 0.3.0', () => {

@@ -195,12 +195,12 @@ describe('the saved state of a job', () => {
     expect([delivered, lifecycle.jobTables.bytes]).to.deep.equal([[small, null, small, undefined], 0]);
   });
 
-  it('keeps its entries when its steps are cleared', () => {
+  it('keeps its entries when a rerun clears its steps', () => {
     const { add, update, work, records, saved } = createShard();
     add();
     work();
     update({ delivery: 1, state: [['a', ONE]], steps: [['a', LARGE]], sleeps: ['b'], release_ms: 0 });
-    records.clearSteps('jobs', 1);
+    records.onRerun('jobs', 1);
     expect(saved()).to.deep.equal({ state: [['a', ONE]] });
   });
 
