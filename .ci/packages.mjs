@@ -5,25 +5,14 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { transformSync } from 'esbuild';
 import { ADAPTER_MODULES, ADAPTERS } from './adapters.mjs';
 import { commitTo } from './branch.mjs';
 import { writeClientPages } from './client-pages.mjs';
 import { pruneDeclarations } from './declarations.mjs';
+import { minify } from './minify.mjs';
 
 const TYPES = 'dist/cjs/types/protocol';
 const OUT = 'dist/.packages';
-
-/**
- * Removes comments and indentation and shortens syntax, to keep the package below 1 MB. Identifiers and short lines
- * remain, because stack traces show the identifiers, and Node.js prints the source line of an uncaught error.
- */
-function compact(code) {
-  // esbuild would drop the final list of exports as dead code, but Node.js reads it to resolve named imports.
-  const exportList = code.lastIndexOf('0 && (module.exports');
-  const options = { minifyWhitespace: true, minifySyntax: true, lineLimit: 120, target: 'node20' };
-  return transformSync(code.slice(0, exportList), options).code + code.slice(exportList);
-}
 
 /** Removes indentation, and the default type argument of `Buffer`, which the compiler writes out in inferred types. */
 function compactDeclarations(text) {
@@ -43,7 +32,7 @@ function writeClient(directory) {
     writeFileSync(join(directory, path), text);
   };
   for (const name of ['index', ...ADAPTER_MODULES.map((module) => `adapters/${module}`)])
-    write(`${name}.js`, compact(readFileSync(`dist/cjs/${name}.js`, 'utf8')));
+    write(`${name}.js`, minify(readFileSync(`dist/cjs/${name}.js`, 'utf8')));
   const entries = ['index', ...ADAPTERS.map((name) => `adapters/${name}`)];
   for (const [path, text] of pruneDeclarations(entries.map((name) => `${TYPES}/client/${name}.d.ts`)))
     write(join('types', relative(TYPES, path)), compactDeclarations(text));

@@ -191,6 +191,20 @@ describe('the concord-client package', function () {
     expect(program.stderr.length).to.be.below(2000);
   });
 
+  it('keeps the names of classes, methods, private methods and functions in a stack trace', async () => {
+    const program = new ChildProgram(
+      writeFile(
+        'stack.mjs',
+        `import { connect } from 'concord-client';
+         const cluster = await connect({ nodes: ${JSON.stringify(cluster.addresses)}, timeout_ms: 30_000 });
+         await cluster.cache().set('', 1).catch((error) => console.log(error.stack));
+         await cluster.close();`,
+      ),
+    );
+    expect(await program.ended, program.stderr).to.equal(0);
+    expect(program.stdout).to.match(/at checkName .*\n +at .*#write .*\n +at RemoteCache\.set /);
+  });
+
   it('loads the Keyv and rate limit stores without any other package', async () => {
     const program = new ChildProgram(
       writeFile('alone.cjs', "require('concord-client/keyv'); require('concord-client/express-rate-limit');"),
