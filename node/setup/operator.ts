@@ -1,11 +1,13 @@
 /** Makes the user who runs `concord-node setup` an operator, by storing a secret and the cluster's address for them. */
+
 import { spawnSync } from 'node:child_process';
 import { chownSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { isMap, parseDocument } from 'yaml';
+import { type Document, isMap, parseDocument } from 'yaml';
 import { addSecret } from '../../protocol/client/admin/user-secrets.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import { generateSecret, parseSecretList, type Secret } from '../../protocol/secrets/secret.js';
+import { decodeTextFile, TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { usageError } from '../startup/load-identity.js';
 
 const USER_NAME_LENGTH_MAX = 64;
@@ -41,7 +43,7 @@ export function checkCanStoreSecret({ name, home }: SystemUser): void {
   if (!existsSync(home)) throw usageError(`${name} needs a home directory for the operator's secret: create ${home}`);
   const clusters = join(home, '.config', 'concord', 'clusters.yaml');
   if (!existsSync(clusters)) return;
-  const { errors, contents } = parseDocument(readFileSync(clusters, 'utf8'));
+  const { errors, contents } = parseDocument(readClusters(clusters));
   if (errors.length > 0 || (contents !== null && !isMap(contents)))
     throw usageError(`setup adds the cluster to ${clusters}, which is not a valid YAML map: repair it`);
 }
@@ -54,12 +56,27 @@ export function removeOperatorSecret(user: SystemUser, node: { readonly id: stri
     return;
   rmSync(secret);
   if (!existsSync(clusters)) return;
-  const document = parseDocument(readFileSync(clusters, 'utf8'));
+  let document: Document;
+  try {
+    document = parseDocument(readClusters(clusters));
+  } catch {
+    // As with invalid YAML, the file stays unchanged, and must not block the reset.
+    return;
+  }
   if (document.errors.length > 0 || document.getIn([node.cluster, 'secret_file']) !== `${node.cluster}.secret`) return;
   document.delete(node.cluster);
   const text = document.toString();
   if (text.trim() === '{}') rmSync(clusters);
   else writeFileSync(clusters, text);
+}
+
+/** Reads `clusters.yaml` as the CLI does, so that rewriting it garbles no text. @throws ConcordError USAGE */
+function readClusters(path: string): string {
+  try {
+    return decodeTextFile(readFileSync(path));
+  } catch (error) {
+    throw error instanceof TextDecodingError ? usageError(`setup cannot read ${path}, ${error.message}`) : error;
+  }
 }
 
 function operatorName({ name }: SystemUser, id: string): string {
@@ -92,7 +109,7 @@ export async function createOperator(
   const clusters = join(directory, 'clusters.yaml');
   writePrivateFile(
     'clusters.yaml',
-    addClusterToYaml(existsSync(clusters) ? readFileSync(clusters, 'utf8') : '', node.cluster, node.address),
+    addClusterToYaml(existsSync(clusters) ? readClusters(clusters) : '', node.cluster, node.address),
   );
   return node.cluster;
 }

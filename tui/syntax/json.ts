@@ -29,6 +29,14 @@ export function readJson(line: string, at: number, depth = 0): JsonReadResult {
   }
 }
 
+/** Parses a text that consists of one value, with any white space around it. */
+export function parseJson(text: string): unknown {
+  const { value, end } = readJson(text, skipSpace(text, 0));
+  const rest = skipSpace(text, end);
+  if (rest < text.length) throw usageError('unexpected text after the value', rest);
+  return value;
+}
+
 export function readString(line: string, at: number): JsonReadResult {
   let end = at + 1;
   while (line[end] !== '"') {

@@ -3,6 +3,8 @@ import { open } from 'node:fs/promises';
 import { ConcordError } from '../../../protocol/errors.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { describeSystemError } from '../../../protocol/platform/system-error.js';
+import { decodeTextFile, TextDecodingError } from '../../../protocol/util/text-decoding.js';
+import { parseJson } from '../../syntax/json.js';
 
 /** Reads at most one byte more than the message body limit. @throws ConcordError INVALID, TOO_BIG */
 export async function readBodyFile(path: string): Promise<Buffer> {
@@ -20,13 +22,19 @@ export async function readBodyFile(path: string): Promise<Buffer> {
   return buffer.subarray(0, length);
 }
 
-/** @throws ConcordError INVALID, TOO_BIG */
+/** Decodes a file as a batch file, and parses it as a JSON argument. @throws ConcordError INVALID, TOO_BIG */
 export async function readJsonFile(path: string): Promise<unknown> {
-  const text = (await readBodyFile(path)).toString().replace(/^\uFEFF/, '');
+  const bytes = await readBodyFile(path);
+  let text = '';
   try {
-    return JSON.parse(text);
+    text = decodeTextFile(bytes);
+    return parseJson(text);
   } catch (error) {
-    throw new ConcordError('INVALID', `${path} is not valid JSON: ${(error as Error).message}`);
+    if (error instanceof TextDecodingError) throw new ConcordError('INVALID', `${path}, ${error.message}`);
+    if (!(error instanceof ConcordError)) throw error;
+    const lines = text.slice(0, Number(error.details['position'])).split('\n');
+    const column = (lines.at(-1) ?? '').length + 1;
+    throw new ConcordError('INVALID', `${path}, line ${lines.length}, column ${column}: ${error.message}`);
   }
 }
 
