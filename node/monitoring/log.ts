@@ -5,6 +5,7 @@ import { type Logger, pino } from 'pino';
 import { SETTINGS, type SettingValues } from '../../protocol/config/settings.js';
 import { createDirectory } from '../../protocol/platform/durable-directory.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
+import { escapeHidden } from '../../protocol/util/printable.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import { openLogDestination } from './log-destination.js';
 
@@ -48,7 +49,8 @@ export function openNodeLog(directory: string, node: string, settings: LogSettin
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const file = openLogDestination(log_file, directory, log_file_bytes);
   // Redact every log line, because a user can accidentally paste a secret wherever a name is expected.
-  const redacting = { write: (line: string) => file.write(redactSecrets(line)) };
+  // JSON allows DEL, C1 and bidirectional controls in a string, and a terminal that shows the log would obey them.
+  const redacting = { write: (line: string) => file.write(`${escapeHidden(redactSecrets(line).trimEnd())}\n`) };
   const options = { base: { node }, timestamp: pino.stdTimeFunctions.isoTime, level: log_level };
   const logger: Logger = pino(options, redacting);
   // The audit log has a fixed level, so that raising `log_level` cannot disable it.

@@ -5,13 +5,13 @@ import { type CommandName, getCommandDefinition } from '../commands/parser/comma
 import type { Reply } from '../commands/runtime/reply.js';
 import { summarizeReply } from '../commands/runtime/reply-presentation.js';
 import { formatRecord, formatTableOrNone, type TableRow } from '../format/table.js';
-import { escapeHidden, formatValue, toJson } from '../syntax/format-value.js';
+import { escapeHidden, formatJson, formatValue, toJson } from '../syntax/format-value.js';
 
 /** Renders a reply as one line of JSON, with keys in a fixed order and bytes as {"$bytes": base64}. */
 export function renderJson(reply: Reply): string {
   const { unavailable, trace } = reply;
   const result = trace === undefined ? reply.result : { reply: reply.result, spans: trace.spans };
-  return JSON.stringify({ ...jsonFields({ ...reply, result }), unavailable });
+  return formatJson({ ...jsonFields({ ...reply, result }), unavailable });
 }
 
 /** The keys that every JSON reply has, in their order. `JSON.stringify` omits `found` if it is undefined. */

@@ -1,9 +1,11 @@
 /** The `trace` command, which breaks down the latency of another command, and the `slowest` command. */
+
 import { randomBytes } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { NodeState, SlowState } from '../../../protocol/schema/node-state.js';
 import { redactSecrets } from '../../../protocol/secrets/secret-text.js';
+import { escapeHidden } from '../../../protocol/util/printable.js';
 import { formatLatency } from '../../format/format.js';
 import { adminQuery, queryMembers } from '../../health/cluster-status.js';
 import { describeWaits, takeSlowest } from '../../health/slowest.js';
@@ -97,7 +99,7 @@ async function openOtlpFile(path: string): Promise<FileHandle> {
 /** Returns the error message if the write fails, or '' on success. */
 async function writeOtlpFile(file: FileHandle, document: object): Promise<string> {
   try {
-    await file.writeFile(`${redactSecrets(JSON.stringify(document))}\n`);
+    await file.writeFile(`${escapeHidden(redactSecrets(JSON.stringify(document)))}\n`);
     return '';
   } catch (error) {
     return (error as Error).message;

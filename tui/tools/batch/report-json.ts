@@ -2,6 +2,7 @@
 import { redactSecretsDeep } from '../../../protocol/secrets/secret-text.js';
 import type { Reply } from '../../commands/runtime/reply.js';
 import { jsonFields } from '../../line-mode/render.js';
+import { formatJson } from '../../syntax/format-value.js';
 import type { Batch } from './batch.js';
 import type { BatchTotals, StepResult } from './step-result.js';
 
@@ -11,7 +12,7 @@ export function formatStepJson(stepResult: StepResult, { file }: Batch): string 
   const { line, column } = step.location;
   const place = `${file}:${line}:${column}`;
   const stepFields = { step: step.number, client, place, outcome, expected, why: reason, runs, tries: lastRunAttempts };
-  return JSON.stringify({ ...toReplyFields(reply, outcome === 'held'), ...redactSecretsDeep(stepFields) });
+  return formatJson({ ...toReplyFields(reply, outcome === 'held'), ...redactSecretsDeep(stepFields) });
 }
 
 /** Formats the final object, which presents the batch as one command. `totals` is null if nothing ran. */
@@ -19,7 +20,7 @@ export function formatSummaryJson(reply: Reply, totals: BatchTotals | null): str
   const result = totals ?? reply.result;
   const stepKeys = ['step', 'client', 'place', 'outcome', 'expected', 'why', 'runs', 'tries'];
   const stepFields = Object.fromEntries(stepKeys.map((key) => [key, null]));
-  return JSON.stringify({
+  return formatJson({
     ...toReplyFields({ ...reply, result }, reply.ok && (totals?.code ?? 0) === 0),
     ...stepFields,
     end: true,

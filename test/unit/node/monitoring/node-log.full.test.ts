@@ -35,6 +35,19 @@ describe('node log output', () => {
       expect(loggedEvents('node.log')).to.deep.equal(expected);
     });
 
+  it('escapes control and invisible characters in audit records and errors, and keeps their values', () => {
+    const target = '\n\u001b\u007f\u009b\u202e\u2028\u2029';
+    const log = openNodeLog(directory, 'n1');
+    log.event('audit', { target });
+    log.error(new Error(target), 'failed');
+    log.flush();
+    expect(readLogFile('node.log')).to.match(/^([ -~]+\n){2}$/);
+    const [audit, failure] = readLogFile('node.log')
+      .split('\n', 2)
+      .map((line) => JSON.parse(line));
+    expect([audit.target, failure.err.message]).to.deep.equal([target, target]);
+  });
+
   it('names the log_file setting in the error if the file cannot be opened', () => {
     expect(() => openNodeLog(directory, 'n1', { log_file: join(directory, 'no/such.log') })).to.throw(
       /such.log.*log_file/,
