@@ -108,6 +108,20 @@ describe('transactions', () => {
     expect(attempts).to.be.at.most(160);
   });
 
+  it('does not make a nested transaction wait for the turn of the transaction that started it', async () => {
+    const read = () => client.transaction((tx) => tx.get(name('n')));
+    // A callback hides the enclosing function from an async stack trace.
+    const readInCallback = () => new Promise((resolve, reject) => queueMicrotask(() => read().then(resolve, reject)));
+    const add = (readNested: () => Promise<unknown>) =>
+      client.transaction(async (tx) => {
+        const n = (await tx.get<number>(name('n'))) ?? 0;
+        await readNested();
+        tx.set(name('n'), n + 1);
+      });
+    await run(Promise.all([read, read, read, readInCallback, readInCallback].map(add)));
+    expect(await valuesOf('n')).to.deep.equal([5]);
+  });
+
   it('ends at its timeout or abort even if the function never returns', async () => {
     const hang = () => new Promise(() => {});
     const timedOut = await expectFailure(cluster, client.transaction(hang, { timeout_ms: 300 }));

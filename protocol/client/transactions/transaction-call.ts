@@ -8,6 +8,7 @@ import { cancelledError, onAbort } from '../session/abort.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { Latch } from '../session/latch.js';
 import type { CallOptions } from '../session/types.js';
+import { isInTransaction, leaveTransaction } from './nesting.js';
 
 /** For each contended key, a promise that resolves when all calls that have asked for a turn have ended. */
 export type Turns = Map<string, Promise<unknown>>;
@@ -36,6 +37,8 @@ export class TransactionCall {
     this.#options = options;
     this.#timeout_ms = timeout_ms;
     this.#turns = turns;
+    // A nested call takes no turn: the enclosing call, which waits for it, may have the turn or may be ahead of it.
+    if (isInTransaction()) this.#turn = Promise.resolve();
     this.deadline_ms = connection.timers.now() + timeout_ms;
     connection.timers.set(this.#deadlineTimer, timeout_ms);
     this.#removeAbortListener = onAbort(signal, () => this.interrupt(abortError()));
@@ -80,6 +83,7 @@ export class TransactionCall {
     this.#connection.timers.clear(this.#deadlineTimer);
     this.#removeAbortListener();
     this.#ended.resolve();
+    leaveTransaction(this);
   }
 
   #joinTurns(key: string): Promise<unknown> {

@@ -7,6 +7,7 @@ import { tryAsync } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import { commitTransaction, type EncodedTransaction, encodeTransaction } from './commit.js';
+import { runInTransaction } from './nesting.js';
 import { TRANSACTION_OPTIONS } from './options.js';
 import { TransactionCall, type Turns } from './transaction-call.js';
 import { TransactionDraft } from './transaction-draft.js';
@@ -78,7 +79,9 @@ export class TransactionRunner implements ClientService {
         (error: unknown) =>
           error instanceof ConcordError && error.code === 'CONFLICT' ? error : Promise.reject(error),
       );
-    const running = (async () => ({ value: await run(draft) }))().catch((error: unknown) => ({ error }));
+    const running = (async () => ({ value: await runInTransaction(call, () => run(draft)) }))().catch(
+      (error: unknown) => ({ error }),
+    );
     const outcome = await call.waitFor(running).catch(async (interruption: unknown) => {
       // A read in flight ends at the same time, and its error names the cause, such as a shard without a leader.
       draft.finish();
