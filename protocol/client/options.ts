@@ -1,5 +1,5 @@
 /** The option names that `connect()` and the methods of `Cluster` accept. */
-import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from './session/option-names.js';
+import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from './session/option-names.js';
 import type { ConnectOptions, OperationOptions, PingOptions } from './types.js';
 
 const CONNECT_KEYS: KeysOf<ConnectOptions> = {
@@ -38,9 +38,14 @@ export const CLUSTER_OPTIONS = {
   read: new OptionNames('cluster.read', OPERATION_KEYS),
   admin: callOptionNames('cluster.admin'),
   ping: new OptionNames('cluster.ping', PING_KEYS),
-  queue: new OptionNames('cluster.queue', {}),
-  lock: new OptionNames('cluster.lock', {}),
-  semaphore: new OptionNames('cluster.semaphore', {}),
-  cache: new OptionNames('cluster.cache', {}),
+  queue: noOptions('cluster.queue'),
+  lock: noOptions('cluster.lock'),
+  semaphore: noOptions('cluster.semaphore'),
+  cache: noOptions('cluster.cache'),
+  lockContext: noOptions('cluster.lockContext'),
+  trace: noOptions('cluster.trace'),
+  onLockNews: noOptions('cluster.onLockNews'),
+  onConnectionChange: noOptions('cluster.onConnectionChange'),
+  close: noOptions('cluster.close'),
   observe: new OptionNames('cluster.observe', { interval_ms: true }),
 };

@@ -103,7 +103,8 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     );
   }
 
-  peek<V extends T = T>(key: string): V | undefined {
+  peek<V extends T = T>(key: string, ...unused: unknown[]): V | undefined {
+    if (unused.length > 0) CACHE_OPTIONS.peek.checkSurplusArgument(...unused);
     const line = this.#host.tryHit(key);
     return line === undefined ? undefined : (sharedValueOf(line) as V | undefined);
   }
@@ -203,7 +204,8 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     return this.#remote.keys(prefix, options);
   }
 
-  onInvalidate(listener: (key: string) => void): () => void {
+  onInvalidate(listener: (key: string) => void, unused?: unknown): () => void {
+    CACHE_OPTIONS.onInvalidate.checkSurplusArgument(unused);
     checkFunction('the listener', listener);
     if (this.#listeners.size >= LISTENERS_MAX)
       throw new RangeError(`cannot add an onInvalidate listener: the maximum is ${LISTENERS_MAX} per client`);

@@ -1,5 +1,5 @@
 /** The option names of cache calls, and the names that ioredis and the Redis commands use for them. */
-import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from '../session/option-names.js';
 import type { KeysOptions, NearCacheOptions, SetOptions, WriteOptions } from './types.js';
 import type { RegisterOptions, WatchOptions } from './watch-types.js';
 
@@ -54,5 +54,7 @@ export const CACHE_OPTIONS = {
     prefix: 'the first argument',
     cursor: 'after',
   }),
+  peek: noOptions('cache.peek'),
+  onInvalidate: noOptions('cache.onInvalidate'),
   nearCache: new OptionNames('cluster.nearCache', NEAR_KEYS, { max: 'lines', maxSize: 'bytes' }),
 };

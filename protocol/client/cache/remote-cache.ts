@@ -209,7 +209,8 @@ export class RemoteCache<T> implements Cache<T> {
     return listKeys(this.#connection, prefix, options, filterExisting);
   }
 
-  onInvalidate(listener: (key: string) => void): () => void {
+  onInvalidate(listener: (key: string) => void, unused?: unknown): () => void {
+    CACHE_OPTIONS.onInvalidate.checkSurplusArgument(unused);
     const stop = this.#nearReads().onInvalidate(listener);
     let isRemoved = false;
     this.#listenerCount++;

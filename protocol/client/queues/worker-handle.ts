@@ -1,4 +1,5 @@
 /** Builds the value that `queue.work()` returns: a native promise with additional members that control the worker. */
+import { noOptions } from '../session/option-names.js';
 import { OptionalPromise } from '../session/optional-promise.js';
 import type { WorkerHandle, WorkProgress } from './types.js';
 
@@ -7,6 +8,8 @@ export interface ControlledWorker extends Omit<WorkerHandle, keyof Promise<unkno
   run(): Promise<WorkProgress>;
 }
 
+const PAUSE_OPTIONS = noOptions('worker.pause');
+const RESUME_OPTIONS = noOptions('worker.resume');
 const NO_PROGRESS: WorkProgress = Object.freeze({ running: 0, done: 0, failed: 0 });
 
 /** Starts the worker that `create` returns. If `create` throws, the handle rejects and its worker is closed. */
@@ -38,8 +41,14 @@ export function startWorker(create: () => ControlledWorker): WorkerHandle {
     set concurrency(value) {
       worker.concurrency = value;
     },
-    pause: () => worker.pause(),
-    resume: () => worker.resume(),
+    pause(...unused) {
+      PAUSE_OPTIONS.checkSurplusArgument(...unused);
+      return worker.pause();
+    },
+    resume(...unused) {
+      RESUME_OPTIONS.checkSurplusArgument(...unused);
+      worker.resume();
+    },
     close: (options) => worker.close(options),
     async [Symbol.asyncDispose]() {
       await worker.close();

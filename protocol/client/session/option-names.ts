@@ -4,6 +4,7 @@
  */
 import { editDistance } from '../../util/edit-distance.js';
 import { describeValue, throwInvalid } from './arguments.js';
+import { BULLMQ_JOB_OPTIONS, isHandle, isLibraryObject } from './option-sources.js';
 import type { CallOptions } from './types.js';
 
 /** Lists every key of an options type, so that the compiler reports an option that the list lacks. */
@@ -27,6 +28,8 @@ const WARNED_KEYS_MAX = 100;
 const KEY_LENGTH_MAX = 32;
 /** The keys that any call accepts. They never count as typos, because applications share options between calls. */
 const knownOptionKeys = new Set<string>();
+/** The options of other calls that are unlikely as fields of a job's data, unlike `key`, `note` or `state`. */
+const DISTINCTIVE_OPTION = /_|^(?:on|if)[A-Z]|^(?:concurrency|durability|prefetch|signals)$/;
 
 export class OptionNames {
   readonly #callName: string;
@@ -34,6 +37,7 @@ export class OptionNames {
   /** The option to suggest for a name that other libraries use, by normalized name. */
   readonly #suggestionByAlias = new Map<string, string>();
   readonly #warnedKeys = new Set<string>();
+  #hasWarnedOfArgument = false;
 
   /** `aliases` maps other libraries' option names to this call's option, or to advice such as `settings({ rate })`. */
   constructor(callName: string, keys: Readonly<Record<string, true>>, aliases: Readonly<Record<string, string>> = {}) {
@@ -58,7 +62,7 @@ export class OptionNames {
       if (this.#keys.has(key) || isAbsent(options[key])) continue;
       const intended = this.#findIntendedOption(key);
       // If the caller also sets the right option, the call does what was intended.
-      if (intended !== undefined && isAbsent(options[intended]))
+      if (intended !== undefined && isAbsent(options[intended]) && !isLibraryObject(options))
         throwInvalid(`${this.#callName} has no option ${describeValue(key)}: use ${intended}`);
       if (this.#warnedKeys.has(key) || this.#warnedKeys.size >= WARNED_KEYS_MAX) continue;
       ignored ??= [];
@@ -79,9 +83,43 @@ export class OptionNames {
     return input;
   }
 
-  /** Checks a surplus argument of a call without options. Ignores primitives, because `Array.map` passes an index. */
-  checkSurplusArgument(input: unknown): void {
-    if (typeof input === 'object') this.check(input);
+  /**
+   * Like `check`, for the options of a job with this body. After a string, an unknown key is rejected, because the call
+   * has the form of BullMQ's `add(name, data)`, and would store only the name.
+   */
+  checkForJob<T extends object | null | undefined>(body: unknown, input: T): T {
+    if (typeof body !== 'string' || typeof input !== 'object' || input === null) return this.check(input);
+    const problem = this.#describeData(body, input);
+    if (problem === undefined) return this.check(input);
+    return throwInvalid(
+      `${this.#callName} ${problem}, and would store only the string ${describeValue(body)} as the job's body. If that is the job's name, pass the data as the body, as in produce(data, { jobName })`,
+    );
+  }
+
+  /** Warns about the arguments after a call's last parameter, except for the index and array that `Array.map` passes. */
+  checkSurplusArgument(...surplus: unknown[]): void {
+    const input = surplus.find((value) => !isAbsent(value));
+    if (input === undefined || (typeof input === 'number' && Array.isArray(surplus[1]))) return;
+    // The keys of an options object tell more than its type, if the call has no options that they could be valid for.
+    if (this.#keys.size === 0 && isRecord(input)) this.check(input);
+    else if (!this.#hasWarnedOfArgument) {
+      this.#hasWarnedOfArgument = true;
+      emitIgnored(`${this.#callName} has no parameter for ${describeValue(input)}, and ignores that argument`);
+    }
+  }
+
+  /** Returns why `input` is more likely a job's data than its options, or undefined. */
+  #describeData(body: string, input: object): string | undefined {
+    if (!isRecord(input)) return `got ${describeValue(input)} as its options`;
+    // A dead letter or a schedule that is passed with its own body has no other data to lose.
+    if (isHandle(input) || (input['body'] === body && !this.#keys.has('body'))) return undefined;
+    const field = Object.keys(input).find((key) => !isAbsent(input[key]) && !this.#isOptionName(key));
+    return field === undefined ? undefined : `has no option ${describeValue(field)}`;
+  }
+
+  #isOptionName(key: string): boolean {
+    if (this.#keys.has(key) || BULLMQ_JOB_OPTIONS.has(key)) return true;
+    return (knownOptionKeys.has(key) && DISTINCTIVE_OPTION.test(key)) || this.#findIntendedOption(key) !== undefined;
   }
 
   #findIntendedOption(key: string): string | undefined {
@@ -99,13 +137,26 @@ export class OptionNames {
 
   #warn(keys: readonly string[]): void {
     const unknown = `unknown option${keys.length === 1 ? '' : 's'} ${keys.map(describeValue).join(', ')}`;
-    const text = `${this.#callName} ignores the ${unknown}. It accepts: ${this.#keyList()}`;
-    process.emitWarning(text, { type: 'ConcordWarning', code: 'CONCORD_UNKNOWN_OPTION' });
+    emitIgnored(`${this.#callName} ignores the ${unknown}. It accepts: ${this.#keyList()}`);
   }
 }
 
 export function callOptionNames(callName: string, aliases?: Readonly<Record<string, string>>): OptionNames {
   return new OptionNames(callName, CALL_KEYS, aliases);
+}
+
+/** Returns the checker of the surplus arguments of a call that has no options. */
+export function noOptions(callName: string): OptionNames {
+  return new OptionNames(callName, {});
+}
+
+function emitIgnored(text: string): void {
+  process.emitWarning(text, { type: 'ConcordWarning', code: 'CONCORD_UNKNOWN_OPTION' });
+}
+
+/** False for a primitive, and for a built-in object such as an array, a date or a map. */
+function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
+  return Object.prototype.toString.call(value) === '[object Object]';
 }
 
 function isAbsent(value: unknown): boolean {

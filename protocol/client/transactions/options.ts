@@ -2,7 +2,7 @@
 import { JOB_OPTION_KEYS } from '../queues/job-options.js';
 import { RETRY_ALIASES } from '../queues/retry-policy.js';
 import type { FollowUpMessage } from '../queues/types.js';
-import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from '../session/option-names.js';
 import type { KeyWrite, MessageAck, TransactionSpec } from './types.js';
 
 const SPEC_KEYS: KeysOf<TransactionSpec> = { check: true, set: true, delete: true, produce: true, ack: true };
@@ -17,6 +17,9 @@ const JOB_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, ...JOB_OPTI
 
 export const TRANSACTION_OPTIONS = {
   call: callOptionNames('cluster.transaction'),
+  get: noOptions('get() of a transaction'),
+  delete: noOptions('delete() of a transaction'),
+  produce: new OptionNames('produce() of a transaction', JOB_OPTION_KEYS, RETRY_ALIASES),
   spec: new OptionNames('a transaction', SPEC_KEYS, { ...SPEC_ALIASES, ...MISPLACED_OPTIONS }),
   check: new OptionNames(
     'a check of a transaction',

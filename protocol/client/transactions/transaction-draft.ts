@@ -15,6 +15,7 @@ import {
   encodeDeletion,
   encodeWrite,
 } from './commit.js';
+import { TRANSACTION_OPTIONS } from './options.js';
 import type { TransactionCall } from './transaction-call.js';
 import type { Transaction } from './types.js';
 
@@ -32,8 +33,9 @@ export class TransactionDraft implements Transaction {
     this.#call = call;
   }
 
-  async get<T>(key: string): Promise<T | undefined> {
+  async get<T>(key: string, ...unused: unknown[]): Promise<T | undefined> {
     this.#checkOpen();
+    TRANSACTION_OPTIONS.get.checkSurplusArgument(...unused);
     const [, written] = this.#writeByKey.get(checkName('the key', key)) ?? [];
     if (written === undefined && !this.#readByKey.has(key)) {
       this.#pendingKeys.add(key);
@@ -50,13 +52,17 @@ export class TransactionDraft implements Transaction {
     this.#writeByKey.set(key, encodeWrite({ ...checkMethodOptions('set()', '{ expire_ms }', options), key, value }));
   }
 
-  delete(key: string): void {
+  delete(key: string, ...unused: unknown[]): void {
     this.#checkOpen();
+    TRANSACTION_OPTIONS.delete.checkSurplusArgument(...unused);
     this.#writeByKey.set(key, encodeDeletion(key));
   }
 
-  produce(queue: string, body: unknown, options?: Parameters<Transaction['produce']>[2]): void {
+  produce(queue: string, body: unknown, options?: Parameters<Transaction['produce']>[2], unused?: unknown): void {
     this.#checkOpen();
+    TRANSACTION_OPTIONS.produce.checkSurplusArgument(unused);
+    // Here, a `body` or `queue` among the options would be overwritten before the job is checked.
+    if (typeof body === 'string') TRANSACTION_OPTIONS.produce.checkForJob(body, options);
     this.#parts.jobs.push(
       encodeAddressedJob({ ...checkMethodOptions('produce()', '{ delay_ms }', options), queue, body }),
     );

@@ -7,19 +7,7 @@ import { CALL_KEYS, OptionNames } from '../../../../protocol/client/session/opti
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 import { untyped } from '../../../support/client/untyped.js';
-
-/** Captures and returns the process warnings that `run` emits, instead of printing them. */
-async function captureWarnings(run: () => unknown): Promise<string[]> {
-  const warnings: string[] = [];
-  const { emitWarning } = process;
-  process.emitWarning = (warning) => void warnings.push(String(warning));
-  try {
-    await run();
-  } finally {
-    process.emitWarning = emitWarning;
-  }
-  return warnings;
-}
+import { captureWarnings } from '../../../support/client/warnings.js';
 
 describe('option name validation', () => {
   const keys = { delay_ms: true, priority: true, rate: true, ifVersion: true, ...CALL_KEYS } as const;
@@ -206,7 +194,7 @@ describe('unknown options in client calls', () => {
 
   it('warns about options passed to `cache()`, which takes none, but not about the index that Array.map passes to `queue()`', async () => {
     const warnings = await captureWarnings(() => [
-      Reflect.apply(cluster.queue, cluster, ['q', 0]),
+      ['a', 'b'].map(cluster.queue, cluster),
       Reflect.apply(cluster.cache, cluster, [{ keyPrefix: 'p:' }]),
     ]);
     expect(warnings).to.deep.equal(['cluster.cache ignores the unknown option "keyPrefix". It accepts: no options']);
