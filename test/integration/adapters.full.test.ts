@@ -1,5 +1,6 @@
 /** Tests the Keyv, express-session and express-rate-limit stores with those libraries and a real node. */
 import { once } from 'node:events';
+import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import keyvTestSuite, { keyvIteratorTests } from '@keyv/test-suite';
@@ -12,10 +13,14 @@ import { ConcordKeyvStore } from '../../protocol/client/adapters/keyv.js';
 import { type Cache, type Cluster, ConcordError, connect } from '../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { defineKeyvTests } from '../support/client/keyv-suite.js';
+import { captureWarnings } from '../support/client/warnings.js';
 import { ChildProgram } from '../support/processes/program.js';
 import { until } from '../support/until.js';
 
 const APP_PATH = fileURLToPath(new URL('../support/client/express-app.js', import.meta.url));
+const OLDEST_LIBRARIES_URL = new URL('../support/client/oldest-libraries.js', import.meta.url).href;
+/** The ES module of Keyv 5.0.0 fails to load. */
+const OldestKeyv: typeof Keyv = createRequire(import.meta.url)('keyv-oldest');
 const HOUR_MS = 3_600_000;
 const LONG_ID = 'x'.repeat(300);
 /** Strings that are not valid keys, and pairs that a careless encoding would confuse. */
@@ -61,6 +66,9 @@ describe('adapters', () => {
     return { cache: () => new Proxy(cache, { get }) } as Cluster;
   }
 
+  /** Returns another object for the same client, so that a store can reuse a prefix without a warning. */
+  const asOtherProcess = (client: Cluster) => ({ cache: () => client.cache() }) as Cluster;
+
   function createSessions(options: SessionStoreOptions, client = cluster) {
     const store = new ConcordSessionStore(client, options);
     return {
@@ -75,7 +83,7 @@ describe('adapters', () => {
   }
 
   function createCounters(prefix: string, windowMs = HOUR_MS, client = cluster): ConcordRateLimitStore {
-    const store = new ConcordRateLimitStore(client, { prefix });
+    const store = new ConcordRateLimitStore(asOtherProcess(client), { prefix });
     store.init({ windowMs });
     return store;
   }
@@ -100,6 +108,29 @@ describe('adapters', () => {
       expect(await collect(keyv.iterator?.(undefined))).to.have.deep.members(UNUSUAL_IDS.map((key, i) => [key, i]));
       await keyv.clear();
       expect(await keyv.hasMany(UNUSUAL_IDS)).to.not.include(true);
+    });
+
+    it('stores, expires, lists, deletes and clears entries with the oldest supported Keyv', async () => {
+      const keyv = new OldestKeyv({ store: new ConcordKeyvStore(cluster), namespace: 'oldest' });
+      await keyv.set('a', { n: 1 }, HOUR_MS);
+      await keyv.set('b', 2);
+      expect([await keyv.get(['a', 'c']), await hoursLeft('keyv:oldest:oldest:a')]).to.deep.equal([
+        [{ n: 1 }, undefined],
+        1,
+      ]);
+      expect([await keyv.delete('a'), await keyv.has('a'), await keyv.has('b')]).to.deep.equal([true, false, true]);
+      expect(await collect(keyv.iterator?.(undefined))).to.deep.equal([['b', 2]]);
+      await keyv.clear();
+      expect(await keyv.get('b')).to.equal(undefined);
+    });
+
+    it('warns if two namespaces share a store, but not if one Keyv changes its namespace', async () => {
+      for (const Version of [Keyv, OldestKeyv]) {
+        const store = new ConcordKeyvStore(cluster);
+        const warnings = await captureWarnings(() => ['a', 'b'].map((namespace) => new Version({ store, namespace })));
+        expect(warnings.join('\n')).to.match(/^the Keyv namespaces "a" and "b" share one ConcordKeyvStore.*$/);
+      }
+      expect(await captureWarnings(() => Object.assign(createKeyv('a'), { namespace: 'b' }))).to.deep.equal([]);
     });
 
     it('lists and clears more keys than fit in one batch', async () => {
@@ -255,6 +286,18 @@ describe('adapters', () => {
       expect(await hoursLeft('manual:ada')).to.equal(1);
     });
 
+    it('warns if two limiters share a store or a prefix', async () => {
+      const create = (prefix: string) => new ConcordRateLimitStore(cluster, { prefix });
+      const [shared, other] = [create('shared:'), create('other:')];
+      const warnings = await captureWarnings(() => {
+        for (const store of [shared, other, shared, create('other:')]) store.init({ windowMs: HOUR_MS });
+      });
+      expect(warnings.map((text) => /^two rate limiters use the prefix "(.*)"/.exec(text)?.[1])).to.deep.equal([
+        'shared:',
+        'other:',
+      ]);
+    });
+
     it('rejects requests until it has a valid window', async () => {
       const store = new ConcordRateLimitStore(cluster);
       expect(() => store.init({ windowMs: 0 })).to.throw(ConcordError, '`windowMs` must be a positive');
@@ -279,51 +322,54 @@ describe('adapters', () => {
     expect(() => new ConcordSessionStore(cluster, { ttl: 60 } as never)).to.throw(ConcordError, 'use expire_ms');
   });
 
-  describe('in three processes of an Express application', () => {
-    let programs: ChildProgram[] = [];
-    const request = async (index: number, path: string, cookie = '') => {
-      const response = await fetch(`${programs[index % 3]?.lines[0]}${path}`, { headers: { cookie } });
-      return { status: response.status, headers: response.headers, body: await response.text() };
-    };
+  const versions = { current: [], 'oldest supported': ['--import', OLDEST_LIBRARIES_URL] };
+  for (const [version, nodeFlags] of Object.entries(versions))
+    describe(`in three processes of an Express application with the ${version} libraries`, () => {
+      let programs: ChildProgram[] = [];
+      const request = async (index: number, path: string, cookie = '') => {
+        const response = await fetch(`${programs[index % 3]?.lines[0]}${path}`, { headers: { cookie } });
+        return { status: response.status, headers: response.headers, body: await response.text() };
+      };
 
-    before(async () => {
-      programs = [1, 2, 3].map(() => new ChildProgram(APP_PATH, ...nodes.addresses));
-      await Promise.all(programs.map((program) => program.waitForOutput('\n')));
-    });
-    // express-rate-limit reports a store that fails its validations on stderr.
-    afterEach(() => expect(programs.map(({ stderr }) => stderr).join('')).to.equal(''));
-    after(async () => {
-      for (const program of programs) program.process.kill('SIGKILL');
-      await Promise.all(programs.map(({ ended }) => ended));
-    });
+      before(async () => {
+        await cache.deleteMany(['all:127.0.0.1', 'successful:127.0.0.1']);
+        programs = [1, 2, 3].map(() => new ChildProgram(...nodeFlags, APP_PATH, ...nodes.addresses));
+        await Promise.all(programs.map((program) => program.waitForOutput('\n')));
+      });
+      // express-rate-limit reports a store that fails its validations on stderr.
+      afterEach(() => expect(programs.map(({ stderr }) => stderr).join('')).to.equal(''));
+      after(async () => {
+        for (const program of programs) program.process.kill('SIGKILL');
+        await Promise.all(programs.map(({ ended }) => ended));
+      });
 
-    it('admit exactly 100 of 400 concurrent requests against a limit of 100', async () => {
-      const responses = await Promise.all(Array.from({ length: 400 }, (_, index) => request(index, '/limited')));
-      const withStatus = (code: number) => responses.filter(({ status }) => status === code);
-      expect([withStatus(200).length, withStatus(429).length]).to.deep.equal([100, 300]);
-      const remaining = withStatus(200).map(({ headers }) => Number(headers.get('x-ratelimit-remaining')));
-      expect(remaining).to.have.members([...Array(100).keys()]);
-    });
+      it('admit exactly 100 of 400 concurrent requests against a limit of 100', async () => {
+        const responses = await Promise.all(Array.from({ length: 400 }, (_, index) => request(index, '/limited')));
+        const withStatus = (code: number) => responses.filter(({ status }) => status === code);
+        expect([withStatus(200).length, withStatus(429).length]).to.deep.equal([100, 300]);
+        const remaining = withStatus(200).map(({ headers }) => Number(headers.get('x-ratelimit-remaining')));
+        expect(remaining).to.have.members([...Array(100).keys()]);
+      });
 
-    it('do not count a failed request if the limiter skips failed requests', async () => {
-      await request(0, '/status/500');
-      await until('the request is taken back', async () => (await cache.get('successful:127.0.0.1')) === 0);
-      const statuses = [];
-      for (const index of [0, 1, 2]) statuses.push((await request(index, '/status/200')).status);
-      expect(statuses).to.deep.equal([200, 200, 429]);
-    });
+      it('do not count a failed request if the limiter skips failed requests', async () => {
+        await request(0, '/status/500');
+        await until('the request is taken back', async () => (await cache.get('successful:127.0.0.1')) === 0);
+        const statuses = [];
+        for (const index of [0, 1, 2]) statuses.push((await request(index, '/status/200')).status);
+        expect(statuses).to.deep.equal([200, 200, 429]);
+      });
 
-    it('create a session in one process, read it in another, and destroy it in a third', async () => {
-      const [cookie] = (await request(0, '/login/ada')).headers.get('set-cookie')?.split(';') ?? [];
-      expect(JSON.parse((await request(1, '/me', cookie)).body)).to.deep.equal({ user: 'ada', hasDate: true });
-      await request(2, '/logout', cookie);
-      expect(JSON.parse((await request(0, '/me', cookie)).body).user).to.equal(null);
+      it('create a session in one process, read it in another, and destroy it in a third', async () => {
+        const [cookie] = (await request(0, '/login/ada')).headers.get('set-cookie')?.split(';') ?? [];
+        expect(JSON.parse((await request(1, '/me', cookie)).body)).to.deep.equal({ user: 'ada', hasDate: true });
+        await request(2, '/logout', cookie);
+        expect(JSON.parse((await request(0, '/me', cookie)).body).user).to.equal(null);
+      });
     });
-  });
 
   // Mocha runs nested blocks in order, and this block stops the shared cluster.
   describe('with an unavailable cluster', () => {
-    it('fail instead of reporting a missing value', async () => {
+    it('fail instead of reporting a missing value, except for a decrement, which warns once', async () => {
       await using client = await connect({ nodes: nodes.addresses, timeout_ms: 600_000 });
       await nodes.close();
       const options = { timeout_ms: 50 };
@@ -336,6 +382,8 @@ describe('adapters', () => {
       ];
       for (const code of await Promise.all(calls.map(errorCodeOf)))
         expect(code).to.be.oneOf(['UNREACHABLE', 'TIMEOUT']);
+      const warnings = await captureWarnings(() => Promise.all([counters.decrement('ada'), counters.decrement('bob')]));
+      expect(warnings.join('\n')).to.match(/^a request that the rate limiter skips may still count.*$/);
     });
   });
 });

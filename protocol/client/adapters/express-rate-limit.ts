@@ -1,6 +1,14 @@
 /** A store for express-rate-limit: `rateLimit({ store: new ConcordRateLimitStore(cluster), ... })`. */
 import type { Cluster } from '../types.js';
-import { describeValue, KeySpace, OptionNames, STORE_ALIASES, STORE_KEYS, throwInvalid } from './key-space.js';
+import {
+  describeValue,
+  emitStoreWarning,
+  KeySpace,
+  OptionNames,
+  STORE_ALIASES,
+  STORE_KEYS,
+  throwInvalid,
+} from './key-space.js';
 import type { StoreOptions } from './types.js';
 
 export type { StoreOptions };
@@ -22,6 +30,9 @@ const OPTIONS = new OptionNames('ConcordRateLimitStore', STORE_KEYS, {
   limit: 'rateLimit({ store, limit })',
 });
 
+/** The prefixes of each client's limiters. Different clients can belong to different clusters. */
+const prefixesInUse = new WeakMap<Cluster, Set<string>>();
+
 /**
  * Counts the requests of one rate limiter across all processes, in a fixed window that starts with a client's first
  * request. Each limiter needs its own store with its own `prefix`. The limiter calls the methods.
@@ -32,11 +43,14 @@ export class ConcordRateLimitStore {
   /** The start of every cache key of this store. */
   readonly prefix: string;
   readonly #counters: KeySpace<number>;
+  readonly #cluster: Cluster;
   #window_ms: number | undefined;
+  #isDecrementFailing = false;
 
   /** @throws ConcordError INVALID for an invalid argument */
   constructor(cluster: Cluster, options?: StoreOptions) {
     this.#counters = KeySpace.create(cluster, OPTIONS.check(options), 'rate-limit:');
+    this.#cluster = cluster;
     this.prefix = this.#counters.prefix;
   }
 
@@ -45,6 +59,13 @@ export class ConcordRateLimitStore {
     if (typeof windowMs !== 'number' || !(windowMs > 0 && windowMs <= Number.MAX_SAFE_INTEGER))
       throwInvalid(`\`windowMs\` must be a positive, finite number of milliseconds, got ${describeValue(windowMs)}`);
     this.#window_ms = Math.ceil(windowMs);
+    const prefixes = prefixesInUse.get(this.#cluster) ?? new Set();
+    if (prefixes.has(this.prefix))
+      emitStoreWarning(
+        'CONCORD_SHARED_STORE',
+        `two rate limiters use the prefix ${describeValue(this.prefix)}, so they share their counters and windows: give each limiter its own ConcordRateLimitStore with its own prefix`,
+      );
+    prefixesInUse.set(this.#cluster, prefixes.add(this.prefix));
   }
 
   /** Returns the client's current window, or undefined if it has none. */
@@ -66,14 +87,22 @@ export class ConcordRateLimitStore {
     return this.#toWindow(Math.max(1, value), ttl_ms);
   }
 
-  /** Takes back a counted request. It has no effect if the window has ended or its count is 0. */
+  /**
+   * Takes back a counted request. It has no effect if the window has ended or its count is 0. A failure only causes a
+   * process warning, because older limiters leave a rejection unhandled, which would end the process.
+   */
   async decrement(id: string): Promise<void> {
-    const { cache, readOptions } = this.#counters;
-    const key = this.#counters.keyOf(id);
-    if (((await cache.get<number>(key, readOptions)) ?? 0) <= 0) return;
-    // A conditional write would keep failing during a burst. If the counter has expired or reached 0 since the read,
-    // undo the subtraction, which would otherwise admit an extra request.
-    if ((await this.#add(key, -1)).value < 0) await this.#add(key, 1);
+    try {
+      await this.#subtractOne(this.#counters.keyOf(id));
+      this.#isDecrementFailing = false;
+    } catch (error) {
+      if (!this.#isDecrementFailing)
+        emitStoreWarning(
+          'CONCORD_RATE_LIMIT_STORE',
+          `a request that the rate limiter skips may still count until its window ends: ${(error as Error).message}`,
+        );
+      this.#isDecrementFailing = true;
+    }
   }
 
   /** Ends the client's window. */
@@ -84,6 +113,14 @@ export class ConcordRateLimitStore {
   /** Ends the windows of all clients. */
   resetAll(): Promise<void> {
     return this.#counters.clear();
+  }
+
+  async #subtractOne(key: string): Promise<void> {
+    const { cache, readOptions } = this.#counters;
+    if (((await cache.get<number>(key, readOptions)) ?? 0) <= 0) return;
+    // A conditional write would keep failing during a burst. If the counter has expired or reached 0 since the read,
+    // undo the subtraction, which would otherwise admit an extra request.
+    if ((await this.#add(key, -1)).value < 0) await this.#add(key, 1);
   }
 
   #add(key: string, amount: number) {

@@ -1,7 +1,15 @@
 /** A store for express-session: `session({ store: new ConcordSessionStore(cluster), ... })`. */
 import { type SessionData, Store } from 'express-session';
 import type { Cluster } from '../types.js';
-import { checkDuration, KeySpace, OptionNames, STORE_ALIASES, STORE_KEYS, tryConditionalWrite } from './key-space.js';
+import {
+  checkDuration,
+  emitStoreWarning,
+  KeySpace,
+  OptionNames,
+  STORE_ALIASES,
+  STORE_KEYS,
+  tryConditionalWrite,
+} from './key-space.js';
 import type { StoreOptions } from './types.js';
 
 /** Options of `ConcordSessionStore`. */
@@ -102,6 +110,8 @@ function respond<T>(callback: Callback<T> | undefined, run: () => Promise<T>): v
 /** Applications often call `req.session.destroy()` without a callback. A failure must neither crash nor be silent. */
 function warnOfFailure(error: unknown): void {
   if (error === null) return;
-  const text = `a session store call without a callback failed: ${(error as Error).message}`;
-  process.emitWarning(text, { type: 'ConcordWarning', code: 'CONCORD_SESSION_STORE' });
+  emitStoreWarning(
+    'CONCORD_SESSION_STORE',
+    `a session store call without a callback failed: ${(error as Error).message}`,
+  );
 }

@@ -132,6 +132,10 @@ export class KeySpace<T> {
   }
 }
 
+export function emitStoreWarning(code: string, text: string): void {
+  process.emitWarning(text, { type: 'ConcordWarning', code });
+}
+
 /** Like `Promise.all(items.map(action))`, with a bounded number of actions in flight. */
 export async function mapInBatches<I, R>(items: readonly I[], action: (item: I) => Promise<R>): Promise<R[]> {
   const results: R[] = [];

@@ -1,7 +1,16 @@
 /** A storage adapter for Keyv 5 and 6: `new Keyv({ store: new ConcordKeyvStore(cluster) })`. */
 import { EventEmitter } from 'node:events';
 import type { Cluster } from '../types.js';
-import { KeySpace, mapInBatches, OptionNames, STORE_ALIASES, STORE_KEYS, tryConditionalWrite } from './key-space.js';
+import {
+  describeValue,
+  emitStoreWarning,
+  KeySpace,
+  mapInBatches,
+  OptionNames,
+  STORE_ALIASES,
+  STORE_KEYS,
+  tryConditionalWrite,
+} from './key-space.js';
 import type { StoreOptions } from './types.js';
 
 export type { StoreOptions };
@@ -18,16 +27,19 @@ const OPTIONS = new OptionNames('ConcordKeyvStore', STORE_KEYS, {
  * the cluster connection open.
  */
 export class ConcordKeyvStore extends EventEmitter {
-  /** Keyv 5 offers `iterator()` only for a fixed list of dialects, so this store names the closest one. */
-  readonly opts: Record<string, unknown> = { dialect: 'etcd' };
+  /** Keyv 5 offers `iterator()` only for a fixed list of dialects, and this one is on the list of every 5.x. */
+  readonly opts: Record<string, unknown> = { dialect: 'redis' };
   /** The namespace of the Keyv instance, which sets this property. */
-  namespace?: string;
+  declare namespace?: string;
+  #namespace: string | undefined;
   readonly #allNamespaces: KeySpace<unknown>;
 
   /** @throws ConcordError INVALID for an invalid argument */
   constructor(cluster: Cluster, options?: StoreOptions) {
     super();
     this.#allNamespaces = KeySpace.create(cluster, OPTIONS.check(options), 'keyv:');
+    // Unlike a declared accessor, this keeps the property optional, as Keyv's type of a store requires.
+    Object.defineProperty(this, 'namespace', { get: () => this.#namespace, set: this.#setNamespace, enumerable: true });
   }
 
   async get<Value>(key: string): Promise<Value | undefined> {
@@ -83,6 +95,16 @@ export class ConcordKeyvStore extends EventEmitter {
   /** Lists the keys and values of the namespace. */
   async *iterator<Value>(): AsyncGenerator<[key: string, value: Awaited<Value>], void> {
     yield* this.#keys.entries() as AsyncGenerator<[string, Awaited<Value>], void>;
+  }
+
+  #setNamespace(namespace: string | undefined): void {
+    // Each Keyv instance adds one listener, and a single instance can change its own namespace.
+    if (this.#namespace !== undefined && namespace !== this.#namespace && this.listenerCount('error') !== 1)
+      emitStoreWarning(
+        'CONCORD_SHARED_STORE',
+        `the Keyv namespaces ${describeValue(this.#namespace)} and ${describeValue(namespace)} share one ConcordKeyvStore, so clear() of either deletes the entries of both: create a store for each Keyv instance`,
+      );
+    this.#namespace = namespace;
   }
 
   get #keys(): KeySpace<unknown> {
