@@ -111,8 +111,10 @@ describe('misplaced arguments', () => {
       await run(queue.produce('fenced', lock));
       const [waiting] = await run(queue.peek());
       await run(queue.produce(waiting?.body, waiting));
+      await run(queue.produce('cancellable', new AbortController()));
+      await run((await consumeNewJob()).ack({ produce: [{ body: '', ...waiting, queue: name }] }));
       await run(queue.schedule('a', 'report', { every_ms: 3_600_000 }));
-      for (const schedule of await run(queue.schedules())) await run(queue.schedule('b', schedule.body, schedule));
+      for (const schedule of await run(queue.schedules())) await run(queue.schedule('b', 'other', schedule));
       const worker = queue.work(() => {}, { ...(await run(queue.settings({ concurrency: 2 }))), signals: false });
       await run(worker.ready.then(() => worker.close()));
     });

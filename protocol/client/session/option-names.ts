@@ -4,7 +4,7 @@
  */
 import { editDistance } from '../../util/edit-distance.js';
 import { describeValue, throwInvalid } from './arguments.js';
-import { BULLMQ_JOB_OPTIONS, isHandle, isLibraryObject } from './option-sources.js';
+import { BULLMQ_JOB_OPTIONS, isHandle, isLibraryObject, isStringJob } from './option-sources.js';
 import type { CallOptions } from './types.js';
 
 /** Lists every key of an options type, so that the compiler reports an option that the list lacks. */
@@ -89,7 +89,7 @@ export class OptionNames {
    */
   checkForJob<T extends object | null | undefined>(body: unknown, input: T): T {
     if (typeof body !== 'string' || typeof input !== 'object' || input === null) return this.check(input);
-    const problem = this.#describeData(body, input);
+    const problem = this.#describeData(input);
     if (problem === undefined) return this.check(input);
     return throwInvalid(
       `${this.#callName} ${problem}, and would store only the string ${describeValue(body)} as the job's body. If that is the job's name, pass the data as the body, as in produce(data, { jobName })`,
@@ -109,10 +109,9 @@ export class OptionNames {
   }
 
   /** Returns why `input` is more likely a job's data than its options, or undefined. */
-  #describeData(body: string, input: object): string | undefined {
+  #describeData(input: object): string | undefined {
+    if (isHandle(input) || isStringJob(input)) return undefined;
     if (!isRecord(input)) return `got ${describeValue(input)} as its options`;
-    // A dead letter or a schedule that is passed with its own body has no other data to lose.
-    if (isHandle(input) || (input['body'] === body && !this.#keys.has('body'))) return undefined;
     const field = Object.keys(input).find((key) => !isAbsent(input[key]) && !this.#isOptionName(key));
     return field === undefined ? undefined : `has no option ${describeValue(field)}`;
   }
