@@ -78,7 +78,8 @@ export class Client implements Cluster {
     return this.#monitor.info;
   }
 
-  onConnectionChange(listener: (connection: ConnectionInfo) => void): () => void {
+  onConnectionChange(listener: (connection: ConnectionInfo) => void, ...unused: unknown[]): () => void {
+    CLUSTER_OPTIONS.onConnectionChange.checkSurplusArgument(...unused);
     return this.#monitor.addListener(listener);
   }
 
@@ -180,12 +181,13 @@ export class Client implements Cluster {
     });
   }
 
-  trace(): Trace {
+  trace(...unused: unknown[]): Trace {
+    CLUSTER_OPTIONS.trace.checkSurplusArgument(...unused);
     return new CallTrace(this.#connection);
   }
 
-  queue<Job = unknown, Result = unknown>(name = DEFAULT_QUEUE, unused?: unknown): Queue<Job, Result> {
-    CLUSTER_OPTIONS.queue.checkSurplusArgument(unused);
+  queue<Job = unknown, Result = unknown>(name = DEFAULT_QUEUE, ...unused: unknown[]): Queue<Job, Result> {
+    CLUSTER_OPTIONS.queue.checkSurplusArgument(...unused);
     return this.#queues.handleFor<Job, Result>(name);
   }
 
@@ -207,12 +209,13 @@ export class Client implements Cluster {
     return this.#transactions.run(input, options);
   }
 
-  lock(name: string, unused?: unknown): NamedLock {
-    CLUSTER_OPTIONS.lock.checkSurplusArgument(unused);
+  lock(name: string, ...unused: unknown[]): NamedLock {
+    CLUSTER_OPTIONS.lock.checkSurplusArgument(...unused);
     return this.#locks.lock(name);
   }
 
-  lockContext(): LockContext {
+  lockContext(...unused: unknown[]): LockContext {
+    CLUSTER_OPTIONS.lockContext.checkSurplusArgument(...unused);
     return this.#locks.createContext();
   }
 
@@ -224,22 +227,23 @@ export class Client implements Cluster {
     return this.#locks.withLock(name, run, options);
   }
 
-  semaphore(name: string, unused?: unknown): Semaphore {
-    CLUSTER_OPTIONS.semaphore.checkSurplusArgument(unused);
+  semaphore(name: string, ...unused: unknown[]): Semaphore {
+    CLUSTER_OPTIONS.semaphore.checkSurplusArgument(...unused);
     return this.#locks.semaphore(name);
   }
 
-  election<Value = unknown>(name: string, unused?: unknown): Election<Value> {
-    ELECTION_OPTIONS.election.checkSurplusArgument(unused);
+  election<Value = unknown>(name: string, ...unused: unknown[]): Election<Value> {
+    ELECTION_OPTIONS.election.checkSurplusArgument(...unused);
     return this.#elections.election<Value>(name);
   }
 
-  onLockNews(listener: (event: LockEvent) => void): () => void {
+  onLockNews(listener: (event: LockEvent) => void, ...unused: unknown[]): () => void {
+    CLUSTER_OPTIONS.onLockNews.checkSurplusArgument(...unused);
     return this.#locks.addListener(listener);
   }
 
-  cache<T = unknown>(unused?: unknown): Cache<T> {
-    CLUSTER_OPTIONS.cache.checkSurplusArgument(unused);
+  cache<T = unknown>(...unused: unknown[]): Cache<T> {
+    CLUSTER_OPTIONS.cache.checkSurplusArgument(...unused);
     return this.#caches.cache<T>();
   }
 
@@ -252,7 +256,9 @@ export class Client implements Cluster {
     return this.#observers.add(listener, checkInterval(CLUSTER_OPTIONS.observe.check(options)?.interval_ms));
   }
 
-  close(): Promise<void> {
+  close(unused?: unknown): Promise<void> {
+    // As the listener of a signal, this method receives the signal's name.
+    if (typeof unused !== 'string') CLUSTER_OPTIONS.close.checkSurplusArgument(unused);
     return this.#connection.close();
   }
 

@@ -538,6 +538,6 @@ export class Delivery<Job> implements Message<Job> {
 }
 
 function encodeFollowUp(followUp: FollowUpMessage): AddressedJob {
-  const { queue, body } = QUEUE_OPTION_NAMES.followUp.check(followUp);
+  const { queue, body } = QUEUE_OPTION_NAMES.followUp.checkForJob(followUp?.body, followUp);
   return [checkName('the queue name', queue), ...encodeJob(body, followUp)];
 }

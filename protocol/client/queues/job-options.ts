@@ -15,6 +15,7 @@ import { checkDuration, checkName, describeValue, throwInvalid } from '../sessio
 import type { KeysOf } from '../session/option-names.js';
 import { checkInteger, checkJobKey } from './arguments.js';
 import { encodeHeaders } from './job-headers.js';
+import { resolvePerJob } from './per-job-functions.js';
 import { encodeSetting } from './setting-values.js';
 import type { JobOptions, ProduceResult } from './types.js';
 
@@ -99,7 +100,7 @@ export function resolveJobOptions(options: object, body: unknown, index: number)
   const resolved: Record<string, unknown> = {};
   for (const name in JOB_OPTION_KEYS) {
     const value = (options as Record<string, unknown>)[name];
-    if (value !== undefined) resolved[name] = typeof value === 'function' ? value(body, index) : value;
+    if (value !== undefined) resolved[name] = resolvePerJob(value, body, index);
   }
   return resolved;
 }

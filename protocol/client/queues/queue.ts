@@ -26,6 +26,7 @@ import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js'
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { listChildren } from './flows.js';
 import { InFlightMessages } from './in-flight-messages.js';
+import { listBodies } from './job-arguments.js';
 import { BufferedJobEvents } from './job-event-iterator.js';
 import type { EventSelection } from './job-event-reader.js';
 import { JobEventSubscription } from './job-events.js';
@@ -131,10 +132,11 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     this.#connection = queues.connection;
   }
 
-  readonly enqueue = (value: Job, options?: CallOptions): Promise<number> =>
+  readonly enqueue = (value: Job, options?: CallOptions, unused?: unknown): Promise<number> =>
     tryAsync(() => {
       const [target, body] = [this.#destination(), encodeValue(value)];
-      QUEUE_OPTION_NAMES.enqueue.check(options);
+      QUEUE_OPTION_NAMES.enqueue.checkForJob(value, options);
+      if (unused !== undefined) QUEUE_OPTION_NAMES.enqueue.checkSurplusArgument(unused);
       if (this.#connection.settings.telemetry === undefined)
         return this.#queues.enqueueBatcher.add(target, body, options);
       return produceJobs(this.#connection, target, [[body, []]], options).then(([produced]) => produced?.id ?? 0);
@@ -166,7 +168,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   ): Promise<ProduceResult> => {
     if (extraArgument !== undefined)
       throwInvalid("queue.produce() takes (body, options): pass the job's name as the option jobName");
-    const job = encodeJob(body, checkOptions(QUEUE_OPTION_NAMES.produce.check(options)));
+    const job = encodeJob(body, checkOptions(QUEUE_OPTION_NAMES.produce.checkForJob(body, options)));
     const [produced] = await produceJobs(this.#connection, this.#destination(), [job], options);
     if (produced === undefined)
       throw new ConcordError('INTERNAL', 'the cluster accepted the message but returned no id');
@@ -176,10 +178,12 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   readonly produceMany = async (
     bodies: Iterable<Job>,
     rawOptions?: ProduceManyOptions<Job>,
+    unused?: unknown,
   ): Promise<ProduceResult[]> => {
+    const all = listBodies(bodies);
+    QUEUE_OPTION_NAMES.produceMany.checkSurplusArgument(unused);
     const options = checkOptions(QUEUE_OPTION_NAMES.produceMany.check(rawOptions));
     if (options.dedup !== undefined) checkFunction('`dedup` of produceMany()', options.dedup);
-    const all = Array.from(bodies);
     if (all.length === 0) return [];
     checkMessageCount('the number of messages in one produceMany() call', all.length);
     const jobs = all.map((body, index) => encodeJob(body, resolveJobOptions(options, body, index)));
@@ -225,7 +229,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       this.#destination(),
       name,
       body,
-      QUEUE_OPTION_NAMES.schedule.check(options),
+      QUEUE_OPTION_NAMES.schedule.checkForJob(body, options),
     );
 
   readonly schedules = async (options?: CallOptions): Promise<Schedule<Job>[]> =>
@@ -245,7 +249,8 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     );
 
   readonly listen = async (listener: (event: JobEvent) => void, options?: EventSelection): Promise<() => void> => {
-    QUEUE_OPTION_NAMES.listen.checkSurplusArgument(options);
+    if (typeof options === 'object') QUEUE_OPTION_NAMES.listen.check(options);
+    else QUEUE_OPTION_NAMES.listen.checkSurplusArgument(options);
     const subscription =
       (options?.after ?? options?.job ?? (options?.lifecycle || null)) === null
         ? this.#queues.subscriptionFor(this.#destination())
