@@ -24,6 +24,7 @@ const SEED_BY_WORKLOAD: Readonly<Record<WorkloadName, number>> = {
   watches: 154,
   'watched-caches': 154,
   throttles: 239,
+  partitions: 239,
   retries: 193,
   unique: 189,
   transactions: 3,

@@ -2,7 +2,7 @@
 
 import { type QueueTotals, StateCounts } from './counts.js';
 import { MessagePage, NEW_RECORD, type StateRecord } from './message-page.js';
-import { STATES, stateOf } from './state-bits.js';
+import { isInLine, markPartitioned, STATES, stateOf } from './state-bits.js';
 import { StoreContext } from './store-context.js';
 
 /** Locates a message. Valid only until a message is added to or removed from its backlog. */
@@ -38,6 +38,10 @@ export class Backlog {
   #prefetchCredit = 0;
   /** Pages before this index have no ready messages. */
   #firstReadyPageIndex = 0;
+  /** Number of ready messages without a partition. */
+  #inLineCount = 0;
+  /** Pages before this index have no ready messages without a partition. */
+  #firstInLinePageIndex = 0;
 
   constructor(name: string, context: StoreContext<MessagePage, Backlog>, totals: QueueTotals) {
     this.name = name;
@@ -51,6 +55,7 @@ export class Backlog {
     const page = this.#pageForAppend(id, body.length);
     const { readyCount } = page;
     page.append(id, body, record, isImmutable);
+    if (isInLine(record.bits)) this.#joinLine(this.pages.length - 1);
     this.#firstReadyPageIndex = Math.min(this.#firstReadyPageIndex, this.pages.length - 1);
     this.readyCount += page.readyCount - readyCount;
     this.#adjustCounts(1, body.length);
@@ -66,7 +71,9 @@ export class Backlog {
     }
     this.pages.splice(pageIndex, 1, ...page.rebuildWith(id, body, record));
     this.#firstReadyPageIndex = Math.min(this.#firstReadyPageIndex, pageIndex);
+    this.#firstInLinePageIndex = Math.min(this.#firstInLinePageIndex, pageIndex);
     if (stateOf(record.bits) === STATES.ready) this.readyCount++;
+    if (isInLine(record.bits)) this.#inLineCount++;
     this.#adjustCounts(1, body.length);
   }
 
@@ -76,6 +83,7 @@ export class Backlog {
     page.load(value, keepBodies);
     this.pages.push(page);
     this.readyCount += page.readyCount;
+    this.#inLineCount += page.inLineCount;
     this.#adjustCounts(page.liveCount, page.bytes);
   }
 
@@ -83,21 +91,24 @@ export class Backlog {
   loadStates(baseId: number, value: Buffer): void {
     const page = this.pages[this.pages.length - 1];
     if (page?.baseId !== baseId) throw new Error('a row of message states has no preceding row of messages');
-    const { liveCount, bytes, readyCount } = page;
+    const { liveCount, bytes, readyCount, inLineCount } = page;
     page.loadStates(value);
+    this.#inLineCount += page.inLineCount - inLineCount;
     this.readyCount += page.readyCount - readyCount;
     this.#adjustCounts(page.liveCount - liveCount, page.bytes - bytes);
   }
 
+  /** Returns the first ready message without a partition. */
   firstReady(): LocatedMessage | undefined {
-    if (this.readyCount === 0) return undefined;
-    const page = this.#firstReadyPage();
+    if (this.#inLineCount === 0) return undefined;
+    while (this.pages[this.#firstInLinePageIndex]?.inLineCount === 0) this.#firstInLinePageIndex++;
+    const page = this.pages[this.#firstInLinePageIndex] as MessagePage;
     const slot = page.firstReadySlot();
     return {
       backlog: this,
       id: page.idAt(slot),
       page,
-      pageIndex: this.#firstReadyPageIndex,
+      pageIndex: this.#firstInLinePageIndex,
       slot,
       body: this.bodyOf(page, slot),
     };
@@ -117,16 +128,27 @@ export class Backlog {
   }
 
   setState({ page, pageIndex, slot }: MessageLocation, record: StateRecord): void {
-    const { readyCount } = page;
+    const { readyCount, inLineCount } = page;
     page.setState(slot, record);
+    if (page.inLineCount > inLineCount) this.#joinLine(pageIndex);
+    else this.#inLineCount += page.inLineCount - inLineCount;
     this.readyCount += page.readyCount - readyCount;
     this.#firstReadyPageIndex = Math.min(this.#firstReadyPageIndex, pageIndex);
+  }
+
+  /** Hides a message from `firstReady`, because its partition decides when it is delivered. */
+  markPartitioned(location: MessageLocation): void {
+    const record = location.page.recordAt(location.slot);
+    const bits = markPartitioned(record.bits);
+    if (bits !== record.bits) this.setState(location, { ...record, bits });
   }
 
   remove({ page, pageIndex, slot }: MessageLocation): void {
     const length = page.lengthAt(slot);
     if (page.stateAt(slot) === STATES.ready) this.readyCount--;
+    const { inLineCount } = page;
     page.remove(slot);
+    this.#inLineCount += page.inLineCount - inLineCount;
     this.#adjustCounts(-1, -length);
     this.#addPrefetchCredit(2 * (length + MESSAGE_OVERHEAD_BYTES));
     if (page.liveCount === 0 && (page.isStored || pageIndex < this.pages.length - 1))
@@ -208,6 +230,12 @@ export class Backlog {
     last?.dispose();
   }
 
+  #joinLine(pageIndex: number): void {
+    // An empty line starts at its new message, so that no delivery scans the pages of partitioned messages before it.
+    const isFirst = this.#inLineCount++ === 0;
+    if (isFirst || pageIndex < this.#firstInLinePageIndex) this.#firstInLinePageIndex = pageIndex;
+  }
+
   #adjustCounts(messages: number, bytes: number): void {
     if (this.#totals.messageCount === 0) this.#context.nonEmptyQueueCount++;
     this.size += messages;
@@ -237,6 +265,7 @@ export class Backlog {
     if (pageIndex === 0) this.pages.shift();
     else this.pages.splice(pageIndex, 1);
     if (pageIndex < this.#firstReadyPageIndex) this.#firstReadyPageIndex--;
+    if (pageIndex < this.#firstInLinePageIndex) this.#firstInLinePageIndex--;
     page.dispose();
   }
 

@@ -20,7 +20,15 @@ import {
   STATE_BITS_COLUMN,
 } from './page-index.js';
 import { BodiesRow, decodeStatesRow, encodePageKey, MESSAGE_HEADER_BYTES, ROW_KIND } from './row-formats.js';
-import { BLOCKED_DUE_TIME, BLOCKED_STATE, NEW_MESSAGE_BITS, REMOVED_BITS, STATES, stateOf } from './state-bits.js';
+import {
+  BLOCKED_DUE_TIME,
+  BLOCKED_STATE,
+  isInLine,
+  NEW_MESSAGE_BITS,
+  REMOVED_BITS,
+  STATES,
+  stateOf,
+} from './state-bits.js';
 import { type StoreContext, TIMER_CLOCKS, type TimerClock } from './store-context.js';
 
 const PAGE_MESSAGES_MAX = 256;
@@ -50,6 +58,8 @@ export class MessagePage implements PageSource {
   readonly baseId: number;
   liveCount = 0;
   readyCount = 0;
+  /** Number of ready messages without a partition. */
+  inLineCount = 0;
   inFlightCount = 0;
   bytes = 0;
   /** True while the page's message bodies are only in the state store. */
@@ -64,7 +74,7 @@ export class MessagePage implements PageSource {
   readonly #counts: StateCounts;
   /** All slots before this one hold removed messages. */
   #firstLiveSlot = 0;
-  /** No slot before this one holds a ready message. */
+  /** No slot before this one holds a ready message without a partition. */
   #readyCursor = 0;
   /** Number of messages that are neither new nor removed, and whose state bits must therefore be stored. */
   #nonDefaultStateCount = 0;
@@ -110,6 +120,7 @@ export class MessagePage implements PageSource {
     this.index.add(id - this.baseId, body.length, isAdopted ? this.arena.adopt(body) : this.arena.append(body));
     if (this.readyCount === 0) this.#readySince = context.now;
     this.readyCount++;
+    this.inLineCount++;
     this.#counts.add(STATES.ready, 1);
     if (record !== NEW_RECORD) this.#applyState(this.index.slotCount - 1, record);
     this.liveCount++;
@@ -120,16 +131,16 @@ export class MessagePage implements PageSource {
     this.#markDirty();
   }
 
-  /** Returns the slot of the first ready message, which must exist. */
+  /** Returns the slot of the first ready message without a partition, which must exist. */
   firstReadySlot(): number {
     return this.#readyCursor;
   }
 
-  /** Returns the slot of the first ready message after `slot`, or -1. */
+  /** Returns the slot of the first ready message without a partition after `slot`, or -1. */
   nextReadySlot(slot: number): number {
     const { index } = this;
     for (let candidate = slot + 1; candidate < index.slotCount; candidate++)
-      if (stateOf(index.get(candidate, STATE_BITS_COLUMN)) === STATES.ready) return candidate;
+      if (isInLine(index.get(candidate, STATE_BITS_COLUMN))) return candidate;
     return -1;
   }
 
@@ -335,7 +346,7 @@ export class MessagePage implements PageSource {
       index.add(row.idOffsetAt(slot), length, bodyOffset);
       bodyOffset += length;
     }
-    this.liveCount = this.readyCount = this.#storedSlotCount = row.count;
+    this.liveCount = this.readyCount = this.inLineCount = this.#storedSlotCount = row.count;
     this.#counts.add(STATES.ready, row.count);
     this.bytes = bodyOffset;
     context.messageCount += row.count;
@@ -368,7 +379,7 @@ export class MessagePage implements PageSource {
     } else if (this.#unstoredMessageCount > 0 || this.#isSparse()) {
       this.index.compact();
       this.#firstLiveSlot = 0;
-      this.#readyCursor = this.readyCount === 0 ? this.index.slotCount : this.nextReadySlot(-1);
+      this.#readyCursor = this.inLineCount === 0 ? this.index.slotCount : this.nextReadySlot(-1);
       this.#storedSlotCount = this.index.slotCount;
       this.#unstoredMessageCount = 0;
       this.#pendingChanges = new PageChanges(
@@ -431,6 +442,7 @@ export class MessagePage implements PageSource {
     const nonDefaultDelta = Number(needsFullStateBits(bits)) - Number(needsFullStateBits(oldBits));
     this.#nonDefaultStateCount += nonDefaultDelta;
     context.nonDefaultStateCount += nonDefaultDelta;
+    if (isInLine(bits) !== isInLine(oldBits)) this.#updateLine(slot, isInLine(bits));
     if (oldState === newState) return;
     if (oldState === STATES.dead) this.#counts.adjustDeadLetters(-1, -this.lengthAt(slot));
     else if (newState === STATES.dead) this.#counts.adjustDeadLetters(1, this.lengthAt(slot));
@@ -441,9 +453,13 @@ export class MessagePage implements PageSource {
     if (!isReady && oldState !== STATES.ready) return;
     if (isReady && this.readyCount === 0) this.#readySince = this.context.now;
     this.readyCount += isReady ? 1 : -1;
-    if (isReady) this.#readyCursor = Math.min(this.#readyCursor, slot);
+  }
+
+  #updateLine(slot: number, hasJoined: boolean): void {
+    this.inLineCount += hasJoined ? 1 : -1;
+    if (hasJoined) this.#readyCursor = Math.min(this.#readyCursor, slot);
     else if (slot === this.#readyCursor)
-      this.#readyCursor = this.readyCount === 0 ? this.index.slotCount : this.nextReadySlot(slot);
+      this.#readyCursor = this.inLineCount === 0 ? this.index.slotCount : this.nextReadySlot(slot);
   }
 
   #isSparse(): boolean {

@@ -111,6 +111,7 @@ export class MessageQueue {
     return body;
   }
 
+  /** Returns the first ready message without a partition. */
   firstReady(): LocatedMessage | undefined {
     if (this.readyCount === 0) return undefined;
     for (let priority = PRIORITY.highest; priority >= PRIORITY.lowest; priority--) {

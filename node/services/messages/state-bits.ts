@@ -1,6 +1,7 @@
 /**
  * The 32 state bits of a message, from the lowest: state (3 bits), failure count (8), delivery count (16), whether the
- * message has an expiry (1), and whether its delivery is still unconfirmed (1). The remaining bits are 0.
+ * message has an expiry (1), whether its delivery is still unconfirmed (1), and whether it has a partition (1). The
+ * remaining bits are 0.
  */
 
 export const REMOVED_BITS = 0;
@@ -29,7 +30,8 @@ export const FAILURES_MAX = 2 ** FAILURES_WIDTH - 1;
 export const DELIVERIES_MAX = 2 ** DELIVERIES_WIDTH - 1;
 const EXPIRY_FLAG = 2 ** (DELIVERIES_SHIFT + DELIVERIES_WIDTH);
 const UNCONFIRMED_FLAG = 2 * EXPIRY_FLAG;
-const STATE_BITS_LIMIT = 2 * UNCONFIRMED_FLAG;
+const PARTITIONED_FLAG = 2 * UNCONFIRMED_FLAG;
+const STATE_BITS_LIMIT = 2 * PARTITIONED_FLAG;
 
 export function stateOf(bits: number): number {
   return bits & STATE_MASK;
@@ -64,6 +66,15 @@ export function isUnconfirmed(bits: number): boolean {
   return (bits & UNCONFIRMED_FLAG) !== 0;
 }
 
+export function markPartitioned(bits: number): number {
+  return bits | PARTITIONED_FLAG;
+}
+
+/** True if the message is ready and has no partition. Its position alone then decides when it is delivered. */
+export function isInLine(bits: number): boolean {
+  return (bits & (STATE_MASK | PARTITIONED_FLAG)) === STATES.ready;
+}
+
 export function incrementFailures(bits: number): number {
   return failuresOf(bits) < FAILURES_MAX ? bits + (1 << STATE_WIDTH) : bits;
 }
@@ -73,7 +84,7 @@ export function resetFailures(bits: number): number {
 }
 
 export function withExpiryFlag(bits: number, expires: boolean): number {
-  return (bits & (EXPIRY_FLAG - 1)) + (expires ? EXPIRY_FLAG : 0);
+  return (bits & ~(EXPIRY_FLAG | UNCONFIRMED_FLAG)) + (expires ? EXPIRY_FLAG : 0);
 }
 
 export function hasExpiry(bits: number): boolean {

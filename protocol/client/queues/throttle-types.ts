@@ -39,3 +39,15 @@ export interface Throttling {
   /** The time until the rate limit allows the next delivery, in milliseconds. 0 if it allows one now. */
   readonly rate_limited_ms: number;
 }
+
+/** The status of one partition of a queue, as `queue.partition()` returns it. */
+export interface PartitionStatus {
+  /** The number of the partition's jobs that are ready, including those that a limit holds back. */
+  readonly ready: number;
+  /** The number of the partition's jobs that are in flight. */
+  readonly taken: number;
+  /** The limit that the partition has reached, or null. `concurrency` if the partition has reached both limits. */
+  readonly limit: 'concurrency' | 'rate' | null;
+  /** The time until `partition_rate` allows the next delivery, in milliseconds. 0 if it allows one now. */
+  readonly rate_limited_ms: number;
+}

@@ -1,9 +1,10 @@
-/** Declares the operations that pause a queue or a message group for a limited time. */
+/** Declares the operations that pause a queue or a message group for a limited time, and that report limits. */
 
 import { any, flag, named, oneOf, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { identifier, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
+import { fromPairs, namedFields } from '../primitives/named-values.js';
 import { formatExactMs } from './command-format.js';
 import { LEGACY_STATES, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { RATE_PERIOD_MS } from './queue-settings.js';
@@ -15,7 +16,15 @@ const limits = {
     1_000_000,
     'Message groups of a shard that have a timed pause, or a delivery that still counts against `group_rate`. At the limit, further message groups are not rate-limited, and pausing one fails with `QUEUE_LIMIT`.',
   ),
+  throttled_partitions_max: limit(
+    1_000_000,
+    'Partitions of a shard that have a delivery that still counts against `partition_rate`. At the limit, further partitions are not rate-limited.',
+  ),
 };
+
+/** The limits that can hold back the ready jobs of a partition. */
+const PARTITION_LIMITS = ['concurrency', 'rate'] as const;
+export type PartitionLimit = (typeof PARTITION_LIMITS)[number];
 
 const group = text(LIMITS.name_length_max);
 const pause_ms = ranged('pause_ms', u32, 0, limits.pause_ms_max.value);
@@ -29,6 +38,11 @@ export const QUEUE_THROTTLE_SERVICE = {
       'groups',
       ['group'],
       'Message groups in the shard that have a timed pause, or a delivery that still counts against group_rate.',
+    ),
+    queue_throttled_partitions: limitedGauge(
+      'partitions',
+      ['group'],
+      'Partitions in the shard that have a delivery that still counts against partition_rate.',
     ),
   },
   operations: {
@@ -77,6 +91,16 @@ export const QUEUE_THROTTLE_SERVICE = {
       description:
         'Returns for how long a queue or one message group is throttled. Argument: `[message group, or "" for the whole queue]`. Result: `[ms until its timed pause ends, ms until its rate limit allows a delivery]`.',
       text: ([name], queue) => `${queuePrefix(queue)}queue.throttling${formatGroupFlag(name)}`,
+    }),
+    'queue.partition': read(222, {
+      since: 5,
+      nameRule: QUEUE_NAMING,
+      needs: QUEUE_READ_ACCESS,
+      argument: tuple(namedFields({ partition: text(LIMITS.name_length_max) })),
+      result: namedFields({ ready: u53, taken: u53, limit: oneOf(...PARTITION_LIMITS), rate_limited_ms: u53 }),
+      description:
+        'Returns the status of one partition of a queue. Argument: `[named fields]`, with the required name `partition`. Result: the named fields `ready` and `taken` (its numbers of jobs that are ready and in flight), `limit` (`concurrency` or `rate`, absent unless it has reached that limit) and `rate_limited_ms` (the time until its rate limit allows a delivery).',
+      text: ([fields], queue) => `${queuePrefix(queue)}queue.partition ${fromPairs(fields).partition ?? ''}`,
     }),
   },
 } as const;

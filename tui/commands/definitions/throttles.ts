@@ -1,8 +1,9 @@
-/** The `throttle` command, and the rate limits and timed pauses of the `queue` and `queues` commands. */
+/** The commands `throttle` and `queue-partition`, and the rate limits and timed pauses of `queue` and `queues`. */
 import type { CallOptions, Queue, QueueSettings } from '../../../protocol/client/types.js';
 import { ConcordError, isUnknownCommand } from '../../../protocol/errors.js';
 import { formatExactMs } from '../../../protocol/schema/services/command-format.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../../protocol/schema/services/queue-throttles.js';
+import { runAsOutcome } from '../../connection/command-call.js';
 import { formatDuration } from '../../format/format.js';
 import { parseDuration } from '../../syntax/value.js';
 import { defineCommand } from './define-command.js';
@@ -44,6 +45,28 @@ export const THROTTLE_COMMANDS = {
     successText: ({ id, until }) => `requeued message ${id}: it can be redelivered in ${formatDuration(until)}`,
     settledDeliveries: ({ arguments: { receipt } }) => [receipt],
   }),
+  'queue-partition': defineCommand({
+    section: 'queue',
+    synonyms: ['tenant'],
+    arguments: [
+      { name: 'queue', kind: 'queue', help: 'the queue name' },
+      { name: 'partition', kind: 'text', help: 'the partition, as set by `produce --partition`' },
+    ],
+    effect: 'reads',
+    returns: '{queue, partition, ready, taken, limit, limitedFor}',
+    help: 'show the jobs and limits of one partition of a queue',
+    details:
+      "`ready`, `taken`: the numbers of the partition's jobs that are ready, and in flight.\n`limit`: the limit that the partition has reached (concurrency or rate), or null.\n`limitedFor`: milliseconds until its rate limit allows a delivery, or null.",
+    examples: ['queue-partition jobs acme'],
+    format: 'record',
+    async run({ arguments: { queue, partition } }, call) {
+      const cluster = await call.cluster();
+      return await runAsOutcome(cluster.groupOf(queue), call.callOptions(call.node), async (options) => {
+        const { ready, taken, limit, rate_limited_ms } = await cluster.queue(queue).partition(partition, options);
+        return { queue, partition, ready, taken, limit, limitedFor: rate_limited_ms || null };
+      });
+    },
+  }),
 } as const;
 
 /** Parses the arguments of `queue <name> pause`. Returns undefined for a pause without a time. */
@@ -67,7 +90,7 @@ function checkPause(ms: number): number {
  * without a period is per second, unless another of the command's `args` sets the period.
  */
 export function expandRateSetting(arg: string, args: readonly string[]): string[] {
-  const [, name, rate, period] = /^(rate|group-rate)=(\d+)(?:\/(.+))?$/.exec(arg) ?? [];
+  const [, name, rate, period] = /^(rate|group-rate|partition-rate)=(\d+)(?:\/(.+))?$/.exec(arg) ?? [];
   if (name === undefined) return [arg];
   if (period !== undefined) return [`${name}=${rate}`, `${name}-period=${/^[a-z]+$/.test(period) ? 1 : ''}${period}`];
   return args.some((other) => other.startsWith(`${name}-period=`)) ? [arg] : [arg, `${name}-period=1s`];

@@ -12,7 +12,7 @@ import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import { NEW_RECORD } from '../../messages/message-page.js';
 import { STATES } from '../../messages/state-bits.js';
-import { availableConcurrency } from '../delivery/dispatch.js';
+import { canRegain } from '../delivery/dispatch.js';
 import { checkReceipt, failJob, type ReceiptStatus, rejectJob, releaseJob } from '../delivery/settlement.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
 import { NO_OPTIONS } from './job-feature.js';
@@ -176,7 +176,7 @@ export class QueueCommands {
       });
     // A redriven job that is blocked must not run concurrently with the active job of its message group.
     const isBlocked = at.rulesVersion >= RULES_V4 && stateNameAt(location) === 'blocked';
-    if (receipt.code === ACK_STATUS.late && (isBlocked || availableConcurrency(this.#lifecycle, queue) <= 0))
+    if (receipt.code === ACK_STATUS.late && (isBlocked || !canRegain(this.#lifecycle, queue, id)))
       return rejection(
         'STALE_RECEIPT',
         `stale receipt: message ${id} of queue ${queue} was requeued, and cannot be in flight again now`,

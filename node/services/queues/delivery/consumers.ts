@@ -270,13 +270,19 @@ export class Consumers implements JobFeature, Reservations {
 
   /** Chooses what a consumer can receive. Only workers are affected by the poison message quarantine. */
   #chooseDelivery(queue: string, session: number, request: ConsumeRequest, waitersAhead: number): DeliveryChoice {
-    const { quarantine } = this.#lifecycle;
+    const { quarantine, partitions } = this.#lifecycle;
     if (quarantine.isEmpty || !needsAck(request)) return 'next';
-    return quarantine.chooseDelivery(queue, session, this.#messages.inFlight.countOf(session), waitersAhead, () => {
-      const messageQueue = this.#messages.find(queue);
-      const first = messageQueue?.firstReady();
-      return first && { priority: messageQueue?.priorityOf(first) ?? 0, id: first.id };
-    });
+    return quarantine.chooseDelivery(
+      queue,
+      session,
+      this.#messages.inFlight.countOf(session),
+      waitersAhead,
+      () => {
+        const first = partitions.nextReady(queue);
+        return first && { priority: this.#messages.find(queue)?.priorityOf(first) ?? 0, id: first.id };
+      },
+      (id) => partitions.canDeliver(queue, id),
+    );
   }
 
   /** Delivers the chosen message, or as many ready ones as the limits allow. Returns undefined if there are none. */
@@ -290,7 +296,9 @@ export class Consumers implements JobFeature, Reservations {
   ): Outcome | undefined {
     const queue = this.#messages.find(name);
     repairPriorities(this.#lifecycle, queue, at);
-    let next = choice === 'next' ? queue?.firstReady() : choice === 'later' ? undefined : queue?.findMessage(choice);
+    const { partitions } = this.#lifecycle;
+    let next =
+      choice === 'next' ? partitions.nextReady(name) : choice === 'later' ? undefined : queue?.findMessage(choice);
     if (queue === undefined || next === undefined) return undefined;
     const limit = Math.min(choice === 'next' ? request.messages_max : 1, allowedDeliveries(this.#lifecycle, name, at));
     if (limit <= 0) return undefined;
@@ -310,7 +318,10 @@ export class Consumers implements JobFeature, Reservations {
       const [delivery, failures] = this.#lifecycle.deliver(queue, next, worker, at);
       deliveries.push([id, body, delivery, failures, properties]);
       messages.push(id, delivery);
-      next = this.#lifecycle.expireFirstReady(name, at) && deliveries.length < limit ? queue.firstReady() : undefined;
+      next =
+        this.#lifecycle.expireFirstReady(name, at) && deliveries.length < limit
+          ? partitions.nextReady(name)
+          : undefined;
     }
     this.#unconfirmed.put(session, lane, { queue: name, request, messages, didCommandWait });
     return deliveryResponse(request, deliveries);
@@ -363,7 +374,7 @@ export class Consumers implements JobFeature, Reservations {
   }
 
   #findEligibleWaiter(queue: string): readonly [Waiter, DeliveryChoice] | undefined {
-    const hasReadyMessages = (this.#messages.find(queue)?.readyCount ?? 0) > 0;
+    const hasReadyMessages = this.#lifecycle.partitions.hasNextReady(queue);
     let waitersAhead = 0;
     let scanned = 0;
     for (const waiter of this.#waiters.waitersFor(queue)) {

@@ -6,9 +6,9 @@ import type { MessageLocation } from '../../messages/backlog.js';
 import { isUnconfirmed, STATES, stateOf } from '../../messages/state-bits.js';
 import type { MessageLifecycle, ReceivingWorker } from '../core/message-lifecycle.js';
 
-/** True if the queue has ready messages, or quarantined messages that wait for an idle worker. */
-export function hasDeliverable({ messages, quarantine }: MessageLifecycle, queue: string): boolean {
-  return (messages.find(queue)?.readyCount ?? 0) > 0 || quarantine.waitingCountOf(queue) > 0;
+/** True if the queue has a ready message to deliver, or quarantined messages that wait for an idle worker. */
+export function hasDeliverable({ partitions, quarantine }: MessageLifecycle, queue: string): boolean {
+  return partitions.hasNextReady(queue) || quarantine.waitingCountOf(queue) > 0;
 }
 
 /** Returns how many deliveries the queue's concurrency limit, rate limit and pauses currently allow. */
@@ -23,7 +23,12 @@ export function allowedDeliveries(lifecycle: MessageLifecycle, queue: string, at
   );
 }
 
-export function availableConcurrency({ settings, messages }: MessageLifecycle, queue: string): number {
+/** True if the concurrency limits allow a requeued message to be in flight again under its last delivery. */
+export function canRegain(lifecycle: MessageLifecycle, queue: string, id: number): boolean {
+  return availableConcurrency(lifecycle, queue) > 0 && lifecycle.partitions.canBeInFlight(queue, id);
+}
+
+function availableConcurrency({ settings, messages }: MessageLifecycle, queue: string): number {
   const { concurrency, paused } = settings.get(queue);
   return paused ? 0 : concurrency - (messages.find(queue)?.countInState(STATES.taken) ?? 0);
 }
@@ -42,7 +47,8 @@ export function isCurrentDelivery(
   delivery: number,
 ): boolean {
   const { bits } = location.page.recordAt(location.slot);
-  const isActive = stateOf(bits) === STATES.taken || isUnconfirmed(bits);
+  const isActive =
+    stateOf(bits) === STATES.taken || (isUnconfirmed(bits) && lifecycle.partitions.canBeInFlight(queue, location.id));
   return isActive && lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits) === delivery;
 }
 
@@ -59,7 +65,7 @@ export function confirmDelivery(
   if (location === undefined) return;
   const { bits } = location.page.recordAt(location.slot);
   if (!isUnconfirmed(bits) || lifecycle.deliveryNumbers.lastNumber(queue, id, bits) !== delivery) return;
-  if (stateOf(bits) === STATES.taken || availableConcurrency(lifecycle, queue) > 0)
+  if (stateOf(bits) === STATES.taken || canRegain(lifecycle, queue, id))
     lifecycle.extendDelivery(queue, location, session, time + visibility_ms);
 }
 

@@ -9,6 +9,7 @@ import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
 import type { SortedIndex } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import { type IdList, IdLists, NEXT_IDS_MAX } from '../core/id-lists.js';
 import type { BlockReason, JobFeature } from '../core/job-feature.js';
 
 /** The state of a message within its message group. Only the `active` message can be delivered. */
@@ -20,16 +21,10 @@ interface GroupMember {
 }
 
 /** The blocked messages of a message group that has an active message. */
-interface BlockedList {
+interface BlockedList extends IdList {
   readonly activeId: number;
-  /** The lowest IDs of the blocked messages, ascending. Never empty while any message is blocked. */
-  readonly nextIds: readonly number[];
-  /** Number of further blocked messages, which are in the overflow table. */
-  readonly overflowCount: number;
 }
 
-/** Maximum length of `nextIds`. A range scan of the state store is slow, so one scan fetches this many IDs. */
-const NEXT_BLOCKED_IDS_MAX = 32;
 const EMPTY_BLOCKED_LIST: BlockedList = { activeId: 0, nextIds: [], overflowCount: 0 };
 
 const MESSAGE_KEY = tupleKey('string', 'number');
@@ -45,7 +40,7 @@ const MEMBER_ROW: PagedRowCodec<GroupMemberKey, GroupMember> = {
   bytesOf: ([queue], { group }) => 80 + queue.length + group.length,
 };
 const BLOCKED_LIST_ROW: PagedRowCodec<GroupKey, BlockedList> = {
-  ...recordRow({ nextIds: list(u53, NEXT_BLOCKED_IDS_MAX), overflowCount: u53, activeId: u53 }),
+  ...recordRow({ nextIds: list(u53, NEXT_IDS_MAX), overflowCount: u53, activeId: u53 }),
   bytesOf: ([queue, group], { nextIds }) => 120 + queue.length + group.length + 8 * nextIds.length,
 };
 const OVERFLOW_ROW: PagedRowCodec<OverflowKey, number> = {
@@ -55,16 +50,16 @@ const OVERFLOW_ROW: PagedRowCodec<OverflowKey, number> = {
 
 export class MessageGroups implements JobFeature {
   readonly #members: PagedIndex<GroupMemberKey, GroupMember>;
-  /** Derived index of blocked messages. Its split with `#overflow` differs between replicas and must not matter. */
+  /** Derived index of blocked messages. Its split with the overflow differs between replicas and must not matter. */
   readonly #blockedLists: SortedIndex<GroupKey, BlockedList>;
-  readonly #overflowBlockedIds: PagedIndex<OverflowKey, number>;
+  readonly #blockedIds: IdLists<GroupKey>;
   /** Derived count of grouped messages per queue, so that queues without message groups never read the state store. */
   readonly #memberCounts: PagedIndex<string, number>;
 
   constructor(tables: Tables) {
     this.#members = openPagedV5(tables, 'queues.groups', MESSAGE_KEY, MEMBER_ROW);
     this.#blockedLists = openPagedV5(tables, 'queues.groups.lines', GROUP_KEY, BLOCKED_LIST_ROW, true);
-    this.#overflowBlockedIds = openPagedV5(tables, 'queues.groups.overflow', OVERFLOW_KEY, OVERFLOW_ROW, true);
+    this.#blockedIds = new IdLists(openPagedV5(tables, 'queues.groups.overflow', OVERFLOW_KEY, OVERFLOW_ROW, true));
     this.#memberCounts = openPagedV5(tables, 'queues.groups.counts', stringKey, numberRow, true);
     maintainCounts(this.#members, this.#memberCounts, ([queue]) => queue);
     this.#members.observe(([queue, id], previous, member) => this.#updateBlockedList(queue, id, previous, member));
@@ -117,54 +112,17 @@ export class MessageGroups implements JobFeature {
     const key: GroupKey = [queue, group];
     const oldList = this.#blockedLists.get(key) ?? EMPTY_BLOCKED_LIST;
     let list = oldList;
-    if (previous?.state === MEMBER_STATE.blocked) list = this.#removeBlocked(queue, group, list, id);
+    if (previous?.state === MEMBER_STATE.blocked)
+      list = withActiveId(this.#blockedIds.remove(key, list, id), list.activeId);
     else if (list.activeId === id) list = withActiveId(list, 0);
-    if (member?.state === MEMBER_STATE.blocked) list = this.#addBlocked(queue, group, list, id);
+    if (member?.state === MEMBER_STATE.blocked) list = withActiveId(this.#blockedIds.add(key, list, id), list.activeId);
     else if (member?.state === MEMBER_STATE.active) list = withActiveId(list, id);
     if (list === oldList) return;
     if (list.activeId === 0 && list.nextIds.length === 0) this.#blockedLists.delete(key);
     else this.#blockedLists.put(key, list);
   }
-
-  /** Returns the list with `id` added. A redriven message can have a lower ID than the blocked messages. */
-  #addBlocked(
-    queue: string,
-    group: string,
-    { activeId, nextIds, overflowCount }: BlockedList,
-    id: number,
-  ): BlockedList {
-    const isLast = id > (nextIds.at(-1) ?? 0);
-    if (isLast && (overflowCount > 0 || nextIds.length === NEXT_BLOCKED_IDS_MAX)) {
-      this.#overflowBlockedIds.put([queue, group, id], 0, true);
-      return { activeId, nextIds, overflowCount: overflowCount + 1 };
-    }
-    const ids = [...nextIds, id];
-    if (!isLast) ids.sort((a, b) => a - b);
-    if (ids.length <= NEXT_BLOCKED_IDS_MAX) return { activeId, nextIds: ids, overflowCount };
-    this.#overflowBlockedIds.put([queue, group, ids.pop() as number], 0, true);
-    return { activeId, nextIds: ids, overflowCount: overflowCount + 1 };
-  }
-
-  #removeBlocked(
-    queue: string,
-    group: string,
-    { activeId, nextIds, overflowCount }: BlockedList,
-    id: number,
-  ): BlockedList {
-    if (!nextIds.includes(id)) {
-      this.#overflowBlockedIds.delete([queue, group, id]);
-      return { activeId, nextIds, overflowCount: overflowCount - 1 };
-    }
-    const ids = nextIds.filter((otherId) => otherId !== id);
-    if (ids.length > 0 || overflowCount === 0) return { activeId, nextIds: ids, overflowCount };
-    // Starting the scan at `id` skips the deleted rows of earlier messages.
-    for (const [[, , blockedId]] of this.#overflowBlockedIds.scan([queue, group, id]))
-      if (ids.push(blockedId) === Math.min(overflowCount, NEXT_BLOCKED_IDS_MAX)) break;
-    for (const otherId of ids) this.#overflowBlockedIds.delete([queue, group, otherId]);
-    return { activeId, nextIds: ids, overflowCount: overflowCount - ids.length };
-  }
 }
 
-function withActiveId({ nextIds, overflowCount }: BlockedList, activeId: number): BlockedList {
+function withActiveId({ nextIds, overflowCount }: IdList, activeId: number): BlockedList {
   return { activeId, nextIds, overflowCount };
 }

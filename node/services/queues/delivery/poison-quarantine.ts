@@ -23,6 +23,9 @@ const QUARANTINE_MS_MAX = 43_200_000;
  */
 const UNCONFIRMED_DELIVERIES_MAX = 20;
 
+/** Maximum number of quarantined messages that a delivery skips because their partitions are at a limit. */
+const SKIPPED_MESSAGES_MAX = 32;
+
 const MESSAGE_KEY = tupleKey('string', 'number');
 type QuarantineKey = TupleKey<readonly ['string', 'number']>;
 
@@ -116,6 +119,7 @@ export class PoisonQuarantine implements JobFeature {
   /**
    * Chooses what a worker receives. If quarantined messages precede the first ready message, an idle worker gets one,
    * and one busy worker per quarantined message is held back until it is idle. `heldBack` counts those already held.
+   * A message that fails `canDeliver` holds back no worker.
    */
   chooseDelivery(
     queue: string,
@@ -123,16 +127,22 @@ export class PoisonQuarantine implements JobFeature {
     inFlightCount: number,
     heldBack: number,
     peekReady: () => DeliveryRank | undefined,
+    canDeliver: (id: number) => boolean,
   ): DeliveryChoice {
     if (this.#byIsolatedSession.get(session) !== undefined) return 'later';
     const waitingCount = this.waitingCountOf(queue);
     if (waitingCount === 0) return 'next';
+    let skipped = 0;
     for (const [[, invertedPriority, id]] of this.#waitingMessages.scan([queue, 0, 0])) {
+      if (!canDeliver(id)) {
+        if (++skipped === Math.min(waitingCount, SKIPPED_MESSAGES_MAX)) break;
+        continue;
+      }
       const ready = peekReady();
       if (ready !== undefined && (invertPriority(ready.priority) - invertedPriority || ready.id - id) < 0)
         return 'next';
       if (inFlightCount === 0) return id;
-      return heldBack < waitingCount ? 'later' : 'next';
+      return heldBack < waitingCount - skipped ? 'later' : 'next';
     }
     return 'next';
   }

@@ -1,6 +1,7 @@
-/** Handles the operations that pause a queue or a message group for a limited time. */
+/** Handles the operations that pause a queue or a message group for a limited time, and that report limits. */
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { ACK_STATUS, DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queue-throttles.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
@@ -10,6 +11,7 @@ import {
   type Handlers,
   type Instant,
   type Outcome,
+  rejection,
   result,
 } from '../../../engine/service.js';
 import { NEW_RECORD } from '../../messages/message-page.js';
@@ -41,12 +43,21 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
         const { paused_ms, rate_limited_ms } = this.#remaining(name || DEFAULT_QUEUE, group, now);
         return result(encode([paused_ms, rate_limited_ms]));
       },
+      'queue.partition': ([fields], { name }, { date }) => {
+        const { partition } = fromPairs(fields);
+        if (!partition) return rejection('INVALID', 'cannot read a partition without its name: set `partition`');
+        return result(encode(toPairs(this.#lifecycle.partitions.statusOf([name || DEFAULT_QUEUE, partition], date))));
+      },
     };
   }
 
   resourceUsage(): GroupResourceUsage {
     const { size, groups_max } = this.#lifecycle.groupThrottles;
-    return { queue_throttled_groups: { held: size, limit: groups_max } };
+    const { throttledCount, throttled_max } = this.#lifecycle.partitions;
+    return {
+      queue_throttled_groups: { held: size, limit: groups_max },
+      queue_throttled_partitions: { held: throttledCount, limit: throttled_max },
+    };
   }
 
   #throttle(

@@ -169,6 +169,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'queue_flow_result_bytes',
       'queue_job_data_bytes',
       'queue_throttled_groups',
+      'queue_throttled_partitions',
       'queue_states',
       'queue_oldest_seconds',
       'queue_depth',

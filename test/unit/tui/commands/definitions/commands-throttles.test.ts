@@ -27,6 +27,7 @@ describe('CLI rate limits and timed pauses', () => {
     const requestByLine = {
       'queue jobs set rate=30/1m': configure({ rate: 30, rate_period_ms: 60_000 }),
       'queue jobs set group-rate=5/h': configure({ group_rate: 5, group_rate_period_ms: 3_600_000 }),
+      'queue jobs set partition-rate=5/h': configure({ partition_rate: 5, partition_rate_period_ms: 3_600_000 }),
       'queue jobs set rate=30': configure({ rate: 30, rate_period_ms: 1000 }),
       'queue jobs set group-rate=5': configure({ group_rate: 5, group_rate_period_ms: 1000 }),
       'queue jobs set rate-period=1m rate=30': configure({ rate: 30, rate_period_ms: 60_000 }),
@@ -41,6 +42,13 @@ describe('CLI rate limits and timed pauses', () => {
       await runForResult(createCommandContext(cluster), line);
       expect(cluster.requests.map(({ name, argument }) => [name, argument])[0], line).to.deep.equal(request);
     }
+  });
+
+  it('shows the status of a partition', async () => {
+    const cluster = new FakeCluster({ 'queue.partition': Object.entries({ ready: 7, taken: 2, rate_limited_ms: 0 }) });
+    const status = { queue: 'jobs', partition: 'acme', ready: 7, taken: 2, limit: null, limitedFor: null };
+    expect(await runForResult(createCommandContext(cluster), 'queue-partition jobs acme')).to.deep.equal(status);
+    expect(cluster.requests.map(({ argument }) => argument)).to.deep.equal([[[['partition', 'acme']]]]);
   });
 
   it('rejects a malformed rate or pause without sending a request', async () => {
