@@ -298,7 +298,11 @@ export class Consumers implements JobFeature, Reservations {
     repairPriorities(this.#lifecycle, queue, at);
     const { partitions } = this.#lifecycle;
     let next =
-      choice === 'next' ? partitions.nextReady(name) : choice === 'later' ? undefined : queue?.findMessage(choice);
+      choice === 'next'
+        ? partitions.nextReady(name, queue)
+        : choice === 'later'
+          ? undefined
+          : queue?.findMessage(choice);
     if (queue === undefined || next === undefined) return undefined;
     const limit = Math.min(choice === 'next' ? request.messages_max : 1, allowedDeliveries(this.#lifecycle, name, at));
     if (limit <= 0) return undefined;
@@ -320,7 +324,7 @@ export class Consumers implements JobFeature, Reservations {
       messages.push(id, delivery);
       next =
         this.#lifecycle.expireFirstReady(name, at) && deliveries.length < limit
-          ? partitions.nextReady(name)
+          ? partitions.nextReady(name, queue)
           : undefined;
     }
     this.#unconfirmed.put(session, lane, { queue: name, request, messages, didCommandWait });

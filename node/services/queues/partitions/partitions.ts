@@ -88,8 +88,7 @@ export class Partitions implements JobFeature {
   }
 
   /** Returns the ready job that the queue delivers next, with or without a partition, if the limits allow any. */
-  nextReady(queue: string): LocatedMessage | undefined {
-    const messages = this.#host.messages.find(queue);
+  nextReady(queue: string, messages = this.#host.messages.find(queue)): LocatedMessage | undefined {
     const unpartitioned = messages?.firstReady();
     const turn = this.#rings.firstTurn(queue);
     if (messages === undefined || turn === undefined) return unpartitioned;

@@ -118,6 +118,7 @@ describe('client: queue administration', () => {
       keep_ms: 0,
       rate: 0,
       ...{ rate_period_ms: 1000, group_rate: 0, group_rate_period_ms: 1000 },
+      ...{ partition_concurrency: 0, partition_rate: 0, partition_rate_period_ms: 1000 },
     });
     await queue.resume();
     expect(consume(WORKER_A)).to.have.length(1);

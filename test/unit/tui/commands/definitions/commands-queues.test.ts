@@ -327,7 +327,8 @@ describe('CLI queue commands', () => {
     const counts = { ready: 5, delayed: 1, blocked: 7, taken: 2, dead: 0, oldest: 1200, workers: 3 };
     const rates = { rate: 10, ratePeriod: 1000, groupRate: null, groupRatePeriod: 1000 };
     const retries = { backoff: 'exponential', backoffDelay: 1000, backoffMax: 300_000, jitter: 50 };
-    const settings = { ...limits, ...retries, keep: 3_600_000, ...rates };
+    const partitions = { partitionConcurrency: null, partitionRate: null, partitionRatePeriod: 1000 };
+    const settings = { ...limits, ...retries, keep: 3_600_000, ...rates, ...partitions };
     expect(await runForResult(createCommandContext(cluster), 'queue jobs')).to.deep.equal({
       queue: 'jobs',
       ...counts,
