@@ -25,6 +25,7 @@ import { DifferentialWorkload } from './workload.js';
 const FEATURES = [
   ...['delays', 'expiry', 'priorities', 'dedup', 'groups', 'unique', 'retries', 'headers', 'flows'],
   ...['retention', 'rates', 'throttles', 'concurrency', 'schedules', 'transactions', 'removals', 'crashes', 'keys'],
+  'partitions',
 ] as const;
 type Feature = (typeof FEATURES)[number];
 
@@ -169,6 +170,17 @@ class JobMix {
       }),
     });
     this.#send('queue.configure', queue, [settings] as ArgumentOf<'queue.configure'>);
+    if (!this.#usesPartitions(1)) return;
+    const limits = {
+      partition_concurrency: random.pick([0, 1, 2]),
+      partition_rate: random.pick([0, 1, 3]),
+      partition_rate_period_ms: random.pick([200, 1000]),
+    };
+    this.#send('queue.configure', queue, [Object.entries(limits)] as ArgumentOf<'queue.configure'>);
+  }
+
+  #usesPartitions(probability: number): boolean {
+    return this.#pair.rulesVersion >= RULES_V5 && this.#uses('partitions', probability);
   }
 
   #pickJobOptions(): JobOptionEntry[] {
@@ -189,6 +201,7 @@ class JobMix {
     if (this.#usesKeys(0.5)) options.push(['name', 'n'], ['key', `k${random.below(20)}`.repeat(random.pick([1, 200]))]);
     if (this.#usesKeys(0.2)) options.push(['keep_completed', random.below(3)], ['keep_dead_ms', 300]);
     if (this.#usesKeys(0.2)) options.push(['keep_dead', random.below(3)], ['keep_completed_ms', 300]);
+    if (this.#usesPartitions(0.8)) options.push(['partition', random.pick(GROUPS)]);
     return options;
   }
 
@@ -395,6 +408,7 @@ class JobMix {
     const rows = this.#send(this.#isSwitched ? 'queue.peek' : 'queue.look', queue, ['', 9, 0, 20]) ?? [];
     for (const [, state] of rows) this.#observed.add(state);
     this.#send('queue.get', queue, [id]);
+    if (this.#usesPartitions(0.5)) this.#send('queue.partition', queue, [[['partition', random.pick(GROUPS)]]]);
     if (this.#uses('flows')) this.#send('queue.children', queue, [id, 0, 10]);
     if (this.#uses('throttles')) this.#send('queue.throttling', queue, [random.pick(['', ...GROUPS])]);
     if (this.#uses('schedules')) this.#send(this.#isSwitched ? 'schedule.list' : 'queue.schedules', queue, ['', 10]);

@@ -35,6 +35,7 @@ import { JOB_INTERACTION_MUTATIONS } from './definitions/job-interactions.js';
 import { JOB_QUEUE_MUTATIONS } from './definitions/job-queues.js';
 import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
+import { PARTITION_MUTATIONS } from './definitions/partitions.js';
 import { QUEUE_MUTATIONS } from './definitions/queue.js';
 import { READ_MUTATIONS } from './definitions/reads.js';
 import { REPLICATION_MUTATIONS } from './definitions/replication.js';
@@ -76,6 +77,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...CACHE_MUTATIONS,
   ...JOB_QUEUE_MUTATIONS,
   ...THROTTLE_MUTATIONS,
+  ...PARTITION_MUTATIONS,
   ...RETRY_MUTATIONS,
   ...UNIQUE_JOB_MUTATIONS,
   ...STEP_MUTATIONS,

@@ -42,6 +42,7 @@ export const FEATURE_NAMES = [
   'transactions',
   'steps',
   'keys',
+  'partitions',
 ] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 

@@ -26,6 +26,7 @@ import { FlowWorkload } from './features/flow-workload.js';
 import { checkIdleTimers } from './features/idle-check.js';
 import { JobFeatureWorkload } from './features/job-workload.js';
 import { KeyedJobWorkload } from './features/keyed-workload.js';
+import { PartitionWorkload } from './features/partition-workload.js';
 import { RetryWorkload } from './features/retry-workload.js';
 import { ScheduleWorkload } from './features/schedule-workload.js';
 import { StepWorkload } from './features/step-workload.js';
@@ -125,6 +126,7 @@ const FEATURE_WORKLOADS = {
   watches: WatchWorkload,
   'watched-caches': WatchedCacheWorkload,
   throttles: ThrottleWorkload,
+  partitions: PartitionWorkload,
   retries: RetryWorkload,
   unique: UniqueJobWorkload,
   transactions: TransactionWorkload,

@@ -2,6 +2,9 @@
  * Opens, as paged tables, the tables that release 0.2.0 kept in memory, and their derived indexes. Their row format is
  * unchanged, so paging starts immediately. Release 0.2.0 rejects row counts and derived rows, so those are stored only
  * after the switch to `RULES_V4`. Until then, each startup reads all rows and rebuilds the derived tables.
+ *
+ * A release also rejects the row count of a table that it does not have. A table whose rows are `since` a later format
+ * version therefore stores nothing before the switch to that version.
  */
 
 import type { PagedIndex, PagedRowCodec } from './paged-table.js';
@@ -18,10 +21,8 @@ export function openPagedV5<K, V>(
   row: PagedRowCodec<NoInfer<K>, V>,
   derived = false,
 ): PagedIndex<K, V> {
-  // The switch to `RULES_V4` writes the first row of format version 5, which raises `tables.version`.
-  const codec: PagedRowCodec<K, V> = {
-    ...row,
-    rowCount: { since: ROW_FORMAT_V5, isAllowed: () => tables.version >= ROW_FORMAT_V5 },
-  };
+  const since = Math.max(row.since ?? 0, ROW_FORMAT_V5);
+  // A switch of the rules writes the first row of the new format version, which raises `tables.version`.
+  const codec: PagedRowCodec<K, V> = { ...row, rowCount: { since, isAllowed: () => tables.version >= since } };
   return tables.openPaged(name, key, codec, derived);
 }

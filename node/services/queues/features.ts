@@ -29,6 +29,7 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
     lifecycle.dedupWindow,
     lifecycle.quarantine,
     lifecycle.groupThrottles,
+    lifecycle.partitions,
     consumers,
     lifecycle.groupHolds,
     lifecycle.rates,

@@ -168,7 +168,10 @@ const PURGE_ALIASES = {
     ['completed', 'dead', 'failed', 'delayed', 'ready', 'waiting'].map((state) => [state, 'state']),
   ),
   ...Object.fromEntries(
-    ['id', 'ids', 'key', 'n', 'limit', 'group', 'priority'].map((filter) => [filter, 'peek() and remove(id)']),
+    ['id', 'ids', 'key', 'n', 'limit', 'group', 'partition', 'priority'].map((filter) => [
+      filter,
+      'peek() and remove(id)',
+    ]),
   ),
   ...Object.fromEntries(['grace', 'age', 'maxAge', 'before'].map((filter) => [filter, 'older_than_ms'])),
 };
@@ -258,6 +261,7 @@ export const QUEUE_OPTION_NAMES = {
   pause: new OptionNames('queue.pause', PAUSE_KEYS, { ...pauseAliases('for_ms'), ...GROUP_ALIASES }),
   resume: new OptionNames('queue.resume', GROUP_KEYS, GROUP_ALIASES),
   throttling: new OptionNames('queue.throttling', GROUP_KEYS, GROUP_ALIASES),
+  partition: callOptionNames('queue.partition'),
   throttle: new OptionNames('message.throttle', THROTTLE_KEYS, {
     ...pauseAliases('pause_ms'),
     group: "scope: 'group'",

@@ -15,7 +15,7 @@ import {
   SETTING_ENTRIES,
 } from '../../schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import { checkDuration, checkName, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
 import { checkAfter, checkInteger, checkOptionalPriority, parseListingOptions } from './arguments.js';
@@ -25,7 +25,7 @@ import { QUEUE_OPTION_NAMES } from './options.js';
 import { QueueInspector } from './queue-inspector.js';
 import { deleteSchedules } from './schedules.js';
 import { encodeSetting } from './setting-values.js';
-import type { MessageGroupOptions, PauseOptions, Throttling } from './throttle-types.js';
+import type { MessageGroupOptions, PartitionStatus, PauseOptions, Throttling } from './throttle-types.js';
 import { checkOptionalGroup, checkPauseDuration } from './throttling.js';
 import type {
   CountsOptions,
@@ -153,6 +153,13 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     const { group, ...options } = checkOptions(QUEUE_OPTION_NAMES.throttling.check(rawOptions));
     const [paused_ms, rate_limited_ms] = await this.#request('queue.throttling', [checkOptionalGroup(group)], options);
     return { paused_ms, rate_limited_ms };
+  };
+
+  readonly partition = async (name: string, options?: CallOptions): Promise<PartitionStatus> => {
+    QUEUE_OPTION_NAMES.partition.check(options);
+    const fields = await this.#request('queue.partition', [[['partition', checkName('the partition', name)]]], options);
+    const { ready = 0, taken = 0, limit = null, rate_limited_ms = 0 } = fromPairs(fields);
+    return { ready, taken, limit, rate_limited_ms };
   };
 
   readonly settings = async (rawOptions?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {

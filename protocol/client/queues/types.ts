@@ -7,7 +7,13 @@ import type { ChildJob } from './child-job.js';
 import type { AwaitResultOptions, JobAdmin, JobReference, ListingOptions } from './job-types.js';
 import type { RetryPolicy } from './retry-policy.js';
 import type { DeliveredJob, DurableSteps, JobRecorder, JobUpdates } from './step-types.js';
-import type { MessageGroupOptions, PauseOptions, ThrottleOptions, Throttling } from './throttle-types.js';
+import type {
+  MessageGroupOptions,
+  PartitionStatus,
+  PauseOptions,
+  ThrottleOptions,
+  Throttling,
+} from './throttle-types.js';
 
 /** The options of one job, wherever it is added. */
 export interface JobOptions extends Partial<RetryPolicy> {
@@ -53,6 +59,11 @@ export interface JobOptions extends Partial<RetryPolicy> {
    * `delay_ms` or `every_ms`. Default: none.
    */
   readonly group?: string;
+  /**
+   * The partition, such as a tenant, of up to 255 characters. Partitions take turns, and the queue's
+   * `partition_concurrency` and `partition_rate` apply to each. Cannot be combined with `every_ms`. Default: none.
+   */
+  readonly partition?: string | undefined;
   /**
    * A key of up to 255 characters that the job holds until it completes, is dead, expires or is removed. Another job
    * with this key in the same queue and message group is a duplicate. Cannot be combined with `dedup`. Default: none.
@@ -485,6 +496,15 @@ export interface QueueSettings extends RetryPolicy {
   readonly group_rate: number;
   /** The period of `group_rate`, in milliseconds, from 100 to 31 days. Default: 1,000. */
   readonly group_rate_period_ms: number;
+  /** The maximum number of jobs in flight from each partition, up to 1,000,000. Default: 0 (no limit). */
+  readonly partition_concurrency: number;
+  /**
+   * The rate limit of each partition: maximum deliveries in any `partition_rate_period_ms`, up to 100,000. Default: 0
+   * (no limit).
+   */
+  readonly partition_rate: number;
+  /** The period of `partition_rate`, in milliseconds, from 100 to 31 days. Default: 1,000. */
+  readonly partition_rate_period_ms: number;
 }
 
 /** A message as `queue.peek()` returns it, without delivering it. */
@@ -599,6 +619,8 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
   resume(options?: MessageGroupOptions): Promise<void>;
   /** Returns for how long a timed pause or the rate limit stops the queue, or one message group, from delivering. */
   throttling(options?: MessageGroupOptions): Promise<Throttling>;
+  /** Returns how many jobs of one partition are ready and in flight, and which limit holds the partition back. */
+  partition(name: string, options?: CallOptions): Promise<PartitionStatus>;
   /**
    * Changes the settings in `change`, such as `{ concurrency: 3 }`, and resolves with all settings of the queue.
    * Without `change`, it only reads them. The change is atomic once all nodes run 0.3.0.

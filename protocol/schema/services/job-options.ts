@@ -60,6 +60,9 @@ export const JOB_OPTIONS = {
     { since: 5, default: 0, needsUnique: true },
   ),
   group: option(nameField('group'), 'the message group'),
+  partition: option(nameField('partition'), 'the partition, such as a tenant, whose limits and turns the job shares', {
+    since: 5,
+  }),
   ...RETRY_OPTIONS,
   headers: option(HEADER_LIST, 'string metadata that `queue.work` delivers with the job'),
   name: option(nameField('name'), 'the name of the job, which selects its handler', {

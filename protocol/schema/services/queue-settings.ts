@@ -210,6 +210,33 @@ export const QUEUE_SETTINGS = {
     help: 'whether the queue also records lifecycle events, such as added and taken; needs keep',
     example: 'true',
   },
+  partition_concurrency: {
+    since: 5,
+    type: 'count',
+    default: 0,
+    min: 0,
+    max: UNLIMITED_CONCURRENCY,
+    off: { value: 0, meaning: 'no limit' },
+    help: 'the maximum number of messages in flight from each partition',
+    example: '5',
+  },
+  partition_rate: {
+    since: 5,
+    type: 'count',
+    default: 0,
+    min: 0,
+    max: 100_000,
+    off: { value: 0, meaning: 'no limit' },
+    help: 'the maximum number of deliveries from each partition per partition rate period',
+    example: '100',
+  },
+  partition_rate_period_ms: {
+    since: 5,
+    type: 'duration',
+    ...RATE_PERIOD_MS,
+    help: "the period of each partition's rate limit",
+    example: '1m',
+  },
 } as const satisfies Record<string, QueueSettingDeclaration>;
 
 export type QueueSettingName = keyof typeof QUEUE_SETTINGS;

@@ -21,6 +21,7 @@ const SEPARATE_DRAWS: { names: [FeatureName, ...FeatureName[]]; share: number }[
   { names: ['transactions'], share: 0.03 },
   { names: ['steps'], share: 0.03 },
   { names: ['keys'], share: 0.03 },
+  { names: ['partitions'], share: 0.02 },
 ];
 const SEPARATELY_DRAWN = SEPARATE_DRAWS.flatMap(({ names }) => names);
 /** A watcher that misses two changes must list the keys again. */

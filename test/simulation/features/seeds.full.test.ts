@@ -66,6 +66,14 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'delivery after the pause of a message group',
     ],
   },
+  partitions: {
+    seeds: [239],
+    checks: [
+      'delivery at the concurrency limit of a partition',
+      'delivery at the rate limit of a partition',
+      'delivery ahead of an older job of another partition',
+    ],
+  },
   flows: {
     seeds: [154],
     checks: [

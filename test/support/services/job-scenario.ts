@@ -17,11 +17,13 @@ import type { AddResult, AddressedJob } from '../../../protocol/schema/services/
 import { MESSAGE_STATES } from '../../../protocol/schema/services/queue-model.js';
 import { RandomChoices } from '../../differential/random-choices.js';
 import { JobLedger, type TrackedJob } from './job-ledger.js';
+import { checkPartitions } from './partition-invariants.js';
 import { createQueueShard, PRODUCER } from './queue-shard-fixture.js';
 import { responseOf } from './test-replica.js';
 
 const QUEUES = ['a{t}', 'b{t}'] as const;
 const STEPS = 150;
+const PARTITION_CONCURRENCY = 2;
 const HOUR_MS = 3_600_000;
 /** Small enough that most purges and redrives take several commands. */
 const PAGE_JOBS = 3;
@@ -38,6 +40,7 @@ const OPTION_VALUES: { readonly [N in keyof JobOptionValues]: readonly JobOption
   on_duplicate: DUPLICATE_POLICIES,
   max_wait_ms: [400, 600],
   group: ['g', 'h'],
+  partition: ['p', 'p', 'q'],
   max_deliver: [1, 2],
   backoff: ['fixed', 'exponential'],
   backoff_ms: [0, 500],
@@ -87,6 +90,7 @@ class JobScenario {
     this.#random = new RandomChoices(seed);
     this.#isCurrent = rulesVersion >= RULES_V5;
     this.#shard.switchRules(rulesVersion);
+    this.#limitPartitions(PARTITION_CONCURRENCY, 4);
     for (const queue of QUEUES)
       this.#shard.ask(
         PRODUCER,
@@ -115,10 +119,16 @@ class JobScenario {
       this.#advance(random.pick([0, 0, 20, 100, 400]));
       this.#ledger.checkWaits();
       if (this.#isCurrent) this.#ledger.checkRetention();
+      if (this.#isCurrent) checkPartitions(this.#shard.replica, this.#ledger, PARTITION_CONCURRENCY);
     }
     this.#drain();
     for (const { endings } of this.#ledger.jobs) this.#coverage.add(String(endings));
     return { violations: this.#ledger.violations, coverage: this.#coverage };
+  }
+
+  #limitPartitions(partition_concurrency: number, partition_rate: number): void {
+    const argument = [Object.entries({ partition_concurrency, partition_rate })] as ArgumentOf<'queue.configure'>;
+    if (this.#isCurrent) for (const queue of QUEUES) this.#shard.ask(PRODUCER, 'queue.configure', argument, queue);
   }
 
   /** Runs a command. `onResult` learns of new jobs before their events and deliveries are recorded. */
@@ -171,9 +181,9 @@ class JobScenario {
   #pickOptions(flowRole?: 'parent' | 'leaf'): JobOptionEntry[] {
     const random = this.#random;
     const picked = Object.entries(OPTION_VALUES)
-      .filter(([name]) => this.#isCurrent || !/^(name|key|keep)/.test(name))
+      .filter(([name]) => this.#isCurrent || !/^(name|key|keep|partition)/.test(name))
       .filter(([name]) =>
-        random.chance(/unique|duplicate|wait/.test(name) ? 0.6 : /^(key|keep)/.test(name) ? 0.1 : 0.3),
+        random.chance(/unique|duplicate|wait|partition/.test(name) ? 0.6 : /^(key|keep)/.test(name) ? 0.1 : 0.3),
       );
     const options = new Map(picked.map(([name, values]) => [name, random.pick<unknown>(values ?? [])]));
     // Remove what the shard would reject, so that the rarer combinations occur too.
@@ -402,6 +412,7 @@ class JobScenario {
         queue,
       );
     for (const queue of this.#isCurrent ? QUEUES : []) Array.from(this.#purge(queue, 'all'));
+    this.#limitPartitions(0, 0);
     // Only a new deduplication ID removes expired ones, and cancelling its job removes that one too.
     for (const _ of this.#ledger.jobs.filter(({ options }) => options.dedup)) {
       const [[id]] = this.#shard.produce('job', { dedup: 'last' }) as [[number]];

@@ -78,7 +78,7 @@ export function toScreenText({ queue, settings, ...fields }: QueueRow): { readon
     const value = settings[jsonKeyOf(name)] ?? null;
     // The fields `rate` and `groupRate` show each rate limit together with its period.
     const isHidden =
-      /(^|_)rate/.test(name) || (value === setting.default && /^(keep_dead|lifecycle_events)$/.test(name));
+      /^(group_)?rate/.test(name) || (value === setting.default && /^(keep_dead|lifecycle_events)$/.test(name));
     return value === null || isHidden ? [] : [`${cliNameOf(name)}=${formatSetting(setting, value)}`];
   });
   const lines = [
@@ -186,7 +186,7 @@ function parseSettings(args: readonly string[]): Partial<QueueSettings> {
     if (name === undefined || setting === undefined || value === undefined)
       throw new ConcordError(
         'USAGE',
-        `invalid queue setting ${arg}; valid examples: ${/^(group-)?rate=/.test(arg) ? RATE_EXAMPLES : SETTINGS_EXAMPLES}`,
+        `invalid queue setting ${arg}; valid examples: ${/^(group-|partition-)?rate=/.test(arg) ? RATE_EXAMPLES : SETTINGS_EXAMPLES}`,
       );
     // A rate period gets the range error below, which has its lower maximum. Finished jobs can be kept for years.
     if (Number(value) > DURATION_MS_MAX && !/(period|completed|dead)_ms$/.test(name))

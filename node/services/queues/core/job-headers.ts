@@ -14,11 +14,15 @@ export class JobHeaders implements JobFeature {
   readonly #table: JobTable<Buffer>;
 
   constructor(tables: JobTables) {
-    this.#table = tables.open('queues.headers', {
-      pack: (row) => row,
-      unpack: (packed) => ROW_FIELD.check(packed),
-      sizeOf: (row) => row.length,
-    });
+    this.#table = tables.open(
+      'queues.headers',
+      {
+        pack: (row) => row,
+        unpack: (packed) => ROW_FIELD.check(packed),
+        sizeOf: (row) => row.length,
+      },
+      { since: 5 },
+    );
   }
 
   check(jobs: readonly NewJob[]): Outcome | undefined {

@@ -30,12 +30,12 @@ export class JobIdentities implements JobFeature {
   readonly #idByKey: PagedIndex<readonly [queue: string, indexedKey: string], number>;
 
   constructor(tables: Tables, jobTables: JobTables) {
-    this.#table = jobTables.open('queues.identities', IDENTITY_ROW);
+    this.#table = jobTables.open('queues.identities', IDENTITY_ROW, { since: 6 });
     this.#idByKey = openPagedV5(
       tables,
       'queues.identities.keys',
       tupleKey('string', 'string'),
-      { ...numberRow, bytesOf: ([queue, key]) => 40 + queue.length + key.length },
+      { ...numberRow, since: 6, bytesOf: ([queue, key]) => 40 + queue.length + key.length },
       true,
     );
     maintainIndex(

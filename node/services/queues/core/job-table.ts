@@ -22,6 +22,11 @@ export interface JobRowCodec<V> extends Pick<RowCodec<JobKey, V>, 'pack' | 'unpa
   sizeOf(row: V): number;
 }
 
+interface JobTableOptions {
+  readonly since: number;
+  readonly outlivesJob?: boolean;
+}
+
 export const NUMBER_ROW_BYTES = 8;
 export const JOB_NUMBER_ROW: JobRowCodec<number> = { ...numberRow, sizeOf: () => NUMBER_ROW_BYTES };
 
@@ -44,8 +49,11 @@ export class JobTables {
     this.bytes_max = bytes_max;
   }
 
-  /** Opens a table whose row of a job is deleted together with the job. With `outlivesJob`, the caller deletes it. */
-  open<V>(name: string, codec: JobRowCodec<V>, { outlivesJob = false, since = 5 } = {}): JobTable<V> {
+  /**
+   * Opens a table whose row of a job is deleted together with the job. With `outlivesJob`, the caller deletes it.
+   * `since` is the first row format version that has the table.
+   */
+  open<V>(name: string, codec: JobRowCodec<V>, { since, outlivesJob = false }: JobTableOptions): JobTable<V> {
     const usageByQueue = this.#tables.open(`${name}.usage`, stringKey, { ...USAGE_ROW, since });
     usageByQueue.observe((queue, [oldRows, oldBytes] = NO_USAGE, [rows, bytes] = NO_USAGE) => {
       this.bytes += bytes - oldBytes;

@@ -44,6 +44,8 @@ export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
   readonly group_holds_max: number;
   /** Maximum number of paused or rate-limited message groups. Further groups are not rate-limited. */
   readonly throttled_groups_max: number;
+  /** Maximum number of rate-limited partitions. Further partitions are not rate-limited. */
+  readonly throttled_partitions_max: number;
   /** Maximum total size of the rows of all job tables. Error: `QUEUE_FULL`. */
   readonly job_data_bytes_max: number;
 }
@@ -75,5 +77,6 @@ export const QUEUE_LIMITS: QueueLimits = {
   completed_bodies_bytes_max: JOB_ADMIN_SERVICE.limits.completed_bodies_bytes_max.value,
   group_holds_max: limits.group_holds_max.value,
   throttled_groups_max: QUEUE_THROTTLE_SERVICE.limits.throttled_groups_max.value,
+  throttled_partitions_max: QUEUE_THROTTLE_SERVICE.limits.throttled_partitions_max.value,
   job_data_bytes_max: JOB_SERVICE.limits.job_data_bytes_max.value,
 };

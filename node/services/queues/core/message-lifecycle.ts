@@ -332,7 +332,7 @@ export class MessageLifecycle extends QueueStores {
   expireFirstReady(queue: string, at: Instant): boolean {
     if (this.messages.nextTimerTime(TIMER_CLOCKS.wall) > at.date || at.rulesVersion < RULES_V5) return true;
     for (;;) {
-      const first = this.messages.find(queue)?.firstReady();
+      const first = this.partitions.nextReady(queue);
       if (first === undefined || !hasExpired(first.page.recordAt(first.slot), at.date)) return true;
       if (!this.#expiryBudget.isAvailable(at)) return false;
       this.#expiryBudget.spend(1 + first.body.length / BODY_BYTES_PER_TIMER);
@@ -377,6 +377,7 @@ export class MessageLifecycle extends QueueStores {
     if (rate_period_ms === RATE_PERIOD_MS.default) this.rates.recordDelivery(queue, time, at.rulesVersion);
     else this.queueThrottles.recordDelivery(queue, at.date);
     if (group_rate > 0) this.groupThrottles.recordDelivery(queue, id, at.date);
+    this.partitions.recordDelivery(queue, id, at.date);
     this.counts.deliveries++;
     this.counts.latencies.stopTiming(queue, id, at.time, this.counts.latencies.waitTimes);
     this.events.recordTime(queue, id, 'started', at);

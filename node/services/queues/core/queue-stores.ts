@@ -21,6 +21,7 @@ import { PoisonQuarantine } from '../delivery/poison-quarantine.js';
 import { RetryPolicies } from '../delivery/retry-policies.js';
 import { JobEvents } from '../events/events.js';
 import { LifecycleEvents } from '../events/lifecycle-events.js';
+import { Partitions } from '../partitions/partitions.js';
 import { JobRetention } from '../retention/job-retention.js';
 import { GroupThrottles } from '../throttling/group-throttles.js';
 import { QueueThrottles } from '../throttling/queue-throttles.js';
@@ -52,6 +53,7 @@ export abstract class QueueStores {
   readonly groups: MessageGroups;
   readonly groupHolds: GroupHolds;
   readonly uniqueJobs: UniqueJobs;
+  readonly partitions: Partitions;
   readonly ids: MessageIds;
   readonly deliveryNumbers: DeliveryNumbers;
   readonly jobTables: JobTables;
@@ -104,6 +106,7 @@ export abstract class QueueStores {
     this.retention = new JobRetention(tables, this);
     this.lifecycleEvents = new LifecycleEvents(tables, this);
     this.rules = new StateMachineRules(tables);
+    this.partitions = new Partitions(tables, limits.throttled_partitions_max, this);
     this.wokenQueues = tables.open('queues.woken', stringKey, { ...numberRow, since: 5 });
   }
 

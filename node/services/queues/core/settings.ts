@@ -21,6 +21,7 @@ import { compareStrings, stringKey } from '../../../engine/tables/table-keys.js'
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobEvents } from '../events/events.js';
 import type { LifecycleEvents } from '../events/lifecycle-events.js';
+import type { Partitions } from '../partitions/partitions.js';
 import type { JobRetention } from '../retention/job-retention.js';
 import type { GroupThrottles } from '../throttling/group-throttles.js';
 import type { QueueThrottles } from '../throttling/queue-throttles.js';
@@ -53,6 +54,7 @@ interface SettingsDependents {
   readonly groupThrottles: GroupThrottles;
   readonly retention: JobRetention;
   readonly lifecycleEvents: LifecycleEvents;
+  readonly partitions: Partitions;
   onDedupWindowChanged(queue: string): void;
 }
 
@@ -111,6 +113,7 @@ export class QueueSettingsStore {
     this.#dependents.retention.onSettingsChanged(queue, change);
     if (row.paused !== previous.paused)
       this.#dependents.lifecycleEvents.record(queue, 0, row.paused ? 'paused' : 'resumed', at);
+    this.#dependents.partitions.onSettingsChanged(queue, previous);
     return undefined;
   }
 

@@ -90,8 +90,8 @@ export class UniqueJobs implements JobFeature {
 
   constructor(tables: Tables, lifecycle: UniqueJobHost) {
     this.#lifecycle = lifecycle;
-    this.#jobs = lifecycle.jobTables.open('queues.unique', JOB_ROW, { outlivesJob: true });
-    this.#latestDueTimes = lifecycle.jobTables.open('queues.unique.latest', JOB_NUMBER_ROW);
+    this.#jobs = lifecycle.jobTables.open('queues.unique', JOB_ROW, { since: 5, outlivesJob: true });
+    this.#latestDueTimes = lifecycle.jobTables.open('queues.unique.latest', JOB_NUMBER_ROW, { since: 6 });
     this.#lastIds = openPagedV5(tables, 'queues.unique.keys', SCOPED_KEY, {
       ...numberRow,
       since: 5,

@@ -26,7 +26,7 @@ export class RetryPolicies implements JobFeature {
   readonly #settings: QueueSettingsStore;
 
   constructor(tables: JobTables, settings: QueueSettingsStore) {
-    this.#options = tables.open('queues.retry_options', OPTIONS_ROW);
+    this.#options = tables.open('queues.retry_options', OPTIONS_ROW, { since: 5 });
     this.#settings = settings;
   }
 

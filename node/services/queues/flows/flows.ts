@@ -78,9 +78,9 @@ export class Flows implements JobFeature {
   constructor(tables: Tables, lifecycle: MessageLifecycle, limits: QueueLimits) {
     this.#lifecycle = lifecycle;
     this.#limits = limits;
-    this.#parents = lifecycle.jobTables.open('queues.flows.parents', PARENT_ROW);
-    this.#links = lifecycle.jobTables.open('queues.flows.links', LINK_ROW);
-    this.#awaitedChildren = lifecycle.jobTables.open('queues.flows.awaited', JOB_NUMBER_ROW);
+    this.#parents = lifecycle.jobTables.open('queues.flows.parents', PARENT_ROW, { since: 5 });
+    this.#links = lifecycle.jobTables.open('queues.flows.links', LINK_ROW, { since: 5 });
+    this.#awaitedChildren = lifecycle.jobTables.open('queues.flows.awaited', JOB_NUMBER_ROW, { since: 6 });
     this.children = new ChildRecords(tables);
     this.failures = new ParentFailures(tables, lifecycle, (parent, budget) => this.#examineChildren(parent, budget));
   }

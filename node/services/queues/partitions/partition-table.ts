@@ -2,7 +2,7 @@
 import { flag, list, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
-import { openPagedV6 } from '../../../engine/tables/paged-v6.js';
+import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow } from '../../../engine/tables/stored-table.js';
 import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
@@ -28,6 +28,7 @@ const IDLE_PARTITION: Partition = { readyLists: [], inFlightCount: 0, isInRing: 
 
 const PARTITION_FIELDS = tuple(list(tuple(u32, list(u53, NEXT_IDS_MAX), u53), PRIORITY.highest + 1), u53, flag);
 const PARTITION_ROW: PagedRowCodec<PartitionKey, Partition> = {
+  since: 6,
   pack: ({ readyLists, inFlightCount, isInRing }) => [
     readyLists.map(({ priority, nextIds, overflowCount }) => [priority, nextIds, overflowCount]),
     inFlightCount,
@@ -42,6 +43,7 @@ const PARTITION_ROW: PagedRowCodec<PartitionKey, Partition> = {
     readyLists.reduce((bytes, { nextIds }) => bytes + 100 + 8 * nextIds.length, 120 + queue.length + partition.length),
 };
 const OVERFLOW_ROW: PagedRowCodec<OverflowKey, number> = {
+  since: 6,
   ...numberRow,
   bytesOf: ([queue, partition]) => 48 + queue.length + partition.length,
 };
@@ -51,9 +53,9 @@ export class PartitionTable {
   readonly #readyIds: IdLists<readonly [queue: string, partition: string, priority: number]>;
 
   constructor(tables: Tables) {
-    this.#rows = openPagedV6(tables, 'queues.partitions', tupleKey('string', 'string'), PARTITION_ROW);
+    this.#rows = openPagedV5(tables, 'queues.partitions', tupleKey('string', 'string'), PARTITION_ROW);
     const overflowKey = tupleKey('string', 'string', 'number', 'number');
-    this.#readyIds = new IdLists(openPagedV6(tables, 'queues.partitions.overflow', overflowKey, OVERFLOW_ROW));
+    this.#readyIds = new IdLists(openPagedV5(tables, 'queues.partitions.overflow', overflowKey, OVERFLOW_ROW));
   }
 
   get size(): number {

@@ -8,7 +8,7 @@ import { LIMITS } from '../../../../protocol/limits.js';
 import type { QueueSettingValues } from '../../../../protocol/schema/services/queue-settings.js';
 import type { PartitionLimit } from '../../../../protocol/schema/services/queue-throttles.js';
 import type { Effects, Instant } from '../../../engine/service.js';
-import { openPagedV6 } from '../../../engine/tables/paged-v6.js';
+import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { plainRow, recordRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { stringKey } from '../../../engine/tables/table-keys.js';
@@ -48,7 +48,6 @@ interface Member {
 const NAME = text(LIMITS.name_length_max);
 const MEMBER_ROW: JobRowCodec<Member> = {
   ...recordRow({ partition: NAME, countedAs: u32, priority: u32 }),
-  since: 6,
   sizeOf: ({ partition }) => sizeOfRows(partition),
 };
 
@@ -69,11 +68,11 @@ export class Partitions implements JobFeature {
   constructor(tables: Tables, throttled_max: number, host: PartitionHost) {
     this.throttled_max = throttled_max;
     this.#host = host;
-    this.#members = host.jobTables.open('queues.partitions.jobs', MEMBER_ROW);
+    this.#members = host.jobTables.open('queues.partitions.jobs', MEMBER_ROW, { since: 6 });
     this.#table = new PartitionTable(tables);
     this.#rings = new TurnRings(tables);
     this.#throttles = new ThrottleTable(
-      (name, key, row) => openPagedV6(tables, name, key, row),
+      (name, key, row) => openPagedV5(tables, name, key, { ...row, since: 6 }),
       'queues.partitions.throttles',
       (queue) => {
         const { partition_rate, partition_rate_period_ms } = host.settings.get(queue);

@@ -8,7 +8,7 @@ import { list, text, tuple, u32 } from '../../../../protocol/encoding/fields.js'
 import { LIMITS } from '../../../../protocol/limits.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
-import { openPagedV6 } from '../../../engine/tables/paged-v6.js';
+import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
@@ -33,6 +33,7 @@ type LinkKey = TupleKey<readonly ['string', 'number', 'string']>;
 
 const NAME = text(LIMITS.name_length_max);
 const LINK_ROW: PagedRowCodec<LinkKey, Link> = {
+  since: 6,
   ...recordRow({ previous: NAME, next: NAME }),
   bytesOf: ([queue, , partition], { previous, next }) =>
     80 + queue.length + partition.length + previous.length + next.length,
@@ -52,7 +53,7 @@ export class TurnRings {
   readonly #turnsByQueue: Table<string, readonly Turn[]>;
 
   constructor(tables: Tables) {
-    this.#links = openPagedV6(tables, 'queues.partitions.links', tupleKey('string', 'number', 'string'), LINK_ROW);
+    this.#links = openPagedV5(tables, 'queues.partitions.links', tupleKey('string', 'number', 'string'), LINK_ROW);
     this.#turnsByQueue = tables.open('queues.partitions.turns', stringKey, TURNS_ROW);
   }
 

@@ -66,7 +66,7 @@ export class JobRetention implements JobFeature {
     this.#host = host;
     this.lists = new FinishedLists(tables);
     this.completed = new RetainedJobs(tables);
-    this.#options = host.jobTables.open('queues.retention_options', OPTIONS_ROW);
+    this.#options = host.jobTables.open('queues.retention_options', OPTIONS_ROW, { since: 6 });
     this.#sequences = tables.open('queues.finished.sequences', numberKey, { ...numberRow, since: 6 });
     const row = { ...numberRow, since: 6, bytesOf: () => 120 };
     this.#dueTimes = openPagedV5(tables, 'queues.finished.due', tupleKey(...CLASS_KEY_ELEMENTS), row);

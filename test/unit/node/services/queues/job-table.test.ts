@@ -6,7 +6,7 @@ function openTables(bytes_max = 1000) {
   const tables = new Tables();
   const jobTables = new JobTables(tables, bytes_max);
   const open = (name: string) =>
-    jobTables.open<string>(name, { pack: (row) => row, unpack: String, sizeOf: (row) => row.length });
+    jobTables.open<string>(name, { pack: (row) => row, unpack: String, sizeOf: (row) => row.length }, { since: 5 });
   return { tables, jobTables, notes: open('notes'), labels: open('labels') };
 }
 
