@@ -3,7 +3,7 @@ import { decodeCacheValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
-import type { Message } from '../queues/types.js';
+import type { FollowUpMessage, Message } from '../queues/types.js';
 import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
@@ -58,13 +58,17 @@ export class TransactionDraft implements Transaction {
     this.#writeByKey.set(key, encodeDeletion(key));
   }
 
-  produce(queue: string, body: unknown, options?: Parameters<Transaction['produce']>[2], unused?: unknown): void {
+  produce(queue: string | FollowUpMessage, body?: unknown, options?: object, unused?: unknown): void {
     this.#checkOpen();
+    if (typeof queue === 'object' && body === undefined) {
+      this.#parts.jobs.push(encodeAddressedJob(queue));
+      return;
+    }
     TRANSACTION_OPTIONS.produce.checkSurplusArgument(unused);
     // Here, a `body` or `queue` among the options would be overwritten before the job is checked.
     if (typeof body === 'string') TRANSACTION_OPTIONS.produce.checkForJob(body, options);
     this.#parts.jobs.push(
-      encodeAddressedJob({ ...checkMethodOptions('produce()', '{ delay_ms }', options), queue, body }),
+      encodeAddressedJob({ ...checkMethodOptions('produce()', '{ delay_ms }', options), queue: queue as string, body }),
     );
   }
 

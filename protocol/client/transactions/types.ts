@@ -69,6 +69,8 @@ export interface Transaction {
   delete(key: string): void;
   /** Adds a job when the transaction commits, with the options of `produce()`. */
   produce(queue: string, body: unknown, options?: Omit<FollowUpMessage, 'queue' | 'body'>): void;
+  /** Adds a job that the `job()` of a queue definition has described. */
+  produce(job: FollowUpMessage): void;
   /** Acknowledges a message from `consume()`, or the `task` of a handler, when the transaction commits. */
   ack(message: Message, options?: Pick<MessageAck, 'result'>): void;
 }

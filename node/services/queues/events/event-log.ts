@@ -1,6 +1,6 @@
 /** Stores the job events of a shard's queues in paged tables, with indexes that avoid reading the events. */
 import { decodePlainBody } from '../../../../protocol/encoding/body-value.js';
-import { any, bytes, either, list, orNull, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { any, bytes, type Field, list, orNull, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { bitmapHasId, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
 import { JOB_EVENTS, JOB_KEY_BYTES_MAX, STATUS_EVENTS } from '../../../../protocol/schema/services/queue-model.js';
@@ -61,11 +61,14 @@ const RANGE_KEY = tupleKey('string', 'number', 'number', 'number');
 type RangeKey = TupleKey<readonly ['string', 'number', 'number', 'number']>;
 const RANGE_EVENT_ROW: PagedRowCodec<RangeKey, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
 
+type PackedEvent = readonly [number, number, number, Buffer | null, jobOrName?: unknown, key?: string];
 const EVENT_VALUE = orNull(bytes(QUEUE_SERVICE.limits.job_value_bytes_max.value));
-const EVENT_FIELDS = either(
-  either(tuple(u53, u32, u53, EVENT_VALUE), tuple(u53, u32, u53, EVENT_VALUE, any)),
-  tuple(u53, u32, u53, EVENT_VALUE, text(LIMITS.name_length_max), text(JOB_KEY_BYTES_MAX)),
-);
+const PLAIN_EVENT = tuple(u53, u32, u53, EVENT_VALUE);
+/** A stored event is told apart by its length, because `either` would throw and catch an error for most rows. */
+const EVENT_FIELDS_BY_LENGTH: Readonly<Record<number, Field<PackedEvent>>> = {
+  5: tuple(u53, u32, u53, EVENT_VALUE, any),
+  6: tuple(u53, u32, u53, EVENT_VALUE, text(LIMITS.name_length_max), text(JOB_KEY_BYTES_MAX)),
+};
 const EVENT_ROW: PagedRowCodec<QueueNumberKey, StoredEvent> = {
   since: 4,
   bytesOf: ([queue], { value, job, identity }) =>
@@ -79,7 +82,8 @@ const EVENT_ROW: PagedRowCodec<QueueNumberKey, StoredEvent> = {
     return job === undefined ? [timestamp, kind, jobId, value] : [timestamp, kind, jobId, value, packCompletedJob(job)];
   },
   unpack(packed) {
-    const [timestamp, kind, jobId, value, jobOrName, key] = EVENT_FIELDS.check(packed);
+    const fields: Field<PackedEvent> = (Array.isArray(packed) && EVENT_FIELDS_BY_LENGTH[packed.length]) || PLAIN_EVENT;
+    const [timestamp, kind, jobId, value, jobOrName, key] = fields.check(packed);
     const identity = key === undefined ? undefined : { name: jobOrName as string, key };
     const job = identity !== undefined || jobOrName === undefined ? undefined : unpackCompletedJob(jobOrName);
     return { timestamp, kind, jobId, value, job, identity };

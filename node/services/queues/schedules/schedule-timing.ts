@@ -74,7 +74,10 @@ export function cursorAfterRun(
     const catchesUp =
       rulesVersion >= RULES_V4 && overdue_ms <= CATCH_UP_OVERDUE_MS_MAX && every_ms >= CATCH_UP_INTERVAL_MS_MIN;
     const due = addClamped(date, every_ms - (catchesUp ? overdue_ms : overdue_ms % every_ms));
-    return { changedAtIndex, due, nextRunWallTime: 0 };
+    if (due > DUE_UNPLANNED) return { changedAtIndex, due, nextRunWallTime: 0 };
+    // The next run is older than the timeline of a new cluster, so the schedule stays due by the wall clock.
+    const wallPlan = { lastRunAt: 0, problem: '' };
+    return { changedAtIndex, due: NEVER_DUE, nextRunWallTime: wall - overdue_ms + every_ms, wallPlan };
   }
   // The leader plans the first run after `last`, or after the current time if `last` is 0.
   const isCoalesced = rulesVersion >= RULES_V4 && overdue_ms > CATCH_UP_OVERDUE_MS_MAX;
