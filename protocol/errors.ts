@@ -243,7 +243,7 @@ export const CODES = {
   KEY_TAKEN: defineCode(
     true,
     'A child of the flow has a key that another job holds, so no job of the flow was added.',
-    'Give the child another key, or remove the job in `details.id`. To add a flow only once, give its root a key.',
+    'Give the child another key, or remove the job that holds it. To add a flow only once, give its root a key.',
   ),
   JOB_FAILED: defineCode(
     true,

@@ -62,7 +62,7 @@ describe('the commands events and result', function () {
     const message = await take();
     const onProgress = () => void message.ack({ result: 5 });
     expect(await runForResult({ ...context(), onProgress }, 'events jobs --n 1')).to.deep.equal([
-      { id: message.id, kind: 'completed', value: 5, reason: null, replacedBy: null },
+      { id: message.id, kind: 'completed', value: 5, reason: null, replacedBy: null, number: 3, name: null, key: null },
     ]);
     expect(await runForResult(context(), 'events jobs --wait 10ms')).to.deep.equal([]);
   });
@@ -85,7 +85,7 @@ describe('the commands events and result', function () {
       program.process.kill('SIGINT');
       expect([await program.ended, program.stdout, program.stderr]).to.deep.equal([
         130,
-        `{"id":${message.id},"kind":"completed","value":"done","reason":null,"replacedBy":null}\n`,
+        `{"id":${message.id},"kind":"completed","value":"done","reason":null,"replacedBy":null,"number":4,"name":null,"key":null}\n`,
         'following the events of queue jobs\n',
       ]);
     } finally {

@@ -61,7 +61,7 @@ const LIBRARY_CASES: Partial<Record<OperationName, Cases>> = {
         ),
     },
   },
-  'queue.events': {
+  'queue.follow': {
     'events()': {
       prepare: retainEvents,
       run: (context) => drain(queueOf(context).events({ onError: context.onError })),

@@ -499,7 +499,7 @@ class SeedRun {
    * Waits until the nodes have a leader and equal applied indexes in each Raft group, and then compares their states.
    * @throws InvariantViolation
    */
-  async #checkConvergence(nodes: () => readonly string[], description: string): Promise<void> {
+  async #checkConvergence(nodes: () => readonly string[], description: string, wasRestarted = false): Promise<void> {
     const cluster = this.#cluster;
     for (const group of cluster.groups) {
       const members = () => cluster.groupMembers(group).filter((id) => nodes().includes(id));
@@ -519,7 +519,9 @@ class SeedRun {
         // The nodes in `corrupt` have a corrupt row that they have not read yet. A restart makes them detect it.
         for (const id of corrupt) cluster.kill(id);
         cluster.start(...corrupt);
-        await this.#checkConvergence(nodes, description);
+        // Startup skips paged tables, whose rows only a comparison reads.
+        if (wasRestarted) await this.#compareReplicas(group);
+        await this.#checkConvergence(nodes, description, true);
         return;
       }
       if (new Set(fingerprints.values()).size !== 1)
@@ -527,6 +529,20 @@ class SeedRun {
           `replicas of ${group} on ${[...fingerprints.keys()].join()} applied the same entries but have different states`,
         );
     }
+  }
+
+  /** Only the reads matter, so a comparison that fails is left to the caller's next attempt. */
+  async #compareReplicas(group: string): Promise<void> {
+    const cluster = this.#cluster;
+    await cluster.advance(STABLE_TERM_MS);
+    const rawClient = await new RawClient(cluster, await waitForLeader(cluster, group)).waitUntilConnected();
+    await rawClient.request({
+      kind: 'admin',
+      correlation: 1,
+      deadline_ms: 10_000,
+      word: 'compare',
+      argument: { group },
+    });
   }
 
   /** Returns the state hash of a node's replica, or null if the replica has corrupt rows. */

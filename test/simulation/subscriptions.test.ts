@@ -132,7 +132,7 @@ describe('subscriptions', () => {
       await cluster.advance(1000);
       cluster.processOf('subscriber').resume();
       await waitUntil(() => events.length > 0);
-      expect(events).to.deep.equal([{ kind: 'missed', count: 3 }]);
+      expect(events).to.deep.equal([{ kind: 'missed', count: 3, number: 3 }]);
     });
 
     it('are not served by a partitioned leader, which ends them when it steps down', async () => {

@@ -1,6 +1,6 @@
 /** Implements `defineQueue()`, and the maps of handlers that `work()` accepts. */
 import { checkFunction, checkName, describeValue, throwInvalid } from '../session/arguments.js';
-import type { JobTypes, QueueDefinition, TypedQueue } from './typed-queue.js';
+import type { JobType, JobTypes, QueueDefinition, TypedQueue } from './typed-queue.js';
 import type { Handler, Queue } from './types.js';
 
 /**
@@ -8,7 +8,7 @@ import type { Handler, Queue } from './types.js';
  * connection, so producers and workers can import it from one module. The types are not checked at run time.
  * @throws ConcordError INVALID if `name` is not a valid queue name
  */
-export function defineQueue<Jobs extends JobTypes<Jobs> = Record<string, { body: unknown; result: unknown }>>(
+export function defineQueue<Jobs extends JobTypes<Jobs> = Record<string, Required<JobType>>>(
   name: string,
 ): QueueDefinition<Jobs> {
   checkName('the queue name', name);

@@ -28,7 +28,7 @@ export type JobTypes<Jobs> = { readonly [Name in keyof Jobs]: JobType };
 
 /** The result type of a `JobType`, or of a union of them. */
 // biome-ignore lint/suspicious/noConfusingVoidType: a handler without a return statement returns void.
-export type JobResultOf<Type> = Type extends { readonly result: infer Result } ? Result : void;
+export type JobResultOf<Type> = Type extends Record<'result', infer Result> ? Result : void;
 
 /** A handler for each job name of a queue. */
 export type JobHandlers<Jobs extends JobTypes<Jobs>> = {
@@ -36,7 +36,7 @@ export type JobHandlers<Jobs extends JobTypes<Jobs>> = {
 };
 
 /** The result of producing a job. Its type remembers the job's name, so that `awaitResult()` knows the result type. */
-export type NamedProduceResult<Name> = ProduceResult & { readonly [JOB_NAME]?: Name };
+export type NamedProduceResult<Name> = ProduceResult & Partial<Record<typeof JOB_NAME, Name>>;
 
 /** A queue whose job names, bodies and results are checked against its definition. */
 export interface TypedQueue<Jobs extends JobTypes<Jobs>>

@@ -97,7 +97,7 @@ export const JOB_ADMIN_SERVICE = {
   limits,
   metrics: {
     queue_completed_jobs: limitedGauge(
-      '',
+      'jobs',
       ['group'],
       'Completed jobs that the shard retains. At the limit, the oldest are dropped.',
     ),

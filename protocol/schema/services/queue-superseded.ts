@@ -112,7 +112,7 @@ export const SUPERSEDED_OPERATIONS = {
   'queue.listen': command(102, {
     lasting: ['wait'],
     since: 3,
-    supersededBy: 'queue.events',
+    supersededBy: 'queue.follow',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_READ_ACCESS,
     argument: tuple(orNull(identifier('number', u53)), maxCount, wait_ms),

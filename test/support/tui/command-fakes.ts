@@ -45,6 +45,9 @@ export interface RecordedRequest {
 /** Responses by operation or admin request name: a value, an error, or a function of the request. */
 export type PresetResponses = Record<string, unknown>;
 
+/** Without a preset response, these are rejected as by release 0.3.0, so the library sends the simpler older reads. */
+const TRANSLATED_READS = ['queue.counts', 'queue.jobs', 'queue.lookup'];
+
 /** A fake cluster client with the nodes n1, n2 and n3. */
 export class FakeCluster implements Cluster {
   readonly clientId = 'test';
@@ -187,6 +190,8 @@ export class FakeCluster implements Cluster {
   }
 
   async #respond(request: RecordedRequest, group: string): Promise<Receipt> {
+    if (TRANSLATED_READS.includes(request.name) && !(request.name in this.#responses))
+      throw new ConcordError('UNKNOWN_COMMAND');
     this.requests.push(request);
     const response = this.#responses[request.name];
     const value: unknown = typeof response === 'function' ? await response(request) : response;

@@ -43,7 +43,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
   'Job results and events': ['result', 'events'],
   Schedules: ['schedule', 'schedules', 'unschedule'],
   Flows: ['flow', 'children'],
-  'Job state and logs': ['job-update', 'job-log'],
+  'Job state and limits': ['job-update', 'job-log', 'queue-partition'],
   'Locks and semaphores': [
     'acquire',
     'try',

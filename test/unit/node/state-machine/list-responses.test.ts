@@ -2,8 +2,9 @@
  * Tests that every list response fits the limits of the codec and of a frame, even with the longest names and values.
  */
 import { expect } from 'chai';
-import { encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
+import { encodeTickEntry, encodeTimestampEntry } from '../../../../node/engine/log-entries.js';
 import { PAGE_BYTES_MAX, PAGE_ITEMS_MAX } from '../../../../node/engine/paging.js';
+import { RULES_V5 } from '../../../../node/engine/rules.js';
 import type { ClusterMember } from '../../../../node/services/cluster/members.js';
 import { MemberTable } from '../../../../node/services/cluster/members.js';
 import { createCoordinationMachine, createShardMachine } from '../../../../node/state-machine/create-machines.js';
@@ -19,6 +20,7 @@ import {
   type OperationName,
   type ResultOf,
 } from '../../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { stubConnection } from '../../../support/protocol/stub-connection.js';
 import { TestReplica } from '../../../support/services/test-replica.js';
 import { patch, stub } from '../../../support/stub.js';
@@ -41,6 +43,9 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'schedule.list',
   'queue.get',
   'queue.completed',
+  'queue.follow',
+  'queue.lookup',
+  'queue.jobs',
   'queue.state',
   'queue.logs',
   'lock.find',
@@ -172,6 +177,29 @@ describe('size of list responses', () => {
       {},
     );
     expect(stacks.filter(({ length }) => length === 2000)).to.have.length(400);
+  });
+
+  it('pages jobs and job events with long keys', () => {
+    const group = new SingleSessionGroup(createShardMachine('s0'));
+    group.machine.applyEntry(encodeTickEntry(), { index: ++group.index, term: 1, time: 0, version: RULES_V5 });
+    group.apply(encodeTimestampEntry(1, false));
+    group.runCommand('queue.configure', [Object.entries({ keep_ms: 60_000, lifecycle_events: true })] as never);
+    for (let i = 0; i < 1000; i++)
+      group.runCommand('queue.add', [
+        [[MESSAGE_BODY, Object.entries({ name: LONG_NAME, key: `${LONG_NAME}${i}` })]],
+      ] as never);
+    const jobs = group.query('queue.jobs', [['most', 1000]]) as ResultOf<'queue.jobs'>;
+    const events = group.query('queue.follow', [
+      ['after', 0],
+      ['lifecycle', true],
+    ]) as ResultOf<'queue.follow'>;
+    for (const [page, rows] of [
+      [jobs, fromPairs(jobs).jobs],
+      [events, fromPairs(events).events],
+    ] as const) {
+      expect(rows).to.have.length.within(100, 999);
+      expect(encode(page).length).to.be.below(PAGE_BYTES_MAX + 100);
+    }
   });
 
   it('pages schedules with long names', async () => {

@@ -44,6 +44,7 @@ describe('client: queue administration', () => {
       blocked: 0,
       taken: 0,
       dead: 0,
+      completed: 0,
       oldest_ms: 0,
       workers: 0,
     });
@@ -56,6 +57,7 @@ describe('client: queue administration', () => {
       blocked: 0,
       taken: 1,
       dead: 0,
+      completed: 0,
       oldest_ms: 700,
       workers: 1,
     });
@@ -118,6 +120,7 @@ describe('client: queue administration', () => {
       keep_ms: 0,
       rate: 0,
       ...{ rate_period_ms: 1000, group_rate: 0, group_rate_period_ms: 1000 },
+      ...{ keep_completed: 0, keep_completed_ms: 0, keep_dead: 1_000_000, keep_dead_ms: 0, lifecycle_events: false },
       ...{ partition_concurrency: 0, partition_rate: 0, partition_rate_period_ms: 1000 },
     });
     await queue.resume();

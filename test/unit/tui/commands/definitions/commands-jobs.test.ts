@@ -140,7 +140,9 @@ describe('job commands', () => {
     });
 
   it('names the CLI setting if a queue retains no completed jobs', async () => {
-    expect(await shellText('completed q', { 'queue.settings': [] })).to.contain('`queue q set keep=1h`');
+    expect(await shellText('completed q', { 'queue.completed': [[], 0], 'queue.settings': [] })).to.contain(
+      '`queue q set keep=1h`',
+    );
   });
 
   it('names the refused action in read-only mode', async () => {

@@ -328,10 +328,13 @@ describe('CLI queue commands', () => {
     const rates = { rate: 10, ratePeriod: 1000, groupRate: null, groupRatePeriod: 1000 };
     const retries = { backoff: 'exponential', backoffDelay: 1000, backoffMax: 300_000, jitter: 50 };
     const partitions = { partitionConcurrency: null, partitionRate: null, partitionRatePeriod: 1000 };
-    const settings = { ...limits, ...retries, keep: 3_600_000, ...rates, ...partitions };
+    const retention = { keepCompleted: null, keepCompletedFor: null, keepDead: 1_000_000, keepDeadFor: null };
+    const events = { keep: 3_600_000, lifecycleEvents: false };
+    const settings = { ...limits, ...retries, ...events, ...rates, ...partitions, ...retention };
     expect(await runForResult(createCommandContext(cluster), 'queue jobs')).to.deep.equal({
       queue: 'jobs',
       ...counts,
+      completed: 0,
       group: 's0',
       settings,
       ...{ rate: '10/1s', groupRate: null, pausedFor: 4000, limitedFor: null },
