@@ -11,7 +11,7 @@ import type { Backlog, MessageLocation } from '../../messages/backlog.js';
 import { parseBacklogName } from '../../messages/message-queue.js';
 import { type FinishedJob, type FinishedState, NEWEST, OLDEST } from '../retention/finished-lists.js';
 import { rejectNoCompletedJobs } from './job-errors.js';
-import { getJob, type JobRow } from './job-queries.js';
+import { endsWithOmittedBody, getJob, type JobRow } from './job-queries.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import { ALL_STATES_MASK, loadedBytesOf, RESPONSE_BYTES_MAX } from './queries.js';
 import { STATE_MASKS } from './state-names.js';
@@ -57,7 +57,8 @@ export function listJobs(lifecycle: MessageLifecycle, queue: string, selection: 
   for (const candidate of candidates) {
     const isWanted = candidate.isSelected && offset === 0;
     if (isWanted && candidate.location) bytes += loadedBytesOf(candidate.location, now);
-    const isLast = page.isFull || cost >= EXAMINED_MESSAGES_MAX || (page.rows.length > 0 && bytes > RESPONSE_BYTES_MAX);
+    const hasReadEnough = (page.rows.length > 0 && bytes > RESPONSE_BYTES_MAX) || endsWithOmittedBody(page.rows);
+    const isLast = page.isFull || cost >= EXAMINED_MESSAGES_MAX || hasReadEnough;
     if (isLast || (isWanted && !page.add(getJob(lifecycle, queue, candidate.id, now, brief) as JobRow)))
       return result(encode(toPairs({ jobs: page.rows, cursor, offset })));
     if (candidate.isSelected && !isWanted) offset--;

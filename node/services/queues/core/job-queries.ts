@@ -107,6 +107,12 @@ export function toCompletedJobRow(lifecycle: MessageLifecycle, queue: string, id
   ];
 }
 
+/** True if a listing must end its page. A completed job is read with its body, even if that is too large for the row. */
+export function endsWithOmittedBody(rows: readonly JobRow[]): boolean {
+  const [, , body] = rows.at(-1) ?? [];
+  return body === null;
+}
+
 function lastErrorOf(lifecycle: MessageLifecycle, queue: string, id: number, { date, wall }: Instant): JobRow[4] {
   const failure = lifecycle.deadLetterReasons.failureOf(queue, id);
   if (failure === undefined) return null;

@@ -7,6 +7,7 @@ import { numberRow, plainRow, type RowCodec } from '../../../engine/tables/store
 import type { RowObserver, Table } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import { NEAR_LIMIT_RATIO } from './limits.js';
 
 const JOB_KEY = tupleKey('string', 'number');
 type JobKey = TupleKey<readonly ['string', 'number']>;
@@ -27,6 +28,12 @@ interface JobTableOptions {
   readonly outlivesJob?: boolean;
 }
 
+interface JobRowOwner {
+  /** True while rows of deleted jobs wait for a later log entry to delete them. */
+  readonly hasDiscarded?: boolean;
+  delete(queue: string, id: number): void;
+}
+
 export const NUMBER_ROW_BYTES = 8;
 export const JOB_NUMBER_ROW: JobRowCodec<number> = { ...numberRow, sizeOf: () => NUMBER_ROW_BYTES };
 
@@ -41,7 +48,7 @@ export class JobTables {
   /** The total size of all rows. */
   bytes = 0;
   readonly #tables: Tables;
-  readonly #deletedWithJob: Pick<JobTable<unknown>, 'delete'>[] = [];
+  readonly #deletedWithJob: JobRowOwner[] = [];
   readonly #rowCountByQueue = new Map<string, number>();
 
   constructor(tables: Tables, bytes_max: number) {
@@ -65,7 +72,7 @@ export class JobTables {
   }
 
   /** Has `store.delete` called whenever the rows of a job are deleted. */
-  deleteWithJob(store: Pick<JobTable<unknown>, 'delete'>): void {
+  deleteWithJob(store: JobRowOwner): void {
     this.#deletedWithJob.push(store);
   }
 
@@ -75,6 +82,11 @@ export class JobTables {
 
   hasCapacity(bytes: number): boolean {
     return this.bytes + bytes <= this.bytes_max;
+  }
+
+  /** False while rows wait for their deletion, because those must not cause further retained jobs to be dropped. */
+  isNearLimit(): boolean {
+    return this.bytes > NEAR_LIMIT_RATIO * this.bytes_max && !this.#deletedWithJob.some((store) => store.hasDiscarded);
   }
 
   deleteJob(queue: string, id: number): void {

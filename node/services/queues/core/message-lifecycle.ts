@@ -286,6 +286,8 @@ export class MessageLifecycle extends QueueStores {
   complete(queue: string, location: MessageLocation, jobResult: Buffer | null, at: Instant, isAcked = true): void {
     const { id } = location;
     const { latencies } = this.counts;
+    // A late acknowledgement can complete a dead letter, and a job must be in only one list of finished jobs.
+    if (location.page.stateAt(location.slot) === STATES.dead) this.retention.remove(queue, id);
     const isRetained = this.#recordCompletion(queue, location, jobResult, isAcked, at);
     this.lifecycleEvents.onFinished(queue);
     if (location.page.stateAt(location.slot) === STATES.taken)
@@ -304,6 +306,7 @@ export class MessageLifecycle extends QueueStores {
       if (location.page.stateAt(location.slot) === STATES.taken) this.inFlightRemovals.record(queue);
     }
     this.#reportEnd(queue, location.id);
+    if (location.page.stateAt(location.slot) === STATES.dead) this.retention.remove(queue, location.id);
     this.#delete(queue, location, rulesVersion >= RULES_V4 && this.#holdGroup(queue, location));
     this.features.onDeleted(queue, location.id, at);
   }
@@ -445,7 +448,6 @@ export class MessageLifecycle extends QueueStores {
     const { id } = location;
     const { bits, holder } = location.page.recordAt(location.slot);
     this.deadLetterReasons.onJobDeleted(queue, id, bits);
-    if (stateOf(bits) === STATES.dead) this.retention.remove(queue, id);
     if (stateOf(bits) === STATES.delayed && holder > 0) this.recurringDedupIds.removeForMessage(queue, id);
     this.counts.latencies.stopTiming(queue, id, this.messages.time);
     this.quarantine.remove(queue, id);

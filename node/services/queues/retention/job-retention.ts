@@ -16,7 +16,7 @@ import type { MessageLocation } from '../../messages/backlog.js';
 import { EntryBudget, TIMERS_PER_ENTRY_MAX } from '../core/entry-budget.js';
 import type { AddOptions, JobFeature, JobFeatures, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
 import { type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
-import { NEAR_LIMIT_RATIO, type QueueLimits } from '../core/limits.js';
+import type { QueueLimits } from '../core/limits.js';
 import {
   CLASS_KEY_ELEMENTS,
   classOf,
@@ -213,7 +213,7 @@ export class JobRetention implements JobFeature {
       size > limits.completed_jobs_max ||
       bytes > limits.completed_bytes_max ||
       this.lists.queuesWith('completed').size > limits.queues_max ||
-      jobTables.bytes > NEAR_LIMIT_RATIO * jobTables.bytes_max ||
+      jobTables.isNearLimit() ||
       features.isNearLimit()
     );
   }

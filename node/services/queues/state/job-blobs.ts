@@ -42,7 +42,7 @@ export class JobBlobs {
       since: TABLE_OPTIONS.since,
       bytesOf: ([queue]) => queue.length,
     });
-    jobTables.deleteWithJob({ delete: (queue, id) => this.#discard(queue, id) });
+    jobTables.deleteWithJob(this);
   }
 
   get hasDiscarded(): boolean {
@@ -85,7 +85,8 @@ export class JobBlobs {
     }
   }
 
-  #discard(queue: string, id: number): void {
+  /** Deletes the value of a job that is gone. A large value stays until `deleteDiscarded`. */
+  delete(queue: string, id: number): void {
     const head = this.#heads.get(queue, id);
     if (head === undefined) return;
     if (typeof head === 'number') this.#discarded.put([queue, id], head, true);

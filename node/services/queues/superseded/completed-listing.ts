@@ -5,7 +5,7 @@ import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, result } from '../../../engine/service.js';
-import { getJob, type JobRow, toCompletedJobRow } from '../core/job-queries.js';
+import { endsWithOmittedBody, getJob, type JobRow, toCompletedJobRow } from '../core/job-queries.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { rejectNotRetained } from '../events/events.js';
 import { NEWEST, OLDEST } from '../retention/finished-lists.js';
@@ -30,7 +30,8 @@ export function listCompletedJobs(
   if (now.rulesVersion < RULES_V5) return listFromEvents(lifecycle, queue, afterId, cursor, page);
   const first = afterId === 0 ? lists.idAt(queue, 'completed', NEWEST) : lists.neighbourOf(queue, afterId, OLDEST);
   let id = cursor === 0 ? first : Math.max(0, cursor - ID_CURSOR_OFFSET);
-  while (retention.isCompleted(queue, id) && !page.isFull && page.add(getJob(lifecycle, queue, id, now) as JobRow))
+  const canContinue = () => !page.isFull && !endsWithOmittedBody(page.rows);
+  while (retention.isCompleted(queue, id) && canContinue() && page.add(getJob(lifecycle, queue, id, now) as JobRow))
     id = lists.neighbourOf(queue, id, OLDEST);
   return result(encode([page.rows, retention.isCompleted(queue, id) ? ID_CURSOR_OFFSET + id : 0]));
 }

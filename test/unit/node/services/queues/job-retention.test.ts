@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { RULES_V4, RULES_V5 } from '../../../../../node/engine/rules.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
-import { fromPairs } from '../../../../../protocol/schema/primitives/named-values.js';
+import { fromPairs, toPairs } from '../../../../../protocol/schema/primitives/named-values.js';
 import { createKeyedShard } from '../../../../support/services/keyed-shard.js';
 import { PRODUCER, WORKER_A } from '../../../../support/services/queue-shard-fixture.js';
 
@@ -64,6 +64,29 @@ describe('the retention of completed jobs', () => {
       const ids = [1, 2, 3, 4, 5].map((i) => shard.complete({ key: `${i}`.repeat(100) }, 'x'.repeat(100)));
       expect(completedIds(shard)).to.deep.equal(ids.slice(3));
     });
+
+  it('drops only as many jobs with a large saved state as the limit of job data requires', () => {
+    const shard = createKeyedShard({ keep_completed: 100 }, { job_data_bytes_max: 100_000 });
+    const ids = repeat(9, () => {
+      const [id] = shard.add();
+      shard.send('queue.update', toPairs({ id, state: [['a', encode('x'.repeat(10_000))]] }));
+      shard.ack(WORKER_A, ...shard.take());
+      return id;
+    });
+    finishDueWork(shard);
+    expect(completedIds(shard)).to.deep.equal(ids.slice(1));
+  });
+
+  it('retains a dead letter that its worker acknowledges late as a completed job only', () => {
+    const shard = createKeyedShard({ keep_completed: 2, max_deliver: 1, visibility_ms: 1000 });
+    const [dead, completed] = [shard.kill(), shard.complete()];
+    shard.add({ key: 'k' });
+    const [id, delivery] = shard.take();
+    shard.replica.advance(1000);
+    expect(deadIds(shard)).to.deep.equal([dead, id]);
+    shard.ack(WORKER_A, id, delivery);
+    expect([deadIds(shard), completedIds(shard), shard.idOfKey('k')]).to.deep.equal([[dead], [completed, id], id]);
+  });
 
   it('retains a body of the maximum size', () => {
     const shard = createKeyedShard({ keep_completed: 1 });
@@ -141,6 +164,17 @@ describe('a retry of a completed job', () => {
     expect(shard.take()[0]).to.equal(id);
   });
 
+  it('waits for the concurrency limit of its partition', () => {
+    const shard = createKeyedShard({ keep_completed: 5, partition_concurrency: 1 });
+    const id = shard.complete({ partition: 'p' });
+    shard.add({ partition: 'p' });
+    const running = shard.take();
+    shard.send('queue.rerun', [['id', id]]);
+    expect([shard.consume(WORKER_A), shard.list({ state: 'ready' })]).to.deep.equal([[], [id]]);
+    shard.ack(WORKER_A, ...running);
+    expect(shard.take()).to.deep.equal([id, 2]);
+  });
+
   it('changes nothing if the queue is full', () => {
     const shard = createKeyedShard({ keep_completed: 5 }, { messages_max: 1 });
     const id = shard.complete();
@@ -164,6 +198,18 @@ describe('the retention of dead letters', () => {
     shard.ask(WORKER_A, 'queue.reject', [...shard.take(), '']);
     const third = shard.kill();
     expect([deadIds(shard), shard.stateOf(second as number)]).to.deep.equal([[first, third], undefined]);
+  });
+
+  it('keeps the position of a dead letter whose priority has changed', () => {
+    const shard = createKeyedShard({ keep_dead: 2 });
+    const [id, second] = repeat(2, () => shard.kill());
+    shard.send('queue.update', toPairs({ id, priority: 9 }));
+    expect([shard.list({ state: 'dead', by_finish: true, priority: 9 }), shard.counts(9).dead]).to.deep.equal([
+      [id],
+      1,
+    ]);
+    const third = shard.kill();
+    expect([deadIds(shard), shard.counts(9).dead]).to.deep.equal([[second, third], 0]);
   });
 
   it('drops a job after its own `keep_dead_ms`, and no other job', () => {
