@@ -33,6 +33,7 @@ import { HEALTH_MUTATIONS } from './definitions/health.js';
 import { JOB_ADMIN_MUTATIONS } from './definitions/job-admin.js';
 import { JOB_INTERACTION_MUTATIONS } from './definitions/job-interactions.js';
 import { JOB_QUEUE_MUTATIONS } from './definitions/job-queues.js';
+import { KEYED_JOB_MUTATIONS } from './definitions/keyed-jobs.js';
 import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
 import { PARTITION_MUTATIONS } from './definitions/partitions.js';
@@ -80,6 +81,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...PARTITION_MUTATIONS,
   ...RETRY_MUTATIONS,
   ...UNIQUE_JOB_MUTATIONS,
+  ...KEYED_JOB_MUTATIONS,
   ...STEP_MUTATIONS,
   ...FILE_MUTATIONS,
   ...HEALTH_MUTATIONS,

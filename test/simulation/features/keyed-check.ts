@@ -4,6 +4,7 @@ import type { GroupMachine } from '../../../node/state-machine/group-machine.js'
 import type { JobEvent, LifecycleEvent } from '../../../protocol/client/types.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
+import { ACK_STATUS } from '../../../protocol/schema/services/queue-model.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { type CompletedCommand, type LogPoint, readMachine } from './command-replay.js';
 
@@ -48,6 +49,14 @@ export class KeyedJobChecker {
       this.#recordCoverage(`duplicate of a ${holder?.state === 'completed' ? 'completed' : 'queued'} job`);
     }
     const isRemoving = commands.some(({ operation }) => /clean|clear|rerun/.test(operation));
+    for (const { operation, argument, result } of commands) {
+      if (operation !== 'queue.finish' || isRemoving || result[0] === ACK_STATUS.stale) continue;
+      const acked = before.find(({ id }) => id === argument[0]);
+      if (acked === undefined || acked.hasOwnRetention || acked.state === 'completed') continue;
+      if (jobs.find(({ id }) => id === acked.id)?.state !== 'completed')
+        violate(`job ${acked.id} was acknowledged, but is not retained`);
+      this.#recordCoverage(`acknowledgement of a ${acked.state} job`);
+    }
     for (const state of ['completed', 'dead'] as const) {
       const select = (list: readonly ListedJob[]) => list.filter((job) => job.state === state && !job.hasOwnRetention);
       const limit = KEYED_RETENTION[`keep_${state}`];

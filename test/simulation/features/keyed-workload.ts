@@ -8,6 +8,7 @@ import { checkEventStream, KEYED_RETENTION, KeyedJobChecker } from './keyed-chec
 
 const QUEUE_NAME = 'keyed';
 const KEY_COUNT = 12;
+const VISIBILITY_MS = 2000;
 const ALLOWED = { allowed: ['NOT_FOUND', 'WRONG_STATE'] };
 
 export class KeyedJobWorkload implements ClientWorkload {
@@ -30,7 +31,7 @@ export class KeyedJobWorkload implements ClientWorkload {
       keep_ms: 3_600_000,
       lifecycle_events: true,
       max_deliver: 2,
-      visibility_ms: 2000,
+      visibility_ms: VISIBILITY_MS,
     };
     await client.queue(QUEUE_NAME).settings(settings);
   }
@@ -66,7 +67,7 @@ export class KeyedJobWorkload implements ClientWorkload {
     const own = dice.pick([
       {},
       {},
-      {},
+      { max_deliver: 1 },
       { keep_completed: 0, keep_dead: 0 },
       { keep_completed_ms: 500, keep_dead_ms: 500 },
     ]);
@@ -93,6 +94,8 @@ export class KeyedJobWorkload implements ClientWorkload {
     const context = this.#context;
     const { value: [message] = [] } = await context.call(client, 'consume', (options) => queue.consume(options));
     if (message === undefined) return undefined;
+    // The job is then settled after it was requeued or became a dead letter.
+    if (context.dice.happens(0.15)) await context.sleep(VISIBILITY_MS + 100, client);
     const isAcked = context.dice.happens(0.7);
     const settle = (options: object) =>
       isAcked ? message.ack({ ...options, result: 1 }) : message.reject('no', options);

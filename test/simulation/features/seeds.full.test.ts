@@ -172,6 +172,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'duplicate of a queued job',
       'duplicate of a completed job',
       'retried job with a key',
+      'acknowledgement of a dead job',
       'completed job that retention dropped',
       'dead job that retention dropped',
       'reverse listing with an offset',
