@@ -118,7 +118,6 @@ export class FinishedLists {
   }
 
   add(queue: string, id: number, job: FinishedJob, end: ListEnd): void {
-    const { state, countCode, age_ms, sequence, finishedAt, priority } = job;
     const links = [0, 0, 0, 0];
     this.#changeLists(queue, job, 1, (ends, offset) => {
       const neighbour = ends[end] as number;
@@ -127,7 +126,7 @@ export class FinishedLists {
       this.#setLink(queue, neighbour, offset + end, id);
       return ends.with(end, id);
     });
-    this.#jobs.put([queue, id], { state, countCode, age_ms, sequence, finishedAt, priority, links }, true);
+    this.#jobs.put([queue, id], withLinks(job, links), true);
   }
 
   /** Returns the removed job, or undefined if it is in no list. */
@@ -170,8 +169,14 @@ export class FinishedLists {
   #setLink(queue: string, id: number, position: number, neighbour: number): void {
     const key: JobKey = [queue, id];
     const job = this.#jobs.get(key) as LinkedJob;
-    this.#jobs.put(key, { ...job, links: job.links.with(position, neighbour) });
+    this.#jobs.put(key, withLinks(job, job.links.with(position, neighbour)));
   }
+}
+
+/** Names each field, because a spread is several times slower, and each completion relinks four times. */
+function withLinks(job: FinishedJob, links: readonly number[]): LinkedJob {
+  const { state, countCode, age_ms, sequence, finishedAt, priority } = job;
+  return { state, countCode, age_ms, sequence, finishedAt, priority, links };
 }
 
 export function classOf(queue: string, { state, countCode, age_ms }: FinishedJob): RetentionClass {
