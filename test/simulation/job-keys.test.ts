@@ -35,6 +35,51 @@ describe('jobs with keys and retention', () => {
   });
   after(() => cluster.closeWorkers());
 
+  it('continues a listing of completed jobs after a job that has left it', async () => {
+    await run(jobs.settings({ keep_completed: 10 }));
+    await run(jobs.produceMany([1, 2, 3, 4, 5]));
+    for (let i = 0; i < 5; i++) await run((await consume()).ack());
+    const bodies: unknown[] = [];
+    for (let page = await run(jobs.completed({ n: 2 })); page.length > 0; ) {
+      for (const job of page) await run(jobs.cancel(job, { completed: true }));
+      bodies.push(...page.map(({ body }) => body));
+      page = await run(jobs.completed({ n: 2, after: JSON.parse(JSON.stringify(page.at(-1))) }));
+    }
+    expect(bodies).to.deep.equal([5, 4, 3, 2, 1]);
+  });
+
+  it('returns the results of more concurrent waits than subscriptions, without events', async () => {
+    await run(jobs.settings({ keep_completed: 2000 }));
+    const produced = await run(Promise.all(Array.from({ length: 1030 }, (_, i) => jobs.produce(i))));
+    const results = Promise.all(produced.map((job) => jobs.awaitResult(job)));
+    await cluster.advance(1000);
+    jobs.work(async (body) => body, { ...QUIET, concurrency: 100 });
+    expect((await run(results)).at(-1)).to.equal(1029);
+  });
+
+  it('rejects a reference to a job of another queue', async () => {
+    const flow = await run(
+      client.flow({ queue: nameOf('jobs'), body: 1, children: [{ queue: nameOf('other'), body: 2 }] }),
+    );
+    expect(await run(jobs.cancel(flow.children[0] ?? 0).catch(({ code }) => code))).to.equal('INVALID');
+    expect(await run(jobs.get(flow))).to.include({ body: 1 });
+  });
+
+  it('rejects the used receipt of a completed job that was retried', async () => {
+    await run(jobs.settings({ keep_completed: 10 }));
+    await run(jobs.produce(1));
+    const message = await consume();
+    await run(message.ack());
+    await run(jobs.retry(message.id, { completed: true }));
+    expect(await run(message.ack().catch(({ code }) => code))).to.equal('STALE_RECEIPT');
+    await run((await consume()).ack());
+    expect(await run(jobs.get(message.id))).to.include({ state: 'completed', deliveries: 2 });
+  });
+
+  it('rejects a pause of one partition, which would pause all of them', async () => {
+    expect(await run(jobs.pause({ partition: 'a' } as object).catch(({ code }) => code))).to.equal('INVALID');
+  });
+
   it('accepts a key in each call that takes an id', async () => {
     const job = { key: '17' };
     await run(jobs.settings({ keep_ms: HOUR_MS }));

@@ -10,7 +10,7 @@ import { checkDuration, checkOptions, describeValue, throwInvalid } from '../ses
 import type { Compatibility } from '../session/compatibility.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
-import { checkAfter, checkFlag, checkMessageId, parseListingOptions } from './arguments.js';
+import { checkAfter, checkFlag, checkInteger, checkMessageId, parseListingOptions } from './arguments.js';
 import { FlowAdmin } from './flow-admin.js';
 import { JobResolver } from './job-references.js';
 import type {
@@ -89,7 +89,7 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
   readonly completed = async (rawOptions?: CompletedOptions): Promise<CompletedJob<Job, Result>[]> => {
     const { after, ...listing } = checkOptions(QUEUE_OPTION_NAMES.completed.check(rawOptions));
     const [selection, options] = parseListingOptions(listing);
-    const cursor = after === undefined || after === null ? undefined : [checkMessageId(checkAfter(after).id)];
+    const cursor = after === undefined || after === null ? undefined : cursorAfter(checkAfter(after));
     const rows = await this.#inspector().jobs({ ...selection, state: 'completed', cursor }, options);
     return rows.map((row) => decodeJob(row) as CompletedJob<Job, Result>);
   };
@@ -124,6 +124,12 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
   }
 }
 
+/** With its position, a listing can continue after a job that is no longer retained. */
+function cursorAfter({ id, position }: NonNullable<CompletedOptions['after']>): number[] {
+  if (position === undefined || position === null) return [checkMessageId(id)];
+  return [checkMessageId(id), checkInteger('`position`', position, 0, Number.MAX_SAFE_INTEGER), position];
+}
+
 export function decodeJob<Job, Result>(row: JobRow): JobInfo<Job, Result> {
   const [
     id,
@@ -139,7 +145,7 @@ export function decodeJob<Job, Result>(row: JobRow): JobInfo<Job, Result> {
   const [reason = '', stack = '', failed = null] = error ?? [];
   const [created, started, finished] = times;
   const { value, ...resultError } = decodeResult(result);
-  const { name = null, key = null, ...otherAttributes } = Object.fromEntries(attributes.map(decodeAttribute));
+  const { name = null, key = null, position, ...otherAttributes } = Object.fromEntries(attributes.map(decodeAttribute));
   // The cast is unchecked, because the application declares the types of bodies and results.
   return {
     id,
@@ -160,6 +166,7 @@ export function decodeJob<Job, Result>(row: JobRow): JobInfo<Job, Result> {
     started_at: toDate(started),
     finished_at: toDate(finished),
     attributes: otherAttributes,
+    ...(position !== undefined && { position }),
   } as JobInfo<Job, Result>;
 }
 

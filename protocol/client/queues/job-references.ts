@@ -3,6 +3,7 @@ import { ConcordError } from '../../errors.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
+import { queueOrDefault } from '../../schema/services/queue-model.js';
 import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
@@ -31,7 +32,7 @@ export class JobResolver {
     options: O,
     call: (id: number, options: O) => Promise<T>,
   ): Promise<T> {
-    const lookup = parseReference(job);
+    const lookup = parseReference(job, this.#destination().name);
     if (typeof lookup === 'number') return await call(lookup, options);
     const remainingOptions = this.#compatibility.startDeadline(options);
     let missing: { readonly id: number; readonly error: unknown } | undefined;
@@ -71,10 +72,15 @@ export class JobResolver {
 }
 
 /** Returns the job's id, or the argument that looks it up. @throws ConcordError INVALID */
-function parseReference(job: JobReference): number | Lookup {
+function parseReference(job: JobReference, queue: string): number | Lookup {
   if (typeof job === 'string')
     throwInvalid(`the job id must be a number, got ${describeValue(job)}: to select a job by its key, pass { key }`);
   if (typeof job !== 'object' || job === null) return checkMessageId(job);
+  // The jobs of a flow and the children of a parent name their queues, and ids repeat in every queue.
+  if ('queue' in job && typeof job.queue === 'string' && job.queue !== queueOrDefault(queue))
+    throwInvalid(
+      `the job belongs to queue ${job.queue}, not to ${queueOrDefault(queue)}: call the method on that queue`,
+    );
   const { id, key, unique, group } = job as { id?: number; key?: string; unique?: string; group?: string | null };
   if (id !== undefined) return checkMessageId(id);
   if ((key === undefined) === (unique === undefined))

@@ -19,6 +19,8 @@ import type { EventFields, JobStatus } from './types.js';
  * waiting calls is therefore not limited by `subscriptions_max`.
  */
 const OWN_SUBSCRIPTIONS_MAX = 1024;
+/** In a queue without events, such further calls poll. */
+const POLL_INTERVAL_MS = 1000;
 
 export interface JobEventSource {
   readonly connection: ClusterConnection;
@@ -72,6 +74,9 @@ export async function getJobResult(
       signal,
       watchQueue(source.subscriptionFor(target), id, lookUp, onError),
     );
+    // The lookup has succeeded, so the queue retains the job, although it has no events to share.
+    if (isShared && outcome instanceof ConcordError && outcome.code === 'INVALID')
+      outcome = await waitFor(connection, deadline_ms, signal, pollJob(connection, lookUp));
   }
   if (!(outcome instanceof ConcordError)) return (outcome ?? (await lookUp())).status;
   // The error was created while a frame was read, so its stack does not show the caller.
@@ -154,6 +159,22 @@ function watchQueue(
         (unlisten) => unlisten(),
         () => {},
       );
+  };
+}
+
+function pollJob({ timers }: ClusterConnection, lookUp: () => Promise<JobLookup>): JobWatch {
+  return (settle) => {
+    let isStopped = false;
+    const onLookup = (lookup: JobLookup) => {
+      if (lookup.hasEnded) settle(lookup);
+      else if (!isStopped) timers.set(timer, POLL_INTERVAL_MS);
+    };
+    const timer = new CallbackTimer(() => void lookUp().then(onLookup, settle));
+    timers.set(timer, 0);
+    return () => {
+      isStopped = true;
+      timers.clear(timer);
+    };
   };
 }
 

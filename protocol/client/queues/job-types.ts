@@ -111,6 +111,8 @@ export interface CompletedJob<Job = unknown, Result = unknown> extends JobFields
   readonly result: Result | undefined;
   /** Why the handler's return value could not be stored. Absent if it was stored. */
   readonly resultError?: string;
+  /** The job's place in the order of completion. Only `completed()` returns it, for its option `after`. */
+  readonly position?: number;
 }
 
 /** A job as `queue.get()` returns it. */
@@ -120,9 +122,9 @@ export type JobInfo<Job = unknown, Result = unknown> = UnfinishedJob<Job> | Comp
 export interface CompletedOptions extends ListingOptions {
   /**
    * Returns only jobs that follow this one in the listing's order. Pass the last job of a page to get the next page.
-   * Default: start at the first job.
+   * Without its `position`, the page is empty if that job is no longer retained. Default: start at the first job.
    */
-  readonly after?: Pick<JobFields, 'id'>;
+  readonly after?: Pick<CompletedJob, 'id' | 'position'>;
 }
 
 /** Options of `queue.reschedule()`. */

@@ -184,6 +184,7 @@ const REDRIVE_ALIASES = {
   ...COUNT_ALIASES,
   id: 'retry(id)',
   ids: 'retry(id)',
+  key: 'retry({ key })',
 };
 
 const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS };
@@ -206,7 +207,7 @@ const FLOW_JOB_ALIASES = {
   continueParentOnFailure: "onDead: 'ignore'",
 };
 const GROUP_KEYS: KeysOf<MessageGroupOptions> = { group: true, ...CALL_KEYS };
-const GROUP_ALIASES = { groupId: 'group' };
+const GROUP_ALIASES = { groupId: 'group', partition: 'group, or the partition limits in settings()' };
 const PAUSE_KEYS: KeysOf<PauseOptions> = { for_ms: true, ...GROUP_KEYS };
 const THROTTLE_KEYS: KeysOf<ThrottleOptions> = { pause_ms: true, scope: true, ...CALL_KEYS };
 const pauseAliases = (option: string) =>

@@ -569,7 +569,7 @@ export interface QueueDeletion {
 export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Job, Result>, JobUpdates<Job> {
   /** Returns the number of messages in each state, the age of the oldest ready message and the number of workers. */
   counts(options?: CountsOptions): Promise<JobCounts>;
-  /** Returns messages in delivery order, without delivering or changing them. */
+  /** Returns messages in delivery order, apart from the turns of partitions, without delivering or changing them. */
   peek(options?: PeekOptions): Promise<QueuedMessage<Job>[]>;
   /** Returns messages of the dead-letter queue, each with the reason and stack trace of its last failure. */
   dead(options?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]>;

@@ -82,7 +82,7 @@ export const JOB_EVENT_COMMANDS = {
     returns: '{id, kind, value, reason, replacedBy}',
     failsIf: 'the job has not completed',
     help: 'show the result of a job, or wait for it',
-    details: `Shows the latest event of the job. If the queue retains no event of the job, the result is null and the JSON reply has "found": false. The queue must retain events or the job: enable that with \`queue <queue> set keep=1h\` or \`keep-completed=1000\`.\n${FIELDS_HELP}`,
+    details: `Shows the latest event of the job. If the queue retains no event of the job, the result is null and the JSON reply has "found": false. A key that no job has fails with NOT_FOUND. The queue must retain events or the job: enable that with \`queue <queue> set keep=1h\` or \`keep-completed=1000\`.\n${FIELDS_HELP}`,
     examples: ['result jobs 17', 'result jobs 17 --wait 1m'],
     format: 'record',
     async run({ arguments: { queue, id: givenId }, flags }, call): Promise<CommandOutcome<EventRow | null>> {

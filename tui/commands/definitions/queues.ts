@@ -334,7 +334,7 @@ export const QUEUE_COMMANDS = {
     returns: '[{id, state, body, deliveries, failures, until, reason}]',
     help: 'list the messages in a queue without consuming them',
     details:
-      'Messages are listed in delivery order.\n`name`, `key`: added if a listed job has one.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
+      'Messages are listed in delivery order, apart from the turns of partitions.\n`name`, `key`: added if a listed job has one.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
     examples: ['peek jobs', 'peek jobs 100', 'peek jobs delayed 5'],
     format: 'rows',
     run: ({ arguments: { queue, state, n }, flags }, call) =>

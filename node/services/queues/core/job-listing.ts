@@ -27,6 +27,8 @@ interface Candidate {
   readonly cost: number;
   /** Absent for a completed job. */
   readonly location?: MessageLocation | undefined;
+  /** Present in a listing by finish. */
+  readonly sequence?: number;
 }
 
 const PAGE_JOBS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
@@ -52,6 +54,10 @@ export function listJobs(lifecycle: MessageLifecycle, queue: string, selection: 
       ? finishedCandidates(lifecycle, queue, finishedState, selection)
       : queuedCandidates(lifecycle, queue, selection);
   const page = new ResponsePage<JobRow>(Math.min(Math.max(most, 1), PAGE_JOBS_MAX));
+  const rowOf = ({ id, sequence }: Candidate): JobRow => {
+    const row = getJob(lifecycle, queue, id, now, brief) as JobRow;
+    return state === 'completed' ? (row.with(8, [...row[8], ['position', sequence]]) as never) : row;
+  };
   let { offset = 0, cursor } = selection;
   let [cost, bytes] = [0, 0];
   for (const candidate of candidates) {
@@ -59,7 +65,7 @@ export function listJobs(lifecycle: MessageLifecycle, queue: string, selection: 
     if (isWanted && candidate.location) bytes += loadedBytesOf(candidate.location, now);
     const hasReadEnough = (page.rows.length > 0 && bytes > RESPONSE_BYTES_MAX) || endsWithOmittedBody(page.rows);
     const isLast = page.isFull || cost >= EXAMINED_MESSAGES_MAX || hasReadEnough;
-    if (isLast || (isWanted && !page.add(getJob(lifecycle, queue, candidate.id, now, brief) as JobRow)))
+    if (isLast || (isWanted && !page.add(rowOf(candidate))))
       return result(encode(toPairs({ jobs: page.rows, cursor, offset })));
     if (candidate.isSelected && !isWanted) offset--;
     cost += candidate.cost;
@@ -112,7 +118,8 @@ function* finishedCandidates(
     const location = state === 'dead' ? lifecycle.locate(queue, id) : undefined;
     const jobPriority = location ? parseBacklogName(location.backlog.name).priority : job.priority;
     const isSelected = isNew && (priority ?? jobPriority) === jobPriority;
-    yield { id, isSelected, cursor: [id, job.sequence, isNew ? job.sequence : covered], cost: LINK_COST, location };
+    const { sequence } = job;
+    yield { id, isSelected, cursor: [id, sequence, isNew ? sequence : covered], cost: LINK_COST, location, sequence };
   }
 }
 

@@ -181,6 +181,7 @@ export class MessageLifecycle extends QueueStores {
     const messageQueue = this.messages.getOrCreate(queue);
     // The delivery numbers continue, so that no receipt of the first run is valid for the second.
     const bits = this.deliveryNumbers.restore(queue, id, NEW_MESSAGE_BITS, deliveries);
+    this.completingDeliveries.put(queue, id, deliveries);
     messageQueue.insert(id, body as Buffer, priority, { ...NEW_RECORD, bits });
     this.events.restoreCreation(queue, id, created);
     this.#restart(queue, messageQueue.find(id) as MessageLocation, group, at);

@@ -30,7 +30,7 @@ import type { QueueCapacity } from './capacity.js';
 import type { ShardQueueCounts } from './counts.js';
 import { type BlockReason, JobFeatures } from './job-feature.js';
 import { JobIdentities } from './job-identities.js';
-import { JobTables } from './job-table.js';
+import { JOB_NUMBER_ROW, type JobTable, JobTables } from './job-table.js';
 import type { QueueLimits } from './limits.js';
 import { QueueSettingsStore } from './settings.js';
 
@@ -56,6 +56,8 @@ export abstract class QueueStores {
   readonly partitions: Partitions;
   readonly ids: MessageIds;
   readonly deliveryNumbers: DeliveryNumbers;
+  /** The delivery that completed each job that was retried afterwards. Its receipt is used up. */
+  readonly completingDeliveries: JobTable<number>;
   readonly jobTables: JobTables;
   readonly features: JobFeatures;
   readonly retryPolicies: RetryPolicies;
@@ -100,6 +102,7 @@ export abstract class QueueStores {
     this.settings = new QueueSettingsStore(tables, limits.queues_max, this);
     this.jobTables = new JobTables(tables, limits.job_data_bytes_max);
     this.features = new JobFeatures(this.jobTables);
+    this.completingDeliveries = this.jobTables.open('queues.reruns', JOB_NUMBER_ROW, { since: 6 });
     this.retryPolicies = new RetryPolicies(this.jobTables, this.settings);
     this.uniqueJobs = new UniqueJobs(tables, this);
     this.identities = new JobIdentities(tables, this.jobTables);

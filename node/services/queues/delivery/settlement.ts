@@ -45,7 +45,8 @@ export function checkReceipt(lifecycle: MessageLifecycle, queue: string, id: num
   const { bits } = location.page.recordAt(location.slot);
   const current = lifecycle.deliveryNumbers.lastNumber(queue, id, bits);
   if (delivery === 0 || delivery > current) return { code: ACK_STATUS.unknown, delivery: current };
-  if (delivery < current || stateOf(bits) === STATES.reserved) return { code: ACK_STATUS.stale, delivery: current };
+  const isStale = delivery < current || delivery === lifecycle.completingDeliveries.get(queue, id);
+  if (isStale || stateOf(bits) === STATES.reserved) return { code: ACK_STATUS.stale, delivery: current };
   return { code: stateOf(bits) === STATES.taken ? ACK_STATUS.done : ACK_STATUS.late, delivery, location };
 }
 
