@@ -1,0 +1,170 @@
+/** Presents native jobs and flows in the forms that Bull Board reads. */
+import { inspect, isDeepStrictEqual } from 'node:util';
+import type { JobStatus, QueueJob, QueueJobJson } from '@bull-board/api/typings/app';
+import { ConcordError } from '../../errors.js';
+import type { JobState } from '../../schema/services/job-admin.js';
+import type { ChildJob } from '../queues/child-job.js';
+import type { JobFields } from '../queues/job-types.js';
+import type { Queue } from '../queues/types.js';
+import type { Cluster } from '../types.js';
+import { throwInvalid } from './key-space.js';
+
+export interface BoardQueue {
+  readonly cluster: Cluster;
+  readonly name: string;
+  /** The start of the queue's name on the board. */
+  readonly prefix: string;
+}
+
+/** A job that has completed and is not retained has only some fields, and no state. */
+interface JobSnapshot extends Partial<JobFields> {
+  readonly id: number;
+  readonly state?: JobState | undefined;
+  readonly body?: unknown;
+  readonly result?: unknown;
+  readonly resultError?: string;
+}
+
+/** The part of a flow that Bull Board shows. Its early releases ask for the whole flow. */
+interface FlowWindow {
+  readonly id?: string;
+  readonly depth?: number;
+  readonly maxChildren?: number;
+}
+
+interface FlowNode {
+  readonly job: object;
+  readonly children: FlowNode[];
+}
+
+/** In the order of Bull Board's tabs. */
+export const STATUS_BY_STATE: Readonly<Record<JobState, JobStatus>> = {
+  taken: 'active',
+  ready: 'waiting',
+  blocked: 'waiting-children',
+  completed: 'completed',
+  dead: 'failed',
+  delayed: 'delayed',
+};
+
+/** Bull Board finds the adapter of a parent or child by this name, which must differ from that of a BullMQ queue. */
+export function qualifyQueueName({ prefix, name }: BoardQueue): string {
+  return `concord-native:${prefix}${name}`;
+}
+
+export class BoardJob implements QueueJob {
+  // Bull Board's flow view reads these four fields, although `QueueJob` declares only `opts.delay`.
+  readonly id: string;
+  readonly queueName: string;
+  readonly queueQualifiedName: string;
+  readonly opts: QueueJob['opts'] & { readonly parent?: { readonly id: string; readonly queue: string } };
+  readonly #queue: Queue;
+  readonly #job: JobSnapshot;
+
+  constructor(source: BoardQueue, job: JobSnapshot) {
+    const parent = job.attributes?.['parent'] as Pick<ChildJob, 'id' | 'queue'> | undefined;
+    this.id = String(job.id);
+    this.queueName = source.prefix + source.name;
+    this.queueQualifiedName = qualifyQueueName(source);
+    this.opts = parent
+      ? { parent: { id: String(parent.id), queue: qualifyQueueName({ ...source, name: parent.queue }) } }
+      : {};
+    this.#queue = source.cluster.queue(source.name);
+    this.#job = job;
+  }
+
+  async getState(): Promise<JobStatus> {
+    return STATUS_BY_STATE[this.#job.state ?? 'completed'];
+  }
+
+  toJSON(): QueueJobJson {
+    const { state, name, key, priority, group, error, resultError, attributes, ...job } = this.#job;
+    const timestamp = job.created_at?.getTime() ?? 0;
+    return {
+      id: this.id,
+      name: name ?? '',
+      data: toJson(job.body),
+      returnvalue: toJson(job.result),
+      progress: toJson(job.progress ?? 0) as QueueJobJson['progress'],
+      opts: toJson({ jobId: key ?? undefined, priority, group: group ?? undefined, resultError, ...attributes }),
+      attemptsMade: job.deliveries ?? 0,
+      failedReason: error?.reason ?? '',
+      // The reason that `reject()` stores has no stack trace.
+      stacktrace: error ? [error.stack || error.reason] : [],
+      timestamp,
+      processedOn: job.started_at?.getTime() ?? null,
+      finishedOn: job.finished_at?.getTime() ?? null,
+      // Bull Board shows `timestamp + delay` as the time of the next run.
+      delay: state === 'delayed' ? Date.now() + (job.until_ms ?? 0) - timestamp : 0,
+    };
+  }
+
+  async retry(): Promise<void> {
+    const { id, state } = this.#job;
+    if ((await this.#queue.retry(id, { completed: state === 'completed' })) === 'dead')
+      throw new ConcordError(
+        'WRONG_STATE',
+        `job ${id} has failed again, because one of its children is dead or was removed: retry its failed children first`,
+      );
+  }
+
+  promote(): Promise<void> {
+    return this.#queue.promote(this.#job.id);
+  }
+
+  changeDelay(delay_ms: number): Promise<void> {
+    return this.#queue.reschedule(this.#job.id, { delay_ms: Math.ceil(delay_ms) });
+  }
+
+  async remove(): Promise<void> {
+    await this.#queue.cancel(this.#job.id, { completed: this.#job.state === 'completed' });
+  }
+
+  async updateData(body: unknown): Promise<void> {
+    if (!isDeepStrictEqual(toJson(this.#job.body), this.#job.body))
+      throwInvalid(
+        `Bull Board cannot edit job ${this.id}: its body has a value such as a Buffer or a Date, which would become a string; use queue.update()`,
+      );
+    await this.#queue.update(this.#job.id, { body });
+  }
+}
+
+/** Reads the tree below the job `id`. `knownState` is the state that its parent reports for it. */
+export async function readFlow(
+  source: BoardQueue,
+  id: number,
+  { depth = Number.POSITIVE_INFINITY, maxChildren = Number.POSITIVE_INFINITY }: FlowWindow,
+  knownState?: ChildJob['state'],
+): Promise<FlowNode> {
+  const queue = source.cluster.queue(source.name);
+  const job = await queue.get(id);
+  const children = job?.attributes['children'] === undefined ? [] : await queue.children(id);
+  const state = job?.state ?? knownState ?? 'removed';
+  const count = (...states: string[]) => children.filter((child) => states.includes(child.state)).length;
+  const [processed, failed] = [count('completed'), count('dead', 'removed')];
+  const readChild = (child: ChildJob) =>
+    readFlow({ ...source, name: child.queue }, child.id, { depth: depth - 1, maxChildren }, child.state);
+  return {
+    job: {
+      id: String(id),
+      name: job?.name ?? '',
+      progress: toJson(job?.progress ?? 0),
+      queueName: source.prefix + source.name,
+      queueQualifiedName: qualifyQueueName(source),
+      getState: async () => (state === 'removed' ? 'unknown' : STATUS_BY_STATE[state]),
+      getDependenciesCount: async () => ({ processed, failed, unprocessed: children.length - processed - failed }),
+    },
+    children: await Promise.all(children.slice(0, depth > 1 ? maxChildren : 0).map(readChild)),
+  };
+}
+
+/** Replaces each value that JSON cannot represent with a description. */
+function toJson(value: unknown): unknown {
+  if (value instanceof Date) return value.toJSON();
+  if (Array.isArray(value)) return value.map(toJson);
+  if (value instanceof Map) return { Map: [...value].map(toJson) };
+  if (typeof value === 'bigint' || Buffer.isBuffer(value) || (typeof value === 'number' && !Number.isFinite(value)))
+    return inspect(value);
+  if (typeof value !== 'object' || value === null) return value;
+  return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, toJson(item)]));
+}
