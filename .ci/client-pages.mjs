@@ -9,6 +9,8 @@ const CLIENT = 'protocol/client';
 const OMITTED_PAGES = ['internals.md', 'api.md'];
 /** Code, which is left unchanged, or a link with its text, relative path and anchor. */
 const CODE_OR_LINK = /^```.*?^```|`[^`\n]*`|\[((?:`[^`\n]*`|[^[\]`])+)\]\((?![a-z]+:)([^)#\s]+)(#[^)\s]*)?\)/gms;
+/** The package has no images. */
+const IMAGE_PARAGRAPH = /^!\[.*\)\n\n/gm;
 
 /** Maps each file's path in the repository to its path in the package. */
 function packagedFiles() {
@@ -38,7 +40,7 @@ export function writeClientPages(directory) {
   for (const [source, path] of files) {
     const text = readFileSync(source, 'utf8');
     const packaged = path.endsWith('.md')
-      ? withPackageLinks(text, source, files)
+      ? withPackageLinks(text.replace(IMAGE_PARAGRAPH, ''), source, files)
       : text.replace("from 'concord';", "from 'concord-client';");
     writeFileSync(join(directory, path), packaged);
   }

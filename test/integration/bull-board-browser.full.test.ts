@@ -74,7 +74,7 @@ describe('Bull Board in Chromium', function () {
       );
 
       async function expectText(tab: string, ...texts: string[]): Promise<void> {
-        await page.getByText(tab, { exact: true }).click();
+        await page.getByRole('tab', { name: tab }).click();
         for (const text of texts) await page.getByText(text).first().waitFor();
         expect(await page.locator('#injected').count()).to.equal(0);
         if (SCREENSHOTS) await page.screenshot({ path: join(SCREENSHOTS, `${kind}-${tab}.png`) });
@@ -83,7 +83,8 @@ describe('Bull Board in Chromium', function () {
       await page.goto(`${board.url}/queue/emails?status=failed`);
       await expectText('Data', HTML);
       await expectText('Error', `the mail server rejected ${HTML}`, 'sendWelcomeEmail');
-      await page.getByRole('button', { name: 'Retry', exact: true }).click();
+      // The job's buttons have no names. The first one retries it.
+      await page.locator('[class*=jobActions] button').first().click();
       await page.getByRole('button', { name: 'Confirm' }).click();
       await until('the retried job has completed', async () => (await countOf('completed')) === 1);
       expect([runs, await countOf('failed'), pageErrors]).to.deep.equal([2, 0, []]);

@@ -142,7 +142,7 @@ describe('Bull Board with native queues', () => {
   it('describes values that JSON cannot represent, and refuses to edit a body that has one', async () => {
     const queue = show('values');
     await queue.produce({ bytes: Buffer.from([1, 2]), list: [new Date(0), Number.NaN] });
-    // As a client in another language writes them: 2^64 - 1, the map { 1: 2^64 - 1 }, and invalid MessagePack.
+    // As a client in another language writes them: 2^64 - 1, the map { 1: 2^64 - 1 }, and a string that is not UTF-8.
     for (const hex of ['cfffffffffffffffff', '8101cfffffffffffffffff', 'a1ff'])
       await cluster.command('queue.enqueue', [Buffer.from(hex, 'hex')], { queue: 'values' });
     const { jobs } = await board.page('values');
@@ -169,6 +169,7 @@ describe('Bull Board with native queues', () => {
     const { job } = await board.call<{ job: AppJob }>('POST', '/add/add', { name: 'send', data: { a: 1 }, options });
     const expected = { name: 'send', key: 'k', body: { a: 1 }, state: 'delayed', priority: 7 };
     expect(await queue.get(Number(job.id))).to.deep.include(expected);
+    expect(job.opts.delay).to.equal(job.delay);
     await queue.promote(Number(job.id));
     expect((await take(queue)).max_deliver).to.equal(2);
     await board.call('POST', '/add/add', { name: '__default__', data: 2, options: {} });
@@ -210,6 +211,7 @@ describe('Bull Board with native queues', () => {
     await board.call('PATCH', `/promote/${id}/delay`, { runAt });
     const { job } = await board.job('promote', id);
     expect(job.timestamp + (job.delay ?? 0)).to.be.closeTo(runAt, HOUR_MS);
+    expect(job.opts, 'the options that a duplicate would get').to.deep.equal({ priority: 4 });
     await board.call('PUT', `/promote/${id}/promote`);
     expect(await queue.size()).to.equal(1);
     await expectError('PUT', `/promote/${id}/promote`, undefined, 'cannot promote');

@@ -62,14 +62,16 @@ const TYPED_RESULTS = `
   }`;
 
 /** The libraries that the adapters work with, and their types. */
-const ADAPTED_LIBRARIES = ['keyv', 'express-session', 'express-rate-limit', '@types/express-session'];
+const ADAPTED_LIBRARIES = ['keyv', 'express-session', 'express-rate-limit', '@types/express-session', '@bull-board'];
 
-/** Passes each store of the package `name` to its library. */
+/** Passes each adapter of the package `name` to its library. */
 const typedAdapters = (name: string) => `
   import type { Cluster } from '${name}';
+  import { ConcordBoardAdapter } from '${name}/bull-board';
   import { ConcordRateLimitStore } from '${name}/express-rate-limit';
   import { ConcordSessionStore } from '${name}/express-session';
   import { ConcordKeyvStore } from '${name}/keyv';
+  import type { BaseAdapter } from '@bull-board/api/baseAdapter';
   import type { Store as LimiterStore } from 'express-rate-limit';
   import type { Store as SessionStore } from 'express-session';
   import type { KeyvStoreAdapter } from 'keyv';
@@ -78,6 +80,11 @@ const typedAdapters = (name: string) => `
     new ConcordSessionStore(cluster, { expire_ms: 1 }),
     // @ts-expect-error: a prefix is a string
     new ConcordRateLimitStore(cluster, { prefix: 1 }),
+  ];
+  export const createBoardAdapters = (cluster: Cluster): BaseAdapter[] => [
+    new ConcordBoardAdapter(cluster, 'jobs', { readOnlyMode: true }),
+    // @ts-expect-error: the option is readOnlyMode
+    new ConcordBoardAdapter(cluster, 'jobs', { readOnly: true }),
   ];`;
 
 describe('the concord-client package', function () {
@@ -259,6 +266,31 @@ describe('the concord-client package', function () {
     }
   });
 
+  it('exports the Bull Board adapter with import and require, as concord does', async () => {
+    linkPackages();
+    const script = (load: string) => `
+      (async () => {
+        for (const name of ['concord-client', 'concord']) {
+          const { connect, ConcordError } = await ${load}(name);
+          const { ConcordBoardAdapter } = await ${load}(name + '/bull-board');
+          const cluster = await connect({ nodes: ${JSON.stringify(cluster.addresses)}, timeout_ms: 30_000 });
+          const adapter = new ConcordBoardAdapter(cluster, 'board');
+          const job = await adapter.addJob('send', Buffer.from([1]), {});
+          const error = await job.updateData({}).catch((thrown) => thrown);
+          console.log(await job.getState(), job.toJSON().data, error instanceof ConcordError);
+          await cluster.close();
+        }
+      })();`;
+    for (const args of [
+      [writeFile('board.mjs', script('import'))],
+      [...WITHOUT_REQUIRE_OF_MODULES, writeFile('board.cjs', script('require'))],
+    ]) {
+      const program = new ChildProgram(...args);
+      const expected = 'waiting <Buffer 01> true\n'.repeat(2);
+      expect([await program.ended, program.stdout], program.stderr).to.deep.equal([0, expected]);
+    }
+  });
+
   it('has types that resolve with both bundler and node16 module resolution', () => {
     writeFile('package.json', '{ "type": "module" }');
     writeFile(
@@ -276,7 +308,7 @@ describe('the concord-client package', function () {
     checkTypes(['typed.ts', 'typed.cts']);
   });
 
-  it('has adapter types that Keyv, express-session and express-rate-limit accept, as concord does', () => {
+  it('has adapter types that the adapted libraries accept, as concord does', () => {
     linkPackages();
     checkTypes(
       ['concord-client', 'concord'].flatMap((name) =>

@@ -25,9 +25,8 @@ interface JobSnapshot extends Partial<JobFields> {
   readonly resultError?: string;
 }
 
-/** The part of a flow that Bull Board shows. Its early releases ask for the whole flow. */
-interface FlowWindow {
-  readonly id?: string;
+/** The part of a flow that Bull Board shows. Bull Board 9.0 asks for the whole flow, which has up to 1,000 jobs. */
+export interface FlowWindow {
   readonly depth?: number;
   readonly maxChildren?: number;
 }
@@ -80,13 +79,17 @@ export class BoardJob implements QueueJob {
   toJSON(): QueueJobJson {
     const { state, name, key, priority, group, error, resultError, attributes, ...job } = this.#job;
     const timestamp = job.created_at?.getTime() ?? 0;
+    // Bull Board shows `timestamp + delay` as the time of the next run, and doubts it unless `opts.delay` is the same.
+    const delay = state === 'delayed' ? Date.now() + (job.until_ms ?? 0) - timestamp : 0;
+    const options = { jobId: key ?? undefined, priority, group: group ?? undefined, resultError, ...attributes };
     return {
       id: this.id,
       name: name ?? '',
       data: toJson(job.body),
       returnvalue: toJson(job.result),
       progress: toJson(job.progress ?? 0) as QueueJobJson['progress'],
-      opts: toJson({ jobId: key ?? undefined, priority, group: group ?? undefined, resultError, ...attributes }),
+      // A duplicate of the job gets these options, so they must not have a delay that counts from 1970.
+      opts: toJson({ ...options, delay: (timestamp && delay) || undefined }),
       attemptsMade: job.deliveries ?? 0,
       failedReason: error?.reason ?? '',
       // The reason that `reject()` stores has no stack trace.
@@ -94,8 +97,7 @@ export class BoardJob implements QueueJob {
       timestamp,
       processedOn: job.started_at?.getTime() ?? null,
       finishedOn: job.finished_at?.getTime() ?? null,
-      // Bull Board shows `timestamp + delay` as the time of the next run.
-      delay: state === 'delayed' ? Date.now() + (job.until_ms ?? 0) - timestamp : 0,
+      delay,
     };
   }
 

@@ -14,7 +14,14 @@ import type { JobInfo } from '../queues/job-types.js';
 import type { Queue } from '../queues/types.js';
 import type { KeysOf } from '../session/option-names.js';
 import type { Cluster } from '../types.js';
-import { BoardJob, type BoardQueue, qualifyQueueName, readFlow, STATUS_BY_STATE } from './bull-board-job.js';
+import {
+  BoardJob,
+  type BoardQueue,
+  type FlowWindow,
+  qualifyQueueName,
+  readFlow,
+  STATUS_BY_STATE,
+} from './bull-board-job.js';
 import { describeValue, mapInBatches, OptionNames, throwInvalid } from './key-space.js';
 
 /** Options of `ConcordBoardAdapter`: the options that Bull Board defines for every queue adapter. */
@@ -181,7 +188,9 @@ export class ConcordBoardAdapter extends BaseAdapter {
 
   /** Bull Board's flow view calls this method and the next two on every adapter of the type `bullmq`. */
   async getFlowProducer(): Promise<object> {
-    return { getFlow: (request: { readonly id: string }) => readFlow(this.#source, Number(request.id), request) };
+    return {
+      getFlow: (request: FlowWindow & { readonly id: string }) => readFlow(this.#source, Number(request.id), request),
+    };
   }
 
   getQueueName(): string {
