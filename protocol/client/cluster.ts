@@ -132,10 +132,12 @@ export class Client implements Cluster {
     return tryAsync(() => {
       CLUSTER_OPTIONS.command.check(options);
       const destination = this.#destinationOf(name, options?.key ?? options?.queue);
+      // The caller can crash in the handler of a job, which counts as a failure only if the job's arrival is confirmed.
+      const policy = { isUnbatched: true, confirmsEagerly: name === 'queue.work' };
       const run = () =>
         name === 'queue.dequeue'
           ? this.#connection.compatibility.call(destination, 'queue.take', argument as [number], options, fullResponse)
-          : this.#connection.runAt(destination, name, argument, options, fullResponse, { isUnbatched: true });
+          : this.#connection.runAt(destination, name, argument, options, fullResponse, policy);
       const onError = options?.onError;
       if (!onError) return run();
       return this.#connection.longRunningCalls.during({ subject: name, groups: [destination.group], onError }, run);

@@ -45,6 +45,7 @@ const UPDATE = namedFields({
   delivery,
   body,
   priority,
+  free_unique: flag,
   state: ENTRY_CHANGES,
   steps: ENTRY_CHANGES,
   log: LINES,
@@ -73,7 +74,7 @@ export const JOB_UPDATE_SERVICE = {
       argument: UPDATE,
       result: namedFields({ log_lines: u32 }),
       description:
-        'Changes one job, all or nothing. Argument: `[[name, value]...]`. `id`: the job ID (required). `delivery`: a delivery number; the command fails with `STALE_RECEIPT` if the job was redelivered since. `body`, `priority`: the new values. `state`, `steps`: `[[name, value, or nil to delete it]...]`, for the state entries and the step results of the job. `log`: lines to append to the log of the job. `keep_lines`: how many of the newest lines the log keeps after that (0 clears it). The following names end the delivery, which must be in flight. `release_ms`: requeues the job after this delay, without counting a failure. `sleeps`: with `release_ms`, the names under which the end of that delay is stored. `reject`: `[reason, stack trace]`, which moves the job to the dead-letter queue. Result: `[[name, value]...]`, with `log_lines`, the new number of lines, if `log` or `keep_lines` was given. Fails with `NOT_FOUND` if the job is unknown, with `TOO_BIG` or `QUEUE_FULL` at a limit, and with `WRONG_STATE` if a job would become too large for a delivery that its worker has not confirmed yet. `queue.work` delivers a job that has state entries, step results or sleeps with the property `state`: the result of `queue.state` encoded as bytes, or nil if it has more than 4,096 bytes.',
+        'Changes one job, all or nothing. Argument: `[[name, value]...]`. `id`: the job ID (required). `delivery`: a delivery number; the command fails with `STALE_RECEIPT` if the job was redelivered since. `body`, `priority`: the new values. `free_unique`: the job gives up its unique key, and no longer waits for a job with that key or blocks one. `state`, `steps`: `[[name, value, or nil to delete it]...]`, for the state entries and the step results of the job. `log`: lines to append to the log of the job. `keep_lines`: how many of the newest lines the log keeps after that (0 clears it). The following names end the delivery, which must be in flight. `release_ms`: requeues the job after this delay, without counting a failure. `sleeps`: with `release_ms`, the names under which the end of that delay is stored. `reject`: `[reason, stack trace]`, which moves the job to the dead-letter queue. Result: `[[name, value]...]`, with `log_lines`, the new number of lines, if `log` or `keep_lines` was given. Fails with `NOT_FOUND` if the job is unknown, with `TOO_BIG` or `QUEUE_FULL` at a limit, and with `WRONG_STATE` if a job would become too large for a delivery that its worker has not confirmed yet. `queue.work` delivers a job that has state entries, step results or sleeps with the property `state`: the result of `queue.state` encoded as bytes, or nil if it has more than 4,096 bytes.',
       text: (fields, queue) => {
         const { id: jobId = 0, delivery: number, release_ms, reject, ...changes } = fromPairs(fields);
         const words = [`update ${jobId}${number === undefined ? '' : `.${number}`}`, ...Object.keys(changes)];

@@ -231,6 +231,15 @@ export class UniqueJobs implements JobFeature {
     this.#jobs.delete(queue, id);
   }
 
+  /** Makes a job that still exists an ordinary job. */
+  freeKey(queue: string, id: number): void {
+    const { due } = this.#jobs.get(queue, id) ?? {};
+    const isBlocked = this.blockReasonOf(queue, id) !== undefined;
+    this.release(queue, id);
+    this.#latestDueTimes.delete(queue, id);
+    if (isBlocked) this.#lifecycle.unblock(queue, id, 'unique', due ?? 0);
+  }
+
   onCompleted(queue: string, id: number): void {
     this.release(queue, id);
   }

@@ -97,6 +97,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     else if (update.body !== undefined) this.#lifecycle.retention.completed.setBody(queue, id, update.body);
     // The state comes first, because ending the delivery can delete the job or deliver it again.
     this.#records.apply(queue, id, change);
+    if (location !== undefined && update.free_unique) this.#lifecycle.uniqueJobs.freeKey(queue, id);
     if (location !== undefined) this.#changeMessage(queue, location, update, at);
     serveWaiters(queue);
     return encodeResult(change.lineCount === undefined ? [] : [['log_lines', change.lineCount]]);

@@ -1,0 +1,150 @@
+/**
+ * BullMQ's deduplication modes. An id without `ttl` is the native job's unique key. An id with `ttl` outlasts its job,
+ * so it is an expiring cache key with the job's id, which is written in the job's transaction.
+ */
+import { randomUUID } from 'node:crypto';
+import type { DeduplicationOptions, IQueueBackend, JobJson } from 'bullmq';
+import type { JobInfo, JobOptions } from '../../types.js';
+import { escapeText, hashIfLonger } from '../key-encoding.js';
+import { hasCode, ignoring } from './failures.js';
+import { jobIdOf, toBody, toMs } from './job-format.js';
+import type { NativeQueue } from './native-queue.js';
+
+const KEY_KIND = 'deduplication';
+const toUniqueKey = (id: string) => hashIfLonger(escapeText(String(id)), 255);
+const findHolder = (queue: NativeQueue, id: string) => queue.handle.get({ unique: toUniqueKey(id) }, queue.options);
+
+export async function addDeduplicated(queue: NativeQueue, job: JobJson, options: JobOptions): Promise<string> {
+  const { jobKey } = options;
+  if (jobKey !== undefined && (await queue.idOf(jobKey)) !== undefined) {
+    await queue.announce({ event: 'duplicated', jobId: jobKey });
+    return jobKey;
+  }
+  const mode = job.opts.deduplication as DeduplicationOptions;
+  const hasTtl = (mode.ttl ?? 0) > 0 && !mode.keepLastIfActive;
+  const [jobId, droppedId] = await (hasTtl ? addWithTtl : addUnique)(queue, job, options, mode);
+  if (droppedId !== undefined)
+    await queue.announce({ event: 'deduplicated', jobId, deduplicationId: mode.id, deduplicatedJobId: droppedId });
+  return jobId;
+}
+
+/** The job that holds the deduplication id afterwards, and the job that gave way to it. '' is a job without an id. */
+type Outcome = [jobId: string, droppedId?: string];
+
+async function addUnique(
+  queue: NativeQueue,
+  job: JobJson,
+  options: JobOptions,
+  mode: DeduplicationOptions,
+): Promise<Outcome> {
+  for (;;) {
+    const needsHolder = mode.replace || mode.keepLastIfActive || mode.reschedule;
+    const holder = needsHolder ? await findHolder(queue, mode.id) : undefined;
+    const replaces = mode.replace && holder?.state === 'delayed';
+    // A blocked holder is the successor of an active job.
+    const succeeds = mode.keepLastIfActive && (holder?.state === 'taken' || holder?.state === 'blocked');
+    const onDuplicate = !replaces && !succeeds ? 'ignore' : options.delay_ms ? 'debounce' : 'replace';
+    const unique = toUniqueKey(mode.id);
+    const added = await queue.handle.produce(toBody(job), { ...options, ...queue.options, unique, onDuplicate });
+    const jobId = options.jobKey ?? String(added.id);
+    if (holder !== undefined && added.blockedBy !== undefined) {
+      const active = holder.state === 'taken' ? holder : await queue.handle.get(added.blockedBy, queue.options);
+      return [jobIdOf(active ?? holder), jobId];
+    }
+    if (holder !== undefined && added.replaced !== undefined) {
+      // The native policy `replace` keeps the due time of the replaced job.
+      if (!options.delay_ms)
+        await queue.handle.promote(added.id, queue.options).catch(ignoring('WRONG_STATE', 'NOT_FOUND'));
+      return [jobId, jobIdOf(holder)];
+    }
+    if (!added.duplicate) return [jobId];
+    const existing = holder?.id === added.id ? holder : await queue.handle.get(added.id, queue.options);
+    // If the holder has ended in the meantime, or appeared only after the lookup, decide again.
+    if (existing === undefined || (needsHolder && existing !== holder)) continue;
+    await rescheduleHolder(queue, existing, options, mode);
+    return [jobIdOf(existing), options.jobKey ?? ''];
+  }
+}
+
+async function addWithTtl(
+  queue: NativeQueue,
+  job: JobJson,
+  options: JobOptions,
+  mode: DeduplicationOptions,
+): Promise<Outcome> {
+  const { cache, shared } = queue;
+  const key = queue.keyOf(KEY_KIND, String(mode.id));
+  const ttl_ms = toMs(mode.ttl ?? 0);
+  // The cache key needs the job's id before the cluster could generate one.
+  const jobKey = options.jobKey ?? randomUUID();
+  for (;;) {
+    const entry = await cache.entry<string>(key, queue.options);
+    const holder = entry && (mode.replace || mode.reschedule) ? await queue.get(entry.value) : undefined;
+    if (entry !== undefined && !(mode.replace && holder?.state === 'delayed')) {
+      if (mode.extend && !mode.replace) await cache.expire(key, ttl_ms, queue.writeOptions);
+      await rescheduleHolder(queue, holder, options, mode);
+      return [entry.value, jobKey];
+    }
+    const expire_ms = entry === undefined || mode.extend ? ttl_ms : (await cache.ttl(key, queue.options)) || 1;
+    const spec = {
+      check: [{ key, version: entry?.version ?? 0 }],
+      set: [{ key, value: jobKey, expire_ms }],
+      produce: [{ ...options, queue: queue.name, body: toBody(job), jobKey }],
+    };
+    try {
+      await shared.cluster.transaction(spec, queue.options);
+    } catch (error) {
+      if (hasCode(error, 'CONFLICT')) continue;
+      throw error;
+    }
+    if (holder === undefined) return [jobKey];
+    // The old job is removed last, so that a crash in between leaves both jobs instead of none.
+    await queue.handle.cancel(holder.id, queue.options).catch(ignoring('NOT_FOUND'));
+    return [jobKey, jobIdOf(holder)];
+  }
+}
+
+async function rescheduleHolder(
+  queue: NativeQueue,
+  holder: JobInfo | undefined,
+  { delay_ms = 0 }: JobOptions,
+  { reschedule, replace }: DeduplicationOptions,
+): Promise<void> {
+  if (!reschedule || replace || holder?.state !== 'delayed') return;
+  await Promise.all([
+    queue.handle.reschedule(holder.id, { delay_ms, ...queue.options }),
+    queue.update({ id: holder.id }, { delay: delay_ms }),
+  ]).catch(ignoring('WRONG_STATE', 'NOT_FOUND'));
+}
+
+/** Frees an id with a `ttl`. With `jobId`, only if that job holds it. */
+export async function freeExpiringId(queue: NativeQueue, id: string, jobId?: string): Promise<boolean> {
+  const key = queue.keyOf(KEY_KIND, String(id));
+  const entry = await queue.cache.entry<string>(key, queue.options);
+  if (entry === undefined || (jobId ?? entry.value) !== entry.value) return false;
+  const options = { ...queue.writeOptions, ifVersion: entry.version };
+  return (await queue.cache.delete(key, options).catch(ignoring('CONFLICT'))) !== undefined;
+}
+
+export function createDeduplicationAdmin(
+  queue: NativeQueue,
+): Pick<IQueueBackend, 'getDeduplicationJobId' | 'removeDeduplicationKey' | 'deleteDeduplicationKey'> {
+  const free = async (id: string, jobId?: string) => {
+    if (await freeExpiringId(queue, id, jobId)) return 1;
+    const holder = await findHolder(queue, id);
+    if (holder === undefined || (jobId ?? jobIdOf(holder)) !== jobIdOf(holder)) return 0;
+    await queue.update({ id: holder.id, free_unique: true }).catch(ignoring('NOT_FOUND'));
+    return 1;
+  };
+  return {
+    async getDeduplicationJobId(id) {
+      const expiring = await queue.cache.get<string>(queue.keyOf(KEY_KIND, String(id)), queue.options);
+      const newest = expiring === undefined ? await findHolder(queue, id) : undefined;
+      const activeId = newest?.attributes['blockedBy'] as number | undefined;
+      const holder = activeId === undefined ? newest : ((await queue.handle.get(activeId, queue.options)) ?? newest);
+      return expiring ?? (holder === undefined ? null : jobIdOf(holder));
+    },
+    removeDeduplicationKey: free,
+    deleteDeduplicationKey: (id) => free(id),
+  };
+}

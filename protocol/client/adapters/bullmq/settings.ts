@@ -1,0 +1,131 @@
+/** Maps BullMQ's queue metadata and worker options to native settings. The other metadata is one cache key. */
+import { isDeepStrictEqual } from 'node:util';
+import type { IQueueBackend, WorkerOptions } from 'bullmq';
+import type { QueueSettings } from '../../types.js';
+import { unsupported } from './failures.js';
+import { KEEP_ALL, toMs, toRetention } from './job-format.js';
+import type { NativeQueue } from './native-queue.js';
+
+type RateLimit = Pick<QueueSettings, 'rate' | 'rate_period_ms'>;
+
+interface Metadata {
+  readonly fields?: Readonly<Record<string, string>>;
+  /** The settings that the last worker has asked for. An operator's change stays until a worker asks for others. */
+  readonly worker?: ReturnType<typeof settingsOf>;
+}
+
+const NO_RATE_LIMIT: RateLimit = { rate: 0, rate_period_ms: 1000 };
+
+const readMetadata = async (queue: NativeQueue) =>
+  (await queue.cache.get<Metadata>(queue.keyOf('meta'), queue.options)) ?? {};
+const changeMetadata = (queue: NativeQueue, change: (metadata: Metadata) => Metadata) =>
+  queue.cache.update<Metadata>(queue.keyOf('meta'), (metadata) => change(metadata ?? {}), queue.writeOptions);
+
+/** @throws ConcordError INVALID for an option that Concord does not support */
+export function settingsOf({ limiter, removeOnComplete, removeOnFail }: Partial<WorkerOptions>) {
+  const [completed, completed_ms] = toRetention(removeOnComplete) ?? [KEEP_ALL, 0];
+  const [keep_dead, keep_dead_ms] = toRetention(removeOnFail) ?? [KEEP_ALL, 0];
+  return {
+    // With neither a count nor an age, the queue would retain completed jobs for as long as its events.
+    retention: {
+      keep_completed: completed,
+      keep_completed_ms: completed === 0 ? 1 : completed_ms,
+      keep_dead,
+      keep_dead_ms,
+    },
+    rateLimit: limiter ? toRateLimit(limiter.max, limiter.duration) : NO_RATE_LIMIT,
+  };
+}
+
+export async function configureForWorker(queue: NativeQueue, options: Partial<WorkerOptions>): Promise<void> {
+  const worker = settingsOf(options);
+  const [metadata, { max_deliver }] = await Promise.all([
+    readMetadata(queue),
+    queue.handle.settings({}, queue.options),
+  ]);
+  if (max_deliver === 0 && isDeepStrictEqual(metadata.worker, worker)) return;
+  const rateLimit = metadata.fields?.['max'] === undefined && worker.rateLimit;
+  // The native failure count then counts only stalls, after which a job is ready at once.
+  await queue.handle.settings({ max_deliver: 0, backoff_ms: 0, ...worker.retention, ...rateLimit }, queue.options);
+  await changeMetadata(queue, (current) => ({ ...current, worker }));
+}
+
+function toRateLimit(max: number, duration_ms: number): RateLimit {
+  if (!(Number.isInteger(max) && max >= 1 && max <= 100_000 && duration_ms >= 100))
+    unsupported(
+      `the rate limit of ${max} jobs in ${duration_ms} ms`,
+      'use a max from 1 to 100000, and a duration of at least 100 ms',
+    );
+  // With a period of exactly 1 s, the queue would spread the deliveries evenly, whereas BullMQ allows a burst.
+  return { rate: max, rate_period_ms: duration_ms === 1000 ? 1001 : toMs(duration_ms) };
+}
+
+export async function rateLimitTtlOf(queue: NativeQueue): Promise<number> {
+  return Math.max(...(await queue.read('queue.throttling', [''])));
+}
+
+export function createSettingsMethods(queue: NativeQueue) {
+  const { handle, options } = queue;
+  async function getQueueMeta(): Promise<Record<string, string>> {
+    const [{ fields }, { paused, concurrency }] = await Promise.all([
+      readMetadata(queue),
+      handle.settings({}, options),
+    ]);
+    return { ...fields, ...(paused && { paused: '1' }), ...(concurrency > 0 && { concurrency: String(concurrency) }) };
+  }
+  return {
+    getQueueMeta,
+    getQueueMetaField: async (field) => (await getQueueMeta())[field] ?? null,
+    hasQueueMetaField: async (field) => field in (await getQueueMeta()),
+    async getQueueMetaFields(fields) {
+      const meta = await getQueueMeta();
+      return fields.map((field) => meta[field] ?? null);
+    },
+    async setQueueMeta({ concurrency, ...values }) {
+      if (concurrency !== undefined && !(Number(concurrency) >= 1))
+        unsupported(`the global concurrency ${concurrency}`, 'call pause() or removeGlobalConcurrency()');
+      if (concurrency !== undefined) await handle.settings({ concurrency: Number(concurrency) }, options);
+      if (values['max'] !== undefined)
+        await handle.settings(toRateLimit(Number(values['max']), Number(values['duration'])), options);
+      const { fields: known = {} } = await readMetadata(queue);
+      // Each new `Queue` sets the same values again.
+      const changes = Object.entries(values).flatMap(([name, value]) =>
+        known[name] === `${value}` ? [] : [[name, `${value}`]],
+      );
+      if (changes.length > 0)
+        await changeMetadata(queue, (current) => ({
+          ...current,
+          fields: { ...current.fields, ...Object.fromEntries(changes) },
+        }));
+      return changes.length + Number(concurrency !== undefined);
+    },
+    async removeQueueMetaFields(names) {
+      const meta = await getQueueMeta();
+      const { worker } = await changeMetadata(queue, (current) => ({
+        ...current,
+        fields: Object.fromEntries(Object.entries(current.fields ?? {}).filter(([name]) => !names.includes(name))),
+      }));
+      if (names.includes('concurrency')) await handle.settings({ concurrency: 0 }, options);
+      if (names.includes('max')) await handle.settings(worker?.rateLimit ?? NO_RATE_LIMIT, options);
+      return names.filter((name) => name in meta).length;
+    },
+    pause: async (paused) => void (await handle.settings({ paused }, options)),
+    async isMaxed() {
+      const [{ concurrency }, { taken }] = await Promise.all([handle.settings({}, options), handle.counts(options)]);
+      return concurrency > 0 && taken >= concurrency;
+    },
+    setRateLimit: (duration_ms) => handle.pause({ for_ms: Math.max(1, toMs(duration_ms)), ...options }),
+    // Without a limit to compare with, BullMQ returns Redis's value for a key that does not exist.
+    getRateLimitTtl: async (maxJobs) => (await rateLimitTtlOf(queue)) || (maxJobs ? 0 : -2),
+    async removeRateLimitKey() {
+      const [ttl_ms, { paused, rate }] = await Promise.all([rateLimitTtlOf(queue), handle.settings({}, options)]);
+      if (ttl_ms === 0) return 0;
+      // Resuming ends a timed pause, and turning the rate limit off forgets its deliveries.
+      await Promise.all([
+        handle.settings({ paused: false, rate: 0 }, options),
+        handle.settings({ paused, rate }, options),
+      ]);
+      return 1;
+    },
+  } satisfies Partial<IQueueBackend>;
+}
