@@ -5,9 +5,12 @@
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import type { BaseAdapter } from '@bull-board/api/baseAdapter';
+import { BullMQAdapter } from '@bull-board/api/bullMQAdapter';
+import { Queue, Worker } from 'bullmq';
 import { expect } from 'chai';
 import { chromium } from 'playwright-core';
 import { ConcordBoardAdapter } from '../../protocol/client/adapters/bull-board.js';
+import { createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import { startTestCluster } from '../../tui/testing.js';
 import { startBoardServer } from '../support/client/board-server.js';
@@ -38,6 +41,17 @@ const QUEUE_KINDS: Readonly<Record<string, QueueStarter>> = {
     return {
       adapter: new ConcordBoardAdapter(cluster, 'emails'),
       [Symbol.asyncDispose]: async () => void (await worker.close()),
+    };
+  },
+  async BullMQ(cluster, body, handler) {
+    const backend = createBullMQBackend(cluster);
+    const queue = new Queue('emails', { connection: {} }, backend);
+    await queue.add('welcome', body);
+    const worker = new Worker('emails', handler, { connection: {} }, backend);
+    return {
+      // Bull Board declares only a queue with the default backend.
+      adapter: new BullMQAdapter(queue as never),
+      [Symbol.asyncDispose]: () => worker.close().then(() => queue.close()),
     };
   },
 };
