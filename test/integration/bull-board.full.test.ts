@@ -204,6 +204,11 @@ describe('Bull Board with native queues', () => {
     expect(await queue.counts()).to.include({ ready: 300, completed: 0 });
   });
 
+  it('returns all jobs without a range, which is how Bull Board 9.0 retries all jobs', async () => {
+    await cluster.queue('no-range').produceMany(range(300));
+    expect(await new ConcordBoardAdapter(cluster, 'no-range').getJobs(['waiting'])).to.have.lengthOf(300);
+  });
+
   it('reschedules and promotes a delayed job, and refuses to promote a ready one', async () => {
     const queue = show('promote');
     const { id } = await queue.produce(1, { delay_ms: HOUR_MS });

@@ -84,8 +84,8 @@ export class ConcordBoardAdapter extends BaseAdapter {
     return Object.fromEntries(STATES.map((state) => [STATUS_BY_STATE[state], counts[state]]));
   }
 
-  /** Returns the jobs from position `start` to position `end`, inclusive, of each status. */
-  override async getJobs(statuses: JobStatus[], start = 0, end = start + 9): Promise<QueueJob[]> {
+  /** Returns the jobs from position `start` to position `end`, inclusive, of each status. Default: all jobs. */
+  override async getJobs(statuses: JobStatus[], start = 0, end = Number.POSITIVE_INFINITY): Promise<QueueJob[]> {
     const counts = await this.#queue.counts();
     const states = STATES.filter((state) => statuses.includes(STATUS_BY_STATE[state]));
     // A listing that asks for more jobs than exist would examine the rest of the queue.
