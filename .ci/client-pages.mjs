@@ -15,7 +15,7 @@ const IMAGE_PARAGRAPH = /^!\[.*\)\n\n/gm;
 /** Maps each file's path in the repository to its path in the package. */
 function packagedFiles() {
   const guides = readdirSync(join(CLIENT, 'docs'))
-    .filter((name) => !OMITTED_PAGES.includes(name))
+    .filter((name) => name.endsWith('.md') && !OMITTED_PAGES.includes(name))
     .map((name) => join('docs', name));
   return new Map([
     ...['README.md', 'example.mjs', ...guides].map((path) => [join(CLIENT, path), path]),

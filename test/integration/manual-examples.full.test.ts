@@ -20,7 +20,7 @@ const MANUAL_PAGES = [
   'README.md',
   'protocol/client/README.md',
   ...readdirSync(join(projectRoot(), GUIDE_DIRECTORY))
-    .filter((name) => !EXCLUDED_GUIDES.includes(name))
+    .filter((name) => name.endsWith('.md') && !EXCLUDED_GUIDES.includes(name))
     .map((name) => join(GUIDE_DIRECTORY, name)),
 ];
 const SECRET_FILE = '/run/secrets/concord';

@@ -64,6 +64,7 @@ describe('documentation links in installed packages', () => {
     execFileSync(process.execPath, ['.ci/packages.mjs', directory], { cwd: ROOT });
     expect(findLinkTargets(directory, 'README.md')).to.include.members(['docs/queues.md', 'example.mjs']);
     expect(findDeadLinks(directory, listFiles(directory))).to.deep.equal([]);
+    expect(listFiles(directory).filter((file) => file.endsWith('.png'))).to.deep.equal([]);
     const readme = readFileSync(join(directory, 'README.md'), 'utf8');
     expect(readme).to.include('(`node/docs/security.md` in the `concord` package)');
     expect(readFileSync(join(directory, 'example.mjs'), 'utf8')).to.include("from 'concord-client';");
