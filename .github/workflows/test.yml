@@ -28,6 +28,6 @@ jobs:
         with:
           node-version: ${{ matrix.node }}
           cache: npm
-      - name: Install Redis for the test of the BullMQ comparison
-        run: sudo apt-get update && sudo apt-get install --yes redis-server
+      - name: Install Redis and PostgreSQL for the test of the BullMQ comparison
+        run: sudo apt-get update && sudo apt-get install --yes redis-server postgresql
       - run: .ci/run

@@ -1,13 +1,14 @@
 /** Runs the comparison with BullMQ as a program, against real servers. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, readFileSync, readlinkSync, realpathSync, rmSync } from 'node:fs';
+import { chmodSync, mkdtempSync, readdirSync, readFileSync, readlinkSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { tryOr } from '../../tui/platform/control-flow.js';
 import { ARRIVAL_LOADS } from '../bench/bullmq/arrival-loads.js';
+import { SYSTEM_IDS } from '../bench/bullmq/systems.js';
 import { THROUGHPUT_LOADS } from '../bench/bullmq/throughput-loads.js';
 import { canRun } from '../support/conditional-tests.js';
 import { until } from '../support/until.js';
@@ -15,20 +16,36 @@ import { until } from '../support/until.js';
 const PROGRAM = fileURLToPath(new URL('../bench/bullmq/main.js', import.meta.url));
 
 describe('comparison with BullMQ', () => {
-  it('explains how to install Redis if redis-server is missing', () => {
-    const { status, stderr } = spawnSync(process.execPath, [PROGRAM], { env: { PATH: '/nowhere' }, encoding: 'utf8' });
-    expect(stderr).to.match(/`redis-server` is not in PATH.*apt install redis-server/);
+  function runWithoutInstalledServers(systems: string) {
+    const args = [PROGRAM, '--systems', systems, '--only', 'add, one', '--runs', '1', '--seconds', '0.05'];
+    return spawnSync(process.execPath, args, { env: { PATH: '/nowhere' }, encoding: 'utf8' });
+  }
+
+  it('explains how to install a missing server, and measures the other systems', () => {
+    const { status, stdout, stderr } = runWithoutInstalledServers('concord-single,bullmq-postgres,bullmq-redis');
+    expect(stderr).to.match(/Skipping bullmq-postgres: .*apt install postgresql/);
+    expect(stderr).to.match(/Skipping bullmq-redis: .*apt install redis/);
+    expect(stdout).to.include('| Jobs per second | Concord, 1 node |\n');
+    expect(status).to.equal(0);
+  });
+
+  it('fails if none of the selected systems is installed', () => {
+    const { status, stderr } = runWithoutInstalledServers('bullmq-postgres');
+    expect(stderr).to.include('none of the selected systems is installed');
     expect(status).to.equal(1);
   });
 
   if (process.platform !== 'linux' || !canRun('redis-server', '--version')) return;
+  if (!canRun('sh', '-c', '"$(pg_config --bindir)/postgres" --version')) return;
 
-  describe('with Redis installed', () => {
+  describe('with Redis and PostgreSQL installed', () => {
     /** The benchmark's TMPDIR. Every server has its data and its working directory in it. */
     let directory: string;
 
     beforeEach(() => {
       directory = realpathSync(mkdtempSync(join(tmpdir(), 'bullmq-')));
+      // If the tests run as root, PostgreSQL runs as another user.
+      chmodSync(directory, 0o711);
     });
     afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -56,22 +73,28 @@ describe('comparison with BullMQ', () => {
     }
 
     it('prints a result for every load on every system, and leaves no server or data behind', async () => {
-      const { output, exitCode } = startBenchmark('--runs', '1', '--seconds', '0.1');
+      const { output, exitCode } = startBenchmark('--runs', '1', '--seconds', '0.05');
       expect(await exitCode, output.stderr).to.equal(0);
       for (const { title } of THROUGHPUT_LOADS)
-        expect(output.stdout).to.match(new RegExp(`^\\| ${title}( \\| [1-9][\\d,.]*){4}( \\| [\\d.]+){3} \\|$`, 'm'));
+        expect(output.stdout).to.match(
+          new RegExp(`^\\| ${title}( \\| [1-9][\\d,.]*){${SYSTEM_IDS.length}}( \\| [\\d.]+){5} \\|$`, 'm'),
+        );
       for (const { title } of ARRIVAL_LOADS)
-        expect(output.stdout).to.match(new RegExp(`^\\| ${title}( \\| [\\d.]+ / [\\d.]+){4} \\|$`, 'm'));
+        expect(output.stdout).to.match(
+          new RegExp(`^\\| ${title}( \\| [\\d.]+ / [\\d.]+){${SYSTEM_IDS.length}} \\|$`, 'm'),
+        );
       await expectNoServersOrData();
     });
 
     for (const receiver of ['process group', 'process'])
       it(`stops the servers and deletes their data if its ${receiver} gets SIGINT during a load`, async () => {
         const { pid, output, exitCode } = startBenchmark(
+          '--systems',
+          'bullmq-concord,bullmq-postgres,bullmq-redis',
           '--only',
           'concurrency 10',
           '--seconds',
-          '0.1',
+          '0.05',
           '--runs',
           '50',
         );
@@ -80,10 +103,12 @@ describe('comparison with BullMQ', () => {
           () => output.stderr.includes('Measuring'),
           () => output.stderr,
         );
-        const redisServers = listServerCommands().filter((command) => command.includes('redis-server'));
+        const commands = listServerCommands().join('\n');
         process.kill(receiver === 'process' ? pid : -pid, 'SIGINT');
         expect(await exitCode, output.stderr).to.equal(130);
-        expect(redisServers).to.have.lengthOf(2);
+        expect(commands)
+          .to.include('redis-server')
+          .and.to.match(/postgres: walreceiver/);
         await expectNoServersOrData();
       });
   });

@@ -1,6 +1,5 @@
-/** Runs the loads on BullMQ, with its default settings except for the retention of completed jobs. */
-import { Queue, QueueEvents, Worker } from 'bullmq';
-import { parseAddress } from '../../../protocol/platform/address.js';
+/** Runs the loads on any backend of BullMQ, with default settings except for the retention of completed jobs. */
+import { type BackendFactory, type IQueueBackend, type Job, Queue, QueueEvents, Worker } from 'bullmq';
 import {
   type BenchJob,
   type BenchQueue,
@@ -10,40 +9,52 @@ import {
   type ResultMode,
   type WorkerSettings,
 } from './job-system.js';
+import { JOB } from './load.js';
 
 const JOB_NAME = 'job';
 
 /** `onError` receives the errors that BullMQ emits outside a call, such as a lost connection. */
-export function createBullmqSystem(redisAddress: string, onError: (error: Error) => void): JobSystem {
+export function createBullmqSystem<Connection>(
+  createBackend: BackendFactory<IQueueBackend, Connection>,
+  connection: Connection,
+  onError: (error: Error) => void,
+): JobSystem {
+  const backend: BackendFactory = (name, options, role) => createBackend(name, { ...options, connection }, role);
   return {
     async openQueue(name, results) {
-      const queue = new BullmqQueue(redisAddress, name, results, onError);
-      await queue.waitUntilConnected();
+      const queue = new BullmqQueue(backend, name, results, onError);
+      await queue.prepare();
       return queue;
     },
   };
 }
 
-class BullmqQueue implements BenchQueue {
-  readonly #connection: { host: string; port: number };
-  readonly #onError: (error: Error) => void;
-  readonly #queue: Queue<BenchJob>;
-  /** Only a producer that awaits results reads the queue's events, because reading them costs Redis time. */
-  readonly #events: QueueEvents | null;
-  readonly #workers: Worker<BenchJob>[] = [];
+/** BullMQ requires this option, although the backend factory supplies the connection. */
+const connection = {};
 
-  constructor(redisAddress: string, name: string, results: ResultMode, onError: (error: Error) => void) {
-    const connection = parseAddress(redisAddress);
+class BullmqQueue implements BenchQueue {
+  readonly #backend: BackendFactory;
+  readonly #onError: (error: Error) => void;
+  readonly #queue: Queue<BenchJob, unknown, string, BenchJob, unknown, string, IQueueBackend>;
+  /** Only a producer that awaits results reads the queue's events, because reading them costs server time. */
+  readonly #events: QueueEvents<unknown, IQueueBackend> | null;
+  readonly #workers: Worker<BenchJob, unknown, string, IQueueBackend>[] = [];
+
+  constructor(backend: BackendFactory, name: string, results: ResultMode, onError: (error: Error) => void) {
     const removeOnComplete = results === 'dropped' || { age: RESULT_RETENTION_MS / 1000 };
-    this.#connection = connection;
+    this.#backend = backend;
     this.#onError = onError;
-    this.#queue = new Queue<BenchJob>(name, { connection, defaultJobOptions: { removeOnComplete } });
+    this.#queue = new Queue(name, { connection, defaultJobOptions: { removeOnComplete } }, backend);
     this.#queue.on('error', onError);
-    this.#events = results === 'awaited' ? new QueueEvents(name, { connection }).on('error', onError) : null;
+    this.#events = results === 'awaited' ? new QueueEvents(name, { connection }, backend) : null;
+    this.#events?.on('error', onError);
   }
 
-  async waitUntilConnected(): Promise<void> {
+  async prepare(): Promise<void> {
     await Promise.all([this.#queue.waitUntilReady(), this.#events?.waitUntilReady()]);
+    // On PostgreSQL, a queue's first jobs wait in line to create its ID sequence, which would dominate a measurement.
+    const firstJob = await this.#queue.add(JOB_NAME, JOB);
+    await firstJob.remove();
   }
 
   add(job: BenchJob): Promise<unknown> {
@@ -65,8 +76,8 @@ class BullmqQueue implements BenchQueue {
   }
 
   startWorker(handler: (job: BenchJob) => unknown, { concurrency }: WorkerSettings): void {
-    const options = { connection: this.#connection, concurrency };
-    const worker = new Worker<BenchJob>(this.#queue.name, async ({ data }) => handler(data), options);
+    const processor = async ({ data }: Job<BenchJob>) => handler(data);
+    const worker = new Worker(this.#queue.name, processor, { connection, concurrency }, this.#backend);
     this.#workers.push(worker.on('error', this.#onError));
   }
 

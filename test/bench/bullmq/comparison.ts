@@ -1,10 +1,11 @@
 /** Warms up the systems, and measures the selected loads on each of them. */
 import { withTimeout } from '../../../tui/platform/control-flow.js';
-import { type BySystem, measureInterleaved, type SystemId } from './interleaving.js';
+import { measureInTurns } from '../comparisons.js';
 import type { BenchQueue, JobSystem } from './job-system.js';
 import type { Load, LoadRun } from './load.js';
 import type { ComparisonOptions } from './options.js';
 import { formatLatencyTable, formatThroughputTable, type LoadResults } from './report.js';
+import type { SystemId } from './systems.js';
 
 /**
  * Each system's warm-up, which all selected loads share, lasts as long as this many measurements. Three nodes that share
@@ -15,13 +16,19 @@ const WARM_UP_MEASUREMENTS = 30;
 const MEASUREMENT_TIMEOUT_MS = 120_000;
 
 export class Comparison {
-  readonly #systems: BySystem<JobSystem>;
+  readonly #systems: ReadonlyMap<SystemId, JobSystem>;
+  readonly #systemIds: readonly SystemId[];
   readonly #options: ComparisonOptions;
   readonly #onProgress: (text: string) => void;
   #queueCount = 0;
 
-  constructor(systems: BySystem<JobSystem>, options: ComparisonOptions, onProgress: (text: string) => void) {
+  constructor(
+    systems: ReadonlyMap<SystemId, JobSystem>,
+    options: ComparisonOptions,
+    onProgress: (text: string) => void,
+  ) {
     this.#systems = systems;
+    this.#systemIds = [...systems.keys()];
     this.#options = options;
     this.#onProgress = onProgress;
   }
@@ -32,8 +39,8 @@ export class Comparison {
     const throughputs = await this.#measureLoads(this.#options.throughputLoads);
     const latencies = await this.#measureLoads(this.#options.arrivalLoads);
     return [
-      ...(throughputs.length > 0 ? [formatThroughputTable(throughputs)] : []),
-      ...(latencies.length > 0 ? [formatLatencyTable(latencies)] : []),
+      ...(throughputs.length > 0 ? [formatThroughputTable(this.#systemIds, throughputs)] : []),
+      ...(latencies.length > 0 ? [formatLatencyTable(this.#systemIds, latencies)] : []),
     ];
   }
 
@@ -44,7 +51,7 @@ export class Comparison {
     const runs = Math.ceil(WARM_UP_MEASUREMENTS / loads.length);
     const duration_ms = (WARM_UP_MEASUREMENTS * seconds * 1000) / (loads.length * runs);
     for (const load of loads)
-      await measureInterleaved(runs, (system) => this.#measure(load, system, { duration_ms, seed: 0 }));
+      await measureInTurns(this.#systemIds, runs, (system) => this.#measure(load, system, { duration_ms, seed: 0 }));
   }
 
   async #measureLoads<Result>(loads: readonly Load<Result>[]): Promise<LoadResults<Result>[]> {
@@ -52,7 +59,7 @@ export class Comparison {
     const results: LoadResults<Result>[] = [];
     for (const load of loads) {
       this.#onProgress(`Measuring: ${load.title}`);
-      const runs = await measureInterleaved(this.#options.runs, (system, run) =>
+      const runs = await measureInTurns(this.#systemIds, this.#options.runs, (system, run) =>
         this.#measure(load, system, { duration_ms, seed: run + 1 }),
       );
       results.push({ title: load.title, runs });
@@ -64,7 +71,7 @@ export class Comparison {
   async #measure<Result>(load: Load<Result>, system: SystemId, run: Omit<LoadRun, 'openQueue'>): Promise<Result> {
     const queues: BenchQueue[] = [];
     const openQueue: LoadRun['openQueue'] = async (results) => {
-      const queue = await this.#systems[system].openQueue(`queue-${++this.#queueCount}`, results);
+      const queue = await (this.#systems.get(system) as JobSystem).openQueue(`queue-${++this.#queueCount}`, results);
       queues.push(queue);
       return queue;
     };

@@ -3,25 +3,27 @@ import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
 import { reportOutcome, watchForInterruption } from '../comparisons.js';
 import { Comparison } from './comparison.js';
+import { findRunnableSystems } from './installed-servers.js';
 import { type ComparisonOptions, parseOptions, USAGE } from './options.js';
-import { BenchServers, readRedisVersion } from './servers.js';
+import { BenchServers } from './servers.js';
 
 /** Prints the report, unless a signal interrupts the comparison. Returns the exit code after stopping the servers. */
 async function compare(options: ComparisonOptions): Promise<number> {
-  const conditions = describeConditions(options, await readRedisVersion());
+  const { systems, versions } = await findRunnableSystems(options.systems, console.error);
+  const conditions = describeConditions(options, versions);
   const ended = watchForInterruption();
   const servers = new BenchServers();
   try {
-    const comparison = new Comparison(await servers.start(ended.resolve), options, console.error);
+    const comparison = new Comparison(await servers.start(systems, ended.resolve), options, console.error);
     return reportOutcome(conditions, await Promise.race([ended.promise, comparison.run()]));
   } finally {
     await servers.stop();
   }
 }
 
-function describeConditions({ runs, seconds }: ComparisonOptions, redisVersion: string): string {
+function describeConditions({ runs, seconds }: ComparisonOptions, serverVersions: readonly string[]): string {
   const bullmq = createRequire(import.meta.url)('bullmq/package.json') as { version: string };
-  const versions = `BullMQ ${bullmq.version}, Redis ${redisVersion}, Node.js ${process.versions.node}`;
+  const versions = [`BullMQ ${bullmq.version}`, ...serverVersions, `Node.js ${process.versions.node}`].join(', ');
   const method = runs === 1 ? 'One run' : `Medians of ${runs} interleaved runs`;
   return `${method} of ${seconds} s on ${availableParallelism()} cores, with ${versions}.`;
 }

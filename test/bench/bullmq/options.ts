@@ -2,6 +2,7 @@
 import { parseArgs } from 'node:util';
 import { ARRIVAL_LOADS, type Latency } from './arrival-loads.js';
 import type { Load } from './load.js';
+import { SYSTEM_IDS, SYSTEM_TITLES, type SystemId } from './systems.js';
 import { THROUGHPUT_LOADS } from './throughput-loads.js';
 
 const DEFAULTS = { runs: '5', seconds: '0.8' };
@@ -12,17 +13,23 @@ const SECONDS_MAX = 5;
 
 export const USAGE = `Usage: npm run bench:bullmq -- [options]
 
-Run the same job loads on Concord and on BullMQ, and print the medians as Markdown tables. Needs redis-server in PATH.
+Run the same job loads on Concord and on BullMQ, and print the medians as Markdown tables. If Redis or
+PostgreSQL is not installed, the systems that need it are skipped.
 
   --runs <count>      measure each load this many times on each system (default: ${DEFAULTS.runs})
   --seconds <number>  set the duration of one measurement, from ${SECONDS_MIN} to ${SECONDS_MAX} (default: ${DEFAULTS.seconds})
   --only <pattern>    run only the loads whose titles match this regular expression, ignoring case (default: all)
-  --help              show this text`;
+  --systems <names>   measure only the systems in this comma-separated list (default: all)
+  --help              show this text
+
+Systems:
+${SYSTEM_IDS.map((system) => `  ${system.padEnd(21)}${SYSTEM_TITLES[system]}`).join('\n')}`;
 
 export interface ComparisonOptions {
   readonly isHelp: boolean;
   readonly runs: number;
   readonly seconds: number;
+  readonly systems: readonly SystemId[];
   readonly throughputLoads: readonly Load<number>[];
   readonly arrivalLoads: readonly Load<Latency>[];
 }
@@ -35,6 +42,7 @@ export function parseOptions(args: readonly string[]): ComparisonOptions {
       runs: { type: 'string', default: DEFAULTS.runs },
       seconds: { type: 'string', default: DEFAULTS.seconds },
       only: { type: 'string', default: '' },
+      systems: { type: 'string', default: SYSTEM_IDS.join() },
       help: { type: 'boolean', default: false },
     },
   });
@@ -55,7 +63,15 @@ export function parseOptions(args: readonly string[]): ComparisonOptions {
     isHelp: values.help,
     runs,
     seconds,
+    systems: parseSystems(values.systems),
     throughputLoads: THROUGHPUT_LOADS.filter(isSelected),
     arrivalLoads: ARRIVAL_LOADS.filter(isSelected),
   };
+}
+
+function parseSystems(list: string): SystemId[] {
+  const names = list.split(',');
+  if (!names.every((name) => Object.hasOwn(SYSTEM_TITLES, name)))
+    throw new Error(`--systems must be a comma-separated list of ${SYSTEM_IDS.join(', ')}, got ${list}`);
+  return SYSTEM_IDS.filter((system) => names.includes(system));
 }

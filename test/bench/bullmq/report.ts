@@ -2,43 +2,38 @@
 import { median } from '../../../tui/tools/bench/measurement/results.js';
 import { formatMarkdownTable } from '../comparisons.js';
 import type { Latency } from './arrival-loads.js';
-import { type BySystem, SYSTEM_IDS, type SystemId } from './interleaving.js';
+import { SYSTEM_TITLES, type SystemId } from './systems.js';
 
 export interface LoadResults<Result> {
   readonly title: string;
-  readonly runs: BySystem<readonly Result[]>;
+  readonly runs: Readonly<Partial<Record<SystemId, readonly Result[]>>>;
 }
 
-const SYSTEM_TITLES: BySystem<string> = {
-  threeNodes: 'Concord, 3 nodes',
-  oneNode: 'Concord, 1 node',
-  syncedRedis: 'BullMQ, synced',
-  memoryRedis: 'BullMQ, no persistence',
-};
-const SYSTEM_COLUMNS = SYSTEM_IDS.map((system) => SYSTEM_TITLES[system]);
-
 const RATIOS: readonly { readonly title: string; readonly of: SystemId; readonly to: SystemId }[] = [
-  { title: '3 nodes ÷ synced', of: 'threeNodes', to: 'syncedRedis' },
-  { title: '1 node ÷ synced', of: 'oneNode', to: 'syncedRedis' },
-  { title: '3 nodes ÷ no persistence', of: 'threeNodes', to: 'memoryRedis' },
+  { title: '3 nodes ÷ synced', of: 'concord', to: 'bullmq-redis' },
+  { title: '1 node ÷ synced', of: 'concord-single', to: 'bullmq-redis' },
+  { title: '3 nodes ÷ no persistence', of: 'concord', to: 'bullmq-redis-memory' },
+  { title: 'On Concord ÷ on PostgreSQL', of: 'bullmq-concord', to: 'bullmq-postgres' },
+  { title: 'On Concord ÷ 3 nodes', of: 'bullmq-concord', to: 'concord' },
 ];
 
-export function formatThroughputTable(loads: readonly LoadResults<number>[]): string {
+export function formatThroughputTable(systems: readonly SystemId[], loads: readonly LoadResults<number>[]): string {
+  const ratios = RATIOS.filter(({ of, to }) => systems.includes(of) && systems.includes(to));
   return formatMarkdownTable(
-    ['Jobs per second', ...SYSTEM_COLUMNS, ...RATIOS.map(({ title }) => title)],
+    ['Jobs per second', ...systems.map((system) => SYSTEM_TITLES[system]), ...ratios.map(({ title }) => title)],
     loads.map(({ title, runs }) => [
       title,
-      ...SYSTEM_IDS.map((system) => median(runs[system]).toLocaleString('en-US', { maximumSignificantDigits: 3 })),
-      ...RATIOS.map(({ of, to }) => (median(runs[of]) / median(runs[to])).toFixed(2)),
+      ...systems.map((system) => median(runs[system] ?? []).toLocaleString('en-US', { maximumSignificantDigits: 3 })),
+      ...ratios.map(({ of, to }) => (median(runs[of] ?? []) / median(runs[to] ?? [])).toFixed(2)),
     ]),
   );
 }
 
-export function formatLatencyTable(loads: readonly LoadResults<Latency>[]): string {
+export function formatLatencyTable(systems: readonly SystemId[], loads: readonly LoadResults<Latency>[]): string {
   const formatCell = (runs: readonly Latency[]) =>
     (['p50_ms', 'p99_ms'] as const).map((key) => median(runs.map((run) => run[key])).toFixed(1)).join(' / ');
   return formatMarkdownTable(
-    ['Arrival to handler, p50 / p99 in ms', ...SYSTEM_COLUMNS],
-    loads.map(({ title, runs }) => [title, ...SYSTEM_IDS.map((system) => formatCell(runs[system]))]),
+    ['Arrival to handler, p50 / p99 in ms', ...systems.map((system) => SYSTEM_TITLES[system])],
+    loads.map(({ title, runs }) => [title, ...systems.map((system) => formatCell(runs[system] ?? []))]),
   );
 }

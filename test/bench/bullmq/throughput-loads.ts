@@ -19,6 +19,7 @@ export const THROUGHPUT_LOADS: readonly Load<number>[] = [
     measure: (run) => drainBacklog(run, 5000, { concurrency: 1, prefetch: 64 }),
   },
   { title: 'Work, concurrency 10', measure: (run) => drainBacklog(run, 5000, { concurrency: 10 }) },
+  { title: 'Work, concurrency 64', measure: (run) => drainBacklog(run, 10_000, { concurrency: 64 }) },
   {
     title: 'Work, concurrency 64, results kept',
     measure: (run) => drainBacklog(run, 10_000, { concurrency: 64 }, 'kept'),

@@ -55,6 +55,7 @@ describe('loads of the BullMQ comparison', () => {
     ['Work, concurrency 1', 'dropped', { concurrency: 1 }],
     ['Work, concurrency 1 with prefetch', 'dropped', { concurrency: 1, prefetch: 64 }],
     ['Work, concurrency 10', 'dropped', { concurrency: 10 }],
+    ['Work, concurrency 64', 'dropped', { concurrency: 64 }],
     ['Work, concurrency 64, results kept', 'kept', { concurrency: 64 }],
   ];
   for (const [title, results, worker] of WORK_LOADS)

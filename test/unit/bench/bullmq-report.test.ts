@@ -1,8 +1,9 @@
 /** Tests the options, the order of measurements and the tables of the comparison with BullMQ. */
 import { expect } from 'chai';
-import { measureInterleaved } from '../../bench/bullmq/interleaving.js';
 import { parseOptions } from '../../bench/bullmq/options.js';
 import { formatLatencyTable, formatThroughputTable } from '../../bench/bullmq/report.js';
+import { SYSTEM_IDS } from '../../bench/bullmq/systems.js';
+import { measureInTurns } from '../../bench/comparisons.js';
 
 describe('options of the BullMQ comparison', () => {
   it('selects loads of both kinds by a pattern, ignoring case', () => {
@@ -17,7 +18,22 @@ describe('options of the BullMQ comparison', () => {
     expect(() => parseOptions(['--only', 'locks'])).to.throw(/matches no load.*\n {2}Add, one at a time\n/);
   });
 
-  for (const option of ['--runs=0', '--runs=1.5', '--seconds=0', '--seconds=6', '--seconds=1s'])
+  it('selects systems by name, in the order of the columns', () => {
+    expect(parseOptions(['--systems', 'bullmq-postgres,concord']).systems).to.deep.equal([
+      'concord',
+      'bullmq-postgres',
+    ]);
+  });
+
+  for (const option of [
+    '--runs=0',
+    '--runs=1.5',
+    '--seconds=0',
+    '--seconds=6',
+    '--seconds=1s',
+    '--systems=',
+    '--systems=concord,etcd',
+  ])
     it(`rejects ${option}`, () => {
       expect(() => parseOptions([option])).to.throw(`${option.split('=')[0]} must be`);
     });
@@ -26,11 +42,10 @@ describe('options of the BullMQ comparison', () => {
 describe('interleaved runs of the BullMQ comparison', () => {
   it('measures every system once per run, and starts each run with the next system', async () => {
     let turn = 0;
-    expect(await measureInterleaved(2, async () => ++turn)).to.deep.equal({
-      threeNodes: [1, 8],
-      oneNode: [2, 5],
-      syncedRedis: [3, 6],
-      memoryRedis: [4, 7],
+    expect(await measureInTurns(['a', 'b', 'c'], 2, async () => ++turn)).to.deep.equal({
+      a: [1, 6],
+      b: [2, 4],
+      c: [3, 5],
     });
   });
 });
@@ -38,15 +53,25 @@ describe('interleaved runs of the BullMQ comparison', () => {
 describe('tables of the BullMQ comparison', () => {
   it('shows median throughputs with three significant digits, and the ratios of those medians', () => {
     const runs = {
-      threeNodes: [99_999, 1, 12_345],
-      oneNode: [30_000, 20_000, 1],
-      syncedRedis: [10_000, 9000, 99_999],
-      memoryRedis: [1, 99_999, 50_000],
+      concord: [99_999, 1, 12_345],
+      'concord-single': [30_000, 20_000, 1],
+      'bullmq-concord': [9000],
+      'bullmq-postgres': [3000],
+      'bullmq-redis': [10_000, 9000, 99_999],
+      'bullmq-redis-memory': [1, 99_999, 50_000],
     };
-    expect(formatThroughputTable([{ title: 'Add', runs }]).split('\n')).to.deep.equal([
-      '| Jobs per second | Concord, 3 nodes | Concord, 1 node | BullMQ, synced | BullMQ, no persistence | 3 nodes ÷ synced | 1 node ÷ synced | 3 nodes ÷ no persistence |',
-      '|---|---|---|---|---|---|---|---|',
-      '| Add | 12,300 | 20,000 | 10,000 | 50,000 | 1.23 | 2.00 | 0.25 |',
+    expect(formatThroughputTable(SYSTEM_IDS, [{ title: 'Add', runs }]).split('\n')[2]).to.equal(
+      '| Add | 12,300 | 20,000 | 9,000 | 3,000 | 10,000 | 50,000 | 1.23 | 2.00 | 0.25 | 3.00 | 0.73 |',
+    );
+  });
+
+  it('shows only the measured systems and the ratios between them', () => {
+    const runs = { 'bullmq-concord': [9000], 'bullmq-postgres': [3000] };
+    const table = formatThroughputTable(['bullmq-concord', 'bullmq-postgres'], [{ title: 'Add', runs }]);
+    expect(table.split('\n')).to.deep.equal([
+      '| Jobs per second | BullMQ on Concord | BullMQ on PostgreSQL | On Concord ÷ on PostgreSQL |',
+      '|---|---|---|---|',
+      '| Add | 9,000 | 3,000 | 3.00 |',
     ]);
   });
 
@@ -57,9 +82,9 @@ describe('tables of the BullMQ comparison', () => {
       { p50_ms: 9, p99_ms: 10 },
     ];
     const steady = [{ p50_ms: 0.44, p99_ms: 5 }];
-    const runs = { threeNodes: varying, oneNode: steady, syncedRedis: steady, memoryRedis: steady };
-    expect(formatLatencyTable([{ title: 'Arrivals', runs }]).split('\n')[2]).to.equal(
-      '| Arrivals | 2.0 / 20.0 | 0.4 / 5.0 | 0.4 / 5.0 | 0.4 / 5.0 |',
+    const runs = { concord: varying, 'bullmq-redis': steady };
+    expect(formatLatencyTable(['concord', 'bullmq-redis'], [{ title: 'Arrivals', runs }]).split('\n')[2]).to.equal(
+      '| Arrivals | 2.0 / 20.0 | 0.4 / 5.0 |',
     );
   });
 });
