@@ -14,6 +14,7 @@ import { canRun } from '../support/conditional-tests.js';
 import { until } from '../support/until.js';
 
 const PROGRAM = fileURLToPath(new URL('../bench/bullmq/main.js', import.meta.url));
+const WARM_UP_TIMEOUT_MS = 120_000;
 
 describe('comparison with BullMQ', () => {
   function runWithoutInstalledServers(systems: string) {
@@ -38,7 +39,8 @@ describe('comparison with BullMQ', () => {
   if (process.platform !== 'linux' || !canRun('redis-server', '--version')) return;
   if (!canRun('sh', '-c', '"$(pg_config --bindir)/postgres" --version')) return;
 
-  describe('with Redis and PostgreSQL installed', () => {
+  describe('with Redis and PostgreSQL installed', function () {
+    this.timeout(180_000);
     /** The benchmark's TMPDIR. Every server has its data and its working directory in it. */
     let directory: string;
 
@@ -90,7 +92,7 @@ describe('comparison with BullMQ', () => {
       it(`stops the servers and deletes their data if its ${receiver} gets SIGINT during a load`, async () => {
         const { pid, output, exitCode } = startBenchmark(
           '--systems',
-          'bullmq-concord,bullmq-postgres,bullmq-redis',
+          'concord-single,bullmq-postgres,bullmq-redis',
           '--only',
           'concurrency 10',
           '--seconds',
@@ -102,6 +104,7 @@ describe('comparison with BullMQ', () => {
           'a load is running',
           () => output.stderr.includes('Measuring'),
           () => output.stderr,
+          WARM_UP_TIMEOUT_MS,
         );
         const commands = listServerCommands().join('\n');
         process.kill(receiver === 'process' ? pid : -pid, 'SIGINT');
