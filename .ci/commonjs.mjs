@@ -1,7 +1,7 @@
 // Builds dist/cjs: the library, its adapters and its test clusters as CommonJS, for Jest and for TypeScript projects
 // that emit `require`. The package concord-client is made of the same files.
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join, relative, resolve } from 'node:path';
+import { dirname, join, relative, resolve, sep } from 'node:path';
 import { build } from 'esbuild';
 import { ADAPTER_MODULES, ADAPTERS } from './adapters.mjs';
 import { findDeclarations } from './declarations.mjs';
@@ -19,16 +19,62 @@ const SHARED_CLIENT = {
   },
 };
 
-/**
- * Makes the adapters share key-space.js and throw the error class of index.js. Of the library's other modules, they get
- * only the functions that they call, which validate arguments.
- */
+/** The hidden property of index.js that holds the library's functions, classes and constants that the adapters use. */
+const INTERNALS = "Symbol.for('concord.internals')";
+/** The compiler writes each import and re-export on one line. */
+const NAMED_IMPORT = /^(?:import|export) \{(.*)\} from '(\..*)';$/gm;
+
+const isAdapterFile = (path) => path.startsWith(resolve(ADAPTER_DIRECTORY) + sep);
+
+/** Maps each name that an adapter imports from the rest of the library to the path of its module. */
+function findInternals() {
+  const internals = new Map();
+  const files = new Set(ADAPTER_MODULES.map((name) => resolve(ADAPTER_DIRECTORY, `${name}.js`)));
+  for (const file of files)
+    for (const [, list, from] of readFileSync(file, 'utf8').matchAll(NAMED_IMPORT)) {
+      const path = resolve(dirname(file), from);
+      if (isAdapterFile(path)) files.add(path);
+      else
+        for (const name of list.replace(/ as \w+/g, '').match(/\w+/g) ?? []) {
+          if ((internals.get(name) ?? path) !== path)
+            throw new Error(`adapters import ${name} from both ${path} and ${internals.get(name)}: rename one`);
+          internals.set(name, path);
+        }
+    }
+  return internals;
+}
+
+const internals = findInternals();
+const internalNames = [...internals.keys()].join(', ');
+
+/** Adds the hidden property to index.js. */
+const EXPOSED_INTERNALS = {
+  name: 'exposed internals',
+  setup({ onLoad }) {
+    onLoad({ filter: /\/protocol\/client\/index\.js$/ }, ({ path }) => ({
+      contents: [
+        readFileSync(path, 'utf8'),
+        ...[...internals].map(([name, from]) => `import { ${name} as $${name} } from ${JSON.stringify(from)};`),
+        `const internals = { ${internalNames.replace(/\w+/g, (name) => `${name}: $${name}`)} };`,
+        `Object.defineProperty(module.exports, ${INTERNALS}, { value: internals });`,
+      ].join('\n'),
+    }));
+  },
+};
+
+/** Makes the adapters share key-space.js, and take the rest of the library from index.js instead of copying it. */
 const SHARED_BY_ADAPTERS = {
   name: 'shared by adapters',
-  setup({ onResolve }) {
-    onResolve({ filter: /^\.\/key-space\.js$/ }, ({ path }) => ({ path, external: true }));
-    onResolve({ filter: /\.\.\/errors\.js$/ }, () => ({ path: '../index.js', external: true }));
-    onResolve({ filter: /^\./ }, ({ path, resolveDir }) => ({ path: join(resolveDir, path), sideEffects: false }));
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^\./, namespace: 'internals' }, ({ path }) => ({ path, external: true }));
+    onResolve({ filter: /^\./ }, ({ path, resolveDir, kind }) => {
+      if (kind === 'entry-point') return undefined;
+      if (path.endsWith('/key-space.js')) return { path: './key-space.js', external: true };
+      return isAdapterFile(join(resolveDir, path)) ? undefined : { path: 'index.js', namespace: 'internals' };
+    });
+    onLoad({ filter: /.*/, namespace: 'internals' }, () => ({
+      contents: `export const { ${internalNames} } = require('../index.js')[${INTERNALS}];`,
+    }));
   },
 };
 
@@ -108,7 +154,7 @@ function write(path, text) {
 
 rmSync(OUT, { recursive: true, force: true });
 write('package.json', '{ "type": "commonjs" }\n');
-write('index.js', withPortableBuiltins(await bundle(CLIENT, [CLIENT_SCHEMA])));
+write('index.js', withPortableBuiltins(await bundle(CLIENT, [CLIENT_SCHEMA, EXPOSED_INTERNALS])));
 write('testing.js', await bundle(TESTING, [SHARED_CLIENT, MODULE_URLS]));
 for (const name of ADAPTER_MODULES)
   write(
