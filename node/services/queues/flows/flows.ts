@@ -159,6 +159,23 @@ export class Flows implements JobFeature {
     }
   }
 
+  /** Takes a child out of its flow. For its parent, that is like the removal of a child with the policy `ignore`. */
+  detach(queue: string, id: number): void {
+    const link = this.#links.get(queue, id);
+    if (link === undefined) return;
+    this.#links.delete(queue, id);
+    const { parent, position, onDead } = link;
+    const row = this.#parents.get(...parent);
+    if (row === undefined || row.pendingCount === 0) return;
+    const { status } = this.children.get(parent, position) as ChildRecord;
+    if (status === 'completed') return;
+    this.children.put(parent, position, { queue, id, status: 'removed', result: null, error: '' });
+    const pendingCount = row.pendingCount - countPending(status, onDead);
+    this.#parents.put(...parent, { ...row, pendingCount });
+    if (this.#awaitedChildren.get(...parent) === position) this.#awaitedChildren.put(...parent, NO_CHILD);
+    if (pendingCount === 0) this.#release(...parent);
+  }
+
   lowestDependentId(queue: string, id: number): number {
     let lowest = id;
     for (let link = this.#links.get(queue, id); link !== undefined; link = this.#links.get(...link.parent))

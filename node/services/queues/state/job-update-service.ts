@@ -34,10 +34,12 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
   readonly handlers: Handlers<typeof JOB_UPDATE_SERVICE>;
   readonly #lifecycle: MessageLifecycle;
   readonly #records: JobRecords;
+  readonly #flows: ShardQueueService['flows'];
 
   constructor(queues: ShardQueueService) {
     this.#lifecycle = queues.lifecycle;
     this.#records = queues.records;
+    this.#flows = queues.flows;
     this.handlers = {
       'queue.update': queues.wrapHandler((fields, context) => this.#update(fromPairs(fields), context)),
       'queue.state': withQueueName((fields, queue, now) => {
@@ -98,6 +100,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     // The state comes first, because ending the delivery can delete the job or deliver it again.
     this.#records.apply(queue, id, change);
     if (location !== undefined && update.free_unique) this.#lifecycle.uniqueJobs.freeKey(queue, id);
+    if (update.detach) this.#flows.detach(queue, id);
     if (location !== undefined) this.#changeMessage(queue, location, update, at);
     serveWaiters(queue);
     return encodeResult(change.lineCount === undefined ? [] : [['log_lines', change.lineCount]]);

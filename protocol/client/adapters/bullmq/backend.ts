@@ -12,6 +12,7 @@ import { createListingMethods } from './listings.js';
 import { JobMetrics } from './metrics.js';
 import { NativeQueue, type SharedState } from './native-queue.js';
 import { createProducer } from './producer.js';
+import { createRemovalMethods } from './removals.js';
 import { createSchedulerMethods } from './schedulers.js';
 import { configureForWorker, createSettingsMethods, settingsOf } from './settings.js';
 import { createWorkerMethods } from './worker.js';
@@ -88,6 +89,7 @@ export function createBackend(shared: SharedState, name: string, options: Option
     ...createJobMethods(queue),
     ...createChildMethods(queue, getJobData),
     ...createListingMethods(queue),
+    ...createRemovalMethods(queue),
     ...createSchedulerMethods(queue),
     ...createSettingsMethods(queue),
     getMetrics: metrics.getMetrics,
@@ -128,10 +130,6 @@ export function createBackend(shared: SharedState, name: string, options: Option
     removeDeprecatedPriorityKey: async () => 0,
     trimEvents: async () => unsupported('trimEvents()', "set the queue's keep_ms, for which it retains events"),
     moveToWaitingChildren: async () => unsupported('moveToWaitingChildren()', DYNAMIC_FLOWS),
-    removeChildDependency: async () =>
-      unsupported('removeChildDependency()', 'give the child removeDependencyOnFailure, and remove it'),
-    removeUnprocessedChildren: async () =>
-      unsupported('removeUnprocessedChildren()', 'remove the parent with its children'),
   } satisfies Partial<IQueueBackend>;
 
   const identity = {

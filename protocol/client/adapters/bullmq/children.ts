@@ -13,6 +13,7 @@ export interface Child {
   readonly jobId: string;
   /** BullMQ's key of the job, such as `bull:mail:17`. */
   readonly key: string;
+  readonly isDetached: boolean;
   /** Undefined if the child no longer counts for its parent. */
   readonly category: Category | undefined;
   /** The return value as JSON text, or the reason of the failure. */
@@ -28,7 +29,8 @@ export async function childrenOf(queue: NativeQueue, parent: JobInfo | undefined
   return children.map((child, i) => {
     const [jobId = '', policy = 'wait'] = declared[i] ?? [];
     const childQueue = queue.sibling(child.queue);
-    const fields = { queue: childQueue, id: child.id, jobId, key: `${childQueue.qualifiedName}:${jobId}` };
+    const key = `${childQueue.qualifiedName}:${jobId}`;
+    const fields = { queue: childQueue, id: child.id, jobId, key, isDetached: child.state === 'removed' };
     if (child.state === 'completed') return { ...fields, category: 'processed', value: String(child.value ?? null) };
     if (child.state === 'dead')
       return { ...fields, category: CATEGORY_OF_DEAD_CHILD[policy], value: child.reason ?? '' };

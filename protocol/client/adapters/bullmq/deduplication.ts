@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import type { DeduplicationOptions, IQueueBackend, JobJson } from 'bullmq';
 import type { JobInfo, JobOptions } from '../../types.js';
 import { escapeText, hashIfLonger } from '../key-encoding.js';
-import { hasCode, ignoring } from './failures.js';
+import { ignoring } from './failures.js';
 import { jobIdOf, toBody, toMs } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';
 
@@ -75,33 +75,42 @@ async function addWithTtl(
   const { cache, shared } = queue;
   const key = queue.keyOf(KEY_KIND, String(mode.id));
   const ttl_ms = toMs(mode.ttl ?? 0);
-  // The cache key needs the job's id before the cluster could generate one.
-  const jobKey = options.jobKey ?? randomUUID();
+  // The key cannot name a generated id yet, so until then it names a unique key of the job.
+  const reference = options.jobKey ?? { unique: randomUUID() };
   for (;;) {
-    const entry = await cache.entry<string>(key, queue.options);
-    const holder = entry && (mode.replace || mode.reschedule) ? await queue.get(entry.value) : undefined;
+    const entry = await readExpiringId(queue, mode.id);
+    const holder = entry && (mode.replace || mode.reschedule) ? await queue.get(entry.jobId) : undefined;
     if (entry !== undefined && !(mode.replace && holder?.state === 'delayed')) {
       if (mode.extend && !mode.replace) await cache.expire(key, ttl_ms, queue.writeOptions);
       await rescheduleHolder(queue, holder, options, mode);
-      return [entry.value, jobKey];
+      return [entry.jobId, options.jobKey ?? ''];
     }
     const expire_ms = entry === undefined || mode.extend ? ttl_ms : (await cache.ttl(key, queue.options)) || 1;
     const spec = {
       check: [{ key, version: entry?.version ?? 0 }],
-      set: [{ key, value: jobKey, expire_ms }],
-      produce: [{ ...options, queue: queue.name, body: toBody(job), jobKey }],
+      set: [{ key, value: reference, expire_ms }],
+      produce: [{ ...options, queue: queue.name, body: toBody(job), ...(typeof reference === 'object' && reference) }],
     };
-    try {
-      await shared.cluster.transaction(spec, queue.options);
-    } catch (error) {
-      if (hasCode(error, 'CONFLICT')) continue;
-      throw error;
-    }
-    if (holder === undefined) return [jobKey];
+    const committed = await shared.cluster.transaction(spec, queue.options).catch(ignoring('CONFLICT'));
+    if (committed === undefined) continue;
+    const jobId = options.jobKey ?? String(committed.jobs[0]?.id);
+    const ifVersion = committed.versions[0] ?? 0;
+    if (jobId !== reference)
+      await cache.set(key, jobId, { ...queue.writeOptions, expire_ms, ifVersion }).catch(ignoring('CONFLICT'));
+    if (holder === undefined) return [jobId];
     // The old job is removed last, so that a crash in between leaves both jobs instead of none.
     await queue.handle.cancel(holder.id, queue.options).catch(ignoring('NOT_FOUND'));
-    return [jobKey, jobIdOf(holder)];
+    return [jobId, jobIdOf(holder)];
   }
+}
+
+async function readExpiringId(queue: NativeQueue, id: string) {
+  const entry = await queue.cache.entry<string | { unique: string }>(queue.keyOf(KEY_KIND, String(id)), queue.options);
+  if (entry === undefined) return undefined;
+  const { value, version } = entry;
+  if (typeof value === 'string') return { jobId: value, version };
+  const job = await queue.handle.get(value, queue.options);
+  return { jobId: job === undefined ? value.unique : jobIdOf(job), version };
 }
 
 async function rescheduleHolder(
@@ -120,8 +129,8 @@ async function rescheduleHolder(
 /** Frees an id with a `ttl`. With `jobId`, only if that job holds it. */
 export async function freeExpiringId(queue: NativeQueue, id: string, jobId?: string): Promise<boolean> {
   const key = queue.keyOf(KEY_KIND, String(id));
-  const entry = await queue.cache.entry<string>(key, queue.options);
-  if (entry === undefined || (jobId ?? entry.value) !== entry.value) return false;
+  const entry = await readExpiringId(queue, id);
+  if (entry === undefined || (jobId ?? entry.jobId) !== entry.jobId) return false;
   const options = { ...queue.writeOptions, ifVersion: entry.version };
   return (await queue.cache.delete(key, options).catch(ignoring('CONFLICT'))) !== undefined;
 }
@@ -138,7 +147,7 @@ export function createDeduplicationAdmin(
   };
   return {
     async getDeduplicationJobId(id) {
-      const expiring = await queue.cache.get<string>(queue.keyOf(KEY_KIND, String(id)), queue.options);
+      const expiring = (await readExpiringId(queue, id))?.jobId;
       const newest = expiring === undefined ? await findHolder(queue, id) : undefined;
       const activeId = newest?.attributes['blockedBy'] as number | undefined;
       const holder = activeId === undefined ? newest : ((await queue.handle.get(activeId, queue.options)) ?? newest);

@@ -39,7 +39,7 @@ export class EventStream {
   #events: NativeEvent[] = [];
   #wake = () => {};
   #isClosed = false;
-  readonly #stateById = new Map<number, string>();
+  readonly #stateById = new Map<string, string>();
 
   constructor(queue: NativeQueue, lastEventId: string | undefined, onError: (error: unknown) => void) {
     this.#queue = queue;
@@ -102,11 +102,11 @@ export class EventStream {
 
   async #translate(event: NativeEvent): Promise<Fields | undefined> {
     const jobId = jobIdOf(event);
-    const previous = this.#stateById.get(event.id);
+    const previous = this.#stateById.get(jobId);
     const prev = previous && { prev: previous };
     const state = STATE_AFTER[event.kind];
     if (this.#stateById.size >= REMEMBERED_JOBS_MAX) this.#stateById.clear();
-    if (state !== undefined) this.#stateById.set(event.id, state);
+    if (state !== undefined) this.#stateById.set(jobId, state);
     switch (event.kind) {
       case 'added':
         return { event: 'added', jobId, name: event.name ?? '' };
@@ -131,8 +131,11 @@ export class EventStream {
       case 'paused':
       case 'resumed':
         return { event: event.kind };
-      case 'custom':
-        return typeof (event.value as Fields | null)?.['event'] === 'string' ? (event.value as Fields) : undefined;
+      case 'custom': {
+        const fields = (event.value ?? {}) as Fields;
+        if (fields['event'] === 'waiting-children') this.#stateById.set(String(fields['jobId']), fields['event']);
+        return typeof fields['event'] === 'string' ? fields : undefined;
+      }
       default:
         return undefined;
     }

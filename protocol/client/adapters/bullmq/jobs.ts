@@ -5,21 +5,10 @@ import { encodeValue } from '../../../encoding/user-value.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { JobUpdate } from '../../../schema/services/job-updates.js';
 import type { JobInfo } from '../../types.js';
-import { childrenOf, failedReasonOf } from './children.js';
-import { freeExpiringId } from './deduplication.js';
-import { hasCode, ignoring, missingJob, ownedByScheduler, unsupported, wrongState } from './failures.js';
-import {
-  countersOf,
-  jobIdOf,
-  parseBody,
-  savedStateOf,
-  stateOf,
-  toJobJson,
-  toMs,
-  toNativePriority,
-} from './job-format.js';
-import { mapInBatches, type NativeQueue, resolveRange, type SavedState } from './native-queue.js';
-import { isNextJobOfScheduler } from './schedulers.js';
+import { failedReasonOf } from './children.js';
+import { hasCode, ignoring, missingJob, unsupported, wrongState } from './failures.js';
+import { countersOf, parseBody, savedStateOf, stateOf, toJobJson, toMs, toNativePriority } from './job-format.js';
+import { type NativeQueue, resolveRange, type SavedState } from './native-queue.js';
 
 const LOG_LINE_LENGTH_MAX = 16_384;
 
@@ -59,15 +48,6 @@ export async function retryFinished(queue: NativeQueue, job: JobInfo, reset: Ret
     failedReason: undefined,
   };
   await Promise.all([queue.update({ id: job.id }, saved), queue.command('queue.rerun', [['id', job.id]])]);
-}
-
-/** Returns the job and its descendants, each before its children. */
-async function collectTree(queue: NativeQueue, job: JobInfo): Promise<[NativeQueue, JobInfo][]> {
-  const subtrees = await mapInBatches(await childrenOf(queue, job), async (child) => {
-    const found = await child.queue.handle.get(child.id, queue.options);
-    return found === undefined ? [] : await collectTree(child.queue, found);
-  });
-  return [[queue, job], ...subtrees.flat()];
 }
 
 export function createJobMethods(queue: NativeQueue) {
@@ -140,20 +120,6 @@ export function createJobMethods(queue: NativeQueue) {
       if (job !== undefined && stateOf(job) !== state) throw wrongState(jobId, state, 'reprocessJob');
       if (job === undefined) throw missingJob(jobId, 'reprocessJob');
       await withId(jobId, 'reprocessJob', () => retryFinished(queue, job, reset), state);
-    },
-
-    async remove(jobId, removeChildren) {
-      const job = await queue.get(jobId);
-      if (job === undefined) return 1;
-      if (await isNextJobOfScheduler(queue, job)) throw ownedByScheduler(jobId);
-      const tree = removeChildren ? await collectTree(queue, job) : [[queue, job] as const];
-      if (tree.some(([, { state }]) => state === 'taken')) return 0;
-      await mapInBatches(tree, async ([owner, member]) => {
-        await owner.command('queue.clean', [['id', member.id]]).catch(ignoring('NOT_FOUND'));
-        const { deduplication } = JSON.parse(parseBody(member.body).opts) as JobJson['opts'];
-        if (deduplication?.ttl) await freeExpiringId(owner, deduplication.id, jobIdOf(member));
-      });
-      return 1;
     },
 
     addLog(jobId, line, keepLogs) {

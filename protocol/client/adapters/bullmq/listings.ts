@@ -1,8 +1,7 @@
-/** Counts, lists and changes the jobs of a state. */
+/** Counts, lists, retries and promotes the jobs of a state. */
 import type { IQueueBackend } from 'bullmq';
-import { decodeBody } from '../../../encoding/body-value.js';
-import { ignoring, unsupported } from './failures.js';
-import { parseBody, toNativePriority, UNPRIORITIZED } from './job-format.js';
+import { ignoring } from './failures.js';
+import { toNativePriority, UNPRIORITIZED } from './job-format.js';
 import { retryFinished } from './jobs.js';
 import {
   type ListedJob,
@@ -12,10 +11,9 @@ import {
   type Selection,
   sliceRange,
 } from './native-queue.js';
-import { nextJobIdsOfSchedulers } from './schedulers.js';
 
 /** Each selection lists in BullMQ's ascending order. That of `prioritized` also has the waiting jobs, at its start. */
-const SELECTIONS: Readonly<Record<string, Selection>> = {
+export const SELECTIONS: Readonly<Record<string, Selection>> = {
   wait: { state: 'ready', priority: UNPRIORITIZED },
   waiting: { state: 'ready', priority: UNPRIORITIZED },
   prioritized: { state: 'ready' },
@@ -70,10 +68,6 @@ export function createListingMethods(queue: NativeQueue) {
     return jobs.sort(([a, first], [b, second]) => a - b || first.id - second.id);
   }
 
-  async function removeAll(jobs: readonly ListedJob[]): Promise<void> {
-    await mapInBatches(jobs, ({ id }) => queue.command('queue.clean', [['id', id]]).catch(ignoring('NOT_FOUND')));
-  }
-
   return {
     async getCounts(types, delayedBefore?: number) {
       const counts = { ...(await countAll()) };
@@ -90,34 +84,6 @@ export function createListingMethods(queue: NativeQueue) {
       const counts = await countAll();
       const ranges = await Promise.all(types.map((type) => listRange(type, counts, start, end, isAscending)));
       return ranges.map((jobs) => jobs.map(({ jobId }) => jobId) as [string]);
-    },
-
-    async cleanJobsByState(type, before, limit = 0) {
-      if (type === 'active')
-        unsupported('cleaning active jobs', 'let them finish or stall, or obliterate the queue with force');
-      const selection = SELECTIONS[type];
-      if (selection === undefined) return [];
-      const isFinished = type === 'completed' || type === 'failed';
-      const kept = isFinished ? new Set() : await nextJobIdsOfSchedulers(queue);
-      const jobs: ListedJob[] = [];
-      for await (const job of queue.scan(selection)) {
-        const time =
-          (isFinished ? job.finishedAt : job.startedAt) ?? parseBody(job.body && decodeBody(job.body)).timestamp;
-        if (isFinished && time > before) break;
-        if (time > before || kept.has(job.jobId) || (type === 'prioritized' && job.priority === UNPRIORITIZED))
-          continue;
-        if (jobs.push({ ...job, body: null }) === limit) break;
-      }
-      await removeAll(jobs);
-      await queue.announce({ event: 'cleaned', count: jobs.length });
-      return jobs.map(({ jobId }) => jobId);
-    },
-
-    async drain(includesDelayed) {
-      const kept = await nextJobIdsOfSchedulers(queue);
-      for (const state of includesDelayed ? (['ready', 'delayed'] as const) : (['ready'] as const))
-        if (kept.size === 0) await handle.purge({ state, ...options });
-        else await removeAll((await queue.list({ state })).filter(({ jobId }) => !kept.has(jobId)));
     },
 
     /** Finishes in one call, so that a job that fails again at once is not retried twice. */
@@ -137,16 +103,6 @@ export function createListingMethods(queue: NativeQueue) {
       await mapInBatches(await listByDueTime(), ([, { id }]) =>
         handle.promote(id, options).catch(ignoring('NOT_FOUND', 'WRONG_STATE')),
       );
-      return 0;
-    },
-
-    async obliterate({ force }) {
-      if (!force && (await handle.counts(options)).taken > 0)
-        throw new Error('Cannot obliterate queue with active jobs');
-      // The schedulers go first, so that none adds a job to the deleted queue. Connected clients stay registered.
-      const keys = (await queue.keysFrom(`${queue.name}:`)).filter((key) => !key.startsWith(queue.keyOf('client')));
-      await queue.cache.deleteMany(keys, queue.writeOptions);
-      await handle.delete(options);
       return 0;
     },
   } satisfies Partial<IQueueBackend>;

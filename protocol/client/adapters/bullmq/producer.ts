@@ -6,7 +6,7 @@ import type { AddressedJob } from '../../../schema/services/jobs.js';
 import type { JobOptions } from '../../types.js';
 import { addDeduplicated } from './deduplication.js';
 import { unsupported } from './failures.js';
-import { type ChildPolicy, toBody, toNativeOptions } from './job-format.js';
+import { type ChildPolicy, toBody, toNativeOptions, toRetention } from './job-format.js';
 import { mapInBatches, NativeQueue } from './native-queue.js';
 
 type FlowEntry = Parameters<IQueueBackend['addFlow']>[0][number];
@@ -87,7 +87,8 @@ async function addFlows({ shared }: NativeQueue, entries: readonly FlowEntry[]):
 function policyOf(opts: JobsOptions): ChildPolicy {
   if (opts.failParentOnFailure) return 'fail';
   if (opts.ignoreDependencyOnFailure) return 'ignore';
-  return opts.removeDependencyOnFailure ? 'remove' : 'wait';
+  // A parent does not wait for a child that is gone.
+  return opts.removeDependencyOnFailure || toRetention(opts.removeOnFail)?.[0] === 0 ? 'remove' : 'wait';
 }
 
 function rejectLateChild(): never {

@@ -44,10 +44,16 @@ export async function configureForWorker(queue: NativeQueue, options: Partial<Wo
     queue.handle.settings({}, queue.options),
   ]);
   if (max_deliver === 0 && isDeepStrictEqual(metadata.worker, worker)) return;
-  const rateLimit = metadata.fields?.['max'] === undefined && worker.rateLimit;
+  const rateLimit = globalRateLimitOf(metadata) ?? worker.rateLimit;
   // The native failure count then counts only stalls, after which a job is ready at once.
   await queue.handle.settings({ max_deliver: 0, backoff_ms: 0, ...worker.retention, ...rateLimit }, queue.options);
-  await changeMetadata(queue, (current) => ({ ...current, worker }));
+  const latest = globalRateLimitOf(await changeMetadata(queue, (current) => ({ ...current, worker })));
+  // A global limit is written to the metadata first, so this finds one that the settings above have overwritten.
+  if (latest !== undefined && !isDeepStrictEqual(latest, rateLimit)) await queue.handle.settings(latest, queue.options);
+}
+
+function globalRateLimitOf({ fields: { max, duration } = {} }: Metadata): RateLimit | undefined {
+  return max === undefined ? undefined : toRateLimit(Number(max), Number(duration));
 }
 
 function toRateLimit(max: number, duration_ms: number): RateLimit {
@@ -61,12 +67,26 @@ function toRateLimit(max: number, duration_ms: number): RateLimit {
 }
 
 export async function rateLimitTtlOf(queue: NativeQueue): Promise<number> {
-  return Math.max(...(await queue.read('queue.throttling', [''])));
+  const [paused_ms, limited_ms] = await queue.read('queue.throttling', ['']);
+  // The native window includes its last millisecond.
+  return Math.max(paused_ms, limited_ms - 1);
 }
 
 export function createSettingsMethods(queue: NativeQueue) {
   const { handle, options } = queue;
+  /** BullMQ does not await the write of a new `Queue`, and expects later reads to include it. */
+  let lastWrite: Promise<unknown> = Promise.resolve();
+
+  async function writeFields(values: Readonly<Record<string, string>>): Promise<number> {
+    const { fields: known = {} } = await readMetadata(queue);
+    // Each new `Queue` sets the same values again.
+    const count = Object.keys(values).filter((name) => known[name] !== values[name]).length;
+    if (count > 0) await changeMetadata(queue, (current) => ({ ...current, fields: { ...current.fields, ...values } }));
+    return count;
+  }
+
   async function getQueueMeta(): Promise<Record<string, string>> {
+    await lastWrite;
     const [{ fields }, { paused, concurrency }] = await Promise.all([
       readMetadata(queue),
       handle.settings({}, options),
@@ -85,19 +105,13 @@ export function createSettingsMethods(queue: NativeQueue) {
       if (concurrency !== undefined && !(Number(concurrency) >= 1))
         unsupported(`the global concurrency ${concurrency}`, 'call pause() or removeGlobalConcurrency()');
       if (concurrency !== undefined) await handle.settings({ concurrency: Number(concurrency) }, options);
-      if (values['max'] !== undefined)
-        await handle.settings(toRateLimit(Number(values['max']), Number(values['duration'])), options);
-      const { fields: known = {} } = await readMetadata(queue);
-      // Each new `Queue` sets the same values again.
-      const changes = Object.entries(values).flatMap(([name, value]) =>
-        known[name] === `${value}` ? [] : [[name, `${value}`]],
-      );
-      if (changes.length > 0)
-        await changeMetadata(queue, (current) => ({
-          ...current,
-          fields: { ...current.fields, ...Object.fromEntries(changes) },
-        }));
-      return changes.length + Number(concurrency !== undefined);
+      const fields = Object.fromEntries(Object.entries(values).map(([name, value]) => [name, String(value)]));
+      const rateLimit = globalRateLimitOf({ fields });
+      const writing = lastWrite.then(() => writeFields(fields));
+      lastWrite = writing.catch(() => {});
+      const count = await writing;
+      if (rateLimit !== undefined) await handle.settings(rateLimit, options);
+      return count + Number(concurrency !== undefined);
     },
     async removeQueueMetaFields(names) {
       const meta = await getQueueMeta();

@@ -53,7 +53,7 @@ export function createWorkerMethods(
   const keyOf = (jobId: string) => `${queue.qualifiedName}:${jobId}`;
 
   async function start(job: Delivered | undefined, token: string): Promise<NextJob> {
-    if (job === undefined) return [undefined, undefined, 0, 0];
+    if (job === undefined) return [];
     const [id, body, delivery, failures, propertyList] = job;
     const properties: { name?: string; key?: string; max_deliver?: number; state?: Buffer | null } = Object.fromEntries(
       propertyList ?? [],
@@ -174,7 +174,7 @@ export function createWorkerMethods(
       const release_ms = toMs(timestamp + delay - Date.now());
       const failure = skipAttempt ? undefined : (fieldsToUpdate ?? {});
       await settle(jobId, token, 'moveToDelayed', (lock) => endAttempt(lock, { release_ms }, { delay }, failure));
-      return fetchNext ? await startNext(fetcher.request(undefined, true), token) : undefined;
+      return fetchNext ? await startNext(fetcher.request(undefined, true), token) : [];
     },
 
     async retryJob(jobId, lifo, token, { fieldsToUpdate = {} } = {}) {
