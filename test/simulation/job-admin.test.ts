@@ -37,7 +37,8 @@ describe('jobs by ID', () => {
     expect(job?.created_at).to.be.below(job?.started_at as Date);
     expect(job?.started_at).to.be.below(job?.finished_at as Date);
     cluster.kill(leaderOf(cluster, client.groupOf('jobs')));
-    expect(await cluster.result(jobs.completed())).to.deep.equal([job]);
+    const listed = await cluster.result(jobs.completed());
+    expect(listed.map(({ position: _, ...fields }) => fields)).to.deep.equal([job]);
     expect(await cluster.result(jobs.completed({ after: { id } }))).to.deep.equal([]);
   });
 

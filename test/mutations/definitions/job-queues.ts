@@ -18,7 +18,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SETTLEMENT_FILE,
-        before: 'if (delivery < current || stateOf(bits) === STATES.reserved)',
+        before: 'if (isStale || stateOf(bits) === STATES.reserved)',
         after: 'if (stateOf(bits) === STATES.reserved)',
       },
     ],

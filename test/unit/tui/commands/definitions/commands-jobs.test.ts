@@ -1,6 +1,7 @@
 /** Tests the requests, results and errors of the job commands, in a shell and in a TUI of 80 columns. */
 import { expect } from 'chai';
 import { encode } from '../../../../../protocol/encoding/codec.js';
+import { ConcordError } from '../../../../../protocol/errors.js';
 import { renderText } from '../../../../../tui/line-mode/render.js';
 import { replyRows } from '../../../../../tui/screen/view/output-rows.js';
 import { rowText } from '../../../../../tui/screen/view/row.js';
@@ -140,9 +141,9 @@ describe('job commands', () => {
     });
 
   it('names the CLI setting if a queue retains no completed jobs', async () => {
-    expect(await shellText('completed q', { 'queue.completed': [[], 0], 'queue.settings': [] })).to.contain(
-      '`queue q set keep=1h`',
-    );
+    expect(
+      await shellText('completed q', { 'queue.completed': new ConcordError('INVALID'), 'queue.settings': [] }),
+    ).to.contain('`queue q set keep=1h`');
   });
 
   it('names the refused action in read-only mode', async () => {
