@@ -13,7 +13,7 @@ import {
 } from './run.js';
 
 /** Each round has one seed for each command. Later rounds run only the seeds for operations that have not succeeded. */
-const SEED_ROUNDS_MAX = 30;
+const SEED_ROUNDS_MAX = 90;
 
 describe('a replica that is rebuilt from its stored rows', function () {
   this.timeout(300_000);

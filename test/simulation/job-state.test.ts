@@ -259,6 +259,17 @@ for (const isCurrent of [true, false])
       expect((await consume()).id).to.equal(root.id);
     });
 
+    it('refuses to retry an ignored child that has lost its own child, once its parent has completed', async () => {
+      const queue = nameOf('jobs');
+      const optional = { queue, body: 1, onDead: 'ignore', children: [{ queue, body: 2 }] } as const;
+      const [child] = (await cluster.result(client.flow({ queue, body: 0, children: [optional] }))).children;
+      await cluster.result(jobs.cancel(child?.children[0]?.id as number));
+      await cluster.result((await consume()).ack());
+      expect(await cluster.result(jobs.retryFlow(child?.id as number).catch(({ code }) => code))).to.equal(
+        'WRONG_STATE',
+      );
+    });
+
     it('retries a flow whose removed child is ignored', async () => {
       const { rootId, leaves, second } = await addFlow('ignore');
       await cluster.result(leaves.cancel(second));

@@ -60,7 +60,9 @@ export class FlowAdmin {
   /** True if the root can run without this job, because the job or one of its ancestors has `onDead: 'ignore'`. */
   async #isOptional(key: JobKey): Promise<boolean> {
     const { parent } = (await this.#readJob(key)) ?? {};
-    return parent !== undefined && (parent.onDead === 'ignore' || (await this.#isOptional([parent.queue, parent.id])));
+    // A job whose parent has ended is the root now.
+    if (parent === undefined || (await this.#readJob([parent.queue, parent.id])) === undefined) return false;
+    return parent.onDead === 'ignore' || (await this.#isOptional([parent.queue, parent.id]));
   }
 
   /** Returns the unfinished and dead jobs by level, from the highest remaining ancestor of job `id` downwards. */

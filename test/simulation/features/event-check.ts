@@ -92,6 +92,8 @@ export class ExpectedJobEvents {
     const timeouts = new Map<number, number>();
     let next = 0;
     let missed = 0;
+    /** A repeated key that matched an event from before the listener's start. It can have been a later event. */
+    let earlyKey = '';
     for (const received of events) {
       if (received.kind === 'over') throw violation(`ended with ${received.error.code}`);
       if (received.kind === 'missed') {
@@ -111,7 +113,8 @@ export class ExpectedJobEvents {
       if (position === undefined) throw violation(`received "${key}" twice or out of order`);
       const skipped = this.#events
         .slice(next, position)
-        .filter(({ at, isOptional }) => at.index > commitIndexAtStart && !isOptional);
+        .filter((event) => event.at.index > commitIndexAtStart && !event.isOptional && event.key !== earlyKey);
+      earlyKey = (this.#events[position]?.at.index ?? 0) <= commitIndexAtStart ? key : '';
       if (skipped.length > missed)
         throw violation(`skipped ${skipped.length} events before "${key}", and ${missed} were reported as missed`);
       // If the event key occurs more than once in the log, the match may be too early, so carry the rest of the

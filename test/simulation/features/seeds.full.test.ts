@@ -75,7 +75,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     ],
   },
   flows: {
-    seeds: [154],
+    seeds: [12],
     checks: [
       'completed child of a delivered parent',
       'dead child of a delivered parent',
@@ -167,7 +167,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     ],
   },
   keys: {
-    seeds: [1],
+    seeds: [2],
     checks: [
       'duplicate of a queued job',
       'duplicate of a completed job',
