@@ -285,7 +285,7 @@ class JobScenario {
       ['steps', [['step', encode(text)]]],
       ['log', [text]],
     ];
-    return [['id', id], ...this.#random.subset(changes, 0.5)];
+    return [['id', id], ['free_unique', id % 2 === 0], ...this.#random.subset(changes, 0.5)];
   }
 
   #crash(session: number): void {
