@@ -1,0 +1,152 @@
+/** Tests the behaviour of the BullMQ backend that has no counterpart on Redis, with a real node. */
+import * as library from 'bullmq';
+import { expect } from 'chai';
+import { type BullMQBackendOptions, createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
+import type { Cluster } from '../../protocol/client/index.js';
+import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { JOB_OPTIONS } from '../support/client/bullmq/option-support.js';
+import { errorOf, HOUR_MS, namesOf, ScenarioApp, TOKEN } from '../support/client/bullmq/scenario.js';
+import { ChildProgram } from '../support/processes/program.js';
+import { until } from '../support/until.js';
+
+const BACKEND_URL = new URL('../../protocol/client/adapters/bullmq.js', import.meta.url).href;
+
+type Rejection = readonly [feature: string, call: (app: ScenarioApp) => Promise<unknown>];
+
+/** Each call finds job a active. */
+const REJECTIONS: readonly Rejection[] = [
+  ...Object.entries(JOB_OPTIONS).flatMap(([name, support]): Rejection[] =>
+    typeof support === 'string' ? [] : [[`the option ${name}`, (app) => app.add('b', { [name]: support.rejects })]],
+  ),
+  [
+    'the priority 10',
+    (app) => app.queue.addBulk([1, 10].map((priority) => ({ name: 'b', data: {}, opts: { priority } }))),
+  ],
+  ['the option delay for a parent job', (app) => app.flows().add(app.node('b', { delay: 1 }, [app.node('c')]))],
+  [
+    'flows with several prefixes in one call',
+    (app) => app.flows().add(app.node('b', {}, [{ ...app.node('c'), prefix: 'other' }])),
+  ],
+  ['the rate limit of 1 jobs in 99 ms', async (app) => app.worker(null, { limiter: { max: 1, duration: 99 } })],
+  ['the rate limit of 100001 jobs in 1000 ms', (app) => app.queue.setGlobalRateLimit(100_001, 1000)],
+  ['the global concurrency 0', (app) => app.queue.setGlobalConcurrency(0)],
+  ['cleaning active jobs', (app) => app.queue.clean(0, 0, 'active')],
+  ['trimEvents()', (app) => app.queue.trimEvents(1)],
+  ['moveToWaitingChildren()', async (app) => (await app.get('a')).moveToWaitingChildren(TOKEN)],
+  ['removeChildDependency()', async (app) => (await app.get('a')).removeChildDependency()],
+  ['removeUnprocessedChildren()', async (app) => (await app.get('a')).removeUnprocessedChildren()],
+];
+
+describe('the BullMQ backend', () => {
+  let nodes: TestCluster;
+  let cluster: Cluster;
+  const apps: ScenarioApp[] = [];
+
+  before(async () => {
+    nodes = await startTestCluster({ nodes: 1 });
+    cluster = await nodes.connect({ timeout_ms: 30_000 });
+  });
+  afterEach(() => Promise.all(apps.splice(0).map((app) => app.close())));
+  after(() => nodes?.close());
+
+  function createApp(options?: BullMQBackendOptions): ScenarioApp {
+    const app = new ScenarioApp({ library, factory: createBullMQBackend(cluster, options), connection: {} });
+    apps.push(app);
+    return app;
+  }
+
+  /** Returns the gauges of what the shards store for jobs and cache keys. */
+  async function readUsage(): Promise<unknown[]> {
+    const { value } = await cluster.admin('metrics', { pattern: 'concord_*' });
+    const isUsage = /^concord_(cache_keys|queue_(messages|bytes|dedup_ids|job_data_bytes|completed_(jobs|bytes)))$/;
+    return (value as [string, unknown, number][]).filter(([name]) => isUsage.test(name));
+  }
+
+  // This test is the first, because the sessions and timers of other tests change the gauges.
+  it('retains nothing of 20,000 jobs with removeOnComplete and custom ids', async () => {
+    const app = createApp();
+    let completed = 0;
+    const worker = app.worker(async () => 'done', { concurrency: 64 }).on('completed', () => completed++);
+    const run = async (count: number) => {
+      const [first, total] = [completed, completed + count];
+      const createJob = (_: unknown, i: number) => ({
+        name: 'a',
+        data: i,
+        opts: { jobId: `job${first + i}`, removeOnComplete: true },
+      });
+      await app.queue.addBulk(Array.from({ length: count }, createJob));
+      await until(
+        'all jobs have completed',
+        () => completed === total,
+        () => `${completed} ${app.errors}`,
+        100_000,
+      );
+    };
+    await worker.waitUntilReady();
+    await run(1);
+    const before = await readUsage();
+    await run(20_000);
+    expect(before).to.have.length.of.at.least(7);
+    expect(await readUsage()).to.eql(before);
+    expect(await app.states(['job1', 'job20000'])).to.eql(['unknown', 'unknown']);
+  }).timeout(120_000);
+
+  for (const [feature, call] of REJECTIONS)
+    it(`rejects ${feature} with an alternative, and changes no job`, async () => {
+      const app = createApp();
+      await app.add('a');
+      await app.take();
+      const [problem, alternative] = (await errorOf(call(app))).split(': ');
+      expect(problem).to.equal(`the Concord backend does not support ${feature}`);
+      expect(alternative).to.match(/\w+ \w+/);
+      expect([await app.states('a'), await app.queue.count()]).to.eql([['active'], 0]);
+    });
+
+  it('orders jobs by their mapped priorities, and reports the original ones', async () => {
+    const app = createApp({ priority: (priority) => priority / 100 });
+    await app.add('a', { priority: 900 });
+    await app.add('b', { priority: 100 });
+    expect((await app.completeAll()).map(({ name, priority }) => `${name} ${priority}`)).to.eql(['b 100', 'a 900']);
+  });
+
+  it('stores its jobs in a native queue, and processes the jobs of native producers', async () => {
+    const app = createApp();
+    const native = cluster.queue(`{bull}${app.name}`);
+    const { id } = await app.queue.add('mail', {}, { delay: HOUR_MS });
+    expect(await native.get(Number(id))).to.include({ state: 'delayed', name: 'mail' });
+    await native.promote(Number(id));
+    await native.produce({ to: 'ada' }, { jobName: 'native' });
+    const jobs = await app.completeAll();
+    expect([namesOf(jobs), jobs[1]?.data]).to.eql([['mail', 'native'], { to: 'ada' }]);
+  });
+
+  it('reruns the job of a killed worker process when its session ends, long before its lock would', async () => {
+    const app = createApp();
+    await app.add('a');
+    const program = ChildProgram.fromSource(`
+      const { Worker } = await import(${JSON.stringify(import.meta.resolve('bullmq'))});
+      const { createBullMQBackend } = await import(${JSON.stringify(BACKEND_URL)});
+      const cluster = await connect({ nodes: ${JSON.stringify(nodes.addresses)}, ttl_ms: 2000, timeout_ms: 30000 });
+      const hang = () => new Promise(() => console.log('started'));
+      new Worker('${app.name}', hang, { connection: {}, lockDuration: ${HOUR_MS} }, createBullMQBackend(cluster));`);
+    try {
+      await program.waitForOutput('started');
+    } finally {
+      program.process.kill('SIGKILL');
+    }
+    app.worker(async () => 'done');
+    expect(await app.reach('a', 'completed')).to.include({ returnvalue: 'done', attemptsMade: 1 });
+  });
+
+  it('fails a call with ConnectionClosedError while the cluster is unavailable, and its worker recovers', async () => {
+    const app = createApp();
+    await app.worker(async () => 'done', { runRetryDelay: 50 }).waitUntilReady();
+    await nodes.kill('n1');
+    const impatient = createApp({ timeout_ms: 200 });
+    const error = await impatient.add('lost').catch((error: unknown) => error);
+    await nodes.start('n1');
+    expect(error).to.be.instanceOf(library.ConnectionClosedError);
+    await app.add('a');
+    await app.reach('a', 'completed');
+  });
+});
