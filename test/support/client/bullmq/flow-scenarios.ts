@@ -1,7 +1,7 @@
 /** Scenarios for flows and job schedulers. */
 import type { JobNode, JobsOptions } from 'bullmq';
 import { until } from '../../until.js';
-import { errorOf, HOUR_MS, namesOf, type Scenario } from './scenario.js';
+import { errorOf, HOUR_MS, namesOf, type Scenario, TOKEN } from './scenario.js';
 
 const byJobId = (values: object) =>
   Object.fromEntries(Object.entries(values).map(([key, value]) => [key.split(':').at(-1), value]));
@@ -79,6 +79,27 @@ export const FLOW_SCENARIOS: readonly Scenario[] = [
       return [(await app.reach('parent', 'failed')).failedReason.replace(app.name, 'queue'), runs];
     },
     expected: ['child bull:queue:a failed', 0],
+  },
+  {
+    title: 'runs a parent after its failed child was retried, with the value of the child that is not retained',
+    async run(app) {
+      const { job } = await app.flows().add(app.node('parent', {}, [app.node('a', { removeOnComplete: true })]));
+      await (await app.failNext()).retry();
+      await app.completeNext(7);
+      return [await app.states('a'), (await app.take()).name, byJobId(await job.getChildrenValues())];
+    },
+    expected: [['unknown'], 'parent', { a: 7 }],
+  },
+  {
+    title: 'reports the whole reason of an ignored failure, also if it is long',
+    async run(app) {
+      const { job } = await app
+        .flows()
+        .add(app.node('parent', {}, [app.node('a', { ignoreDependencyOnFailure: true })]));
+      await (await app.take()).moveToFailed(new Error('x'.repeat(300)), TOKEN, false);
+      return Object.values(await job.getIgnoredChildrenFailures()).map(({ length }) => length);
+    },
+    expected: [300],
   },
   {
     title: 'removes the children with their parent',

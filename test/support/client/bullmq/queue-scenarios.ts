@@ -74,6 +74,18 @@ export const QUEUE_SCENARIOS: readonly Scenario[] = [
     expected: [['f', 'd'], 0],
   },
   {
+    title: "prefers a job's retention to that of the worker",
+    async run(app) {
+      await app.add('a', { removeOnComplete: false });
+      app.worker(async () => 1, { removeOnComplete: { count: 0 } });
+      await app.reach('a', 'completed');
+      await app.add('b');
+      await until('job b is removed', async () => (await app.queue.getJobState('b')) === 'unknown');
+      return await app.states('a');
+    },
+    expected: ['completed'],
+  },
+  {
     title: 'applies the default job options of the queue',
     async run(app) {
       await app.openQueue(app.name, { defaultJobOptions: { attempts: 2 } }).add('a', {}, { jobId: 'a' });

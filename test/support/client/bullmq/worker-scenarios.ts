@@ -192,6 +192,30 @@ export const WORKER_SCENARIOS: readonly Scenario[] = [
     expected: ['duplicated a', 'deduplicated a', 'removed a', 'paused', 'resumed'],
   },
   {
+    title: 'emits events for a stalled job and for a job without further attempts',
+    async run(app) {
+      const { summary } = await app.listen(['stalled', 'failed', 'retries-exhausted']);
+      await app.add('a');
+      await (await app.take()).extendLock(TOKEN, 1);
+      app.worker(() => Promise.reject(new Error('broken')), { stalledInterval: 20 });
+      await until('the attempts are exhausted', async () => (await summary()).includes('retries-exhausted a'));
+      return await summary();
+    },
+    expected: ['stalled a', 'failed a', 'retries-exhausted a'],
+  },
+  {
+    title: 'emits the whole reason of a failure, also if it is long',
+    async run(app) {
+      const { read } = await app.listen(['failed']);
+      await app.add('a');
+      await (await app.take()).moveToFailed(new Error('x'.repeat(300)), TOKEN, false);
+      return [(await read())[0]?.fields['failedReason'], (await app.get('a')).failedReason].map(
+        (text) => `${text}`.length,
+      );
+    },
+    expected: [300, 300],
+  },
+  {
     title: 'replays the custom events after lastEventId',
     async run(app) {
       const { producer, read } = await app.listen(['custom']);
