@@ -49,8 +49,8 @@ describe('the BullMQ backend', () => {
   afterEach(() => Promise.all(apps.splice(0).map((app) => app.close())));
   after(() => nodes?.close());
 
-  function createApp(options?: BullMQBackendOptions): ScenarioApp {
-    const app = new ScenarioApp({ library, factory: createBullMQBackend(cluster, options), connection: {} });
+  function createApp(options?: BullMQBackendOptions, client = cluster): ScenarioApp {
+    const app = new ScenarioApp({ library, factory: createBullMQBackend(client, options), connection: {} });
     apps.push(app);
     return app;
   }
@@ -121,7 +121,8 @@ describe('the BullMQ backend', () => {
   });
 
   it('reruns the job of a killed worker process when its session ends, long before its lock would', async () => {
-    const app = createApp();
+    // The job is quarantined, so it waits for a session without active jobs, which other tests leave behind.
+    const app = createApp({}, await nodes.connect({ timeout_ms: 30_000 }));
     await app.add('a');
     const program = ChildProgram.fromSource(`
       const { Worker } = await import(${JSON.stringify(import.meta.resolve('bullmq'))});

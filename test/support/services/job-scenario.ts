@@ -85,6 +85,8 @@ class JobScenario {
   readonly #waits = new Map<number, { readonly queue: string; readonly isPrefetched: boolean }>();
   /** A purge or redrive in progress. Each step sends one command, and other operations run in between. */
   #bulkOperation: Iterator<void> | undefined;
+  /** The jobs whose priority has changed during a redrive, which can move them ahead of its cursor again. */
+  readonly #reprioritized = new Set<TrackedJob>();
 
   constructor(seed: number, rulesVersion: number) {
     this.#random = new RandomChoices(seed);
@@ -259,7 +261,7 @@ class JobScenario {
       return;
     }
     this.#start(receipt);
-    const update: JobUpdateField[] = [['delivery', delivery], ...this.#pickUpdate(id)];
+    const update: JobUpdateField[] = [['delivery', delivery], ...this.#pickUpdate(job)];
     random.pick([
       () => send('queue.finish', [id, delivery, encode(id)]),
       () => send('queue.ack', [[[id, delivery]], []]),
@@ -277,7 +279,7 @@ class JobScenario {
   }
 
   /** Large values are deleted later than their job. */
-  #pickUpdate(id: number): JobUpdateField[] {
+  #pickUpdate(job: TrackedJob): JobUpdateField[] {
     const text = 'x'.repeat(this.#random.pick([1, 5000]));
     const changes: JobUpdateField[] = [
       ['body', encode('changed')],
@@ -285,7 +287,9 @@ class JobScenario {
       ['steps', [['step', encode(text)]]],
       ['log', [text]],
     ];
-    return [['id', id], ['free_unique', id % 2 === 0], ...this.#random.subset(changes, 0.5)];
+    const picked = this.#random.subset(changes, 0.5);
+    if (picked.some(([name]) => name === 'priority')) this.#reprioritized.add(job);
+    return [['id', job.id], ['free_unique', job.id % 2 === 0], ...picked];
   }
 
   #crash(session: number): void {
@@ -310,7 +314,7 @@ class JobScenario {
     random.pick([
       withJob(unfinished, (job) => this.#send('queue.discard', job.queue, [job.id])),
       withJob(unfinished, (job) => this.#send('queue.discard_many', job.queue, [flowOf(job)])),
-      withJob(unfinished, (job) => this.#send('queue.update', job.queue, this.#pickUpdate(job.id))),
+      withJob(unfinished, (job) => this.#send('queue.update', job.queue, this.#pickUpdate(job))),
       withJob(inState('dead'), (job) => this.#send('queue.retry', job.queue, [job.id])),
       withJob(inState('dead'), (job) => this.#send('queue.retry_many', job.queue, [flowOf(job).reverse()])),
       withJob(inState('delayed'), (job) => this.#reschedule(job)),
@@ -348,12 +352,13 @@ class JobScenario {
 
   *#redrive(queue: string): Generator<void> {
     const unseen = new Set(this.#ledger.unfinished);
+    this.#reprioritized.clear();
     let cursor: ArgumentOf<'queue.redrive_page'>[1] = null;
     do {
       const argument: ArgumentOf<'queue.redrive_page'> = [0, cursor];
       const { value, events } = this.#send('queue.redrive_page', queue, argument);
       for (const [job, event] of events)
-        if (event === 'redriven' && !unseen.delete(job))
+        if (event === 'redriven' && !unseen.delete(job) && !this.#reprioritized.delete(job))
           this.#ledger.violate('bulk', job, 'is new or was redriven twice');
       cursor = (value as ResultOf<'queue.redrive_page'>)[1];
       yield;
