@@ -20,7 +20,7 @@ const MANUAL_PAGES = [
   'README.md',
   'protocol/client/README.md',
   ...readdirSync(join(projectRoot(), GUIDE_DIRECTORY))
-    .filter((name) => !EXCLUDED_GUIDES.includes(name))
+    .filter((name) => name.endsWith('.md') && !EXCLUDED_GUIDES.includes(name))
     .map((name) => join(GUIDE_DIRECTORY, name)),
 ];
 const SECRET_FILE = '/run/secrets/concord';
@@ -56,7 +56,7 @@ describe('the JavaScript examples of the manual', function () {
     directory = mkdtempSync(join(tmpdir(), 'concord-examples-'));
     mkdirSync(join(directory, 'node_modules'));
     symlinkSync(projectRoot(), join(directory, 'node_modules', 'concord'));
-    for (const name of ['@opentelemetry', 'express', 'express-rate-limit', 'express-session', 'keyv'])
+    for (const name of ['@bull-board', '@opentelemetry', 'express', 'express-rate-limit', 'express-session', 'keyv'])
       symlinkSync(join(projectRoot(), 'node_modules', name), join(directory, 'node_modules', name));
   });
 
