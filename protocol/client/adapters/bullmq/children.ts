@@ -2,8 +2,8 @@
 import type { IQueueBackend } from 'bullmq';
 import type { JobInfo } from '../../types.js';
 import { ignoring } from './failures.js';
-import { parseBody, savedStateOf } from './job-format.js';
-import type { NativeQueue } from './native-queue.js';
+import { NATIVE_REASON_LENGTH_MAX, parseBody, savedStateOf } from './job-format.js';
+import { mapInBatches, type NativeQueue } from './native-queue.js';
 
 type Category = 'processed' | 'unprocessed' | 'ignored' | 'failed';
 
@@ -58,6 +58,11 @@ export function createChildMethods(
 ) {
   async function load(jobId: string): Promise<(category: string) => Child[]> {
     const children = await childrenOf(queue, await queue.get(jobId));
+    await mapInBatches(children, async (child, i) => {
+      if (child.category !== 'ignored' || child.value.length < NATIVE_REASON_LENGTH_MAX) return;
+      const job = await child.queue.handle.get(child.id, queue.options);
+      if (job?.state === 'dead') children[i] = { ...child, value: await failedReasonOf(child.queue, job) };
+    });
     return (category) => children.filter((child) => child.category === category);
   }
   const keysOf = (children: readonly Child[]) => children.map(({ key }) => key);

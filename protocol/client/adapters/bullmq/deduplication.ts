@@ -138,19 +138,25 @@ export async function freeExpiringId(queue: NativeQueue, id: string, jobId?: str
 export function createDeduplicationAdmin(
   queue: NativeQueue,
 ): Pick<IQueueBackend, 'getDeduplicationJobId' | 'removeDeduplicationKey' | 'deleteDeduplicationKey'> {
+  async function findJobs(id: string): Promise<{ holder?: JobInfo | undefined; successor?: JobInfo | undefined }> {
+    const newest = await findHolder(queue, id);
+    const activeId = newest?.attributes['blockedBy'] as number | undefined;
+    const active = activeId === undefined ? undefined : await queue.handle.get(activeId, queue.options);
+    return active === undefined ? { holder: newest } : { holder: active, successor: newest };
+  }
   const free = async (id: string, jobId?: string) => {
     if (await freeExpiringId(queue, id, jobId)) return 1;
-    const holder = await findHolder(queue, id);
+    const { holder, successor } = await findJobs(id);
     if (holder === undefined || (jobId ?? jobIdOf(holder)) !== jobIdOf(holder)) return 0;
+    // The successor goes first, because it would otherwise run next to the active job.
+    if (successor !== undefined) await queue.handle.cancel(successor.id, queue.options).catch(ignoring('NOT_FOUND'));
     await queue.update({ id: holder.id, free_unique: true }).catch(ignoring('NOT_FOUND'));
     return 1;
   };
   return {
     async getDeduplicationJobId(id) {
       const expiring = (await readExpiringId(queue, id))?.jobId;
-      const newest = expiring === undefined ? await findHolder(queue, id) : undefined;
-      const activeId = newest?.attributes['blockedBy'] as number | undefined;
-      const holder = activeId === undefined ? newest : ((await queue.handle.get(activeId, queue.options)) ?? newest);
+      const { holder } = expiring === undefined ? await findJobs(id) : {};
       return expiring ?? (holder === undefined ? null : jobIdOf(holder));
     },
     removeDeduplicationKey: free,

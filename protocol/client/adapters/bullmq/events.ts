@@ -4,7 +4,7 @@ import { ConcordError } from '../../../errors.js';
 import type { JobEvent, LifecycleEvent } from '../../types.js';
 import { failedReasonOf } from './children.js';
 import { hasCode } from './failures.js';
-import { jobIdOf } from './job-format.js';
+import { jobIdOf, NATIVE_REASON_LENGTH_MAX } from './job-format.js';
 import { toReturnValue } from './jobs.js';
 import type { NativeQueue } from './native-queue.js';
 
@@ -15,7 +15,6 @@ type Fields = Readonly<Record<string, unknown>>;
 const RETENTION_MS = 3_600_000;
 /** Bounds the memory for the field `prev`, which names the state that a job has left. */
 const REMEMBERED_JOBS_MAX = 50_000;
-const NATIVE_REASON_LENGTH_MAX = 255;
 const STATE_AFTER: Readonly<Record<string, string>> = {
   ready: 'wait',
   delayed: 'delayed',

@@ -24,6 +24,8 @@ export type NewJob = Pick<JobJson, 'name' | 'data' | 'opts' | 'timestamp' | 'rep
 export const UNPRIORITIZED = 9;
 /** The highest native count of finished jobs. */
 export const KEEP_ALL = 1_000_000;
+/** A longer reason of a failure is whole only in the job's saved state. */
+export const NATIVE_REASON_LENGTH_MAX = 255;
 /** Native job names are not empty, and have no control characters. */
 const NATIVE_NAME = /^[^\p{C}\p{Zl}\p{Zp}]{1,255}$/u;
 

@@ -92,8 +92,11 @@ export function createJobMethods(queue: NativeQueue) {
     },
     async updateProgress(jobId, progress) {
       const data = JSON.stringify(progress) ?? '0';
-      await update(jobId, 'updateProgress', {}, { progress: data });
-      await queue.announce({ event: 'progress', jobId, data });
+      const announce = () => queue.announce({ event: 'progress', jobId, data });
+      const lock = queue.shared.locks.get(`${queue.qualifiedName}:${jobId}`);
+      const saving = update(jobId, 'updateProgress', {}, { progress: data });
+      // A handler need not await this call, and the job's completion must not overtake the event.
+      await Promise.all([saving, lock === undefined ? saving.then(announce) : announce()]);
     },
     async changePriority(jobId, priority = 0, lifo = false) {
       if (lifo) unsupported('the option lifo', 'give the other jobs a priority, so that this job runs before them');

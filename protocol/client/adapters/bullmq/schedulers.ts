@@ -115,7 +115,7 @@ export function createSchedulerMethods(queue: NativeQueue) {
           next += every;
         }
         const scheduler = { ...repeat, id, next, ic: previous?.ic ?? 1, data, opts: JSON.stringify(templateOptions) };
-        const stored = offset ? { ...scheduler, offset } : scheduler;
+        const stored = { ...scheduler, offset: repeat.offset ?? (waiting && previous?.offset) ?? offset };
         const isUnchanged =
           isKept &&
           (['name', 'data', 'opts', 'pattern', 'every', 'tz', 'limit', 'startDate', 'endDate'] as const).every(

@@ -68,8 +68,9 @@ function toRateLimit(max: number, duration_ms: number): RateLimit {
 
 export async function rateLimitTtlOf(queue: NativeQueue): Promise<number> {
   const [paused_ms, limited_ms] = await queue.read('queue.throttling', ['']);
-  // The native window includes its last millisecond.
-  return Math.max(paused_ms, limited_ms - 1);
+  if (limited_ms <= paused_ms) return paused_ms;
+  // The native window rounds up, and BullMQ promises at most the limiter's duration.
+  return Math.min(limited_ms, (await queue.handle.settings({}, queue.options)).rate_period_ms);
 }
 
 export function createSettingsMethods(queue: NativeQueue) {
@@ -132,14 +133,13 @@ export function createSettingsMethods(queue: NativeQueue) {
     // Without a limit to compare with, BullMQ returns Redis's value for a key that does not exist.
     getRateLimitTtl: async (maxJobs) => (await rateLimitTtlOf(queue)) || (maxJobs ? 0 : -2),
     async removeRateLimitKey() {
-      const [ttl_ms, { paused, rate }] = await Promise.all([rateLimitTtlOf(queue), handle.settings({}, options)]);
-      if (ttl_ms === 0) return 0;
+      const [paused_ms, limited_ms] = await queue.read('queue.throttling', ['']);
+      const { paused, rate } = await handle.settings({}, options);
       // Resuming ends a timed pause, and turning the rate limit off forgets its deliveries.
-      await Promise.all([
-        handle.settings({ paused: false, rate: 0 }, options),
-        handle.settings({ paused, rate }, options),
-      ]);
-      return 1;
+      if (paused_ms > 0 && !paused) await handle.resume(options);
+      if (limited_ms > 0)
+        await Promise.all([handle.settings({ rate: 0 }, options), handle.settings({ rate }, options)]);
+      return Number(paused_ms + limited_ms > 0);
     },
   } satisfies Partial<IQueueBackend>;
 }

@@ -8,7 +8,7 @@ import { fromPairs } from '../../../schema/primitives/named-values.js';
 import type { JobUpdate, SavedStateField } from '../../../schema/services/job-updates.js';
 import { hasCode, ignoring, lockMismatch, missingJob, missingLock, unsupported, wrongState } from './failures.js';
 import { type Delivered, Fetcher } from './fetcher.js';
-import { countersOf, parseBody, toJobJson, toMs } from './job-format.js';
+import { countersOf, NATIVE_REASON_LENGTH_MAX, parseBody, toJobJson, toMs } from './job-format.js';
 import type { JobMetrics } from './metrics.js';
 import type { JobLock, NativeQueue, SavedState } from './native-queue.js';
 import { configureForWorker, rateLimitTtlOf } from './settings.js';
@@ -154,7 +154,7 @@ export function createWorkerMethods(
     async moveToFailed(job, failedReason, _, token, fetchNext, fields: FailureFields = {}) {
       const { id: jobId = '', attemptsMade, stacktrace } = job;
       const reject: [string, string] = [
-        clipText(String(failedReason ?? ''), 255),
+        clipText(String(failedReason ?? ''), NATIVE_REASON_LENGTH_MAX),
         clipText(stacktrace?.at(-1) ?? '', 2000),
       ];
       await settle(jobId, token, 'moveToFinished', (lock) => {

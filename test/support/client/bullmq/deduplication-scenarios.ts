@@ -105,7 +105,7 @@ export const DEDUPLICATION_SCENARIOS: readonly Scenario[] = [
     expected: ['a', [undefined, 'a'], ['d']],
   },
   {
-    title: 'retries an active job before its duplicate runs, in the mode keepLastIfActive',
+    title: 'fails an attempt of a job that has a duplicate, in the mode keepLastIfActive',
     async run(app) {
       await app.add('a', { ...KEEP_LAST, attempts: 2 });
       const active = await app.take();
@@ -114,6 +114,7 @@ export const DEDUPLICATION_SCENARIOS: readonly Scenario[] = [
       return namesOf(await app.completeAll());
     },
     expected: ['a', 'b'],
+    expectedOnConcord: ['b'],
   },
   {
     title: 'frees the deduplication id of an active job that has a duplicate, in the mode keepLastIfActive',

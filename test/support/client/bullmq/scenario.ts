@@ -13,6 +13,8 @@ export interface Scenario {
   readonly run: (app: ScenarioApp) => Promise<unknown>;
   /** The observations on Redis. */
   readonly expected: unknown;
+  /** The observations on Concord, for a difference that the manual lists. */
+  readonly expectedOnConcord?: unknown;
   /** True if the oldest supported BullMQ lacks the feature. */
   readonly needsNewest?: boolean;
 }

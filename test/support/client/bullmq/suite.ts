@@ -46,7 +46,11 @@ async function startRedis(): Promise<Server> {
 }
 
 export function defineScenarioTests(scenarios: readonly Scenario[]): void {
-  describe('on Concord', () => defineServerTests(scenarios, startConcord));
+  const onConcord = scenarios.map((scenario) => ({
+    ...scenario,
+    expected: scenario.expectedOnConcord ?? scenario.expected,
+  }));
+  describe('on Concord', () => defineServerTests(onConcord, startConcord));
   if (canRun('redis-server', '--version')) describe('on Redis', () => defineServerTests(scenarios, startRedis));
 }
 
