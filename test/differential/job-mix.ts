@@ -344,6 +344,11 @@ class JobMix {
     random.pick([
       () => this.#send('queue.redrive', queue, [random.pick([0, 1])]),
       () =>
+        this.#send('queue.update', queue, [
+          ['id', id],
+          [random.pick(['detach', 'free_unique'] as const), true],
+        ]),
+      () =>
         this.#send('queue.redrive_page', queue, [random.pick([0, 1]), random.pick([null, [4, id, id + 5]] as const)]),
       () => this.#send('queue.retry_many', queue, [[...pickJobs(), [queue, findJob('dead')]]]),
       () => this.#send('queue.retry', queue, [random.chance(0.7) ? findJob('dead') : id]),

@@ -33,8 +33,6 @@ const REJECTIONS: readonly Rejection[] = [
   ['cleaning active jobs', (app) => app.queue.clean(0, 0, 'active')],
   ['trimEvents()', (app) => app.queue.trimEvents(1)],
   ['moveToWaitingChildren()', async (app) => (await app.get('a')).moveToWaitingChildren(TOKEN)],
-  ['removeChildDependency()', async (app) => (await app.get('a')).removeChildDependency()],
-  ['removeUnprocessedChildren()', async (app) => (await app.get('a')).removeUnprocessedChildren()],
 ];
 
 describe('the BullMQ backend', () => {

@@ -35,6 +35,27 @@ export const FLOW_SCENARIOS: readonly Scenario[] = [
     expected: [['waiting-children', 1], { child1: [1, 'parent'], child2: [2, 'parent'] }],
   },
   {
+    title: 'lets a parent run once its children are removed or detached',
+    async run(app) {
+      const { job } = await app.flows().add(app.node('parent', {}, [app.node('a'), app.node('b'), app.node('c')]));
+      await (await app.get('a')).remove();
+      const isDetached = await (await app.get('b')).removeChildDependency();
+      const before = await job.getState();
+      await job.removeUnprocessedChildren();
+      return [isDetached, before, (await app.get('b')).parentKey, namesOf(await app.completeAll()).sort()];
+    },
+    expected: [true, 'waiting-children', undefined, ['b', 'parent']],
+  },
+  {
+    title: 'drains a parent together with its children in the same queue',
+    async run(app) {
+      await app.flows().add(app.node('parent', {}, [app.node('a'), app.node('b')]));
+      await app.queue.drain();
+      return await app.queue.getJobCountByTypes();
+    },
+    expected: 0,
+  },
+  {
     title: 'reports the tree and the dependencies of a partly processed flow',
     async run(app) {
       const flows = app.flows();
