@@ -42,6 +42,8 @@ export const missingJob = (jobId: string, command: string) => coded(-1, `Missing
 export const missingLock = (jobId: string, command: string) => coded(-2, `Missing lock for job ${jobId}. ${command}`);
 export const wrongState = (jobId: string, state: string, command: string) =>
   coded(-3, `Job ${jobId} is not in the ${state} state. ${command}`);
+export const missingParent = (parentKey: string, command: string) =>
+  coded(-5, `Missing key for parent job ${parentKey}. ${command}`);
 export const lockMismatch = (jobId: string, command: string) =>
   coded(-6, `Lock mismatch for job ${jobId}. Cmd ${command} from active`);
 export const ownedByScheduler = (jobId: string) =>

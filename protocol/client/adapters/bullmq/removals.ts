@@ -5,7 +5,7 @@ import { encodeValue } from '../../../encoding/user-value.js';
 import type { JobInfo } from '../../types.js';
 import { childrenOf } from './children.js';
 import { freeExpiringId } from './deduplication.js';
-import { ignoring, missingJob, ownedByScheduler, unsupported } from './failures.js';
+import { ignoring, missingJob, missingParent, ownedByScheduler, unsupported } from './failures.js';
 import { jobIdOf, parseBody, UNPRIORITIZED } from './job-format.js';
 import { SELECTIONS } from './listings.js';
 import { mapInBatches, type NativeQueue, type Selection } from './native-queue.js';
@@ -102,10 +102,14 @@ export function createRemovalMethods(queue: NativeQueue) {
       if (job !== undefined) await removeTree(await descendantsOf(queue, job, isWaiting));
     },
 
-    async removeChildDependency(jobId) {
+    async removeChildDependency(jobId, parentKey) {
       const job = await queue.get(jobId);
       if (job === undefined) throw missingJob(jobId, 'removeChildDependency');
-      if (job.attributes['parent'] === undefined || job.state === 'completed') return false;
+      const link = job.attributes['parent'] as { readonly queue: string; readonly id: number } | undefined;
+      if (link === undefined) return false;
+      if ((await queue.sibling(link.queue).handle.get(link.id, options)) === undefined)
+        throw missingParent(parentKey, 'removeChildDependency');
+      if (job.state === 'completed') return false;
       const body = parseBody(job.body);
       const { parent: _, ...opts } = JSON.parse(body.opts) as JobsOptions;
       await queue.update({ id: job.id, detach: true, body: encodeValue({ ...body, opts: JSON.stringify(opts) }) });
