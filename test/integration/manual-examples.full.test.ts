@@ -56,7 +56,15 @@ describe('the JavaScript examples of the manual', function () {
     directory = mkdtempSync(join(tmpdir(), 'concord-examples-'));
     mkdirSync(join(directory, 'node_modules'));
     symlinkSync(projectRoot(), join(directory, 'node_modules', 'concord'));
-    for (const name of ['@bull-board', '@opentelemetry', 'bullmq', 'express', 'express-rate-limit', 'express-session', 'keyv'])
+    for (const name of [
+      '@bull-board',
+      '@opentelemetry',
+      'bullmq',
+      'express',
+      'express-rate-limit',
+      'express-session',
+      'keyv',
+    ])
       symlinkSync(join(projectRoot(), 'node_modules', name), join(directory, 'node_modules', name));
   });
 
