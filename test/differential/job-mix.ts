@@ -174,6 +174,7 @@ class JobMix {
     const limits = {
       partition_concurrency: random.pick([0, 1, 2]),
       partition_rate: random.pick([0, 1, 3]),
+      quarantine: queue === QUEUES[0],
       partition_rate_period_ms: random.pick([200, 1000]),
     };
     this.#send('queue.configure', queue, [Object.entries(limits)] as ArgumentOf<'queue.configure'>);

@@ -119,8 +119,10 @@ describe('the BullMQ backend', () => {
   });
 
   it('reruns the job of a killed worker process when its session ends, long before its lock would', async () => {
-    // The job is quarantined, so it waits for a session without active jobs, which other tests leave behind.
-    const app = createApp({}, await nodes.connect({ timeout_ms: 30_000 }));
+    const app = createApp();
+    // With native quarantine, the job would wait for a client that has no active job.
+    await app.add('busy');
+    await app.take();
     await app.add('a');
     const program = ChildProgram.fromSource(`
       const { Worker } = await import(${JSON.stringify(import.meta.resolve('bullmq'))});
@@ -134,7 +136,23 @@ describe('the BullMQ backend', () => {
       program.process.kill('SIGKILL');
     }
     app.worker(async () => 'done');
-    expect(await app.reach('a', 'completed')).to.include({ returnvalue: 'done', attemptsMade: 1 });
+    expect(await app.reach('a', 'completed')).to.include({ returnvalue: 'done', attemptsMade: 1, stalledCounter: 1 });
+  });
+
+  it('adds no job of a bulk in which a late job has too much data', async () => {
+    const { queue } = createApp();
+    const jobs = Array.from({ length: 1001 }, (_, i) => ({ name: 'a', data: i < 1000 ? i : 'x'.repeat(1_000_000) }));
+    expect(await queue.addBulk(jobs).catch(String)).to.include('1000002 bytes of data');
+    expect(await queue.count()).to.equal(0);
+  });
+
+  it('tells a worker that its job will run again if the client was closed first', async () => {
+    const client = await nodes.connect({ timeout_ms: 30_000 });
+    const app = createApp({}, client);
+    await app.add('a');
+    const job = await app.take();
+    await client.close();
+    expect(await job.moveToCompleted(1, TOKEN).catch(String)).to.include('close the workers before the cluster');
   });
 
   it('fails a call with ConnectionClosedError while the cluster is unavailable, and its worker recovers', async () => {

@@ -481,6 +481,11 @@ export interface QueueSettings extends RetryPolicy {
    */
   readonly lifecycle_events: boolean;
   /**
+   * If true, the jobs of a worker that has died are retried one at a time on idle workers, to find a poison message. If
+   * false, each counts a failed attempt, and is ready at once. Default: true.
+   */
+  readonly quarantine: boolean;
+  /**
    * The rate limit: maximum deliveries in any `rate_period_ms` over all workers, up to 100,000. Default: 0 (no limit).
    */
   readonly rate: number;

@@ -237,6 +237,13 @@ export const QUEUE_SETTINGS = {
     help: "the period of each partition's rate limit",
     example: '1m',
   },
+  quarantine: {
+    since: 5,
+    type: 'flag',
+    default: true,
+    help: 'whether the jobs of a dead worker are retried one at a time on idle workers; if not, each counts a failure',
+    example: 'false',
+  },
 } as const satisfies Record<string, QueueSettingDeclaration>;
 
 export type QueueSettingName = keyof typeof QUEUE_SETTINGS;

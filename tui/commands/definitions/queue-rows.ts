@@ -78,7 +78,8 @@ export function toScreenText({ queue, settings, ...fields }: QueueRow): { readon
     const value = settings[jsonKeyOf(name)] ?? null;
     // The fields `rate` and `groupRate` show each rate limit together with its period.
     const isHidden =
-      /^(group_)?rate/.test(name) || (value === setting.default && /^(keep_dead|lifecycle_events)$/.test(name));
+      /^(group_)?rate/.test(name) ||
+      (value === setting.default && /^(keep_dead|lifecycle_events|quarantine)$/.test(name));
     return value === null || isHidden ? [] : [`${cliNameOf(name)}=${formatSetting(setting, value)}`];
   });
   const lines = [

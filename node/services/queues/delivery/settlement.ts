@@ -113,6 +113,12 @@ export function recoverJob(
 ): void {
   const messageQueue = lifecycle.messages.getOrCreate(queue);
   const { bits } = location.page.recordAt(location.slot);
+  if (!lifecycle.settings.get(queue).quarantine) {
+    lifecycle.quarantine.remove(queue, location.id);
+    if (isUnconfirmed(bits)) lifecycle.requeue(queue, location, 'unstarted', 0, at);
+    else failJob(lifecycle, queue, location, 'lost', 0, at, { reason: "the worker's session ended", stack: '' });
+    return;
+  }
   if (isUnconfirmed(bits) && !lifecycle.quarantine.recordUnconfirmed(queue, location.id)) {
     lifecycle.requeue(queue, location, 'unstarted', 0, at);
     return;

@@ -32,6 +32,7 @@ const DYNAMIC_FLOWS =
 
 export function createBackend(shared: SharedState, name: string, options: Options, isWorker: boolean): IQueueBackend {
   const { prefix = 'bull' } = options;
+  if (prefix === '') unsupported('an empty prefix', 'omit the option prefix');
   const queue = new NativeQueue(shared, prefix, name);
   const emitter = new EventEmitter();
   const onError = (error: unknown) => void emitter.emit('error', toBullMQError(error));

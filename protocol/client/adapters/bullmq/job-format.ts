@@ -24,6 +24,8 @@ export type NewJob = Pick<JobJson, 'name' | 'data' | 'opts' | 'timestamp' | 'rep
 export const UNPRIORITIZED = 9;
 /** The highest native count of finished jobs. */
 export const KEEP_ALL = 1_000_000;
+/** Leaves room for the options within a native body. */
+const DATA_BYTES_MAX = 980_000;
 /** A longer reason of a failure is whole only in the job's saved state. */
 export const NATIVE_REASON_LENGTH_MAX = 255;
 /** Native job names are not empty, and have no control characters. */
@@ -43,7 +45,14 @@ export function parseBody(body: unknown, nativeName?: string | null): JobBody {
 }
 
 /** @throws ConcordError INVALID for an option that Concord does not support */
-export function toNativeOptions(shared: SharedState, { name, opts, timestamp }: NewJob, jobId?: string): JobOptions {
+export function toNativeOptions(shared: SharedState, job: NewJob, jobId?: string): JobOptions {
+  const { name, data, opts, timestamp } = job;
+  // A character has at most 3 bytes, so only long data needs measuring.
+  if (data.length > DATA_BYTES_MAX / 3 && Buffer.byteLength(data) > DATA_BYTES_MAX)
+    unsupported(
+      `the ${Buffer.byteLength(data)} bytes of data of the job ${name} (maximum: ${DATA_BYTES_MAX})`,
+      'store the data elsewhere, such as in cluster.files, and pass a reference',
+    );
   if (opts.lifo) unsupported('the option lifo', 'give the other jobs a priority, so that this job runs before them');
   if (opts.continueParentOnFailure)
     unsupported('the option continueParentOnFailure', 'use ignoreDependencyOnFailure or failParentOnFailure');

@@ -46,7 +46,8 @@ export async function configureForWorker(queue: NativeQueue, options: Partial<Wo
   if (max_deliver === 0 && isDeepStrictEqual(metadata.worker, worker)) return;
   const rateLimit = globalRateLimitOf(metadata) ?? worker.rateLimit;
   // The native failure count then counts only stalls, after which a job is ready at once.
-  await queue.handle.settings({ max_deliver: 0, backoff_ms: 0, ...worker.retention, ...rateLimit }, queue.options);
+  const stalls = { max_deliver: 0, quarantine: false };
+  await queue.handle.settings({ ...stalls, ...worker.retention, ...rateLimit }, queue.options);
   const latest = globalRateLimitOf(await changeMetadata(queue, (current) => ({ ...current, worker })));
   // A global limit is written to the metadata first, so this finds one that the settings above have overwritten.
   if (latest !== undefined && !isDeepStrictEqual(latest, rateLimit)) await queue.handle.settings(latest, queue.options);

@@ -103,6 +103,12 @@ export function createWorkerMethods(
         return result;
       }
     } catch (error) {
+      // The worker would silently retry a connection error, which cannot succeed.
+      if (hasCode(error, 'CLOSED'))
+        throw new Error(
+          `job ${jobId} will run again, because the Concord client was closed first: close the workers before the cluster`,
+          { cause: error },
+        );
       if (!hasCode(error, 'STALE_RECEIPT', 'NOT_FOUND')) throw error;
       forget();
     }
