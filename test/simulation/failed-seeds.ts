@@ -194,4 +194,8 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
     work: 'batches',
     bug: "a client took a node that did not know a new member's release for an old node, and consumed jobs without headers",
   },
+  {
+    seed: 133,
+    bug: 'checker bug: a candidacy that no peer saw still counted as a vote after a repair in the same term',
+  },
 ];

@@ -136,10 +136,14 @@ export class GroupHistory {
     this.#votesByTermAndVoter.set(`${term}/${voter}`, candidate);
   }
 
-  /** Forgets a node's votes in terms after `term`. No surviving node can have received those votes. */
-  forgetVotes(voter: string, term: number): void {
-    for (const key of [...this.#votesByTermAndVoter.keys()])
-      if (key.endsWith(`/${voter}`) && Number(key.split('/', 1)[0]) > term) this.#votesByTermAndVoter.delete(key);
+  /**
+   * Forgets a node's votes in terms after `term`, or only those for `candidate`. No surviving node can have received
+   * those votes.
+   */
+  forgetVotes(voter: string, term: number, candidate?: string): void {
+    for (const [key, vote] of this.#votesByTermAndVoter)
+      if (key.endsWith(`/${voter}`) && Number(key.split('/', 1)[0]) > term && vote === (candidate ?? vote))
+        this.#votesByTermAndVoter.delete(key);
   }
 
   /**

@@ -288,6 +288,8 @@ export class RaftChecker {
     if (raft.term !== observed.term) this.#historyOf(raft.id).checkNewTerm(id, raft);
     const isRepairTermChange = observed.repairing && raft.isRepairing && observed.term !== raft.term;
     if (isRepairTermChange) this.#historyOf(raft.id).forgetVotes(id, raft.term);
+    // A repair can also stay in the term on disk, if no peer saw the candidacy that the replica has lost.
+    if (observed.repairing && !raft.isRepairing) this.#historyOf(raft.id).forgetVotes(id, observed.term, id);
     const isSameLeadership = observed.isLeader && raft.isLeader && observed.term === raft.term;
     if (
       isSameLeadership &&
