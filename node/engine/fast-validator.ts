@@ -1,6 +1,7 @@
 /** Validates common kinds of argument without decoding or allocating. After a false result, the slow path decides. */
 import type { Field } from '../../protocol/encoding/fields.js';
 import { ignoreFieldError, MsgpackReader } from '../../protocol/encoding/reader.js';
+import { LIMITS } from '../../protocol/limits.js';
 
 /** Skips the next value, and returns true if it is certainly valid. */
 type ValueScanner = () => boolean;
@@ -45,9 +46,24 @@ function compileScanner({ shape, bound, hasExtraRules }: Field<unknown>): ValueS
       return listScanner(compileScanner(shape.item), shape.max);
     case 'tuple':
       return tupleScanner(shape.items.map(compileScanner));
+    case 'oneOf':
+      return () => shape.choices.includes(reader.text(LIMITS.name_length_max));
+    case 'either':
+      return namedValueScanner(shape.items);
     default:
       return () => false;
   }
+}
+
+/** Scans a `[name, value]` pair, if all alternatives are such pairs. */
+function namedValueScanner(alternatives: readonly Field<unknown>[]): ValueScanner {
+  const scanners = new Map<string, ValueScanner>();
+  for (const { shape, hasExtraRules } of alternatives) {
+    const [name, value, surplus] = shape?.kind === 'tuple' ? shape.items : [];
+    if (name?.shape?.kind !== 'oneOf' || value === undefined || surplus || hasExtraRules) return () => false;
+    for (const choice of name.shape.choices) if (!scanners.has(choice)) scanners.set(choice, compileScanner(value));
+  }
+  return () => reader.length('array') === 2 && scanners.get(reader.text(LIMITS.name_length_max))?.() === true;
 }
 
 function skipTag(kind: 'flag' | 'nil'): boolean {

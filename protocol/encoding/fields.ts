@@ -89,7 +89,7 @@ export const text = (max: number): Field<string> =>
   field(`text up to ${max}`, { kind: 'text', max }, (value) => typeof value === 'string' && value.length <= max);
 
 export const oneOf = <const T extends string>(...choices: readonly T[]): Field<T> =>
-  field(choices.join(' or '), { kind: 'oneOf', choices }, (value) => choices.some((choice) => choice === value));
+  field(choices.join(' or '), { kind: 'oneOf', choices }, (value) => choices.includes(value as T));
 
 /** Truncates `value` to fit a `text(max)` field, and replaces unpaired surrogates, which cannot be encoded. */
 export function clipText(value: string, max: number): string {

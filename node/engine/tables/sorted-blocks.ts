@@ -104,6 +104,8 @@ export class SortedBlocks<K, V> {
   #findBlock(key: K): number {
     let low = 0;
     let high = this.list.length - 1;
+    // Fast path: most keys are in the last block.
+    if (high > 1 && this.#compare((this.list[high] as RowBlock<K, V>).keys[0] as K, key) <= 0) return high;
     while (low < high) {
       const middle = (low + high + 1) >>> 1;
       if (this.#compare((this.list[middle] as RowBlock<K, V>).keys[0] as K, key) <= 0) low = middle;
@@ -115,8 +117,9 @@ export class SortedBlocks<K, V> {
   /** Returns the index of the first row in `block` whose key is at least `key`. */
   #findRow(block: RowBlock<K, V>, key: K): number {
     const { keys } = block;
-    // Fast path: most new keys sort after all existing keys.
-    if (this.#compare(keys[keys.length - 1] as K, key) < 0) return keys.length;
+    // Fast path: most keys are the last one, or sort after it.
+    const order = this.#compare(keys[keys.length - 1] as K, key);
+    if (order <= 0) return order === 0 ? keys.length - 1 : keys.length;
     let low = 0;
     let high = keys.length - 1;
     while (low < high) {

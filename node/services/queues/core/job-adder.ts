@@ -16,14 +16,20 @@ import { checkDedupCapacity, volumeOf } from './produce-handler.js';
 
 const GROUP_WITH_DELAY = rejection('INVALID', 'a job in a message group cannot have a delay');
 
+/** `decodeAdd` returns the same list for consecutive jobs with the same options. */
+let lastParsed: { entries: readonly JobOptionEntry[]; values: NewJob['options'] } = { entries: [], values: {} };
+
 /** Converts jobs from the wire format. Returns an error response if a queue name or an option is invalid. */
 export function parseJobs(jobs: readonly AddressedJob[]): NewJob[] | Outcome {
   const parsed: NewJob[] = [];
   for (const [queue, body, options] of jobs) {
     if (!QUEUE_NAMING.isValid(queue)) return rejection('INVALID', QUEUE_NAMING.rule);
-    const invalid = checkOptionBounds(options);
-    if (invalid !== undefined) return invalid;
-    parsed.push({ queue: queue || DEFAULT_QUEUE, body, options: Object.fromEntries(options) });
+    if (options !== lastParsed.entries) {
+      const invalid = checkOptionBounds(options);
+      if (invalid !== undefined) return invalid;
+      lastParsed = { entries: options, values: Object.fromEntries(options) };
+    }
+    parsed.push({ queue: queue || DEFAULT_QUEUE, body, options: lastParsed.values });
   }
   return parsed;
 }
@@ -84,7 +90,7 @@ export class JobAdder {
       const blockedBy = options.unique === undefined ? 0 : lifecycle.uniqueJobs.previousIdOf(queue, id);
       return replaced === undefined && blockedBy === 0 ? [id, 'added'] : [id, 'added', replaced?.id ?? 0, blockedBy];
     });
-    for (const queue of new Set(added.filter(([, id]) => id > 0).map(([queue]) => queue))) lifecycle.wake(queue);
+    for (const [queue, id] of added) if (id > 0) lifecycle.wake(queue);
     return results;
   }
 
@@ -119,13 +125,14 @@ export class JobAdder {
 
   #checkCapacity(jobs: readonly NewJob[], at: Instant, acked: AckedJobs | undefined): Outcome | undefined {
     const { capacity, features, jobTables, uniqueJobs } = this.#lifecycle;
-    const uniqueGrowth = new UniqueGrowth(uniqueJobs, acked);
+    let uniqueGrowth: UniqueGrowth | undefined;
     const volumes = new Map<string, MessageVolume>();
     const dedupIdsByQueue = new Map<string, Set<string>>();
     let rowBytes = 0;
     for (const job of jobs) {
       const { queue, body, options } = job;
-      const growth = options.unique === undefined ? volumeOf(body) : uniqueGrowth.plan(job, at.date);
+      if (options.unique !== undefined) uniqueGrowth ??= new UniqueGrowth(uniqueJobs, acked);
+      const growth = options.unique === undefined ? volumeOf(body) : uniqueGrowth?.plan(job, at.date);
       if (growth === undefined) continue;
       const dedupId = this.#dedupIdOf(job);
       if (dedupIdsByQueue.get(queue)?.has(dedupId) || this.#findDuplicate(job, at) !== undefined) continue;

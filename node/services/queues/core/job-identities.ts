@@ -22,7 +22,8 @@ export interface JobIdentity {
 const IDENTITY_ROW: JobRowCodec<JobIdentity> = {
   ...recordRow({ name: text(LIMITS.name_length_max), key: text(JOB_KEY_BYTES_MAX) }),
   // The key counts twice, because it is also in the index.
-  sizeOf: ({ name, key }) => Buffer.byteLength(name) + 2 * Buffer.byteLength(key),
+  sizeOf: ({ name, key }) => Buffer.byteLength(name) + 2 * (key === '' ? 0 : Buffer.byteLength(key)),
+  isDense: true,
 };
 
 export class JobIdentities implements JobFeature {

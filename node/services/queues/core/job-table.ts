@@ -1,12 +1,13 @@
 /** Side tables with a row for some jobs. They share one byte limit, and a queue without rows never reads them. */
-import { tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { u53 } from '../../../../protocol/encoding/fields.js';
 import { addCount } from '../../../../protocol/util/maps.js';
-import type { PagedIndex } from '../../../engine/tables/paged-table.js';
+import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
-import { numberRow, plainRow, type RowCodec } from '../../../engine/tables/stored-table.js';
+import { numberRow, type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
 import type { RowObserver, Table } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import { JobRowBlocks } from './job-row-blocks.js';
 import { NEAR_LIMIT_RATIO } from './limits.js';
 
 const JOB_KEY = tupleKey('string', 'number');
@@ -14,13 +15,15 @@ type JobKey = TupleKey<readonly ['string', 'number']>;
 
 /** What each row counts towards the byte limit, in addition to its queue's name and its own data. */
 const ROW_OVERHEAD_BYTES = 40;
-type Usage = readonly [rows: number, bytes: number];
-const NO_USAGE: Usage = [0, 0];
-const USAGE_ROW = plainRow(tuple(u53, u53));
+type Usage = { readonly rows: number; readonly bytes: number };
+const NO_USAGE: Usage = { rows: 0, bytes: 0 };
+const USAGE_ROW = recordRow({ rows: u53, bytes: u53 });
 
 export interface JobRowCodec<V> extends Pick<RowCodec<JobKey, V>, 'pack' | 'unpack'> {
   /** The size of the row's data. Replicas must agree on it, so it must never change for a released table. */
   sizeOf(row: V): number;
+  /** True if rows are small and most jobs of a queue have one, so that they are stored in blocks. */
+  readonly isDense?: true;
 }
 
 interface JobTableOptions {
@@ -62,7 +65,7 @@ export class JobTables {
    */
   open<V>(name: string, codec: JobRowCodec<V>, { since, outlivesJob = false }: JobTableOptions): JobTable<V> {
     const usageByQueue = this.#tables.open(`${name}.usage`, stringKey, { ...USAGE_ROW, since });
-    usageByQueue.observe((queue, [oldRows, oldBytes] = NO_USAGE, [rows, bytes] = NO_USAGE) => {
+    usageByQueue.observe((queue, { rows: oldRows, bytes: oldBytes } = NO_USAGE, { rows, bytes } = NO_USAGE) => {
       this.bytes += bytes - oldBytes;
       addCount(this.#rowCountByQueue, queue, rows - oldRows);
     });
@@ -96,17 +99,18 @@ export class JobTables {
 
 /** A paged table keyed by queue and job ID. Rows must never change in place. `put` does not check the byte limit. */
 export class JobTable<V> {
-  readonly #rows: PagedIndex<JobKey, V>;
+  readonly #rows: PagedIndex<JobKey, V> | JobRowBlocks<V>;
   readonly #usageByQueue: Table<string, Usage>;
   readonly #codec: JobRowCodec<V>;
 
   constructor(tables: Tables, name: string, codec: JobRowCodec<V>, usageByQueue: Table<string, Usage>, since: number) {
-    this.#rows = openPagedV5(tables, name, JOB_KEY, {
-      since,
+    const open = <R>(row: PagedRowCodec<JobKey, R>) => openPagedV5(tables, name, JOB_KEY, { ...row, since });
+    const rowCodec: PagedRowCodec<JobKey, V> = {
       pack: codec.pack,
       unpack: codec.unpack,
-      bytesOf: ([queue], row) => jobRowBytes(queue, codec.sizeOf(row)),
-    });
+      bytesOf: (key, row) => jobRowBytes(key[0], codec.sizeOf(row)),
+    };
+    this.#rows = codec.isDense ? new JobRowBlocks(open, rowCodec) : open(rowCodec);
     this.#usageByQueue = usageByQueue;
     this.#codec = codec;
   }
@@ -117,7 +121,7 @@ export class JobTable<V> {
   }
 
   hasRowsOf(queue: string): boolean {
-    return this.#rows.size > 0 && this.#usageByQueue.get(queue) !== undefined;
+    return this.#usageByQueue.size > 0 && this.#usageByQueue.get(queue) !== undefined;
   }
 
   get(queue: string, id: number): V | undefined {
@@ -144,8 +148,8 @@ export class JobTable<V> {
   }
 
   #addUsage(queue: string, rows: number, bytes: number): void {
-    const [oldRows, oldBytes] = this.#usageByQueue.get(queue) ?? NO_USAGE;
+    const { rows: oldRows, bytes: oldBytes } = this.#usageByQueue.get(queue) ?? NO_USAGE;
     if (oldRows + rows === 0) this.#usageByQueue.delete(queue);
-    else this.#usageByQueue.put(queue, [oldRows + rows, oldBytes + bytes]);
+    else this.#usageByQueue.put(queue, { rows: oldRows + rows, bytes: oldBytes + bytes });
   }
 }

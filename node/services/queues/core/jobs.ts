@@ -4,6 +4,7 @@ import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { type AddResult, type AddressedJob, JOB_SERVICE } from '../../../../protocol/schema/services/jobs.js';
 import { ACK_STATUS, queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
 import {
+  type ArgumentReaders,
   type Effects,
   type GroupResourceUsage,
   type GroupService,
@@ -18,6 +19,7 @@ import type { ShardQueueService } from '../queues.js';
 import { checkAckedJobsExist, type QueueCommandContext } from './commands.js';
 import { JobAdder, parseJobs } from './job-adder.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
+import { decodeAdd } from './wire.js';
 
 type AddressedAck = readonly [queue: string, id: number, delivery: number, jobResult: Buffer | null];
 
@@ -28,6 +30,7 @@ interface Committed {
 
 export class JobService implements GroupService<typeof JOB_SERVICE> {
   readonly declaration = JOB_SERVICE;
+  readonly readers: ArgumentReaders<typeof JOB_SERVICE> = { 'queue.add': decodeAdd };
   readonly handlers: Handlers<typeof JOB_SERVICE>;
   readonly #queues: ShardQueueService;
   readonly #lifecycle: MessageLifecycle;

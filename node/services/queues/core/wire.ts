@@ -1,9 +1,12 @@
 /** Fast hand-written MessagePack codecs for frequent queue commands. Tests compare them with the generic codec. */
+
+import { decode } from '../../../../protocol/encoding/codec.js';
 import { FieldError } from '../../../../protocol/encoding/fields.js';
 import { MsgpackReader } from '../../../../protocol/encoding/reader.js';
-import { createScratchBuffer, MsgpackWriter } from '../../../../protocol/encoding/writer.js';
+import { copyBytes, createScratchBuffer, MsgpackWriter } from '../../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { JOB_OPTION_LIST, type JobOptionEntry } from '../../../../protocol/schema/services/job-options.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 
 const { body_bytes_max, name_length_max } = LIMITS;
@@ -24,6 +27,30 @@ export function decodeProduce(body: Buffer): ArgumentOf<'queue.produce'> | undef
     ]),
     reader.u53(),
   ]);
+}
+
+/** A producer usually gives all its jobs the same options, which cost more to decode than the rest of a job. */
+let lastOptions: { readonly bytes: Buffer; readonly entries: JobOptionEntry[] } | undefined;
+/** Longer options take the generic codec, which applies its limits to the argument as a whole. */
+const CACHED_OPTIONS_BYTES_MAX = 2048;
+
+/**
+ * Returns undefined if `body` is not a `queue.add` argument with one job. The job shares memory with `body`.
+ * @throws ConcordError BAD_MESSAGE if the options are malformed MessagePack, as the generic codec does
+ */
+export function decodeAdd(body: Buffer): ArgumentOf<'queue.add'> | undefined {
+  return reader.tryReadArray(body, 1, () => {
+    const isSingle = reader.length('array') === 1 && reader.length('array') === 2;
+    const value = isSingle ? reader.view(body_bytes_max) : undefined;
+    const start = reader.skip(0);
+    reader.skip(body.length - start);
+    if (value === undefined || body.length - start > CACHED_OPTIONS_BYTES_MAX) return undefined;
+    if (lastOptions === undefined || body.compare(lastOptions.bytes, 0, undefined, start) !== 0) {
+      const bytes = copyBytes(body, start, body.length);
+      lastOptions = { bytes, entries: JOB_OPTION_LIST.check(decode(bytes)) };
+    }
+    return [[[value, lastOptions.entries]]];
+  });
 }
 
 /** Returns undefined if `body` is not a `queue.enqueue_many` argument. The decoded messages share memory with `body`. */

@@ -37,7 +37,7 @@ interface RetentionHost {
   readonly jobTables: JobTables;
   readonly features: JobFeatures;
   readonly events: { retentionOf(queue: string): number };
-  readonly settings: { get(queue: string): Required<RetentionOptions> };
+  readonly settings: { get(queue: string): Readonly<Record<keyof RetentionOptions, number>> };
   locate(queue: string, id: number): MessageLocation | undefined;
   cancel(queue: string, location: MessageLocation, at: Instant): void;
 }
@@ -89,7 +89,7 @@ export class JobRetention implements JobFeature {
   }
 
   describe(queue: string, id: number): JobProperty[] {
-    return Object.entries(this.#options.get(queue, id) ?? {});
+    return Object.entries(this.#options.get(queue, id) ?? {}).filter(([, value]) => value !== undefined);
   }
 
   /** True if the queue's settings retain its completed jobs. */

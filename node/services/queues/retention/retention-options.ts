@@ -5,12 +5,18 @@ import type { JobRowCodec } from '../core/job-table.js';
 const OPTION_NAMES = ['keep_completed', 'keep_completed_ms', 'keep_dead', 'keep_dead_ms'] as const;
 const ROW_FIELDS = tuple(...OPTION_NAMES.map(() => orNull(u53)));
 
-export type RetentionOptions = { readonly [N in (typeof OPTION_NAMES)[number]]?: number };
+export type RetentionOptions = { readonly [N in (typeof OPTION_NAMES)[number]]?: number | undefined };
 
 export const OPTIONS_ROW: JobRowCodec<RetentionOptions> = {
-  pack: (options) => OPTION_NAMES.map((name) => options[name] ?? null),
+  pack: (options) => [
+    options.keep_completed ?? null,
+    options.keep_completed_ms ?? null,
+    options.keep_dead ?? null,
+    options.keep_dead_ms ?? null,
+  ],
   unpack: (packed) => toOptions(ROW_FIELDS.check(packed)),
   sizeOf: () => 24,
+  isDense: true,
 };
 
 export function hasRetentionOptions(options: RetentionOptions): boolean {
@@ -20,9 +26,11 @@ export function hasRetentionOptions(options: RetentionOptions): boolean {
 }
 
 export function pickRetentionOptions(options: RetentionOptions): RetentionOptions {
-  return toOptions(OPTION_NAMES.map((name) => options[name] ?? null));
+  const { keep_completed, keep_completed_ms, keep_dead, keep_dead_ms } = options;
+  return { keep_completed, keep_completed_ms, keep_dead, keep_dead_ms };
 }
 
 function toOptions(values: readonly (number | null)[]): RetentionOptions {
-  return Object.fromEntries(OPTION_NAMES.map((name, i) => [name, values[i]]).filter(([, value]) => value !== null));
+  const [keep_completed, keep_completed_ms, keep_dead, keep_dead_ms] = values.map((value) => value ?? undefined);
+  return { keep_completed, keep_completed_ms, keep_dead, keep_dead_ms };
 }

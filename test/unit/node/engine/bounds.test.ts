@@ -158,6 +158,7 @@ describe("the argument validator's fast path", () => {
     for (const [name, argument] of [
       ['queue.enqueue', [Buffer.alloc(70_000)]],
       ['queue.produce', [messages, 0]],
+      ['queue.add', [[[SAMPLE_BODY, Object.entries({ name: 'mail', keep_completed: 0, on_duplicate: 'replace' })]]]],
       ['queue.consume', [100, 30_000, 0, false]],
       ['queue.ack', [[[2 ** 40, 1]], []]],
       ['lane.confirm', [[1, 200, 70_000]]],

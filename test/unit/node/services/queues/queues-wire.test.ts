@@ -4,6 +4,7 @@ import fc from 'fast-check';
 import { readArgument } from '../../../../../node/engine/fast-codec.js';
 import {
   decodeAck,
+  decodeAdd,
   decodeConsume,
   decodeProduce,
   encodeAckResults,
@@ -43,6 +44,25 @@ describe('hand-written decoders of queue arguments', () => {
       }),
       { numRuns: 1000 },
     );
+  });
+
+  it("decodes a job's options as the generic codec does, whether or not the previous job had the same", () => {
+    const anyOption = fc.constantFrom(['name', 'a'], ['name', 'b'], ['priority', 9], ['keep_dead', 9]);
+    fc.assert(
+      fc.property(anyBuffer, fc.array(anyOption, { maxLength: 2 }), (body, options) => {
+        const bytes = encode([[[body, options]]]);
+        expect(decodeAdd(bytes)).to.deep.equal(readArgument('queue.add', bytes));
+        // A socket's read buffer is reused.
+        bytes.fill(0);
+      }),
+      { numRuns: 1000 },
+    );
+  });
+
+  it('leaves several jobs, and a job with an unknown option, to the generic codec', () => {
+    const job = [Buffer.alloc(1), []];
+    expect(decodeAdd(encode([[job, job]]))).to.equal(undefined);
+    expect(decodeAdd(encode([[[Buffer.alloc(1), [['colour', 1]]]]]))).to.equal(undefined);
   });
 });
 
