@@ -118,6 +118,13 @@ describe('the BullMQ backend', () => {
     expect([namesOf(jobs), jobs[1]?.data]).to.eql([['mail', 'native'], { to: 'ada' }]);
   });
 
+  it('counts a native job with its own max_deliver only once towards the limiter', async () => {
+    const app = createApp();
+    await cluster.queue(`{bull}${app.name}`).produce({}, { jobName: 'native', max_deliver: 5 });
+    const worker = app.worker(null, { limiter: { max: 1, duration: HOUR_MS } });
+    expect((await worker.getNextJob('token', { block: false }))?.name).to.equal('native');
+  });
+
   it('reruns the job of a killed worker process when its session ends, long before its lock would', async () => {
     const app = createApp();
     // With native quarantine, the job would wait for a client that has no active job.

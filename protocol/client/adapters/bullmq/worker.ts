@@ -59,7 +59,15 @@ export function createWorkerMethods(
       propertyList ?? [],
     );
     // Obliterating a queue deletes its settings.
-    if (properties.max_deliver !== 0) await configureForWorker(queue, options);
+    if (properties.max_deliver !== 0) {
+      await configureForWorker(queue, options);
+      // The limiter has not counted this delivery, so the job must be delivered again. A native job with its own
+      // `max_deliver` is no sign of deleted settings, and would be returned forever.
+      if (options.limiter && !(await hasOwnMaxDeliver(queue, id))) {
+        await queue.command('queue.return', [[[id, delivery]]]);
+        return await start(await fetcher.request(undefined, true), token);
+      }
+    }
     let saved = properties.state === undefined ? {} : await loadSavedState(queue, id, properties.state);
     if (workerName !== undefined && saved.processedBy !== workerName) {
       saved = { ...saved, processedBy: workerName };
@@ -202,6 +210,11 @@ export function createWorkerMethods(
     /** The cluster requeues stalled jobs itself. This reports those that the worker has received since. */
     moveStalledJobsToWait: async () => stalledIds.splice(0),
   };
+}
+
+async function hasOwnMaxDeliver(queue: NativeQueue, id: number): Promise<boolean> {
+  const [, , , , , , , , attributes = []] = (await queue.read('queue.get', [id])) ?? [];
+  return attributes.some(([name]) => name === 'max_deliver');
 }
 
 /** `delivered` is null if the state was too large to be delivered with the job. */

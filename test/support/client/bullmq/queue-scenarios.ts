@@ -188,6 +188,21 @@ export const QUEUE_SCENARIOS: readonly Scenario[] = [
     expected: [[true, ['waiting']], 1, 'c'],
   },
   {
+    title: 'counts the first job after obliterate() towards the limiter of an existing worker',
+    async run(app) {
+      const worker = app.worker(null, { limiter: { max: 2, duration: HOUR_MS } });
+      const takeNext = () => worker.getNextJob(TOKEN, { block: false });
+      await takeNext();
+      await app.queue.obliterate();
+      await app.addAll('abc');
+      const first = await takeNext();
+      await takeNext();
+      await takeNext();
+      return [first?.name, first?.attemptsStarted, await app.states('abc')];
+    },
+    expected: ['a', 1, ['active', 'active', 'waiting']],
+  },
+  {
     title: 'starts no more jobs than the global rate limit allows, until it is removed',
     async run(app) {
       await app.queue.setGlobalRateLimit(2, HOUR_MS);
