@@ -33,4 +33,17 @@ export const FLOW_MUTATIONS: readonly Mutation[] = [
       title: "passes each child's result or error to the parent, although no queue has keep_ms",
     },
   },
+  {
+    name: 'detached-child-still-awaited',
+    description: 'A parent keeps waiting for a child that was detached.',
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: 'node/services/queues/state/job-update-service.ts',
+        before: 'if (update.detach)',
+        after: 'if (update.detach === false)',
+      },
+    ],
+    caughtBy: { workload: 'flows', seed: 193 },
+  },
 ];

@@ -25,4 +25,17 @@ export const RETRY_MUTATIONS: readonly Mutation[] = [
     ],
     caughtBy: { workload: 'retries', seed: 193 },
   },
+  {
+    name: 'quarantine-setting-ignored',
+    description: 'The jobs of a dead worker are quarantined although `quarantine` is off.',
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: 'node/services/queues/delivery/settlement.ts',
+        before: '.get(queue).quarantine) {',
+        after: '.get(queue).quarantine && location.id < 0) {',
+      },
+    ],
+    caughtBy: { workload: 'retries', seed: 189 },
+  },
 ];

@@ -43,4 +43,17 @@ export const UNIQUE_JOB_MUTATIONS: readonly Mutation[] = [
     ],
     caughtBy: { workload: 'unique', seed: 189 },
   },
+  {
+    name: 'freed-unique-key-still-held',
+    description: 'A job keeps its unique key after `free_unique`.',
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: 'node/services/queues/state/job-update-service.ts',
+        before: '&& update.free_unique)',
+        after: '&& update.free_unique === false)',
+      },
+    ],
+    caughtBy: { workload: 'unique', seed: 189 },
+  },
 ];

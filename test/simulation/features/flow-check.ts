@@ -10,6 +10,8 @@ export interface TrackedJob {
   readonly children: readonly TrackedJob[];
   /** True once a client has started to acknowledge the job. */
   mayBeCompleted: boolean;
+  /** True once a client has started to detach the job from its parent. */
+  mayBeDetached?: boolean;
   /** True if `flow()` failed with a definite error. */
   isRejected: boolean;
   /** The first response of `children()` after the job was delivered, as JSON. */
@@ -26,7 +28,7 @@ export const DEQUEUED_QUEUE = 'dequeued{flows}';
 export function checkDelivery({ key, isRejected, children }: TrackedJob): void {
   if (isRejected) throw new InvariantViolation(`Flows: job ${key} of a rejected flow was delivered`);
   for (const child of children)
-    if (child.onDead !== 'ignore' && child.queue !== DEQUEUED_QUEUE && !child.mayBeCompleted)
+    if (child.onDead !== 'ignore' && child.queue !== DEQUEUED_QUEUE && !child.mayBeCompleted && !child.mayBeDetached)
       throw new InvariantViolation(`Flows: job ${key} was delivered before its child ${child.key} had completed`);
 }
 
@@ -40,7 +42,12 @@ export function checkChildren(parent: TrackedJob, reported: readonly ChildJob[])
   for (const [i, child] of parent.children.entries()) {
     const { queue, state, value } = reported[i] as ChildJob;
     if (queue !== child.queue) fail('are not in the declared order');
-    if (state !== 'completed' && (child.onDead !== 'ignore' || (state !== 'dead' && state !== 'removed')))
+    const isDetached = state === 'removed' && child.mayBeDetached;
+    if (
+      state !== 'completed' &&
+      !isDetached &&
+      (child.onDead !== 'ignore' || (state !== 'dead' && state !== 'removed'))
+    )
       fail(`include one that is ${state}`);
     if (value !== (state === 'completed' && queue !== DEQUEUED_QUEUE ? expectedResultOf(child) : undefined))
       fail(`have a wrong result for ${child.key}`);

@@ -1,12 +1,15 @@
-/** Workload of nested flows whose jobs complete, fail, expire, and are removed, purged, redriven and retried. */
+/** Workload of nested flows whose jobs complete, fail, expire, and are removed, detached, purged, redriven and retried. */
 
 import type { Cluster, FlowChild, Message } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { toPairs } from '../../../protocol/schema/primitives/named-values.js';
+import type { JobUpdateField } from '../../../protocol/schema/services/job-updates.js';
 import { MESSAGE_STATES } from '../../../protocol/schema/services/queue-model.js';
 import type { CallChecker } from '../call-checker.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
+import { DetachChecker, type JobAddress } from './detach-check.js';
 import { checkExpiry } from './expiry-check.js';
 import {
   checkCannotRun,
@@ -34,10 +37,13 @@ export class FlowWorkload implements ClientWorkload {
   readonly #context: FeatureContext;
   /** All jobs, by key. */
   readonly #jobs: TrackedJob[] = [];
+  /** The parent of each job that a client has started to detach. */
+  readonly #formerParents = new Map<TrackedJob, JobAddress>();
   readonly #workers = new Set<Cluster>();
   /** A violation in a handler must not be taken for an ordinary failure of its job. */
   #handlerViolation: unknown;
   #lastAdded = { queue: DEQUEUED_QUEUE, id: 1 };
+  readonly #addedFlows: { root: TrackedJob; added: JobAddress & { children: readonly JobAddress[] } }[] = [];
 
   constructor(context: FeatureContext) {
     this.#context = context;
@@ -62,6 +68,7 @@ export class FlowWorkload implements ClientWorkload {
     if (roll < 0.257) return this.#deleteQueue(client, name);
     if (roll < 0.28) return this.#changeFlow(client);
     if (roll < 0.3) return this.#checkDeadLetters(client, name);
+    if (roll < 0.33) return this.#detachChild(client);
     if (roll < 0.45) return this.#dequeue(client);
     return this.#consume(client, name);
   }
@@ -90,8 +97,13 @@ export class FlowWorkload implements ClientWorkload {
   check(): void {
     if (this.#handlerViolation !== undefined) throw this.#handlerViolation;
     const context = this.#context;
-    const parents = new RedrivenParentChecker(ALL_QUEUES, (key) => this.#jobOf(key));
-    const commands = context.completedCommands(context.groupOf(DEQUEUED_QUEUE), parents.visit);
+    const detaches = new DetachChecker(this.#formerParents, (key) => this.#jobOf(key));
+    const parents = new RedrivenParentChecker(ALL_QUEUES, (key) => this.#jobOf(key), detaches.detached);
+    const commands = context.completedCommands(context.groupOf(DEQUEUED_QUEUE), (...entry) => {
+      detaches.visit(...entry);
+      parents.visit(...entry);
+    });
+    context.recordCoverage('detached child', detaches.detached.size);
     context.recordCoverage('redriven parent that waits for its dead child', parents.counts.waiting);
     context.recordCoverage('redriven parent that is dead again', parents.counts.deadAgain);
     checkExpiry(commands);
@@ -177,7 +189,26 @@ export class FlowWorkload implements ClientWorkload {
     const { code, isRejected, value } = await this.#context.call(client, `flow ${root.body}`, add, { timeout_ms });
     for (const job of jobs) job.isRejected = isRejected;
     if (value !== undefined) this.#lastAdded = this.#context.dice.pick([value, ...value.children]);
+    if (value !== undefined) this.#addedFlows.push({ root: jobs.at(-1) as TrackedJob, added: value });
     return code;
+  }
+
+  #detachChild(client: Cluster): Promise<unknown> {
+    const { dice } = this.#context;
+    const flow = this.#addedFlows.at(-1 - dice.below(3));
+    if (flow === undefined) return this.#addFlow(client);
+    const { root, added } = flow;
+    const position = dice.below(root.children.length);
+    const child = root.children[position] as TrackedJob;
+    const { queue, id } = added.children[position] as JobAddress;
+    child.mayBeDetached = true;
+    this.#formerParents.set(child, added);
+    return this.#context.call(
+      client,
+      `detach ${id} of ${queue}`,
+      (options) => client.command('queue.update', toPairs<JobUpdateField>({ id, detach: true }), { ...options, queue }),
+      { allowed: ['NOT_FOUND'] },
+    );
   }
 
   #removeJob(client: Cluster): Promise<unknown> {

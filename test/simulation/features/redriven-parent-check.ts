@@ -22,12 +22,14 @@ export class RedrivenParentChecker {
   readonly counts = { waiting: 0, deadAgain: 0 };
   readonly #queues: readonly string[];
   readonly #jobOf: (key: number) => TrackedJob;
+  readonly #detached: ReadonlySet<TrackedJob>;
   /** The dead letters after the last entry, by "ID of queue NAME". */
   #dead = new Map<string, DeadLetter>();
 
-  constructor(queues: readonly string[], jobOf: (key: number) => TrackedJob) {
+  constructor(queues: readonly string[], jobOf: (key: number) => TrackedJob, detached: ReadonlySet<TrackedJob>) {
     this.#queues = queues;
     this.#jobOf = jobOf;
+    this.#detached = detached;
   }
 
   /** @throws InvariantViolation */
@@ -52,7 +54,8 @@ export class RedrivenParentChecker {
   #checkParent({ queue, id, job, reason, since }: DeadLetter, machine: GroupMachine, index: number): void {
     const [, children = []] = readMachine(machine, queue, 'queue.children', [id, 0, PAGE_SIZE]) ?? [];
     const obstacles = children.filter(([, , state], i) => {
-      const policy = job.children[i]?.onDead;
+      const child = job.children[i] as TrackedJob;
+      const policy = this.#detached.has(child) ? 'ignore' : child.onDead;
       return state === 'removed' ? policy !== 'ignore' : state === 'dead' && policy === 'fail';
     });
     const mustBeDead = obstacles.some(([childQueue, childId]) => {

@@ -4,25 +4,30 @@ import type { CallChecker } from '../call-checker.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 import { RetryChecker } from './retry-check.js';
+import { WorkerLossChecker } from './worker-loss-check.js';
 
 const QUEUE_NAME = 'retried';
 const ALLOW_STALE_RECEIPT = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
+/** Outlasts the session of a killed client. */
+const EXTENSION_MS = 60_000;
 
 export class RetryWorkload implements ClientWorkload {
   readonly calls: CallChecker;
   readonly concurrency_max = 8;
   readonly #context: FeatureContext;
   readonly #settings: RetryPolicy;
+  readonly #hasQuarantine: boolean;
   #errorCount = 0;
 
   constructor(context: FeatureContext) {
     this.#context = context;
     this.calls = context.calls;
     this.#settings = this.#drawPolicy();
+    this.#hasQuarantine = context.dice.happens(0.5);
   }
 
   async prepare(client: Cluster): Promise<void> {
-    await client.queue(QUEUE_NAME).settings(this.#settings);
+    await client.queue(QUEUE_NAME).settings({ ...this.#settings, quarantine: this.#hasQuarantine });
   }
 
   runRandomAction(client: Cluster): Promise<unknown> {
@@ -53,7 +58,12 @@ export class RetryWorkload implements ClientWorkload {
   check(): void {
     const context = this.#context;
     const checker = new RetryChecker(QUEUE_NAME, this.#settings);
-    context.completedCommands(context.groupOf(QUEUE_NAME), checker.visit);
+    const losses = new WorkerLossChecker(QUEUE_NAME);
+    context.completedCommands(context.groupOf(QUEUE_NAME), (...entry) => {
+      checker.visit(...entry);
+      if (!this.#hasQuarantine) losses.visit(...entry);
+    });
+    context.recordCoverage('job of a dead worker without quarantine', losses.count);
     for (const [check, count] of checker.coverage) context.recordCoverage(check, count);
   }
 
@@ -94,10 +104,21 @@ export class RetryWorkload implements ClientWorkload {
     const produce = [{ queue: QUEUE_NAME, body: next, ...next }];
     await context.sleep(dice.between(0, 100), client);
     const roll = dice.fraction();
-    // In the remaining 8 % of cases, the message is left unacknowledged until its visibility timeout expires.
+    // In the remaining 4 % of cases, the message is left unacknowledged until its visibility timeout expires.
     if (roll < 0.6) await call('nack', (options) => message.nack({ ...options, error }));
     else if (roll < 0.65) await call('delay', (options) => message.nack({ ...options, error, delay_ms: 150 }));
     else if (roll < 0.7) await call('ack and follow', (options) => message.ack({ ...options, produce }));
     else if (roll < 0.92) await call('ack', (options) => message.ack(options));
+    else if (roll < 0.96)
+      await context.call(
+        client,
+        `extend and abandon ${message.id}`,
+        (options) =>
+          client.command('queue.extend', [message.id, message.deliveries, EXTENSION_MS], {
+            ...options,
+            queue: QUEUE_NAME,
+          }),
+        { allowed: [...ALLOW_STALE_RECEIPT.allowed, 'WRONG_STATE'] },
+      );
   }
 }

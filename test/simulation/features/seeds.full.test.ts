@@ -75,7 +75,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     ],
   },
   flows: {
-    seeds: [12],
+    seeds: [12, 193],
     checks: [
       'completed child of a delivered parent',
       'dead child of a delivered parent',
@@ -89,6 +89,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'job of a cancelled flow',
       'flow that cannot succeed',
       'job that was returned unstarted',
+      'detached child',
     ],
   },
   elections: {
@@ -131,6 +132,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'requeued job that its successor replaced',
       'replacement of a delivered job',
       'debounce at its maximum wait',
+      'freed key that another job keeps',
     ],
   },
   transactions: {
@@ -186,13 +188,14 @@ const SEEDS_BY_WORKLOAD: Readonly<
   },
   backups: { seeds: [193, 218], checks: ['restored backup', 'fencing token from before a restore'] },
   retries: {
-    seeds: [193],
+    seeds: [189, 193],
     checks: [
       'fixed backoff',
       'exponential backoff',
       'retry after its backoff',
       'dead letter after the attempts of its job',
       'redrive of a job with a retry policy',
+      'job of a dead worker without quarantine',
     ],
   },
 };

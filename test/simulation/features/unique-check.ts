@@ -2,6 +2,7 @@
 import { RULES_V5 } from '../../../node/engine/rules.js';
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { decode } from '../../../protocol/encoding/codec.js';
+import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import type { JobOptionEntry, JobOptionValues } from '../../../protocol/schema/services/job-options.js';
 import type { AddResult } from '../../../protocol/schema/services/jobs.js';
 import { InvariantViolation } from '../invariant-violation.js';
@@ -11,7 +12,8 @@ import type { WorkEndIndexByDelivery } from './removal-check.js';
 
 interface TrackedJob {
   readonly id: number;
-  readonly key: string;
+  /** "group/unique key". After `free_unique`, a value that no other job has. */
+  key: string;
   readonly value: unknown;
   /** The wall-clock time before which a debounced job must not be delivered. */
   readonly notBefore: number;
@@ -25,7 +27,7 @@ interface TrackedJob {
 
 /**
  * Follows one queue during a replay. Its jobs all have keys, never expire, and are dead-lettered only by `reject`. A
- * redrive must move all dead letters.
+ * redrive must move all dead letters, and an update must set `free_unique`.
  */
 export class UniqueJobChecker {
   /** How often each situation occurred. */
@@ -78,6 +80,7 @@ export class UniqueJobChecker {
       for (const [i, [, body, options]] of argument[1].entries())
         this.#checkAdd(body, options, result[1][i] as AddResult, at, machine);
     }
+    if (operation === 'queue.update') this.#freeKey(fromPairs(argument).id as number);
     if (operation === 'queue.reject') this.#end(argument[0], 'dead', at);
     if (operation === 'queue.discard') {
       const job = this.#jobs.get(argument[0]) as TrackedJob;
@@ -188,6 +191,16 @@ export class UniqueJobChecker {
 
   #allUnfinished(): TrackedJob[] {
     return [...this.#unfinishedByKey.values()].flatMap((jobs) => [...jobs]);
+  }
+
+  #freeKey(id: number): void {
+    const job = this.#jobs.get(id) as TrackedJob;
+    if (job.state === 'gone') return;
+    const others = this.#unfinishedOf(job.key);
+    job.key = `(freed by ${id})`;
+    if (!others.delete(job)) return;
+    if (others.size > 0) this.#count('freed key that another job keeps');
+    this.#unfinishedOf(job.key).add(job);
   }
 
   #redrive(job: TrackedJob): void {

@@ -1,6 +1,8 @@
 /** Workload that ignores, replaces and debounces jobs with a few unique keys, while consumers run and fail them. */
 import type { Cluster, JobOptions, Message } from '../../../protocol/client/types.js';
+import { toPairs } from '../../../protocol/schema/primitives/named-values.js';
 import { DUPLICATE_POLICIES } from '../../../protocol/schema/services/job-options.js';
+import type { JobUpdateField } from '../../../protocol/schema/services/job-updates.js';
 import type { CallChecker } from '../call-checker.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';
@@ -40,8 +42,14 @@ export class UniqueJobWorkload implements ClientWorkload {
     const id = this.#lastDeliveredId + context.dice.pick([0, 0, 1]);
     const remove: Action = (options) => client.command('queue.discard', [id], { ...options, queue: QUEUE_NAME });
     const redrive: Action = (options) => client.queue(QUEUE_NAME).redrive(options);
+    const free: Action = (options) =>
+      client.command('queue.update', toPairs<JobUpdateField>({ id, free_unique: true }), {
+        ...options,
+        queue: QUEUE_NAME,
+      });
     if (roll < 0.06) return context.call(client, `remove ${id}`, remove, { allowed: ['NOT_FOUND'] });
     if (roll < 0.1) return context.call(client, 'redrive', redrive);
+    if (roll < 0.14) return context.call(client, `free the key of ${id}`, free, { allowed: ['NOT_FOUND'] });
     return roll < 0.55 ? this.#produce(client) : this.#consume(client);
   }
 
