@@ -7,6 +7,8 @@ import { LIMITS } from '../../protocol/limits.js';
 type ValueScanner = () => boolean;
 
 const reader = new MsgpackReader('the argument');
+/** The items of the current body. Nested lists that are each within their limit can exceed that of the decoder. */
+let itemCount = 0;
 
 /** Returns a predicate that is true only for bodies that pass the field's `check` and are within its bounds. */
 export function compileFastValidator(field: Field<unknown>): (body: Buffer) => boolean {
@@ -14,7 +16,8 @@ export function compileFastValidator(field: Field<unknown>): (body: Buffer) => b
   return (body) => {
     try {
       reader.open(body);
-      if (!scan()) return false;
+      itemCount = 1;
+      if (!scan() || itemCount > LIMITS.items_max) return false;
       reader.end();
       return true;
     } catch (error) {
@@ -63,7 +66,13 @@ function namedValueScanner(alternatives: readonly Field<unknown>[]): ValueScanne
     if (name?.shape?.kind !== 'oneOf' || value === undefined || surplus || hasExtraRules) return () => false;
     for (const choice of name.shape.choices) if (!scanners.has(choice)) scanners.set(choice, compileScanner(value));
   }
-  return () => reader.length('array') === 2 && scanners.get(reader.text(LIMITS.name_length_max))?.() === true;
+  return () =>
+    countItems(reader.length('array')) === 2 && scanners.get(reader.text(LIMITS.name_length_max))?.() === true;
+}
+
+function countItems(arrayLength: number): number {
+  itemCount += arrayLength;
+  return arrayLength;
 }
 
 function skipTag(kind: 'flag' | 'nil'): boolean {
@@ -90,14 +99,14 @@ function sizedScanner(kind: 'text' | 'bytes', min: number, max: number): ValueSc
 
 function listScanner(scanItem: ValueScanner, max: number): ValueScanner {
   return () => {
-    for (let remaining = reader.arrayLength(max); remaining > 0; remaining--) if (!scanItem()) return false;
+    for (let remaining = countItems(reader.arrayLength(max)); remaining > 0; remaining--) if (!scanItem()) return false;
     return true;
   };
 }
 
 function tupleScanner(items: readonly ValueScanner[]): ValueScanner {
   return () => {
-    if (reader.length('array') !== items.length) return false;
+    if (countItems(reader.length('array')) !== items.length) return false;
     for (let i = 0; i < items.length; i++) if (!(items[i] as ValueScanner)()) return false;
     return true;
   };

@@ -12,6 +12,7 @@ import { UserService } from '../../../../node/services/users/users.js';
 import { createCoordinationMachine } from '../../../../node/state-machine/create-machines.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { type Field, list, orNull, tuple, u32 } from '../../../../protocol/encoding/fields.js';
+import { MsgpackWriter } from '../../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
@@ -164,6 +165,19 @@ describe("the argument validator's fast path", () => {
       ['lane.confirm', [[1, 200, 70_000]]],
     ] as const)
       expect(compileFastValidator(OPERATIONS[name].argument)(encode(argument)), name).to.equal(true);
+  });
+
+  it('rejects jobs whose options together have more items than the decoder accepts', () => {
+    const job = encode([SAMPLE_BODY, new Array(32).fill(['priority', 1])]);
+    const validateJobs = (count: number) => {
+      const out = new MsgpackWriter(Buffer.alloc(8)).array(1).array(count);
+      for (let i = 0; i < count; i++) out.encoded(job);
+      return validateArgument(OPERATIONS['queue.add'].number, out.view());
+    };
+    // The argument has 2 items, and each job 99.
+    const jobs_max = Math.floor((LIMITS.items_max - 2) / 99);
+    expect(validateJobs(jobs_max + 1)?.code).to.equal('INVALID');
+    expect(validateJobs(jobs_max)).to.equal(undefined);
   });
 
   it('never accepts a body that the slow path rejects', () => {
