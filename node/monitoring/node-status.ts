@@ -255,12 +255,14 @@ export function activeReplicas({ options, groups }: Pick<StatusSources, 'options
 
 export function catchUpStatus(sources: StatusSources): string | null {
   const { stateStorage } = sources;
-  const progress = activeReplicas(sources).map(({ raft: { id, knownCommit }, applied, suspended }) => ({
-    group: id,
-    applied,
-    leaderCommit: knownCommit,
-    isInstalling: stateStorage.isInstalling(id) || suspended,
-  }));
+  const progress = activeReplicas(sources).map(
+    ({ raft: { id, commit, knownCommit }, applied, suspended, isApplyPostponed }) => ({
+      group: id,
+      applied: isApplyPostponed ? commit : applied,
+      leaderCommit: knownCommit,
+      isInstalling: stateStorage.isInstalling(id) || suspended,
+    }),
+  );
   return describeLag(stateStorage.repair !== null, progress);
 }
 

@@ -33,6 +33,9 @@ import { type ClockReading, TimestampProposer } from './timestamp-proposer.js';
 
 /** Limits the entries applied per loop iteration, so that heartbeats are still handled during a long replay. */
 const APPLY_ENTRIES_MAX = 4096;
+/** A shard's follower applies entries at most this often, unless a read waits or it has `POSTPONED_ENTRIES_MAX`. */
+const FOLLOWER_APPLY_INTERVAL_MS = 100;
+const POSTPONED_ENTRIES_MAX = 32;
 /** Limits the entry batches read from disk in one step to be applied. A single batch can be larger than this. */
 const LOAD_BYTES_MAX = 1 << 20;
 /** Minimum delay before proposing a tick entry, as cluster time moves in steps and leader transfers block proposals. */
@@ -119,6 +122,7 @@ export class Replica {
   holdsProposals = false;
   #proposalQueue: QueuedProposal[] = [];
   #queuedBytes = 0;
+  isWaitingForRound = false;
   /** The client that waits for each log index. All of these entries were proposed in the current leadership. */
   readonly #waiters = new IndexQueue<CommandWaiter>();
   readonly #connections = new SessionConnections();
@@ -130,6 +134,9 @@ export class Replica {
   readonly #timestamps = new TimestampProposer();
   readonly #batcher = new ProposalBatcher();
   #wasLeader = false;
+  #lastAppliedAt = Number.NEGATIVE_INFINITY;
+  /** When this follower applies the committed entries that it is collecting, in monotonic ms, or Infinity. */
+  #applyDueAt = Number.POSITIVE_INFINITY;
 
   /** `applied` is the last index that the state machine has applied, or will have after loading its checkpoint. */
   constructor(raft: RaftGroup, machine: GroupMachine, applied: number, counts: ReplicaCounts, host: ReplicaHost) {
@@ -147,9 +154,15 @@ export class Replica {
     return Math.max(this.#applied, this.#replayToIndex);
   }
 
+  /** True if the replica has unapplied entries by choice, not because it lags (see `tryPostponeApply`). */
+  get isApplyPostponed(): boolean {
+    return this.#applyDueAt < Number.POSITIVE_INFINITY;
+  }
+
   get hasWork(): boolean {
-    const hasRequests = this.#proposalQueue.length > 0 || this.reads.hasNew;
-    return hasRequests || this.raft.isDirty || this.#applied < this.#applyLimit();
+    const hasRequests = this.#hasProposals() || this.reads.hasNew;
+    const mustApply = !this.isApplyPostponed && this.#applied < this.#applyLimit();
+    return hasRequests || this.raft.isDirty || mustApply;
   }
 
   /** The number of commands that were proposed and have no response yet. */
@@ -253,6 +266,10 @@ export class Replica {
     this.#host.wake();
   }
 
+  #hasProposals(): boolean {
+    return this.#proposalQueue.length > 0 && !this.isWaitingForRound;
+  }
+
   #applyLimit(): number {
     return this.#stopInfo === null ? this.raft.commit : this.#replayToIndex;
   }
@@ -328,14 +345,21 @@ export class Replica {
     return this.#createReply(correlation, this.#applied, this.raft.term, outcome);
   }
 
-  /** Requests a read index for new reads, and proposes the queued commands as one batch, with a tick if one is due. */
-  flush(now: number): void {
+  /**
+   * Requests a read index for new reads, and proposes the queued commands as one batch, with a tick if one is due.
+   * With `isRoundOpen`, commands wait for a later call (see `ProposalRound`). Returns true if entries were proposed.
+   */
+  flush(now: number, isRoundOpen = false): boolean {
     this.reads.requestIndex();
-    if (this.#proposalQueue.length === 0) this.#nextTickIndex = -1;
-    if (this.holdsProposals || this.#isWaitingForClocks()) return;
+    this.isWaitingForRound = isRoundOpen && this.#proposalQueue.length > 0;
+    if (this.#proposalQueue.length === 0) {
+      this.#nextTickIndex = -1;
+      if (!this.raft.isLeader) return false;
+    } else if (isRoundOpen) return false;
+    if (this.holdsProposals || this.#isWaitingForClocks()) return false;
     const isTickDue = this.#isTickDue();
-    if (this.#proposalQueue.length === 0 && !isTickDue) return;
-    if (!isTickDue && this.#batcher.shouldWait(this.#leaderLoad(), now)) return;
+    if (this.#proposalQueue.length === 0 && !isTickDue) return false;
+    if (!isTickDue && this.#batcher.shouldWait(this.#leaderLoad(), now)) return false;
     this.#batcher.onProposed(now);
     const queue = this.#proposalQueue;
     this.#proposalQueue = [];
@@ -359,7 +383,7 @@ export class Replica {
         this.counts.proposedBytes += proposal.payload.length;
         if (waiter !== null) this.#waiters.add(first + i, waiter);
       });
-      return;
+      return true;
     }
     this.#isTickInFlight = false;
     this.counts.rejectedProposals += queue.length;
@@ -372,6 +396,7 @@ export class Replica {
     for (const { waiter } of queue) if (waiter !== null) this.#rejectWaiter(waiter, error);
     // Requeue revocations, because no client retries them and later commands must not overtake them.
     if (this.raft.isLeader) this.proposeFirst(queue.filter(isRevocation).map(({ proposal }) => proposal));
+    return false;
   }
 
   #leaderLoad(): LeaderLoad {
@@ -403,13 +428,14 @@ export class Replica {
 
   /** Returns the monotonic time at which this replica next has work, such as a read timeout or a tick. */
   deadline(now = this.#host.now()): number {
-    let { deadline } = this.reads;
-    if (this.raft.isLeader && !this.#isTickInFlight && this.#isRunning()) {
+    let deadline = Math.min(this.reads.deadline, this.#applyDueAt);
+    // A command in flight can change the deadlines, and no tick could be applied before it.
+    if (this.raft.isLeader && !this.#isTickInFlight && this.#waiters.size === 0 && this.#isRunning()) {
       const due = this.#nextTickAt();
       if (due < Number.POSITIVE_INFINITY)
         deadline = Math.min(deadline, now + Math.max(TICK_DELAY_MS_MIN, due - this.raft.clusterTimeAt(now)));
     }
-    if (this.#proposalQueue.length > 0) deadline = Math.min(deadline, this.#batcher.waitUntil, now + TICK_DELAY_MS_MIN);
+    if (this.#hasProposals()) deadline = Math.min(deadline, this.#batcher.waitUntil, now + TICK_DELAY_MS_MIN);
     return this.#pausedUntil > now ? Math.min(deadline, this.#pausedUntil) : deadline;
   }
 
@@ -422,6 +448,19 @@ export class Replica {
   /** Applies nothing in this loop iteration. Entries that arrive are read back from disk once they can be applied. */
   deferApply(): void {
     this.raft.evictUnapplied();
+  }
+
+  /**
+   * Returns true if this follower lets its committed entries wait for more. No client waits for them, and a visit to a
+   * state machine costs several times as much as one more entry, because its memory has left the CPU's caches.
+   */
+  tryPostponeApply(now: number): boolean {
+    const backlog = this.raft.commit - this.#applied;
+    const dueAt = this.#lastAppliedAt + FOLLOWER_APPLY_INTERVAL_MS;
+    const canWait = now < dueAt && backlog > 0 && backlog < POSTPONED_ENTRIES_MAX && this.reads.size === 0;
+    const isPostponed = canWait && !this.raft.isLeader && this.#isRunning();
+    this.#applyDueAt = isPostponed ? dueAt : Number.POSITIVE_INFINITY;
+    return isPostponed;
   }
 
   /** Applies committed entries, and starts none after the monotonic time `until`. Returns true if more remain. */
@@ -456,6 +495,7 @@ export class Replica {
       this.counts.appliedEntries += count;
       this.appliedBytes += (batch.size * count) / batch.count;
     }
+    if (budget < APPLY_ENTRIES_MAX && this.#applied === this.raft.commit) this.#lastAppliedAt = now;
     this.raft.onApplied(this.#applied);
     if (this.#stopInfo !== null && this.#applied === this.#replayToIndex) this.deferApply();
     if (!this.suspended) this.reads.release(this.#applied);

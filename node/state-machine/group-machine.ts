@@ -26,7 +26,6 @@ import {
   type Effects,
   type GroupResourceUsage,
   type GroupService,
-  type Instant,
   type LogPosition,
   type OperationProvider,
   type Outcome,
@@ -46,6 +45,7 @@ import { WallClockTimeline } from '../engine/timeline.js';
 import { isUnsequenced } from '../engine/unsequenced.js';
 import type { SessionService } from '../services/sessions/sessions.js';
 import { StateDigest } from './digest.js';
+import { ServiceDeadlines } from './service-deadlines.js';
 
 export interface SettledCommand {
   readonly session: number;
@@ -87,8 +87,8 @@ export class GroupMachine {
   readonly #fencedWaits: FencedWaits;
   readonly #tables: Tables;
   readonly #services: readonly (GroupService & ClaimSource)[];
-  /** The services that can have due work. Each log entry checks their deadlines. */
-  readonly #timedServices: readonly TimedService[];
+  readonly #deadlines: ServiceDeadlines;
+  readonly #idle_ms_max: number;
   readonly #operations: OperationDispatcher;
   readonly #reservations: Reservations | undefined;
   /** Defined only in group `c`, which stores the sessions. */
@@ -125,7 +125,8 @@ export class GroupMachine {
     this.group = group;
     this.#tables = tables;
     this.#services = services;
-    this.#timedServices = services.filter((service) => service.advance !== undefined).map(toTimedService);
+    this.#deadlines = new ServiceDeadlines(services);
+    this.#idle_ms_max = Math.min(...services.map(({ idle_ms_max }) => idle_ms_max ?? Number.POSITIVE_INFINITY));
     this.#operations = new OperationDispatcher([this.#laneOperations, ...services]);
     this.#reservations = services.find(({ reservations }) => reservations !== undefined)?.reservations;
     this.#sessionService = sessionTable;
@@ -163,6 +164,7 @@ export class GroupMachine {
     this.timeline.onRestored();
     this.#lanes.onRestored();
     for (const service of this.#services) service.onRestored?.(time);
+    this.#deadlines.invalidate();
   }
 
   /**
@@ -202,8 +204,8 @@ export class GroupMachine {
     if (entry?.kind === 'revoke' && rulesVersion >= RULES_V4)
       this.#endForbiddenWaits(new RevocationCheck(entry.revocations), at);
     const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
-    if (!isDeferred)
-      for (const timed of this.#timedServices) if (hasDueWork(timed, at)) timed.service.advance?.(at, this.#effects);
+    if (entry?.kind !== 'command' || rulesVersion !== previousRules) this.#deadlines.invalidate();
+    if (!isDeferred) this.#deadlines.runDueWork(at, this.#effects);
     let session = 0;
     let lane = 0;
     let outcome: Outcome | undefined;
@@ -229,6 +231,7 @@ export class GroupMachine {
   skipEntry(bytes: Buffer, position: LogPosition): ApplyResult {
     this.time = position.time;
     this.rules.advance(position);
+    this.#deadlines.invalidate();
     const entry = decodeEntry(bytes);
     const empty = { session: 0, lane: 0, outcome: undefined, settled: [], ended: [], notices: [] };
     if (entry === undefined || !('envelope' in entry)) return empty;
@@ -337,14 +340,10 @@ export class GroupMachine {
    * of `read`. A wall-clock deadline is due once the clocks show it, provided that the entry logs their reading.
    */
   deadline(time = this.time, wall = 0, spread = 0): number {
-    let earliest = Number.POSITIVE_INFINITY;
-    let date = Number.POSITIVE_INFINITY;
+    const next = this.#deadlines.earliest();
+    const { date } = next;
     const wallNow = wall || this.timeline.wallAt(time);
-    for (const service of this.#services) {
-      earliest = Math.min(earliest, clusterDeadlineOf(service));
-      date = Math.min(date, dateDeadlineOf(service));
-      if (wallNow > 0) earliest = Math.min(earliest, time + wallDeadlineOf(service) - wallNow);
-    }
+    const earliest = wallNow > 0 ? Math.min(next.time, time + next.wall - wallNow) : next.time;
     if (date === Number.POSITIVE_INFINITY) return earliest;
     if (wall === 0) return Math.min(earliest, this.timeline.clusterTimeOf(date));
     return Math.min(earliest, time + date - this.timeline.previewDate(time, this.time, wall, spread));
@@ -356,14 +355,12 @@ export class GroupMachine {
   }
 
   get hasWallClockDeadline(): boolean {
-    return this.#services.some((service) => dateDeadlineOf(service) < Number.POSITIVE_INFINITY);
+    return this.#deadlines.earliest().date < Number.POSITIVE_INFINITY;
   }
 
   /** Returns the cluster time in ms at which the group needs a log entry even if nothing is due, or Infinity. */
   idleDeadline(): number {
-    let idle_ms_max = Number.POSITIVE_INFINITY;
-    for (const service of this.#services) idle_ms_max = Math.min(idle_ms_max, service.idle_ms_max ?? idle_ms_max);
-    return this.time + idle_ms_max;
+    return this.time + this.#idle_ms_max;
   }
 
   resourceUsage(): GroupResourceUsage {
@@ -595,41 +592,6 @@ export class GroupMachine {
     this.#fencedWaits.removeSession(session);
     this.#endedSessions.push(session);
   }
-}
-
-function clusterDeadlineOf(service: GroupService): number {
-  return service.deadline?.() ?? Number.POSITIVE_INFINITY;
-}
-
-function dateDeadlineOf(service: GroupService): number {
-  return service.dateDeadline?.() ?? Number.POSITIVE_INFINITY;
-}
-
-function wallDeadlineOf(service: GroupService): number {
-  return service.wallDeadline?.() ?? Number.POSITIVE_INFINITY;
-}
-
-/** Each log entry reads all deadlines. Bound methods save the slow lookups on objects of many classes. */
-function toTimedService(service: GroupService) {
-  return {
-    service,
-    deadline: service.deadline?.bind(service),
-    dateDeadline: service.dateDeadline?.bind(service),
-    wallDeadline: service.wallDeadline?.bind(service),
-  };
-}
-
-type TimedService = ReturnType<typeof toTimedService>;
-
-function hasDueWork(
-  { deadline, dateDeadline, wallDeadline }: TimedService,
-  { time, date, wall = 0 }: Instant,
-): boolean {
-  return (
-    (deadline !== undefined && deadline() <= time) ||
-    (dateDeadline !== undefined && dateDeadline() <= date) ||
-    (wallDeadline !== undefined && wallDeadline() <= wall)
-  );
 }
 
 function isOutcome(value: Fence | Outcome | undefined): value is Outcome {
