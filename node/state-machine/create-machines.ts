@@ -32,8 +32,9 @@ import { SessionService } from '../services/sessions/sessions.js';
 import { TransactionService } from '../services/transactions/transaction-service.js';
 import { type OnUserChange, type UserLimits, UserService } from '../services/users/users.js';
 import { GroupMachine } from './group-machine.js';
+import { ScaledLimits, UNSCALED_SHARD_COUNT } from './scaled-limits.js';
 
-/** Overrides of the default limits, so that tests can set lower ones. */
+/** Overrides of the default limits, so that tests can set lower ones. Overrides are not scaled. */
 export interface MachineLimits {
   readonly lanes?: LaneLimits;
   readonly queue?: QueueLimits;
@@ -96,12 +97,14 @@ export function createShardMachine(
   messages = new MessageStore(),
   values = new ValueStore(),
   counts = new ServiceCounts(),
+  shardCount = UNSCALED_SHARD_COUNT,
 ): GroupMachine {
+  const scaled = new ScaledLimits(shardCount);
   const fences = new FencingTokens(tables, limits.fence_marks_max);
-  const queues = new ShardQueueService(tables, messages, limits.queue, counts.queues);
+  const queues = new ShardQueueService(tables, messages, limits.queue ?? scaled.queue, counts.queues);
   const jobs = new JobService(queues);
-  const lines = new CoherenceService(tables, values, limits.cacheLines, counts.cacheLines);
-  return new GroupMachine(
+  const lines = new CoherenceService(tables, values, limits.cacheLines ?? scaled.cacheLines, counts.cacheLines);
+  const machine = new GroupMachine(
     group,
     tables,
     [
@@ -122,4 +125,6 @@ export function createShardMachine(
     limits.lanes,
     fences,
   );
+  machine.rules.observe((version) => scaled.setRulesVersion(version));
+  return machine;
 }

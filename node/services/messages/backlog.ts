@@ -237,12 +237,14 @@ export class Backlog {
   }
 
   #adjustCounts(messages: number, bytes: number): void {
-    if (this.#totals.messageCount === 0) this.#context.nonEmptyQueueCount++;
+    const wasEmpty = this.#totals.messageCount === 0;
+    if (wasEmpty) this.#context.nonEmptyQueueCount++;
     this.size += messages;
     this.#totals.messageCount += messages;
     if (this.#totals.messageCount === 0) this.#context.nonEmptyQueueCount--;
     this.#totals.bytes += bytes;
     this.#context.bytes += bytes;
+    if (wasEmpty !== (this.#totals.messageCount === 0)) this.#context.onEmptinessChanged?.(this.#totals.queue);
   }
 
   #addPrefetchCredit(bytes: number): void {

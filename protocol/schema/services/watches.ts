@@ -9,7 +9,7 @@ import { identifier, opaqueBytes } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { type AccessRequirement, NO_PERMISSION, readAccess } from '../primitives/permissions.js';
 import { CACHE_SERVICE } from './cache.js';
-import { command, limit, read } from './service.js';
+import { command, limit, read, scaledLimit } from './service.js';
 
 const limits = {
   watches_max: limit(20_000, 'Watches of keys and prefixes in a shard. At the limit: `WAIT_LIMIT`.'),
@@ -25,7 +25,7 @@ const limits = {
     10_000,
     'Recent changes that a shard retains for one watched prefix. A watcher that falls further behind lists the keys again.',
   ),
-  watch_changes_max: limit(
+  watch_changes_max: scaledLimit(
     200_000,
     'Recent changes that a shard retains for all watches. At the limit, a new change displaces the oldest one of its key or prefix.',
   ),

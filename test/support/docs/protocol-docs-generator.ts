@@ -197,7 +197,8 @@ function renderLimits(content: string): string {
     renderRow(renderCode(name), value.toLocaleString('en-US'), meaningOf(meanings, name)),
   );
   const serviceRows = Object.entries<LimitDeclaration>(mergeDeclarations('limits')).map(
-    ([name, { value, description }]) => renderRow(renderCode(name), value.toLocaleString('en-US'), description),
+    ([name, { value, description, isScaled }]) =>
+      renderRow(renderCode(name), value.toLocaleString('en-US') + (isScaled ? ' × capacity factor' : ''), description),
   );
   return [renderTableHeader('Name', 'Value', 'What it limits'), ...rows, ...serviceRows].join('\n');
 }

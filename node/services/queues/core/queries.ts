@@ -160,20 +160,23 @@ export function listQueues(
   scope = PermittedNames.ALL,
 ): unknown[] {
   const [glob, after, limit] = argument;
-  const names = new Set([...waiters.names(), ...lifecycle.settings.configuredQueues()]);
-  for (const { name } of lifecycle.messages.nonEmptyQueues()) names.add(name);
+  const sources: Iterable<string>[] = [
+    waiters.names(),
+    lifecycle.settings.configuredQueues(),
+    Array.from(lifecycle.messages.nonEmptyQueues(), ({ name }) => name),
+  ];
   if (now.rulesVersion >= RULES_V4)
-    for (const name of [
-      ...schedules.queueNames(),
-      ...lifecycle.events.retainingQueues(),
-      ...Array.from(lifecycle.retention.lists.queuesWith('completed').scan(), ([name]) => name),
-      ...lifecycle.rates.limitedQueues(),
-      ...lifecycle.queueThrottles.queueNames(),
-    ])
-      names.add(name);
-  const matching = [...names]
-    .filter((name) => name > after && scope.has(name) && (glob === '' || matchesGlob(name, glob)))
-    .sort(compareStrings);
+    sources.push(
+      schedules.queueNames(),
+      lifecycle.events.retainingQueues(),
+      Array.from(lifecycle.retention.lists.queuesWith('completed').scan(), ([name]) => name),
+      lifecycle.rates.limitedQueues(),
+      lifecycle.queueThrottles.queueNames(),
+    );
+  const matching = findFirstNames(
+    sources,
+    (name) => name > after && scope.has(name) && (glob === '' || matchesGlob(name, glob)),
+  );
   const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
   for (const name of matching)
     if (
@@ -187,6 +190,23 @@ export function listQueues(
     )
       break;
   return page.rows;
+}
+
+/** Returns the lowest matching names in order, enough for one page. Sorting all names would block the event loop. */
+function findFirstNames(sources: readonly Iterable<string>[], isMatch: (name: string) => boolean): string[] {
+  let names: string[] = [];
+  let highest: string | undefined;
+  const trim = () => {
+    names = [...new Set(names)].sort(compareStrings).slice(0, RESPONSE_ROWS_MAX);
+    highest = names[RESPONSE_ROWS_MAX - 1];
+  };
+  for (const source of sources)
+    for (const name of source) {
+      if ((highest === undefined || compareStrings(name, highest) < 0) && isMatch(name)) names.push(name);
+      if (names.length === 2 * RESPONSE_ROWS_MAX) trim();
+    }
+  trim();
+  return names;
 }
 
 /** Returns all requested stack traces or an error, because clients match them to IDs by position. */
