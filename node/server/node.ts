@@ -65,6 +65,7 @@ export class Node {
       onBootstrapped: () => this.#onBootstrapped(),
       onLinkUp: (peer) => this.#onPeerUp(peer),
       onLinkDown: (peer, reason) => this.#onPeerDown(peer, reason),
+      onShardCountKnown: () => this.#announceLeaders(),
       onAddressChanged: () => this.#announceLeaders(),
       onPeerMessage: (peer, message) => this.#onPeerMessage(peer, message),
       onClientClosed: (client) => this.#onClientDown(client),

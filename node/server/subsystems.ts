@@ -74,6 +74,7 @@ export type NetworkInput = Pick<
   | 'onLinkUp'
   | 'onLinkDown'
   | 'onAddressChanged'
+  | 'onShardCountKnown'
   | 'onPeerMessage'
   | 'onClientClosed'
   | 'onClientMessage'

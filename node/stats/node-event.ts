@@ -34,6 +34,7 @@ export type NodeEvent =
   | 'replicas agree'
   | 'replicas differ'
   | 'restarting to repair data'
+  | 'restarting with the shard count of a peer'
   | 'role'
   | 'schedule problem'
   | 'skip received'
