@@ -15,6 +15,7 @@ import { type IdentityOptions, type LoadedIdentity, loadIdentity, persistIdentit
 
 /** Timeout of the join command. It is long because the cluster may be busy with an election or membership change. */
 const JOIN_TIMEOUT_MS = 60_000;
+const JOIN_RETRY_MS = 100;
 /** Timeout for reaching a member. It is long because the members may be starting together with the joining node. */
 const CONNECT_TIMEOUT_MS = 20_000;
 
@@ -47,13 +48,19 @@ async function requestAdmission(env: Environment, options: JoinOptions, identity
     timeout_ms: CONNECT_TIMEOUT_MS,
     env,
   });
-  const { value } = await cluster.command(
-    'member.join',
-    [identity.node, advertisedAddressOf(options), identity.incarnation],
-    {
-      timeout_ms: JOIN_TIMEOUT_MS,
-    },
-  );
+  const deadline = env.scheduler.now() + JOIN_TIMEOUT_MS;
+  const request = (): Promise<{ readonly value: unknown }> =>
+    cluster
+      .command('member.join', [identity.node, advertisedAddressOf(options), identity.incarnation], {
+        timeout_ms: JOIN_TIMEOUT_MS,
+      })
+      .catch(async (error: ConcordError) => {
+        // The first leader of a new cluster can receive the command before it has logged the initial members.
+        if (error.code !== 'NOT_FOUNDED' || env.scheduler.now() >= deadline) throw error;
+        await new Promise<void>((resolve) => env.scheduler.after(JOIN_RETRY_MS, resolve));
+        return request();
+      });
+  const { value } = await request();
   await fromCallback<void>((done) => writeIdentity(env.files, options.data, applyJoinResponse(identity, value), done));
 }
 
