@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { Groups } from '../../node/groups/groups.js';
 import { Replica } from '../../node/replicas/replica.js';
-import { ShardQueueService } from '../../node/services/queues/queues.js';
+import { JobFeatures } from '../../node/services/queues/core/job-feature.js';
 import { WriteAheadLog } from '../../node/storage/write-ahead-log.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { Connection } from '../../protocol/wire/connection.js';
@@ -37,7 +37,7 @@ async function countWork(units: number, run: () => Promise<unknown>) {
     observeCalls(Replica.prototype, 'apply', ({ applied, raft }) =>
       add('machineVisits', Number(applied < raft.commit)),
     ),
-    observeCalls(ShardQueueService.prototype, 'deadline', () => add('deadlineReads')),
+    observeCalls(JobFeatures.prototype, 'deadline', () => add('deadlineReads')),
     observeCalls(Connection.prototype, 'send', () => add('frames')),
     observeCalls(Connection.prototype, 'flush', ({ pendingBytes }) => add('writes', Number(pendingBytes > 0))),
     observeCalls(WriteAheadLog.prototype, 'append', (_, [{ entryBatches }]) => add('records', entryBatches.length)),
