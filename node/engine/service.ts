@@ -58,9 +58,18 @@ export type Outcome =
       /** Set for a batch of commands. Unlike `bytes`, `firstResponse` has error messages, and so is never cached. */
       readonly batch?: { readonly firstResponse: Buffer; readonly parts: readonly CommandPart[] };
     }
-  | { readonly form: 'rejection'; readonly code: ErrorCode; readonly message: string; readonly details: ErrorDetails }
+  | {
+      readonly form: 'rejection';
+      readonly code: ErrorCode;
+      readonly message: string;
+      readonly details: ErrorDetails;
+      /** Set if a read is only unfinished. The node then runs this step later, instead of sending the rejection. */
+      readonly resume?: ReadStep;
+    }
   /** The command is in a wait queue. `Effects.settle` sets its outcome later. */
   | { readonly form: 'pending' };
+
+export type ReadStep = (now: Instant) => Outcome;
 
 /** One command of a batch. Request metrics count it as if it had been sent alone. */
 export interface CommandPart {

@@ -12,7 +12,7 @@ import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { ENTRY_KINDS, encodeTickEntry } from '../engine/log-entries.js';
 import { RULES_V4, RULES_V5 } from '../engine/rules.js';
-import type { LogPosition, Outcome, ProposedCommand } from '../engine/service.js';
+import type { LogPosition, Outcome, ProposedCommand, ReadStep } from '../engine/service.js';
 import { isLargeValue, type Requester } from '../network/client.js';
 import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/entry-batch.js';
 import type { RaftGroup } from '../raft/group.js';
@@ -325,9 +325,8 @@ export class Replica {
     }
   }
 
-  /** Serves a read from the applied state. Returns false if the state machine rejected the read. */
-  serveRead(client: Requester, request: MessageOf<'read'>): boolean {
-    const outcome = this.readState(request);
+  /** Sends the outcome of `readState`. Returns false if the state machine rejected the read. */
+  respondToRead(client: Requester, request: MessageOf<'read'>, outcome: Outcome): boolean {
     client.respond(this.createReadReply(request.correlation, outcome));
     if (outcome.form !== 'result') return false;
     if (request.operation === LINE_WATCH) this.#registerCache(client, request.body);
@@ -335,10 +334,13 @@ export class Replica {
   }
 
   /** Reads the applied state. The result is linearizable only after a read barrier. */
-  readState({ operation, body, name }: Pick<MessageOf<'read'>, 'operation' | 'body' | 'name'>): Outcome {
+  readState(
+    { operation, body, name }: Pick<MessageOf<'read'>, 'operation' | 'body' | 'name'>,
+    resume?: ReadStep,
+  ): Outcome {
     const wall = this.#host.majorityWallTime(this.raft) ?? 0;
     const spread = this.#host.uncertainty_ms?.(this.raft) ?? 0;
-    return this.#machine.read(operation, body, name, this.time, wall, spread);
+    return this.#machine.read(operation, body, name, this.time, wall, spread, resume);
   }
 
   createReadReply(correlation: number, outcome: Outcome): WireMessage {

@@ -31,6 +31,7 @@ import {
   type Outcome,
   type Position,
   type ProposedCommand,
+  type ReadStep,
   type Reservations,
   rejection,
   result,
@@ -264,13 +265,14 @@ export class GroupMachine {
 
   /**
    * Serves a read from applied state. `time` is the current cluster time in ms. `wall` is the Unix time on the clocks
-   * of a majority (0: unknown), and `spread` how much later the true time can be, both in ms.
+   * of a majority (0: unknown), and `spread` how much later the true time can be, both in ms. `resume` continues a read
+   * that this state machine has left unfinished.
    */
-  read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0): Outcome {
+  read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0, resume?: ReadStep): Outcome {
     const { hasTimestamp } = this.timeline;
     const date = this.timeline.previewDate(time, this.time, wall, spread);
     const at = { time, date, wall: wall || this.timeline.wallAt(time), hasTimestamp, rulesVersion: this.rules.version };
-    const outcome = this.#operations.read({ operation, body, name }, at, this.#effects);
+    const outcome = resume?.(at) ?? this.#operations.read({ operation, body, name }, at, this.#effects);
     this.afterOperation?.(operation);
     return outcome;
   }

@@ -178,11 +178,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
       return result(encode(ids.filter((id) => messages?.find(id) === undefined)));
     }),
     'queue.list': (argument, _query, now) =>
-      result(encode(listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now))),
+      listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now),
     'queue.list_scoped': ([patterns, argument], _query, now) =>
-      result(
-        encode(listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now, new PermittedNames(patterns))),
-      ),
+      listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now, new PermittedNames(patterns)),
     'queue.find': withQueueName((_, queue, now) => {
       const { events, rates } = this.lifecycle;
       const row = queueStatsRow(this.lifecycle, this.#waiters, queue, now);
