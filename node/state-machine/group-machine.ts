@@ -82,6 +82,8 @@ export class GroupMachine {
   readonly group: string;
   /** Number of unknown or malformed entries that were ignored since this process started. */
   ignoredEntries = 0;
+  /** Index of the last entry that left revoked holds to a later entry. Not stored: a new leader checks all holds. */
+  incompleteRevocationIndex = 0;
   /** Fault injection hook. It is called after each operation's handler has run, and can throw. */
   afterOperation: ((operation: number) => void) | undefined;
   readonly fences: FencingTokens;
@@ -303,13 +305,16 @@ export class GroupMachine {
   /** Yields the sessions that have state in this Raft group. A shard must remove that state after they end. */
   *sessions(): IterableIterator<number> {
     yield* this.#lanes.sessions();
-    for (const session of this.#watchedSessions()) if (this.#lanes.find(session) === undefined) yield session;
+    const others = new Set<number>();
+    for (const session of this.#watchedSessions()) if (this.#lanes.find(session) === undefined) others.add(session);
+    yield* [...others].sort((a, b) => a - b);
   }
 
   /** Returns the permission revocations that would end a waiting command or a hold in this Raft group. */
   effectiveRevocations(revocations: readonly Revocation[]): Revocation[] {
     const check = new RevocationCheck(revocations);
     const claims = [...this.#findForbiddenWaits(check), ...this.#findForbiddenHolds(check)];
+    if (check.isIncomplete) return [...revocations];
     const affected = new Set(claims.map(({ session }) => session));
     return revocations.filter(({ sessions }) => sessions.some((session) => affected.has(session)));
   }
@@ -416,8 +421,7 @@ export class GroupMachine {
         return true;
       case 'revoke':
         if (at.rulesVersion < RULES_V4) return false;
-        for (const hold of this.#findForbiddenHolds(new RevocationCheck(entry.revocations)))
-          hold.end(at, this.#effects);
+        this.#endForbiddenHolds(new RevocationCheck(entry.revocations), at);
         return true;
       case 'fences':
         if (this.#sessionService !== undefined) return false;
@@ -560,6 +564,11 @@ export class GroupMachine {
 
   #findForbiddenHolds(check: RevocationCheck): HoldClaim[] {
     return this.#services.flatMap((source) => check.findForbidden(source.holdClaims?.(check.sessions)));
+  }
+
+  #endForbiddenHolds(check: RevocationCheck, at: Position): void {
+    for (const hold of this.#findForbiddenHolds(check)) hold.end(at, this.#effects);
+    if (check.isIncomplete) this.incompleteRevocationIndex = at.index;
   }
 
   #endForbiddenWaits(check: RevocationCheck, at: Position): void {

@@ -18,6 +18,7 @@ import {
   rejection,
   result,
 } from '../../engine/service.js';
+import { countBySession, firstHoldsOf } from '../../engine/session-holds.js';
 import { plainRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { pairKey } from '../../engine/tables/table-keys.js';
@@ -30,6 +31,7 @@ type WatchKey = readonly [session: number, id: number];
 
 /** Maximum number of cache lines that one log entry examines for one new target. The next entry continues. */
 const SCANNED_LINES_MAX = 1000;
+const CLOSED_PER_ENTRY_MAX = WATCH_SERVICE.limits.watches_max.value;
 const NAME = text(LIMITS.name_length_max);
 
 export class WatchService implements GroupService<typeof WATCH_SERVICE> {
@@ -47,6 +49,7 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
   readonly #arbiter: LineArbiter;
   readonly #targets: WatchTargets;
   readonly #watches: Table<WatchKey, TargetKey>;
+  readonly #countBySession: ReadonlyMap<number, number>;
   /** For each new target whose owned cache lines have not all been recalled: the key at which to continue. */
   readonly #unfinishedScans: Table<TargetKey, string>;
 
@@ -55,17 +58,28 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     this.#targets = arbiter.directory.targets;
     this.changes = this.#targets.feed;
     this.#watches = tables.open('cache.watches', pairKey, { ...plainRow(tuple(u53, NAME)), since: 5 });
+    this.#countBySession = countBySession(this.#watches, ([session]) => session);
     this.#unfinishedScans = tables.open('cache.watches.scans', TARGET_KEY, { ...plainRow(NAME), since: 5 });
   }
 
   onSessionsEnded(sessions: readonly number[]): void {
-    for (const session of sessions) for (const [watchKey] of this.#watchesOf(session)) this.#close(watchKey);
+    for (const [watchKey] of firstHoldsOf(sessions, CLOSED_PER_ENTRY_MAX, (session) => this.#watchesOf(session)))
+      this.#close(watchKey);
+  }
+
+  watchedSessions(): Iterable<number> {
+    return this.#countBySession.keys();
   }
 
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
     for (const session of sessions)
       for (const [watchKey, [isPrefix, name]] of this.#watchesOf(session))
-        yield { session, requirement: watchAccess(name, isPrefix === 1), end: () => this.#close(watchKey) };
+        yield {
+          session,
+          requirement: watchAccess(name, isPrefix === 1),
+          perEntry_max: CLOSED_PER_ENTRY_MAX,
+          end: () => this.#close(watchKey),
+        };
   }
 
   deadline(): number {
@@ -118,7 +132,7 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     this.#unfinishedScans.delete(targetKey);
   }
 
-  #watchesOf(session: number): [WatchKey, TargetKey][] {
-    return [...this.#watches.scan([session, 0], [session + 1, 0])];
+  #watchesOf(session: number): Iterable<[WatchKey, TargetKey]> {
+    return this.#watches.scan([session, 0], [session + 1, 0]);
   }
 }

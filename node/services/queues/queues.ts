@@ -177,8 +177,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
       const messages = this.#messages.find(queue);
       return result(encode(ids.filter((id) => messages?.find(id) === undefined)));
     }),
-    'queue.list': (argument, _query, now) =>
-      listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now),
+    'queue.list': (argument, _query, now) => listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now),
     'queue.list_scoped': ([patterns, argument], _query, now) =>
       listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now, new PermittedNames(patterns)),
     'queue.find': withQueueName((_, queue, now) => {
@@ -278,6 +277,10 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
 
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
     this.consumers.onSessionsEnded(sessions, at, effects);
+  }
+
+  watchedSessions(): Iterable<number> {
+    return this.lifecycle.groupHolds.countBySession.keys();
   }
 
   advance(at: Position, effects: Effects): void {

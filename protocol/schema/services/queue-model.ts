@@ -70,7 +70,7 @@ export const QUEUE_LIMIT_DECLARATIONS = {
     64 << 20,
     'Total size of job results and other event values in a shard. At the limit, the queue with the most bytes loses its oldest events.',
   ),
-  group_holds_max: limit(
+  group_holds_max: scaledLimit(
     10_000,
     'Message groups and unique keys of a shard that wait for the handler of a removed job. At the limit, a removal unblocks the next job immediately.',
   ),

@@ -12,7 +12,7 @@ import { CACHE_SERVICE } from './cache.js';
 import { command, limit, read, scaledLimit } from './service.js';
 
 const limits = {
-  watches_max: limit(20_000, 'Watches of keys and prefixes in a shard. At the limit: `WAIT_LIMIT`.'),
+  watches_max: scaledLimit(20_000, 'Watches of keys and prefixes in a shard. At the limit: `WAIT_LIMIT`.'),
   watch_prefix_lengths_max: limit(
     64,
     'Different lengths of the watched prefixes in a shard. At the limit, a prefix of another length gets `WAIT_LIMIT`.',

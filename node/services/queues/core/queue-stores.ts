@@ -98,7 +98,7 @@ export abstract class QueueStores {
       return { rate: group_rate, period_ms: group_rate_period_ms };
     });
     this.groups = new MessageGroups(tables);
-    this.groupHolds = new GroupHolds(tables, limits.group_holds_max, (queue, id) => this.endGroupHold(queue, id));
+    this.groupHolds = new GroupHolds(tables, limits, (queue, id) => this.endGroupHold(queue, id));
     this.settings = new QueueSettingsStore(tables, limits, this);
     this.jobTables = new JobTables(tables, limits);
     this.features = new JobFeatures(this.jobTables);

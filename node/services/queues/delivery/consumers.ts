@@ -125,7 +125,7 @@ export class Consumers implements JobFeature, Reservations {
       affectedQueues.add(queue);
       for (const [id, delivery] of toPairs(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);
     }
-    for (const [queue, id] of sessions.flatMap((session) => lifecycle.groupHolds.jobsOfSession(session))) {
+    for (const [queue, id] of lifecycle.groupHolds.firstJobsOf(sessions)) {
       affectedQueues.add(queue);
       lifecycle.endGroupHold(queue, id);
     }

@@ -33,6 +33,8 @@ const SCALED_RESOURCES = [
   'queue_completed_jobs',
   'queue_completed_bytes',
   'cache_keys',
+  'cache_ephemeral_keys',
+  'cache_watches',
 ];
 
 describe('limits that scale with the number of shards', () => {
