@@ -1,0 +1,50 @@
+import { expect } from 'chai';
+import { ClusterMap } from '../../../../node/services/cluster/cluster-map.js';
+import { fromCallback, join } from '../../../../node/startup/join.js';
+import { type Identity, readIdentity } from '../../../../node/storage/identity.js';
+import { OPERATIONS } from '../../../../protocol/schema/operations.js';
+import { SimulatedDisk } from '../../../simulation/disk.js';
+import { FakeCluster } from '../../../support/client/fake-cluster.js';
+import { FakeEnv } from '../../../support/client/fake-env.js';
+import { stub } from '../../../support/stub.js';
+
+/** Starts a join at a cluster whose map has no members during the first `earlyAttempts` attempts. */
+function startJoin(earlyAttempts: number, id = 'n2') {
+  const env = new FakeEnv();
+  const cluster = new FakeCluster(env, 1);
+  const { machine } = cluster.groups.c;
+  const map = machine.service(ClusterMap) as ClusterMap;
+  const { info } = map;
+  let attempts = 0;
+  Object.defineProperty(map, 'info', { get: () => (attempts < earlyAttempts ? undefined : info) });
+  machine.afterOperation = (operation) => {
+    if (operation === OPERATIONS['member.join'].number) attempts++;
+  };
+  const { scheduler, network, random } = env;
+  const files = new SimulatedDisk(scheduler).mount((task) => task());
+  const options = { id, cluster: 'fake', data: '/data', listen: '127.0.0.1:7102', join: cluster.addresses };
+  const joined = join({ scheduler, network, random, files, wall: () => 0, stores: stub() }, options);
+  return { env, files, joined, countAttempts: () => attempts };
+}
+
+describe('joining a cluster', () => {
+  it('retries until the first leader has logged the initial members', async () => {
+    const { env, files, joined, countAttempts } = startJoin(3);
+    await env.result(joined);
+    expect(countAttempts()).to.equal(4);
+    const identity = await env.result(fromCallback<Identity | null>((done) => readIdentity(files, '/data', done)));
+    expect(identity).to.deep.include({ cluster: 'fake#1', members: { n1: 'x' } });
+  });
+
+  it('fails with NOT_FOUNDED if the cluster is never bootstrapped', async () => {
+    const { env, joined, countAttempts } = startJoin(Number.POSITIVE_INFINITY);
+    await env.until(() => countAttempts() === 100);
+    expect(await env.failure(joined)).to.have.property('code', 'NOT_FOUNDED');
+  });
+
+  it('does not retry another rejection', async () => {
+    const { env, joined, countAttempts } = startJoin(0, 'n1');
+    expect(await env.failure(joined)).to.have.property('code', 'NAME_TAKEN');
+    expect(countAttempts()).to.equal(1);
+  });
+});
