@@ -22,6 +22,7 @@ import { ShardQueueCounts } from '../services/queues/core/counts.js';
 import { JobAdminService } from '../services/queues/core/job-admin.js';
 import { JobService } from '../services/queues/core/jobs.js';
 import type { QueueLimits } from '../services/queues/core/limits.js';
+import { QueueDiagnosisService } from '../services/queues/diagnosis/diagnosis-service.js';
 import { FlowService } from '../services/queues/flows/flow-service.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import { ScheduleService } from '../services/queues/schedules/schedule-service.js';
@@ -116,6 +117,7 @@ export function createShardMachine(
       new ScheduleService(queues),
       new QueueThrottleService(queues),
       new JobUpdateService(queues),
+      new QueueDiagnosisService(queues),
       lines,
       new KeyService(lines.arbiter),
       new WatchService(tables, lines.arbiter),

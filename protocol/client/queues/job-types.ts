@@ -3,6 +3,7 @@
 import type { JobState } from '../../schema/services/job-admin.js';
 import type { MessageState } from '../../schema/services/queue-model.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
+import type { Diagnosis } from './diagnosis-types.js';
 
 /** Selects a job of a queue: by its id, by an object that has its id, by its `jobKey` or by its `unique` key. */
 export type JobReference =
@@ -146,6 +147,12 @@ export interface JobAdmin<Job = unknown, Result = unknown> {
    * has completed and is not retained. Progress needs the queue setting `keep_ms`.
    */
   get(job: JobReference, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined>;
+  /**
+   * Explains why a job is not running, and names the command that removes the cause. Without `job`, explains the
+   * queue. If the queue has no such job, the cause is `unknown`.
+   * @throws ConcordError UNKNOWN_COMMAND if the node runs a release before 0.4.0
+   */
+  why(job?: JobReference, options?: CallOptions): Promise<Diagnosis>;
   /**
    * Moves one job from the dead-letter queue back to the queue, and resets its failure count. Resolves with its new
    * state: `ready`, `blocked` if it must wait for other jobs, or `dead` for a parent with a child that cannot run.

@@ -104,6 +104,10 @@ export class Consumers implements JobFeature, Reservations {
     return outcomes;
   }
 
+  waiterCountOf(queue: string): number {
+    return this.#waiters.lengthOf(queue);
+  }
+
   cancelWaits(commands: readonly CommandId[]): void {
     for (const { session, lane } of commands) {
       this.#waiters.cancel(session, lane);

@@ -117,6 +117,10 @@ export class Partitions implements JobFeature {
     return this.#limitOfJob(queue, id) !== 'concurrency';
   }
 
+  partitionOf(queue: string, id: number): string | undefined {
+    return this.#members.get(queue, id)?.partition;
+  }
+
   statusOf(key: PartitionKey, date: number) {
     const partition = this.#table.get(key);
     return {

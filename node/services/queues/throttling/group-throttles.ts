@@ -75,6 +75,12 @@ export class GroupThrottles implements JobFeature {
     return this.#table.remaining([queue, group], date);
   }
 
+  /** Returns when a job that is delayed until `due` would be due if its message group were not throttled. */
+  ownDueOf(queue: string, id: number, due: number): number {
+    const { closedUntil, jobDue } = this.#table.get([queue, this.#jobs.groups.groupOf(queue, id)]);
+    return due === closedUntil ? jobDue : due;
+  }
+
   /** Counts a delivery against `group_rate`. Call this while the job is still a member of its message group. */
   recordDelivery(queue: string, id: number, date: number): void {
     const group = this.#jobs.groups.groupOf(queue, id);
