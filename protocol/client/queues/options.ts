@@ -170,7 +170,7 @@ const PURGE_ALIASES = {
   ...Object.fromEntries(
     ['id', 'ids', 'key', 'n', 'limit', 'group', 'partition', 'priority'].map((filter) => [
       filter,
-      'peek() and remove(id)',
+      'peek() and cancel(id)',
     ]),
   ),
   ...Object.fromEntries(['grace', 'age', 'maxAge', 'before'].map((filter) => [filter, 'older_than_ms'])),

@@ -103,7 +103,7 @@ export interface ProduceManyOptions<Job = unknown> extends Omit<ProduceOptions, 
 /** Options of `queue.produce()`. */
 export interface ProduceOptions extends JobOptions, CallOptions {
   /**
-   * Makes the message recur at this interval, in milliseconds, until `queue.remove()` removes it by its id. Default: 0
+   * Makes the message recur at this interval, in milliseconds, until `queue.cancel()` removes it by its id. Default: 0
    * (does not recur).
    */
   readonly every_ms?: number;
@@ -610,7 +610,7 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
    */
   delete(options?: CallOptions): Promise<QueueDeletion>;
   /**
-   * Another name for `cancel()`: removes one message, and aborts the `task.signal` of a handler that is processing it.
+   * An alias of `cancel()`: removes one message, and aborts the `task.signal` of a handler that is processing it.
    * Resolves with the state that the message had.
    * @throws ConcordError NOT_FOUND if the queue has no message with this id
    */
@@ -772,7 +772,7 @@ export type JobStatus<Result = unknown> = EventFields &
         readonly reason: string;
       }
     | {
-        /** The job ended without a result: by `remove()`, by `purge()` or deletion of its queue, or by `expire_ms`. */
+        /** The job ended without a result: by `cancel()`, by `purge()` or deletion of its queue, or by `expire_ms`. */
         readonly kind: 'removed' | 'purged' | 'expired';
         /** A fixed description of the event, such as `the job was removed`. */
         readonly reason: string;
@@ -860,15 +860,16 @@ export interface JobEventIterator<Result = unknown, OtherEvent = never>
  */
 export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, Result> {
   /**
-   * Adds a message. Resolves with its id once the message is durable on a majority of replicas. Calls that are made in
-   * the same event loop iteration are sent as one batch.
+   * An alias of `produce()` that takes no job options, and resolves with only the id, once the message is durable on a
+   * majority of replicas. Calls that are made in the same event loop iteration are sent as one batch.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
   enqueue(value: Job, options?: CallOptions): Promise<number>;
   /**
    * Removes and returns the next ready message, which needs no acknowledgement. Resolves with undefined if there is
    * none within `wait_ms`. Bodies from clients in other languages can contain `BigInt`, `Date` and `Map`. A body that
-   * JavaScript cannot represent exactly is returned as a `Buffer` of its MessagePack bytes.
+   * JavaScript cannot represent exactly is returned as a `Buffer` of its MessagePack bytes. Unlike `work()` and
+   * `consume()`, it never retries a message: if the caller crashes, the message is lost.
    */
   dequeue(
     options?: CallOptions &
@@ -888,7 +889,7 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
   /** Returns the number of ready messages. The read is linearizable. */
   size(options?: CallOptions): Promise<number>;
   /**
-   * Adds a message, with an optional delay, priority, expiry, message group or deduplication id. Resolves once the
+   * Adds a message, with an optional delay, priority, expiry, message group or unique key. Resolves once the
    * message is durable on a majority of replicas.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
@@ -897,7 +898,8 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
     options?: ProduceOptions & {
       /**
        * A deduplication id, of up to 255 characters. Within the queue's `dedup_window_ms` (5 minutes unless changed),
-       * only the first message with this id is added. Default: none.
+       * only the first message with this id is added. Prefer `unique`, which holds its key until the job ends. `dedup`
+       * holds its id for the fixed window, whether or not the job has ended. Default: none.
        */
       readonly dedup?: string;
     },
