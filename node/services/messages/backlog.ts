@@ -159,6 +159,7 @@ export class Backlog {
   *messagesAfter(id: number, stateMask: number): IterableIterator<MessageLocation> {
     for (let pageIndex = this.#pageIndexOf(id); pageIndex < this.pages.length; pageIndex++) {
       const page = this.pages[pageIndex] as MessagePage;
+      if (!page.hasStateIn(stateMask)) continue;
       for (let slot = 0; slot < page.index.slotCount; slot++)
         if (((stateMask >>> page.effectiveStateAt(slot)) & 1) === 1 && page.idAt(slot) > id)
           yield { backlog: this, id: page.idAt(slot), page, pageIndex, slot };

@@ -24,9 +24,13 @@ export async function readDiagnosis(
   // A blocking job is always in the shard of the job that it blocks.
   async function read(name: string, id: number | undefined, depth: number): Promise<Diagnosis> {
     const argument: ['id', number][] = id === undefined ? [] : [['id', id]];
-    const facts = fromPairs(await compatibility.request({ ...target, name }, 'queue.why', argument, remainingOptions()));
+    const facts = fromPairs(
+      await compatibility.request({ ...target, name }, 'queue.why', argument, remainingOptions()),
+    );
     const blocking =
-      facts.blocker && depth < BLOCKERS_MAX ? await read(...facts.blocker, depth + 1).catch(ignoreForbidden) : undefined;
+      facts.blocker && depth < BLOCKERS_MAX
+        ? await read(...facts.blocker, depth + 1).catch(ignoreForbidden)
+        : undefined;
     return explain(name, facts, id === undefined ? 'queue' : 'job', blocking);
   }
   const queue = queueOrDefault(target.name);

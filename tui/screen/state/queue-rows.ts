@@ -31,6 +31,13 @@ export function selectQueues(state: ScreenState): QueuePanelRow[] {
     );
 }
 
+/** Counts the queues with messages or workers, of which each node reports only the most recently used. */
+export function countQueues(state: ScreenState): number {
+  return sortedNodes(state)
+    .filter((node) => isLive(state, node))
+    .reduce((sum, node) => sum + (node.told.unlisted_queues ?? 0), reportedQueues(state).length);
+}
+
 /** Returns the queue states that shard leaders last reported. A leaderless shard keeps its last state. */
 function reportedQueues(state: ScreenState): QueueState[] {
   const queues = new Map<string, QueueState>();

@@ -4,7 +4,7 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { QUEUE_DIAGNOSIS_SERVICE, type QueueFacts } from '../../../../protocol/schema/services/queue-diagnosis.js';
-import { type GroupService, type Handlers, type Instant, result } from '../../../engine/service.js';
+import { type GroupResourceUsage, type GroupService, type Handlers, type Instant, result } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { failuresOf, STATES } from '../../messages/state-bits.js';
 import { withQueueName } from '../core/commands.js';
@@ -28,6 +28,10 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
   constructor(queues: ShardQueueService) {
     this.#queues = queues;
     this.#lifecycle = queues.lifecycle;
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    return {};
   }
 
   #queueFacts(queue: string, { time, date }: Instant): QueueFacts {
