@@ -1,7 +1,7 @@
 /** The public types of `queue.why()`. */
 import type { Cause, CauseScope } from '../../schema/diagnosis.js';
 
-export type { Cause, CauseScope };
+export type { Cause, CauseScope } from '../../schema/diagnosis.js';
 
 /** The job for which another job waits. */
 export interface BlockingJob {

@@ -18,7 +18,7 @@ const MODULES_BY_SECTION: Readonly<Record<string, readonly string[]>> = {
   Flows: ['protocol/client/queues/flow-types', 'protocol/client/queues/child-job'],
   'Typed queues': ['protocol/client/queues/queue-definition', 'protocol/client/queues/typed-queue'],
   'Jobs by id': ['protocol/client/queues/job-types', 'protocol/client/queues/step-types'],
-  'Stuck jobs': ['protocol/client/queues/diagnosis-types'],
+  'Stuck jobs': ['protocol/client/queues/diagnosis-types', 'protocol/schema/diagnosis'],
   'Locks and semaphores': [
     'protocol/client/locks/types',
     'protocol/schema/services/locks',

@@ -4,7 +4,13 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { QUEUE_DIAGNOSIS_SERVICE, type QueueFacts } from '../../../../protocol/schema/services/queue-diagnosis.js';
-import { type GroupResourceUsage, type GroupService, type Handlers, type Instant, result } from '../../../engine/service.js';
+import {
+  type GroupResourceUsage,
+  type GroupService,
+  type Handlers,
+  type Instant,
+  result,
+} from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { failuresOf, STATES } from '../../messages/state-bits.js';
 import { withQueueName } from '../core/commands.js';

@@ -4,7 +4,7 @@ import type { QueueState } from '../../../../../protocol/schema/node-state.js';
 import { QUEUE_PANEL } from '../../../../../tui/screen/view/queue-panel.js';
 import { fitRow, rowText } from '../../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';
-import { healthyScreen } from '../../../../support/tui/scenes.js';
+import { healthyScreen } from '../../../../support/tui/headless-screen.js';
 
 const THEME = createTheme({ ascii: false, colour: false });
 const QUEUE: QueueState = {
