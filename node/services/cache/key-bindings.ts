@@ -37,6 +37,12 @@ export class KeyBindings {
     return this.#table.size > 0 && this.#table.get(key) !== undefined;
   }
 
+  /** Returns null if the key is not ephemeral, and 0 if its session has ended. */
+  sessionOf(key: string): number | null {
+    const binding = this.#table.get(key) ?? null;
+    return typeof binding === 'string' ? NO_SESSION : binding;
+  }
+
   isBoundTo(key: string, session: number): boolean {
     return this.#table.get(key) === session;
   }

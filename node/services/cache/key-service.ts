@@ -1,8 +1,16 @@
 /** Handles counters, expiry changes and ephemeral keys, and deletes the ephemeral keys of sessions that have ended. */
+import { encode } from '../../../protocol/encoding/codec.js';
 import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { KEY_SERVICE } from '../../../protocol/schema/services/key-operations.js';
 import type { HoldClaim } from '../../engine/claims.js';
-import type { Effects, GroupResourceUsage, GroupService, Handlers, Position } from '../../engine/service.js';
+import {
+  type Effects,
+  type GroupResourceUsage,
+  type GroupService,
+  type Handlers,
+  type Position,
+  result,
+} from '../../engine/service.js';
 import { firstHoldsOf } from '../../engine/session-holds.js';
 import type { KeyBindings } from './key-bindings.js';
 import type { LineArbiter } from './line-arbiter.js';
@@ -20,6 +28,7 @@ export class KeyService implements GroupService<typeof KEY_SERVICE> {
     'line.expire': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.expire'](argument), ...rest),
     'line.ttl': (_, ...rest) => this.#arbiter.request(toLineRequest['line.ttl'](), ...rest),
     'line.bind': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.bind'](argument), ...rest),
+    'line.binding': (_, { name }) => result(encode(this.#bindings.sessionOf(name))),
   };
   readonly #arbiter: LineArbiter;
   readonly #bindings: KeyBindings;

@@ -1,4 +1,5 @@
 /** Registers the watches of sessions, and recalls the watched keys from the caches that own them. */
+
 import { encode } from '../../../protocol/encoding/codec.js';
 import { text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
@@ -8,6 +9,7 @@ import { WATCH_SERVICE, watchAccess } from '../../../protocol/schema/services/wa
 import type { ChangeFeed } from '../../engine/change-feed.js';
 import type { HoldClaim } from '../../engine/claims.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
+import { ResponsePage } from '../../engine/paging.js';
 import {
   type Effects,
   type GroupResourceUsage,
@@ -44,6 +46,7 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     },
     'watch.changes': (argument, _query, { date }) =>
       result(encode(readWatchPage(this.#arbiter.directory, argument, date))),
+    'watch.list': (argument) => this.#list(argument),
   };
   readonly changes: ChangeFeed;
   readonly #arbiter: LineArbiter;
@@ -109,6 +112,15 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     this.#close([session, id]);
     this.#watches.put([session, id], targetKey);
     return result(NULL_VALUE);
+  }
+
+  #list([afterSession, afterId, most]: ArgumentOf<'watch.list'>): Outcome {
+    const page = new ResponsePage(Math.min(most, WATCH_SERVICE.limits.watch_rows_max.value));
+    for (const [[session, id], [isPrefix, name]] of this.#watches.scan([afterSession, afterId])) {
+      if (session === afterSession && id === afterId) continue;
+      if (!page.add([session, id, name, isPrefix === 1])) break;
+    }
+    return result(encode(page.rows));
   }
 
   #close(watchKey: WatchKey): void {

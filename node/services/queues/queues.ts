@@ -59,6 +59,7 @@ import { Consumers, ENCODED_NO_MESSAGES, openQueueWaiters, SINGLE_MESSAGE_REQUES
 import { confirmDelivery } from './delivery/dispatch.js';
 import { checkReceipt, completeJobs } from './delivery/settlement.js';
 import { CONSUME_MODES } from './delivery/unconfirmed-deliveries.js';
+import { listWorkers } from './delivery/worker-listing.js';
 import { emitEvent, followEvents } from './events/event-pages.js';
 import { createFeatures } from './features.js';
 import type { Flows } from './flows/flows.js';
@@ -202,6 +203,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.emit': this.wrapHandler((argument, { queue, at }) => emitEvent(this.lifecycle, queue, argument, at)),
     'queue.result': withQueueName((argument, queue, now) => getJobResult(this.lifecycle, queue, argument, now)),
     'queue.stacks': withQueueName((argument, queue) => getStackTraces(this.lifecycle, queue, argument)),
+    'queue.workers': withQueueName((argument, queue) =>
+      listWorkers(this.#messages.find(queue), this.#waiters.waitersFor(queue), argument),
+    ),
     ...createSupersededHandlers(this),
   };
 
