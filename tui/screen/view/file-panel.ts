@@ -3,7 +3,7 @@
 import { formatSize } from '../../format/format.js';
 import { formatList } from '../../syntax/names.js';
 import { type FilePanelRow, selectFiles } from '../state/file-rows.js';
-import { fittedColumn, type LivePanel, listPanel } from './live-panel.js';
+import { figureColumn, fittedColumn, type LivePanel, listPanel } from './live-panel.js';
 import { dim, type ScreenRow, span } from './row.js';
 
 export const FILE_PANEL: LivePanel = {
@@ -13,7 +13,7 @@ export const FILE_PANEL: LivePanel = {
     selectFiles,
     (width) => [
       fittedColumn('FILE', width < 50 ? 14 : 32, ({ path }) => span(path)),
-      { header: 'SIZE', width: 7, align: 'right', cell: (file) => span(formatSize(file.size)) },
+      { ...figureColumn('SIZE', 7, (file: FilePanelRow) => span(formatSize(file.size))), align: 'right' },
       { header: 'COPIES', width: 0, cell: (file) => [span(file.storedOn.join(' ')), ...missingCopiesRow(file)] },
     ],
     (file) => [

@@ -6,6 +6,7 @@ import { selectGroup } from '../state/group-summaries.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { focusedGroup, sortedNodes } from '../state/selectors.js';
 import type { LivePanel } from './live-panel.js';
+import { maskSessionIds } from './masked-names.js';
 import { describeNode, type NodeDisplay } from './node-display.js';
 import { dim, type ScreenRow, span } from './row.js';
 import { tableRows } from './table.js';
@@ -107,6 +108,6 @@ function logRows(state: ScreenState, width: number, theme: Theme): ScreenRow[] {
   }
   const rows = state.log
     .toReversed()
-    .map(({ index, term, command, kind, on }) => ({ index, term, entry: command || kind, on }));
+    .map(({ index, term, command, kind, on }) => ({ index, term, entry: maskSessionIds(String(command || kind)), on }));
   return tableRows(rows, width, theme);
 }
