@@ -94,7 +94,8 @@ async function findDataDirectory({ config, data }: Pick<AttachOptions, 'config' 
   return tryOr(() => realpathSync(directory), null);
 }
 
-async function attachTempCluster(options: AttachOptions): Promise<AttachedSupervisor> {
+/** Unlike `attachOrStartSupervisor`, does not need yaml and zod, which the users of `concord/testing` do not install. */
+export async function attachTempCluster(options: AttachOptions): Promise<AttachedSupervisor> {
   if (options.stay || (options.data ?? null) !== null) {
     throw new ConcordError(
       'USAGE',
