@@ -13,6 +13,7 @@ const PATTERNS_BY_PAGE: Readonly<Record<string, RegExp>> = {
   Flows: /\/queues\/(flow|child)-/,
   'Typed queues': /\/queues\/(queue-definition|typed-queue)#/,
   'Jobs by id': /\/queues\/(job|step)-/,
+  'Stuck jobs': /\/diagnosis/,
   'Job results and events': /\/queues\/.*#(\w*Event|Listen|Lifecycle|JobStatus$)/,
   Workers: /\/queues\/.*#(Work|Consume|Ack|Nack|FollowUp|(Task|Handler|Message)$)/,
   Queues: /\/queue/,
