@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import type { Cluster } from '../../../../../protocol/client/types.js';
+import type { WriteResult } from '../../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { DEFAULT_OPTIONS } from '../../../../../tui/config/global-options.js';
 import {
@@ -202,8 +202,11 @@ describe('the write workload for other servers', () => {
 describe('the put workload for Concord', () => {
   it('writes 1,000 keys with quorum durability, and starts each connection on its own share of them', async () => {
     const writes = new Map<string, unknown>();
-    const set = async (key: string, ...rest: unknown[]) => void writes.set(key, rest);
-    const writer = createQuorumWriter({ cache: () => ({ set }) } as unknown as Cluster, 4);
+    const set = async (key: string, ...rest: unknown[]) => {
+      writes.set(key, rest);
+      return stub<WriteResult>();
+    };
+    const writer = createQuorumWriter(stub({ cache: () => stub({ set }) }), 4);
     for (const call of new WriteWorkload([writer, writer], 4).createCalls()) for (let i = 0; i < 500; i++) await call();
     expect(writes.size).to.equal(1000);
     expect(writes.get('bench:999')).to.deep.equal([Buffer.from('xxxx'), { durability: 'quorum' }]);
