@@ -97,6 +97,8 @@ function openNode(
     try {
       const initialMembers = hasMembersDigest(identity) ? identity.firstMembers : [...options.members.keys()];
       const shards = identity.shards || options.shards;
+      if (options.isShardCountDefault === false && shards !== options.shards)
+        event('shards setting ignored', { setting: options.shards, shards });
       const nodeOptions = { ...options, identity, initialMembers, shards };
       node = new Node(
         env,

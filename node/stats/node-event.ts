@@ -37,6 +37,7 @@ export type NodeEvent =
   | 'restarting with the shard count of a peer'
   | 'role'
   | 'schedule problem'
+  | 'shards setting ignored'
   | 'skip received'
   | 'snapshot installed'
   | 'snapshot sent'

@@ -1,5 +1,5 @@
 /** Tests that a new cluster gets the default number of shards, and that an existing cluster keeps its number. */
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { Bootstrap } from '../../node/network/bootstrap.js';
 import { fromCallback } from '../../node/startup/join.js';
@@ -53,6 +53,14 @@ describe('the number of shards', () => {
     expect(await countShards(cluster)).to.equal(32);
     await cluster.join('n3');
     await until('n3 has a replica of s31', () => cluster.replica('s31', 'n3').then(Boolean, () => false));
+  });
+
+  it('is logged in a warning if it overrides the setting', async () => {
+    const cluster = await createCluster({ nodes: 2, shards: 8 });
+    await interruptBootstrap(cluster);
+    await cluster.start('n1');
+    const readLog = () => readFileSync(`${cluster.node('n1').plan.data}/node.log`, 'utf8');
+    await until('n1 has warned', () => /"level":40.*"setting":8,"shards":32.*shards setting ignored/.test(readLog()));
   });
 
   it('stops a node whose setting conflicts with the number that a peer has persisted', async () => {
