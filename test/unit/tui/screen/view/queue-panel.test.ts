@@ -29,4 +29,16 @@ describe('the queues panel', () => {
     expect(render(80, [QUEUE])[0]).to.match(/^QUEUE /);
     expect(render(80, [QUEUE, { ...QUEUE, name: 'mail' }], 30)[0]).to.match(/^1 of 32 /);
   });
+
+  it('reports only the dead letters that were added while it was watching as new', () => {
+    const screen = healthyScreen();
+    for (const dead of [1377, 1379]) {
+      screen.observe({ kind: 'status', node: 'n1', whole: false, state: { queues: [{ ...QUEUE, dead }] } });
+      screen.advance(1100);
+    }
+    expect(screen.state.feed.flatMap(({ text }) => /has (.*) letters/.exec(text)?.[1] ?? [])).to.eql([
+      '1377 dead',
+      '2 new dead',
+    ]);
+  });
 });
