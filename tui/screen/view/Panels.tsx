@@ -76,7 +76,7 @@ function panelRows(
     panel.name === 'events'
       ? rows.filter(([time]) => time?.text.trim()).length
       : Math.min(height - 3, panel.count(state) - offset);
-  const footer = panel.name === 'raft' ? '' : hiddenText(state, panel, shown);
+  const footer = hiddenText(state, panel, shown);
   return drawBox(rows, width, theme, {
     title: [title],
     topRightText: cornerText(panel, width, isOpen),

@@ -1,7 +1,13 @@
 /** Tests that the panels of the home screen show whole figures, count hidden rows and mask session IDs. */
 import { expect } from 'chai';
+import { scrollRange } from '../../../../../tui/screen/view/console-rows.js';
 import { maskSessionIds } from '../../../../../tui/screen/view/masked-names.js';
+import { RAFT_PANEL } from '../../../../../tui/screen/view/raft-panel.js';
+import { rowText } from '../../../../../tui/screen/view/row.js';
+import { createTheme } from '../../../../../tui/screen/view/theme.js';
+import { truncateEnd } from '../../../../../tui/terminal/cells.js';
 import { healthyEvents } from '../../../../support/tui/fake-cluster.js';
+import { healthyScreen } from '../../../../support/tui/headless-screen.js';
 import { RenderedScreen } from '../../../../support/tui/rendered-screen.js';
 
 const SESSION_ID = 'Xk3fQ9zLm2-Vb7TnR4wYc8_HdJ5sPa6E';
@@ -46,5 +52,47 @@ describe('the panels of the home screen', () => {
       expect(maskSessionIds(name)).to.match(/^(\w+[:/])?\w{4}\*\*\*$/);
     for (const name of ['user-profile-settings-v2', 'report:2026-01-31', 'sessions:count', 'maximumRetryCount'])
       expect(maskSessionIds(name)).to.equal(name);
+  });
+
+  it('mask a session ID in the path of a file', async () => {
+    const files = [{ path: `sessions/${SESSION_ID}`, size: 1, version: 1, on: ['n1'], missing: [] }];
+    for (const size of [
+      { columns: 70, rows: 20 },
+      { columns: 120, rows: 40 },
+    ]) {
+      const screen = new RenderedScreen(size).observe(...healthyEvents());
+      screen.observe({ kind: 'status', node: 'n1', whole: false, state: { files } });
+      expect(await screen.text().finally(() => screen.close())).to.contain('sessions/Xk3f***');
+    }
+  });
+
+  it('cut a sentence before a figure, not within it', () => {
+    const sentence = 'the disk of n1 1,243.5ms, n1 26ms';
+    for (let width = 16; width <= 24; width++) expect(truncateEnd(sentence, width)).to.equal('the disk of n1 …');
+    expect(truncateEnd(sentence, 25)).to.equal('the disk of n1 1,243.5ms…');
+  });
+});
+
+describe('the Raft panel', () => {
+  const theme = createTheme({ ascii: false, colour: false });
+  const state = {
+    ...healthyScreen().observe(...healthyEvents(12_345_678_901)).state,
+    open: 'raft' as const,
+    size: { columns: 80, rows: 24 },
+  };
+  const lines = (width: number, offset = 0, rows = 100) =>
+    RAFT_PANEL.renderTable(state, { width, offset, rows }, theme).map((row) => rowText(row, theme));
+
+  it('shows a long commit index whole', () => {
+    expect(lines(76).join('\n')).to.match(/commit( +12,345,678,901){3}/);
+  });
+
+  it('counts the nodes that do not fit', () => {
+    expect(lines(45)[1]).to.match(/^2 of 3 +n1 +n2$/);
+  });
+
+  it('scrolls to its last row if the descriptions are below the values', () => {
+    const { page, max } = scrollRange(state, theme);
+    expect(lines(76, max, page + 2).at(-1)).to.equal(lines(76).at(-1));
   });
 });
