@@ -171,6 +171,45 @@ describe('the browser in a pseudo-terminal', function () {
     }
   });
 
+  it('lists a BullMQ job scheduler, and warns that removing its next job stops it', async () => {
+    const queue = new Queue('mail', { connection: {} }, createBullMQBackend(cluster));
+    await queue.upsertJobScheduler('yearly', { pattern: '0 3 1 7 *' }).finally(() => queue.close());
+    await cluster.queue('{bull}mail').schedule('zeta', 1, { every_ms: 3_600_000 });
+    await openTerminal(120, 40);
+    await press(BROWSE, /▸ .*mail/);
+    await press(ENTER, /delayed +yearly/);
+    await press('x', /scheduler yearly stops/);
+    await press('n', /x remove/);
+    await press(ESC, /\[queues\]/);
+    await press(TAB.repeat(4), /1 of 2 .*zeta .*yearly +BullMQ scheduler/s);
+    await press(DOWN + ENTER, /"pattern": "0 3 1 7 \*"/);
+  });
+
+  it("escapes control characters in a job's name and key", async () => {
+    await cluster.queue('mail').produce(1, { jobName: 'a\u0007b', jobKey: 'c\u001b[31md' });
+    await openTerminal(80, 24);
+    await press(BROWSE, /▸ mail/);
+    await press(ENTER, /a\\u0007b +c\\u001b\[31md/);
+    await press(ENTER, /name +a\\u0007b.*key +c\\u001b\[31md/s);
+  });
+
+  it('counts the jobs in the confirmation of a typed purge or queue deletion', async () => {
+    await produceDeadLetter('mail');
+    await cluster.queue('mail').produceMany([1, 2, 3]);
+    await cluster.queue('mail').consume({ visibility_ms: 600_000 });
+    await openTerminal(80, 24);
+    for (const [line, count] of Object.entries({
+      'purge mail': '3 jobs',
+      'purge mail dead': '1 job',
+      'purge mail ready --older-than 1h': 'up to 2 jobs',
+      'queue mail delete': '4 jobs',
+    })) {
+      await press(line + ENTER, new RegExp(`${line}: deletes ${count};`));
+      await press(ESC, /\^G browse/);
+    }
+    expect(await cluster.queue('mail').counts()).to.include({ ready: 2, taken: 1, dead: 1 });
+  });
+
   it('lists ephemeral keys, schedules, workers, elections and watchers', async () => {
     await cluster.cache().set('services/web', 1, { ephemeral: true });
     for (const queue of ['a b', 'reports'])

@@ -2,9 +2,11 @@
 import type { JobInfo } from '../../../protocol/client/types.js';
 import { parseJson } from './value-text.js';
 
+export const SCHEDULER_ATTRIBUTE = 'BullMQ scheduler';
+
 /** Returns a job as its BullMQ application sees it, and any other job unchanged. */
 export function unwrapBullMQJob(job: JobInfo): JobInfo {
-  const { name, data, opts, timestamp } = (job.body ?? {}) as Record<string, unknown>;
+  const { name, data, opts, timestamp, repeatJobKey } = (job.body ?? {}) as Record<string, unknown>;
   const [body, options] = [parseJson(data), parseJson(opts)];
   if (body === undefined || options === undefined || typeof timestamp !== 'number') return job;
   const { saved_state = {}, ...attributes } = job.attributes;
@@ -21,6 +23,10 @@ export function unwrapBullMQJob(job: JobInfo): JobInfo {
     error: job.error ?? savedError,
     progress: parseJson(progress) ?? job.progress,
     result: result === undefined ? job.result : result,
-    attributes: { ...attributes, 'BullMQ options': options },
+    attributes: {
+      ...attributes,
+      'BullMQ options': options,
+      ...(typeof repeatJobKey === 'string' && { [SCHEDULER_ATTRIBUTE]: repeatJobKey }),
+    },
   } as JobInfo;
 }

@@ -2,6 +2,7 @@
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import { isUnknownCommand } from '../../../protocol/errors.js';
+import { escapeHidden } from '../../../protocol/util/printable.js';
 import { readThrottling } from '../../commands/definitions/throttles.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { CELL_LENGTH_MAX, formatTable } from '../../format/table.js';
@@ -73,7 +74,7 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
     async checkRemoval(request, { cursor, id }) {
       try {
         const job = await request.cluster.queue(queue).get(Number(id), request.options);
-        return job === undefined ? null : describeRemoval(job.state, job.attributes);
+        return job === undefined ? null : describeRemoval(job.state, unwrapBullMQJob(job).attributes);
       } catch (error) {
         if (!isUnknownCommand(error)) throw error;
         // Release 0.2.0 can remove a job, but can read it only as a part of a listing.
@@ -167,8 +168,8 @@ function toItem(job: JobInfo, filter: JobFilter): ListItem {
     cells: [
       String(id),
       filter === 'all' ? stateText(state) : '',
-      cellText(name ?? ''),
-      key ?? '',
+      cellText(escapeHidden(name ?? '')),
+      escapeHidden(key ?? ''),
       failures === 0 ? '' : String(failures),
       timeText(job, filter),
       cellText(bodyText(body)),

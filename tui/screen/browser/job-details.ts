@@ -2,7 +2,9 @@
 import type { Diagnosis } from '../../../protocol/client/queues/diagnosis-types.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import type { JobState } from '../../../protocol/schema/services/job-admin.js';
+import { escapeHidden } from '../../../protocol/util/printable.js';
 import { formatAge, formatCount } from '../../format/format.js';
+import { SCHEDULER_ATTRIBUTE } from './bullmq-job.js';
 import type { ItemAction, ItemDetails, Link, RemovalCheck, StyledText, TextBlock } from './collection.js';
 import { cellText, textBlock, valueBlock, valueText } from './value-text.js';
 
@@ -32,6 +34,8 @@ export const JOB_ACTIONS: Readonly<Record<JobState, readonly ItemAction[]>> = {
 /** `attributes` are those of `queue.get()`. A listing does not have them. */
 export function describeRemoval(state: JobState, attributes: JobInfo['attributes'] = {}): RemovalCheck {
   const { parent, children } = attributes as FlowAttributes;
+  // A BullMQ worker adds a scheduler's next job when it starts the previous one.
+  const scheduler = (state === 'delayed' || state === 'ready') && attributes[SCHEDULER_ATTRIBUTE];
   const warnings = [
     ...(state === 'taken' ? ['Its running handler is aborted.'] : []),
     ...(parent === undefined || parent.onDead === 'ignore'
@@ -39,6 +43,7 @@ export function describeRemoval(state: JobState, attributes: JobInfo['attributes
       : [`Removing it fails its parent, job ${parent.id} of queue ${parent.queue}.`]),
     ...(children?.pending ? ['Its children stay in their queues.'] : []),
     ...('every_ms' in attributes ? ['It is recurring, and adds no further copies.'] : []),
+    ...(scheduler ? [`If it has never started, its BullMQ scheduler ${scheduler} stops.`] : []),
   ];
   return { state, warning: warnings.join(' ') };
 }
@@ -63,15 +68,15 @@ export function describeJob(queue: string, job: JobInfo, wall_ms: number, contex
   return {
     fields: [
       ['state', state === 'taken' ? 'taken (in flight)' : stateText(state)],
-      ['name', job.name ?? ''],
-      ['key', job.key ?? ''],
+      ['name', escapeHidden(job.name ?? '')],
+      ['key', escapeHidden(job.key ?? '')],
       ...causeFields(diagnosis),
       ['worker', diagnosis?.worker ? `${client} (session ${diagnosis.worker})`.trimStart() : ''],
       ['delay ends in', state === 'delayed' ? formatAge(until_ms) : ''],
       ['timeout', state === 'taken' && until_ms > 0 ? `in ${formatAge(until_ms)}, unless its worker extends it` : ''],
       ['attempts', `${job.deliveries} delivered, ${job.failures} failed`],
       ['priority', String(job.priority)],
-      ['group', job.group ?? ''],
+      ['group', escapeHidden(job.group ?? '')],
       ['created', timeText(job.created_at) || 'not recorded'],
       ['started', timeText(job.started_at)],
       ['finished', timeText(job.finished_at)],
