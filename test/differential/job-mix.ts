@@ -130,6 +130,15 @@ class JobMix {
     return outcome?.form === 'result' ? (decode(outcome.bytes) as ResultOf<N>) : undefined;
   }
 
+  /** Bypasses the clients, so that the read draws no random number and its result feeds no later argument. */
+  #listWorkers(queue: string): void {
+    if (this.#pair.rulesVersion < RULES_V5) return;
+    const outcome = this.#pair.read(declarationOf('queue.workers'), queue, encode([0, 10]), () => 'queue.workers');
+    if (outcome.form !== 'result') return;
+    for (const [, , isWaiting] of decode(outcome.bytes) as ResultOf<'queue.workers'>)
+      this.#observed.add(isWaiting ? 'waiting worker' : 'busy worker');
+  }
+
   #nextBody(): Buffer {
     return encode(`${this.#bodyCount++}`.padEnd(this.#random.pick([1, 1, 1, 600])));
   }
@@ -420,6 +429,7 @@ class JobMix {
       const facts = this.#send('queue.why', queue, subject === 'job' ? [['id', id]] : []);
       for (const { cause } of facts ? diagnose(fromPairs(facts), subject) : []) this.#observed.add(`cause ${cause}`);
     }
+    this.#listWorkers(queue);
     if (this.#usesPartitions(0.5)) this.#send('queue.partition', queue, [[['partition', random.pick(GROUPS)]]]);
     if (this.#uses('flows')) this.#send('queue.children', queue, [id, 0, 10]);
     if (this.#uses('throttles')) this.#send('queue.throttling', queue, [random.pick(['', ...GROUPS])]);
