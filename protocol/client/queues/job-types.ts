@@ -31,11 +31,11 @@ export interface AwaitResultOptions extends CallOptions, LongRunningOptions {
 
 /** Options of `queue.retry()` and `queue.cancel()`. */
 export interface JobChangeOptions extends CallOptions {
-  /** If true, the call also accepts a retained completed job. Needs release 0.4.0 on all nodes. Default: false. */
+  /** If true, the call also accepts a retained completed job. Default: false. */
   readonly completed?: boolean;
 }
 
-/** The options of all listings of jobs. `offset`, `reverse` and `priority` need release 0.4.0 on all nodes. */
+/** The options of all listings of jobs. */
 export interface ListingOptions extends CallOptions {
   /** The maximum number of jobs to return. Default: 20. */
   readonly n?: number;
@@ -106,7 +106,7 @@ export interface UnfinishedJob<Job = unknown> extends JobFields {
 export interface CompletedJob<Job = unknown, Result = unknown> extends JobFields {
   /** Always `completed`. */
   readonly state: 'completed';
-  /** The value that was produced. Undefined only if the job completed under release 0.3.0, which dropped large bodies. */
+  /** The value that was produced. Undefined if the body was not retained. */
   readonly body: Job | undefined;
   /** The value that the handler returned. Undefined if it returned nothing, or if the value could not be stored. */
   readonly result: Result | undefined;
@@ -148,9 +148,8 @@ export interface JobAdmin<Job = unknown, Result = unknown> {
    */
   get(job: JobReference, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined>;
   /**
-   * Explains why a job is not running, and names the command that removes the cause. Without `job`, explains the
-   * queue. If the queue has no such job, the cause is `unknown`.
-   * @throws ConcordError UNKNOWN_COMMAND if the node runs a release before 0.4.0
+   * Explains why a job is not running, and names the command that removes the cause. Without `job`, explains the queue.
+   * If the queue has no such job, the cause is `unknown`.
    */
   why(job?: JobReference, options?: CallOptions): Promise<Diagnosis>;
   /**
@@ -161,16 +160,15 @@ export interface JobAdmin<Job = unknown, Result = unknown> {
    */
   retry(job: JobReference, options?: JobChangeOptions): Promise<MessageState>;
   /**
-   * Retries all dead jobs of the flow that contains `job`, atomically. A job that is in no flow counts as a flow of
-   * one job. Resolves with the number of jobs that were retried. Needs release 0.4.0 on all nodes.
+   * Retries all dead jobs of the flow that contains `job`, atomically. A job that is in no flow counts as a flow of one
+   * job. Resolves with the number of jobs that were retried.
    * @throws ConcordError WRONG_STATE if the flow cannot succeed because a child that it needs was removed, NOT_FOUND if
    * `job` has completed or is gone, or QUEUE_FULL
    */
   retryFlow(job: JobReference, options?: CallOptions): Promise<number>;
   /**
-   * Removes all unfinished and dead jobs of the flow that contains `job`, atomically, and aborts their handlers. A
-   * job that is in no flow counts as a flow of one job. Resolves with the number of jobs that were removed. Needs
-   * release 0.4.0 on all nodes.
+   * Removes all unfinished and dead jobs of the flow that contains `job`, atomically, and aborts their handlers. A job
+   * that is in no flow counts as a flow of one job. Resolves with the number of jobs that were removed.
    * @throws ConcordError NOT_FOUND if `job` has completed or is gone
    */
   cancelFlow(job: JobReference, options?: CallOptions): Promise<number>;

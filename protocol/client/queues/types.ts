@@ -19,12 +19,12 @@ import type {
 export interface JobOptions extends Partial<RetryPolicy> {
   /**
    * The job's name, of up to 255 characters, such as `welcome`. A worker gets it as `task.name`, and can have a handler
-   * for each name. Needs release 0.4.0 on all nodes. Default: none.
+   * for each name. Default: none.
    */
   readonly jobName?: string | undefined;
   /**
-   * A key of up to 1,024 bytes that identifies the job in its queue, as `{ key }` in place of its id. While the queue has
-   * or retains the job, adding a job with this key returns that job. Needs release 0.4.0 on all nodes. Default: none.
+   * A key of up to 1,024 bytes that identifies the job in its queue, as `{ key }` in place of its id. While the queue
+   * has or retains the job, adding a job with this key returns that job. Default: none.
    */
   readonly jobKey?: string | undefined;
   /**
@@ -77,8 +77,7 @@ export interface JobOptions extends Partial<RetryPolicy> {
   readonly onDuplicate?: 'ignore' | 'replace' | 'debounce';
   /**
    * With `onDuplicate: 'debounce'`, the longest time that duplicates can postpone the job, in milliseconds, counted
-   * from the first of the jobs that replace each other. It must be at least `delay_ms`. Needs release 0.4.0 on all
-   * nodes. Default: 0 (no limit).
+   * from the first of the jobs that replace each other. It must be at least `delay_ms`. Default: 0 (no limit).
    */
   readonly max_wait_ms?: number;
   /**
@@ -310,8 +309,7 @@ export interface WorkOptions<Job = unknown> {
   readonly concurrency?: number;
   /**
    * How many jobs the worker fetches ahead of its running handlers, from 0 to 1,000. Prefetching raises the throughput
-   * of short jobs, but other workers cannot take a prefetched job for up to 20 s. It has no effect until all nodes run
-   * 0.3.0. Default: 0.
+   * of short jobs, but other workers cannot take a prefetched job for up to 20 s. Default: 0.
    */
   readonly prefetch?: number;
   /**
@@ -417,10 +415,7 @@ export interface QueueCounts {
   readonly ready: number;
   /** The number of messages that are waiting for a delay or a retry. */
   readonly delayed: number;
-  /**
-   * The number of messages that are waiting for an earlier message of their message group, or for their children.
-   * Until all nodes run 0.3.0, these count as `delayed`.
-   */
+  /** The number of messages that are waiting for an earlier message of their message group, or for their children. */
   readonly blocked: number;
   /** The number of messages in flight: delivered, but not yet acknowledged. */
   readonly taken: number;
@@ -434,7 +429,7 @@ export interface QueueCounts {
 
 /** The result of `queue.counts()`. */
 export interface JobCounts extends QueueCounts {
-  /** The number of completed jobs that the queue retains. 0 until all nodes run 0.4.0. */
+  /** The number of completed jobs that the queue retains. */
   readonly completed: number;
 }
 
@@ -628,7 +623,7 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
   partition(name: string, options?: CallOptions): Promise<PartitionStatus>;
   /**
    * Changes the settings in `change`, such as `{ concurrency: 3 }`, and resolves with all settings of the queue.
-   * Without `change`, it only reads them. The change is atomic once all nodes run 0.3.0.
+   * Without `change`, it only reads them. The change is atomic.
    */
   settings(change?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings>;
 }
