@@ -45,9 +45,7 @@ export function diagnose(facts: QueueFacts, subject: 'queue' | 'job'): [Finding,
     const cause = state === 'taken' ? 'running' : (state ?? (subject === 'queue' ? 'empty' : 'unknown'));
     all = [...(subject === 'queue' ? pause : []), { cause, scope: cause === 'empty' ? 'queue' : 'job' }];
   }
-  // Without a limit, only a quarantine keeps a ready job from a waiting worker for longer than one log entry.
-  const fallback: Finding =
-    state === 'ready' && facts.isolating ? { cause: 'quarantined', scope: 'queue' } : { cause: 'ready', scope: 'job' };
+  const fallback: Finding = { cause: 'ready', scope: 'job' };
   const [first = fallback, ...others] = all;
   return [first, ...others];
 }
@@ -71,6 +69,7 @@ function sharedCauses(facts: QueueFacts): Finding[] {
   return [
     ...findings('queue', { concurrency: facts.concurrency, rate: facts.rate }),
     ...findings('partition', { concurrency: facts.partition_concurrency, rate: facts.partition_rate }),
+    ...findings('queue', { quarantined: facts.isolating }),
     ...(facts.waiters ? [] : [{ cause: facts.taken ? 'busy' : 'no-workers', scope: 'queue' } as const]),
   ];
 }

@@ -41,7 +41,7 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
   }
 
   #queueFacts(queue: string, { time, date }: Instant): QueueFacts {
-    const { settings, queueThrottles, rates, messages, quarantine } = this.#lifecycle;
+    const { settings, queueThrottles, rates, messages } = this.#lifecycle;
     const { paused, concurrency, rate_period_ms } = settings.get(queue);
     const { paused_ms, rate_limited_ms } = queueThrottles.remaining(queue, date);
     const taken = messages.find(queue)?.countInState(STATES.taken) ?? 0;
@@ -53,7 +53,6 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
       ready: messages.find(queue)?.readyCount ?? 0,
       taken,
       waiters: this.#queues.consumers.waiterCountOf(queue),
-      isolating: !quarantine.isEmpty || undefined,
     };
   }
 
@@ -62,12 +61,14 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
     if (location === undefined) return this.#lifecycle.hasJob(queue, id) ? { id, state: 'completed' } : {};
     const state = stateNameAt(location);
     if (state === 'taken') return { id, state, session: location.page.recordAt(location.slot).holder || undefined };
+    const priority = this.#lifecycle.messages.find(queue)?.priorityOf(location) ?? 0;
     return {
       id,
       state,
+      isolating: (state !== 'dead' && this.#queues.consumers.areWaitersReserved(queue, { priority, id })) || undefined,
       ...this.#groupFacts(queue, id, now),
       ...this.#partitionFacts(queue, id, now),
-      ...(state === 'delayed' ? this.#delayFacts(queue, location, now) : this.#blockFacts(queue, id, isBrief)),
+      ...(state === 'delayed' ? this.#delayFacts(queue, location, now) : this.#blockFacts(queue, id, isBrief, now)),
     };
   }
 
@@ -111,14 +112,15 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
     };
   }
 
-  #blockFacts(queue: string, id: number, isBrief: boolean): QueueFacts {
+  #blockFacts(queue: string, id: number, isBrief: boolean, { date }: Instant): QueueFacts {
     const blocked_by = this.#lifecycle.features.blockReasonOf(queue, id);
     if (blocked_by === 'children' && !isBrief) {
       const { child, hasRemovedChild } = this.#queues.flows.findPendingChild(queue, id);
       return { blocked_by, blocker: child && [child.queue, child.id], child_removed: hasRemovedChild || undefined };
     }
     const predecessorId = predecessorIdOf(this.#lifecycle, queue, id);
-    return { blocked_by, blocker: predecessorId === undefined ? undefined : [queue, predecessorId] };
+    const delay_ms = Math.max(0, this.#lifecycle.uniqueJobs.blockedDueOf(queue, id) - date) || undefined;
+    return { blocked_by, delay_ms, blocker: predecessorId === undefined ? undefined : [queue, predecessorId] };
   }
 }
 
