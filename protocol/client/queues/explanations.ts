@@ -26,6 +26,8 @@ export function explain(queue: string, facts: QueueFacts, subject: 'queue' | 'jo
   return { queue, id: facts.id ?? null, ...(first as Explanation), worker: facts.session ?? null, others };
 }
 
+const LIMIT_WARNING = 'setting the limit to 0 turns it off permanently';
+
 const WORDINGS: Record<Cause, (context: Context) => Wording> = {
   paused(context) {
     const { facts, scope, queue } = context;
@@ -40,7 +42,7 @@ const WORDINGS: Record<Cause, (context: Context) => Wording> = {
     const setting = scope === 'group' || scope === 'partition' ? (`${scope}_rate` as const) : 'rate';
     const [rate, period_ms = 0, until_ms = 0] = facts[setting] ?? [];
     return {
-      message: `${nameScope(context)} has reached its rate limit of ${rate}/${formatExactMs(period_ms)}, which allows the next job in ${formatTime(until_ms)}`,
+      message: `${nameScope(context)} has reached its rate limit of ${rate}/${formatExactMs(period_ms)}, which allows the next job in ${formatTime(until_ms)}; ${LIMIT_WARNING}`,
       command: `queue ${queue} set ${setting.replace('_', '-')}=0`,
       until_ms,
     };
@@ -48,7 +50,7 @@ const WORDINGS: Record<Cause, (context: Context) => Wording> = {
   concurrency(context) {
     const setting = context.scope === 'partition' ? 'partition_concurrency' : 'concurrency';
     return {
-      message: `${nameScope(context)} has reached its concurrency limit of ${context.facts[setting]}, so a running job must end first`,
+      message: `${nameScope(context)} has reached its concurrency limit of ${context.facts[setting]}, so a running job must end first; ${LIMIT_WARNING}`,
       command: `queue ${context.queue} set ${setting.replace('_', '-')}=0`,
     };
   },
@@ -68,7 +70,7 @@ const WORDINGS: Record<Cause, (context: Context) => Wording> = {
   quarantined(context) {
     if (context.scope === 'queue')
       return {
-        message: `the waiting workers of queue ${context.queue} are reserved for quarantined jobs, which run alone: start a worker on another connection`,
+        message: `the waiting workers of queue ${context.queue} are reserved for quarantined jobs, which run alone, so even a promoted job must wait: start more workers, each on its own connection`,
       };
     const reason = "is quarantined, because its worker's session ended, and";
     if (context.facts.quarantine === 'waiting')
@@ -89,14 +91,21 @@ const WORDINGS: Record<Cause, (context: Context) => Wording> = {
     return { ...wording, command: canSucceed ? `${command} --flow` : null };
   },
   completed: ({ job }) => ({ message: `${job} has completed` }),
-  empty: ({ queue }) => ({ message: `queue ${queue} has no unfinished jobs` }),
+  empty: ({ queue }) => ({ message: `queue ${queue} has no unfinished jobs; ${adviseOnName(queue)}` }),
   unknown: ({ queue }) => ({
-    message: `queue ${queue} has no such job: it was never added, was cancelled, has expired, or has ended and is not retained`,
+    message: `queue ${queue} has no such job: it was never added, was cancelled, has expired, or has ended and is not retained; ${adviseOnName(queue)}`,
   }),
 };
 
-function wordDelay({ facts: { id, delay_ms = 0 }, job, queue }: Context, predicate: string): Wording {
-  const message = `${job} ${predicate} ${formatTime(delay_ms)}`;
+/** An empty queue is not stored, so it cannot be distinguished from a wrong name. */
+function adviseOnName(queue: string): string {
+  const advice = 'check the queue name with `queues`';
+  return queue.startsWith('"{') ? advice : `${advice} (BullMQ queues have a prefix, by default {bull})`;
+}
+
+function wordDelay({ facts: { id, delay_ms = 0, blocked_by }, job, queue }: Context, predicate: string): Wording {
+  const condition = blocked_by === undefined ? '' : ', and can be promoted once it is no longer blocked';
+  const message = `${job} ${predicate} ${formatTime(delay_ms)}${condition}`;
   return { message, command: `job ${queue} ${id} promote`, until_ms: delay_ms };
 }
 
