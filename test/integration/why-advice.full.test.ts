@@ -36,6 +36,11 @@ describe('the advice of why', () => {
     }
   });
 
+  it('does not question the name of a paused queue', async () => {
+    await queue.pause();
+    expect((await queue.why()).others[0]?.message).to.equal(`queue ${name} has no unfinished jobs`);
+  });
+
   it('recommends Number() only for a job id that is a string of digits', async () => {
     const errorOf = (job: unknown) => queue.why(job as JobReference).catch(String);
     for (const job of ['1', { id: '1' }]) expect(await errorOf(job)).to.include('Number(id)');

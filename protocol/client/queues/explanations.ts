@@ -91,15 +91,16 @@ const WORDINGS: Record<Cause, (context: Context) => Wording> = {
     return { ...wording, command: canSucceed ? `${command} --flow` : null };
   },
   completed: ({ job }) => ({ message: `${job} has completed` }),
-  empty: ({ queue }) => ({ message: `queue ${queue} has no unfinished jobs; ${adviseOnName(queue)}` }),
-  unknown: ({ queue }) => ({
-    message: `queue ${queue} has no such job: it was never added, was cancelled, has expired, or has ended and is not retained; ${adviseOnName(queue)}`,
+  empty: ({ queue, facts }) => ({ message: `queue ${queue} has no unfinished jobs${adviseOnName(queue, facts)}` }),
+  unknown: ({ queue, facts }) => ({
+    message: `queue ${queue} has no such job: it was never added, was cancelled, has expired, or has ended and is not retained${adviseOnName(queue, facts)}`,
   }),
 };
 
 /** An empty queue is not stored, so it cannot be distinguished from a wrong name. */
-function adviseOnName(queue: string): string {
-  const advice = 'check the queue name with `queues`';
+function adviseOnName(queue: string, { paused, paused_ms, ready, taken }: QueueFacts): string {
+  if (paused || paused_ms || ready || taken) return '';
+  const advice = '; check the queue name with `queues`';
   return queue.startsWith('"{') ? advice : `${advice} (BullMQ queues have a prefix, by default {bull})`;
 }
 
