@@ -285,13 +285,6 @@ describe('why', () => {
     }
   });
 
-  it('points from the name of a BullMQ queue to its native queue', async () => {
-    expect(await run(`why ${name}`)).to.include({ cause: 'empty', command: null });
-    await cluster.queue(`{bull}${name}`).produce(1);
-    const { message } = (await run(`why ${name}`)) as Diagnosis;
-    expect(message).to.include(`the BullMQ queue of this name is "{bull}${name}"`);
-  });
-
   for (const oddName of ['it\'s "$HOME" \\ é', '--yes', '[1]', '@n1', 'a{1..2}'])
     it(`quotes the queue name ${oddName} for the prompt and for a shell`, async () => {
       const odd = cluster.queue(oddName);

@@ -1,6 +1,6 @@
 /** The command `why`, which explains a queue or a job that is not running. */
 import type { Diagnosis, Explanation } from '../../../protocol/client/types.js';
-import { type CommandCall, runWithReceipt } from '../../connection/command-call.js';
+import { runWithReceipt } from '../../connection/command-call.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { lex } from '../../syntax/lexer.js';
 import { defineCommand } from './define-command.js';
@@ -8,8 +8,6 @@ import { JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS, toJobReference } from './job-sele
 import { fetchClientNames } from './list-sessions.js';
 
 type WhyResult = ReturnType<typeof toResult>;
-
-const HINT_TIMEOUT_MS = 1000;
 
 export const WHY_COMMANDS = {
   why: defineCommand({
@@ -36,24 +34,11 @@ export const WHY_COMMANDS = {
         cluster.queue(queue).why(job, options),
       );
       const client = entry.worker === null ? undefined : (await fetchClientNames(call)).get(entry.worker);
-      const message = entry.message + (await readBullMQHint(entry, call));
-      return toOutcome(toResult({ ...entry, message }, client ?? null));
+      return toOutcome(toResult(entry, client ?? null));
     },
     screenResult: (result) => ({ text: formatResult(result, 'command') }),
   }),
 } as const;
-
-/** A BullMQ application knows its queue without the prefix. The hint is optional, so a failed read only omits it. */
-async function readBullMQHint({ queue, cause }: Diagnosis, call: CommandCall): Promise<string> {
-  if (cause !== 'empty' && cause !== 'unknown') return '';
-  const name = `{bull}${queue}`;
-  try {
-    const other = await (await call.cluster()).queue(name).why(undefined, { timeout_ms: HINT_TIMEOUT_MS });
-    return other.cause === 'empty' ? '' : `; the BullMQ queue of this name is ${formatValue(name)}`;
-  } catch {
-    return '';
-  }
-}
 
 function toResult(diagnosis: Diagnosis, client: string | null) {
   const { queue, id, worker: session, others } = diagnosis;
