@@ -57,9 +57,8 @@ export class WaitQueues<W extends Waiter = Waiter> {
     return this.#lengthByName.keys();
   }
 
-  /** Calls `listener` after each change of the waiters for a name. */
-  observe(listener: (name: string) => void): void {
-    this.#table.observe(([name]) => listener(name));
+  get nameCount(): number {
+    return this.#lengthByName.size;
   }
 
   add(waiter: W): void {

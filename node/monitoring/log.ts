@@ -37,7 +37,6 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'refusing new data',
   'removed',
   'schedule problem',
-  'shards setting ignored',
   'snapshot unreadable',
   'state not copied',
 ]);

@@ -192,10 +192,7 @@ export class LostEntriesError extends Error {
   override readonly name = 'LostEntriesError';
 }
 
-/**
- * Asserts a condition that the Raft algorithm relies on. Also runs in production, so code that runs for every entry
- * batch throws the error itself, instead of formatting a message each time.
- */
+/** Asserts a condition that the Raft algorithm relies on. Also runs in production. */
 export function invariant(condition: boolean, message: string): asserts condition {
   if (!condition) throw new InvariantError(message);
 }

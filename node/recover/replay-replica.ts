@@ -63,13 +63,7 @@ export async function replayReplica(
 
   /** Replays from the last flush. Returns null if an entry threw. */
   const tryReplay = async (): Promise<GroupMachine | null> => {
-    const offline = await OfflineStateMachine.load(
-      env,
-      survivor.scratchStore,
-      group,
-      metadata,
-      survivor.identity.shards,
-    );
+    const offline = await OfflineStateMachine.load(env, survivor.scratchStore, group, metadata);
     const { machine } = offline;
     for (const batch of batches) {
       const { term } = batch;

@@ -74,7 +74,6 @@ export type NetworkInput = Pick<
   | 'onLinkUp'
   | 'onLinkDown'
   | 'onAddressChanged'
-  | 'onShardCountKnown'
   | 'onPeerMessage'
   | 'onClientClosed'
   | 'onClientMessage'
@@ -170,7 +169,7 @@ export class Subsystems {
     this.audit = new AuditLog(env.scheduler, handlers.event);
     this.sessionAddresses = new SessionAddresses(this.groups);
     this.commands = this.#createCommands();
-    this.reads = new ReadHandler(this.groups, this, env.scheduler);
+    this.reads = new ReadHandler(this.groups, this);
     this.subscriptions = new SubscriptionTable(this.groups, this);
     this.admin = this.#createAdmin();
     this.status = new StatusFeed(

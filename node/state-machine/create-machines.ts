@@ -22,7 +22,6 @@ import { ShardQueueCounts } from '../services/queues/core/counts.js';
 import { JobAdminService } from '../services/queues/core/job-admin.js';
 import { JobService } from '../services/queues/core/jobs.js';
 import type { QueueLimits } from '../services/queues/core/limits.js';
-import { QueueDiagnosisService } from '../services/queues/diagnosis/diagnosis-service.js';
 import { FlowService } from '../services/queues/flows/flow-service.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import { ScheduleService } from '../services/queues/schedules/schedule-service.js';
@@ -33,9 +32,8 @@ import { SessionService } from '../services/sessions/sessions.js';
 import { TransactionService } from '../services/transactions/transaction-service.js';
 import { type OnUserChange, type UserLimits, UserService } from '../services/users/users.js';
 import { GroupMachine } from './group-machine.js';
-import { ScaledLimits, UNSCALED_SHARD_COUNT } from './scaled-limits.js';
 
-/** Overrides of the default limits, so that tests can set lower ones. Overrides are not scaled. */
+/** Overrides of the default limits, so that tests can set lower ones. */
 export interface MachineLimits {
   readonly lanes?: LaneLimits;
   readonly queue?: QueueLimits;
@@ -98,14 +96,12 @@ export function createShardMachine(
   messages = new MessageStore(),
   values = new ValueStore(),
   counts = new ServiceCounts(),
-  shardCount = UNSCALED_SHARD_COUNT,
 ): GroupMachine {
-  const scaled = new ScaledLimits(shardCount);
   const fences = new FencingTokens(tables, limits.fence_marks_max);
-  const queues = new ShardQueueService(tables, messages, limits.queue ?? scaled.queue, counts.queues);
+  const queues = new ShardQueueService(tables, messages, limits.queue, counts.queues);
   const jobs = new JobService(queues);
-  const lines = new CoherenceService(tables, values, limits.cacheLines ?? scaled.cacheLines, counts.cacheLines);
-  const machine = new GroupMachine(
+  const lines = new CoherenceService(tables, values, limits.cacheLines, counts.cacheLines);
+  return new GroupMachine(
     group,
     tables,
     [
@@ -117,7 +113,6 @@ export function createShardMachine(
       new ScheduleService(queues),
       new QueueThrottleService(queues),
       new JobUpdateService(queues),
-      new QueueDiagnosisService(queues),
       lines,
       new KeyService(lines.arbiter),
       new WatchService(tables, lines.arbiter),
@@ -127,6 +122,4 @@ export function createShardMachine(
     limits.lanes,
     fences,
   );
-  machine.rules.observe((version) => scaled.setRulesVersion(version));
-  return machine;
 }

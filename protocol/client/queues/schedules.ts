@@ -95,7 +95,7 @@ export async function deleteSchedules(
   return count;
 }
 
-export function decodeSchedule<Job>([
+function decodeSchedule<Job>([
   name,
   body,
   priority,

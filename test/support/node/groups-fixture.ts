@@ -106,8 +106,6 @@ export class GroupsFixture {
   wallTime = (): number | undefined => 0;
   /** Called once per loop iteration, like a node's background tasks. */
   onIteration: () => void = () => {};
-  /** Collects the next steps of long reads, which a test must run itself. */
-  readonly readSteps: (() => void)[] = [];
   #pendingTasks: (() => void)[] = [];
 
   constructor(
@@ -166,11 +164,7 @@ export class GroupsFixture {
       notLeaderError: (replica: Replica) => this.notLeaderError(replica),
       reportException,
     };
-    const after = (_: number, step: () => void) => {
-      this.readSteps.push(step);
-      return { cancel() {} };
-    };
-    const reads = this.#readHandlerOf.get(id) ?? new ReadHandler(this.node(id), host, { after });
+    const reads = this.#readHandlerOf.get(id) ?? new ReadHandler(this.node(id), host);
     this.#readHandlerOf.set(id, reads);
     return reads;
   }

@@ -83,8 +83,7 @@ export function joinShellArguments(args: readonly string[]): string {
 
 function isSingleToken(arg: string): boolean {
   const { argumentTokens, error } = lex(`- ${arg}`);
-  const [token] = argumentTokens;
-  return error === null && argumentTokens.length === 1 && token?.text === arg && token.valueError === undefined;
+  return error === null && argumentTokens.length === 1 && argumentTokens[0]?.text === arg;
 }
 
 interface ClassifiedTokens {

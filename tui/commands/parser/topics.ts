@@ -31,7 +31,6 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
     'throttle',
     'peek',
     'job',
-    'why',
     'completed',
     'size',
     'queues',

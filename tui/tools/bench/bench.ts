@@ -67,7 +67,7 @@ async function runOnTarget(
   reporter: BenchReporter,
 ): Promise<void> {
   reporter.onProgress('waiting for the cluster');
-  const target = await openBenchTarget(options, settings.slowDisk > 0 ? 'on' : 'off', settings.shards);
+  const target = await openBenchTarget(options, settings.slowDisk > 0 ? 'on' : 'off');
   try {
     if (signal.aborted) throw createInterruptedError();
     switch (kind) {

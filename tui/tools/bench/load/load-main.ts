@@ -2,7 +2,6 @@
 import { connect } from '../../../../protocol/client/index.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { serializeError } from '../../../supervisor/ipc.js';
-import { createQuorumWriter } from '../drivers/concord.js';
 import type { OtherServerId } from '../drivers/servers.js';
 import { type MonitoredCluster, measureWorkload } from '../measurement/measure.js';
 import { sampleLoadAverage, summarizeLoad } from '../measurement/results.js';
@@ -36,7 +35,7 @@ async function measureAllDepths(request: LoadRequest, signal: AbortSignal): Prom
   const { kind, slow_disk_ms, size, names, queues, seconds } = request;
   const connections: Closable[] = [];
   try {
-    const isConcord = kind === 'queue' || kind === 'read' || kind === 'lock' || kind === 'put';
+    const isConcord = kind === 'queue' || kind === 'read' || kind === 'lock';
     const { cluster, workload } = await (isConcord
       ? prepareConcordLoad(kind, request, connections)
       : prepareOtherServerLoad(kind, request, connections));
@@ -62,7 +61,7 @@ async function measureAllDepths(request: LoadRequest, signal: AbortSignal): Prom
 }
 
 async function prepareConcordLoad(
-  kind: LoadKind | 'put',
+  kind: LoadKind,
   request: LoadRequest,
   connections: Closable[],
 ): Promise<PreparedLoad> {
@@ -75,10 +74,7 @@ async function prepareConcordLoad(
   const cluster = await openClient();
   const clients: Cluster[] = [];
   while (clients.length < request.clients) clients.push(await openClient());
-  if (kind !== 'put') return { cluster, workload: createWorkload(kind, clients, request) };
-  const { WriteWorkload } = await import('./write-workload.js');
-  const writers = clients.map((client) => createQuorumWriter(client, request.size));
-  return { cluster, workload: new WriteWorkload(writers, request.size) };
+  return { cluster, workload: createWorkload(kind, clients, request) };
 }
 
 async function prepareOtherServerLoad(

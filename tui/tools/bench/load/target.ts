@@ -29,13 +29,9 @@ export interface BenchTarget {
 }
 
 /** Starts a temporary cluster in the given fault mode, unless `--connect` is set. @throws ConcordError */
-export async function openBenchTarget(
-  options: GlobalOptions,
-  faults: FaultMode,
-  shards?: number,
-): Promise<BenchTarget> {
+export async function openBenchTarget(options: GlobalOptions, faults: FaultMode): Promise<BenchTarget> {
   const temp = options.connect.length === 0;
-  const handle = createClusterHandle({ ...options, temp, follow: true }, faults, shards);
+  const handle = createClusterHandle({ ...options, temp, follow: true }, faults);
   try {
     const cluster = await handle.context.cluster();
     const supervisor = await handle.context.supervisor();
