@@ -173,4 +173,24 @@ describe('the BullMQ backend', () => {
     await app.add('a');
     await app.reach('a', 'completed');
   });
+
+  it('restores a limiter that an operator has turned off when the next worker starts', async () => {
+    const app = createApp();
+    const native = cluster.queue(`{bull}${app.name}`);
+    const startWorker = () => app.worker(null, { limiter: { max: 3, duration: HOUR_MS } }).waitUntilReady();
+    await startWorker();
+    await native.settings({ rate: 0, keep_dead: 7 });
+    await startWorker();
+    expect(await native.settings()).to.include({ rate: 3, keep_dead: 7 });
+  });
+
+  it('reports the global rate limit that is in force after an operator has changed it', async () => {
+    const { queue } = createApp();
+    const native = cluster.queue(`{bull}${queue.name}`);
+    await queue.setGlobalRateLimit(1, 1000);
+    await native.settings({ rate: 5 });
+    expect(await queue.getGlobalRateLimit()).to.deep.equal({ max: 5, duration: 1000 });
+    await native.settings({ rate: 0 });
+    expect(await queue.getGlobalRateLimit()).to.equal(null);
+  });
 });

@@ -39,18 +39,21 @@ export function settingsOf({ limiter, removeOnComplete, removeOnFail }: Partial<
 
 export async function configureForWorker(queue: NativeQueue, options: Partial<WorkerOptions>): Promise<void> {
   const worker = settingsOf(options);
-  const [metadata, { max_deliver }] = await Promise.all([
+  const [metadata, { max_deliver, rate, rate_period_ms }] = await Promise.all([
     readMetadata(queue),
     queue.handle.settings({}, queue.options),
   ]);
-  if (max_deliver === 0 && isDeepStrictEqual(metadata.worker, worker)) return;
   const rateLimit = globalRateLimitOf(metadata) ?? worker.rateLimit;
+  const isConfigured = max_deliver === 0 && isDeepStrictEqual(metadata.worker, worker);
+  // The application relies on its rate limit, so an operator's change of it lasts only until a worker starts.
+  if (isConfigured && (rateLimit.rate === 0 || isDeepStrictEqual(rateLimit, { rate, rate_period_ms }))) return;
   // The native failure count then counts only stalls, after which a job is ready at once.
   const stalls = { max_deliver: 0, quarantine: false };
-  await queue.handle.settings({ ...stalls, ...worker.retention, ...rateLimit }, queue.options);
-  const latest = globalRateLimitOf(await changeMetadata(queue, (current) => ({ ...current, worker })));
-  // A global limit is written to the metadata first, so this finds one that the settings above have overwritten.
-  if (latest !== undefined && !isDeepStrictEqual(latest, rateLimit)) await queue.handle.settings(latest, queue.options);
+  await queue.handle.settings({ ...stalls, ...(!isConfigured && worker.retention), ...rateLimit }, queue.options);
+  const latest =
+    globalRateLimitOf(await changeMetadata(queue, (current) => ({ ...current, worker }))) ?? worker.rateLimit;
+  // A global limit is written to the metadata first, so this finds a change that the settings above have overwritten.
+  if (!isDeepStrictEqual(latest, rateLimit)) await queue.handle.settings(latest, queue.options);
 }
 
 function globalRateLimitOf({ fields: { max, duration } = {} }: Metadata): RateLimit | undefined {
@@ -89,10 +92,16 @@ export function createSettingsMethods(queue: NativeQueue) {
 
   async function getQueueMeta(): Promise<Record<string, string>> {
     await lastWrite;
-    const [{ fields }, { paused, concurrency }] = await Promise.all([
+    const [metadata, { paused, concurrency, rate, rate_period_ms }] = await Promise.all([
       readMetadata(queue),
       handle.settings({}, options),
     ]);
+    const { max, duration = '', ...fields } = metadata.fields ?? {};
+    // An operator can have changed the global rate limit in the native settings.
+    if (max !== undefined && rate > 0) {
+      const hasSamePeriod = globalRateLimitOf(metadata)?.rate_period_ms === rate_period_ms;
+      Object.assign(fields, { max: String(rate), duration: hasSamePeriod ? duration : String(rate_period_ms) });
+    }
     return { ...fields, ...(paused && { paused: '1' }), ...(concurrency > 0 && { concurrency: String(concurrency) }) };
   }
   return {
