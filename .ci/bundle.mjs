@@ -3,6 +3,9 @@
  * faster than hundreds of modules. Code that a program imports lazily (a screen, batch files) goes into separate files
  * in the same directory. The node's bundle is a script, so that it can use the V8 code cache (node/runtime/code-cache.ts). All
  * other modules remain as the compiler wrote them, for the library and the tests.
+ *
+ * Of node/ and tui/, the package ships only the bundles and the node's launcher (`files` in package.json). A package
+ * that only the bundles contain is therefore in `devDependencies`, and users do not install it.
  */
 import { spawnSync } from 'node:child_process';
 import { readFile, writeFile } from 'node:fs/promises';
@@ -13,11 +16,17 @@ const PROGRAMS = [
   'tui/main.ts',
   'tui/supervisor/supervisor-main.ts',
   'tui/tools/bench/load/load-main.ts',
+  'tui/tools/bench/compare/servers-main.ts',
+  'tui/tools/with-lock/watchdog-main.ts',
   'node/storage/store-worker.ts',
   'node/storage/store-probe.ts',
   // Tests start this program many times.
   'test/support/tui/fixture-screen.ts',
+  // Tests must draw with the bundled chart, which STRICT_DRAWILLE changes.
+  'test/support/tui/fixture-dashboard.ts',
 ];
+
+const TESTING = 'tui/testing.ts';
 
 const NODE = {
   program: 'node/program.ts',
@@ -25,8 +34,8 @@ const NODE = {
   options: ['--initial-old-space-size=64'],
 };
 
-/** Not bundled: the blessed packages load their own files by name, and Ink's developer tools are not installed. */
-const EXTERNAL = ['blessed', 'blessed-contrib', './devtools.js'];
+/** Not bundled: blessed loads its own files by name, and Ink's developer tools are not installed. */
+const EXTERNAL = ['blessed', './devtools.js'];
 
 /** Defines `require` for bundled CommonJS packages. */
 const REQUIRE =
@@ -38,6 +47,31 @@ const WITHOUT_MSGPACKR = {
   setup({ onResolve, onLoad }) {
     onResolve({ filter: /^msgpackr$/ }, ({ path }) => ({ path, namespace: 'stub' }));
     onLoad({ filter: /.*/, namespace: 'stub' }, () => ({ contents: 'export const Encoder = null;' }));
+  },
+};
+
+/**
+ * blessed-contrib draws with the drawille packages. An ES module forbids their octal escapes, and outside node_modules
+ * their `new Buffer()` prints a deprecation warning over the dashboard.
+ */
+const STRICT_DRAWILLE = {
+  name: 'strict drawille',
+  setup({ onLoad }) {
+    onLoad({ filter: /\/node_modules\/drawille-[\w-]+\/index\.js$/ }, async ({ path }) => {
+      const source = await readFile(path, 'utf8');
+      return { contents: source.replaceAll('\\033', '\\x1b').replaceAll('new Buffer(', 'Buffer.alloc(') };
+    });
+  },
+};
+
+/** Makes test clusters import the library's modules, so that a process has one copy of them. */
+const SHARED_LIBRARY = {
+  name: 'shared library',
+  setup({ onResolve }) {
+    onResolve({ filter: /^(\.\.\/)+protocol\// }, ({ path, resolveDir }) => ({
+      path: relative(dirname(TESTING), join(resolveDir, path)),
+      external: true,
+    }));
   },
 };
 
@@ -63,7 +97,7 @@ const { build } = await import('esbuild').catch((error) => {
 const inputs = [];
 
 /** The paths of all files written, including the chunks that programs share. */
-export const outputs = (await Promise.all([...PROGRAMS.map(bundleProgram), bundleNode()])).flat();
+export const outputs = (await Promise.all([...PROGRAMS.map(bundleProgram), bundleNode(), bundleTesting()])).flat();
 if (!inputs.includes(`${THREAD_SOURCE}.ts`))
   throw new Error(`no program imports ${THREAD_SOURCE}.ts: update its path here and in .ci/build.mjs`);
 await writeFile('dist/THIRD-PARTY-NOTICES.txt', formatNotices(inputs));
@@ -79,9 +113,10 @@ async function bundleProgram(program) {
   return bundle(program, {
     outdir: join('dist', dirname(program)),
     splitting: true,
+    chunkNames: '[name]-[hash].chunk',
     format: 'esm',
     banner: { js: `${await readShellLine(program)}${REQUIRE}` },
-    plugins: [GENERATED_TEXT, moduleUrls(program, 'import.meta'), WITHOUT_MSGPACKR],
+    plugins: [GENERATED_TEXT, moduleUrls(program, 'import.meta'), WITHOUT_MSGPACKR, STRICT_DRAWILLE],
   });
 }
 
@@ -93,6 +128,19 @@ function bundleNode() {
     banner: { js: '(function (require, here) {' },
     footer: { js: '})' },
     plugins: [GENERATED_TEXT, moduleUrls(NODE.program, 'here'), WITHOUT_MSGPACKR],
+  });
+}
+
+/** `concord/testing` runs in the application's process, so it is not minified, like the library. */
+function bundleTesting() {
+  return bundle(TESTING, {
+    outdir: join('dist', dirname(TESTING)),
+    format: 'esm',
+    packages: 'external',
+    minifyWhitespace: false,
+    minifySyntax: false,
+    lineLimit: 0,
+    plugins: [SHARED_LIBRARY, moduleUrls(TESTING, 'import.meta')],
   });
 }
 

@@ -47,8 +47,8 @@ ca: /etc/concord/ca.pem
 #connections: 1024
 
 # --- New clusters ---
-# Number of shards that queues and keys are divided into; cannot be changed after bootstrap. Range: 1 to 64.
-#shards: 32
+# Number of shards that queues and keys are divided into, fixed at bootstrap; with over 4 initial members, the default is the next power of two, up to 32. Range: 1 to 64.
+#shards: 4
 # Initial replication factor: 3 tolerates one node failure, 5 tolerates two; change it later with `concord replicas`. Range: 1 to 9.
 #replicas: 3
 # Former name of the replicas setting, the initial replication factor. Range: 1 to 9.

@@ -113,6 +113,7 @@ async function main(args: readonly string[]): Promise<void> {
   const { cache_flush_ms: flush_ms, cache_lines: lines_max, cache_bytes: bytes_max } = config;
   const options = {
     ...rest,
+    isShardCountDefault: resolved.origins.shards === 'default',
     raft: { ...DEFAULT_RAFT_SETTINGS, election_ms, heartbeat_ms, log_cache_bytes_max: logCacheBytesFor(memory_budget) },
     budgets: { memory_budget, log_budget },
     cache: { ...DEFAULT_CACHE_SETTINGS, flush_ms, lines_max, bytes_max },

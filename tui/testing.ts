@@ -2,7 +2,7 @@
 import { dirname } from 'node:path';
 import { type Cluster, type ConnectOptions, connect } from '../protocol/client/index.js';
 import { type KeysOf, OptionNames } from '../protocol/client/session/option-names.js';
-import { attachOrStartSupervisor } from './supervisor/attach.js';
+import { attachTempCluster } from './supervisor/attach.js';
 import { LOCAL_NODES_MAX, type NodeAction } from './supervisor/types.js';
 
 /** Options of `startTestCluster()`. */
@@ -54,7 +54,7 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
   const { nodes = 3, faults = false } = OPTION_NAMES.check(options);
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > LOCAL_NODES_MAX)
     throw new RangeError(`\`nodes\` must be an integer from 1 to ${LOCAL_NODES_MAX}, got ${nodes}`);
-  const supervisor = await attachOrStartSupervisor({ config: null, temp: true, nodes, faults: faults ? 'on' : 'off' });
+  const supervisor = await attachTempCluster({ config: null, temp: true, nodes, faults: faults ? 'on' : 'off' });
   const clients: Cluster[] = [];
   const nodeAction = (verb: NodeAction) => async (node: string) => {
     await supervisor.control(verb, node);

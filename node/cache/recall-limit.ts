@@ -21,6 +21,7 @@ const { lines_per_command_max } = CACHE_SERVICE.limits;
 
 interface RecallLimitGroups extends SessionsProvider {
   readonly coordination: Replica;
+  readonly changeCount: number;
   shards(): Iterable<Replica>;
 }
 
@@ -35,6 +36,7 @@ export class RecallLimit {
   readonly #host: RecallLimitHost;
   readonly #reclaimsInFlight = new Set<string>();
   #nextCheckAt = Number.NEGATIVE_INFINITY;
+  #checkedChangeCount = -1;
   #hasOpenRecalls = false;
   #hasReportedOverdue = false;
 
@@ -48,7 +50,9 @@ export class RecallLimit {
    * wake. Heartbeats and keepalives cause enough loop iterations to notice a new recall.
    */
   poll(now: number): number {
-    if (now >= this.#nextCheckAt) {
+    const { changeCount } = this.#groups;
+    if (now >= this.#nextCheckAt && (this.#hasOpenRecalls || changeCount !== this.#checkedChangeCount)) {
+      this.#checkedChangeCount = changeCount;
       this.#nextCheckAt = now + RECALL_CHECK_INTERVAL_MS;
       this.#checkRecalls();
     }

@@ -357,7 +357,10 @@ export class StateStorage {
 
   #createStalledFollowers(): StalledFollowers {
     return new StalledFollowers({
-      ledGroups: () => [...this.#groups.shards()].map(({ raft }) => raft).filter(({ isLeader }) => isLeader),
+      ledGroups: () =>
+        this.#host.peers().some(this.#host.isPeerLowOnSpace)
+          ? [...this.#groups.shards()].map(({ raft }) => raft).filter(({ isLeader }) => isLeader)
+          : [],
       isLowOnSpace: this.#host.isPeerLowOnSpace,
       isSendingSnapshot: () => this.snapshotSender.activeCount > 0 || this.checkpoints.hasRequests,
       resumeReplication: (group, to) => {
@@ -381,7 +384,7 @@ export class StateStorage {
 
   // Prefetches message bodies that will be needed soon, and evicts others to keep all shards within the budget.
   #balanceBodyMemory(): void {
-    const stores = [...this.#groups.messageStores()];
+    const stores = this.#groups.messageStores();
     this.#isPrefetching = stores.reduce((sum, store) => sum + store.prefetch(PREFETCH_BYTES), 0) > 0;
     const usedBytes = stores.reduce((sum, { indexed, resident }) => sum + indexed + resident, 0);
     if (usedBytes <= this.budgets.memory_budget * MESSAGE_BODY_MEMORY_FRACTION) return;

@@ -25,6 +25,7 @@ import {
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { formatAddress, isAddress, parseAddress } from '../../protocol/platform/address.js';
+import { defaultShardCount } from '../../protocol/schema/shards.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { decodeTextFile } from '../../protocol/util/text-decoding.js';
 import { resolvePath } from './setting-paths.js';
@@ -141,6 +142,7 @@ export function resolveConfig(
       advertise: advertise ?? '',
       faults: config.faults || config.faults_hold_writes,
       ...(origins.public_queue_metrics === 'default' && { public_queue_metrics: isOpenToScrapers(config) }),
+      ...(origins.shards === 'default' && { shards: defaultShardCount(config.peers.size) }),
       ...resolvePeersAndJoin(config),
       replicas,
       copies: replicas,

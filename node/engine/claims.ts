@@ -14,6 +14,8 @@ import { type Effects, type Outcome, type Position, rejection } from './service.
 export interface Claim {
   readonly session: number;
   readonly requirement: AccessRequirement;
+  /** If a log entry already ends this many claims of the service, a later entry ends this claim and the following. */
+  readonly perEntry_max?: number;
 }
 
 /** A waiting command. A command that needs several permissions is listed once for each. */
@@ -38,6 +40,8 @@ export interface ClaimSource {
 /** Finds the waiting commands and holds, such as locks, that are forbidden after users have lost permissions. */
 export class RevocationCheck {
   readonly sessions: ReadonlySet<number>;
+  /** True if `findForbidden` has stopped at a claim's `perEntry_max`. */
+  isIncomplete = false;
   readonly #permissionsBySession = new Map<number, readonly Permission[]>();
 
   constructor(revocations: readonly Revocation[]) {
@@ -53,8 +57,13 @@ export class RevocationCheck {
       if (
         findMissingPermission(this.#permissionsBySession.get(claim.session) ?? [], [claim.requirement], () => true) !==
         undefined
-      )
+      ) {
+        if (found.length === claim.perEntry_max) {
+          this.isIncomplete = true;
+          break;
+        }
         found.push(claim);
+      }
     return found;
   }
 }

@@ -39,6 +39,11 @@ export class StateMachineRules {
     });
   }
 
+  /** Calls `listener` whenever a log entry or a loaded checkpoint sets the version. */
+  observe(listener: (version: number) => void): void {
+    this.#table.observe((_, __, version = RULES_V3) => listener(version));
+  }
+
   /** Switches to the version of the entry's batch if that is newer. Returns the version that applies to the entry. */
   advance({ version = RULES_V3 }: LogPosition): number {
     if (version > this.version) this.#table.put(RULES_ROW_KEY, version);

@@ -58,9 +58,18 @@ export type Outcome =
       /** Set for a batch of commands. Unlike `bytes`, `firstResponse` has error messages, and so is never cached. */
       readonly batch?: { readonly firstResponse: Buffer; readonly parts: readonly CommandPart[] };
     }
-  | { readonly form: 'rejection'; readonly code: ErrorCode; readonly message: string; readonly details: ErrorDetails }
+  | {
+      readonly form: 'rejection';
+      readonly code: ErrorCode;
+      readonly message: string;
+      readonly details: ErrorDetails;
+      /** Set if a read is only unfinished. The node then runs this step later, instead of sending the rejection. */
+      readonly resume?: ReadStep;
+    }
   /** The command is in a wait queue. `Effects.settle` sets its outcome later. */
   | { readonly form: 'pending' };
+
+export type ReadStep = (now: Instant) => Outcome;
 
 /** One command of a batch. Request metrics count it as if it had been sent alone. */
 export interface CommandPart {
@@ -208,7 +217,7 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
   onSessionsEnded?(sessions: readonly number[], at: Position, effects: Effects): void;
   /** Counts the places that a session's commands have in wait queues, beyond one place per command. */
   extraWaitCount?(session: number): number;
-  /** Sessions whose end the service must learn of even if they sent this Raft group no command, in ascending order. */
+  /** Sessions whose end the service must learn of even if they have no lane in this Raft group, in any order. */
   watchedSessions?(): Iterable<number>;
   /** The sessions of caches that must relinquish cache lines, each with the number of requests that wait for it. */
   blockedRequests?(): Iterable<readonly [session: number, requests: number]>;

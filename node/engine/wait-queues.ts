@@ -57,8 +57,9 @@ export class WaitQueues<W extends Waiter = Waiter> {
     return this.#lengthByName.keys();
   }
 
-  get nameCount(): number {
-    return this.#lengthByName.size;
+  /** Calls `listener` after each change of the waiters for a name. */
+  observe(listener: (name: string) => void): void {
+    this.#table.observe(([name]) => listener(name));
   }
 
   add(waiter: W): void {

@@ -33,14 +33,14 @@ export class GroupCommit {
   }
 
   /** Writes the groups' pending writes as one batch. If a batch is in flight, they wait for the next one. */
-  writePending(groups: Iterable<RaftGroup>): void {
+  writePending(takeGroups: () => readonly RaftGroup[]): void {
     if (this.#isWriting) return;
     const now = this.#now();
     const hardStates: { group: string; term: number; vote: string }[] = [];
     const starts: WriteBatch['starts'][number][] = [];
     const entryBatches: EntryBatch[] = [];
     const writes: { group: RaftGroup; sequence: number }[] = [];
-    for (const group of groups) {
+    for (const group of takeGroups()) {
       const write = group.takeWrite(now);
       if (write === null) continue;
       writes.push({ group, sequence: write.sequence });
@@ -53,14 +53,15 @@ export class GroupCommit {
     this.batchBytes.record(entryBatches.reduce((sum, { size }) => sum + size, 0));
     const onDurable = (locations: readonly LogLocation[]) => {
       this.#isWriting = false;
-      const sync_ms = this.#now() - now;
+      const durableAt = this.#now();
+      const sync_ms = durableAt - now;
       this.appendLatency.recordMs(sync_ms);
       this.#consecutiveSlowSyncs = sync_ms < SLOW_DISK.sync_ms ? 0 : this.#consecutiveSlowSyncs + 1;
       locations.forEach((location, i) => {
         const batch = entryBatches[i];
         if (batch !== undefined) batch.location = location;
       });
-      for (const { group, sequence } of writes) group.onWriteDurable(sequence, this.#now());
+      for (const { group, sequence } of writes) group.onWriteDurable(sequence, durableAt);
       this.#wake();
       this.#onDrained?.();
     };

@@ -8,6 +8,7 @@ import type { SessionExpirer } from '../leader/session-expiry.js';
 import type { EntryBatch } from '../raft/entry-batch.js';
 import type { RaftGroup } from '../raft/group.js';
 import { MultiRaft } from '../raft/multi-raft.js';
+import { hasOutput } from '../raft/state.js';
 import type { GroupId, NodeId, OutgoingMessage, Role } from '../raft/types.js';
 import { Replica, type ReplicaHost } from '../replicas/replica.js';
 import type { SlowCommandRecord } from '../replicas/slow-command.js';
@@ -28,6 +29,7 @@ import { createRaftGroup, type SharedRaftOptions } from './create-raft-group.js'
 import { DirtyLimit } from './dirty-limit.js';
 import { LeaderTasks, type LeaderTasksHost } from './leader-tasks.js';
 import { LogCache } from './log-cache.js';
+import { ProposalRound } from './proposal-round.js';
 import { StateMachines, type StateMachinesHost } from './state-machines.js';
 
 /** Time limit per loop iteration for applying entries, so that a long replay cannot delay requests or heartbeats. */
@@ -91,6 +93,8 @@ export interface GroupsOutput {
 export class Groups {
   readonly multiRaft: MultiRaft;
   readonly requiresLogin: boolean;
+  /** Increases whenever a replica's state or role changes, so that an idle node can skip checks of all groups. */
+  changeCount = 0;
   readonly serviceCounts = new ServiceCounts();
   readonly commandCounts = new RequestCounts();
   readonly readCounts = new RequestCounts();
@@ -100,6 +104,8 @@ export class Groups {
   readonly #machines: StateMachines;
   readonly #logCache: LogCache;
   readonly #dirtyLimit: DirtyLimit;
+  readonly #round = new ProposalRound();
+  #roundEndsAt = 0;
   readonly coordination: Replica;
   readonly #leaderTasks: LeaderTasks;
   /** For each group, the term in which this stopping node transferred its leadership. */
@@ -107,6 +113,9 @@ export class Groups {
   readonly #hostedReplicas: HostedReplica[] = [];
   /** The replicas with pending work. A loop iteration visits only these, because most groups are idle at any time. */
   readonly #busyReplicas = new Set<HostedReplica>();
+  /** Waiting for the proposal round or for the disk is not work, so it causes no visits. */
+  readonly #waitingForRound = new Set<HostedReplica>();
+  readonly #waitingForDisk = new Set<RaftGroup>();
   /** The monotonic time of the next timed work in any group. It can be too early, because deadlines move. */
   #earliestDueAt = 0;
   #hasSentHeartbeats = false;
@@ -155,7 +164,8 @@ export class Groups {
   }
 
   messageStores(): MessageStore[] {
-    return [...this.#machines.messageStores.values()].flat();
+    // `flat` is many times slower, and a busy node calls this 40 times per second.
+    return ([] as MessageStore[]).concat(...this.#machines.messageStores.values());
   }
 
   /** Returns the message stores of a shard; empty for the coordination group. */
@@ -239,12 +249,17 @@ export class Groups {
 
   /** Applies committed entries. Returns true if more are left. */
   apply(): boolean {
-    const deadline = this.#host.now() + APPLY_BUDGET_MS;
+    const now = this.#host.now();
+    const deadline = now + APPLY_BUDGET_MS;
     // A replay takes seconds, so serve short backlogs first, and the coordination group, on which all shards depend.
     const urgent: HostedReplica[] = [];
     const backlogged: HostedReplica[] = [];
     for (const hosted of this.#busyReplicas) {
       const { replica } = hosted;
+      if (replica !== this.coordination && replica.tryPostponeApply(now)) {
+        this.#logCache.update(replica.raft);
+        continue;
+      }
       const isUrgent = replica === this.coordination || replica.raft.commit - replica.applied <= SHORT_BACKLOG_ENTRIES;
       // A steady flow of slow entries is a short backlog that never ends, so it must take turns with the long ones.
       (isUrgent && !hosted.hasOverrun ? urgent : backlogged).push(hosted);
@@ -264,6 +279,7 @@ export class Groups {
       if (hasApplied ? hasBacklog || hosted.hasOverrun : hasBacklog && wasSuspended) advanced.push(hosted);
       hasMore ||= hasBacklog;
       this.#hasProgress ||= hasApplied;
+      if (hasApplied) this.changeCount++;
       if (wasSuspended && !replica.suspended) this.onStateReplaced();
       this.#logCache.update(replica.raft);
     }
@@ -280,14 +296,20 @@ export class Groups {
       for (const hosted of this.#hostedReplicas)
         if (this.#areAllGroupsDue || now >= hosted.dueAt) this.#busyReplicas.add(hosted);
     this.#areAllGroupsDue = false;
+    this.#roundEndsAt = this.#round.poll(now);
+    if (this.#roundEndsAt === 0 && this.#waitingForRound.size > 0) {
+      for (const hosted of this.#waitingForRound) this.#busyReplicas.add(hosted);
+      this.#waitingForRound.clear();
+    }
     for (const { replica } of this.#busyReplicas) {
       this.#leaderTasks.run(replica, now);
       replica.reads.expire(now);
-      replica.flush(now);
+      if (replica === this.coordination) replica.flush(now);
+      else if (replica.flush(now, this.#roundEndsAt > 0)) this.#round.onProposed(replica.raft, now);
     }
     this.multiRaft.sendDeferredEntriesIfDue(now);
     const { nextRound } = this.multiRaft;
-    this.multiRaft.sendHeartbeatsIfDue(now, this.busyGroups());
+    this.multiRaft.sendHeartbeatsIfDue(now, this.#busyGroups());
     this.#hasSentHeartbeats = this.multiRaft.nextRound !== nextRound;
   }
 
@@ -300,12 +322,14 @@ export class Groups {
     for (const { replica } of this.#busyReplicas) {
       const { raft } = replica;
       const output = raft.takeOutbox();
+      if (!hasOutput(output)) continue;
       for (const message of output.messages) messages.push(message);
       for (const to of output.snapshotTargets) snapshots.push({ group: raft.id, to });
       if (output.isRepairComplete) repaired.push(raft.id);
       for (const batch of output.batchesToLoad) this.#loadEntryBatch(replica, batch);
       if (output.readResults.length > 0) replica.reads.onReadIndexResults(output.readResults);
       if (!output.hasStateChanged) continue;
+      this.changeCount++;
       replica.onRaftStateChange();
       replica.counts.elections.observe(raft);
       changes.push(this.#recordRoleChange(raft, output.stepDownReason));
@@ -317,10 +341,18 @@ export class Groups {
   }
 
   get isBusy(): boolean {
-    return this.#busyReplicas.size > 0;
+    return this.#busyReplicas.size + this.#waitingForDisk.size > 0;
   }
 
-  busyGroups(): RaftGroup[] {
+  /** Returns the groups that may need a disk write, which the caller must begin. A group can occur twice. */
+  readonly takeGroupsToWrite = (): RaftGroup[] => {
+    if (this.#waitingForDisk.size === 0) return this.#busyGroups();
+    const groups = [...this.#waitingForDisk, ...this.#busyGroups()];
+    this.#waitingForDisk.clear();
+    return groups;
+  };
+
+  #busyGroups(): RaftGroup[] {
     const groups: RaftGroup[] = [];
     for (const { replica } of this.#busyReplicas) groups.push(replica.raft);
     return groups;
@@ -333,6 +365,8 @@ export class Groups {
       const { replica } = hosted;
       hosted.dueAt = Math.min(replica.deadline(now), this.#leaderTasks.deadline(replica));
       this.#earliestDueAt = Math.min(this.#earliestDueAt, hosted.dueAt, replica.raft.deadline());
+      if (replica.isWaitingForRound) this.#waitingForRound.add(hosted);
+      if (replica.raft.needsWrite) this.#waitingForDisk.add(replica.raft);
       if (!replica.hasWork) this.#busyReplicas.delete(hosted);
     }
     // A heartbeat round moves the deadlines of all groups led here. Recompute, or an idle node would wake early.
@@ -344,9 +378,15 @@ export class Groups {
         (earliest, { dueAt }) => Math.min(earliest, dueAt),
         this.multiRaft.nextTickAt,
       );
+    const roundEndsAt = this.#waitingForRound.size > 0 ? this.#roundEndsAt : Number.POSITIVE_INFINITY;
     return this.#areAllGroupsDue
       ? now
-      : Math.min(this.#earliestDueAt, this.multiRaft.nextHeartbeatAt, now + this.sessionExpirer.timeUntilCheck());
+      : Math.min(
+          this.#earliestDueAt,
+          roundEndsAt,
+          this.multiRaft.nextHeartbeatAt,
+          now + this.sessionExpirer.timeUntilCheck(),
+        );
   }
 
   #addReplica(id: GroupId, machine: GroupMachine, options: GroupsOptions): Replica {
@@ -398,6 +438,7 @@ export class Groups {
   /** Called after a group's state was replaced, so that everything derived from that state is refreshed. */
   onStateReplaced(): void {
     this.#hasProgress = true;
+    this.changeCount++;
     this.#leaderTasks.onStateReplaced();
   }
 

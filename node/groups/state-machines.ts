@@ -31,18 +31,24 @@ export class StateMachines {
   /** For each shard, the stores of its queue messages and of its key values. */
   readonly messageStores = new Map<GroupId, readonly MessageStore[]>();
   readonly #limits: MachineLimits;
+  readonly #shardCount: number;
   readonly #counts: ServiceCounts;
   readonly #host: StateMachinesHost;
   readonly #readBudget: ReadBudget;
   readonly #createServices: () => CoordinationMachine;
 
   constructor(
-    { limits = {}, memory_budget }: { readonly limits?: MachineLimits; readonly memory_budget: number },
+    {
+      limits = {},
+      memory_budget,
+      shards,
+    }: { readonly limits?: MachineLimits; readonly memory_budget: number; readonly shards: number },
     counts: ServiceCounts,
     host: StateMachinesHost,
     onUserChanged: (change: UserChange) => void,
   ) {
     this.#limits = limits;
+    this.#shardCount = shards;
     this.#counts = counts;
     this.#host = host;
     this.#readBudget = new ReadBudget(memory_budget * READ_CACHE_FRACTION);
@@ -64,6 +70,14 @@ export class StateMachines {
     const messages = new MessageStore(readerOf(rowsOf(MESSAGES_TABLE)));
     const values = new ValueStore(readerOf(rowsOf(VALUES_TABLE)));
     this.messageStores.set(id, [messages, values]);
-    return createShardMachine(id, new Tables(undefined, rowsOf), this.#limits, messages, values, this.#counts);
+    return createShardMachine(
+      id,
+      new Tables(undefined, rowsOf),
+      this.#limits,
+      messages,
+      values,
+      this.#counts,
+      this.#shardCount,
+    );
   }
 }

@@ -8,7 +8,7 @@ import type { PlannedCron } from '../services/queues/schedules/schedules.js';
 const SMALL_CLOCK_SET_BACK_MS = 60_000;
 /** If the wall clock is further behind the last run than this, that run had a wrong timestamp and is ignored. */
 const LARGE_CLOCK_SET_BACK_MS = 3 * 3_600_000;
-/** Slightly more than the maximum number of schedules in a shard. Each cached search takes about 200 bytes. */
+/** Schedules with the same cron expression and time zone share a search. Each cached search takes about 200 bytes. */
 const SEARCH_CACHE_SIZE_MAX = 16_384;
 
 export interface NextRun extends Pick<PlannedCron, 'next' | 'problem'> {

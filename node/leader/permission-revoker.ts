@@ -31,6 +31,7 @@ export class PermissionRevoker {
   readonly #host: RevokerHost;
   /** The Raft term in which this leader checked all waits and holds against the current permissions, or 0. */
   #claimsVerifiedInTerm = 0;
+  #claimsVerifiedAtIndex = 0;
   #retryAt = Number.POSITIVE_INFINITY;
 
   constructor(replica: Replica, host: RevokerHost) {
@@ -58,6 +59,7 @@ export class PermissionRevoker {
     const { raft } = replica;
     replica.holdsProposals = false;
     this.#retryAt = Number.POSITIVE_INFINITY;
+    if (this.#hasIncompleteRevocation()) this.reset();
     if (!raft.isLeader || raft.term === this.#claimsVerifiedInTerm) return;
     const { coordination, requiresLogin, users } = this.#host;
     if (!requiresLogin && users.size === 0) return;
@@ -74,11 +76,16 @@ export class PermissionRevoker {
     } else {
       this.#verifyClaims();
       this.#claimsVerifiedInTerm = raft.term;
+      this.#claimsVerifiedAtIndex = replica.applied;
     }
   }
 
   deadline(): number {
-    return this.#retryAt;
+    return this.#claimsVerifiedInTerm > 0 && this.#hasIncompleteRevocation() ? 0 : this.#retryAt;
+  }
+
+  #hasIncompleteRevocation(): boolean {
+    return this.#replica.machine.incompleteRevocationIndex > this.#claimsVerifiedAtIndex;
   }
 
   #verifyClaims(): void {

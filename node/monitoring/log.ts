@@ -37,6 +37,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'refusing new data',
   'removed',
   'schedule problem',
+  'shards setting ignored',
   'snapshot unreadable',
   'state not copied',
 ]);

@@ -76,13 +76,14 @@ export class MetricsRegistry {
   addWithLimit<N extends MetricNameOfKind<'limited'>>(
     name: N,
     labels: MetricLabels<N>,
-    limit: number,
+    limit: number | (() => number),
     read: () => number,
   ): void {
+    const readLimit = typeof limit === 'number' ? () => limit : limit;
     this.#register({
       name,
       labels,
-      rows: () => [metricRow(name, '', labels, read()), metricRow(name, '_limit', labels, limit)],
+      rows: () => [metricRow(name, '', labels, read()), metricRow(name, '_limit', labels, readLimit())],
     });
   }
 

@@ -199,9 +199,15 @@ function uncommittedBytes({ raft }: Replica): number {
 
 function addResourceUsageMetrics(metrics: MetricsRegistry, replica: Replica): void {
   const labels = { group: replica.raft.id };
-  for (const [key, { limit }] of Object.entries(replica.machine.resourceUsage())) {
+  for (const key of Object.keys(replica.machine.resourceUsage())) {
     const name = key as ResourceName;
-    metrics.addWithLimit(name, labels, limit, () => replica.machine.resourceUsage()[name]?.held ?? 0);
+    const usage = () => replica.machine.resourceUsage()[name];
+    metrics.addWithLimit(
+      name,
+      labels,
+      () => usage()?.limit ?? 0,
+      () => usage()?.held ?? 0,
+    );
   }
 }
 

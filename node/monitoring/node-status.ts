@@ -1,5 +1,7 @@
 /** Builds the node state that the TUI and `status` display, and the rows of the `sessions` command. */
 
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import { diagnose } from '../../protocol/schema/diagnosis.js';
 import type {
   GroupState,
   LockState,
@@ -8,6 +10,8 @@ import type {
   QueueState,
   SlowState,
 } from '../../protocol/schema/node-state.js';
+import { OPERATIONS, type ResultOf } from '../../protocol/schema/operations.js';
+import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
 import { lockModeName } from '../../protocol/schema/services/locks.js';
 import { SESSION_SERVICE } from '../../protocol/schema/services/sessions.js';
 import type { NodeCache } from '../cache/node-cache.js';
@@ -22,9 +26,9 @@ import type { NodeNetwork } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
 import type { Redirects } from '../requests/redirects.js';
 import type { SessionAddresses } from '../requests/session-addresses.js';
+import type { QueueView } from '../services/queues/core/queries.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import type { SessionService } from '../services/sessions/sessions.js';
-import type { GroupMachine } from '../state-machine/group-machine.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
 import type { DiskWatchdog } from './disk-watchdog.js';
 
@@ -77,14 +81,14 @@ export function buildNodeState(sources: StatusSources): NodeState {
   const now = sources.now();
   const expiresAt = env.certificate?.expires_at ?? Number.POSITIVE_INFINITY;
   const states: Record<string, GroupState> = {};
-  const ledMachines: GroupMachine[] = [];
+  const ledReplicas: Replica[] = [];
   let leads = 0;
   for (const replica of groups.replicas()) {
     if (!groups.isMemberOf(replica)) continue;
     const { group, role, term, leader, commit, first, last, configuration, targetMembers, repairing } =
       replica.raft.view();
     if (role === 'leader') leads++;
-    if (role === 'leader' && !replica.suspended) ledMachines.push(replica.machine);
+    if (role === 'leader' && !replica.suspended) ledReplicas.push(replica);
     states[group] = {
       role,
       term,
@@ -106,6 +110,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
       ...sources.integrity.statusOf(replica),
     };
   }
+  const queues = busiestQueues(ledReplicas, groups.sessions);
   const leadsCoordination = groups.coordination.raft.isLeader;
   const isResponsive = (id: string) =>
     (groups.coordination.raft.lastContactAt(id) ?? Number.NEGATIVE_INFINITY) > now - options.raft.election_ms;
@@ -136,7 +141,8 @@ export function buildNodeState(sources: StatusSources): NodeState {
     bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },
     repair: stateStorage.repair,
     cache: cache.state,
-    queues: busiestQueues(ledMachines, groups.sessions),
+    queues,
+    unlisted_queues: Math.max(0, countQueues(ledReplicas) - queues.length),
     locks: leadsCoordination ? recentLocks(groups) : [],
     files: leadsCoordination ? groups.files.recentFiles() : [],
     served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
@@ -167,18 +173,39 @@ function roundToTenth(ms: number): number {
 }
 
 /** Returns the most recently active queues of the shards that this node leads, largest first. */
-function busiestQueues(ledMachines: readonly GroupMachine[], allSessions: SessionService): QueueState[] {
-  const views = ledMachines.flatMap((machine) => machine.service(ShardQueueService)?.recentQueues() ?? []);
-  const messageCount = ({ ready, delayed, taken, dead }: (typeof views)[number]) => ready + delayed + taken + dead;
+function busiestQueues(ledReplicas: readonly Replica[], allSessions: SessionService): QueueState[] {
+  const views = ledReplicas.flatMap((replica) =>
+    (replica.machine.service(ShardQueueService)?.recentQueues() ?? []).map((view) => ({ ...view, replica })),
+  );
+  const messageCount = ({ ready, delayed, taken, dead }: QueueView) => ready + delayed + taken + dead;
   return views
     .sort((a, b) => messageCount(b) - messageCount(a) || (a.name < b.name ? -1 : 1))
     .slice(0, LISTED_QUEUES_MAX)
-    .map(({ sessions, ...view }) => ({
+    .map(({ sessions, replica, ...view }) => ({
       ...view,
+      ...causeField(replica, view.name),
       left: view.came - messageCount({ ...view, sessions }),
       workers: sessions.length,
       clients: sessions.slice(0, LISTED_WORKERS_MAX).map((id) => allSessions.find(id)?.client ?? ''),
     }));
+}
+
+function causeField(replica: Replica, name: string): Pick<QueueState, 'cause'> {
+  const outcome = replica.readState({
+    operation: OPERATIONS['queue.why'].number,
+    body: encode([['brief', true]]),
+    name,
+  });
+  if (outcome.form !== 'result') return {};
+  const [{ cause }] = diagnose(fromPairs(decode(outcome.bytes) as ResultOf<'queue.why'>), 'queue');
+  return { cause };
+}
+
+function countQueues(replicas: readonly Replica[]): number {
+  return replicas.reduce(
+    (sum, { machine }) => sum + (machine.service(ShardQueueService)?.lifecycle.capacity.queueCount ?? 0),
+    0,
+  );
 }
 
 function recentLocks(groups: Groups): LockState[] {
@@ -255,12 +282,14 @@ export function activeReplicas({ options, groups }: Pick<StatusSources, 'options
 
 export function catchUpStatus(sources: StatusSources): string | null {
   const { stateStorage } = sources;
-  const progress = activeReplicas(sources).map(({ raft: { id, knownCommit }, applied, suspended }) => ({
-    group: id,
-    applied,
-    leaderCommit: knownCommit,
-    isInstalling: stateStorage.isInstalling(id) || suspended,
-  }));
+  const progress = activeReplicas(sources).map(
+    ({ raft: { id, commit, knownCommit }, applied, suspended, isApplyPostponed }) => ({
+      group: id,
+      applied: isApplyPostponed ? commit : applied,
+      leaderCommit: knownCommit,
+      isInstalling: stateStorage.isInstalling(id) || suspended,
+    }),
+  );
   return describeLag(stateStorage.repair !== null, progress);
 }
 

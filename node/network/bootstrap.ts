@@ -18,6 +18,7 @@
  */
 
 import { ConcordError } from '../../protocol/errors.js';
+import { LIMITS } from '../../protocol/limits.js';
 import { ownValue } from '../../protocol/util/records.js';
 import type { Identity, SkippedEntry } from '../storage/identity.js';
 
@@ -43,8 +44,21 @@ export type AdmissionResult =
   | { readonly action: 'remember' }
   /** The peer is not the member that it claims to be. */
   | { readonly action: 'refuse'; readonly error: ConcordError }
-  /** This node is not the member that it claims to be, and must stop. */
+  /** This node is not the member that it claims to be, or has the wrong number of shards, and must stop. */
   | { readonly action: 'stop'; readonly error: ConcordError };
+
+/** A peer has already persisted another number of shards. This node has not, so it can boot again with `shards`. */
+export class ShardCountConflict extends ConcordError {
+  readonly shards: number;
+
+  constructor(peer: string, shards: number, ownShards: number) {
+    super(
+      'BAD_CONFIG',
+      `${peer} began to bootstrap the cluster with ${shards} shards, not ${ownShards}: set \`shards\` to ${shards}`,
+    );
+    this.shards = shards;
+  }
+}
 
 const ACCEPTED: AdmissionResult = { action: 'welcome' };
 
@@ -145,7 +159,10 @@ export class Bootstrap {
     if (hasMembersDigest(own) && known !== peer.incarnation)
       return rejectPeer('UNKNOWN_MEMBER', lostDataMessage(peer.id, known, peer.incarnation));
     if (!hasMembersDigest(peer)) return this.#advancePhase(withPeer(own, peer));
-    if (hasMembersDigest(own) && own.cluster !== peer.cluster) return rejectWrongCluster(own, peer);
+    if (hasMembersDigest(own) && own.cluster !== peer.cluster) {
+      const shards = this.#findShardCount(own, peer.cluster);
+      return shards === undefined ? rejectWrongCluster(own, peer) : rejectShardCount(own, peer, shards);
+    }
     if (peer.recorded === '')
       return rejectPeer('UNKNOWN_MEMBER', `${peer.id} belongs to a cluster that does not include ${own.node}`);
     if (peer.recorded !== own.incarnation)
@@ -162,8 +179,17 @@ export class Bootstrap {
 
   #advancePhase(next: Identity): AdmissionResult {
     let identity = next;
-    if (!hasMembersDigest(identity) && this.#expectedPeers.every((id) => ownValue(identity.members, id) !== undefined))
+    if (
+      !hasMembersDigest(identity) &&
+      this.#expectedPeers.every((id) => ownValue(identity.members, id) !== undefined)
+    ) {
+      for (const [peer, { cluster }] of this.#peerStatus) {
+        const shards = this.#findShardCount(identity, cluster) ?? this.#shards;
+        if (shards !== this.#shards)
+          return { action: 'stop', error: new ShardCountConflict(peer, shards, this.#shards) };
+      }
       identity = this.#completeIdentity(identity);
+    }
     if (hasMembersDigest(identity) && !identity.bootstrapped && this.#allPeersAgree(identity.cluster))
       identity = { ...identity, bootstrapped: true };
     if (identity === this.#identity) return ACCEPTED;
@@ -174,7 +200,7 @@ export class Bootstrap {
 
   #completeIdentity(identity: Identity): Identity {
     const members = Object.fromEntries(this.#expectedPeers.map((id) => [id, ownValue(identity.members, id) ?? '']));
-    const cluster = `${identity.cluster}#${this.#computeDigest(identity)}`;
+    const cluster = `${identity.cluster}#${this.#computeDigest(identity, this.#shards)}`;
     return { ...identity, cluster, firstMembers: this.#initialMembers, shards: this.#shards, members };
   }
 
@@ -187,11 +213,18 @@ export class Bootstrap {
     );
   }
 
+  // No message has a peer's shard count, but its digest reveals it. Undefined if the digest is of other members.
+  #findShardCount(own: Identity, peerCluster: string): number | undefined {
+    for (let shards = 1; shards <= LIMITS.shards_max; shards++)
+      if (peerCluster.endsWith(`#${this.#computeDigest(own, shards)}`)) return shards;
+    return undefined;
+  }
+
   // FNV-1a of all incarnations in node ID order and of the shard count. Every member computes the same value.
-  #computeDigest({ node, incarnation, members }: Identity): string {
+  #computeDigest({ node, incarnation, members }: Identity, shards: number): string {
     const parts = this.#initialMembers.map((id) => `${id}=${id === node ? incarnation : ownValue(members, id)};`);
     let hash = 0x811c9dc5;
-    for (const char of [...parts, this.#shards].join('')) hash = Math.imul(hash ^ char.charCodeAt(0), 0x01000193);
+    for (const char of [...parts, shards].join('')) hash = Math.imul(hash ^ char.charCodeAt(0), 0x01000193);
     return (hash >>> 0).toString(16).padStart(8, '0');
   }
 }
@@ -220,6 +253,13 @@ function rejectWrongCluster(own: Identity, peer: PeerIntroduction): AdmissionRes
   return rejectPeer(
     'WRONG_CLUSTER',
     `this node belongs to cluster ${own.cluster}, but the connecting node belongs to ${peer.cluster}`,
+  );
+}
+
+function rejectShardCount(own: Identity, peer: PeerIntroduction, peerShards: number): AdmissionResult {
+  return rejectPeer(
+    'WRONG_CLUSTER',
+    `cannot bootstrap the cluster: the number of shards is ${own.shards} on ${own.node}, but ${peerShards} on ${peer.id} (releases up to 0.3.0 default to 32). The cluster has no data yet: stop all nodes, empty their data directories, and start them with the same \`shards\` setting`,
   );
 }
 

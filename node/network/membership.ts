@@ -11,7 +11,13 @@ import type { Environment } from '../environment/environment.js';
 import { isOlderCopy } from '../storage/boot-ids.js';
 import { OlderCopyError } from '../storage/errors.js';
 import type { Identity, SkippedEntry } from '../storage/identity.js';
-import { Bootstrap, hasMembersDigest, type MemberInfo, type PeerIntroduction } from './bootstrap.js';
+import {
+  Bootstrap,
+  hasMembersDigest,
+  type MemberInfo,
+  type PeerIntroduction,
+  ShardCountConflict,
+} from './bootstrap.js';
 import { featureValue, MemberFeatures } from './features.js';
 import { ELECTION_MS_MIN, Gossip } from './gossip.js';
 import type { LinkFailureHandlers } from './link-failures.js';
@@ -316,6 +322,8 @@ export class Membership {
         return new ConcordError(admission.error.code, admission.error.message, { details });
       case 'stop':
         this.#handlers.stop(admission.error);
+        if (admission.error instanceof ShardCountConflict)
+          return new ConcordError('STOPPING', `${this.#options.id} was started with another number of shards`);
         return new ConcordError('STOPPING', `${this.#options.id} has lost its data and is stopping`);
     }
   }

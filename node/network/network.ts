@@ -2,7 +2,7 @@
 
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { Listener, Socket, SocketHandlers } from '../../protocol/platform/env.js';
+import type { Listener, Socket, SocketHandlers, Timer } from '../../protocol/platform/env.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { findClaim } from '../../protocol/wire/client-claims.js';
@@ -32,6 +32,12 @@ const FEATURE_PONGS = 'receipts:1';
 const FEATURE_SUBSCRIPTIONS = 'subscriptions:1';
 /** The lowest connection limit, however few file descriptors there are: enough for all members and some clients. */
 const CONNECTIONS_MIN = LIMITS.members_max + 16;
+/**
+ * How long a node with an empty data directory withholds its default number of shards, while it contacts its peers.
+ * Their cluster can have another number, and clients route by the first that they receive. The wait is limited, because
+ * a client cannot connect without a number, even to diagnose a bootstrap.
+ */
+const SHARD_COUNT_WAIT_MS = 2000;
 
 /** Derives the limits on established connections and on pending handshakes from the file descriptor limit. */
 export function connectionLimits(
@@ -51,6 +57,8 @@ export interface NetworkOptions extends MembershipOptions {
   readonly advertise?: string;
   /** Maximum number of connections, if there are enough file descriptors. Default: `connections_max`. */
   readonly connections?: number;
+  /** If true, `shards` gives way to the number with which a peer has begun to bootstrap the cluster. */
+  readonly isShardCountDefault?: boolean;
 }
 
 export interface NetworkHandlers extends MembershipHandlers {
@@ -58,6 +66,7 @@ export interface NetworkHandlers extends MembershipHandlers {
     logFailedLogin(address: string, secret: Buffer, error: ConcordError): void;
   };
   onClientConnected(client: ClientConnection): void;
+  onShardCountKnown?(): void;
   onClientClosed(client: ClientConnection): void;
   onClientMessage(client: ClientConnection, message: WireMessage): void;
   /** Authenticates a secret, synchronously if it is known locally. Fails if no user has it or the lookup fails. */
@@ -81,6 +90,7 @@ export class NodeNetwork {
   failedLogins = 0;
   rejectedConnections = 0;
   #isClosing = false;
+  #shardCountTimer: Timer | null = null;
 
   constructor(env: Environment, options: NetworkOptions, handlers: NetworkHandlers) {
     this.#env = env;
@@ -95,9 +105,9 @@ export class NodeNetwork {
     this.proxy = new ClientProxy(env, (member) => this.members.partitionError(member) !== null);
   }
 
-  /** The number of shards that the cluster has, or will have once it is bootstrapped. */
+  /** The number of shards that the cluster has, or will have once it is bootstrapped. 0 while it is unknown. */
   get shards(): number {
-    return this.#options.shards;
+    return this.#shardCountTimer === null ? this.#options.shards : this.members.identity.shards;
   }
 
   /** The configured connection limit. The file descriptor limit can make the effective limit lower. */
@@ -130,6 +140,11 @@ export class NodeNetwork {
 
   /** Starts listening, then connects to the other members. */
   open(done: (error: Error | null, listener: Listener | null) => void): void {
+    if (this.#options.isShardCountDefault && this.members.identity.shards === 0)
+      this.#shardCountTimer = this.#env.scheduler.after(SHARD_COUNT_WAIT_MS, () => {
+        this.#shardCountTimer = null;
+        this.#handlers.onShardCountKnown?.();
+      });
     this.#env.network.listen(
       this.#options.listen,
       (socket) => this.#accept(socket),
@@ -145,6 +160,7 @@ export class NodeNetwork {
   /** Closes the listener and all connections, after sending their queued messages. */
   close(done: () => void): void {
     this.#isClosing = true;
+    this.#shardCountTimer?.cancel();
     this.#idleTimeout.stop();
     this.peers.stop();
     for (const client of this.clients.all()) client.connection.end();

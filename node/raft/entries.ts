@@ -3,7 +3,7 @@ import { readConfiguration } from './configuration.js';
 import { type EntryBatch, lastIndexOf } from './entry-batch.js';
 import { FollowerProgress } from './progress.js';
 import { activeConfiguration, adoptLeaderTime, onConfigurationChanged, otherMembers, type RaftState } from './state.js';
-import { invariant } from './types.js';
+import { InvariantError, invariant } from './types.js';
 
 export function appendBatch(s: RaftState, batch: EntryBatch): void {
   s.log.append(batch);
@@ -32,7 +32,7 @@ export function truncateLog(s: RaftState, index: number): void {
 
 export function advanceCommit(s: RaftState, index: number): void {
   if (index <= s.commit) return;
-  invariant(index <= s.log.last, `cannot commit entry ${index}: the log ends at entry ${s.log.last}`);
+  if (index > s.log.last) throw new InvariantError(`cannot commit entry ${index}: the log ends at entry ${s.log.last}`);
   if (s.role === 'leader') {
     releaseCommittedBytes(s, index);
     s.commitTimes.record(index, s.now);

@@ -67,7 +67,7 @@ export function encodeEntryBatch(
   const bytes = allocateBatch(group, size);
   bytes[0] = BATCH_FORMAT;
   bytes[1] = group.length;
-  bytes.write(group, 2, 'latin1');
+  for (let i = 0; i < group.length; i++) bytes[2 + i] = group.charCodeAt(i);
   bytes.writeUIntBE(term, fieldsAt + TERM_OFFSET, 6);
   bytes.writeUIntBE(first, fieldsAt + FIRST_INDEX_OFFSET, 6);
   bytes.writeUIntBE(time, fieldsAt + TIME_OFFSET, 6);
@@ -77,7 +77,8 @@ export function encodeEntryBatch(
   for (const entry of entries) offset = bytes.writeUInt32BE(1 + entry.payload.length, offset);
   for (const entry of entries) {
     bytes[offset++] = entry.kind;
-    offset += entry.payload.copy(bytes, offset);
+    bytes.set(entry.payload, offset);
+    offset += entry.payload.length;
   }
   return { group, term, first, count, time, size, bytes, location: null };
 }
@@ -90,7 +91,9 @@ export function decodeEntryBatch(bytes: Buffer): EntryBatch {
   const fieldsAt = fixedFieldsOffset(bytes);
   let offset = fieldsAt + LENGTHS_OFFSET;
   if (bytes.length < offset) throw new EntryBatchError('the entry batch is shorter than its header');
-  const group = bytes.toString('latin1', 2, fieldsAt);
+  // For a name of two or three bytes, a loop is faster than a native call.
+  let group = '';
+  for (let i = 2; i < fieldsAt; i++) group += String.fromCharCode(bytes[i] as number);
   const term = bytes.readUIntBE(fieldsAt + TERM_OFFSET, 6);
   const first = bytes.readUIntBE(fieldsAt + FIRST_INDEX_OFFSET, 6);
   const time = bytes.readUIntBE(fieldsAt + TIME_OFFSET, 6);
@@ -112,13 +115,16 @@ export function decodeEntryBatch(bytes: Buffer): EntryBatch {
   return { group, term, first, count, time, size: bytes.length, bytes, location: null };
 }
 
-/** Copies an entry batch into long-lived slab memory, unless it already has its own allocation. */
-export function retainBatch(batch: EntryBatch): EntryBatch {
-  const { bytes } = batch;
+/**
+ * Copies an entry batch into long-lived slab memory, unless it already has its own allocation. `group` lets all batches
+ * of a log share one string.
+ */
+export function retainBatch(batch: EntryBatch, group = batch.group): EntryBatch {
+  const { term, first, count, time, size, bytes, location } = batch;
   if (bytes === null || hasOwnAllocation(bytes)) return batch;
-  const copy = allocateBatch(batch.group, bytes.length);
-  bytes.copy(copy);
-  return { ...batch, bytes: copy };
+  const copy = allocateBatch(group, bytes.length);
+  copy.set(bytes);
+  return { group, term, first, count, time, size, bytes: copy, location };
 }
 
 /** Visits the entries `from` to `to`, each as a view of its kind byte and payload, with the batch's version. */

@@ -12,11 +12,12 @@ import {
 } from './entry-batch.js';
 import { checkRepairComplete, requestRepairTarget } from './repair.js';
 import { becomeFollower, type RaftState, resetElectionTimer, send } from './state.js';
-import { type AppendReply, type AppendRequest, invariant, type NodeId } from './types.js';
+import { type AppendReply, type AppendRequest, InvariantError, invariant, type NodeId } from './types.js';
 
 export function onLeaderContact(s: RaftState, from: NodeId, term: number): void {
   const knownLeader = term === s.term ? s.leader : '';
-  invariant(knownLeader === '' || knownLeader === from, `two leaders in term ${term}: ${knownLeader} and ${from}`);
+  if (knownLeader !== '' && knownLeader !== from)
+    throw new InvariantError(`two leaders in term ${term}: ${knownLeader} and ${from}`);
   if (term > s.term || s.leader !== from) becomeFollower(s, term, from, `${from} leads term ${term}`);
   else {
     s.leaderContactAt = s.now;
@@ -102,5 +103,5 @@ function mergeBatch(s: RaftState, batch: EntryBatch): void {
   if (index > last) return;
   if (index <= s.log.last) truncateLog(s, index);
   const suffix = sliceBatch(batch, index, last);
-  appendBatch(s, suffix === batch ? retainBatch(batch) : suffix);
+  appendBatch(s, suffix === batch ? retainBatch(batch, s.group) : suffix);
 }

@@ -20,7 +20,7 @@ import {
 } from './leadership.js';
 import { onLinkDown, onLinkUp } from './links.js';
 import { advanceMembership, informRemovedNode, setTargetMembers } from './membership.js';
-import { allMembers, isQuorum, isVoter } from './quorum.js';
+import { isQuorum, isVoter } from './quorum.js';
 import type { RaftLogView } from './raft-log.js';
 import { confirmReads, onReadIndex, onReadIndexReply, requestReadIndex } from './reads.js';
 import { checkRepairComplete, endRepair, enterRepairTerm } from './repair.js';
@@ -39,6 +39,7 @@ import {
   clusterTime,
   configurationOf,
   createOutbox,
+  hasOutput,
   type LogWrite,
   type RaftOutbox,
   type RaftState,
@@ -62,6 +63,8 @@ export type ProposalRejection = 'not leader' | 'handing over' | 'too much uncomm
  * replica sends one at least every two timeouts, and one request may be lost.
  */
 const CUT_OFF_ELECTION_TIMEOUTS = 4;
+
+const EMPTY_OUTBOX = createOutbox();
 
 export class RaftGroup {
   readonly #state: RaftState;
@@ -305,13 +308,18 @@ export class RaftGroup {
   takeOutbox(): RaftOutbox {
     const outbox = this.#state.out;
     this.#isDirty = false;
+    if (!hasOutput(outbox)) return EMPTY_OUTBOX;
     this.#state.out = createOutbox();
     return outbox;
   }
 
-  /** True if there may be output: an event has arrived since the last `takeOutbox`, or a disk write is needed. */
+  /** True if there may be output: an event has arrived since the last `takeOutbox`. */
   get isDirty(): boolean {
-    return this.#isDirty || hasUnsavedChanges(this.#state);
+    return this.#isDirty;
+  }
+
+  get needsWrite(): boolean {
+    return hasUnsavedChanges(this.#state);
   }
 
   /** Monotonic time at which `tick` is due. */
@@ -386,7 +394,7 @@ export class RaftGroup {
   }
 
   includes(id: NodeId): boolean {
-    return allMembers(configurationOf(this.#state)).includes(id);
+    return this.hasVoter(id) || configurationOf(this.#state).learners.includes(id);
   }
 
   isQuorum(has: (id: NodeId) => boolean): boolean {
@@ -465,12 +473,7 @@ export class RaftGroup {
   // Most idle heartbeats and disk writes produce no output, and the loop iteration can then skip this Raft group.
   #markDirtyIfChanged(): void {
     const { applied, commit, out } = this.#state;
-    const { messages, readResults, batchesToLoad, snapshotTargets, isRepairComplete, hasStateChanged } = out;
-    const hasOutput =
-      isRepairComplete ||
-      hasStateChanged ||
-      messages.length + readResults.length + batchesToLoad.length + snapshotTargets.length > 0;
-    if (hasOutput || applied < commit || hasUnsavedChanges(this.#state)) this.#markDirty();
+    if (hasOutput(out) || applied < commit || hasUnsavedChanges(this.#state)) this.#markDirty();
   }
 
   #stateAt(now: number): RaftState {

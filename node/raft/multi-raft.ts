@@ -108,7 +108,8 @@ export class MultiRaft {
 
   /** Sends the deferred entries of all groups together, if they are due. Called after an iteration's proposals. */
   sendDeferredEntriesIfDue(now: number): void {
-    if (this.thrift.releaseIfDue(now)) for (const group of this.#groups.values()) group.sendDeferredEntries(now);
+    if (this.thrift.releaseIfDue(now))
+      for (const group of this.#commitByLedGroup.keys()) group.sendDeferredEntries(now);
   }
 
   /** Sends heartbeats if due or if reads need them. Called once per loop iteration with the groups that had events. */
@@ -138,7 +139,7 @@ export class MultiRaft {
     this.#sampleRound(now);
     for (const peer of this.#electionTimeoutByPeer.keys()) {
       const groups: Heartbeat['groups'] = [];
-      for (const group of this.#groups.values()) {
+      for (const group of this.#commitByLedGroup.keys()) {
         const row = group.heartbeatFor(peer, this.#round, now);
         if (row !== null) groups.push(row);
       }
@@ -187,7 +188,7 @@ export class MultiRaft {
     const departedAt = round === this.#round ? this.#lastHeartbeatAt : sentAt;
     if (departedAt > Number.NEGATIVE_INFINITY) this.#roundTrips_ms.set(from, now - departedAt);
     const peerTerms = new Map(strays);
-    for (const group of this.#groups.values())
+    for (const group of this.#commitByLedGroup.keys())
       if (group.isLeader) group.onHeartbeatReply(from, round, sentAt, peerTerms.get(group.id) ?? null, now);
   }
 

@@ -7,7 +7,7 @@ import {
   retainBatch,
   sliceBatch,
 } from './entry-batch.js';
-import { invariant } from './types.js';
+import { InvariantError, invariant } from './types.js';
 
 const READ_AHEAD_BATCHES_MAX = 64;
 
@@ -155,14 +155,12 @@ export class RaftLog {
   }
 
   append(batch: EntryBatch): void {
-    invariant(
-      batch.first === this.last + 1,
-      `cannot append an entry batch that starts at index ${batch.first}: the log ends at index ${this.last}`,
-    );
-    invariant(
-      batch.term >= this.lastTerm,
-      `cannot append entries of term ${batch.term} after an entry of term ${this.lastTerm}`,
-    );
+    if (batch.first !== this.last + 1)
+      throw new InvariantError(
+        `cannot append an entry batch that starts at index ${batch.first}: the log ends at index ${this.last}`,
+      );
+    if (batch.term < this.lastTerm)
+      throw new InvariantError(`cannot append entries of term ${batch.term} after an entry of term ${this.lastTerm}`);
     this.#batches.push(batch);
     if (batch.bytes !== null) this.#appendedBytes += batch.size;
   }

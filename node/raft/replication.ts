@@ -4,7 +4,7 @@ import { type EntryBatch, encodeEntryBatch } from './entry-batch.js';
 import type { FollowerProgress } from './progress.js';
 import { quorumValue } from './quorum.js';
 import { activeConfiguration, becomeFollower, clusterTime, configurationOf, type RaftState, send } from './state.js';
-import { type AppendReply, CONFIGURATION_ENTRY, invariant, type NodeId, type Proposal } from './types.js';
+import { type AppendReply, CONFIGURATION_ENTRY, InvariantError, type NodeId, type Proposal } from './types.js';
 
 /** Each Raft group is guaranteed 1/64 of a link's flow control window, regardless of other groups' traffic. */
 const GROUP_SHARES_PER_WINDOW = 64;
@@ -122,10 +122,10 @@ export function onAppendReply(s: RaftState, from: NodeId, reply: AppendReply): b
     onRejection(s, from, progress, reply);
     return false;
   }
-  invariant(
-    reply.match <= s.log.last,
-    `${from} acknowledged entry ${reply.match}, but the leader's log ends at entry ${s.log.last}`,
-  );
+  if (reply.match > s.log.last)
+    throw new InvariantError(
+      `${from} acknowledged entry ${reply.match}, but the leader's log ends at entry ${s.log.last}`,
+    );
   const hasAdvanced = progress.onAcknowledged(reply.match, s.now);
   if (hasAdvanced) {
     commitQuorumIndex(s);
@@ -173,10 +173,8 @@ function requestLoad(s: RaftState, batch: EntryBatch): void {
 
 function sendAppend(s: RaftState, to: NodeId, next: number, batches: Buffer[]): void {
   const previousTerm = s.log.termAt(next - 1);
-  invariant(
-    previousTerm !== undefined,
-    `cannot send an append: the term of the preceding entry ${next - 1} is unknown`,
-  );
+  if (previousTerm === undefined)
+    throw new InvariantError(`cannot send an append: the term of the preceding entry ${next - 1} is unknown`);
   send(s, to, {
     kind: 'append',
     group: s.group,

@@ -225,6 +225,12 @@ export function createOutbox(): RaftOutbox {
   };
 }
 
+export function hasOutput(out: RaftOutbox): boolean {
+  const itemCount =
+    out.messages.length + out.readResults.length + out.batchesToLoad.length + out.snapshotTargets.length;
+  return itemCount > 0 || out.isRepairComplete || out.hasStateChanged;
+}
+
 export function activeConfiguration(s: RaftState): IndexedConfiguration {
   const last = s.configurations.at(-1);
   invariant(last !== undefined, 'a Raft group must have a configuration');

@@ -192,7 +192,10 @@ export class LostEntriesError extends Error {
   override readonly name = 'LostEntriesError';
 }
 
-/** Asserts a condition that the Raft algorithm relies on. Also runs in production. */
+/**
+ * Asserts a condition that the Raft algorithm relies on. Also runs in production, so code that runs for every entry
+ * batch throws the error itself, instead of formatting a message each time.
+ */
 export function invariant(condition: boolean, message: string): asserts condition {
   if (!condition) throw new InvariantError(message);
 }

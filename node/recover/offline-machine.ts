@@ -26,7 +26,7 @@ export class OfflineStateMachine {
   readonly #tables: Tables;
   readonly #bodyCaches: readonly MessageStore[] = [];
 
-  private constructor(store: StateStore, group: string, space: number) {
+  private constructor(store: StateStore, group: string, space: number, shardCount: number) {
     this.#store = store;
     this.#space = space;
     if (group === COORDINATION_GROUP) {
@@ -45,7 +45,7 @@ export class OfflineStateMachine {
     const values = new ValueStore((key) => valueRows.get(key));
     this.#bodyCaches = [messages, values];
     this.#tables = new Tables(undefined, rowsOf);
-    this.machine = createShardMachine(group, this.#tables, {}, messages, values);
+    this.machine = createShardMachine(group, this.#tables, {}, messages, values, undefined, shardCount);
   }
 
   /** Loads a checkpoint like a starting node. Index 0 means that there is none. @throws BadRow, StorageError */
@@ -54,8 +54,9 @@ export class OfflineStateMachine {
     store: StateStore,
     group: string,
     metadata: CheckpointMetadata,
+    shardCount: number,
   ): Promise<OfflineStateMachine> {
-    const loaded = new OfflineStateMachine(store, group, metadata.space);
+    const loaded = new OfflineStateMachine(store, group, metadata.space, shardCount);
     const source = { scheduler: env.scheduler, store, isClosed: () => false };
     if (metadata.index > 0)
       await fromCallback<void>((done) => restoreCheckpoint(source, loaded.machine, metadata, done));

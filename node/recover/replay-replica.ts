@@ -63,7 +63,13 @@ export async function replayReplica(
 
   /** Replays from the last flush. Returns null if an entry threw. */
   const tryReplay = async (): Promise<GroupMachine | null> => {
-    const offline = await OfflineStateMachine.load(env, survivor.scratchStore, group, metadata);
+    const offline = await OfflineStateMachine.load(
+      env,
+      survivor.scratchStore,
+      group,
+      metadata,
+      survivor.identity.shards,
+    );
     const { machine } = offline;
     for (const batch of batches) {
       const { term } = batch;

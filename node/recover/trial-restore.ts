@@ -25,7 +25,7 @@ export async function trialRestore(env: Environment, from: string, data: string)
     const counts = { queues: 0, messages: 0, keys: 0, files: 0, users: 0 };
     let lastEntryAt = 0;
     for (const [group, metadata] of checkpoints) {
-      const machine = await loadGroup(env, store, group, metadata);
+      const machine = await loadGroup(env, store, group, metadata, checkpoints.size - 1);
       const { queues, queue_messages, cache_keys, files, users } = machine.resourceUsage();
       counts.queues += queues?.held ?? 0;
       counts.messages += queue_messages?.held ?? 0;
@@ -52,9 +52,15 @@ export async function trialRestore(env: Environment, from: string, data: string)
   }
 }
 
-async function loadGroup(env: Environment, store: StateStore, group: string, metadata: CheckpointMetadata) {
+async function loadGroup(
+  env: Environment,
+  store: StateStore,
+  group: string,
+  metadata: CheckpointMetadata,
+  shardCount: number,
+) {
   try {
-    const offline = await OfflineStateMachine.load(env, store, group, metadata);
+    const offline = await OfflineStateMachine.load(env, store, group, metadata, shardCount);
     offline.decodeRows();
     return offline.machine;
   } catch (error) {

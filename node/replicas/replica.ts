@@ -12,7 +12,7 @@ import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { ENTRY_KINDS, encodeTickEntry } from '../engine/log-entries.js';
 import { RULES_V4, RULES_V5 } from '../engine/rules.js';
-import type { LogPosition, Outcome, ProposedCommand } from '../engine/service.js';
+import type { LogPosition, Outcome, ProposedCommand, ReadStep } from '../engine/service.js';
 import { isLargeValue, type Requester } from '../network/client.js';
 import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/entry-batch.js';
 import type { RaftGroup } from '../raft/group.js';
@@ -33,6 +33,9 @@ import { type ClockReading, TimestampProposer } from './timestamp-proposer.js';
 
 /** Limits the entries applied per loop iteration, so that heartbeats are still handled during a long replay. */
 const APPLY_ENTRIES_MAX = 4096;
+/** A shard's follower applies entries at most this often, unless a read waits or it has `POSTPONED_ENTRIES_MAX`. */
+const FOLLOWER_APPLY_INTERVAL_MS = 100;
+const POSTPONED_ENTRIES_MAX = 32;
 /** Limits the entry batches read from disk in one step to be applied. A single batch can be larger than this. */
 const LOAD_BYTES_MAX = 1 << 20;
 /** Minimum delay before proposing a tick entry, as cluster time moves in steps and leader transfers block proposals. */
@@ -119,6 +122,7 @@ export class Replica {
   holdsProposals = false;
   #proposalQueue: QueuedProposal[] = [];
   #queuedBytes = 0;
+  isWaitingForRound = false;
   /** The client that waits for each log index. All of these entries were proposed in the current leadership. */
   readonly #waiters = new IndexQueue<CommandWaiter>();
   readonly #connections = new SessionConnections();
@@ -130,6 +134,9 @@ export class Replica {
   readonly #timestamps = new TimestampProposer();
   readonly #batcher = new ProposalBatcher();
   #wasLeader = false;
+  #lastAppliedAt = Number.NEGATIVE_INFINITY;
+  /** When this follower applies the committed entries that it is collecting, in monotonic ms, or Infinity. */
+  #applyDueAt = Number.POSITIVE_INFINITY;
 
   /** `applied` is the last index that the state machine has applied, or will have after loading its checkpoint. */
   constructor(raft: RaftGroup, machine: GroupMachine, applied: number, counts: ReplicaCounts, host: ReplicaHost) {
@@ -147,9 +154,15 @@ export class Replica {
     return Math.max(this.#applied, this.#replayToIndex);
   }
 
+  /** True if the replica has unapplied entries by choice, not because it lags (see `tryPostponeApply`). */
+  get isApplyPostponed(): boolean {
+    return this.#applyDueAt < Number.POSITIVE_INFINITY;
+  }
+
   get hasWork(): boolean {
-    const hasRequests = this.#proposalQueue.length > 0 || this.reads.hasNew;
-    return hasRequests || this.raft.isDirty || this.#applied < this.#applyLimit();
+    const hasRequests = this.#hasProposals() || this.reads.hasNew;
+    const mustApply = !this.isApplyPostponed && this.#applied < this.#applyLimit();
+    return hasRequests || this.raft.isDirty || mustApply;
   }
 
   /** The number of commands that were proposed and have no response yet. */
@@ -253,6 +266,10 @@ export class Replica {
     this.#host.wake();
   }
 
+  #hasProposals(): boolean {
+    return this.#proposalQueue.length > 0 && !this.isWaitingForRound;
+  }
+
   #applyLimit(): number {
     return this.#stopInfo === null ? this.raft.commit : this.#replayToIndex;
   }
@@ -308,9 +325,8 @@ export class Replica {
     }
   }
 
-  /** Serves a read from the applied state. Returns false if the state machine rejected the read. */
-  serveRead(client: Requester, request: MessageOf<'read'>): boolean {
-    const outcome = this.readState(request);
+  /** Sends the outcome of `readState`. Returns false if the state machine rejected the read. */
+  respondToRead(client: Requester, request: MessageOf<'read'>, outcome: Outcome): boolean {
     client.respond(this.createReadReply(request.correlation, outcome));
     if (outcome.form !== 'result') return false;
     if (request.operation === LINE_WATCH) this.#registerCache(client, request.body);
@@ -318,24 +334,34 @@ export class Replica {
   }
 
   /** Reads the applied state. The result is linearizable only after a read barrier. */
-  readState({ operation, body, name }: Pick<MessageOf<'read'>, 'operation' | 'body' | 'name'>): Outcome {
+  readState(
+    { operation, body, name }: Pick<MessageOf<'read'>, 'operation' | 'body' | 'name'>,
+    resume?: ReadStep,
+  ): Outcome {
     const wall = this.#host.majorityWallTime(this.raft) ?? 0;
     const spread = this.#host.uncertainty_ms?.(this.raft) ?? 0;
-    return this.#machine.read(operation, body, name, this.time, wall, spread);
+    return this.#machine.read(operation, body, name, this.time, wall, spread, resume);
   }
 
   createReadReply(correlation: number, outcome: Outcome): WireMessage {
     return this.#createReply(correlation, this.#applied, this.raft.term, outcome);
   }
 
-  /** Requests a read index for new reads, and proposes the queued commands as one batch, with a tick if one is due. */
-  flush(now: number): void {
+  /**
+   * Requests a read index for new reads, and proposes the queued commands as one batch, with a tick if one is due.
+   * With `isRoundOpen`, commands wait for a later call (see `ProposalRound`). Returns true if entries were proposed.
+   */
+  flush(now: number, isRoundOpen = false): boolean {
     this.reads.requestIndex();
-    if (this.#proposalQueue.length === 0) this.#nextTickIndex = -1;
-    if (this.holdsProposals || this.#isWaitingForClocks()) return;
+    this.isWaitingForRound = isRoundOpen && this.#proposalQueue.length > 0;
+    if (this.#proposalQueue.length === 0) {
+      this.#nextTickIndex = -1;
+      if (!this.raft.isLeader) return false;
+    } else if (isRoundOpen) return false;
+    if (this.holdsProposals || this.#isWaitingForClocks()) return false;
     const isTickDue = this.#isTickDue();
-    if (this.#proposalQueue.length === 0 && !isTickDue) return;
-    if (!isTickDue && this.#batcher.shouldWait(this.#leaderLoad(), now)) return;
+    if (this.#proposalQueue.length === 0 && !isTickDue) return false;
+    if (!isTickDue && this.#batcher.shouldWait(this.#leaderLoad(), now)) return false;
     this.#batcher.onProposed(now);
     const queue = this.#proposalQueue;
     this.#proposalQueue = [];
@@ -359,7 +385,7 @@ export class Replica {
         this.counts.proposedBytes += proposal.payload.length;
         if (waiter !== null) this.#waiters.add(first + i, waiter);
       });
-      return;
+      return true;
     }
     this.#isTickInFlight = false;
     this.counts.rejectedProposals += queue.length;
@@ -372,6 +398,7 @@ export class Replica {
     for (const { waiter } of queue) if (waiter !== null) this.#rejectWaiter(waiter, error);
     // Requeue revocations, because no client retries them and later commands must not overtake them.
     if (this.raft.isLeader) this.proposeFirst(queue.filter(isRevocation).map(({ proposal }) => proposal));
+    return false;
   }
 
   #leaderLoad(): LeaderLoad {
@@ -403,13 +430,14 @@ export class Replica {
 
   /** Returns the monotonic time at which this replica next has work, such as a read timeout or a tick. */
   deadline(now = this.#host.now()): number {
-    let { deadline } = this.reads;
-    if (this.raft.isLeader && !this.#isTickInFlight && this.#isRunning()) {
+    let deadline = Math.min(this.reads.deadline, this.#applyDueAt);
+    // A command in flight can change the deadlines, and no tick could be applied before it.
+    if (this.raft.isLeader && !this.#isTickInFlight && this.#waiters.size === 0 && this.#isRunning()) {
       const due = this.#nextTickAt();
       if (due < Number.POSITIVE_INFINITY)
         deadline = Math.min(deadline, now + Math.max(TICK_DELAY_MS_MIN, due - this.raft.clusterTimeAt(now)));
     }
-    if (this.#proposalQueue.length > 0) deadline = Math.min(deadline, this.#batcher.waitUntil, now + TICK_DELAY_MS_MIN);
+    if (this.#hasProposals()) deadline = Math.min(deadline, this.#batcher.waitUntil, now + TICK_DELAY_MS_MIN);
     return this.#pausedUntil > now ? Math.min(deadline, this.#pausedUntil) : deadline;
   }
 
@@ -422,6 +450,19 @@ export class Replica {
   /** Applies nothing in this loop iteration. Entries that arrive are read back from disk once they can be applied. */
   deferApply(): void {
     this.raft.evictUnapplied();
+  }
+
+  /**
+   * Returns true if this follower lets its committed entries wait for more. No client waits for them, and a visit to a
+   * state machine costs several times as much as one more entry, because its memory has left the CPU's caches.
+   */
+  tryPostponeApply(now: number): boolean {
+    const backlog = this.raft.commit - this.#applied;
+    const dueAt = this.#lastAppliedAt + FOLLOWER_APPLY_INTERVAL_MS;
+    const canWait = now < dueAt && backlog > 0 && backlog < POSTPONED_ENTRIES_MAX && this.reads.size === 0;
+    const isPostponed = canWait && !this.raft.isLeader && this.#isRunning();
+    this.#applyDueAt = isPostponed ? dueAt : Number.POSITIVE_INFINITY;
+    return isPostponed;
   }
 
   /** Applies committed entries, and starts none after the monotonic time `until`. Returns true if more remain. */
@@ -456,6 +497,7 @@ export class Replica {
       this.counts.appliedEntries += count;
       this.appliedBytes += (batch.size * count) / batch.count;
     }
+    if (budget < APPLY_ENTRIES_MAX && this.#applied === this.raft.commit) this.#lastAppliedAt = now;
     this.raft.onApplied(this.#applied);
     if (this.#stopInfo !== null && this.#applied === this.#replayToIndex) this.deferApply();
     if (!this.suspended) this.reads.release(this.#applied);

@@ -1,11 +1,14 @@
 /** Serves reads and session keepalives. They need no log entry, only a read index that a majority has confirmed. */
 import { ConcordError } from '../../protocol/errors.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
 import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
+import type { ReadStep } from '../engine/service.js';
 import type { Groups } from '../groups/groups.js';
 import { type Requester, sendFailure } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';
+import type { GroupMachine } from '../state-machine/group-machine.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import { withLeaderHint } from './redirects.js';
 import { WorkBudget } from './work-budget.js';
@@ -25,18 +28,28 @@ export interface ReadHost {
   reportException(what: string, error: unknown): ConcordError;
 }
 
+interface ActiveRead {
+  readonly client: Requester;
+  readonly message: MessageOf<'read'>;
+  readonly startedAt: number;
+  /** The next step of a long listing, and the state machine that the step reads. */
+  next?: { readonly resume: ReadStep; readonly machine: GroupMachine };
+}
+
 export class ReadHandler {
   keepaliveCount = 0;
   /** Number of requests that reached no Raft group, because the group is unknown here or the node is not ready. */
   misdirectedCount = 0;
   readonly #groups: Groups;
   readonly #host: ReadHost;
+  readonly #scheduler: Pick<Scheduler, 'after'>;
   /** One work budget per operation, so that a flood of expensive listings does not delay cheap reads. */
   readonly #budgetByOperation: ReadonlyMap<number, WorkBudget>;
 
-  constructor(groups: Groups, host: ReadHost) {
+  constructor(groups: Groups, host: ReadHost, scheduler: Pick<Scheduler, 'after'>) {
     this.#groups = groups;
     this.#host = host;
+    this.#scheduler = scheduler;
     const now = () => host.now();
     this.#budgetByOperation = new Map(
       Object.values(OPERATIONS).map(({ number }) => [number, new WorkBudget(now, READ_BURST_MS)]),
@@ -45,6 +58,12 @@ export class ReadHandler {
 
   /** Always responds to the client, immediately or later. */
   read(client: Requester, message: MessageOf<'read'>): void {
+    this.#confirmAndServe({ client, message, startedAt: this.#host.now() });
+  }
+
+  /** Runs for each step of a read, because the replica can stop, move or load a snapshot between two steps. */
+  #confirmAndServe(read: ActiveRead): void {
+    const { client, message, startedAt } = read;
     const { correlation, operation, group } = message;
     const replica = this.#groups.replica(group);
     if (replica === undefined) {
@@ -61,36 +80,53 @@ export class ReadHandler {
       reject(invalid);
       return;
     }
-    const start = this.#host.now();
-    replica.confirmRead(start + message.deadline_ms, (error) => {
+    replica.confirmRead(startedAt + message.deadline_ms, (error) => {
       const traced = client.traceOf(correlation);
       // The member whose confirmation the read waited for: on a leader, the follower that responded last.
       if (traced !== undefined)
         traced.awaitedMember = replica.raft.isLeader ? this.#groups.multiRaft.lastResponder : replica.raft.leader;
-      const failure =
-        error === null ? this.#serveWithinBudget(replica, client, message) : this.#toReadError(replica, error);
-      if (failure !== undefined) reject(failure);
-      replica.counts.readLatency.recordMs(this.#host.now() - start);
+      const status = error === null ? this.#serveWithinBudget(replica, read) : this.#toReadError(replica, error);
+      if (status === 'unfinished') {
+        // Paying off the work first leaves the budget's burst to new reads.
+        this.#scheduler.after(this.#budgetByOperation.get(operation)?.debt_ms ?? 0, () => this.#confirmAndServe(read));
+        return;
+      }
+      if (status !== 'sent') reject(status);
+      replica.counts.readLatency.recordMs(this.#host.now() - startedAt);
     });
   }
 
-  /** Sends the read's response, or returns the error that the caller must send instead. */
-  #serveWithinBudget(replica: Replica, client: Requester, message: MessageOf<'read'>): ConcordError | undefined {
-    const { operation } = message;
+  /** Runs the read's next step, or returns the error that the caller must send instead. */
+  #serveWithinBudget(replica: Replica, read: ActiveRead): ConcordError | 'sent' | 'unfinished' {
+    const { operation, deadline_ms } = read.message;
     const budget = this.#budgetByOperation.get(operation);
+    if (read.next !== undefined && this.#host.now() >= read.startedAt + deadline_ms)
+      return new ConcordError('DEADLINE', 'the listing timed out: use a longer prefix or a longer timeout');
     if (budget?.isExhausted)
-      return new ConcordError('OVERLOADED', 'too many concurrent expensive reads: retry shortly');
-    const respond = () => replica.serveRead(client, message);
+      return read.next === undefined
+        ? new ConcordError('OVERLOADED', 'too many concurrent expensive reads: retry shortly')
+        : 'unfinished';
+    const runStep = () => this.#runStep(replica, read);
     try {
-      this.#groups.readCounts.increment(
-        operation,
-        (budget?.spend(respond) ?? respond()) ? REQUEST_OUTCOMES.done : REQUEST_OUTCOMES.refused,
-      );
-      return undefined;
+      return budget?.spend(runStep) ?? runStep();
     } catch (error) {
       const { code, message: text } = this.#host.reportException(findOperation(operation)?.name ?? 'a read', error);
       return new ConcordError(code, text, { definite: true });
     }
+  }
+
+  #runStep(replica: Replica, read: ActiveRead): 'sent' | 'unfinished' {
+    const { client, message, next } = read;
+    const { machine } = replica;
+    // If a snapshot has replaced the state machine, the read starts again.
+    const outcome = replica.readState(message, next?.machine === machine ? next.resume : undefined);
+    if (outcome.form === 'rejection' && outcome.resume !== undefined) {
+      read.next = { resume: outcome.resume, machine };
+      return 'unfinished';
+    }
+    const isDone = replica.respondToRead(client, message, outcome);
+    this.#groups.readCounts.increment(message.operation, isDone ? REQUEST_OUTCOMES.done : REQUEST_OUTCOMES.refused);
+    return 'sent';
   }
 
   keepalive(client: Requester, { correlation, session }: MessageOf<'keepalive'>): void {

@@ -19,7 +19,12 @@ export class WorkBudget {
 
   /** True if the work budget is used up, so that the caller must reject or defer an expensive request. */
   get isExhausted(): boolean {
-    return this.#debtPaidAt - this.#now() > this.#burst_ms;
+    return this.debt_ms > this.#burst_ms;
+  }
+
+  /** The time until all past work is paid off. */
+  get debt_ms(): number {
+    return Math.max(0, this.#debtPaidAt - this.#now());
   }
 
   spend<T>(work: () => T): T {

@@ -15,7 +15,7 @@ import type { MetricsRegistry } from '../monitoring/metrics.js';
 import { buildNodeState, catchUpStatus, describeDiskProblem, describeLag } from '../monitoring/node-status.js';
 import type { ClientConnection } from '../network/clients.js';
 import { EntryBatchError } from '../raft/entry-batch.js';
-import { LostEntriesError, type PeerMessage } from '../raft/types.js';
+import { LostEntriesError, type OutgoingMessage, type PeerMessage } from '../raft/types.js';
 import { replicaStoppedError } from '../replicas/stop.js';
 import { type RequestHandlers, serveRequest } from '../requests/dispatch.js';
 import { OlderCopyError, StorageError } from '../storage/errors.js';
@@ -47,6 +47,7 @@ export class Node {
   #isEndingIteration = false;
   #raftDeadline = Number.POSITIVE_INFINITY;
   #maintainedAt = Number.NEGATIVE_INFINITY;
+  #maintainedChangeCount = 0;
   /** When the maintenance tasks next have timed work, in monotonic ms. */
   #maintenanceDueAt = Number.POSITIVE_INFINITY;
   #isBootstrapped = false;
@@ -64,6 +65,7 @@ export class Node {
       onBootstrapped: () => this.#onBootstrapped(),
       onLinkUp: (peer) => this.#onPeerUp(peer),
       onLinkDown: (peer, reason) => this.#onPeerDown(peer, reason),
+      onShardCountKnown: () => this.#announceLeaders(),
       onAddressChanged: () => this.#announceLeaders(),
       onPeerMessage: (peer, message) => this.#onPeerMessage(peer, message),
       onClientClosed: (client) => this.#onClientDown(client),
@@ -196,8 +198,19 @@ export class Node {
     else if (message.kind === 'settled') placement.onShardsSettled(message.shards);
     else this.#routeToReplicas(peer, message);
     if (message.kind === 'heartbeat_reply' || message.kind === 'append_reply') wakeIfBusy();
+    else if (message.kind === 'heartbeat' && this.#needsOnlyHeartbeatReply(now()))
+      this.#sendToPeers(this.groups.multiRaft.takeMessages());
     else if (message.kind === 'append') this.#subsystems.loop.wakeForReplication();
     else wake();
+  }
+
+  /** The heartbeats of all peers arrive together, and only the first of them has to drive the node's maintenance. */
+  #needsOnlyHeartbeatReply(now: number): boolean {
+    return !this.groups.isBusy && now < Math.min(this.#maintenanceDeadline(), this.groups.multiRaft.nextHeartbeatAt);
+  }
+
+  #sendToPeers(messages: readonly OutgoingMessage[]): void {
+    for (const { to, message } of messages) this.#subsystems.network.peers.send(to, message);
   }
 
   #routeToReplicas(peer: string, message: WireMessage): void {
@@ -294,16 +307,16 @@ export class Node {
 
   // Send messages and write entries first, so that peers and the disk work while this node applies committed entries.
   #advanceGroups(now: number, isMaintenanceDue: boolean): number {
-    const { network, placement, stateStorage, commands } = this.#subsystems;
+    const { placement, stateStorage, commands } = this.#subsystems;
     const haveMembersChanged = isMaintenanceDue && this.#maintainBeforeProposing(now);
     this.groups.propose(now);
     const output = this.groups.takeOutput();
     const { messages, changes, hasProgress } = output;
     placement.onRaftOutput(output);
-    for (const { to, message } of messages) network.peers.send(to, message);
+    this.#sendToPeers(messages);
     stateStorage.handleOutput(output);
     this.#flushConnections();
-    this.#subsystems.groupCommit.writePending(this.groups.busyGroups());
+    this.#subsystems.groupCommit.writePending(this.groups.takeGroupsToWrite);
     for (const change of changes) {
       this.#subsystems.handlers.event('role', { ...change });
       this.integrity.comparer.onLeaderChanged(change.group);
@@ -322,7 +335,8 @@ export class Node {
     else if (changes.length > 0) this.#subsystems.loop.wake();
     if (changes.length > 0 || haveMembersChanged) this.#announceLeaders();
     if (hasProgress) this.#subsystems.status.markChanged();
-    const maintenanceDeadline = isMaintenanceDue ? this.#maintenanceDueAt : this.#maintenanceDeadline();
+    const isMaintained = this.groups.changeCount === this.#maintainedChangeCount;
+    const maintenanceDeadline = isMaintained ? this.#maintenanceDueAt : this.#maintenanceDeadline();
     return Math.min(maintenanceDeadline, stateStorage.poll(), commands.deadline(), this.groups.deadline());
   }
 
@@ -347,6 +361,7 @@ export class Node {
     if (describeDiskProblem(this.#subsystems) !== null) gossip.setBehind(true);
     else if (gossip.isBehind && this.notReadyReason() === null) gossip.setBehind(false);
     admin.checkTransfers(now);
+    this.#maintainedChangeCount = this.groups.changeCount;
     const integrityDeadline = this.integrity.onIterationEnd(now);
     const timerDeadline = Math.min(admin.deadline(), placement.deadline(), clocks.deadline());
     this.#maintenanceDueAt = Math.min(this.#maintenanceDueAt, integrityDeadline, timerDeadline);

@@ -74,6 +74,7 @@ export type NetworkInput = Pick<
   | 'onLinkUp'
   | 'onLinkDown'
   | 'onAddressChanged'
+  | 'onShardCountKnown'
   | 'onPeerMessage'
   | 'onClientClosed'
   | 'onClientMessage'
@@ -169,7 +170,7 @@ export class Subsystems {
     this.audit = new AuditLog(env.scheduler, handlers.event);
     this.sessionAddresses = new SessionAddresses(this.groups);
     this.commands = this.#createCommands();
-    this.reads = new ReadHandler(this.groups, this);
+    this.reads = new ReadHandler(this.groups, this, env.scheduler);
     this.subscriptions = new SubscriptionTable(this.groups, this);
     this.admin = this.#createAdmin();
     this.status = new StatusFeed(

@@ -6,7 +6,17 @@ export const DEFAULT_PORT = 7101;
 export const DEFAULT_DATA = '/var/lib/concord';
 
 /** The setup options that become node settings of the same name. */
-export const SETTING_OPTIONS = ['id', 'cluster', 'listen', 'advertise', 'http', 'zone', 'replicas', 'data'] as const;
+export const SETTING_OPTIONS = [
+  'id',
+  'cluster',
+  'listen',
+  'advertise',
+  'http',
+  'zone',
+  'replicas',
+  'shards',
+  'data',
+] as const;
 
 export type SetupOptions = { readonly [Name in (typeof SETTING_OPTIONS)[number] | 'from']?: string } & {
   readonly updateService?: true;
@@ -28,6 +38,7 @@ export function parseSetupOptions(args: readonly string[]): SetupOptions {
     .option('--data <directory>', `data directory, on a local disk (default: ${DEFAULT_DATA})`)
     .option('--cluster <name>', 'name of a new cluster (default: concord)')
     .option('--replicas <n>', 'replication factor of a new cluster (default: 3)')
+    .option('--shards <n>', 'number of shards of a new cluster, which cannot be changed later (default: 4)')
     .option('--from <file>', 'restore a backup as a new cluster; - reads it from standard input')
     .option('--update-service', 'rewrite the systemd unit of a machine that is set up, and change nothing else');
   return parseCommand<SetupOptions>(command, args);

@@ -37,6 +37,8 @@ export interface SetupPlan {
 /** Plans the first node of a new cluster, with a self-signed certificate. @throws ConcordError */
 export async function planFirstNode(options: SetupOptions): Promise<SetupPlan> {
   const { cluster } = validateOptions(options);
+  if (options.from !== undefined && options.shards !== undefined)
+    throw usageError('a restored cluster keeps its number of shards: omit --shards');
   if (options.from !== undefined && options.replicas !== undefined)
     throw usageError(
       'a restored cluster keeps its replication factor: omit --replicas, and use `concord replicas N` later',
@@ -63,6 +65,7 @@ export async function planFirstNode(options: SetupOptions): Promise<SetupPlan> {
 export async function planJoiningNode(invitation: string, options: SetupOptions): Promise<SetupPlan> {
   if (options.from !== undefined)
     throw usageError('a backup starts a new cluster: omit either --from or the invitation');
+  if (options.shards !== undefined) throw usageError('--shards is for a new cluster: omit it');
   if (options.replicas !== undefined)
     throw usageError('--replicas is for a new cluster: omit it, and use `concord replicas N` to change the factor');
   validateOptions(options);
@@ -108,7 +111,7 @@ export function validateOptions(options: SetupOptions): NodeConfig {
 
 function settingsOf(config: NodeConfig, options: SetupOptions): NodeSettings {
   const { id, cluster, listen, advertise, data } = config;
-  const optional = (['http', 'zone', 'replicas'] as const).filter((name) => options[name]);
+  const optional = (['http', 'zone', 'replicas', 'shards'] as const).filter((name) => options[name]);
   return { id, cluster, listen, advertise, data, ...Object.fromEntries(optional.map((name) => [name, config[name]])) };
 }
 

@@ -10,7 +10,7 @@ const STALL_MS = 5000;
 const CHECK_INTERVAL_MS = 250;
 
 export interface StalledFollowersHost {
-  /** Returns the Raft groups that this node leads. */
+  /** Returns the Raft groups that this node leads. Can return none while all peers have space. */
   ledGroups(): readonly Pick<RaftGroup, 'id' | 'commit' | 'matchIndexes'>[];
   isLowOnSpace(peer: NodeId): boolean;
   isSendingSnapshot(): boolean;

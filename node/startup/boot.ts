@@ -6,7 +6,7 @@ import { allGroupNames } from '../../protocol/schema/routing.js';
 import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
 import type { Callback, Environment, FileError } from '../environment/environment.js';
 import { PendingSyncs } from '../monitoring/pending-syncs.js';
-import { hasMembersDigest } from '../network/bootstrap.js';
+import { hasMembersDigest, ShardCountConflict } from '../network/bootstrap.js';
 import { Node } from '../server/node.js';
 import { bootIdsAfterRollback } from '../storage/boot-ids.js';
 import type { StoreOpenAttempt } from '../storage/crash-guard.js';
@@ -75,7 +75,7 @@ function openNode(
     const quarantineAndReport = () =>
       identityWriter.close(() => prepareRepair(env, data, error, event, (damaged) => handlers.fatal(error, damaged)));
     // Close the data before quarantining it. Also finish the open attempt, because it ended in an error, not a crash.
-    if (node !== null && isCorruptOrRolledBack(error))
+    if (node !== null && (isCorruptOrRolledBack(error) || error instanceof ShardCountConflict))
       node.halt(() => {
         if (openAttempt === null) quarantineAndReport();
         else openAttempt.finish(quarantineAndReport);
@@ -97,6 +97,8 @@ function openNode(
     try {
       const initialMembers = hasMembersDigest(identity) ? identity.firstMembers : [...options.members.keys()];
       const shards = identity.shards || options.shards;
+      if (options.isShardCountDefault === false && shards !== options.shards)
+        event('shards setting ignored', { setting: options.shards, shards });
       const nodeOptions = { ...options, identity, initialMembers, shards };
       node = new Node(
         env,

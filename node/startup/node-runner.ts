@@ -2,6 +2,7 @@
 import type { Damage } from '../../protocol/schema/node-state.js';
 import type { NodeHandlers } from '../config/node-options.js';
 import type { Environment } from '../environment/environment.js';
+import { ShardCountConflict } from '../network/bootstrap.js';
 import type { Node } from '../server/node.js';
 import { type BootHandlers, type BootOptions, bootNode, isCorruptOrRolledBack } from './boot.js';
 
@@ -17,7 +18,7 @@ export interface NodeRunnerHandlers extends Pick<NodeHandlers, 'event'> {
 
 export class NodeRunner {
   readonly #env: Environment;
-  readonly #options: BootOptions;
+  #options: BootOptions;
   readonly #handlers: NodeRunnerHandlers;
   #bootCount = 0;
   #node: Node | null = null;
@@ -63,6 +64,12 @@ export class NodeRunner {
 
   #onFatal(error: Error, damaged: readonly Damage[]): void {
     this.#node = null;
+    if (error instanceof ShardCountConflict && this.#options.isShardCountDefault && !this.#isStopping) {
+      this.#options = { ...this.#options, shards: error.shards, isShardCountDefault: false };
+      this.#handlers.event('restarting with the shard count of a peer', { shards: error.shards });
+      this.#boot(damaged);
+      return;
+    }
     if (!isCorruptOrRolledBack(error) || this.#bootCount === BOOTS_PER_PROCESS_MAX || this.#isStopping) {
       this.#handlers.fatal(error);
       return;

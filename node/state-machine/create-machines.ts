@@ -22,6 +22,7 @@ import { ShardQueueCounts } from '../services/queues/core/counts.js';
 import { JobAdminService } from '../services/queues/core/job-admin.js';
 import { JobService } from '../services/queues/core/jobs.js';
 import type { QueueLimits } from '../services/queues/core/limits.js';
+import { QueueDiagnosisService } from '../services/queues/diagnosis/diagnosis-service.js';
 import { FlowService } from '../services/queues/flows/flow-service.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import { ScheduleService } from '../services/queues/schedules/schedule-service.js';
@@ -32,8 +33,9 @@ import { SessionService } from '../services/sessions/sessions.js';
 import { TransactionService } from '../services/transactions/transaction-service.js';
 import { type OnUserChange, type UserLimits, UserService } from '../services/users/users.js';
 import { GroupMachine } from './group-machine.js';
+import { ScaledLimits, UNSCALED_SHARD_COUNT } from './scaled-limits.js';
 
-/** Overrides of the default limits, so that tests can set lower ones. */
+/** Overrides of the default limits, so that tests can set lower ones. Overrides are not scaled. */
 export interface MachineLimits {
   readonly lanes?: LaneLimits;
   readonly queue?: QueueLimits;
@@ -96,12 +98,14 @@ export function createShardMachine(
   messages = new MessageStore(),
   values = new ValueStore(),
   counts = new ServiceCounts(),
+  shardCount = UNSCALED_SHARD_COUNT,
 ): GroupMachine {
+  const scaled = new ScaledLimits(shardCount);
   const fences = new FencingTokens(tables, limits.fence_marks_max);
-  const queues = new ShardQueueService(tables, messages, limits.queue, counts.queues);
+  const queues = new ShardQueueService(tables, messages, limits.queue ?? scaled.queue, counts.queues);
   const jobs = new JobService(queues);
-  const lines = new CoherenceService(tables, values, limits.cacheLines, counts.cacheLines);
-  return new GroupMachine(
+  const lines = new CoherenceService(tables, values, limits.cacheLines ?? scaled.cacheLines, counts.cacheLines);
+  const machine = new GroupMachine(
     group,
     tables,
     [
@@ -113,6 +117,7 @@ export function createShardMachine(
       new ScheduleService(queues),
       new QueueThrottleService(queues),
       new JobUpdateService(queues),
+      new QueueDiagnosisService(queues),
       lines,
       new KeyService(lines.arbiter),
       new WatchService(tables, lines.arbiter),
@@ -122,4 +127,6 @@ export function createShardMachine(
     limits.lanes,
     fences,
   );
+  machine.rules.observe((version) => scaled.setRulesVersion(version));
+  return machine;
 }

@@ -26,12 +26,12 @@ import {
   type Effects,
   type GroupResourceUsage,
   type GroupService,
-  type Instant,
   type LogPosition,
   type OperationProvider,
   type Outcome,
   type Position,
   type ProposedCommand,
+  type ReadStep,
   type Reservations,
   rejection,
   result,
@@ -46,6 +46,7 @@ import { WallClockTimeline } from '../engine/timeline.js';
 import { isUnsequenced } from '../engine/unsequenced.js';
 import type { SessionService } from '../services/sessions/sessions.js';
 import { StateDigest } from './digest.js';
+import { ServiceDeadlines } from './service-deadlines.js';
 
 export interface SettledCommand {
   readonly session: number;
@@ -81,14 +82,16 @@ export class GroupMachine {
   readonly group: string;
   /** Number of unknown or malformed entries that were ignored since this process started. */
   ignoredEntries = 0;
+  /** Index of the last entry that left revoked holds to a later entry. Not stored: a new leader checks all holds. */
+  incompleteRevocationIndex = 0;
   /** Fault injection hook. It is called after each operation's handler has run, and can throw. */
   afterOperation: ((operation: number) => void) | undefined;
   readonly fences: FencingTokens;
   readonly #fencedWaits: FencedWaits;
   readonly #tables: Tables;
   readonly #services: readonly (GroupService & ClaimSource)[];
-  /** The services that can have due work. Each log entry checks their deadlines. */
-  readonly #timedServices: readonly TimedService[];
+  readonly #deadlines: ServiceDeadlines;
+  readonly #idle_ms_max: number;
   readonly #operations: OperationDispatcher;
   readonly #reservations: Reservations | undefined;
   /** Defined only in group `c`, which stores the sessions. */
@@ -125,7 +128,8 @@ export class GroupMachine {
     this.group = group;
     this.#tables = tables;
     this.#services = services;
-    this.#timedServices = services.filter((service) => service.advance !== undefined).map(toTimedService);
+    this.#deadlines = new ServiceDeadlines(services);
+    this.#idle_ms_max = Math.min(...services.map(({ idle_ms_max }) => idle_ms_max ?? Number.POSITIVE_INFINITY));
     this.#operations = new OperationDispatcher([this.#laneOperations, ...services]);
     this.#reservations = services.find(({ reservations }) => reservations !== undefined)?.reservations;
     this.#sessionService = sessionTable;
@@ -163,6 +167,7 @@ export class GroupMachine {
     this.timeline.onRestored();
     this.#lanes.onRestored();
     for (const service of this.#services) service.onRestored?.(time);
+    this.#deadlines.invalidate();
   }
 
   /**
@@ -202,8 +207,8 @@ export class GroupMachine {
     if (entry?.kind === 'revoke' && rulesVersion >= RULES_V4)
       this.#endForbiddenWaits(new RevocationCheck(entry.revocations), at);
     const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
-    if (!isDeferred)
-      for (const timed of this.#timedServices) if (hasDueWork(timed, at)) timed.service.advance?.(at, this.#effects);
+    if (entry?.kind !== 'command' || rulesVersion !== previousRules) this.#deadlines.invalidate();
+    if (!isDeferred) this.#deadlines.runDueWork(at, this.#effects);
     let session = 0;
     let lane = 0;
     let outcome: Outcome | undefined;
@@ -229,6 +234,7 @@ export class GroupMachine {
   skipEntry(bytes: Buffer, position: LogPosition): ApplyResult {
     this.time = position.time;
     this.rules.advance(position);
+    this.#deadlines.invalidate();
     const entry = decodeEntry(bytes);
     const empty = { session: 0, lane: 0, outcome: undefined, settled: [], ended: [], notices: [] };
     if (entry === undefined || !('envelope' in entry)) return empty;
@@ -261,13 +267,14 @@ export class GroupMachine {
 
   /**
    * Serves a read from applied state. `time` is the current cluster time in ms. `wall` is the Unix time on the clocks
-   * of a majority (0: unknown), and `spread` how much later the true time can be, both in ms.
+   * of a majority (0: unknown), and `spread` how much later the true time can be, both in ms. `resume` continues a read
+   * that this state machine has left unfinished.
    */
-  read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0): Outcome {
+  read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0, resume?: ReadStep): Outcome {
     const { hasTimestamp } = this.timeline;
     const date = this.timeline.previewDate(time, this.time, wall, spread);
     const at = { time, date, wall: wall || this.timeline.wallAt(time), hasTimestamp, rulesVersion: this.rules.version };
-    const outcome = this.#operations.read({ operation, body, name }, at, this.#effects);
+    const outcome = resume?.(at) ?? this.#operations.read({ operation, body, name }, at, this.#effects);
     this.afterOperation?.(operation);
     return outcome;
   }
@@ -298,13 +305,16 @@ export class GroupMachine {
   /** Yields the sessions that have state in this Raft group. A shard must remove that state after they end. */
   *sessions(): IterableIterator<number> {
     yield* this.#lanes.sessions();
-    for (const session of this.#watchedSessions()) if (this.#lanes.find(session) === undefined) yield session;
+    const others = new Set<number>();
+    for (const session of this.#watchedSessions()) if (this.#lanes.find(session) === undefined) others.add(session);
+    yield* [...others].sort((a, b) => a - b);
   }
 
   /** Returns the permission revocations that would end a waiting command or a hold in this Raft group. */
   effectiveRevocations(revocations: readonly Revocation[]): Revocation[] {
     const check = new RevocationCheck(revocations);
     const claims = [...this.#findForbiddenWaits(check), ...this.#findForbiddenHolds(check)];
+    if (check.isIncomplete) return [...revocations];
     const affected = new Set(claims.map(({ session }) => session));
     return revocations.filter(({ sessions }) => sessions.some((session) => affected.has(session)));
   }
@@ -337,14 +347,10 @@ export class GroupMachine {
    * of `read`. A wall-clock deadline is due once the clocks show it, provided that the entry logs their reading.
    */
   deadline(time = this.time, wall = 0, spread = 0): number {
-    let earliest = Number.POSITIVE_INFINITY;
-    let date = Number.POSITIVE_INFINITY;
+    const next = this.#deadlines.earliest();
+    const { date } = next;
     const wallNow = wall || this.timeline.wallAt(time);
-    for (const service of this.#services) {
-      earliest = Math.min(earliest, clusterDeadlineOf(service));
-      date = Math.min(date, dateDeadlineOf(service));
-      if (wallNow > 0) earliest = Math.min(earliest, time + wallDeadlineOf(service) - wallNow);
-    }
+    const earliest = wallNow > 0 ? Math.min(next.time, time + next.wall - wallNow) : next.time;
     if (date === Number.POSITIVE_INFINITY) return earliest;
     if (wall === 0) return Math.min(earliest, this.timeline.clusterTimeOf(date));
     return Math.min(earliest, time + date - this.timeline.previewDate(time, this.time, wall, spread));
@@ -356,14 +362,12 @@ export class GroupMachine {
   }
 
   get hasWallClockDeadline(): boolean {
-    return this.#services.some((service) => dateDeadlineOf(service) < Number.POSITIVE_INFINITY);
+    return this.#deadlines.earliest().date < Number.POSITIVE_INFINITY;
   }
 
   /** Returns the cluster time in ms at which the group needs a log entry even if nothing is due, or Infinity. */
   idleDeadline(): number {
-    let idle_ms_max = Number.POSITIVE_INFINITY;
-    for (const service of this.#services) idle_ms_max = Math.min(idle_ms_max, service.idle_ms_max ?? idle_ms_max);
-    return this.time + idle_ms_max;
+    return this.time + this.#idle_ms_max;
   }
 
   resourceUsage(): GroupResourceUsage {
@@ -417,8 +421,7 @@ export class GroupMachine {
         return true;
       case 'revoke':
         if (at.rulesVersion < RULES_V4) return false;
-        for (const hold of this.#findForbiddenHolds(new RevocationCheck(entry.revocations)))
-          hold.end(at, this.#effects);
+        this.#endForbiddenHolds(new RevocationCheck(entry.revocations), at);
         return true;
       case 'fences':
         if (this.#sessionService !== undefined) return false;
@@ -563,6 +566,11 @@ export class GroupMachine {
     return this.#services.flatMap((source) => check.findForbidden(source.holdClaims?.(check.sessions)));
   }
 
+  #endForbiddenHolds(check: RevocationCheck, at: Position): void {
+    for (const hold of this.#findForbiddenHolds(check)) hold.end(at, this.#effects);
+    if (check.isIncomplete) this.incompleteRevocationIndex = at.index;
+  }
+
   #endForbiddenWaits(check: RevocationCheck, at: Position): void {
     const byCommand = new Map(this.#findForbiddenWaits(check).map((wait) => [`${wait.session} ${wait.lane}`, wait]));
     const waits = [...byCommand.values()].sort((a, b) => a.session - b.session || a.lane - b.lane);
@@ -595,41 +603,6 @@ export class GroupMachine {
     this.#fencedWaits.removeSession(session);
     this.#endedSessions.push(session);
   }
-}
-
-function clusterDeadlineOf(service: GroupService): number {
-  return service.deadline?.() ?? Number.POSITIVE_INFINITY;
-}
-
-function dateDeadlineOf(service: GroupService): number {
-  return service.dateDeadline?.() ?? Number.POSITIVE_INFINITY;
-}
-
-function wallDeadlineOf(service: GroupService): number {
-  return service.wallDeadline?.() ?? Number.POSITIVE_INFINITY;
-}
-
-/** Each log entry reads all deadlines. Bound methods save the slow lookups on objects of many classes. */
-function toTimedService(service: GroupService) {
-  return {
-    service,
-    deadline: service.deadline?.bind(service),
-    dateDeadline: service.dateDeadline?.bind(service),
-    wallDeadline: service.wallDeadline?.bind(service),
-  };
-}
-
-type TimedService = ReturnType<typeof toTimedService>;
-
-function hasDueWork(
-  { deadline, dateDeadline, wallDeadline }: TimedService,
-  { time, date, wall = 0 }: Instant,
-): boolean {
-  return (
-    (deadline !== undefined && deadline() <= time) ||
-    (dateDeadline !== undefined && dateDeadline() <= date) ||
-    (wallDeadline !== undefined && wallDeadline() <= wall)
-  );
 }
 
 function isOutcome(value: Fence | Outcome | undefined): value is Outcome {

@@ -107,8 +107,16 @@ const INDEX_BYTES = 6;
 const START_RECORD_BODY_BYTES = INDEX_BYTES + TERM_BYTES + 1;
 const ZEROS = Buffer.alloc(1 << 20);
 
+/** A node has few Raft groups, and every record names one. */
+const encodedGroups = new Map<string, Buffer>();
+
+function encodeGroup(group: string): Buffer {
+  if (!encodedGroups.has(group)) encodedGroups.set(group, Buffer.alloc(Buffer.byteLength(group), group));
+  return encodedGroups.get(group) as Buffer;
+}
+
 function recordOverhead(group: string): number {
-  return RECORD_HEADER_BYTES + Buffer.byteLength(group);
+  return RECORD_HEADER_BYTES + encodeGroup(group).length;
 }
 
 /** Returns the length of a write batch on disk, a multiple of `SECTOR_BYTES`. */
@@ -157,7 +165,7 @@ export function encodeWriteBatch(
       target.writeUInt8(keepsSuffix ? 1 : 0, flagAt);
     });
   const locations = batch.entryBatches.map(({ group, bytes }) =>
-    addRecord(RECORD_KIND.entryBatch, group, bytes.length, (bodyAt) => bytes.copy(target, bodyAt)),
+    addRecord(RECORD_KIND.entryBatch, group, bytes.length, (bodyAt) => target.set(bytes, bodyAt)),
   );
   target.fill(0, position);
   target.writeUInt32BE(BATCH_MAGIC, 0);
@@ -266,10 +274,11 @@ function crcSeed(segment: number, offset: number): number {
 
 /** Writes a record's header, except its CRC, and the group name. Returns the offset of the body. */
 function writeRecordHeader(target: Buffer, position: number, kind: number, group: string, length: number): number {
-  const groupLength = target.write(group, position + RECORD_HEADER_BYTES);
+  const name = encodeGroup(group);
+  target.set(name, position + RECORD_HEADER_BYTES);
   target[position + 4] = kind;
-  target[position + 5] = groupLength;
+  target[position + 5] = name.length;
   target.writeUInt16BE(0, position + 6);
   target.writeUInt32BE(length, position + 8);
-  return position + RECORD_HEADER_BYTES + groupLength;
+  return position + RECORD_HEADER_BYTES + name.length;
 }

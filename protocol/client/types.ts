@@ -31,6 +31,7 @@ export type { Member } from './links/member.js';
 export type * from './locks/election-types.js';
 export type * from './locks/types.js';
 export type * from './queues/child-job.js';
+export type * from './queues/diagnosis-types.js';
 export type * from './queues/flow-types.js';
 export type * from './queues/job-types.js';
 export type { RetryPolicy } from './queues/retry-policy.js';

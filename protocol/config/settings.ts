@@ -142,7 +142,8 @@ export const SETTINGS = {
     min: 1,
     max: LIMITS.shards_max,
     part: 'new clusters',
-    meaning: 'number of shards that queues and keys are divided into; cannot be changed after bootstrap',
+    meaning:
+      'number of shards that queues and keys are divided into, fixed at bootstrap; with over 4 initial members, the default is the next power of two, up to 32',
   },
   replicas: {
     kind: 'number',

@@ -1,5 +1,6 @@
 /** The state that a node pushes to the clients that observe the cluster. */
 
+import type { Cause } from './diagnosis.js';
 import type { WaitInterval } from './latency-breakdown.js';
 import type { LineChangeCause, LineState } from './services/cache.js';
 import type { LockMode } from './services/locks.js';
@@ -235,6 +236,8 @@ export interface QueueState {
   readonly clients: readonly string[];
   /** The latest reported progress of up to three running jobs, in percent. Absent if no job has reported any. */
   readonly progress?: readonly number[];
+  /** Why the queue's jobs are not running, as `queue.why()` reports it. Absent before release 0.4.0. */
+  readonly cause?: Cause;
 }
 
 /** A client that holds a lock or is waiting for it. */
@@ -327,6 +330,8 @@ export interface NodeState {
   readonly cache?: CacheState;
   /** Up to 8 most recently used queues of the shards that the node leads. Absent in releases without work queues. */
   readonly queues?: readonly QueueState[];
+  /** The number of queues with messages or workers that `queues` omits. Absent before release 0.4.0. */
+  readonly unlisted_queues?: number;
   /** On the coordination group's leader: up to 8 contended or recently acquired locks. Absent in older releases. */
   readonly locks?: readonly LockState[];
   /** On the leader of the coordination group `c`: up to 8 most recently written files. Absent in older releases. */

@@ -3,7 +3,13 @@ import { crc32 } from 'node:zlib';
 import { LIMITS } from '../limits.js';
 
 /** The default number of shards. The number is fixed when the cluster is bootstrapped. */
-export const SHARDS_DEFAULT = 32;
+export const SHARDS_DEFAULT = 4;
+const SHARDS_DEFAULT_MAX = 32;
+
+/** The number of shards of a new cluster without a `shards` setting: a power of two that lets each member lead one. */
+export function defaultShardCount(initialMemberCount: number): number {
+  return Math.min(SHARDS_DEFAULT_MAX, Math.max(SHARDS_DEFAULT, 2 ** Math.ceil(Math.log2(initialMemberCount))));
+}
 
 /**
  * The part of a name that is hashed: the text between the first `{` and the next `}`, or the whole name if that is

@@ -5,9 +5,10 @@
  */
 import HashRing from 'hashring';
 import { planPlacements, type ShardPlacement } from '../../node/shards/plan.js';
-import { SHARDS_DEFAULT, shardOf } from '../../protocol/schema/shards.js';
+import { shardOf } from '../../protocol/schema/shards.js';
 
 const QUEUE_NAMES = Array.from({ length: 10_000 }, (_, i) => `queue-${i + 1}`);
+const SHARD_COUNT = 32;
 const REPLICA_COUNT = 3;
 
 /** Returns the nodes that store a queue, leader first. */
@@ -57,7 +58,7 @@ function print(...cells: string[]): void {
 
 function printDistribution(size: number): void {
   const nodes = nodeIds(size);
-  const placements = planInitialPlacements(SHARDS_DEFAULT, nodes);
+  const placements = planInitialPlacements(SHARD_COUNT, nodes);
   const leaderNodes = placements.map(({ leader }) => leader ?? '');
   const replicaNodes = placements.flatMap(({ replicas }) => replicas);
   const queueColumns = (lookup: ReplicaLookup) => [
@@ -104,7 +105,7 @@ function measurePlanningTime(): number {
 }
 
 print(
-  `${QUEUE_NAMES.length} queues in ${SHARDS_DEFAULT} shards with ${REPLICA_COUNT} replicas: minimum, mean and maximum per node\n`,
+  `${QUEUE_NAMES.length} queues in ${SHARD_COUNT} shards with ${REPLICA_COUNT} replicas: minimum, mean and maximum per node\n`,
 );
 print('                   queues led          queues held         shards led          replicas');
 for (const size of [3, 4, 5, 9]) printDistribution(size);
@@ -113,7 +114,7 @@ print(
   '\nWhat moves when a node joins or is lost: shard replicas, shard leaders, and the percentage of all queue replicas\n',
 );
 print('nodes   replicas  leaders     Concord    hashring       ideal');
-let placements = planInitialPlacements(SHARDS_DEFAULT, nodeIds(3));
+let placements = planInitialPlacements(SHARD_COUNT, nodeIds(3));
 for (let size = 3; size < 9; size++) placements = printResize(placements, size, size + 1);
 for (let size = 9; size > 3; size--) placements = printResize(placements, size, size - 1);
 

@@ -9,6 +9,8 @@ describe('a replica that is rebuilt while jobs combine several features', () => 
       ...['ready', 'delayed', 'blocked', 'taken', 'dead'],
       ...['event progress', 'event completed', 'event failed', 'event dead'],
       ...['queue.rerun', 'queue.clean', 'queue.lookup', 'queue.emit', 'queue.follow'],
+      ...['cause paused', 'cause rate', 'cause busy', 'cause delayed', 'cause group', 'cause children'],
+      ...['waiting worker', 'busy worker'],
     ]);
   });
 });

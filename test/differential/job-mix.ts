@@ -2,11 +2,13 @@
  * Runs producers, workers and an operator on two queues, with a random subset of the job features. The workers settle
  * the jobs that they really received, so jobs reach every state with features that random arguments rarely combine.
  */
+
 import { ENTRY_KINDS, encodeTickEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
 import { RULES_V3, RULES_V4, RULES_V5 } from '../../node/engine/rules.js';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
+import { diagnose } from '../../protocol/schema/diagnosis.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
 import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
 import { DEAD_CHILD_POLICIES } from '../../protocol/schema/services/flows.js';
@@ -126,6 +128,15 @@ class JobMix {
     if ((declared.operation.since ?? 1) > this.#pair.rulesVersion) return undefined;
     const outcome = this.#workload.clients.send({ declared, session, name, argument });
     return outcome?.form === 'result' ? (decode(outcome.bytes) as ResultOf<N>) : undefined;
+  }
+
+  /** Bypasses the clients, so that the read draws no random number and its result feeds no later argument. */
+  #listWorkers(queue: string): void {
+    if (this.#pair.rulesVersion < RULES_V5) return;
+    const outcome = this.#pair.read(declarationOf('queue.workers'), queue, encode([0, 10]), () => 'queue.workers');
+    if (outcome.form !== 'result') return;
+    for (const [, , isWaiting] of decode(outcome.bytes) as ResultOf<'queue.workers'>)
+      this.#observed.add(isWaiting ? 'waiting worker' : 'busy worker');
   }
 
   #nextBody(): Buffer {
@@ -414,6 +425,11 @@ class JobMix {
     const rows = this.#send(this.#isSwitched ? 'queue.peek' : 'queue.look', queue, ['', 9, 0, 20]) ?? [];
     for (const [, state] of rows) this.#observed.add(state);
     this.#send('queue.get', queue, [id]);
+    for (const subject of ['queue', 'job'] as const) {
+      const facts = this.#send('queue.why', queue, subject === 'job' ? [['id', id]] : []);
+      for (const { cause } of facts ? diagnose(fromPairs(facts), subject) : []) this.#observed.add(`cause ${cause}`);
+    }
+    this.#listWorkers(queue);
     if (this.#usesPartitions(0.5)) this.#send('queue.partition', queue, [[['partition', random.pick(GROUPS)]]]);
     if (this.#uses('flows')) this.#send('queue.children', queue, [id, 0, 10]);
     if (this.#uses('throttles')) this.#send('queue.throttling', queue, [random.pick(['', ...GROUPS])]);

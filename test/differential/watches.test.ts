@@ -1,7 +1,7 @@
 /** Random arguments rarely name a watched key, so this test drives watches and ephemeral keys between random steps. */
 import { expect } from 'chai';
 import { encodeSweepEntry, encodeTickEntry } from '../../node/engine/log-entries.js';
-import { RULES_V4 } from '../../node/engine/rules.js';
+import { RULES_V4, RULES_V5 } from '../../node/engine/rules.js';
 import { CoherenceService } from '../../node/services/cache/coherence-service.js';
 import { CACHE_LINE_LIMITS, type CacheLineLimits } from '../../node/services/cache/limits.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
@@ -30,7 +30,7 @@ const LOW_LIMITS = {
   ephemeral_keys_max: 2,
 };
 
-function createShard(seed: number, limits: Partial<CacheLineLimits> = {}) {
+function createShard(seed: number, limits: Partial<CacheLineLimits> = {}, rulesVersion = RULES_V4) {
   const random = new RandomChoices(seed);
   const pair = new ReplicaPair('s0', { cacheLines: { ...CACHE_LINE_LIMITS, ...limits } });
   const workload = new DifferentialWorkload(random, pair, {
@@ -46,7 +46,7 @@ function createShard(seed: number, limits: Partial<CacheLineLimits> = {}) {
     observed.add(`${operation} ${outcome?.form === 'rejection' ? outcome.code : outcome?.form}`);
     return outcome?.form === 'result' ? (decode(outcome.bytes) as ResultOf<N>) : undefined;
   };
-  pair.rulesVersion = RULES_V4;
+  pair.rulesVersion = rulesVersion;
   workload.proposeHousekeeping('found');
   workload.proposeHousekeeping('date');
   for (let i = 0; i < 3; i++) workload.clients.openSession();
@@ -102,7 +102,8 @@ describe('a replica that is rebuilt while it has watches and ephemeral keys', ()
   });
 
   it('refuses the same nested prefixes as a replica that only replays the log', () => {
-    expect([...runWatches(3, { watch_prefix_depth_max: 2 })]).to.include('watch.open WAIT_LIMIT');
+    const observed = [3, 4, 5].flatMap((seed) => [...runWatches(seed, { watch_prefix_depth_max: 2 })]);
+    expect(observed).to.include('watch.open WAIT_LIMIT');
   });
 
   it('continues the recall of owned cache lines for a new watch', () => {
@@ -132,5 +133,30 @@ describe('a replica that is rebuilt while it has watches and ephemeral keys', ()
     endSession(2);
     expect(finishDueWork(shard)).to.equal(3);
     expect(pair.machine.resourceUsage().cache_keys?.held).to.equal(0);
+  });
+
+  it("lists the same watches and key bindings, also while an ended session's key is being deleted", () => {
+    const shard = createShard(0, {}, RULES_V5);
+    const { pair, workload, send } = shard;
+    const readAfterRestart = () => {
+      pair.restartRebuiltReplica(true);
+      return {
+        watched: send('watch.list', '', [0, 0, 10])?.map(([, , name]) => name),
+        session: send('line.binding', 'k', []),
+      };
+    };
+    const endSession = (id: number) => {
+      workload.clients.propose(encodeSweepEntry(4, [id]), () => 'sweep');
+      finishDueWork(shard);
+    };
+    send('watch.open', '', [1, 'a', true], 2);
+    send('watch.open', '', [1, 'b', false], 1);
+    send('line.bind', 'k', [encode(1), 0, null], 1);
+    send('line.take', 'k', [TAKE_MODE.S, 0], 3);
+    expect(readAfterRestart()).to.eql({ watched: ['b', 'a'], session: 1 });
+    endSession(1);
+    expect(readAfterRestart()).to.eql({ watched: ['a'], session: 0 });
+    endSession(3);
+    expect(readAfterRestart()).to.eql({ watched: ['a'], session: null });
   });
 });

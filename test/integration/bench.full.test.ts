@@ -1,6 +1,6 @@
 /** Tests `concord bench` as a process, with short loads. */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -24,8 +24,8 @@ interface OutputListeners {
 }
 
 /** Runs `concord bench` until it exits. */
-function runBench(args: readonly string[], listeners: OutputListeners = {}): Promise<BenchOutput> {
-  const child = spawn(process.execPath, [CLI_PROGRAM, 'bench', ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
+function runBench(args: readonly string[], listeners: OutputListeners = {}, env = process.env): Promise<BenchOutput> {
+  const child = spawn(process.execPath, [CLI_PROGRAM, 'bench', ...args], { env, stdio: ['ignore', 'pipe', 'pipe'] });
   let out = '';
   let err = '';
   child.stdout.on('data', (chunk) => {
@@ -71,6 +71,15 @@ function isAlive(pid: number): boolean {
     return false;
   }
 }
+
+/** A `redis-server` that acknowledges every command. Each command of the benchmark contains one asterisk. */
+const MOCK_REDIS = `#!${process.execPath}
+if (process.argv.includes('--version')) console.log('1.2.3');
+else require('net').createServer((socket) => {
+  socket.on('data', (chunk) => socket.write('+OK\\r\\n'.repeat(String(chunk).split('*').length - 1)));
+  socket.on('error', () => {});
+}).listen(process.argv[process.argv.indexOf('--port') + 1], '127.0.0.1');
+`;
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
 
@@ -134,11 +143,59 @@ describe('concord bench', function () {
     expect(readdirSync(home)).to.deep.equal([]);
   });
 
+  describe('compare', () => {
+    // The tests replace PATH, in which the supervisor needs `ps` on other platforms.
+    if (process.platform !== 'linux') return;
+
+    /** Runs `bench compare` with a mock as the only other server. */
+    function runComparison(...args: string[]): Promise<BenchOutput> {
+      writeFileSync(join(home, 'redis-server'), MOCK_REDIS, { mode: 0o755 });
+      const load = ['--runs', '1', '--seconds', '0.2', '--in-flight', '1', '--timeout', '30s', '--json', ...args];
+      return runBench(['compare', ...load], {}, { ...process.env, PATH: home });
+    }
+
+    it('measures both enqueues and puts on Concord, up to the largest cache value', async () => {
+      const { code, out, err } = await runComparison('--size', '899995');
+      expect(code, out + err).to.equal(0);
+      const rows = parseResults(out).map(({ server, command, workload, durable }) => [
+        server,
+        command,
+        workload,
+        durable,
+      ]);
+      expect(rows).to.deep.equal([
+        ['Concord', 'enqueue', 'enqueue', 'majority'],
+        ['Concord-KV', 'set', 'put', 'majority'],
+        ['Redis', 'SET', 'put', 'memory'],
+      ]);
+    });
+
+    it('skips the puts on Concord if --size exceeds the limit of a cache value', async () => {
+      const { out, err } = await runComparison('--size', '899996');
+      expect(parseResults(out).map(({ server }) => server)).to.deep.equal(['Concord', 'Redis']);
+      expect(err).to.contain('skipping Concord-KV');
+    });
+  });
+
+  it('starts the nodes of its temporary cluster with the shard count of --shards', async () => {
+    let processes = '';
+    await runBench(['idle', '--shards', '3'], {
+      onStderr(text, child) {
+        if (!text.includes('to settle')) return;
+        processes = execFileSync('ps', ['-Awwo', 'args'], { encoding: 'utf8' });
+        child.kill('SIGINT');
+      },
+    });
+    const nodes = processes.split('\n').filter((line) => line.includes(home) && line.includes('--keeper-fd'));
+    expect(nodes.map((line) => /--shards[ =](\d+)/.exec(line)?.[1])).to.deep.equal(['3', '3', '3']);
+  });
+
   it('exits with code 2 on invalid arguments', async () => {
     expect(await runBench(['queue', '--in-flight', '0'])).to.include({ code: 2, out: '' });
     expect(await runBench(['queue', '--in-flight', '1025', '--clients', '1'])).to.include({ code: 2, out: '' });
     expect(await runBench(['queue', '--size', '1e9'])).to.include({ code: 2, out: '' });
     expect(await runBench(['failover', '--connect', '127.0.0.1:1'])).to.include({ code: 2, out: '' });
+    expect(await runBench(['queue', '--shards', '65'])).to.include({ code: 2, out: '' });
     expect(await runBench([])).to.include({ code: 2, out: '' });
   });
 
@@ -168,6 +225,12 @@ describe('concord bench', function () {
       expect(rejected).to.include({ code: 1, out: '' });
       expect(rejected.err).to.contain('holds 1 messages');
       expect(await cluster.queue().dequeue()).to.have.property('body', 'somebody else’s');
+    });
+
+    it('rejects --shards, because the shard count is fixed', async () => {
+      const { code, err } = await runBench(withConnect('queue', '--shards', '1'));
+      expect(code).to.equal(2);
+      expect(err).to.contain('--shards cannot be combined with --connect');
     });
 
     it('prints the results of the read benchmark as one JSON object', async () => {

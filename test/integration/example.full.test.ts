@@ -1,5 +1,5 @@
-/** Runs the library's example service and the migration guide's example, unmodified. */
-import { readFileSync } from 'node:fs';
+/** Runs the library's example service, the getting-started project and the migration guide's example, unmodified. */
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
@@ -7,6 +7,7 @@ import { decodeRecording } from '../../tui/screen/recording/recording-file.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/project-files.js';
 import { readCodeColumns } from '../support/docs/doc-pages.js';
+import { createExampleProject, readExamples, withAddresses } from '../support/docs/example-project.js';
 import { ChildProgram } from '../support/processes/program.js';
 
 const [EXAMPLE_PROGRAM, CLI_PROGRAM, DRILL_DIRECTORY] = [
@@ -20,12 +21,17 @@ const UPLOAD_INTERVAL_MS = 300;
 describe('client library examples', function () {
   this.timeout(120_000);
   let cluster: TestCluster;
+  let project = '';
 
   before(async () => {
+    project = createExampleProject();
     cluster = await startTestCluster();
   });
 
-  after(() => cluster?.close());
+  after(async () => {
+    await cluster?.close();
+    rmSync(project, { recursive: true, force: true });
+  });
 
   /** Starts the example service. Resolves, once it listens, to its process and to helpers for HTTP requests. */
   async function startService() {
@@ -42,6 +48,23 @@ describe('client library examples', function () {
       JSON.parse((await request(method, path, body)).bytes.toString());
     return { program, request, requestJson };
   }
+
+  it('runs the worker, the producer and the test of the getting-started page', async () => {
+    for (const code of readExamples('protocol/client/docs/getting-started.md')) {
+      const fileName = code.slice('// '.length, code.indexOf('\n'));
+      writeFileSync(join(project, fileName), withAddresses(code, cluster.addresses));
+    }
+    const worker = new ChildProgram(join(project, 'worker.mjs'));
+    await worker.waitForOutput('waiting for jobs');
+    const producer = new ChildProgram(join(project, 'producer.mjs'));
+    expect([await producer.ended, producer.stdout], producer.stderr).to.deep.equal([0, 'Hello, Ada!\n']);
+    worker.process.kill('SIGINT');
+    expect(await worker.ended, worker.stderr).to.equal(0);
+
+    const test = new ChildProgram('--test', join(project, 'greetings.test.mjs'));
+    expect(await test.ended, test.stdout).to.equal(0);
+    expect(test.stdout).to.include('handles jobs after a node crash').and.to.include('pass 1');
+  });
 
   it("runs the migration guide's code, which is never longer than the BullMQ equivalent", async () => {
     const steps = readCodeColumns('protocol/client/docs/migrating.md');
@@ -62,11 +85,9 @@ describe('client library examples', function () {
       while ((await cluster.files.stat('thumb/a')) !== undefined);
       for await (const { path } of cluster.files.list('thumb/')) console.log(path);
       process.kill(process.pid, 'SIGTERM');`;
-    const program = new ChildProgram(
-      '--input-type=module',
-      '--eval',
-      [...concordCode.slice(0, -1), usageScript, concordCode.at(-1)].join('\n'),
-    );
+    const file = join(project, 'migrated.mjs');
+    writeFileSync(file, [...concordCode.slice(0, -1), usageScript, concordCode.at(-1)].join('\n'));
+    const program = new ChildProgram(file);
     expect(await program.ended, program.stderr).to.equal(0);
     expect(program.lines).to.deep.equal(['a 1 99', 'b 1 99', 'a 2 99', 'false', 'thumb/b']);
   });

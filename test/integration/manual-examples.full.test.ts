@@ -3,19 +3,19 @@
  * runs as a separate program. The other examples of a page run in order as one program, with `cluster` already
  * connected. A comment `// Prints: TEXT` states a line that the program must print.
  */
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { startTestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/project-files.js';
+import { createExampleProject, readExamples, withAddresses } from '../support/docs/example-project.js';
 import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 import { ChildProgram } from '../support/processes/program.js';
 import { until } from '../support/until.js';
 
 const GUIDE_DIRECTORY = 'protocol/client/docs';
-/** example.full.test.ts runs the migration guide, and the API reference has signatures instead of programs. */
-const EXCLUDED_GUIDES = ['migrating.md', 'api.md'];
+/** example.full.test.ts runs the first two, and the API reference has signatures instead of programs. */
+const EXCLUDED_GUIDES = ['getting-started.md', 'migrating.md', 'api.md'];
 const MANUAL_PAGES = [
   'README.md',
   'protocol/client/README.md',
@@ -28,8 +28,7 @@ const IMPORT_LINE = /^import .*\n/gm;
 const FINISHED_MARKER = 'all examples have finished';
 
 function extractPrograms(page: string): string[] {
-  const text = readFileSync(join(projectRoot(), page), 'utf8');
-  const examples = [...text.matchAll(/^```js\n(.*?)^```/gms)].map(([, code = '']) => code);
+  const examples = readExamples(page);
   const isProgram = (code: string) => /\b(connect|startTestCluster)\(/.test(code);
   const fragments = examples.filter((code) => !isProgram(code));
   return [...examples.filter(isProgram), ...(fragments.length > 0 ? [joinFragments(fragments)] : [])];
@@ -39,7 +38,7 @@ function extractPrograms(page: string): string[] {
 function joinFragments(fragments: readonly string[]): string {
   return [
     ...new Set(fragments.join('').match(IMPORT_LINE)),
-    "import { connect } from 'concord';",
+    "import { connect } from 'concord-client';",
     "const cluster = await connect({ nodes: ['127.0.0.1:7101'], timeout_ms: 30_000 });",
     "process.once('SIGTERM', () => cluster.close());",
     ...fragments.map((code) => `{\n${code.replace(IMPORT_LINE, '')}`),
@@ -53,10 +52,7 @@ describe('the JavaScript examples of the manual', function () {
   let directory = '';
 
   before(() => {
-    directory = mkdtempSync(join(tmpdir(), 'concord-examples-'));
-    mkdirSync(join(directory, 'node_modules'));
-    symlinkSync(projectRoot(), join(directory, 'node_modules', 'concord'));
-    for (const name of [
+    directory = createExampleProject([
       '@bull-board',
       '@opentelemetry',
       'bullmq',
@@ -64,16 +60,14 @@ describe('the JavaScript examples of the manual', function () {
       'express-rate-limit',
       'express-session',
       'keyv',
-    ])
-      symlinkSync(join(projectRoot(), 'node_modules', name), join(directory, 'node_modules', name));
+    ]);
   });
 
   after(() => rmSync(directory, { recursive: true, force: true }));
 
   async function runExample(code: string, addresses: readonly string[]): Promise<void> {
     const file = join(directory, 'example.mjs');
-    const withAddresses = code.replace(/127\.0\.0\.1:710(\d)/g, (_, n) => addresses[(n - 1) % addresses.length] ?? '');
-    writeFileSync(file, `process.chdir(${JSON.stringify(directory)});\n${withAddresses}`);
+    writeFileSync(file, `process.chdir(${JSON.stringify(directory)});\n${withAddresses(code, addresses)}`);
     const expected = [...code.matchAll(/\/\/ Prints: (.*)/g)].map(([, line = '']) => line);
     const program = new ChildProgram(file);
     try {

@@ -84,6 +84,18 @@ describe('a cluster with restricted users', () => {
     expect(JSON.stringify(replies)).not.to.include('foreign');
   });
 
+  it('explains a permitted parent, but not its child in a forbidden queue', async () => {
+    const children = [{ queue: 'secret{f}', body: 0, delay_ms: 3_600_000 }];
+    await tlsCluster.operator.flow({ queue: 'own{f}', body: 0, children });
+    const [parent, child] = await runAs(teamSecret, 'why own{f}', 'why secret{f}');
+    expect(parent?.result).to.deep.include({
+      cause: 'children',
+      command: null,
+      blocker: { queue: 'secret{f}', id: 1 },
+    });
+    expect(child?.error?.code).to.equal('FORBIDDEN');
+  });
+
   it('fails the status command with FORBIDDEN, not UNREACHABLE, if the user lacks the permission', async () => {
     expect((await runAs(teamSecret, 'status'))[0]?.error?.code).to.equal('FORBIDDEN');
   });

@@ -49,9 +49,10 @@ describe('startTestCluster', function () {
 
   it('starts nodes whose status has only keys that the protocol documentation lists', async () => {
     const client = await cluster.connect();
-    const page = readFileSync(join(projectRoot(), 'protocol/README.md'), 'utf8');
+    const page = readFileSync(join(projectRoot(), 'protocol/client/docs/api/node-state.md'), 'utf8');
+    const section = page.split(/^## /m).find((text) => text.startsWith('NodeState\n'));
     const { value } = await client.admin('status', {});
-    for (const key of Object.keys(value as object)) expect(page).to.match(new RegExp(`^\\| [^|]*\`${key}\``, 'm'));
+    for (const key of Object.keys(value as object)) expect(section).to.match(new RegExp(`^\\| \`${key}\\??\``, 'm'));
   });
 
   it("delivers the events of 1,000 jobs exactly once while the shard's leader is killed twice", () =>

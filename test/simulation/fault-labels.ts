@@ -1,5 +1,5 @@
 /**
- * Readable labels for the simulator's totals and for test/README.md, keyed by the simulator's fault name. A fault
+ * Readable labels for the simulator's totals, keyed by the simulator's fault name. A fault
  * without a label is shown by its name.
  */
 export const FAULT_LABELS: Readonly<Record<string, string>> = {

@@ -5,7 +5,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/index.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
-import { SHARDS_DEFAULT } from '../../protocol/schema/shards.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { until } from '../support/until.js';
 import { formatCount, formatSeconds } from './measurements.js';
@@ -55,7 +54,7 @@ export async function runMembershipSoak(
   config: MembershipSoakConfig,
   report: (line: string) => void,
 ): Promise<MembershipSoakResult> {
-  await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', shards: SHARDS_DEFAULT });
+  await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', shards: 32 });
   await cluster.start();
   const control = await cluster.client({ clientId: 'control' });
   const client = await cluster.client({ clientId: 'stream' });

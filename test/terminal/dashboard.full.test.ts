@@ -43,6 +43,13 @@ describe('the dashboard in a terminal', () => {
     expect(terminal.text()).to.include("'::").and.not.to.include('?');
   });
 
+  it('prints no warning of Node.js over its charts', async () => {
+    const terminal = await startDashboard({});
+    terminal.sendKeys('q');
+    await terminal.exited;
+    expect(terminal.rawOutput.match(/\w*Warning: .*/g)).to.equal(null);
+  });
+
   it('returns to the shell on Ctrl-Z and on quit, and never changes the window title', async () => {
     const env = { PS1: 'READY> ', ENV: '' };
     const terminal = new PseudoTerminal('-i', [], { program: 'sh', columns: 100, env });

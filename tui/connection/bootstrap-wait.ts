@@ -1,6 +1,7 @@
 /** Delays commands until a new cluster has bootstrapped, which needs all nodes up and is slow on slow disks. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
 import type { NodeState } from '../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 
@@ -11,9 +12,20 @@ const POLL_INTERVAL_MS = 50;
 const STATUS_TIMEOUT_MS = 1000;
 
 /** Resolves once the cluster has bootstrapped. Calls `onSlow` repeatedly if that takes more than 10 s. */
-export async function waitForBootstrap(cluster: Cluster, onSlow: () => void, signal: AbortSignal): Promise<void> {
+export async function waitForBootstrap(
+  cluster: Cluster,
+  onSlow: () => void,
+  signal: AbortSignal,
+  timeout_ms = Number.POSITIVE_INFINITY,
+): Promise<void> {
   const startedAt = performance.now();
   while (cluster.leaderOf(COORDINATION_GROUP) === '' && (await isBootstrapping(cluster))) {
+    if (performance.now() - startedAt > timeout_ms)
+      throw new ConcordError(
+        'TIMEOUT',
+        'the new cluster has no leader yet, so the command was not sent: start all initial members, and retry',
+        { definite: true },
+      );
     if (performance.now() - startedAt > SLOW_NOTICE_DELAY_MS) onSlow();
     await sleep(POLL_INTERVAL_MS, undefined, { signal });
   }

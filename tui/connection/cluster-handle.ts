@@ -59,6 +59,8 @@ export interface ClusterHandleOptions {
   readonly faults?: FaultMode;
   /** Number of nodes of a new local cluster. Default: 3. */
   readonly nodes?: number;
+  /** Number of shards of a temporary cluster. Default: that of the node setting `shards`. */
+  readonly shards?: number | undefined;
   readonly follow: boolean;
   readonly readonly: boolean;
   readonly timeout_ms: number;
@@ -118,9 +120,17 @@ export class ClusterHandle {
   }
 
   async #attachSupervisor(): Promise<Supervisor | null> {
-    const { connect, temp, config = null, dataDirectory = null, nodes, faults = temp ? 'on' : 'off' } = this.#options;
+    const {
+      connect,
+      temp,
+      config = null,
+      dataDirectory = null,
+      nodes,
+      shards,
+      faults = temp ? 'on' : 'off',
+    } = this.#options;
     if (connect.length > 0) return null;
-    const options = { config, data: dataDirectory, temp, faults, ...(nodes === undefined ? {} : { nodes }) };
+    const options = { config, data: dataDirectory, temp, faults, shards, ...(nodes === undefined ? {} : { nodes }) };
     const supervisor = await attachOrStartSupervisor(options);
     // No other client uses a temporary cluster, so none can take over from its supervisor.
     if (temp) return supervisor;

@@ -232,7 +232,10 @@ export class CommandCall {
     const onSlow = () => this.reportProgress('waiting for the new cluster to elect its first leader');
     // A connection error is ignored here, because the command that needs the cluster reports it.
     const cluster = await this.cluster().catch(() => undefined);
-    if (cluster !== undefined) await this.awaitOrCancel(waitForBootstrap(cluster, onSlow, this.#signal), true);
+    // The start of a local cluster does not count toward a command's timeout.
+    const timeout_ms = supervisor === null ? this.explicit_timeout_ms : undefined;
+    if (cluster !== undefined)
+      await this.awaitOrCancel(waitForBootstrap(cluster, onSlow, this.#signal, timeout_ms), true);
   }
 
   supervisor(): Promise<Supervisor | null> {

@@ -27,7 +27,7 @@ export function runCommandLines(lines: readonly string[], options: GlobalOptions
   return runAndDisconnect(createClusterHandle(options), lines, options, { interactive: false, input: process.stdin });
 }
 
-export function createClusterHandle(options: GlobalOptions, defaultFaults?: FaultMode): ClusterHandle {
+export function createClusterHandle(options: GlobalOptions, defaultFaults?: FaultMode, shards?: number): ClusterHandle {
   const {
     connect,
     login,
@@ -44,6 +44,7 @@ export function createClusterHandle(options: GlobalOptions, defaultFaults?: Faul
   const faultMode = faultModeOf(options) ?? defaultFaults;
   return new ClusterHandle({
     ...{ connect, login, cluster, clientId, temp, config, dataDirectory, follow, readonly, timeout_ms: timeout },
+    shards,
     ...(faultMode === undefined ? {} : { faults: faultMode }),
     ...(explicitTimeout === undefined ? {} : { explicit_timeout_ms: explicitTimeout }),
   });

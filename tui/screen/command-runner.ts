@@ -110,9 +110,18 @@ export class CommandRunner {
       this.#unconfirmedLine = queued;
       this.#store.dispatch({ kind: 'output', change: { do: 'asked', id: queued.id } });
       this.#store.dispatch({ kind: 'question', question: { ...question, purpose: 'run', lines: [] } });
+      void this.#addCountToConfirmation(queued);
       return;
     }
     void this.#run(queued);
+  }
+
+  /** The confirmation opens without the count, so that an unavailable shard does not block the prompt. */
+  async #addCountToConfirmation(queued: QueuedLine): Promise<void> {
+    const text = await this.#context.readCountedConfirmation?.(queued.line);
+    const { question } = this.#store.get();
+    if (text && question && this.#unconfirmedLine === queued)
+      this.#store.dispatch({ kind: 'question', question: { ...question, text } });
   }
 
   async #run({ id, line }: QueuedLine): Promise<void> {

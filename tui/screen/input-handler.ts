@@ -294,8 +294,8 @@ export class InputHandler {
   }
 
   #onConfirmationKey(text: string): void {
-    if (text.toLowerCase() === 'y') this.#resolveConfirmation(true);
-    else if (text.toLowerCase() === 'n') this.#resolveConfirmation(false);
+    // Any other text declines, so that a `y` within the next command does not confirm this one.
+    this.#resolveConfirmation(/^y(es)?$/i.test(text));
   }
 
   #resolveConfirmation(isConfirmed: boolean): void {

@@ -7,6 +7,7 @@ import { executeLine } from '../commands/runtime/execute.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { describeLockEvent } from '../connection/own-locks.js';
 import { compareNames } from '../syntax/names.js';
+import { describeDeletion } from './deletion-count.js';
 import { Recording } from './recording/recording.js';
 import { encodeRecording } from './recording/recording-file.js';
 import type { HistoryFile, ScreenContext } from './screen-context.js';
@@ -58,6 +59,11 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
     heldLocks: () => context.locks.names,
     onNotice: (listener) => context.locks.onEvent((event) => listener(describeLockEvent(event))),
     confirmationFor: (line) => confirmationFor(tryParseCommand(line)),
+    async readCountedConfirmation(line) {
+      const command = tryParseCommand(line);
+      const effect = command && (await describeDeletion(command, () => context.cluster()).catch(() => null));
+      return effect && `${line.trim()}: ${effect}; this cannot be undone`;
+    },
     isQuitCommand: (line) => tryParseCommand(line)?.word === 'exit',
     execute: (line, signal, onProgress) =>
       executeLine(line, { ...context, onProgress, onMeter: onProgress, exportRecording }, signal),

@@ -49,6 +49,8 @@ export interface ScreenContext {
   onNotice(listener: (text: string) => void): () => void;
   /** Returns the confirmation that `line` needs before `execute`, or null if it needs none. */
   confirmationFor(line: string): Confirmation | null;
+  /** Reads a confirmation text with the number of affected jobs. Resolves with null if there is none. Never rejects. */
+  readCountedConfirmation?(line: string): Promise<string | null>;
   isQuitCommand(line: string): boolean;
   /** Runs one command line. Never rejects: aborting `signal` cancels the command, which still replies. */
   execute(line: string, signal: AbortSignal, onProgress: (text: string) => void): Promise<Reply>;

@@ -36,6 +36,8 @@ export interface AttachOptions {
   readonly temp: boolean;
   /** Number of nodes of a temporary cluster that has no configuration file, 1 to 9. Default: 3. */
   readonly nodes?: number;
+  /** Number of shards of a temporary cluster. Default: that of the node setting `shards`. */
+  readonly shards?: number | undefined;
   /** If true, the nodes keep running after the last CLI process detaches, until `stopLocalCluster`. */
   readonly stay?: boolean;
   readonly data?: string | null;
@@ -92,7 +94,8 @@ async function findDataDirectory({ config, data }: Pick<AttachOptions, 'config' 
   return tryOr(() => realpathSync(directory), null);
 }
 
-async function attachTempCluster(options: AttachOptions): Promise<AttachedSupervisor> {
+/** Unlike `attachOrStartSupervisor`, does not need yaml and zod, which the users of `concord/testing` do not install. */
+export async function attachTempCluster(options: AttachOptions): Promise<AttachedSupervisor> {
   if (options.stay || (options.data ?? null) !== null) {
     throw new ConcordError(
       'USAGE',
@@ -157,6 +160,7 @@ function startSupervisor(directory: string, config: string | null, options: Atta
   if (config !== null) args.push('--config', config);
   if (options.temp) args.push('--temp');
   if (options.nodes !== undefined) args.push('--nodes', `${options.nodes}`);
+  if (options.shards !== undefined) args.push('--shards', `${options.shards}`);
   if (options.stay) args.push('--stay');
   if (options.faults !== undefined && options.faults !== 'off') args.push('--faults', options.faults);
   const child = spawn(process.execPath, [SUPERVISOR_PROGRAM, ...args], {

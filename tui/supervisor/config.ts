@@ -44,6 +44,8 @@ export interface LocalNodeSettings {
   readonly cache_bytes: number | null;
   /** The replication factor with which a new cluster starts. Default: 3. */
   readonly replicas?: number | undefined;
+  /** Number of shards of a temporary cluster. Default: that of the node setting `shards`. */
+  readonly shards?: number | undefined;
 }
 
 const NAME_ERROR = `expected a name: ${NAME_RULE_TEXT}`;

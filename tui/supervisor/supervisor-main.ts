@@ -29,6 +29,7 @@ const { values } = parseArgs({
     program: { type: 'string', default: '' },
     temp: { type: 'boolean', default: false },
     nodes: { type: 'string', default: '3' },
+    shards: { type: 'string' },
     stay: { type: 'boolean', default: false },
     faults: { type: 'string', default: 'off' },
   },
@@ -44,7 +45,9 @@ try {
     sendStartupResponse({ held: true });
     process.exit(0);
   }
-  const supervisor = new NodeSupervisor(await loadOptions(directory, socket), log);
+  const options = await loadOptions(directory, socket);
+  const shards = values.shards === undefined ? undefined : Number(values.shards);
+  const supervisor = new NodeSupervisor({ ...options, settings: { ...options.settings, shards } }, log);
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT'] as const)
     process.on(signal, () => supervisor.shutDown(`received ${signal}`));
   await Promise.race([supervisor.open(), supervisor.stopped]);

@@ -14,6 +14,8 @@ export interface Token {
   /** `bare` is unquoted text, `string` is quoted text, and `brackets` is an object or array. */
   readonly form: 'bare' | 'string' | 'brackets';
   readonly value?: unknown;
+  /** Set for a name that starts with a tag, such as `{shop}orders`. As a data value, it is a malformed object. */
+  readonly valueError?: ConcordError;
 }
 
 export interface LexedLine {
@@ -63,6 +65,7 @@ const SPACE = /\s*/y;
 const COMMAND_NAME = /[^\s(]+/y;
 const PLAIN_TOKEN = /\S+/y;
 const CALL_TOKEN = /[^\s,()]+/y;
+const LEADING_TAG = /^\{[^{}"]+\}/;
 
 function scanLine(line: string, result: MutableLexedLine): void {
   let at = skipSpace(line, 0);
@@ -115,6 +118,17 @@ function scanCallArguments(line: string, open: number, result: MutableLexedLine)
 function readToken(line: string, at: number, pattern: RegExp): Token | null {
   const first = line[at];
   if (first !== '"' && first !== '{' && first !== '[') return readBareToken(pattern, line, at);
+  try {
+    return readDelimitedToken(line, at, pattern);
+  } catch (error) {
+    const name = readBareToken(pattern, line, at);
+    if (!(error instanceof ConcordError) || name === null || !LEADING_TAG.test(name.text)) throw error;
+    return { ...name, valueError: error };
+  }
+}
+
+function readDelimitedToken(line: string, at: number, pattern: RegExp): Token {
+  const first = line[at];
   const { value, end } = first === '"' ? readString(line, at) : readJson(line, at);
   if (readBareToken(pattern, line, end) !== null)
     throw usageError('expected a space after the closing quote or bracket', end);

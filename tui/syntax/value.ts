@@ -138,6 +138,7 @@ export function readMessage(queue: Token, body: Token): MessageArgument {
 const DURABILITIES: Readonly<Record<ArgumentKinds['durability'], null>> = { memory: null, quorum: null };
 
 function readDataValue(token: Token): unknown {
+  if (token.valueError !== undefined) throw token.valueError;
   if (token.form !== 'bare') return token.value;
   const { text, start } = token;
   if (text.startsWith('hex:')) return readHex(text.slice(4), start);

@@ -61,7 +61,12 @@ export function truncateEnd(text: string, width: number, ellipsis = '…'): stri
     kept += grapheme.text;
     usedWidth += grapheme.width;
   }
-  return kept + ellipsis;
+  return dropPartialFigure(kept, text.slice(kept.length, kept.length + 2)) + ellipsis;
+}
+
+/** Removes a figure at the end of `kept` if it continues in `rest`, because `1,2…` or `5m…` for `5ms` would be wrong. */
+function dropPartialFigure(kept: string, rest: string): string {
+  return /^(\w|[.,]\d)/.test(rest) ? kept.replace(/(?<= )\d[\d,]{0,14}(\.\d{0,3})?m?$/, '') : kept;
 }
 
 export function truncateStart(text: string, width: number, ellipsis = '…'): string {

@@ -64,6 +64,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   readonly #readCache: ReadCache<K, V | typeof TOMBSTONE>;
   readonly #observers: RowObserver<K, V>[] = [];
   #recentBytes = 0;
+  #onFirstChange: (() => void) | undefined;
   #isCountEnabled = false;
   /** The row count in the state store once the current checkpoint is flushed, or -1 if no count is stored. */
   #storedCount = -1;
@@ -156,6 +157,10 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
         if (!isDone) break;
       }
     }
+  }
+
+  onFirstChange(listener: () => void): void {
+    this.#onFirstChange = listener;
   }
 
   get dirtyBytes(): number {
@@ -255,6 +260,8 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   #addToRecent(key: K, value: V | typeof TOMBSTONE): ChangedRow<V> {
     const change: ChangedRow<V> = { value, existsInOlderLayer: value !== TOMBSTONE, bytes: 0 };
     this.#recent.put(key, change);
+    this.#onFirstChange?.();
+    this.#onFirstChange = undefined;
     return change;
   }
 

@@ -12,6 +12,8 @@ export interface RowStore {
   readonly size: number;
   /** Approximate number of bytes changed since the last checkpoint began. Used to schedule the next checkpoint. */
   readonly dirtyBytes: number;
+  /** If present, `dirtyBytes` is 0 until the store calls `listener`, once, at its first change. */
+  onFirstChange?(listener: () => void): void;
   /** The oldest row format version that can represent the current rows. */
   readonly version: number;
   /** Yields all rows in key order, as `load` accepts them. Equal states yield equal bytes, whatever their history. */

@@ -74,6 +74,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   #dirtyMarkMin = 2;
   /** Number of rows that were changed or deleted since the last checkpoint began. */
   #changedRows = 0;
+  #onFirstChange: (() => void) | undefined;
   /** Keys of rows that are in the state store and were deleted since the last checkpoint began. */
   #deletedKeys: SortedIndex<K, null>;
   /** The lowest change mark of the running checkpoint's rows. Rows that still have such a mark are not written yet. */
@@ -113,7 +114,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     }
     const storedBit = this.#deletedKeys.size > 0 && this.#deletedKeys.delete(key) ? IN_STORE_BIT : 0;
     blocks.insert(key, value, this.#dirtyMarkMin + storedBit);
-    if (storedBit === 0) this.#changedRows++;
+    if (storedBit === 0) this.#countChangedRow();
     this.#notify(key, undefined, value);
   }
 
@@ -134,7 +135,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     if ((blocks.block.marks[blocks.row] as number) >= this.#dirtyMarkMin) this.#changedRows--;
     if (this.#preserve(blocks.block, blocks.row) === IN_STORE_BIT) {
       this.#deletedKeys.put(key, null);
-      this.#changedRows++;
+      this.#countChangedRow();
     }
     const previous = blocks.block.values[blocks.row];
     blocks.removeAtCursor();
@@ -148,6 +149,10 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
 
   scan(from?: K, to?: K): IterableIterator<[K, V]> {
     return this.#blocks.scan(from, to);
+  }
+
+  onFirstChange(listener: () => void): void {
+    this.#onFirstChange = listener;
   }
 
   get dirtyBytes(): number {
@@ -217,6 +222,12 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     this.#notify(decoded, previous, unpacked);
   }
 
+  #countChangedRow(): void {
+    this.#changedRows++;
+    this.#onFirstChange?.();
+    this.#onFirstChange = undefined;
+  }
+
   #notify(key: K, previous: V | undefined, value: V | undefined): void {
     for (const observer of this.#observers) observer(key, previous, value);
   }
@@ -227,7 +238,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     const mark = this.#dirtyMarkMin + this.#preserve(block, row);
     block.marks[row] = mark;
     if (mark > block.mark_max) block.mark_max = mark;
-    this.#changedRows++;
+    this.#countChangedRow();
   }
 
   /**

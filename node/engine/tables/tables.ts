@@ -34,6 +34,8 @@ const END_OF_ROWS = Buffer.from([0xff]);
 
 export class Tables {
   readonly #stores = new Map<string, RowStore>();
+  /** A shard has about a hundred tables, of which a workload uses a few. */
+  readonly #usedStores: RowStore[] = [];
   readonly #codecs = new Map<string, TableCodec>();
   readonly #createTable: TableFactory;
   readonly #storedRowsOf: (name: string) => StoredRows;
@@ -75,6 +77,8 @@ export class Tables {
   add(name: string, store: RowStore): void {
     if (this.#stores.has(name) || name.includes('\0')) throw new Error(`duplicate or invalid table name ${name}`);
     this.#stores.set(name, store);
+    if (store.onFirstChange === undefined) this.#usedStores.push(store);
+    else store.onFirstChange(() => this.#usedStores.push(store));
   }
 
   /** Returns a table's row store and codec. `codec` is undefined for a store that has its own row format. */
@@ -84,7 +88,7 @@ export class Tables {
 
   get dirtyBytes(): number {
     let dirtyBytes = 0;
-    for (const store of this.#stores.values()) dirtyBytes += store.dirtyBytes;
+    for (const store of this.#usedStores) dirtyBytes += store.dirtyBytes;
     return dirtyBytes;
   }
 

@@ -86,9 +86,10 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       ),
     'line.watch': ([session]) => this.#queries.watchRecalls(session),
     'line.find': (_, { name }, { date }) => this.#queries.describeLine(name, date),
-    'line.list': (argument) => this.#queries.listLines(argument),
+    'line.list': (argument, _request, now) => this.#queries.listLines(argument, now),
     'line.keys': (argument, _request, now) => this.#queries.listKeys(argument, now),
-    'line.list_scoped': ([patterns, argument]) => this.#queries.listLines(argument, new PermittedNames(patterns)),
+    'line.list_scoped': ([patterns, argument], _request, now) =>
+      this.#queries.listLines(argument, now, new PermittedNames(patterns)),
     'line.keys_scoped': ([patterns, argument], _request, now) =>
       this.#queries.listKeys(argument, now, new PermittedNames(patterns)),
   };

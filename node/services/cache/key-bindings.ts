@@ -1,5 +1,6 @@
 /** Records which session each ephemeral key is bound to, and which keys must be deleted because it has ended. */
 import { either, oneOf, u53 } from '../../../protocol/encoding/fields.js';
+import { countBySession } from '../../engine/session-holds.js';
 import { indexBy } from '../../engine/tables/indexes.js';
 import { plainRow } from '../../engine/tables/stored-table.js';
 import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
@@ -13,12 +14,16 @@ type Binding = number | 'released' | 'recalling';
 const NO_SESSION = 0;
 
 export class KeyBindings {
+  readonly countBySession: ReadonlyMap<number, number>;
   readonly #table: Table<string, Binding>;
   readonly #keysBySession: ReadonlyIndex<readonly [number, string], Binding>;
 
   constructor(tables: Tables) {
     const row = plainRow<Binding>(either(u53, oneOf('released', 'recalling')));
     this.#table = tables.open('cache.bindings', stringKey, { ...row, since: 5 });
+    this.countBySession = countBySession(this.#table, (_, binding) =>
+      typeof binding === 'number' ? binding : undefined,
+    );
     this.#keysBySession = indexBy(this.#table, tupleKey('number', 'string'), (key, binding) =>
       binding === 'recalling' ? undefined : [binding === 'released' ? NO_SESSION : binding, key],
     );
@@ -32,6 +37,12 @@ export class KeyBindings {
     return this.#table.size > 0 && this.#table.get(key) !== undefined;
   }
 
+  /** Returns null if the key is not ephemeral, and 0 if its session has ended. */
+  sessionOf(key: string): number | null {
+    const binding = this.#table.get(key) ?? null;
+    return typeof binding === 'string' ? NO_SESSION : binding;
+  }
+
   isBoundTo(key: string, session: number): boolean {
     return this.#table.get(key) === session;
   }
@@ -41,8 +52,8 @@ export class KeyBindings {
     return typeof this.#table.get(key) === 'string';
   }
 
-  keysOf(session: number): string[] {
-    return [...this.#keysBySession.scan([session, ''], [session + 1, ''])].map(([[, key]]) => key);
+  *keysOf(session: number): Iterable<string> {
+    for (const [[, key]] of this.#keysBySession.scan([session, ''], [session + 1, ''])) yield key;
   }
 
   firstReleased(): string | undefined {

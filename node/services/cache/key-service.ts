@@ -1,14 +1,25 @@
 /** Handles counters, expiry changes and ephemeral keys, and deletes the ephemeral keys of sessions that have ended. */
+import { encode } from '../../../protocol/encoding/codec.js';
 import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { KEY_SERVICE } from '../../../protocol/schema/services/key-operations.js';
 import type { HoldClaim } from '../../engine/claims.js';
-import type { Effects, GroupResourceUsage, GroupService, Handlers, Position } from '../../engine/service.js';
+import {
+  type Effects,
+  type GroupResourceUsage,
+  type GroupService,
+  type Handlers,
+  type Position,
+  result,
+} from '../../engine/service.js';
+import { firstHoldsOf } from '../../engine/session-holds.js';
 import type { KeyBindings } from './key-bindings.js';
 import type { LineArbiter } from './line-arbiter.js';
 import { toLineRequest } from './line-request.js';
 
 /** Maximum number of ephemeral keys whose deletion one log entry begins. The next entry continues. */
 const RELEASED_KEYS_PER_ENTRY_MAX = 1000;
+/** Maximum number of ephemeral keys that one log entry takes from their sessions. */
+const UNBOUND_PER_ENTRY_MAX = KEY_SERVICE.limits.ephemeral_keys_max.value;
 
 export class KeyService implements GroupService<typeof KEY_SERVICE> {
   readonly declaration = KEY_SERVICE;
@@ -17,6 +28,7 @@ export class KeyService implements GroupService<typeof KEY_SERVICE> {
     'line.expire': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.expire'](argument), ...rest),
     'line.ttl': (_, ...rest) => this.#arbiter.request(toLineRequest['line.ttl'](), ...rest),
     'line.bind': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.bind'](argument), ...rest),
+    'line.binding': (_, { name }) => result(encode(this.#bindings.sessionOf(name))),
   };
   readonly #arbiter: LineArbiter;
   readonly #bindings: KeyBindings;
@@ -27,15 +39,24 @@ export class KeyService implements GroupService<typeof KEY_SERVICE> {
   }
 
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
-    for (const session of sessions)
-      for (const key of this.#bindings.keysOf(session)) this.#bindings.set(key, 'released');
+    for (const key of firstHoldsOf(sessions, UNBOUND_PER_ENTRY_MAX, (session) => this.#bindings.keysOf(session)))
+      this.#bindings.set(key, 'released');
     this.advance(at, effects);
+  }
+
+  watchedSessions(): Iterable<number> {
+    return this.#bindings.countBySession.keys();
   }
 
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
     for (const session of sessions)
       for (const key of this.#bindings.keysOf(session))
-        yield { session, requirement: writeAccess('key', key), end: () => this.#release(key, session) };
+        yield {
+          session,
+          requirement: writeAccess('key', key),
+          perEntry_max: UNBOUND_PER_ENTRY_MAX,
+          end: () => this.#release(key, session),
+        };
   }
 
   deadline(): number {

@@ -6,12 +6,16 @@ import { CACHE_SERVICE, KEY_NAMING, LINE_OWNERSHIP } from '../../../protocol/sch
 import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
+import { listInSteps } from '../../engine/listing-steps.js';
 import { ResponsePage } from '../../engine/paging.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import { type CacheNotices, type Instant, type Outcome, rejection, result } from '../../engine/service.js';
 import type { CoherenceDirectory } from './directory.js';
+import { KeyScan } from './key-scan.js';
 import { decodeLineRequest, isConflicting, stateAfterRecall } from './line-request.js';
 import { holdOf, type LineRow, RECALL_LEVEL } from './rows.js';
+
+const KEYS_PER_STEP = 25_000;
 
 export class CacheLineQueries {
   readonly #directory: CoherenceDirectory;
@@ -68,39 +72,43 @@ export class CacheLineQueries {
     return result(encode([version, ownershipOf(line), owner, backup, sharers, waiting.length, bytes, ttl_ms]));
   }
 
-  listLines([glob, after, limit]: ArgumentOf<'line.list'>, scope = PermittedNames.ALL): Outcome {
+  listLines([glob, after, limit]: ArgumentOf<'line.list'>, now: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
-    for (const [key, { version }] of this.#scanKeys(scope, literalPrefixOf(glob), after)) {
-      if (page.isFull) break;
-      if (glob !== '' && !matchesGlob(key, glob)) continue;
-      const line = this.#directory.lines.get(key);
-      const { owner = 0, waiting = [] } = line ?? {};
-      page.add([
-        key,
-        clampVersion(version),
-        ownershipOf(line),
-        owner,
-        owner > 0 ? 0 : (line?.holds.length ?? 0),
-        waiting.length,
-      ]);
-    }
-    return result(encode(page.rows));
+    const scan = new KeyScan(this.#directory.keys, scope, literalPrefixOf(glob), after);
+    return listInSteps(now, KEYS_PER_STEP, (keys_max) => {
+      for (const [key, { version }] of scan.next(keys_max)) {
+        if (page.isFull) break;
+        if (glob !== '' && !matchesGlob(key, glob)) continue;
+        const line = this.#directory.lines.get(key);
+        const { owner = 0, waiting = [] } = line ?? {};
+        page.add([
+          key,
+          clampVersion(version),
+          ownershipOf(line),
+          owner,
+          owner > 0 ? 0 : (line?.holds.length ?? 0),
+          waiting.length,
+        ]);
+      }
+      // Clients take a short page of this operation as the last one.
+      return scan.isPaused && !page.isFull ? undefined : result(encode(page.rows));
+    });
   }
 
-  listKeys([prefix, after, limit]: ArgumentOf<'line.keys'>, now: Instant, scope = PermittedNames.ALL): Outcome {
+  listKeys([prefix, after, limit]: ArgumentOf<'line.keys'>, start: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
-    for (const [key, { position, expires }] of this.#scanKeys(scope, prefix, after)) {
-      if (page.isFull) break;
-      const isOwned = (this.#directory.lines.get(key)?.owner ?? 0) > 0;
-      // An expired value stays in its row until a log entry removes it, and one entry removes at most 1,000 values.
-      const hasExpired = now.rulesVersion >= RULES_V4 && expires > 0 && expires <= now.date;
-      page.add([key, isOwned ? null : position > 0 && !hasExpired]);
-    }
-    return result(encode(page.rows));
-  }
-
-  #scanKeys(scope: PermittedNames, prefix: string, after: string) {
-    return scope.rows((from) => this.#directory.keys.scanAfter(after, from), prefix, after);
+    const scan = new KeyScan(this.#directory.keys, scope, prefix, after);
+    return listInSteps(start, KEYS_PER_STEP, (keys_max, now) => {
+      for (const [key, { position, expires }] of scan.next(keys_max)) {
+        if (page.isFull) break;
+        const isOwned = (this.#directory.lines.get(key)?.owner ?? 0) > 0;
+        // An expired value stays in its row until a log entry removes it, and one entry removes at most 1,000 values.
+        const hasExpired = now.rulesVersion >= RULES_V4 && expires > 0 && expires <= now.date;
+        page.add([key, isOwned ? null : position > 0 && !hasExpired]);
+      }
+      // Clients continue after a short page of this operation, with a new timeout.
+      return scan.isPaused && page.rows.length === 0 ? undefined : result(encode(page.rows));
+    });
   }
 }
 

@@ -1,4 +1,5 @@
 /** Registers the watches of sessions, and recalls the watched keys from the caches that own them. */
+
 import { encode } from '../../../protocol/encoding/codec.js';
 import { text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
@@ -8,6 +9,7 @@ import { WATCH_SERVICE, watchAccess } from '../../../protocol/schema/services/wa
 import type { ChangeFeed } from '../../engine/change-feed.js';
 import type { HoldClaim } from '../../engine/claims.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
+import { ResponsePage } from '../../engine/paging.js';
 import {
   type Effects,
   type GroupResourceUsage,
@@ -18,6 +20,7 @@ import {
   rejection,
   result,
 } from '../../engine/service.js';
+import { countBySession, firstHoldsOf } from '../../engine/session-holds.js';
 import { plainRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { pairKey } from '../../engine/tables/table-keys.js';
@@ -30,6 +33,7 @@ type WatchKey = readonly [session: number, id: number];
 
 /** Maximum number of cache lines that one log entry examines for one new target. The next entry continues. */
 const SCANNED_LINES_MAX = 1000;
+const CLOSED_PER_ENTRY_MAX = WATCH_SERVICE.limits.watches_max.value;
 const NAME = text(LIMITS.name_length_max);
 
 export class WatchService implements GroupService<typeof WATCH_SERVICE> {
@@ -42,11 +46,13 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     },
     'watch.changes': (argument, _query, { date }) =>
       result(encode(readWatchPage(this.#arbiter.directory, argument, date))),
+    'watch.list': (argument) => this.#list(argument),
   };
   readonly changes: ChangeFeed;
   readonly #arbiter: LineArbiter;
   readonly #targets: WatchTargets;
   readonly #watches: Table<WatchKey, TargetKey>;
+  readonly #countBySession: ReadonlyMap<number, number>;
   /** For each new target whose owned cache lines have not all been recalled: the key at which to continue. */
   readonly #unfinishedScans: Table<TargetKey, string>;
 
@@ -55,17 +61,28 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     this.#targets = arbiter.directory.targets;
     this.changes = this.#targets.feed;
     this.#watches = tables.open('cache.watches', pairKey, { ...plainRow(tuple(u53, NAME)), since: 5 });
+    this.#countBySession = countBySession(this.#watches, ([session]) => session);
     this.#unfinishedScans = tables.open('cache.watches.scans', TARGET_KEY, { ...plainRow(NAME), since: 5 });
   }
 
   onSessionsEnded(sessions: readonly number[]): void {
-    for (const session of sessions) for (const [watchKey] of this.#watchesOf(session)) this.#close(watchKey);
+    for (const [watchKey] of firstHoldsOf(sessions, CLOSED_PER_ENTRY_MAX, (session) => this.#watchesOf(session)))
+      this.#close(watchKey);
+  }
+
+  watchedSessions(): Iterable<number> {
+    return this.#countBySession.keys();
   }
 
   *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
     for (const session of sessions)
       for (const [watchKey, [isPrefix, name]] of this.#watchesOf(session))
-        yield { session, requirement: watchAccess(name, isPrefix === 1), end: () => this.#close(watchKey) };
+        yield {
+          session,
+          requirement: watchAccess(name, isPrefix === 1),
+          perEntry_max: CLOSED_PER_ENTRY_MAX,
+          end: () => this.#close(watchKey),
+        };
   }
 
   deadline(): number {
@@ -97,6 +114,15 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     return result(NULL_VALUE);
   }
 
+  #list([afterSession, afterId, most]: ArgumentOf<'watch.list'>): Outcome {
+    const page = new ResponsePage(Math.min(most, WATCH_SERVICE.limits.watch_rows_max.value));
+    for (const [[session, id], [isPrefix, name]] of this.#watches.scan([afterSession, afterId])) {
+      if (session === afterSession && id === afterId) continue;
+      if (!page.add([session, id, name, isPrefix === 1])) break;
+    }
+    return result(encode(page.rows));
+  }
+
   #close(watchKey: WatchKey): void {
     const targetKey = this.#watches.get(watchKey);
     if (targetKey === undefined) return;
@@ -118,7 +144,7 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     this.#unfinishedScans.delete(targetKey);
   }
 
-  #watchesOf(session: number): [WatchKey, TargetKey][] {
-    return [...this.#watches.scan([session, 0], [session + 1, 0])];
+  #watchesOf(session: number): Iterable<[WatchKey, TargetKey]> {
+    return this.#watches.scan([session, 0], [session + 1, 0]);
   }
 }

@@ -159,6 +159,7 @@ export class Backlog {
   *messagesAfter(id: number, stateMask: number): IterableIterator<MessageLocation> {
     for (let pageIndex = this.#pageIndexOf(id); pageIndex < this.pages.length; pageIndex++) {
       const page = this.pages[pageIndex] as MessagePage;
+      if (!page.hasStateIn(stateMask)) continue;
       for (let slot = 0; slot < page.index.slotCount; slot++)
         if (((stateMask >>> page.effectiveStateAt(slot)) & 1) === 1 && page.idAt(slot) > id)
           yield { backlog: this, id: page.idAt(slot), page, pageIndex, slot };
@@ -237,12 +238,14 @@ export class Backlog {
   }
 
   #adjustCounts(messages: number, bytes: number): void {
-    if (this.#totals.messageCount === 0) this.#context.nonEmptyQueueCount++;
+    const wasEmpty = this.#totals.messageCount === 0;
+    if (wasEmpty) this.#context.nonEmptyQueueCount++;
     this.size += messages;
     this.#totals.messageCount += messages;
     if (this.#totals.messageCount === 0) this.#context.nonEmptyQueueCount--;
     this.#totals.bytes += bytes;
     this.#context.bytes += bytes;
+    if (wasEmpty !== (this.#totals.messageCount === 0)) this.#context.onEmptinessChanged?.(this.#totals.queue);
   }
 
   #addPrefetchCredit(bytes: number): void {

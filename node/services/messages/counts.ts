@@ -41,11 +41,13 @@ export class StateCounts {
 
 /** The message counts and total body size of one queue, across all priorities. */
 export class QueueTotals {
+  readonly queue: string;
   messageCount = 0;
   readonly stateCounts: StateCounts;
   bytes = 0;
 
-  constructor(parent: StateCounts) {
+  constructor(queue: string, parent: StateCounts) {
+    this.queue = queue;
     this.stateCounts = new StateCounts(parent);
   }
 }

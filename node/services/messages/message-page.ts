@@ -72,6 +72,8 @@ export class MessagePage implements PageSource {
   /** The time of the page's timer on each clock. No message in the page is due before that time. */
   readonly #dueTimeByClock: [number, number] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
   readonly #counts: StateCounts;
+  /** Caches the effective states of the page's messages, as a bit mask. 0: a state has changed since the last scan. */
+  #stateMask = 0;
   /** All slots before this one hold removed messages. */
   #firstLiveSlot = 0;
   /** No slot before this one holds a ready message without a partition. */
@@ -117,6 +119,7 @@ export class MessagePage implements PageSource {
     this.ensureBodiesLoaded();
     const isAdopted = isImmutable && this.arena.usedBytes === 0 && body.length >= ARENA_BYTES_MAX * SEAL_FILL_RATIO;
     this.#isSealed ||= isAdopted;
+    this.#stateMask = 0;
     this.index.add(id - this.baseId, body.length, isAdopted ? this.arena.adopt(body) : this.arena.append(body));
     if (this.readyCount === 0) this.#readySince = context.now;
     this.readyCount++;
@@ -157,6 +160,13 @@ export class MessagePage implements PageSource {
   effectiveStateAt(slot: number): number {
     const state = this.stateAt(slot);
     return state === STATES.delayed && this.dueAt(slot) === BLOCKED_DUE_TIME ? BLOCKED_STATE : state;
+  }
+
+  /** Lets a repeated search, such as that of the node status, skip the pages that have not changed. */
+  hasStateIn(stateMask: number): boolean {
+    if (this.#stateMask === 0)
+      for (let slot = 0; slot < this.index.slotCount; slot++) this.#stateMask |= 1 << this.effectiveStateAt(slot);
+    return (this.#stateMask & stateMask) !== 0;
   }
 
   idAt(slot: number): number {
@@ -432,6 +442,7 @@ export class MessagePage implements PageSource {
     const newHolder = newState === STATES.taken ? holder : 0;
     if (oldHolder !== newHolder) context.inFlight.transfer(oldHolder, newHolder);
     index.set(slot, STATE_BITS_COLUMN, bits);
+    this.#stateMask = 0;
     if (index.hasTimes || due + holder + expiry > 0) {
       index.setTime(slot, DUE_TIME_COLUMN, due);
       index.setTime(slot, HOLDER_COLUMN, holder);

@@ -42,7 +42,7 @@ export class MessageQueue {
   constructor(name: string, context: StoreContext<MessagePage, Backlog>) {
     this.name = name;
     this.#context = context;
-    this.#totals = new QueueTotals(context.stateCounts);
+    this.#totals = new QueueTotals(name, context.stateCounts);
   }
 
   get size(): number {

@@ -148,6 +148,11 @@ export class MessageStore implements RowStore {
     return this.#context.nonEmptyQueueCount;
   }
 
+  /** `listener` is called after a queue has received its first message or lost its last. */
+  set onEmptinessChanged(listener: (queue: string) => void) {
+    this.#context.onEmptinessChanged = listener;
+  }
+
   get dirtyBytes(): number {
     return this.#context.dirtyBytes;
   }

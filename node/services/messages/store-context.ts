@@ -39,6 +39,7 @@ export class StoreContext<Page = unknown, Backlog = unknown> {
   /** Number of messages whose state bits differ from those of a new message. */
   nonDefaultStateCount = 0;
   nonEmptyQueueCount = 0;
+  onEmptinessChanged: ((queue: string) => void) | undefined;
   residentBytes = 0;
   indexBytes = 0;
   /** Recently consumed backlogs whose bodies can be prefetched, longest waiting first. */

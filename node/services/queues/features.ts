@@ -15,7 +15,7 @@ import { JobRecords } from './state/job-records.js';
 /** Creates the features, and returns those that other services use. */
 export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, consumers: Consumers, limits: QueueLimits) {
   const flows = new Flows(tables, lifecycle, limits);
-  const schedules = new Schedules(tables, lifecycle.messages, limits.schedules_max);
+  const schedules = new Schedules(tables, lifecycle.messages, limits);
   const records = new JobRecords(tables, lifecycle.jobTables);
   // The order is replicated behaviour: it decides which error a command gets, the order of a job's properties, and
   // which due work runs first. Never reorder the list. A new feature can be added anywhere.

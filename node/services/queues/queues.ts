@@ -59,6 +59,7 @@ import { Consumers, ENCODED_NO_MESSAGES, openQueueWaiters, SINGLE_MESSAGE_REQUES
 import { confirmDelivery } from './delivery/dispatch.js';
 import { checkReceipt, completeJobs } from './delivery/settlement.js';
 import { CONSUME_MODES } from './delivery/unconfirmed-deliveries.js';
+import { listWorkers } from './delivery/worker-listing.js';
 import { emitEvent, followEvents } from './events/event-pages.js';
 import { createFeatures } from './features.js';
 import type { Flows } from './flows/flows.js';
@@ -177,12 +178,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
       const messages = this.#messages.find(queue);
       return result(encode(ids.filter((id) => messages?.find(id) === undefined)));
     }),
-    'queue.list': (argument, _query, now) =>
-      result(encode(listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now))),
+    'queue.list': (argument, _query, now) => listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now),
     'queue.list_scoped': ([patterns, argument], _query, now) =>
-      result(
-        encode(listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now, new PermittedNames(patterns))),
-      ),
+      listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now, new PermittedNames(patterns)),
     'queue.find': withQueueName((_, queue, now) => {
       const { events, rates } = this.lifecycle;
       const row = queueStatsRow(this.lifecycle, this.#waiters, queue, now);
@@ -205,6 +203,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.emit': this.wrapHandler((argument, { queue, at }) => emitEvent(this.lifecycle, queue, argument, at)),
     'queue.result': withQueueName((argument, queue, now) => getJobResult(this.lifecycle, queue, argument, now)),
     'queue.stacks': withQueueName((argument, queue) => getStackTraces(this.lifecycle, queue, argument)),
+    'queue.workers': withQueueName((argument, queue) =>
+      listWorkers(this.#messages.find(queue), this.#waiters.waitersFor(queue), argument),
+    ),
     ...createSupersededHandlers(this),
   };
 
@@ -280,6 +281,10 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
 
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
     this.consumers.onSessionsEnded(sessions, at, effects);
+  }
+
+  watchedSessions(): Iterable<number> {
+    return this.lifecycle.groupHolds.countBySession.keys();
   }
 
   advance(at: Position, effects: Effects): void {

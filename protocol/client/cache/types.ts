@@ -147,7 +147,7 @@ export interface Cache<T = unknown> {
   /**
    * Sets an ephemeral key, which is deleted when this client's session ends. If the session expires while the process
    * lives, the client sets the key again in its next session, as soon as no other client has it.
-   * @throws ConcordError KEY_LIMIT if the key's shard already has 20,000 ephemeral keys
+   * @throws ConcordError KEY_LIMIT if the key's shard is at its limit of ephemeral keys (160,000 with 4 shards)
    */
   register(key: string, value: T, options?: RegisterOptions): Promise<KeyRegistration<T>>;
   /** Watches one key: yields its current value if it exists, and then each change, deletion and expiry. */

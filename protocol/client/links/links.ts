@@ -334,7 +334,8 @@ export class LinkPool implements LinkOwner {
   /** Applies a node's report of the members and leaders. Returns the Raft groups whose leader has changed. */
   #applyLeaders(link: Link, { members, groups, shards, map }: MessageOf<'leaders'>): string[] {
     const changed: string[] = [];
-    this.#shards ||= shards;
+    // A node without a cluster map may have lost its data, and then reports the number of shards of a new cluster.
+    if (this.#shards === 0 || (map > 0 && shards > 0)) this.#shards = shards;
     this.#applyMembers(members, map);
     for (const [group, term, leader] of groups) {
       if (!this.#leaders.recordLeader(group, term, leader, link.node)) continue;

@@ -11,6 +11,7 @@ import type { Compatibility } from '../session/compatibility.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { checkAfter, checkFlag, checkInteger, checkMessageId, parseListingOptions } from './arguments.js';
+import type { Diagnosis } from './diagnosis-types.js';
 import { FlowAdmin } from './flow-admin.js';
 import { JobResolver } from './job-references.js';
 import type {
@@ -27,6 +28,7 @@ import { QUEUE_OPTION_NAMES } from './options.js';
 import { type JobRow, QueueInspector } from './queue-inspector.js';
 import { decodeResult } from './results.js';
 import { decodeSavedAttribute } from './saved-state.js';
+import { readDiagnosis } from './why.js';
 
 export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job> implements JobAdmin<Job, Result> {
   readonly #compatibility: Compatibility;
@@ -50,6 +52,9 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
         if (whole !== undefined) return decodeJob<Job, Result>(whole);
       }
     });
+
+  readonly why = async (job?: JobReference, options?: CallOptions): Promise<Diagnosis> =>
+    await readDiagnosis(this.#compatibility, this.#destination(), job, QUEUE_OPTION_NAMES.why.check(options));
 
   readonly retry = async (job: JobReference, rawOptions?: JobChangeOptions): Promise<MessageState> => {
     const { completed, ...options } = checkOptions(QUEUE_OPTION_NAMES.retry.check(rawOptions));

@@ -73,16 +73,14 @@ export class JobResolver {
 
 /** Returns the job's id, or the argument that looks it up. @throws ConcordError INVALID */
 function parseReference(job: JobReference, queue: string): number | Lookup {
-  if (typeof job === 'string')
-    throwInvalid(`the job id must be a number, got ${describeValue(job)}: to select a job by its key, pass { key }`);
-  if (typeof job !== 'object' || job === null) return checkMessageId(job);
+  if (typeof job !== 'object' || job === null) return checkJobId(job);
   // The jobs of a flow and the children of a parent name their queues, and ids repeat in every queue.
   if ('queue' in job && typeof job.queue === 'string' && job.queue !== queueOrDefault(queue))
     throwInvalid(
       `the job belongs to queue ${job.queue}, not to ${queueOrDefault(queue)}: call the method on that queue`,
     );
   const { id, key, unique, group } = job as { id?: number; key?: string; unique?: string; group?: string | null };
-  if (id !== undefined) return checkMessageId(id);
+  if (id !== undefined) return checkJobId(id);
   if ((key === undefined) === (unique === undefined))
     throwInvalid(`select a job by its id, { key } or { unique, group }, got ${describeValue(job)}`);
   if (key !== undefined) return [['key', checkJobKey('`key`', key)]];
@@ -90,6 +88,14 @@ function parseReference(job: JobReference, queue: string): number | Lookup {
     unique: checkName('`unique`', unique),
     group: group === undefined || group === null ? undefined : checkName('`group`', group),
   });
+}
+
+function checkJobId(id: number | string): number {
+  if (typeof id !== 'string') return checkMessageId(id);
+  const advice = /^\d+$/.test(id)
+    ? 'convert a generated id, such as the `job.id` of BullMQ, with Number(id)'
+    : 'to select a job by its key, pass { key }';
+  return throwInvalid(`the job id must be a number, got ${describeValue(id)}: ${advice}`);
 }
 
 export function missingJobError(queue: string, job: JobReference): ConcordError {

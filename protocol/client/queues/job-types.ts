@@ -3,6 +3,7 @@
 import type { JobState } from '../../schema/services/job-admin.js';
 import type { MessageState } from '../../schema/services/queue-model.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
+import type { Diagnosis } from './diagnosis-types.js';
 
 /** Selects a job of a queue: by its id, by an object that has its id, by its `jobKey` or by its `unique` key. */
 export type JobReference =
@@ -30,11 +31,11 @@ export interface AwaitResultOptions extends CallOptions, LongRunningOptions {
 
 /** Options of `queue.retry()` and `queue.cancel()`. */
 export interface JobChangeOptions extends CallOptions {
-  /** If true, the call also accepts a retained completed job. Needs release 0.4.0 on all nodes. Default: false. */
+  /** If true, the call also accepts a retained completed job. Default: false. */
   readonly completed?: boolean;
 }
 
-/** The options of all listings of jobs. `offset`, `reverse` and `priority` need release 0.4.0 on all nodes. */
+/** The options of all listings of jobs. */
 export interface ListingOptions extends CallOptions {
   /** The maximum number of jobs to return. Default: 20. */
   readonly n?: number;
@@ -105,7 +106,7 @@ export interface UnfinishedJob<Job = unknown> extends JobFields {
 export interface CompletedJob<Job = unknown, Result = unknown> extends JobFields {
   /** Always `completed`. */
   readonly state: 'completed';
-  /** The value that was produced. Undefined only if the job completed under release 0.3.0, which dropped large bodies. */
+  /** The value that was produced. Undefined if the body was not retained. */
   readonly body: Job | undefined;
   /** The value that the handler returned. Undefined if it returned nothing, or if the value could not be stored. */
   readonly result: Result | undefined;
@@ -147,6 +148,11 @@ export interface JobAdmin<Job = unknown, Result = unknown> {
    */
   get(job: JobReference, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined>;
   /**
+   * Explains why a job is not running, and names the command that removes the cause. Without `job`, explains the queue.
+   * If the queue has no such job, the cause is `unknown`.
+   */
+  why(job?: JobReference, options?: CallOptions): Promise<Diagnosis>;
+  /**
    * Moves one job from the dead-letter queue back to the queue, and resets its failure count. Resolves with its new
    * state: `ready`, `blocked` if it must wait for other jobs, or `dead` for a parent with a child that cannot run.
    * With `completed: true`, it also runs a retained completed job again.
@@ -154,16 +160,15 @@ export interface JobAdmin<Job = unknown, Result = unknown> {
    */
   retry(job: JobReference, options?: JobChangeOptions): Promise<MessageState>;
   /**
-   * Retries all dead jobs of the flow that contains `job`, atomically. A job that is in no flow counts as a flow of
-   * one job. Resolves with the number of jobs that were retried. Needs release 0.4.0 on all nodes.
+   * Retries all dead jobs of the flow that contains `job`, atomically. A job that is in no flow counts as a flow of one
+   * job. Resolves with the number of jobs that were retried.
    * @throws ConcordError WRONG_STATE if the flow cannot succeed because a child that it needs was removed, NOT_FOUND if
    * `job` has completed or is gone, or QUEUE_FULL
    */
   retryFlow(job: JobReference, options?: CallOptions): Promise<number>;
   /**
-   * Removes all unfinished and dead jobs of the flow that contains `job`, atomically, and aborts their handlers. A
-   * job that is in no flow counts as a flow of one job. Resolves with the number of jobs that were removed. Needs
-   * release 0.4.0 on all nodes.
+   * Removes all unfinished and dead jobs of the flow that contains `job`, atomically, and aborts their handlers. A job
+   * that is in no flow counts as a flow of one job. Resolves with the number of jobs that were removed.
    * @throws ConcordError NOT_FOUND if `job` has completed or is gone
    */
   cancelFlow(job: JobReference, options?: CallOptions): Promise<number>;

@@ -170,7 +170,7 @@ const PURGE_ALIASES = {
   ...Object.fromEntries(
     ['id', 'ids', 'key', 'n', 'limit', 'group', 'partition', 'priority'].map((filter) => [
       filter,
-      'peek() and remove(id)',
+      'peek() and cancel(id)',
     ]),
   ),
   ...Object.fromEntries(['grace', 'age', 'maxAge', 'before'].map((filter) => [filter, 'older_than_ms'])),
@@ -247,6 +247,7 @@ export const QUEUE_OPTION_NAMES = {
   purge: new OptionNames('queue.purge', { state: true, older_than_ms: true, ...CALL_KEYS }, PURGE_ALIASES),
   remove: new OptionNames('queue.remove', JOB_CHANGE_KEYS),
   get: callOptionNames('queue.get'),
+  why: callOptionNames('queue.why'),
   retry: new OptionNames('queue.retry', JOB_CHANGE_KEYS, { flow: 'retryFlow(id)' }),
   retryFlow: callOptionNames('queue.retryFlow'),
   cancelFlow: callOptionNames('queue.cancelFlow'),

@@ -95,7 +95,7 @@ export async function deleteSchedules(
   return count;
 }
 
-function decodeSchedule<Job>([
+export function decodeSchedule<Job>([
   name,
   body,
   priority,

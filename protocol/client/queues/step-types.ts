@@ -7,14 +7,14 @@ export interface JobRecorder {
   /**
    * Appends a line of up to 16,384 characters to the job's log, and resolves with the number of lines in the log. The
    * log keeps its newest 1,000 lines, up to 128 KiB. The call need not be awaited: lines arrive in order and before the
-   * job's end, and an ignored failure becomes a process warning. Needs release 0.4.0 on all nodes.
+   * job's end, and an ignored failure becomes a process warning.
    * @throws ConcordError STALE_RECEIPT if the job has been redelivered, NOT_FOUND, TOO_BIG or QUEUE_FULL
    */
   log(line: string, options?: CallOptions): Promise<number>;
   /**
    * Stores entries in the job's saved state, atomically, and keeps its other entries. An entry whose value is undefined
    * is deleted. A value can have up to 64 KiB, and all entries and step results up to 256 KiB. The state survives
-   * retries and redrives. Needs release 0.4.0 on all nodes.
+   * retries and redrives.
    * @throws ConcordError STALE_RECEIPT if the job has been redelivered, NOT_FOUND, TOO_BIG or QUEUE_FULL
    */
   save(entries: Readonly<Record<string, unknown>>, options?: CallOptions): Promise<void>;
@@ -26,7 +26,7 @@ export interface JobRecorder {
   state<State extends object = Record<string, unknown>>(options?: CallOptions): Promise<Partial<State>>;
 }
 
-/** The methods with which a handler divides a job into durable steps. They need release 0.4.0 on all nodes. */
+/** The methods with which a handler divides a job into durable steps. */
 export interface DurableSteps {
   /**
    * Calls `run`, stores its result with the job, and resolves with the stored result. Later deliveries of the job get
@@ -74,7 +74,7 @@ export interface JobLog {
   readonly total: number;
 }
 
-/** The methods of a queue that change a stored job and read its log. They need release 0.4.0 on all nodes. */
+/** The methods of a queue that change a stored job and read its log. */
 export interface JobUpdates<Job = unknown> {
   /**
    * Changes the body, priority or saved state of a job atomically. The job keeps its id, its state and its delay.

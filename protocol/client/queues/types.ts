@@ -19,12 +19,12 @@ import type {
 export interface JobOptions extends Partial<RetryPolicy> {
   /**
    * The job's name, of up to 255 characters, such as `welcome`. A worker gets it as `task.name`, and can have a handler
-   * for each name. Needs release 0.4.0 on all nodes. Default: none.
+   * for each name. Default: none.
    */
   readonly jobName?: string | undefined;
   /**
-   * A key of up to 1,024 bytes that identifies the job in its queue, as `{ key }` in place of its id. While the queue has
-   * or retains the job, adding a job with this key returns that job. Needs release 0.4.0 on all nodes. Default: none.
+   * A key of up to 1,024 bytes that identifies the job in its queue, as `{ key }` in place of its id. While the queue
+   * has or retains the job, adding a job with this key returns that job. Default: none.
    */
   readonly jobKey?: string | undefined;
   /**
@@ -77,8 +77,7 @@ export interface JobOptions extends Partial<RetryPolicy> {
   readonly onDuplicate?: 'ignore' | 'replace' | 'debounce';
   /**
    * With `onDuplicate: 'debounce'`, the longest time that duplicates can postpone the job, in milliseconds, counted
-   * from the first of the jobs that replace each other. It must be at least `delay_ms`. Needs release 0.4.0 on all
-   * nodes. Default: 0 (no limit).
+   * from the first of the jobs that replace each other. It must be at least `delay_ms`. Default: 0 (no limit).
    */
   readonly max_wait_ms?: number;
   /**
@@ -103,7 +102,7 @@ export interface ProduceManyOptions<Job = unknown> extends Omit<ProduceOptions, 
 /** Options of `queue.produce()`. */
 export interface ProduceOptions extends JobOptions, CallOptions {
   /**
-   * Makes the message recur at this interval, in milliseconds, until `queue.remove()` removes it by its id. Default: 0
+   * Makes the message recur at this interval, in milliseconds, until `queue.cancel()` removes it by its id. Default: 0
    * (does not recur).
    */
   readonly every_ms?: number;
@@ -310,8 +309,7 @@ export interface WorkOptions<Job = unknown> {
   readonly concurrency?: number;
   /**
    * How many jobs the worker fetches ahead of its running handlers, from 0 to 1,000. Prefetching raises the throughput
-   * of short jobs, but other workers cannot take a prefetched job for up to 20 s. It has no effect until all nodes run
-   * 0.3.0. Default: 0.
+   * of short jobs, but other workers cannot take a prefetched job for up to 20 s. Default: 0.
    */
   readonly prefetch?: number;
   /**
@@ -417,10 +415,7 @@ export interface QueueCounts {
   readonly ready: number;
   /** The number of messages that are waiting for a delay or a retry. */
   readonly delayed: number;
-  /**
-   * The number of messages that are waiting for an earlier message of their message group, or for their children.
-   * Until all nodes run 0.3.0, these count as `delayed`.
-   */
+  /** The number of messages that are waiting for an earlier message of their message group, or for their children. */
   readonly blocked: number;
   /** The number of messages in flight: delivered, but not yet acknowledged. */
   readonly taken: number;
@@ -434,7 +429,7 @@ export interface QueueCounts {
 
 /** The result of `queue.counts()`. */
 export interface JobCounts extends QueueCounts {
-  /** The number of completed jobs that the queue retains. 0 until all nodes run 0.4.0. */
+  /** The number of completed jobs that the queue retains. */
   readonly completed: number;
 }
 
@@ -610,7 +605,7 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
    */
   delete(options?: CallOptions): Promise<QueueDeletion>;
   /**
-   * Another name for `cancel()`: removes one message, and aborts the `task.signal` of a handler that is processing it.
+   * An alias of `cancel()`: removes one message, and aborts the `task.signal` of a handler that is processing it.
    * Resolves with the state that the message had.
    * @throws ConcordError NOT_FOUND if the queue has no message with this id
    */
@@ -628,7 +623,7 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
   partition(name: string, options?: CallOptions): Promise<PartitionStatus>;
   /**
    * Changes the settings in `change`, such as `{ concurrency: 3 }`, and resolves with all settings of the queue.
-   * Without `change`, it only reads them. The change is atomic once all nodes run 0.3.0.
+   * Without `change`, it only reads them. The change is atomic.
    */
   settings(change?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings>;
 }
@@ -772,7 +767,7 @@ export type JobStatus<Result = unknown> = EventFields &
         readonly reason: string;
       }
     | {
-        /** The job ended without a result: by `remove()`, by `purge()` or deletion of its queue, or by `expire_ms`. */
+        /** The job ended without a result: by `cancel()`, by `purge()` or deletion of its queue, or by `expire_ms`. */
         readonly kind: 'removed' | 'purged' | 'expired';
         /** A fixed description of the event, such as `the job was removed`. */
         readonly reason: string;
@@ -860,15 +855,16 @@ export interface JobEventIterator<Result = unknown, OtherEvent = never>
  */
 export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, Result> {
   /**
-   * Adds a message. Resolves with its id once the message is durable on a majority of replicas. Calls that are made in
-   * the same event loop iteration are sent as one batch.
+   * An alias of `produce()` that takes no job options, and resolves with only the id, once the message is durable on a
+   * majority of replicas. Calls that are made in the same event loop iteration are sent as one batch.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
   enqueue(value: Job, options?: CallOptions): Promise<number>;
   /**
    * Removes and returns the next ready message, which needs no acknowledgement. Resolves with undefined if there is
    * none within `wait_ms`. Bodies from clients in other languages can contain `BigInt`, `Date` and `Map`. A body that
-   * JavaScript cannot represent exactly is returned as a `Buffer` of its MessagePack bytes.
+   * JavaScript cannot represent exactly is returned as a `Buffer` of its MessagePack bytes. Unlike `work()` and
+   * `consume()`, it never retries a message: if the caller crashes, the message is lost.
    */
   dequeue(
     options?: CallOptions &
@@ -888,7 +884,7 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
   /** Returns the number of ready messages. The read is linearizable. */
   size(options?: CallOptions): Promise<number>;
   /**
-   * Adds a message, with an optional delay, priority, expiry, message group or deduplication id. Resolves once the
+   * Adds a message, with an optional delay, priority, expiry, message group or unique key. Resolves once the
    * message is durable on a majority of replicas.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
@@ -897,7 +893,8 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
     options?: ProduceOptions & {
       /**
        * A deduplication id, of up to 255 characters. Within the queue's `dedup_window_ms` (5 minutes unless changed),
-       * only the first message with this id is added. Default: none.
+       * only the first message with this id is added. Prefer `unique`, which holds its key until the job ends. `dedup`
+       * holds its id for the fixed window, whether or not the job has ended. Default: none.
        */
       readonly dedup?: string;
     },

@@ -11,7 +11,7 @@ import { counter, gauge, limitedGauge } from '../primitives/metric.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { formatMsFlag, formatMsgpack } from './command-format.js';
 import { scopedListing } from './scoped.js';
-import { command, limit, type NamingRule, read } from './service.js';
+import { command, limit, type NamingRule, read, scaledLimit } from './service.js';
 
 const limits = {
   value_bytes_max: limit(900_000, 'Size of the value of a key.'),
@@ -24,7 +24,7 @@ const limits = {
     1000,
     'Cache lines in one `line.give` or `line.recover`, and rows in one `line.list` response.',
   ),
-  cache_keys_max: limit(
+  cache_keys_max: scaledLimit(
     250_000,
     'Keys in a shard that have a value or are held by a cache. At the limit: `KEY_LIMIT`.',
   ),

@@ -10,14 +10,14 @@ import { limitedGauge } from '../primitives/metric.js';
 import { readAccess } from '../primitives/permissions.js';
 import { DEFAULT_QUEUE, MESSAGE_STATES, QUEUE_NAMING } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
-import { limit, read } from './service.js';
+import { limit, read, scaledLimit } from './service.js';
 
 const { messages_per_command_max, job_value_bytes_max, reason_length_max } = QUEUE_SERVICE.limits;
 
 const limits = {
   flow_jobs_max: limit(messages_per_command_max.value, 'Jobs in one flow, including its root.'),
   flow_depth_max: limit(16, 'Levels of one flow, including its root.'),
-  flow_children_max: limit(
+  flow_children_max: scaledLimit(
     1_000_000,
     'Children of all the parent jobs that exist in a shard, including children that have ended. At the limit, a new flow fails with `QUEUE_FULL`.',
   ),
@@ -25,7 +25,7 @@ const limits = {
     16 << 20,
     'Total size of the results of the children of one parent job. A child whose result does not fit completes with an error text instead of its result.',
   ),
-  flow_result_bytes_max: limit(
+  flow_result_bytes_max: scaledLimit(
     1 << 30,
     'Total size of the results that a shard stores for parent jobs. A child whose result does not fit completes with an error text instead of its result.',
   ),

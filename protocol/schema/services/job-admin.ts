@@ -31,7 +31,7 @@ import {
 } from './queue-model.js';
 import { FINISHED_JOBS_MAX } from './queue-settings.js';
 import { QUEUE_SERVICE } from './queues.js';
-import { command, limit, read } from './service.js';
+import { command, limit, read, scaledLimit } from './service.js';
 
 export const JOB_STATES = [...MESSAGE_STATES, 'completed'] as const;
 
@@ -42,15 +42,15 @@ export type JobState = (typeof JOB_STATES)[number];
 export const REMOVALS_TOPIC_ITEM = 0;
 
 const limits = {
-  job_time_rows_max: limit(
+  job_time_rows_max: scaledLimit(
     500_000,
     'Rows with the times of unfinished and dead jobs in a shard. One row covers 16 consecutive job IDs. At the limit, jobs that need another row have no times.',
   ),
-  completed_jobs_max: limit(
+  completed_jobs_max: scaledLimit(
     FINISHED_JOBS_MAX,
     'Completed jobs that a shard retains. At the limit, the oldest are dropped, which frees their keys.',
   ),
-  completed_bytes_max: limit(
+  completed_bytes_max: scaledLimit(
     256 << 20,
     'Total size of the bodies and results of the completed jobs that a shard retains. At the limit, the oldest jobs are dropped.',
   ),

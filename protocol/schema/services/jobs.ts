@@ -10,7 +10,7 @@ import { HEADER_LIMITS } from './job-headers.js';
 import { describeJobOptions, formatJobOptions, JOB_OPTION_LIST, jobOptionsSince } from './job-options.js';
 import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
-import { command, limit } from './service.js';
+import { command, scaledLimit } from './service.js';
 
 const { messages_per_command_max: batchLimit, job_value_bytes_max } = QUEUE_SERVICE.limits;
 const body = opaqueBytes('body', LIMITS.body_bytes_max);
@@ -32,7 +32,7 @@ export const JOB_SERVICE = {
   home: 'shard',
   limits: {
     ...HEADER_LIMITS,
-    job_data_bytes_max: limit(
+    job_data_bytes_max: scaledLimit(
       1 << 30,
       'Total size of the data that a shard stores next to the bodies of its jobs, such as options. At the limit, adding a job that needs such data fails with `QUEUE_FULL`.',
     ),

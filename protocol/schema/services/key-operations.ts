@@ -6,7 +6,7 @@ import { limitedGauge } from '../primitives/metric.js';
 import { readAccess, writeAccess } from '../primitives/permissions.js';
 import { CACHE_SERVICE, KEY_NAMING, WRITE_CONDITION } from './cache.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
-import { command, limit } from './service.js';
+import { command, read, scaledLimit } from './service.js';
 
 const SAFE_INTEGER = named('integer', between(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER));
 const expire_ms = quantity('expire_ms', u53);
@@ -15,7 +15,7 @@ const KEY_WRITE_ACCESS = { fromName: (name: string) => writeAccess('key', name) 
 export const KEY_SERVICE = {
   home: 'shard',
   limits: {
-    ephemeral_keys_max: limit(20_000, 'Keys of a shard that are bound to a session. At the limit: `KEY_LIMIT`.'),
+    ephemeral_keys_max: scaledLimit(20_000, 'Keys of a shard that are bound to a session. At the limit: `KEY_LIMIT`.'),
   },
   metrics: {
     cache_ephemeral_keys: limitedGauge('keys', ['group'], 'Keys of the shard that are bound to a session.'),
@@ -69,6 +69,16 @@ export const KEY_SERVICE = {
         const versionFlag = condition?.[0] === 'version' ? ` --if-version ${condition[1]}` : '';
         return `write ${name} ${formatMsgpack(value)} --ephemeral${versionFlag}${formatMsFlag('expire', ttl_ms)}`;
       },
+    }),
+    'line.binding': read(252, {
+      since: 5,
+      needs: { fromName: (name: string) => readAccess('key', name) },
+      nameRule: KEY_NAMING,
+      argument: tuple(),
+      result: orNull(u53),
+      description:
+        'Returns the session to which an ephemeral key is bound. Argument: `[]`. Result: the session ID, 0 if the key is being deleted because its session has ended, or nil if the key is not ephemeral.',
+      text: (_, name) => `binding of ${name}`,
     }),
   },
 } as const;

@@ -150,6 +150,16 @@ export const CORE_OPERATIONS = {
       'Returns the stack traces that workers reported with the last failures of messages. Argument: `[[message ID...]]`. Result: one stack trace per ID, or `""` where none is stored. Fails with `TOO_BIG` if the traces do not fit one response; those of 170 messages always fit.',
     text: (_, queue) => `${queuePrefix(queue)}queue.stacks`,
   }),
+  'queue.workers': read(250, {
+    since: 5,
+    nameRule: QUEUE_NAMING,
+    needs: QUEUE_READ_ACCESS,
+    argument: tuple(identifier('session', u53), clamped('most', u32, batchLimit.value)),
+    result: list(tuple(u53, u53, flag), batchLimit.value),
+    description:
+      'Lists the sessions that have jobs of a queue in flight or wait for its jobs, in ID order. Argument: `[session ID after which to start, page size]`. Result: `[[session ID, jobs in flight, whether it waits]...]`. Only an empty page is the last.',
+    text: (_, queue) => `${queuePrefix(queue)}queue.workers`,
+  }),
   'queue.configure': command(183, {
     since: 4,
     nameRule: QUEUE_NAMING,

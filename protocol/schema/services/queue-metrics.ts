@@ -7,7 +7,7 @@ export const QUEUE_METRICS = {
   queue_messages: limitedGauge(
     'messages',
     ['group'],
-    'Messages in all queues of the shard, excluding dead letters. One queue can use a quarter of the limit.',
+    'Messages in all queues of the shard, excluding dead letters. One queue can have up to 1,000,000.',
   ),
   queue_bytes: limitedGauge('bytes', ['group'], 'Total size of message bodies in the shard, excluding dead letters.'),
   queue_waiters: limitedGauge('commands', ['group'], 'Commands that wait for messages in the shard.'),

@@ -3,7 +3,7 @@
 import { isPrintable } from '../../util/printable.js';
 import { readAccess, writeAccess } from '../primitives/permissions.js';
 import { QUEUE_SETTINGS } from './queue-settings.js';
-import { limit, type NamingRule } from './service.js';
+import { limit, type NamingRule, scaledLimit } from './service.js';
 
 export const DEFAULT_QUEUE = 'default';
 
@@ -23,17 +23,17 @@ export const QUEUE_LIMIT_DECLARATIONS = {
   job_key_bytes_max: limit(JOB_KEY_BYTES_MAX, 'Size of the key of a job, in UTF-8.'),
   queue_messages_max: limit(
     1_000_000,
-    'Messages in one queue. Dead letters have a separate limit of the same size. The limit for a whole shard is four times as high.',
+    'Messages in one queue. Dead letters have a separate limit of the same size. The limit for a whole shard is four times as high, multiplied by the capacity factor.',
   ),
   queue_bytes_max: limit(
     1 << 30,
-    'Total size of the message bodies in one queue. Dead letters have a separate limit of the same size. The limit for a whole shard is four times as high.',
+    'Total size of the message bodies in one queue. Dead letters have a separate limit of the same size. The limit for a whole shard is four times as high, multiplied by the capacity factor.',
   ),
   queue_waiters_max: limit(
     100_000,
-    'Commands that wait for messages of one queue. The limit for a whole shard is four times as high.',
+    'Commands that wait for messages of one queue. The limit for a whole shard is four times as high, multiplied by the capacity factor.',
   ),
-  queues_max: limit(
+  queues_max: scaledLimit(
     10_000,
     'Queues in a shard that have messages or waiters. Queues with their own settings have a separate limit of the same size.',
   ),
@@ -44,9 +44,9 @@ export const QUEUE_LIMIT_DECLARATIONS = {
   moves_per_command_max: limit(10_000, 'Messages that one `queue.redrive` or `queue.purge` changes.'),
   dedup_bytes_max: limit(
     64 << 20,
-    'Total size of the deduplication IDs of one queue, counting 60 extra bytes per ID. The limit for a whole shard is four times as high.',
+    'Total size of the deduplication IDs of one queue, counting 60 extra bytes per ID. The limit for a whole shard is four times as high, multiplied by the capacity factor.',
   ),
-  dedup_ids_max: limit(
+  dedup_ids_max: scaledLimit(
     200_000,
     'Deduplication IDs of recurring messages in a shard. While a node of an earlier release is a member, all deduplication IDs count.',
   ),
@@ -56,27 +56,27 @@ export const QUEUE_LIMIT_DECLARATIONS = {
   ),
   max_deliver_max: limit(QUEUE_SETTINGS.max_deliver.max, 'Highest `max_deliver` setting of a queue.'),
   reason_length_max: limit(255, 'Length of the failure reason of a job.'),
-  reasons_max: limit(
+  reasons_max: scaledLimit(
     1_000_000,
     'Dead letters of a shard whose last error is stored. Further dead letters have no reason. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 10,000, and only dead letters have a reason.',
   ),
   stack_length_max: limit(2000, 'Length of the stack trace that a worker reports with a failure.'),
   job_value_bytes_max: limit(65_536, 'Size of a job result or a progress value.'),
-  job_events_max: limit(
+  job_events_max: scaledLimit(
     100_000,
     'Job events that all queues of a shard retain. At the limit, the queue with the most events loses its oldest.',
   ),
-  job_events_bytes_max: limit(
+  job_events_bytes_max: scaledLimit(
     64 << 20,
     'Total size of job results and other event values in a shard. At the limit, the queue with the most bytes loses its oldest events.',
   ),
-  group_holds_max: limit(
+  group_holds_max: scaledLimit(
     10_000,
     'Message groups and unique keys of a shard that wait for the handler of a removed job. At the limit, a removal unblocks the next job immediately.',
   ),
   rate_max: limit(QUEUE_SETTINGS.rate.max, 'Highest rate limit of a queue, in deliveries per rate period.'),
-  schedules_max: limit(10_000, 'Schedules of all queues in a shard.'),
-  stacks_max: limit(
+  schedules_max: scaledLimit(10_000, 'Schedules of all queues in a shard.'),
+  stacks_max: scaledLimit(
     100_000,
     'Stored errors of dead letters in a shard, beyond which further errors are stored without their stack trace. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 2,000.',
   ),

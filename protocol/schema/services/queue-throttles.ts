@@ -8,15 +8,15 @@ import { fromPairs, namedFields } from '../primitives/named-values.js';
 import { formatExactMs } from './command-format.js';
 import { LEGACY_STATES, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { RATE_PERIOD_MS } from './queue-settings.js';
-import { command, limit, read } from './service.js';
+import { command, limit, read, scaledLimit } from './service.js';
 
 const limits = {
   pause_ms_max: limit(RATE_PERIOD_MS.max, 'Longest timed pause of a queue or message group: 31 days.'),
-  throttled_groups_max: limit(
+  throttled_groups_max: scaledLimit(
     1_000_000,
     'Message groups of a shard that have a timed pause, or a delivery that still counts against `group_rate`. At the limit, further message groups are not rate-limited, and pausing one fails with `QUEUE_LIMIT`.',
   ),
-  throttled_partitions_max: limit(
+  throttled_partitions_max: scaledLimit(
     1_000_000,
     'Partitions of a shard that have a delivery that still counts against `partition_rate`. At the limit, further partitions are not rate-limited.',
   ),

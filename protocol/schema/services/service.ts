@@ -120,9 +120,20 @@ function createOperation<A, R, F extends OperationKind>(
 export interface LimitDeclaration {
   readonly value: number;
   readonly description: string;
+  readonly isScaled?: true;
 }
 
 export const limit = (value: number, description: string): LimitDeclaration => ({ value, description });
+
+/**
+ * A capacity of one shard, which is multiplied in a cluster with fewer than 32 shards. The work of one log entry must
+ * not grow with it, which rules out anything that is released all at once when a session ends.
+ */
+export const scaledLimit = (value: number, description: string): LimitDeclaration => ({
+  value,
+  description,
+  isScaled: true,
+});
 
 /** Limits as plain numbers, which a test can lower. */
 export type LimitValues<L> = { readonly [N in keyof L]: number };

@@ -12,6 +12,7 @@ import { KEY_SERVICE } from './key-operations.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOCK_SERVICE } from './locks.js';
 import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
+import { QUEUE_DIAGNOSIS_SERVICE } from './queue-diagnosis.js';
 import { QUEUE_THROTTLE_SERVICE } from './queue-throttles.js';
 import { QUEUE_SERVICE } from './queues.js';
 import { SCHEDULE_SERVICE } from './schedules.js';
@@ -27,6 +28,7 @@ export const SERVICES = [
   QUEUE_SERVICE,
   QUEUE_BATCH_SERVICE,
   QUEUE_THROTTLE_SERVICE,
+  QUEUE_DIAGNOSIS_SERVICE,
   JOB_SERVICE,
   FLOW_SERVICE,
   SCHEDULE_SERVICE,

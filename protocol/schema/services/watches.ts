@@ -3,16 +3,16 @@
  * no cache can own its keys, so the shard applies every write to them and can record the changes.
  */
 
-import { any, type FieldValue, flag, list, named, orNull, text, tuple, u53 } from '../../encoding/fields.js';
+import { any, type FieldValue, flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { identifier, opaqueBytes } from '../primitives/bounds.js';
+import { clamped, identifier, opaqueBytes } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
-import { type AccessRequirement, NO_PERMISSION, readAccess } from '../primitives/permissions.js';
+import { type AccessRequirement, NO_PERMISSION, READ_ALL_ACCESS, readAccess } from '../primitives/permissions.js';
 import { CACHE_SERVICE } from './cache.js';
-import { command, limit, read } from './service.js';
+import { command, limit, read, scaledLimit } from './service.js';
 
 const limits = {
-  watches_max: limit(20_000, 'Watches of keys and prefixes in a shard. At the limit: `WAIT_LIMIT`.'),
+  watches_max: scaledLimit(20_000, 'Watches of keys and prefixes in a shard. At the limit: `WAIT_LIMIT`.'),
   watch_prefix_lengths_max: limit(
     64,
     'Different lengths of the watched prefixes in a shard. At the limit, a prefix of another length gets `WAIT_LIMIT`.',
@@ -25,11 +25,11 @@ const limits = {
     10_000,
     'Recent changes that a shard retains for one watched prefix. A watcher that falls further behind lists the keys again.',
   ),
-  watch_changes_max: limit(
+  watch_changes_max: scaledLimit(
     200_000,
     'Recent changes that a shard retains for all watches. At the limit, a new change displaces the oldest one of its key or prefix.',
   ),
-  watch_rows_max: limit(1000, 'Keys in one response of `watch.changes`.'),
+  watch_rows_max: limit(1000, 'Rows in one response of `watch.changes` or `watch.list`.'),
 };
 
 const name = text(LIMITS.name_length_max);
@@ -87,6 +87,15 @@ export const WATCH_SERVICE = {
       description:
         'Lists the current values of a watched key or prefix in one shard, and then the keys that have changed. Argument: `[key or prefix, whether it is a prefix, cursor or nil]`. Result: nil if no session has registered such a watch with `watch.open`, and otherwise `[next cursor, whether a listing starts, [[key, version, value or nil, whether the key has expired]...]]`. Each row has the current state of its key, so a version can repeat. A listing starts if the cursor is nil or too old, and is complete once the last item of the cursor is nil. A key that the client knew before a listing, and that the listing did not return, was deleted. The listing waits at a key that a cache still owns.',
       text: ([target, isPrefix]) => `changes of ${formatTarget(target, isPrefix)}`,
+    }),
+    'watch.list': read(251, {
+      since: 5,
+      needs: READ_ALL_ACCESS,
+      argument: tuple(identifier('session', u53), watchId, clamped('most', u32, limits.watch_rows_max.value)),
+      result: list(tuple(u53, u53, name, flag), limits.watch_rows_max.value),
+      description:
+        'Lists the watches of a shard, ordered by session and watch ID. Argument: `[session ID, watch ID, page size]`, with the IDs of the watch after which to start, or zeros. Result: `[[session ID, watch ID, key or prefix, whether it is a prefix]...]`. Only an empty page is the last.',
+      text: () => 'watch.list',
     }),
   },
 } as const;

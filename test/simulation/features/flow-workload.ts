@@ -10,6 +10,7 @@ import { InvariantViolation } from '../invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 import { DetachChecker, type JobAddress } from './detach-check.js';
+import { checkDiagnosis } from './diagnosis-check.js';
 import { checkExpiry } from './expiry-check.js';
 import {
   checkCannotRun,
@@ -102,6 +103,9 @@ export class FlowWorkload implements ClientWorkload {
     const commands = context.completedCommands(context.groupOf(DEQUEUED_QUEUE), (...entry) => {
       detaches.visit(...entry);
       parents.visit(...entry);
+      const [at, completed, machine] = entry;
+      for (const queue of ALL_QUEUES)
+        if (completed.some(({ name }) => name === queue)) checkDiagnosis(queue, at, machine);
     });
     context.recordCoverage('detached child', detaches.detached.size);
     context.recordCoverage('redriven parent that waits for its dead child', parents.counts.waiting);

@@ -1,9 +1,11 @@
 /** Workload on a queue with limits per partition, whose consumers can be slower than their visibility timeout. */
+
 import type { Cluster, Message } from '../../../protocol/client/types.js';
 import type { CallChecker } from '../call-checker.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
+import { checkDiagnosis } from './diagnosis-check.js';
 import { PartitionChecker, type PartitionedJob } from './partition-check.js';
 
 const QUEUE_NAME = 'tenants';
@@ -69,7 +71,10 @@ export class PartitionWorkload implements ClientWorkload {
   check(): void {
     const context = this.#context;
     const checker = new PartitionChecker(QUEUE_NAME);
-    context.completedCommands(context.groupOf(QUEUE_NAME), (...entry) => checker.visit(...entry));
+    context.completedCommands(context.groupOf(QUEUE_NAME), (at, completed, machine) => {
+      checker.visit(at, completed, machine);
+      checkDiagnosis(QUEUE_NAME, at, machine);
+    });
     const { atConcurrencyLimit, atRateLimit, aheadOfOlderJob } = checker.coverage;
     context.recordCoverage('delivery at the concurrency limit of a partition', atConcurrencyLimit);
     context.recordCoverage('delivery at the rate limit of a partition', atRateLimit);

@@ -1,45 +1,46 @@
-/** Renders protocol/client/docs/api.md from the library's declarations and their doc comments. */
+/** Renders protocol/client/docs/api.md and its pages from the library's declarations and their doc comments. */
 import { join, relative } from 'node:path';
 import { projectRoot } from '../../mutations/project-files.js';
 import { type Declaration, type ExportedDeclaration, readExports } from './declarations.js';
+import { joinBlocks, type Reference, toFileName } from './reference-pages.js';
 
 const DIST_DIRECTORY = join(projectRoot(), 'dist');
 const LINE_WIDTH = 120;
 
-/** The sections of the page, and the modules whose exports each one lists. */
-const MODULES_BY_SECTION: Readonly<Record<string, readonly string[]>> = {
-  Connection: ['protocol/client/index', 'protocol/client/types', 'protocol/client/links/member'],
-  'Calls, sessions and tracing': ['protocol/client/session/types', 'protocol/schema/operations'],
-  Queues: [
-    'protocol/client/queues/types',
-    'protocol/client/queues/retry-policy',
-    'protocol/client/queues/throttle-types',
-  ],
-  Flows: ['protocol/client/queues/flow-types', 'protocol/client/queues/child-job'],
-  'Typed queues': ['protocol/client/queues/queue-definition', 'protocol/client/queues/typed-queue'],
-  'Jobs by id': ['protocol/client/queues/job-types', 'protocol/client/queues/step-types'],
-  'Locks and semaphores': [
-    'protocol/client/locks/types',
-    'protocol/schema/services/locks',
-    'protocol/client/locks/defaults',
-  ],
-  'Leader election': ['protocol/client/locks/election-types'],
-  'Key-value cache': ['protocol/client/cache/types'],
-  'Watches and ephemeral keys': ['protocol/client/cache/watch-types'],
-  Transactions: ['protocol/client/transactions/types'],
-  'File storage': ['protocol/client/files/types'],
-  Errors: ['protocol/errors'],
-  'Test clusters': ['tui/testing'],
-  'Node state': ['protocol/schema/node-state'],
+/** An export belongs to the first page whose pattern matches its `module#name`, or else to `DEFAULT_PAGE`. */
+const PATTERNS_BY_PAGE: Readonly<Record<string, RegExp>> = {
+  'Calls, sessions and tracing': /\/session\/|\/operations#/,
+  Flows: /\/queues\/(flow|child)-/,
+  'Typed queues': /\/queues\/(queue-definition|typed-queue)#/,
+  'Jobs by id': /\/queues\/(job|step)-/,
+  'Stuck jobs': /\/diagnosis/,
+  'Job results and events': /\/queues\/.*#(\w*Event|Listen|Lifecycle|JobStatus$)/,
+  Workers: /\/queues\/.*#(Work|Consume|Ack|Nack|FollowUp|(Task|Handler|Message)$)/,
+  Queues: /\/queue/,
+  'Leader election': /\/election/,
+  'Locks and semaphores': /\/locks/,
+  'Watches and ephemeral keys': /\/watch/,
+  'Key-value cache': /\/cache/,
+  Transactions: /\/transactions/,
+  'File storage': /\/files/,
+  Errors: /\/errors#/,
+  'Test clusters': /\/testing#/,
+  'Node state': /\/node-state#/,
 };
+const DEFAULT_PAGE = 'Connection';
 
-const INTRODUCTION = `This page is generated from the library's doc comments. \`npm run golden\` updates it.
+const GENERATED_NOTE = "This page is generated from the library's doc comments. `npm run golden` updates it.";
 
-# API reference
+const INTRODUCTION = `# API reference
 
-This page lists every export of \`concord\` and \`concord-client\`, and under [Test clusters](#test-clusters) those of
-\`concord/testing\`. For examples, start with the [library guide](../README.md). Any request can also fail with the
-general [error codes](../../docs/error-codes.md), such as TIMEOUT or UNREACHABLE. A \`?\` marks an optional field.`;
+These pages list every export of \`concord\` and \`concord-client\`, and under [Test clusters](api/test-clusters.md) those
+of \`concord/testing\`. For examples, start with the [library guide](../README.md).`;
+
+const PAGE_INTRODUCTION = `This page is part of the [API reference](../api.md). A \`?\` marks an optional field. Any request can also fail with the
+general [error codes](../../../docs/error-codes.md), such as TIMEOUT or UNREACHABLE.`;
+
+/** The file name of each export's page, by the export's name. */
+type ExportPages = ReadonlyMap<string, string>;
 
 /** The exports of `concord` and `concord/testing`. */
 export function readPublicExports(): ExportedDeclaration[] {
@@ -58,58 +59,75 @@ export function parseDoc(doc: string): Readonly<Record<'text' | 'defaultValue' |
   return { text, defaultValue: defaultValue.replace(/\.$/, ''), throws: tag('throws'), deprecated: tag('deprecated') };
 }
 
-/** @throws Error if an export belongs to no section */
-export function renderApiPage(exports: readonly ExportedDeclaration[]): string {
+export function renderApiReference(exports: readonly ExportedDeclaration[]): Reference {
   const current = exports.filter(({ doc }) => parseDoc(doc).deprecated === '');
-  const moduleOf = ({ file }: ExportedDeclaration) => relative(DIST_DIRECTORY, file).replace(/\.d\.ts$/, '');
-  const unlisted = current.find((item) => !Object.values(MODULES_BY_SECTION).flat().includes(moduleOf(item)));
-  if (unlisted !== undefined) throw new Error(`no section lists ${moduleOf(unlisted)}, which exports ${unlisted.name}`);
-  const sections = Object.entries(MODULES_BY_SECTION).map(([title, modules]) => ({
-    title,
-    items: modules.flatMap((module) => current.filter((item) => moduleOf(item) === module)),
-  }));
-  const names = new Set(current.map(({ name }) => name));
   const aliases = exports.filter((item) => !current.includes(item));
-  const blocks = [
+  const pages = new Map(current.map((item) => [item.name, toFileName(findPageTitle(item))]));
+  const sections = [DEFAULT_PAGE, ...Object.keys(PATTERNS_BY_PAGE).sort()].map((title) => ({
+    title,
+    file: toFileName(title),
+    items: current.filter((item) => findPageTitle(item) === title),
+  }));
+  const link = (name: string) => renderLink(name, `api/${pages.get(name)}`);
+  const index = joinBlocks([
+    GENERATED_NOTE,
     INTRODUCTION,
     renderTable(
-      ['Section', 'Exports'],
-      sections.map(({ title, items }) => [renderLink(title), items.map(({ name }) => renderLink(name)).join(', ')]),
+      ['Page', 'Exports'],
+      sections.map(({ title, file, items }) => [
+        `[${title}](api/${file})`,
+        items.map(({ name }) => link(name)).join(', '),
+      ]),
     ),
-    ...sections.flatMap(({ title, items }) => [`## ${title}`, ...items.flatMap((item) => renderExport(item, names))]),
     '## Deprecated type names',
     'These names from earlier releases are still exported, as aliases.',
     renderTable(
       ['Deprecated name', 'Current name'],
-      aliases.map(({ name, signature }) => [renderCode(name), renderLink(signature.replace(/.*= (\w+).*/, '$1'))]),
+      aliases.map(({ name, signature }) => [renderCode(name), link(signature.replace(/.*= (\w+).*/, '$1'))]),
     ),
-  ];
-  return `${blocks.filter((block) => block !== '').join('\n\n')}\n`;
+  ]);
+  return { index, pages: new Map(sections.map(({ title, file, items }) => [file, renderPage(title, items, pages)])) };
 }
 
-function renderExport(declaration: Declaration, names: ReadonlySet<string>): string[] {
+function findPageTitle({ file, name }: ExportedDeclaration): string {
+  const path = `${relative(DIST_DIRECTORY, file).replace(/\.d\.ts$/, '')}#${name}`;
+  return Object.entries(PATTERNS_BY_PAGE).find(([, pattern]) => pattern.test(path))?.[0] ?? DEFAULT_PAGE;
+}
+
+function renderPage(title: string, items: readonly Declaration[], pages: ExportPages): string {
+  return joinBlocks([
+    GENERATED_NOTE,
+    `# ${title}: API`,
+    PAGE_INTRODUCTION,
+    wrapText(items.map(({ name }) => renderLink(name)).join(', ')),
+    ...items.flatMap((item) => renderExport(item, pages)),
+  ]);
+}
+
+function renderExport(declaration: Declaration, pages: ExportPages): string[] {
   const { name, signature, members } = declaration;
   const methods = members.filter(isMethod);
   const fields = members.filter((member) => !isMethod(member));
   const hasBody = /^(interface|class|const) /.test(signature);
   const shortSignature = hasBody ? signature.replace(/:? \{.*/, '') : signature;
   return [
-    `### ${name}`,
-    ...renderEntry({ ...declaration, signature: shortSignature, members: fields }, names),
-    ...methods.flatMap((method) => [`#### ${name}.${method.name}()`, ...renderEntry(method, names)]),
+    `## ${name}`,
+    ...renderEntry({ ...declaration, signature: shortSignature, members: fields }, pages),
+    ...methods.flatMap((method) => [`### ${name}.${method.name}()`, ...renderEntry(method, pages)]),
   ];
 }
 
-function renderEntry({ name, signature, doc, members }: Declaration, names: ReadonlySet<string>): string[] {
+function renderEntry({ name, signature, doc, members }: Declaration, pages: ExportPages): string[] {
   const { text, throws } = parseDoc(doc);
   const typeNames = [signature, ...members.map((member) => member.signature)].join(' ').match(/\b[A-Z]\w+/g) ?? [];
-  const related = [...new Set(typeNames)].filter((word) => word !== name && names.has(word));
+  const related = [...new Set(typeNames)].filter((word) => word !== name && pages.has(word));
+  const links = related.map((word) => renderLink(word, pages.get(word)));
   return [
     `\`\`\`ts\n${breakSignature(signature)}\n\`\`\``,
     wrapText(text),
     members.length === 0 ? '' : renderFieldTable(members),
     throws === '' ? '' : wrapText(`Throws ${throws.replace(/\.?$/, '.')}`),
-    related.length === 0 ? '' : wrapText(`Related types: ${related.map(renderLink).join(', ')}.`),
+    related.length === 0 ? '' : wrapText(`Related types: ${links.join(', ')}.`),
   ];
 }
 
@@ -171,8 +189,8 @@ function renderTable(headers: readonly string[], rows: readonly (readonly string
   return [row(headers), `|${'---|'.repeat(headers.length)}`, ...rows.map(row)].join('\n');
 }
 
-function renderLink(heading: string): string {
-  return `[${heading}](#${heading.toLowerCase().replaceAll(',', '').replaceAll(' ', '-')})`;
+function renderLink(name: string, page = ''): string {
+  return `[${name}](${page}#${name.toLowerCase()})`;
 }
 
 function renderCode(text: string): string {

@@ -1,15 +1,17 @@
 /**
- * Generates sections of protocol/README.md and protocol/docs/reference.md, preserving their hand-written descriptions.
+ * Generates sections of protocol/README.md and the protocol reference, preserving their hand-written descriptions.
  */
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { Field } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { LimitDeclaration, ServiceDeclaration } from '../../../protocol/schema/services/service.js';
-import { mergeDeclarations, SERVICES } from '../../../protocol/schema/services/services.js';
+import { mergeDeclarations } from '../../../protocol/schema/services/services.js';
 import { hashedPart, hashName, shardOf } from '../../../protocol/schema/shards.js';
 import { ENVELOPE_FIELDS } from '../../../protocol/wire/envelope.js';
 import { FrameWriter } from '../../../protocol/wire/frame.js';
 import { MESSAGES, type SenderRole } from '../../../protocol/wire/messages.js';
+import { groupOperationsByPage, type ListedOperation } from './operation-pages.js';
+import { joinBlocks, type Reference, toFileName } from './reference-pages.js';
 
 const SENDER_LABELS: Record<SenderRole, string> = {
   both: 'either side',
@@ -29,13 +31,21 @@ const INTEGER_TYPES_BY_MAX = new Map([
 const SECTION_GENERATORS = {
   shards: renderShards,
   envelope: renderEnvelope,
-  operations: () => renderOperations(false),
-  superseded: () => renderOperations(true),
-  messages: renderMessages,
+  operations: renderOperationIndex,
+  messages: (content: string) => renderMessages(content, false),
+  'peer-messages': (content: string) => renderMessages(content, true),
   limits: renderLimits,
 };
 
-export type WireSectionName = keyof typeof SECTION_GENERATORS;
+type WireSectionName = keyof typeof SECTION_GENERATORS;
+
+/** The pages of the reference that contain hand-written descriptions. Each is named after its generated section. */
+const DESCRIBED_PAGES = ['messages', 'peer-messages', 'limits'] as const;
+
+const SUPERSEDED_INTRODUCTION = `## Superseded operations
+
+Nodes still serve these operations for clients of earlier releases. A new client needs one only as a fallback, if the
+cluster rejects its successor with \`UNKNOWN_COMMAND\` during a rolling upgrade.`;
 
 /**
  * An example message in the protocol documentation: its fields as an array in text notation, and its encoded bytes in
@@ -61,11 +71,20 @@ export function regenerateSections(page: string, names: readonly WireSectionName
   return updated;
 }
 
+/** Regenerates the protocol reference from the code, preserving hand-written text. */
+export function regenerateReference(existing: Reference): Reference {
+  const pages = new Map<string, string>();
+  for (const name of DESCRIBED_PAGES)
+    pages.set(`${name}.md`, regenerateSections(existing.pages.get(`${name}.md`) ?? '', [name]));
+  for (const [title, operations] of groupOperationsByPage())
+    pages.set(toFileName(title), renderOperationPage(title, operations));
+  return { index: regenerateSections(existing.index, ['envelope', 'operations']), pages };
+}
+
 /** Returns the example of each message, by message name. */
-export function readMessageExamples(page: string): Map<string, WireExample> {
-  return new Map(
-    parseSubsections(readGeneratedSection(page, 'messages')).map(([name, body]) => [name, extractExample(body)]),
-  );
+export function readMessageExamples(text: string): Map<string, WireExample> {
+  const sections = ['messages', 'peer-messages'].flatMap((name) => parseSubsections(readGeneratedSection(text, name)));
+  return new Map(sections.map(([name, body]) => [name, extractExample(body)]));
 }
 
 /** Extracts the single example from a text. */
@@ -119,21 +138,37 @@ function renderEnvelope(content: string): string {
   ].join('\n');
 }
 
-function renderOperations(isAppendix: boolean): string {
-  const rows = SERVICES.flatMap(({ home, operations }: ServiceDeclaration) =>
-    Object.entries(operations)
-      .filter(([, { supersededBy }]) => (supersededBy !== undefined) === isAppendix)
-      .map(([name, { number, kind, subscription, argument, result, description, supersededBy }]) =>
-        renderRow(
-          renderCode(name),
-          ...(supersededBy === undefined ? [] : [renderCode(supersededBy)]),
-          number,
-          subscription === undefined ? kind : 'read or subscription',
-          GROUP_LABELS[home],
-          renderCode(formatType(argument)),
-          renderCode(result.typeName),
-          description,
-        ),
+function renderOperationIndex(): string {
+  const rows = [...groupOperationsByPage()].map(([title, operations]) =>
+    renderRow(`[${title}](reference/${toFileName(title)})`, operations.map(({ name }) => renderCode(name)).join(', ')),
+  );
+  return [renderTableHeader('Page', 'Operations'), ...rows].join('\n');
+}
+
+function renderOperationPage(title: string, operations: readonly ListedOperation[]): string {
+  const current = operations.filter(({ supersededBy }) => supersededBy === undefined);
+  const superseded = operations.filter((operation) => !current.includes(operation));
+  return joinBlocks([
+    'This page is generated from the service declarations. `npm run golden` updates it.',
+    `# ${title}: operations`,
+    'The [wire protocol reference](../reference.md#operations) explains the columns, argument ranges and pagination.',
+    renderOperations(current, false),
+    ...(superseded.length === 0 ? [] : [SUPERSEDED_INTRODUCTION, renderOperations(superseded, true)]),
+  ]);
+}
+
+function renderOperations(operations: readonly ListedOperation[], isAppendix: boolean): string {
+  const rows = operations.map(
+    ({ name, home, number, kind, subscription, argument, result, description, supersededBy }) =>
+      renderRow(
+        renderCode(name),
+        ...(supersededBy === undefined ? [] : [renderCode(supersededBy)]),
+        number,
+        subscription === undefined ? kind : 'read or subscription',
+        GROUP_LABELS[home],
+        renderCode(formatType(argument)),
+        renderCode(result.typeName),
+        description,
       ),
   );
   const names = isAppendix ? ['Operation', 'Superseded by'] : ['Operation'];
@@ -166,9 +201,10 @@ function formatType({ typeName, shape, bound }: Field<unknown>): string {
   }
 }
 
-function renderMessages(content: string): string {
+function renderMessages(content: string, isPeerPage: boolean): string {
   const existing = new Map(parseSubsections(content));
   return Object.entries(MESSAGES)
+    .filter(([, { sender }]) => (sender === 'peer') === isPeerPage)
     .map(([name, { number, sender, fields }]) => {
       const body = existing.get(name) ?? '';
       const meanings = parseTableCells(body);
@@ -177,7 +213,7 @@ function renderMessages(content: string): string {
         renderRow(renderCode(field), typeName, meaningOf(meanings, field)),
       );
       const { arrayNotation } = extractExample(body);
-      const heading = `### ${renderCode(name)} · ${number} · ${SENDER_LABELS[sender]}`;
+      const heading = `## ${renderCode(name)} · ${number} · ${SENDER_LABELS[sender]}`;
       const fieldTable = rows.length === 0 ? [] : [renderTableHeader('Field', 'Type', 'Meaning'), ...rows, ''];
       return [
         heading,
@@ -197,15 +233,16 @@ function renderLimits(content: string): string {
     renderRow(renderCode(name), value.toLocaleString('en-US'), meaningOf(meanings, name)),
   );
   const serviceRows = Object.entries<LimitDeclaration>(mergeDeclarations('limits')).map(
-    ([name, { value, description }]) => renderRow(renderCode(name), value.toLocaleString('en-US'), description),
+    ([name, { value, description, isScaled }]) =>
+      renderRow(renderCode(name), value.toLocaleString('en-US') + (isScaled ? ' × capacity factor' : ''), description),
   );
   return [renderTableHeader('Name', 'Value', 'What it limits'), ...rows, ...serviceRows].join('\n');
 }
 
-/** Returns the name and text of each subsection that begins with "### name". */
+/** Returns the name and text of each subsection that begins with "## name". */
 function parseSubsections(content: string): [string, string][] {
   return content
-    .split(/^### /m)
+    .split(/^## /m)
     .slice(1)
     .map((section) => {
       const [heading = '', ...rest] = section.split('\n');

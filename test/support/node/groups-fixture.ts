@@ -106,6 +106,8 @@ export class GroupsFixture {
   wallTime = (): number | undefined => 0;
   /** Called once per loop iteration, like a node's background tasks. */
   onIteration: () => void = () => {};
+  /** Collects the next steps of long reads, which a test must run itself. */
+  readonly readSteps: (() => void)[] = [];
   #pendingTasks: (() => void)[] = [];
 
   constructor(
@@ -164,7 +166,11 @@ export class GroupsFixture {
       notLeaderError: (replica: Replica) => this.notLeaderError(replica),
       reportException,
     };
-    const reads = this.#readHandlerOf.get(id) ?? new ReadHandler(this.node(id), host);
+    const after = (_: number, step: () => void) => {
+      this.readSteps.push(step);
+      return { cancel() {} };
+    };
+    const reads = this.#readHandlerOf.get(id) ?? new ReadHandler(this.node(id), host, { after });
     this.#readHandlerOf.set(id, reads);
     return reads;
   }

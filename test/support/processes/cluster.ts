@@ -27,8 +27,8 @@ export interface RealClusterOptions {
   readonly nodes?: number;
   /** Election timeout in ms, or null for the node's own default. Default: 300. */
   readonly election_ms?: number | null;
-  /** Number of shards. Default: 1, so that all queues are in s0. */
-  readonly shards?: number;
+  /** Number of shards, or null for the node's own default. Default: 1, so that all queues are in s0. */
+  readonly shards?: number | null;
   /** If true, the nodes connect through proxies, so that tests can partition them. */
   readonly proxies?: boolean;
   /** Name of the cluster. */
@@ -117,8 +117,7 @@ export class TestCluster implements AsyncDisposable {
           ...timing,
           '--segment-bytes',
           `${1 << 20}`,
-          '--shards',
-          `${shards}`,
+          ...(shards === null ? [] : ['--shards', `${shards}`]),
           ...advertise(id),
           ...flags,
           ...flagsOf(id),

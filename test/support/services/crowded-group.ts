@@ -25,8 +25,11 @@ export class CrowdedGroup {
   #time = 0;
   readonly #lastLaneBySession = new Map<number, number>();
 
-  constructor(name: 'c' | 's0') {
-    this.machine = name === 'c' ? createCoordinationMachine().machine : createShardMachine(name);
+  constructor(name: 'c' | 's0', shardCount?: number) {
+    this.machine =
+      name === 'c'
+        ? createCoordinationMachine().machine
+        : createShardMachine(name, undefined, {}, undefined, undefined, undefined, shardCount);
     this.apply(encodeTimestampEntry(Date.UTC(2030, 0, 1), false));
   }
 

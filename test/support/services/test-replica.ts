@@ -4,7 +4,7 @@
 import fc from 'fast-check';
 
 import { encodeCommandEntry, encodeFirstCommandEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
-import type { Outcome } from '../../../node/engine/service.js';
+import type { Outcome, ReadStep } from '../../../node/engine/service.js';
 import type { ApplyResult, GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../protocol/schema/operations.js';
@@ -125,8 +125,13 @@ export class TestReplica {
     return this.apply(encodeTickEntry());
   }
 
-  /** Runs a read-only operation and returns its decoded response. */
+  /** Runs all steps of a read-only operation, and returns its decoded response. */
   query<N extends OperationName>(name: N, argument: ArgumentOf<N>, target = ''): unknown {
-    return responseOf(this.machine.read(OPERATIONS[name].number, encodeArgument(name, argument), target));
+    const body = encodeArgument(name, argument);
+    const read = (resume?: ReadStep) =>
+      this.machine.read(OPERATIONS[name].number, body, target, undefined, 0, 0, resume);
+    let outcome = read();
+    while (outcome.form === 'rejection' && outcome.resume !== undefined) outcome = read(outcome.resume);
+    return responseOf(outcome);
   }
 }

@@ -17,7 +17,7 @@ const THEME = createTheme({ ascii: false, colour: false });
 
 /** Creates a dead letter. Its cursor sorts as its ID does. */
 export function deadJob(id: number, body = `body-${id}`): ListItem {
-  const cells = [String(id), '', '', '', body, ''];
+  const cells = [String(id), '', '', '', '', '', body, ''];
   return { id: String(id), cursor: String(id).padStart(9, '0'), cells, actions: ['retry', 'remove'] };
 }
 
@@ -31,8 +31,8 @@ export class BrowserDriver {
   constructor(jobs: readonly ListItem[], readonly = false) {
     this.jobs = jobs;
     this.state = initialScreenState('demo', readonly, 0);
-    const child = { collection: 'jobs', queue: 'mail', state: 'all' } as const;
-    const items = [{ id: 'mail', cursor: 'mail', cells: ['mail'], child }];
+    const address = { collection: 'jobs', queue: 'mail', state: 'all' } as const;
+    const items = [{ id: 'mail', cursor: 'mail', cells: ['mail'], link: { address } }];
     const window = { starts: [], items, hasMore: false, scanned: 1, unavailable: [] };
     this.dispatch({ do: 'open' }).dispatch({ do: 'listed', window, counts: [] }).dispatch({ do: 'enter' });
   }

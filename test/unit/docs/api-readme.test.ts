@@ -1,13 +1,13 @@
-/** Tests that protocol/client/docs/api.md matches the library's declarations. `UPDATE=1` regenerates the page. */
-import { readFileSync, writeFileSync } from 'node:fs';
+/** Tests that the API reference matches the library's declarations. `UPDATE=1` regenerates its pages. */
 import { join } from 'node:path';
 import { expect } from 'chai';
 import * as library from '../../../protocol/client/index.js';
 import { PRIORITY } from '../../../protocol/schema/services/queue-model.js';
 import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queue-settings.js';
 import { projectRoot } from '../../mutations/project-files.js';
-import { parseDoc, readPublicExports, renderApiPage } from '../../support/docs/api-page.js';
+import { parseDoc, readPublicExports, renderApiReference } from '../../support/docs/api-page.js';
 import type { Declaration } from '../../support/docs/declarations.js';
+import { expectReference, writeReference } from '../../support/docs/reference-pages.js';
 
 /** Lists every declaration and nested member with its path, such as `Queue.dequeue.wait_ms`. */
 function flattenWithPaths(
@@ -20,7 +20,7 @@ function flattenWithPaths(
   ]);
 }
 
-describe('the API reference page', () => {
+describe('the API reference', () => {
   let allDeclarations: ReturnType<typeof flattenWithPaths>;
 
   before(() => {
@@ -28,11 +28,23 @@ describe('the API reference page', () => {
   });
 
   it('matches the declarations and their doc comments', () => {
-    const file = join(projectRoot(), 'protocol/client/docs/api.md');
-    const page = renderApiPage(readPublicExports());
-    if (process.env['UPDATE'] === '1') writeFileSync(file, page);
-    expect(readFileSync(file, 'utf8')).to.equal(page);
+    const directory = join(projectRoot(), 'protocol/client/docs/api');
+    const reference = renderApiReference(readPublicExports());
+    if (process.env['UPDATE'] === '1') writeReference(directory, reference);
+    expectReference(directory, reference);
   });
+
+  for (const [module, page] of [
+    ['queues/new-types', 'queues.md'],
+    ['new-service/types', 'connection.md'],
+  ] as const)
+    it(`lists an export of a new module ${module} in ${page}`, () => {
+      const file = join(projectRoot(), `dist/protocol/client/${module}.d.ts`);
+      const added = { file, name: 'Added', signature: 'type Added = 1', doc: 'A new type.', members: [] };
+      const { index, pages } = renderApiReference([added]);
+      expect(index).to.include(`(api/${page}#added)`);
+      expect(pages.get(page)).to.include('## Added');
+    });
 
   it('covers runtime exports, re-exported types, methods and inline options', () => {
     expect(allDeclarations.map(({ path }) => path)).to.include.members([

@@ -1,8 +1,6 @@
-/** Generates tui/docs/commands.md from the declarations of the commands. UPDATE=1 writes the page. */
+/** Generates tui/docs/commands.md and a page for each help topic from the command declarations. UPDATE=1 writes them. */
 import { EventEmitter } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect } from 'chai';
 import type { Command, Option } from 'commander';
 import { createProgram, type ProgramActions } from '../../../tui/cli/program.js';
 import { formatExamples, SHELL_EXAMPLES } from '../../../tui/cli/shell-help.js';
@@ -19,13 +17,22 @@ import {
 } from '../../../tui/commands/parser/topics.js';
 import type { CliCommandSpec } from '../../../tui/syntax/command-spec.js';
 import { projectRoot } from '../../mutations/project-files.js';
+import {
+  expectReference,
+  joinBlocks,
+  type Reference,
+  toFileName,
+  writeReference,
+} from '../../support/docs/reference-pages.js';
 
-const PAGE_PATH = 'tui/docs/commands.md';
 const PAGE_COLUMNS = 120;
 
-const INTRODUCTION = `This page is generated from the command declarations: run \`npm run golden\` to update it.
+const GENERATED_NOTE = 'This page is generated from the command declarations: run `npm run golden` to update it.';
 
-# Command reference
+const PAGE_INTRODUCTION = `This page is part of the [command reference](../commands.md), which explains how to run the examples, and lists the
+global options, common flags and exit codes.`;
+
+const INTRODUCTION = `# Command reference
 
 \`\`\`sh
 concord produce jobs '{resize: "a.png"}' --delay 10s
@@ -66,10 +73,10 @@ const SHELL_COMMAND_OUTPUTS: Readonly<Record<ShellOnlyName, { readonly output: s
   },
   up: { output: 'a table of the nodes: id, address, state, pid, reason', codes: '0, 1, 2, 3' },
   down: { output: 'whether a local cluster was running', codes: '0, 1, 2, 3' },
-  drill: { output: 'a report and a recording for each drill; see [Drills](drills.md)' },
+  drill: { output: 'a report and a recording for each drill; see [Drills](../drills.md)' },
   exec: { output: 'the output of each command', codes: 'the highest exit code of the commands' },
-  run: { output: 'a report for each file; see [Batch files](batches.md)' },
-  bench: { output: 'a table of results; see [Benchmarks](../../test/bench/README.md)', codes: '0, 1, 2, 3' },
+  run: { output: 'a report for each file; see [Batch files](../batches.md)' },
+  bench: { output: 'a table of results; see [Benchmarks](../../../test/bench/README.md)', codes: '0, 1, 2, 3' },
   replay: { output: 'the recorded screen', codes: '0; 1 if the recording cannot be read; 2 without a terminal' },
   completion: { output: 'the completion script', codes: '0, 2' },
 };
@@ -81,14 +88,23 @@ const OUTPUT_DESCRIPTIONS: Readonly<Record<Extract<ResultFormat, string>, string
   text: 'the bytes of the file',
 };
 
-function renderPage(program: Command): string {
-  const commandOf = (name: SubcommandName) => program.commands.find((item) => item.name() === name) as Command;
-  const topics = Object.entries(HELP_TOPICS);
-  const blocks = [
+function renderReference(program: Command): Reference {
+  const pages = Object.entries(HELP_TOPICS).map(
+    ([title, names]) => [toFileName(title), renderTopic(title, names, program)] as const,
+  );
+  return { index: renderIndex(program), pages: new Map(pages) };
+}
+
+function renderIndex(program: Command): string {
+  return joinBlocks([
+    GENERATED_NOTE,
     INTRODUCTION,
     renderTable(
       ['Topic', 'Commands'],
-      topics.map(([title, names]) => [title, names.map((name) => `[${name}](#${name})`).join(', ')]),
+      Object.entries(HELP_TOPICS).map(([title, names]) => {
+        const page = `commands/${toFileName(title)}`;
+        return [`[${title}](${page})`, renderLinks(names, page)];
+      }),
     ),
     '## Global options',
     'These options of `concord` can come before or after the command.',
@@ -109,15 +125,25 @@ function renderPage(program: Command): string {
         ...FOREIGN_COMMANDS.map(({ names, advice }) => [names.map((name) => `\`${name}\``).join(', '), `${advice}.`]),
       ],
     ),
-    ...topics.flatMap(([title, names]) => [
-      // The suffix distinguishes a topic's anchor from the anchor of a command such as `queues`.
-      `## ${title}: commands`,
-      ...names.flatMap((name) =>
-        isShellOnly(name) ? renderShellCommand(name, commandOf(name), program) : renderPromptCommand(name),
-      ),
-    ]),
-  ];
-  return `${blocks.filter((block) => block !== '').join('\n\n')}\n`;
+  ]);
+}
+
+function renderTopic(title: string, names: readonly SubcommandName[], program: Command): string {
+  const commandOf = (name: SubcommandName) => program.commands.find((item) => item.name() === name) as Command;
+  return joinBlocks([
+    GENERATED_NOTE,
+    // The suffix distinguishes a topic's anchor from the anchor of a command such as `queues`.
+    `# ${title}: commands`,
+    PAGE_INTRODUCTION,
+    wrapProse(renderLinks(names)),
+    ...names.flatMap((name) =>
+      isShellOnly(name) ? renderShellCommand(name, commandOf(name), program) : renderPromptCommand(name),
+    ),
+  ]);
+}
+
+function renderLinks(names: readonly SubcommandName[], page = ''): string {
+  return names.map((name) => `[${name}](${page}#${name})`).join(', ');
 }
 
 function renderPromptCommand(name: CommandName): string[] {
@@ -131,7 +157,7 @@ function renderPromptCommand(name: CommandName): string[] {
     ...(effectsOf(definition).includes('destroys') ? ['`--yes`'] : []),
   ];
   return [
-    `### ${name}`,
+    `## ${name}`,
     wrapProse(`${toSentence(definition.help)}${aliases === undefined ? '' : ` Also available as ${aliases}.`}`),
     codeBlock(definition.examples.join('\n')),
     wrapProse(`Usage: \`${formatUsage(name)}\``),
@@ -157,14 +183,14 @@ function renderShellCommand(name: ShellOnlyName, command: Command, program: Comm
   const { output, codes } = SHELL_COMMAND_OUTPUTS[name];
   const notes = trailingHelpText(command).replace(formatExamples(name), '');
   return [
-    `### ${name}`,
+    `## ${name}`,
     wrapProse(`${toSentence(command.description())} Shell only.`),
     codeBlock(SHELL_EXAMPLES[name].join('\n'), 'sh'),
     ...(name === 'exec' ? [codeBlock(command.helpInformation().trim())] : renderSyntax(name, command, program)),
     notes.trim() === '' ? '' : codeBlock(notes.trim()),
     renderBullets([`**Output:** ${output}`, ...(codes === undefined ? [] : [`**Exit codes:** ${codes}`])]),
     ...command.commands.flatMap((subcommand) => [
-      `#### ${name} ${subcommand.name()}`,
+      `### ${name} ${subcommand.name()}`,
       wrapProse(toSentence(subcommand.description())),
       ...renderSyntax(`${name} ${subcommand.name()}`, subcommand, program),
       trailingHelpText(subcommand) === '' ? '' : codeBlock(trailingHelpText(subcommand)),
@@ -258,12 +284,12 @@ function renderTable(header: readonly string[], rows: readonly (readonly string[
   return rows.length === 0 ? '' : [line(header), `|${'---|'.repeat(header.length)}`, ...rows.map(line)].join('\n');
 }
 
-describe(PAGE_PATH, () => {
+describe('the command reference', () => {
   it('matches the declarations of the commands', () => {
     const { program } = createProgram(String, {} as ProgramActions, String);
-    const file = join(projectRoot(), PAGE_PATH);
-    const expected = renderPage(program);
-    if (process.env['UPDATE'] === '1') writeFileSync(file, expected);
-    expect(readFileSync(file, 'utf8')).to.equal(expected);
+    const directory = join(projectRoot(), 'tui/docs/commands');
+    const reference = renderReference(program);
+    if (process.env['UPDATE'] === '1') writeReference(directory, reference);
+    expectReference(directory, reference);
   });
 });

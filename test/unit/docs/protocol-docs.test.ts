@@ -18,19 +18,14 @@ import {
   parseNotation,
   readGeneratedSection,
   readMessageExamples,
+  regenerateReference,
   regenerateSections,
-  type WireSectionName,
 } from '../../support/docs/protocol-docs-generator.js';
+import { expectReference, readReference, writeReference } from '../../support/docs/reference-pages.js';
 
 const GENERATED_GUIDE_SECTIONS = ['shards'] as const;
-const GENERATED_REFERENCE_SECTIONS = ['envelope', 'operations', 'messages', 'limits', 'superseded'] as const;
-
-/** Reads a documentation page. With UPDATE=1, regenerates its sections first. */
-function readPage(path: string, sections: readonly WireSectionName[]): string {
-  const file = join(projectRoot(), path);
-  if (process.env['UPDATE'] === '1') writeFileSync(file, regenerateSections(readFileSync(file, 'utf8'), sections));
-  return readFileSync(file, 'utf8');
-}
+const GUIDE_FILE = join(projectRoot(), 'protocol/README.md');
+const REFERENCE_DIRECTORY = join(projectRoot(), 'protocol/docs/reference');
 
 /** Splits `bytes` into frames and returns their bodies. */
 function decodeFrameBodies(bytes: Buffer): Buffer[] {
@@ -45,32 +40,38 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
   let reference: string;
 
   before(() => {
-    guide = readPage('protocol/README.md', GENERATED_GUIDE_SECTIONS);
-    reference = readPage('protocol/docs/reference.md', GENERATED_REFERENCE_SECTIONS);
+    if (process.env['UPDATE'] === '1') {
+      writeFileSync(GUIDE_FILE, regenerateSections(readFileSync(GUIDE_FILE, 'utf8'), GENERATED_GUIDE_SECTIONS));
+      writeReference(REFERENCE_DIRECTORY, regenerateReference(readReference(REFERENCE_DIRECTORY)));
+    }
+    guide = readFileSync(GUIDE_FILE, 'utf8');
+    const { index, pages } = readReference(REFERENCE_DIRECTORY);
+    reference = [index, ...pages.values()].join('\n');
   });
 
   it('contains generated tables and examples that match the code', () => {
     expect(guide).to.equal(regenerateSections(guide, GENERATED_GUIDE_SECTIONS));
-    expect(reference).to.equal(regenerateSections(reference, GENERATED_REFERENCE_SECTIONS));
+    expectReference(REFERENCE_DIRECTORY, regenerateReference(readReference(REFERENCE_DIRECTORY)));
   });
 
   it('has no TODO or empty table cell in the reference', () => {
     expect(reference).to.not.include('TODO');
-    for (const name of GENERATED_REFERENCE_SECTIONS)
-      for (const line of readGeneratedSection(reference, name).split('\n'))
-        if (line.startsWith('|')) expect(line, name).to.not.match(/\|\s*\|/);
+    for (const line of reference.split('\n')) if (line.startsWith('|')) expect(line).to.not.match(/\|\s*\|/);
   });
 
   it('lists exactly the messages, operations and limits in the code', () => {
     const names = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map((match) => match[1]);
-    expect(names(readGeneratedSection(reference, 'messages'), /^### `(\w+)`/gm)).to.deep.equal(Object.keys(MESSAGES));
+    expect(names(reference, /^## `(\w+)`/gm)).to.have.members(Object.keys(MESSAGES));
     const operations = Object.entries(OPERATIONS);
-    for (const [name, expected] of Object.entries({
-      operations: operations.filter(([, { supersededBy }]) => supersededBy === undefined).map(([key]) => key),
-      superseded: operations.filter(([, { supersededBy }]) => supersededBy !== undefined).map(([key]) => key),
-      limits: Object.keys({ ...LIMITS, ...mergeDeclarations('limits') }),
-    }))
-      expect(names(readGeneratedSection(reference, name), /^\| `([\w.]+)`/gm)).to.deep.equal(expected);
+    expect(names(reference, /^\| `(\w+\.\w+)` \| \d/gm)).to.have.members(
+      operations.filter(([, { supersededBy }]) => supersededBy === undefined).map(([key]) => key),
+    );
+    expect(names(reference, /^\| `(\w+\.\w+)` \| `\w+\.\w+` \| \d/gm)).to.have.members(
+      operations.filter(([, { supersededBy }]) => supersededBy !== undefined).map(([key]) => key),
+    );
+    expect(names(readGeneratedSection(reference, 'limits'), /^\| `(\w+)`/gm)).to.deep.equal(
+      Object.keys({ ...LIMITS, ...mergeDeclarations('limits') }),
+    );
   });
 
   it('names a current operation as the successor of each superseded one', () => {

@@ -26,12 +26,14 @@ import { TRACE_COMMANDS } from './trace.js';
 import { TRANSACTION_COMMANDS } from './transactions.js';
 import { USER_COMMANDS } from './users.js';
 import { WATCH_COMMANDS } from './watches.js';
+import { WHY_COMMANDS } from './why.js';
 
 export type { AnyCommandDefinition } from './define-command.js';
 
 export const CLI_COMMANDS = {
   ...QUEUE_COMMANDS,
   ...JOB_COMMANDS,
+  ...WHY_COMMANDS,
   ...JOB_UPDATE_COMMANDS,
   ...THROTTLE_COMMANDS,
   ...SCHEDULE_COMMANDS,

@@ -69,7 +69,8 @@ export const QUEUE_COMMANDS = {
     effect: 'changes',
     returns: '{queue, id}',
     help: 'add a message to the queue `default`',
-    details: 'Returns when a majority of the replicas has the message on disk. For any other queue, use `produce`.',
+    details:
+      'An alias of `produce default <value>` that takes no job options. Returns when a majority of the replicas has the message on disk. For any other queue, use `produce`.',
     examples: ['enqueue(5)', 'enqueue hello', 'enqueue {job: 7, tags: ["a", "b"]}', 'enqueue hex:00ff'],
     tooManyArgumentsMessage:
       'enqueue takes one value. To use a queue other than `default`: produce jobs 5. Quote a string that contains spaces: enqueue "hello world"',
@@ -92,7 +93,7 @@ export const QUEUE_COMMANDS = {
     returns: 'the value',
     help: 'remove and return the next message of the queue `default`',
     details:
-      'The message needs no acknowledgement. If the queue is empty, the result is null and the JSON reply has "found": false. The time of --wait is added to the --timeout of the command.',
+      'Like `consume default --auto-ack`, but returns only the value. The message needs no acknowledgement. If the queue is empty, the result is null and the JSON reply has "found": false. The time of --wait is added to the --timeout of the command.',
     examples: ['dequeue', 'dequeue --wait 5s'],
     tooManyArgumentsMessage: 'dequeue reads only the queue `default`. For another queue: consume jobs --auto-ack',
     format: 'value',
@@ -137,7 +138,7 @@ export const QUEUE_COMMANDS = {
       {
         name: 'every',
         kind: 'span',
-        help: 'repeat the message at this interval until `queue <queue> remove <id>`; replaces a recurring message with the same --dedup ID',
+        help: 'repeat the message at this interval until `job <queue> <id> cancel`; replaces a recurring message with the same --dedup ID',
       },
       BODY_FILE_FLAG,
     ],
@@ -151,7 +152,7 @@ export const QUEUE_COMMANDS = {
       'produce jobs {resize: "a.png"}',
       'produce jobs 5 --delay 10s --priority 9',
       'produce jobs 5 --header tenant=acme --header source=cli',
-      'publish mail hi --dedup 7',
+      'produce mail hi --unique welcome-7',
       'produce jobs {pay: 7} --group "customer 7"',
       'produce jobs {save: 7} --unique draft-7 --on-duplicate debounce --delay 5s --max-wait 1m',
       'produce jobs 5 --max-deliver 10 --backoff fixed --backoff-delay 30s --jitter 0%',
@@ -452,7 +453,7 @@ export const QUEUE_COMMANDS = {
             effect: 'changes',
           },
           remove: {
-            help: 'delete one message by its ID',
+            help: 'delete one message by its ID; an alias of `job <queue> <id> cancel` that returns the queue',
             effect: 'destroys',
             needs: 'a message ID, as listed by `peek`',
           },
@@ -485,7 +486,6 @@ export const QUEUE_COMMANDS = {
       'queue jobs pause 30s',
       'queue jobs set concurrency=3 visibility=2m',
       'queue jobs set rate=30/1m group-rate=5/1m',
-      'queue jobs remove 17 --yes',
     ],
     format: 'record',
     run: ({ arguments: { queue, action, what = [] }, flags }, call) =>

@@ -16,7 +16,7 @@ import { toOtlp } from './otlp.js';
 export const TRACE_COMMANDS = {
   trace: defineCommand({
     section: 'cluster',
-    synonyms: ['why', 'profile', 'explain', 'time'],
+    synonyms: ['profile', 'explain', 'time'],
     arguments: [
       { name: 'command', kind: 'command', placeholder: 'command...', help: 'the command to trace, with its arguments' },
     ],

@@ -83,7 +83,8 @@ export function joinShellArguments(args: readonly string[]): string {
 
 function isSingleToken(arg: string): boolean {
   const { argumentTokens, error } = lex(`- ${arg}`);
-  return error === null && argumentTokens.length === 1 && argumentTokens[0]?.text === arg;
+  const [token] = argumentTokens;
+  return error === null && argumentTokens.length === 1 && token?.text === arg && token.valueError === undefined;
 }
 
 interface ClassifiedTokens {

@@ -31,6 +31,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
     'throttle',
     'peek',
     'job',
+    'why',
     'completed',
     'size',
     'queues',

@@ -10,6 +10,8 @@ export interface ScrollRange {
   readonly max: number;
 }
 
+const HELP_KEY = '?';
+
 const FILTER_ACTIONS: ReadonlyMap<string, BrowserAction> = new Map([
   ['enter', { do: 'filter.accept' }],
   ['escape', { do: 'filter.clear' }],
@@ -28,13 +30,19 @@ export function toBrowserAction(
   // Pasted text must never run as keys, some of which change jobs.
   if (event.kind === 'paste') return null;
   const key = event.kind === 'key' ? event.name : event.text;
-  if (browser.requested?.isConfirmed === false) return { do: 'confirm', isConfirmed: key.toLowerCase() === 'y' };
+  const isText = event.kind === 'text';
+  if (browser.isIgnoringText && isText && key !== HELP_KEY) return { do: 'text.ignore' };
+  if (browser.isIgnoringText && (key === 'enter' || key === 'escape')) return { do: 'text.end' };
+  if (browser.requested?.phase === 'asking')
+    return isText && !/^[yn]$/i.test(key)
+      ? { do: 'text.ignore' }
+      : { do: 'confirm', isConfirmed: key.toLowerCase() === 'y' };
   const filterAction = browser.isEditingFilter ? FILTER_ACTIONS.get(key) : undefined;
   if (filterAction !== undefined) return filterAction;
   const { command, direction } = findBrowserCommand(key) ?? { direction: 1 };
   switch (command) {
     case undefined:
-      return null;
+      return isText && key !== HELP_KEY ? { do: 'text.ignore' } : null;
     case 'line':
     case 'page':
     case 'end': {
@@ -44,6 +52,12 @@ export function toBrowserAction(
     }
     case 'tab':
       return { do: 'tab', direction };
+    case 'blocker':
+    case 'parent':
+    case 'children':
+      return { do: 'follow', link: command };
+    case 'pause':
+    case 'resume':
     case 'retry':
     case 'promote':
     case 'remove':

@@ -1,15 +1,16 @@
 /** Performs the browser's I/O: refreshes the displayed list or item, and runs the action that the user requested. */
 import type { Cluster } from '../../../protocol/client/types.js';
-import { ConcordError, isUnavailable } from '../../../protocol/errors.js';
+import { ConcordError, isUnavailable, isUnknownCommand } from '../../../protocol/errors.js';
 import type { Timer } from '../../../protocol/platform/env.js';
 import { cliHint } from '../../commands/runtime/execute.js';
 import type { ScreenStore } from '../command-runner.js';
+import { READONLY_REFUSAL } from '../state/browser-actions.js';
 import { listHeight, windowQuery } from '../state/browser-list.js';
-import { type BrowserAction, READONLY_REFUSAL } from '../state/browser-reducer.js';
+import type { BrowserAction } from '../state/browser-reducer.js';
 import type { ListWindow, RequestedAction } from '../state/browser-state.js';
 import type { ScreenClock } from '../state/store.js';
 import type { ClusterRequest, ItemAction } from './collection.js';
-import { collectionAt, describeItem } from './collection-registry.js';
+import { collectionAt, describeItem, describeItems } from './collection-registry.js';
 import { readWindow } from './window-reader.js';
 
 const REFRESH_INTERVAL_MS = 1000;
@@ -17,8 +18,16 @@ const REFRESH_INTERVAL_MS = 1000;
 const REFRESH_PAUSE_FACTOR = 5;
 /** Outlasts an election, so that a failover causes no error. */
 const READ_TIMEOUT_MS = 3000;
+/** The time after `y` in which a further letter cancels the action, as in the word `python`. */
+const ACTION_DELAY_MS = 500;
 
-const PAST_TENSE: Readonly<Record<ItemAction, string>> = { retry: 'retried', promote: 'promoted', remove: 'removed' };
+const PAST_TENSE: Readonly<Record<ItemAction, string>> = {
+  retry: 'retried',
+  promote: 'promoted',
+  remove: 'removed',
+  pause: 'paused',
+  resume: 'resumed',
+};
 
 export class BrowserLoader {
   readonly #connect: () => Promise<Cluster>;
@@ -29,6 +38,7 @@ export class BrowserLoader {
   #generation: number | null = null;
   #controller = new AbortController();
   #timer: Timer | null = null;
+  #actionTimer: Timer | null = null;
   #startedAction: RequestedAction | null = null;
 
   constructor(connect: () => Promise<Cluster>, store: ScreenStore, clock: ScreenClock) {
@@ -40,14 +50,17 @@ export class BrowserLoader {
 
   close(): void {
     this.#unsubscribe();
+    this.#actionTimer?.cancel();
     this.#stopRefreshing();
   }
 
   #onStateChange(): void {
     const { isOpen, generation, requested } = this.#store.get().browser;
-    if (requested?.isConfirmed && requested !== this.#startedAction) {
+    if (requested?.phase === 'confirmed' && requested !== this.#startedAction) {
       this.#startedAction = requested;
-      void this.#perform(requested);
+      this.#actionTimer = this.#clock.after(ACTION_DELAY_MS, () => {
+        if (this.#store.get().browser.requested === requested) void this.#perform(requested);
+      });
     }
     if (this.#generation === (isOpen ? generation : null)) return;
     this.#generation = isOpen ? generation : null;
@@ -72,7 +85,7 @@ export class BrowserLoader {
       const started = this.#clock.now();
       const request = { cluster, options: { signal, timeout_ms: READ_TIMEOUT_MS } };
       const { requested } = this.#store.get().browser;
-      if (requested?.isConfirmed === false) await this.#checkRemoval(request, requested);
+      if (requested?.phase === 'asking') await this.#checkRemoval(request, requested);
       const loaded = await this.#load(request, (window) => report({ do: 'progress', window }, 'soon'));
       // Time spent waiting for an unavailable shard is not load, and must not delay noticing its recovery.
       if (loaded.do !== 'listed' || loaded.window.unavailable.length === 0)
@@ -92,43 +105,59 @@ export class BrowserLoader {
       const described = await collection.describe?.(request, id, isGone ? null : details);
       return { do: 'described', details: described ?? null };
     }
-    const [window, counts = [], status = ''] = await Promise.all([
+    const [window, counts = [], summary = {}] = await Promise.all([
       readWindow(collection, request, windowQuery(browser.list, listHeight(size.rows)), onProgress),
       collection.countTabs?.(request),
-      collection.readStatus?.(request),
+      collection.summarize?.(request),
     ]);
-    return { do: 'listed', window, counts, status };
+    return { do: 'listed', window, counts, summary };
   }
 
-  /** Compares the item with what the confirmation displays. Returns true if the request still stands unchanged. */
-  async #checkRemoval(request: ClusterRequest, requested: RequestedAction): Promise<boolean> {
-    const isCurrent = () => this.#store.get().browser.requested === requested;
-    const removal = await collectionAt(requested.address).checkRemoval?.(request, requested);
-    if (removal !== undefined && isCurrent()) this.#dispatch({ do: 'checked', removal }, 'now');
+  /** Compares the targets with what the confirmation displays. Returns true if the request is unchanged. */
+  async #checkRemoval(request: ClusterRequest, { address, action, targets }: RequestedAction): Promise<boolean> {
+    const isCurrent = () => this.#store.get().browser.requested?.targets === targets;
+    const { checkRemoval } = collectionAt(address);
+    if (action !== 'remove' || checkRemoval === undefined) return true;
+    const { phase } = this.#store.get().browser.requested ?? {};
+    const removals = [];
+    for (const target of targets) removals.push(await checkRemoval(request, target));
+    // The late result of a refresh must not report the removal's own effect as a change.
+    const isSamePhase = this.#store.get().browser.requested?.phase === phase;
+    if (isCurrent() && isSamePhase) this.#dispatch({ do: 'checked', removals }, 'now');
     return isCurrent();
   }
 
   /** The outcome also goes to the command output, which keeps it after the browser has closed, and in recordings. */
   async #perform(requested: RequestedAction): Promise<void> {
-    const { address, id, action } = requested;
-    let isSent = false;
-    const item = describeItem(address, id);
-    let outcome = { isDone: true, text: `${PAST_TENSE[action]} ${item}` };
-    try {
-      if (this.#store.get().readonly) throw new ConcordError('NOT_ALLOWED', READONLY_REFUSAL);
-      const request = { cluster: await this.#connect(), options: {} };
-      if (action === 'remove' && !(await this.#checkRemoval(request, requested))) return;
-      isSent = true;
-      const state = await collectionAt(address).perform?.(request, id, action);
-      if (state !== undefined) outcome.text += `: it is ${state}`;
-    } catch (error) {
-      const isUnknown = isSent && error instanceof ConcordError && !error.definite;
-      const summary = `${item} ${isUnknown ? 'may or may not have been' : 'was not'} ${PAST_TENSE[action]}`;
-      outcome = { isDone: false, text: `${summary}. ${describeError(error)}` };
+    const { address, targets, action } = requested;
+    this.#dispatch({ do: 'started' }, 'now');
+    const verb = PAST_TENSE[action];
+    const doneIds: string[] = [];
+    let [failure, newState] = ['', ''];
+    for (const [index, { id }] of targets.entries()) {
+      let isSent = false;
+      try {
+        if (this.#store.get().readonly) throw new ConcordError('NOT_ALLOWED', READONLY_REFUSAL);
+        const request = { cluster: await this.#connect(), options: {} };
+        if (index === 0 && !(await this.#checkRemoval(request, requested))) return;
+        isSent = true;
+        const state = await collectionAt(address).perform?.(request, id, action);
+        if (state !== undefined && targets.length === 1) newState = `: it is ${state}`;
+        else if (state === 'dead') newState = `, but job ${id} is dead again`;
+        doneIds.push(id);
+      } catch (error) {
+        const rejection = isSent && error instanceof ConcordError ? error : undefined;
+        const outcome = rejection?.definite === false ? 'may or may not have been' : 'was not';
+        failure = `${describeItem(address, id)} ${outcome} ${verb}. ${describeError(error)}`;
+        // Any other error would repeat for each of the remaining targets.
+        if (rejection?.code !== 'NOT_FOUND' && rejection?.code !== 'WRONG_STATE') break;
+      }
     }
-    const tone = outcome.isDone ? 'good' : 'warn';
-    this.#store.dispatch({ kind: 'output', change: { do: 'note', text: outcome.text, tone } });
-    this.#dispatch({ do: 'performed', ...outcome }, 'now');
+    const items = describeItems(address, targets);
+    if (failure !== '' && targets.length > 1) failure = `${verb} ${doneIds.length} of ${items}: ${failure}`;
+    const text = failure || `${verb} ${items}${newState}`;
+    this.#store.dispatch({ kind: 'output', change: { do: 'note', text, tone: failure === '' ? 'good' : 'warn' } });
+    this.#dispatch({ do: 'performed', doneIds, text }, 'now');
   }
 
   #dispatch(action: BrowserAction, when: 'now' | 'soon'): void {
@@ -145,6 +174,8 @@ function refineError(error: unknown, cluster: Cluster | undefined): unknown {
 /** The browser retries a failed read by itself, and its user cannot pass the flags that the hints of timeouts name. */
 function describeError(error: unknown): string {
   if (!(error instanceof ConcordError)) return `INTERNAL: ${String(error)}`;
+  if (isUnknownCommand(error))
+    return 'UNKNOWN_COMMAND: a node runs a release that lacks this feature. Upgrade all nodes.';
   const hint = isUnavailable(error) ? 'Run `health` to check the cluster.' : cliHint(error);
   const { code, message } = error as ConcordError;
   return `${code}: ${message.replace(/\.$/, '')}. ${code === 'NOT_FOUND' ? '' : hint}`.trimEnd();

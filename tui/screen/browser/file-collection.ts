@@ -18,7 +18,12 @@ export const FILE_COLLECTION: Collection = {
     { header: 'AGE', kind: 'number' },
     { header: 'REPLICAS', kind: 'text' },
   ],
-  emptyText: 'No files. To upload one, run `put LOCAL PATH`.',
+  emptyText: 'No files that you can read.',
+  example: 'put LOCAL PATH',
+  orders: [
+    { label: 'largest first', rank: 'size' },
+    { label: 'newest first', rank: 'recency' },
+  ],
   async *list(request) {
     const { cluster, options, pageRows } = request;
     const readPage = async (after: string) =>
@@ -53,7 +58,7 @@ export const FILE_COLLECTION: Collection = {
 
 function toItem([path, version, size, , age_ms, nodes]: FileRow): ListItem {
   const cells = [path, formatSize(size), String(version), formatAge(age_ms), formatNodes(nodes)];
-  return { id: path, cursor: path, cells };
+  return { id: path, cursor: path, cells, ranks: { size, recency: -age_ms } };
 }
 
 function formatNodes(nodes: readonly string[]): string {

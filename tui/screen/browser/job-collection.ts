@@ -1,97 +1,133 @@
 /** The browser's list of one queue's jobs in one state, the details of each job, and the actions on it. */
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
-import { decodeBody } from '../../../protocol/encoding/body-value.js';
+import type { JobInfo } from '../../../protocol/client/types.js';
 import { isUnknownCommand } from '../../../protocol/errors.js';
-import type { JobState } from '../../../protocol/schema/services/job-admin.js';
-import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queue-model.js';
+import { escapeHidden } from '../../../protocol/util/printable.js';
 import { readThrottling } from '../../commands/definitions/throttles.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { CELL_LENGTH_MAX, formatTable } from '../../format/table.js';
 import { formatValue } from '../../syntax/format-value.js';
-import type { ClusterRequest, Collection, JobFilter, ListItem, ListRequest, TextBlock } from './collection.js';
-import { describeJob, describeRemoval, JOB_ACTIONS, stateText } from './job-details.js';
-import { cellText, textBlock, valueText } from './value-text.js';
+import { unwrapBullMQJob } from './bullmq-job.js';
+import type { ClusterRequest, Collection, JobFilter, ListItem, ListSummary, TextBlock } from './collection.js';
+import { describeJob, describeRemoval, JOB_ACTIONS, jobLink, stateText } from './job-details.js';
+import { cursorOf, jobPages } from './job-pages.js';
+import { createClientLookup, readUnless } from './optional-reads.js';
+import { BLOCK_LENGTH_MAX, cellText, textBlock, valueText } from './value-text.js';
 
 const JOB_FILTERS: readonly JobFilter[] = ['all', 'ready', 'delayed', 'blocked', 'taken', 'dead', 'completed'];
 
-/** Bounds the memory of one page of completed jobs, each of which can have a body, a result and progress of 64 KiB. */
-const COMPLETED_PAGE_ROWS_MAX = 100;
 const CHILDREN_SHOWN_MAX = 50;
-
-interface ListedJob {
-  readonly id: number;
-  readonly priority: number;
-  readonly state: JobState;
-  readonly body: unknown;
-  readonly failures: number;
-  readonly time: string;
-  /** The result of a completed job, or the last error of any other job. */
-  readonly outcome: string;
-}
 
 export function createJobCollection(queue: string, state: JobFilter): Collection {
   const isCompleted = state === 'completed';
+  const isFinished = isCompleted || state === 'dead';
   return {
     noun: 'job',
     tabs: JOB_FILTERS.map((tab) => ({ label: tab, address: { collection: 'jobs', queue, state: tab } })),
     columns: [
       { header: 'ID', kind: 'number' },
       { header: 'STATE' },
-      { header: 'FAILURES', kind: 'number' },
-      { header: isCompleted ? 'FINISHED' : 'DUE' },
+      { header: 'NAME', kind: 'text' },
+      { header: 'KEY', kind: 'text', isOptional: true },
+      { header: 'FAILURES', kind: 'number', isOptional: true },
+      { header: isCompleted ? 'FINISHED' : isFinished ? 'FAILED' : 'DUE' },
       { header: 'BODY', kind: 'text' },
       { header: isCompleted ? 'RESULT' : 'ERROR', kind: 'text' },
     ],
+    orders: [
+      ...(state === 'delayed' ? [{ label: 'due first', rank: 'urgency' }] : []),
+      { label: isFinished ? 'oldest first' : 'reverse delivery order' },
+      { label: 'most failures first', rank: 'failures' },
+    ],
     emptyText: isCompleted
-      ? `No completed job is retained. To retain jobs for an hour, run \`queue ${formatValue(queue)} set keep=1h\`.`
+      ? 'No completed job is retained.'
       : `No job is ${state === 'all' ? 'in this queue' : state}.`,
-    isNewestFirst: isCompleted,
+    isNewestFirst: isFinished,
     async *list(request) {
-      const pages = isCompleted ? listCompleted(request, queue) : listQueued(request, queue, state);
-      for await (const jobs of pages)
+      for await (const jobs of jobPages(request, queue, state))
         yield jobs
-          .filter(({ id, body, outcome }) => request.matches(() => `${id}\n${bodyText(body)}\n${outcome}`))
+          .map(unwrapBullMQJob)
+          .filter((job) =>
+            request.matches(() => [job.id, job.name, job.key, bodyText(job.body), outcomeText(job)].join('\n')),
+          )
           .map((job) => toItem(job, state));
     },
     async countTabs({ cluster, options }) {
       const counts = await cluster.queue(queue).counts(options);
       const all = counts.ready + counts.delayed + counts.blocked + counts.taken + counts.dead;
-      return JOB_FILTERS.map((tab) => (tab === 'completed' ? null : { ...counts, all }[tab]));
+      // Releases before 0.4.0 report 0 completed jobs, however many they retain.
+      return JOB_FILTERS.map((tab) => (tab === 'completed' ? counts.completed || null : { ...counts, all }[tab]));
     },
-    async readStatus({ cluster, options }) {
-      const handle = cluster.queue(queue);
-      const [{ paused }, { pausedFor }] = await Promise.all([
-        handle.settings(undefined, options),
-        readThrottling(handle, undefined, options),
-      ]);
-      if (paused) return 'paused';
-      return pausedFor === null ? '' : `paused for ${formatAge(pausedFor)}`;
-    },
+    summarize: (request) => summarizeQueue(request, queue, state),
     async describe(request, id) {
-      const job = await request.cluster.queue(queue).get(Number(id), request.options);
+      const handle = request.cluster.queue(queue);
+      const job = await handle.get(Number(id), request.options);
       if (job === undefined) return null;
-      const children = 'children' in job.attributes ? await readChildren(request, queue, job.id) : [];
-      return describeJob(job, Date.now(), children);
+      const [children, log, diagnosis] = await Promise.all([
+        'children' in job.attributes ? readChildren(request, queue, job.id) : [],
+        readLog(request, queue, job.id),
+        readUnless(handle.why(job.id, request.options), 'UNKNOWN_COMMAND'),
+      ]);
+      const client = diagnosis?.worker ? await createClientLookup(request)(diagnosis.worker) : '';
+      return describeJob(queue, unwrapBullMQJob(job), Date.now(), { children, log, diagnosis, client });
     },
     async checkRemoval(request, { cursor, id }) {
       try {
         const job = await request.cluster.queue(queue).get(Number(id), request.options);
-        return job === undefined ? null : describeRemoval(job.state, job.attributes);
+        return job === undefined ? null : describeRemoval(job.state, unwrapBullMQJob(job).attributes);
       } catch (error) {
         if (!isUnknownCommand(error)) throw error;
         // Release 0.2.0 can remove a job, but can read it only as a part of a listing.
-        const after = `${decodeCursor(cursor).priority}:${Number(id) - 1}`;
-        const [job] = (await listQueued({ ...request, after, pageRows: 1 }, queue, 'all').next()).value ?? [];
+        const after = `${cursor.split(':')[0]}:${Number(id) - 1}`;
+        const [job] = (await jobPages({ ...request, after, pageRows: 1 }, queue, 'all').next()).value ?? [];
         return job?.id === Number(id) ? describeRemoval(job.state) : null;
       }
     },
     async perform({ cluster, options }, id, action) {
       const handle = cluster.queue(queue);
       if (action === 'retry') return await handle.retry(Number(id), options);
-      await handle[action === 'remove' ? 'cancel' : action](Number(id), options);
+      await handle[action === 'remove' ? 'cancel' : 'promote'](Number(id), options);
       return undefined;
     },
   };
+}
+
+async function summarizeQueue(
+  { cluster, options }: ClusterRequest,
+  queue: string,
+  filter: JobFilter,
+): Promise<ListSummary> {
+  const handle = cluster.queue(queue);
+  const [settings, { pausedFor }, diagnosis] = await Promise.all([
+    handle.settings(undefined, options),
+    readThrottling(handle, undefined, options),
+    filter === 'dead' || filter === 'completed'
+      ? undefined
+      : readUnless(handle.why(undefined, options), 'UNKNOWN_COMMAND'),
+  ]);
+  const status = settings.paused ? 'paused' : pausedFor === null ? '' : `paused for ${formatAge(pausedFor)}`;
+  const pause = { status, isPaused: status !== '' };
+  if (filter === 'completed' && !(settings.keep_ms || settings.keep_completed || settings.keep_completed_ms)) {
+    const text = 'This queue retains only completed jobs that have their own retention.';
+    return { ...pause, advice: { text, command: `queue ${formatValue(queue)} set keep=1h` } };
+  }
+  if (diagnosis === undefined || ['ready', 'running', 'empty'].includes(diagnosis.cause)) return pause;
+  const { message, command, blocker } = diagnosis;
+  return {
+    ...pause,
+    advice: { text: `why: ${message}`, command },
+    links: blocker ? { blocker: jobLink(blocker) } : {},
+  };
+}
+
+/** If the log is too long for a block, keeps its newest lines. */
+async function readLog({ cluster, options }: ClusterRequest, queue: string, id: number): Promise<TextBlock[]> {
+  const log = await readUnless(cluster.queue(queue).logs(id, options), 'UNKNOWN_COMMAND', 'NOT_FOUND');
+  if (!log?.total) return [];
+  const { lines, total } = log;
+  for (let { length } = lines.join('\n'); length > BLOCK_LENGTH_MAX; ) length -= (lines.shift() ?? '').length + 1;
+  const title = lines.length < total ? `Log (last ${lines.length} of ${formatCount(total)} lines)` : 'Log';
+  return [textBlock(title, lines.join('\n'))];
 }
 
 /** Reads only one page, because the details refresh every second. Returns no block if the parent has just ended. */
@@ -109,67 +145,35 @@ async function readChildren(
   return [textBlock(title, formatTable(rows, CELL_LENGTH_MAX))];
 }
 
-/** Yields one response at a time. `queue.peek()` would collect a whole page, whose bodies can total hundreds of MB. */
-async function* listQueued(
-  { cluster, options, after, pageRows }: ClusterRequest & Pick<ListRequest, 'after' | 'pageRows'>,
-  queue: string,
-  filter: MessageState | 'all',
-): AsyncGenerator<ListedJob[], undefined> {
-  const inspector = RemoteQueueAdmin.inspectorOf(cluster.queue(queue));
-  for (let position = decodeCursor(after); ; ) {
-    const selection = { state: filter === 'all' ? undefined : filter, after: position, n: pageRows };
-    const page = await inspector.messagePage(selection, options);
-    const jobs = page.map(({ id, state, body, failures, until_ms, reason: outcome, priority }) => {
-      const time = state === 'delayed' ? `in ${formatAge(until_ms)}` : '';
-      return { id, priority, state, body: decodeBody(body), failures, time, outcome };
-    });
-    const last = jobs.at(-1);
-    if (last === undefined) return;
-    position = last;
-    yield jobs;
-  }
-}
-
-async function* listCompleted(
-  { cluster, options, after, pageRows }: ListRequest,
-  queue: string,
-): AsyncGenerator<ListedJob[]> {
-  const handle = cluster.queue(queue);
-  if ((await handle.settings(undefined, options)).keep_ms === 0) return;
-  const n = Math.min(pageRows, COMPLETED_PAGE_ROWS_MAX);
-  for (let { id } = decodeCursor(after); ; ) {
-    const jobs = await handle.completed({ ...options, n, ...(id === 0 ? {} : { after: { id } }) });
-    const last = jobs.at(-1);
-    if (last === undefined) return;
-    id = last.id;
-    yield jobs.map((job) => ({
-      ...job,
-      time: job.finished_at === null ? '' : `${formatAge(Date.now() - job.finished_at.getTime())} ago`,
-      outcome: bodyText(job.result),
-    }));
-  }
-}
-
-function decodeCursor(cursor: string): { readonly priority: number; readonly id: number } {
-  const [priority = PRIORITY.highest, id = 0] = cursor === '' ? [] : cursor.split(':').map(Number);
-  return { priority, id };
-}
-
 function bodyText(body: unknown): string {
   return body === undefined ? '' : valueText(body);
 }
 
-function toItem({ id, priority, state, body, failures, time, outcome }: ListedJob, filter: JobFilter): ListItem {
+function outcomeText({ state, result, error }: JobInfo): string {
+  return state === 'completed' ? bodyText(result) : (error?.reason ?? '');
+}
+
+function timeText({ state, until_ms, finished_at, error }: JobInfo, filter: JobFilter): string {
+  if (state === 'delayed') return `in ${formatAge(until_ms)}`;
+  const finished = filter === 'dead' || filter === 'completed' ? (finished_at ?? error?.failed_at) : null;
+  return finished ? `${formatAge(Date.now() - finished.getTime())} ago` : '';
+}
+
+function toItem(job: JobInfo, filter: JobFilter): ListItem {
+  const { id, state, name, key, body, failures, until_ms } = job;
   return {
     id: String(id),
-    cursor: `${priority}:${id}`,
+    cursor: cursorOf(job),
+    ranks: { failures, urgency: -until_ms },
     cells: [
       String(id),
       filter === 'all' ? stateText(state) : '',
+      cellText(escapeHidden(name ?? '')),
+      escapeHidden(key ?? ''),
       failures === 0 ? '' : String(failures),
-      time,
+      timeText(job, filter),
       cellText(bodyText(body)),
-      { text: cellText(outcome), tone: state === 'completed' ? 'plain' : 'bad' },
+      { text: cellText(outcomeText(job)), tone: state === 'completed' ? 'plain' : 'bad' },
     ],
     actions: JOB_ACTIONS[state],
     removal: describeRemoval(state),

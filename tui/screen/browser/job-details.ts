@@ -1,9 +1,26 @@
 /** Describes a job for the browser: its state, the actions that the state allows, and its details. Pure. */
+import type { Diagnosis } from '../../../protocol/client/queues/diagnosis-types.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import type { JobState } from '../../../protocol/schema/services/job-admin.js';
-import { formatAge } from '../../format/format.js';
-import type { ItemAction, ItemDetails, RemovalCheck, StyledText, TextBlock } from './collection.js';
+import { escapeHidden } from '../../../protocol/util/printable.js';
+import { formatAge, formatCount } from '../../format/format.js';
+import { SCHEDULER_ATTRIBUTE } from './bullmq-job.js';
+import type { ItemAction, ItemDetails, Link, RemovalCheck, StyledText, TextBlock } from './collection.js';
 import { cellText, textBlock, valueBlock, valueText } from './value-text.js';
+
+/** The data about a job that `queue.get()` does not return. */
+export interface JobContext {
+  readonly diagnosis: Diagnosis | undefined;
+  /** The client name of the job's worker, or '' if it is unknown. */
+  readonly client: string;
+  readonly children: readonly TextBlock[];
+  readonly log: readonly TextBlock[];
+}
+
+interface FlowAttributes {
+  readonly parent?: { readonly queue: string; readonly id: number; readonly onDead: string };
+  readonly children?: { readonly total: number; readonly pending: number };
+}
 
 export const JOB_ACTIONS: Readonly<Record<JobState, readonly ItemAction[]>> = {
   ready: ['remove'],
@@ -16,57 +33,86 @@ export const JOB_ACTIONS: Readonly<Record<JobState, readonly ItemAction[]>> = {
 
 /** `attributes` are those of `queue.get()`. A listing does not have them. */
 export function describeRemoval(state: JobState, attributes: JobInfo['attributes'] = {}): RemovalCheck {
-  const parent = attributes['parent'] as { queue: string; id: number; onDead: string } | undefined;
+  const { parent, children } = attributes as FlowAttributes;
+  // A BullMQ worker adds a scheduler's next job when it starts the previous one.
+  const scheduler = (state === 'delayed' || state === 'ready') && attributes[SCHEDULER_ATTRIBUTE];
   const warnings = [
     ...(state === 'taken' ? ['Its running handler is aborted.'] : []),
     ...(parent === undefined || parent.onDead === 'ignore'
       ? []
       : [`Removing it fails its parent, job ${parent.id} of queue ${parent.queue}.`]),
+    ...(children?.pending ? ['Its children stay in their queues.'] : []),
+    ...('every_ms' in attributes ? ['It is recurring, and adds no further copies.'] : []),
+    ...(scheduler ? [`If it has never started, its BullMQ scheduler ${scheduler} stops.`] : []),
   ];
   return { state, warning: warnings.join(' ') };
 }
 
-export function stateText(state: JobState): StyledText {
+export function stateText(state: string): StyledText {
   return { text: state, tone: state === 'dead' ? 'bad' : state === 'completed' ? 'good' : 'plain' };
 }
 
-/** `wall_ms` is the current time, in milliseconds since 1970. `children` lists the children of a flow's parent. */
-export function describeJob(job: JobInfo, wall_ms: number, children: readonly TextBlock[]): ItemDetails {
+export function jobLink({ queue, id }: { readonly queue: string; readonly id: number }): Link {
+  return { address: { collection: 'jobs', queue, state: 'all' }, id: String(id) };
+}
+
+/** `wall_ms` is the current time, in milliseconds since 1970. */
+export function describeJob(queue: string, job: JobInfo, wall_ms: number, context: JobContext): ItemDetails {
   const { state, error, until_ms } = job;
+  const { diagnosis, client } = context;
+  const { parent, children, steps, saved_state, ...attributes } = job.attributes as FlowAttributes &
+    JobInfo['attributes'];
   const timeText = (date: Date | null | undefined) =>
     date ? `${date.toISOString().replace(/\.\d+/, '')} (${formatAge(wall_ms - date.getTime())} ago)` : '';
   const optionalBlock = (title: string, value: unknown) => (value === undefined ? [] : [valueBlock(title, value)]);
   return {
     fields: [
       ['state', state === 'taken' ? 'taken (in flight)' : stateText(state)],
-      ['ready in', state === 'delayed' ? formatAge(until_ms) : ''],
-      [
-        'redelivery',
-        state === 'taken' && until_ms > 0
-          ? `if its worker's session ends, or at the latest in ${formatAge(until_ms)}`
-          : '',
-      ],
+      ['name', escapeHidden(job.name ?? '')],
+      ['key', escapeHidden(job.key ?? '')],
+      ...causeFields(diagnosis),
+      ['worker', diagnosis?.worker ? `${client} (session ${diagnosis.worker})`.trimStart() : ''],
+      ['delay ends in', state === 'delayed' ? formatAge(until_ms) : ''],
+      ['timeout', state === 'taken' && until_ms > 0 ? `in ${formatAge(until_ms)}, unless its worker extends it` : ''],
       ['attempts', `${job.deliveries} delivered, ${job.failures} failed`],
       ['priority', String(job.priority)],
-      ['group', job.group ?? ''],
-      ['created', timeText(job.created_at)],
+      ['group', escapeHidden(job.group ?? '')],
+      ['created', timeText(job.created_at) || 'not recorded'],
       ['started', timeText(job.started_at)],
       ['finished', timeText(job.finished_at)],
       ['failed', state === 'dead' && job.finished_at !== null ? '' : timeText(error?.failed_at)],
-      ...Object.entries(job.attributes).map(([name, value]) => [name, cellText(valueText(value))] as const),
+      ['parent', parent ? `job ${parent.id} of queue ${parent.queue} (onDead: ${parent.onDead})` : ''],
+      ['children', children ? `${formatCount(children.pending)} of ${formatCount(children.total)} pending` : ''],
+      ...Object.entries(attributes).map(([name, value]) => [name, cellText(valueText(value))] as const),
     ],
     // The error comes first, because a long body would push it off the screen.
     blocks: [
       ...(error === null ? [] : errorBlocks(error)),
-      ...children,
+      ...context.children,
       job.body === undefined ? textBlock('Body', '(not retained)') : valueBlock('Body', job.body),
       ...optionalBlock('Progress', job.progress),
       ...optionalBlock('Result', job.result),
       ...optionalBlock('Why the result was not stored', state === 'completed' ? job.resultError : undefined),
+      ...optionalBlock('Completed steps', steps),
+      ...optionalBlock('Saved state', saved_state),
+      ...context.log,
     ],
+    links: {
+      blocker: diagnosis?.blocker ? jobLink(diagnosis.blocker) : undefined,
+      parent: parent && jobLink(parent),
+      children: children && { address: { collection: 'children', queue, parentId: job.id } },
+    },
     actions: JOB_ACTIONS[state],
     removal: describeRemoval(state, job.attributes),
   };
+}
+
+function causeFields(diagnosis: Diagnosis | undefined): ItemDetails['fields'] {
+  if (diagnosis === undefined || diagnosis.cause === 'running' || diagnosis.cause === 'completed') return [];
+  return [diagnosis, ...diagnosis.others].flatMap(({ message, command }, index): ItemDetails['fields'] => [
+    [index === 0 ? 'why' : 'also', { text: message, tone: 'warn' }],
+    ['command', command === null ? '' : { text: command, tone: 'command' }],
+  ]);
 }
 
 function errorBlocks({ reason, stack }: NonNullable<JobInfo['error']>): TextBlock[] {

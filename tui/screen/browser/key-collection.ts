@@ -2,11 +2,13 @@
  * The browser's list of keys, and the value of each. An ordinary read would move a key's cache line to the node that
  * serves the read. The list therefore queries only the shards, and a value is read where that changes no cache.
  */
+
 import { decodeCacheValue } from '../../../protocol/coherence/wire.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { LINE_OWNERSHIP, type LineState } from '../../../protocol/schema/services/cache.js';
 import { formatAge, formatSize, pluralize } from '../../format/format.js';
 import type { ClusterRequest, Collection, ItemDetails, ListItem } from './collection.js';
+import { createClientLookup, readUnless } from './optional-reads.js';
 import { matchingShardPages } from './paged-rows.js';
 import { valueBlock } from './value-text.js';
 
@@ -15,6 +17,7 @@ type StoredKey = NonNullable<Awaited<ReturnType<typeof findKey>>>;
 
 /** A node that does not report its copy of a key within this time is skipped. */
 const COPY_QUERY_TIMEOUT_MS = 500;
+const UNFLUSHED_TEXT = 'unknown until the latest write is flushed';
 
 export const KEY_COLLECTION: Collection = {
   noun: 'key',
@@ -23,9 +26,11 @@ export const KEY_COLLECTION: Collection = {
     { header: 'VERSION', kind: 'number' },
     { header: 'SIZE', kind: 'number' },
     { header: 'EXPIRES' },
-    { header: 'CACHED' },
+    { header: 'CACHED', isOptional: true },
   ],
-  emptyText: 'No keys. To create one, run `write city Oslo`.',
+  emptyText: 'No keys that you can read.',
+  example: 'write city Oslo',
+  orders: [{ label: 'largest first', rank: 'bytes' }],
   async *list(request) {
     const { cluster, options, pageRows } = request;
     const readPage = async (group: string, after: string) =>
@@ -45,12 +50,15 @@ export const KEY_COLLECTION: Collection = {
     const content = isUnchanged ? previous : await readValue(request, key, node);
     if (content === null) return null;
     const places = copies.map((copy) => `${copy.state} on ${copy.node}`).join(', ');
+    const { session } = stored;
+    const isFlushed = content.version === stored.version;
     return {
       ...content,
       fields: [
         ['version', String(content.version)],
-        ['size', formatSize(stored.bytes)],
-        ['expires', expiryText(stored)],
+        ['size', isFlushed ? formatSize(stored.bytes) : UNFLUSHED_TEXT],
+        ['expires', isFlushed ? expiryText(stored) : UNFLUSHED_TEXT],
+        ['ephemeral', session ? `bound to session ${session} ${await createClientLookup(request)(session)}` : ''],
         ['cached', places === '' ? ownershipText(stored) : `${ownershipText(stored)}: ${places}`],
         ['shard', stored.shard],
       ],
@@ -63,7 +71,9 @@ async function findKey({ cluster, options }: ClusterRequest, key: string) {
   const { value, group: shard } = await cluster.read('line.find', [], { ...options, key });
   if (value === null) return null;
   const [version, ownership, , , sharers, , bytes, ttl_ms] = value as NonNullable<ResultOf<'line.find'>>;
-  return { key, shard, version, ownership, sharers: sharers.length, bytes, ttl_ms };
+  const binding = await readUnless(cluster.read('line.binding', [], { ...options, key }), 'UNKNOWN_COMMAND');
+  const session = binding?.value as ResultOf<'line.binding'> | undefined;
+  return { key, shard, session, version, ownership, sharers: sharers.length, bytes, ttl_ms };
 }
 
 /** Returns the valid copies of a key in the nodes' caches. A node that fails to respond counts as having none. */
@@ -99,11 +109,15 @@ async function readThroughLog({ cluster, options }: ClusterRequest, key: string)
 function toItem(stored: StoredKey): ListItem {
   const { key, version, bytes } = stored;
   const cells = [key, String(version), formatSize(bytes), expiryText(stored), ownershipText(stored)];
-  return { id: key, cursor: key, cells };
+  return { id: key, cursor: key, cells, ranks: { bytes } };
 }
 
-function expiryText({ ttl_ms }: StoredKey): string {
-  return ttl_ms === 0 ? 'never' : `in ${formatAge(ttl_ms)}`;
+/** `session` is undefined if the node's release does not report whether a key is ephemeral. */
+function expiryText({ ttl_ms, session }: StoredKey): string {
+  if (typeof session === 'number')
+    return ttl_ms === 0 ? 'with its session' : `in ${formatAge(ttl_ms)} or with its session`;
+  if (ttl_ms > 0) return `in ${formatAge(ttl_ms)}`;
+  return session === null ? 'never' : 'no TTL';
 }
 
 function ownershipText({ ownership, sharers }: StoredKey): string {

@@ -3,7 +3,7 @@ import { lockModeName } from '../../../protocol/schema/services/locks.js';
 import { findLock, type LockListRow, tryNextPage } from '../../commands/definitions/lock-pages.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { formatTableOrNone } from '../../format/table.js';
-import type { Collection, ListItem } from './collection.js';
+import type { Collection, ListItem, ListRequest } from './collection.js';
 import { matchingPages } from './paged-rows.js';
 import { textBlock } from './value-text.js';
 
@@ -18,16 +18,11 @@ export const LOCK_COLLECTION: Collection = {
     { header: 'HOLDERS', kind: 'number' },
     { header: 'WAITERS', kind: 'number' },
   ],
-  emptyText: 'No lock is held. To hold one, run `acquire deploy`.',
+  emptyText: 'No lock that you can read is held.',
+  example: 'acquire deploy',
+  orders: [{ label: 'most waiters first', rank: 'waiters' }],
   async *list(request) {
-    const { cluster, options, pageRows } = request;
-    const readPage = async (after: string) => {
-      const response = await (after === ''
-        ? cluster.read('lock.list', ['*', 0, pageRows], options)
-        : tryNextPage(cluster.read('lock.list', ['*', 0, pageRows, after], options)));
-      return (response?.value ?? []) as LockListRow[];
-    };
-    for await (const rows of matchingPages(request, readPage)) yield rows.map(toItem);
+    for await (const rows of lockPages(request)) yield rows.map(toItem);
   },
   async describe({ cluster, options }, name) {
     const { value: lock } = await findLock(cluster, name, options);
@@ -52,9 +47,25 @@ export const LOCK_COLLECTION: Collection = {
   },
 };
 
+export function lockPages(request: ListRequest): AsyncGenerator<LockListRow[]> {
+  const { cluster, options, pageRows } = request;
+  const readPage = async (after: string) => {
+    const response = await (after === ''
+      ? cluster.read('lock.list', ['*', 0, pageRows], options)
+      : tryNextPage(cluster.read('lock.list', ['*', 0, pageRows, after], options)));
+    return (response?.value ?? []) as LockListRow[];
+  };
+  return matchingPages(request, readPage);
+}
+
 function toItem([lock, token, mode, holders, waiters]: LockListRow): ListItem {
   const waiting = { text: formatCount(waiters), tone: waiters > 0 ? 'warn' : 'plain' } as const;
-  return { id: lock, cursor: lock, cells: [lock, modeLabel(mode), String(token), formatCount(holders), waiting] };
+  return {
+    id: lock,
+    cursor: lock,
+    cells: [lock, modeLabel(mode), String(token), formatCount(holders), waiting],
+    ranks: { waiters },
+  };
 }
 
 function modeLabel(mode: number): string {

@@ -1,7 +1,7 @@
 /** Reads listings whose rows start with a name and are sorted by it, from one Raft group or from all shards. */
 import { isUnavailable } from '../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
-import type { ListRequest } from './collection.js';
+import type { ListItem, ListRequest } from './collection.js';
 
 type NamedRow = readonly [name: string, ...fields: unknown[]];
 
@@ -53,4 +53,15 @@ export function matchingShardPages<Row extends NamedRow>(
     for (const listing of listings) listing.rows = listing.rows.filter(([name]) => name > last);
     return page;
   });
+}
+
+/** Returns a request without the filter, for a listing whose rows are filtered later, by more than their names. */
+export function unfiltered(request: ListRequest): ListRequest {
+  return { ...request, matches: () => true };
+}
+
+export function matchingItems(request: ListRequest, items: readonly ListItem[]): ListItem[] {
+  return items.filter(({ cells }) =>
+    request.matches(() => cells.map((cell) => (typeof cell === 'string' ? cell : cell.text)).join('\n')),
+  );
 }

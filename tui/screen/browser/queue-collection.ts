@@ -1,8 +1,8 @@
 /** The browser's list of queues, with their job counts. Each queue opens the list of its jobs. */
-import { type ListedQueue, readQueuePage } from '../../../protocol/client/admin/queue-pages.js';
+import type { ListedQueue } from '../../../protocol/client/admin/queue-pages.js';
 import { formatCount } from '../../format/format.js';
 import type { Collection, ListItem } from './collection.js';
-import { matchingShardPages } from './paged-rows.js';
+import { queuePages } from './queue-listing.js';
 
 export const QUEUE_COLLECTION: Collection = {
   noun: 'queue',
@@ -11,21 +11,24 @@ export const QUEUE_COLLECTION: Collection = {
     ...['READY', 'DELAYED', 'BLOCKED', 'TAKEN', 'DEAD', 'WORKERS'].map((header) => ({
       header,
       kind: 'number' as const,
+      isOptional: ['DELAYED', 'BLOCKED', 'WORKERS'].includes(header),
     })),
     { header: '' },
   ],
-  emptyText: 'No queues. To create one, run `enqueue 5`.',
+  orders: ['dead', 'ready', 'delayed', 'blocked', 'taken'].map((rank) => ({ label: `most ${rank} first`, rank })),
+  emptyText: 'No queues that you can read.',
+  example: 'enqueue 5',
   async *list(request) {
-    const { cluster, options, pageRows } = request;
-    const readPage = async (group: string, after: string) =>
-      (await readQueuePage(cluster, { group, glob: '', after, n: pageRows }, options)).map(
-        (queue) => [queue.name, queue] as const,
-      );
-    for await (const rows of matchingShardPages(request, readPage)) yield rows.map(toItem);
+    for await (const queues of queuePages(request)) yield queues.map(toItem);
+  },
+  async perform({ cluster, options }, queue, action) {
+    await cluster.queue(queue)[action === 'pause' ? 'pause' : 'resume'](options);
+    return undefined;
   },
 };
 
-function toItem([queue, { counts, workers, settings, paused_ms }]: readonly [string, ListedQueue]): ListItem {
+function toItem({ name: queue, counts, workers, settings, paused_ms }: ListedQueue): ListItem {
+  const isPaused = settings.paused || paused_ms > 0;
   const { ready, delayed, blocked, taken, dead } = counts;
   return {
     id: queue,
@@ -35,8 +38,10 @@ function toItem([queue, { counts, workers, settings, paused_ms }]: readonly [str
       ...[ready, delayed, blocked, taken].map(formatCount),
       dead === 0 ? '0' : { text: `${formatCount(dead)}!`, tone: 'warn' },
       formatCount(workers),
-      settings.paused || paused_ms > 0 ? { text: 'paused', tone: 'warn' } : '',
+      isPaused ? { text: 'paused', tone: 'warn' } : '',
     ],
-    child: { collection: 'jobs', queue, state: 'all' },
+    ranks: counts,
+    actions: [isPaused ? 'resume' : 'pause'],
+    link: { address: { collection: 'jobs', queue, state: 'all' } },
   };
 }

@@ -12,7 +12,7 @@ export function valueText(value: unknown): string {
 }
 
 export function cellText(text: string): string {
-  return copyStart(text, CELL_LENGTH_MAX);
+  return text.length > CELL_LENGTH_MAX ? `${copyStart(text, CELL_LENGTH_MAX)}...` : text;
 }
 
 export function textBlock(title: string, text: string): TextBlock {
@@ -33,4 +33,13 @@ export function valueBlock(title: string, value: unknown): TextBlock {
 /** Copies the start of a text, because a slice would keep the whole text in memory. */
 function copyStart(text: string, length: number): string {
   return text.length <= length ? text : Buffer.from(text.slice(0, length)).toString();
+}
+
+/** Returns undefined unless `text` is a string of valid JSON. */
+export function parseJson(text: unknown): unknown {
+  try {
+    return typeof text === 'string' ? JSON.parse(text) : undefined;
+  } catch {
+    return undefined;
+  }
 }

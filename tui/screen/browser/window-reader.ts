@@ -1,6 +1,6 @@
 /** Reads a *window*: the few screens of a list that the browser keeps in memory, however long the list is. */
 import type { ListWindow, WindowStart } from '../state/browser-state.js';
-import type { ClusterRequest, Collection, ListItem } from './collection.js';
+import type { ClusterRequest, Collection, ListItem, ListOrder } from './collection.js';
 
 /** The page size of a read that passes over rows: a search, or a jump to the end. */
 const SCAN_PAGE_ROWS = 500;
@@ -8,6 +8,8 @@ const SCAN_PAGE_ROWS = 500;
 const WINDOW_STARTS_MAX = 10_000;
 /** Maximum number of rows that one read passes over to find a selected item that new items have pushed down. */
 const FOLLOWED_ROWS_MAX = 10_000;
+/** Maximum number of items that the browser sorts, because each refresh must read all of them. */
+export const SORTED_ITEMS_MAX = 10_000;
 
 export interface WindowQuery {
   readonly starts: readonly WindowStart[];
@@ -17,7 +19,9 @@ export interface WindowQuery {
   readonly filter: string;
   /** If true, the window advances to the end of the list. */
   readonly toEnd: boolean;
-  readonly selectedId: string | undefined;
+  readonly order: ListOrder | undefined;
+  /** The selected item and those after it, to which the selection moves if the selected item has left. */
+  readonly followedIds: readonly string[];
 }
 
 /** Calls `onProgress` after each page that does not complete the window, with the items found so far. */
@@ -27,37 +31,57 @@ export async function readWindow(
   query: WindowQuery,
   onProgress: (window: ListWindow) => void,
 ): Promise<ListWindow> {
-  const { size, toEnd } = query;
+  const { size, toEnd, order } = query;
   const filter = query.filter.toLowerCase();
   let { starts } = query;
   let items: readonly ListItem[] = [];
   let scanned = 0;
   const unavailable: string[] = [];
-  const toWindow = () => ({ starts, items: items.slice(0, size), hasMore: items.length > size, scanned, unavailable });
-  const followedId = collection.isNewestFirst ? query.selectedId : undefined;
-  const isBeforeSelection = () =>
-    followedId !== undefined &&
-    scanned < FOLLOWED_ROWS_MAX &&
-    !items.slice(0, size).some(({ id }) => id === followedId);
-  const pages = collection.list({
+  let isPartlySorted = false;
+  const toWindow = () => ({
+    starts,
+    items: items.slice(0, size),
+    hasMore: items.length > size,
+    scanned,
+    unavailable,
+    isPartlySorted,
+  });
+  const rank = order?.rank;
+  const start = starts.at(-1);
+  let pages: AsyncIterable<readonly ListItem[]> | ListItem[][] = collection.list({
     ...request,
-    after: starts.at(-1)?.after ?? '',
+    after: rank === undefined ? (start?.after ?? '') : '',
+    isReversed: order !== undefined && rank === undefined,
     // One extra row shows whether the list continues.
-    pageRows: filter === '' && !toEnd ? size + 1 : SCAN_PAGE_ROWS,
+    pageRows: filter === '' && !toEnd && rank === undefined ? size + 1 : SCAN_PAGE_ROWS,
     matches(getText) {
       scanned++;
       return filter === '' || getText().toLowerCase().includes(filter);
     },
     onUnavailable: (shard) => unavailable.push(shard),
   });
+  if (rank !== undefined) {
+    const all: ListItem[] = [];
+    for await (const page of pages) {
+      if (all.push(...page) > SORTED_ITEMS_MAX) break;
+      onProgress(toWindow());
+    }
+    isPartlySorted = all.splice(SORTED_ITEMS_MAX).length > 0;
+    pages = [all.sort((a, b) => (b.ranks?.[rank] ?? 0) - (a.ranks?.[rank] ?? 0)).slice(start?.offset)];
+  }
+  const followed = new Set(collection.isNewestFirst || order !== undefined ? query.followedIds : []);
+  const isBeforeSelection = () => followed.size > 0 && !items.slice(0, size).some(({ id }) => followed.has(id));
+  let firstWindow: ListWindow | undefined;
   for await (const page of pages) {
     items = [...items, ...page];
-    for (const half = size >> 1; items.length > size && (toEnd || isBeforeSelection()); items = items.slice(half))
+    if (items.length > size) firstWindow ??= toWindow();
+    const mustAdvance = () => toEnd || (scanned < FOLLOWED_ROWS_MAX && isBeforeSelection());
+    for (const half = size >> 1; items.length > size && mustAdvance(); items = items.slice(half))
       starts = advanceStart(starts, items, half);
     if (items.length > size) break;
     onProgress(toWindow());
   }
-  return toWindow();
+  return !toEnd && isBeforeSelection() ? (firstWindow ?? toWindow()) : toWindow();
 }
 
 /** Adds the start of a window that omits the first `count` of the current window's items. */

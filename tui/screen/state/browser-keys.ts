@@ -1,7 +1,20 @@
 /** The key bindings of the browser, and their help texts. */
-import type { ItemAction } from '../browser/collection.js';
+import type { ItemAction, LinkName } from '../browser/collection.js';
 
-type BrowserCommand = 'line' | 'page' | 'end' | 'tab' | 'enter' | 'filter.edit' | 'back' | 'close' | ItemAction;
+type BrowserCommand =
+  | 'line'
+  | 'page'
+  | 'end'
+  | 'tab'
+  | 'enter'
+  | 'filter.edit'
+  | 'back'
+  | 'close'
+  | 'sort'
+  | 'mark'
+  | 'mark.all'
+  | ItemAction
+  | LinkName;
 
 interface BrowserBinding {
   readonly command: BrowserCommand;
@@ -15,10 +28,17 @@ interface BrowserBinding {
 
 export const BROWSER_KEY = 'ctrl+g';
 
-export const ACTION_KEYS: Readonly<Record<ItemAction, string>> = { retry: 'r', promote: 'p', remove: 'x' };
+export const ACTION_KEYS: Readonly<Record<ItemAction, string>> = {
+  retry: 'r',
+  promote: 'p',
+  remove: 'x',
+  pause: 'P',
+  resume: 'P',
+};
+export const LINK_KEYS: Readonly<Record<LinkName, string>> = { blocker: 'b', parent: 'u', children: 'c' };
 
-const actionBinding = (command: ItemAction, help: string): BrowserBinding => {
-  const key = ACTION_KEYS[command];
+const actionBinding = (command: ItemAction | LinkName, help: string): BrowserBinding => {
+  const key = { ...ACTION_KEYS, ...LINK_KEYS }[command];
   return { command, keys: [key], label: key, help };
 };
 
@@ -35,10 +55,17 @@ export const BROWSER_BINDINGS: readonly BrowserBinding[] = [
   },
   { command: 'enter', keys: ['enter'], label: 'Enter', help: 'open the selected item' },
   { command: 'filter.edit', keys: ['/'], label: '/', help: 'filter the list by text' },
+  { command: 'sort', keys: ['s'], label: 's', help: 'switch the sort order' },
+  actionBinding('blocker', 'open the blocking job'),
+  actionBinding('parent', "open the job's parent"),
+  actionBinding('children', "list the job's children"),
+  { command: 'mark', keys: ['m'], label: 'm', help: 'mark or unmark a job' },
+  { command: 'mark.all', keys: ['M'], label: 'M', help: 'mark or unmark all loaded jobs' },
   actionBinding('retry', 'retry a dead letter'),
-  actionBinding('promote', 'promote a delayed job: run it now'),
-  actionBinding('remove', 'remove a job, after confirmation'),
-  { command: 'back', keys: ['escape'], label: 'Esc', help: 'clear the filter, or go back' },
+  actionBinding('promote', 'promote a delayed job to ready'),
+  actionBinding('remove', 'remove a job'),
+  actionBinding('pause', 'pause or resume a queue'),
+  { command: 'back', keys: ['escape'], label: 'Esc', help: 'clear marks or filter, or go back' },
   { command: 'close', keys: [BROWSER_KEY, 'q', 'ctrl+c'], label: '^G q', help: 'return to the prompt' },
 ];
 

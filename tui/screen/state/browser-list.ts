@@ -1,6 +1,7 @@
 /** Moves the selection of a browser list, and slides the list's window along with it. Pure. */
+import { collectionAt } from '../browser/collection-registry.js';
 import { advanceStart, type WindowQuery } from '../browser/window-reader.js';
-import { createList, type ListState, type ListWindow, selectedItem } from './browser-state.js';
+import { createList, type ListState, type ListWindow } from './browser-state.js';
 
 /** The rows that the header, the borders, the tabs, the column headers and the status line take. */
 const LIST_FRAME_ROWS = 6;
@@ -15,8 +16,14 @@ export function listHeight(rows: number): number {
 /** Describes the window that a list needs next. */
 export function windowQuery(list: ListState, height: number): WindowQuery {
   const { starts, filter, phase } = list;
-  const selectedId = phase === 'loading' ? undefined : selectedItem(list)?.id;
-  return { starts, filter, size: windowSize(list, height), toEnd: phase === 'seeking', selectedId };
+  const followedIds = phase === 'loading' ? [] : list.window.items.slice(list.selected).map(({ id }) => id);
+  const order = collectionAt(list.address).orders?.[list.order];
+  return { starts, filter, order, size: windowSize(list, height), toEnd: phase === 'seeking', followedIds };
+}
+
+/** Returns a list that is read again from its first item. */
+export function restartList({ address, filter, counts, summary, order, marked }: ListState): ListState {
+  return { ...createList(address), filter, counts, summary, order, marked };
 }
 
 /** A window does not shrink with the terminal, because it could lose the selected item. */
@@ -31,9 +38,9 @@ export function firstVisibleIndex({ window, selected, line }: ListState, height:
 
 /** Moves the selection by `rows` items. An infinite number selects the first or last item of the whole list. */
 export function moveSelection(list: ListState, rows: number, height: number): ListState {
-  const { window, address, filter, counts, status } = list;
+  const { window } = list;
   if (rows === Number.NEGATIVE_INFINITY && (window.starts.length > 0 || list.phase !== 'current'))
-    return { ...createList(address), filter, counts, status };
+    return restartList(list);
   // The marker has already moved to the item after a departed one, so Down only selects the marked item.
   const step = rows === 1 && list.departedId !== null ? 0 : rows;
   const selected = clamp(list.selected + step, window.items.length - 1);

@@ -1,11 +1,21 @@
 /** The browser's actions, and the pure reducer that applies them. */
-import type { ItemAction, ItemDetails, RemovalCheck, RootCollectionName } from '../browser/collection.js';
-import { collectionAt, describeItem, tabsAt } from '../browser/collection-registry.js';
-import { applyProgress, applyWindow, listHeight, moveSelection } from './browser-list.js';
+
+import type {
+  ItemAction,
+  ItemDetails,
+  Link,
+  LinkName,
+  ListSummary,
+  RemovalCheck,
+  RootCollectionName,
+} from '../browser/collection.js';
+import { collectionAt, tabsAt } from '../browser/collection-registry.js';
+import { applyRemovalChecks, refreshMarks, requestAction, toggleMarks } from './browser-actions.js';
+import { applyProgress, applyWindow, listHeight, moveSelection, restartList } from './browser-list.js';
 import {
-  actionTarget,
   type BrowserState,
   createList,
+  displayedLinks,
   type ListState,
   type ListWindow,
   selectedItem,
@@ -15,6 +25,8 @@ type UserAction =
   /** Opens the browser at `collection`. Default: where it was closed. */
   | { readonly do: 'open'; readonly collection?: RootCollectionName }
   | { readonly do: 'close' | 'back' | 'enter' | 'filter.edit' | 'filter.accept' | 'filter.clear' }
+  | { readonly do: 'sort' | 'mark' | 'mark.all' | 'text.ignore' | 'text.end' }
+  | { readonly do: 'follow'; readonly link: LinkName }
   /** Moves the selection, or scrolls the opened item up to the offset `scrollMax`. */
   | { readonly do: 'move'; readonly rows: number; readonly scrollMax: number }
   | { readonly do: 'tab'; readonly direction: 1 | -1 }
@@ -30,14 +42,15 @@ export type BrowserAction =
       readonly do: 'listed';
       readonly window: ListWindow;
       readonly counts: ListState['counts'];
-      readonly status?: string;
+      readonly summary?: ListSummary;
     }
-  /** `removal` is null if the item of the requested removal no longer exists. */
-  | { readonly do: 'checked'; readonly removal: RemovalCheck | null }
+  /** Has one entry per target of the requested removal, which is null if the target no longer exists. */
+  | { readonly do: 'checked'; readonly removals: readonly (RemovalCheck | null)[] }
+  | { readonly do: 'started' }
   /** `details` is null if the opened item no longer exists. */
   | { readonly do: 'described'; readonly details: ItemDetails | null }
   | { readonly do: 'failed'; readonly text: string }
-  | { readonly do: 'performed'; readonly isDone: boolean; readonly text: string };
+  | { readonly do: 'performed'; readonly doneIds: readonly string[]; readonly text: string };
 
 /** The parts of the screen state on which the browser depends. */
 interface BrowserEnvironment {
@@ -46,39 +59,34 @@ interface BrowserEnvironment {
 }
 
 const FILTER_LENGTH_MAX = 255;
-
-export const READONLY_REFUSAL = 'Jobs cannot be changed in read-only mode';
-
-const ACTION_REQUIREMENTS: Readonly<Record<ItemAction, string>> = {
-  retry: 'Only a dead letter can be retried.',
-  promote: 'Only a delayed job can be promoted.',
-  remove: 'A job that has ended cannot be removed.',
-};
+/** Links can lead in circles. At this length, the trail keeps its root and drops the oldest other place. */
+const TRAIL_LENGTH_MAX = 50;
 
 export function reduceBrowser(state: BrowserState, action: BrowserAction, screen: BrowserEnvironment): BrowserState {
   switch (action.do) {
     case 'progress':
       return { ...state, list: applyProgress(state.list, action.window) };
     case 'listed': {
-      const { window, counts, status = '' } = action;
+      const { window, counts, summary = {} } = action;
       const next = applyWindow(state.list, window, listHeight(screen.size.rows));
-      const list = { ...next, counts, status, departedId: findDepartedId(state.list, next) };
+      const marked = refreshMarks(next.marked, window);
+      const list = { ...next, counts, summary, marked, departedId: findDepartedId(state.list, next) };
       return list.phase === 'current' ? { ...state, list, problem: '' } : reload(state, { list });
     }
-    case 'checked':
-      return applyRemovalCheck(state, action.removal);
+    case 'checked': {
+      const next = applyRemovalChecks(state, action.removals);
+      return next.requested === null ? reload(next, {}) : next;
+    }
+    case 'started':
+      return { ...state, requested: state.requested && { ...state.requested, phase: 'running' } };
     case 'described':
       return applyDetails(state, action.details);
     case 'failed':
       return { ...state, problem: action.text };
-    case 'performed': {
-      const { requested, opened } = state;
-      const isRemoved = action.isDone && requested?.action === 'remove' && requested.id === opened?.id;
-      const notice = { text: action.text, isGood: action.isDone };
-      return reload(state, { requested: null, notice, opened: isRemoved ? null : opened });
-    }
+    case 'performed':
+      return applyOutcome(state, action.doneIds, action.text);
     default:
-      return applyUserAction({ ...state, notice: null }, action, screen);
+      return applyUserAction({ ...state, notice: null, isIgnoringText: false }, action, screen);
   }
 }
 
@@ -90,17 +98,16 @@ function findDepartedId(previous: ListState, next: ListState): string | null {
   return departedId ?? (id === selectedItem(next)?.id ? null : id);
 }
 
-/** Cancels a removal if its item has changed state, and asks again if the removal has a new warning. */
-function applyRemovalCheck(state: BrowserState, removal: RemovalCheck | null): BrowserState {
-  const { requested } = state;
-  if (requested === null) return state;
-  if (removal !== null && removal.state === requested.removal?.state) {
-    const isUnchanged = removal.warning === requested.removal.warning;
-    return isUnchanged ? state : { ...state, requested: { ...requested, removal, isConfirmed: false } };
-  }
-  const reason = removal === null ? 'it no longer exists' : `it is now ${removal.state}`;
-  const text = `${describeItem(requested.address, requested.id)} was not removed: ${reason}`;
-  return reload(state, { requested: null, notice: { text, isGood: false } });
+/** Jobs for which the action failed stay marked. The user can have moved to another list in the meantime. */
+function applyOutcome(state: BrowserState, doneIds: readonly string[], text: string): BrowserState {
+  const { requested, opened, list } = state;
+  const isDone = ({ id }: { readonly id: string }) => requested?.address === list.address && doneIds.includes(id);
+  const next = reload(state, {
+    requested: null,
+    notice: { text, isGood: doneIds.length === requested?.targets.length },
+    list: { ...list, marked: list.marked.filter((item) => !isDone(item)) },
+  });
+  return requested?.action === 'remove' && opened !== null && isDone(opened) ? goBack(next) : next;
 }
 
 function applyUserAction(state: BrowserState, action: UserAction, screen: BrowserEnvironment): BrowserState {
@@ -108,7 +115,7 @@ function applyUserAction(state: BrowserState, action: UserAction, screen: Browse
   switch (action.do) {
     case 'open': {
       const { collection } = action;
-      const place = collection === undefined ? {} : { parent: null, list: createList({ collection }), opened: null };
+      const place = collection === undefined ? {} : { trail: [], list: createList({ collection }), opened: null };
       return reload(state, { ...place, isOpen: true });
     }
     case 'close':
@@ -131,10 +138,29 @@ function applyUserAction(state: BrowserState, action: UserAction, screen: Browse
       return setFilter(state, (list.filter + action.text.replace(/\p{Cc}/gu, '')).slice(0, FILTER_LENGTH_MAX));
     case 'filter.shorten':
       return setFilter(state, action.extent === 'all' ? '' : [...list.filter].slice(0, -1).join(''));
-    case 'request':
-      return requestAction(state, action.action, screen.readonly);
+    case 'sort': {
+      const { orders = [] } = collectionAt(list.address);
+      if (opened !== null || orders.length === 0) return state;
+      return reload(state, {
+        list: restartList({ ...list, order: list.order + 1 < orders.length ? list.order + 1 : -1 }),
+      });
+    }
+    case 'mark':
+    case 'mark.all':
+      return mark(state, action.do === 'mark.all', screen);
+    case 'follow':
+      return follow(state, displayedLinks(state)[action.link]);
+    case 'text.ignore':
+      return { ...state, isIgnoringText: true, requested: requested?.phase === 'running' ? requested : null };
+    case 'text.end':
+      return state;
+    case 'request': {
+      const next = requestAction(state, action.action, screen.readonly);
+      // A refresh reads the warnings for the confirmation.
+      return action.action === 'remove' && next.requested !== requested ? reload(next, {}) : next;
+    }
     case 'confirm':
-      return { ...state, requested: action.isConfirmed && requested ? { ...requested, isConfirmed: true } : null };
+      return { ...state, requested: action.isConfirmed && requested ? { ...requested, phase: 'confirmed' } : null };
   }
 }
 
@@ -144,18 +170,43 @@ function reload(state: BrowserState, change: Partial<BrowserState>): BrowserStat
 }
 
 function goBack(state: BrowserState): BrowserState {
-  if (state.opened !== null) return reload(state, { opened: null });
-  if (state.list.filter !== '') return setFilter(state, '');
-  return state.parent === null ? { ...state, isOpen: false } : reload(state, { parent: null, list: state.parent });
+  const { opened, list, trail } = state;
+  if (opened?.isLinked === false) return reload(state, { opened: null });
+  if (list.marked.length > 0) return { ...state, list: { ...list, marked: [] } };
+  if (list.filter !== '') return setFilter(state, '');
+  return trail.length === 0
+    ? { ...state, isOpen: false }
+    : reload(state, { ...trail.at(-1), trail: trail.slice(0, -1) });
+}
+
+function follow(state: BrowserState, link: Link | undefined): BrowserState {
+  if (link === undefined) return state;
+  const { list, opened, trail } = state;
+  return reload(state, {
+    trail: [...(trail.length < TRAIL_LENGTH_MAX ? trail : trail.toSpliced(1, 1)), { list, opened }],
+    list: createList(link.address),
+    opened: link.id === undefined ? null : { id: link.id, details: null, isGone: false, scroll: 0, isLinked: true },
+  });
+}
+
+/** A list that is loading can still display jobs that its new filter excludes. */
+function mark(state: BrowserState, isAll: boolean, screen: BrowserEnvironment): BrowserState {
+  const { list, opened } = state;
+  const item = selectedItem(list);
+  if (screen.readonly || opened !== null || list.address.collection !== 'jobs' || list.phase === 'loading' || !item)
+    return state;
+  const next = toggleMarks({ ...state, list: { ...list, departedId: null } }, isAll ? list.window.items : [item]);
+  return isAll ? next : move(next, 1, 0, listHeight(screen.size.rows));
 }
 
 function openSelected(state: BrowserState): BrowserState {
   const item = selectedItem(state.list);
   if (item === undefined || state.opened !== null) return state;
-  if (item.child !== undefined) return reload(state, { parent: state.list, list: createList(item.child) });
+  if (item.link !== undefined || collectionAt(state.list.address).describe === undefined)
+    return follow(state, item.link);
   return reload(state, {
     list: { ...state.list, departedId: null },
-    opened: { id: item.id, details: null, isGone: false, scroll: 0 },
+    opened: { id: item.id, details: null, isGone: false, scroll: 0, isLinked: false },
   });
 }
 
@@ -172,29 +223,17 @@ function move(state: BrowserState, rows: number, scrollMax: number, height: numb
 
 /** The tabs of one queue share their filter and counts. The root collections have nothing in common. */
 function switchTab(state: BrowserState, direction: 1 | -1): BrowserState {
-  const { address, filter, counts, status } = state.list;
+  const { address, filter, counts } = state.list;
   const { tabs, current } = tabsAt(address);
   const list = createList(tabs.at((current + direction) % tabs.length)?.address ?? address);
-  return reload(state, { list: state.parent === null ? list : { ...list, filter, counts, status } });
+  return reload(state, { list: state.trail.length === 0 ? list : { ...list, filter, counts } });
 }
 
+/** Clears the marks, so that no action applies to a job that the filter hides. */
 function setFilter(state: BrowserState, filter: string): BrowserState {
   if (filter === state.list.filter) return state;
   const window = { ...state.list.window, scanned: 0 };
-  return reload(state, { list: { ...state.list, filter, phase: 'loading', starts: [], window } });
-}
-
-function requestAction(state: BrowserState, action: ItemAction, isReadonly: boolean): BrowserState {
-  const { address } = state.list;
-  const refuse = (text: string) => ({ ...state, notice: { text, isGood: false } });
-  if (collectionAt(address).perform === undefined || state.requested !== null) return state;
-  if (isReadonly) return refuse(`${READONLY_REFUSAL}. Run concord without --readonly.`);
-  const target = actionTarget(state);
-  if (target === null) return state;
-  if (!target.actions?.includes(action)) return refuse(ACTION_REQUIREMENTS[action]);
-  const requested = { ...target, address, action, isConfirmed: action !== 'remove' };
-  // A refresh reads the warning for the confirmation.
-  return requested.isConfirmed ? { ...state, requested } : reload(state, { requested });
+  return reload(state, { list: { ...state.list, filter, phase: 'loading', starts: [], window, marked: [] } });
 }
 
 function applyDetails(state: BrowserState, details: ItemDetails | null): BrowserState {

@@ -1,5 +1,5 @@
 /** The state of the browser, which lists the queues, jobs, locks, keys and files of a live cluster. Not recorded. */
-import type { ItemAction, ItemDetails, ListAddress, ListItem } from '../browser/collection.js';
+import type { ItemAction, ItemDetails, Links, ListAddress, ListItem, ListSummary } from '../browser/collection.js';
 
 export interface WindowStart {
   /** The cursor of the item before the window. */
@@ -18,11 +18,17 @@ export interface ListWindow {
   readonly scanned: number;
   /** The shards whose items are missing. */
   readonly unavailable: readonly string[];
+  /** True if the list was too long to sort, so that its later items are missing. */
+  readonly isPartlySorted?: boolean;
 }
 
 export interface ListState {
   readonly address: ListAddress;
   readonly filter: string;
+  /** An index into the collection's `orders`; -1 for the collection's own order. */
+  readonly order: number;
+  /** The items to which the next action applies, as they were last displayed. */
+  readonly marked: readonly ListItem[];
   /**
    * What the list waits for. `loading`: its first window. `sliding`: a window that overlaps the displayed one.
    * `seeking`: its last window. `current`: only the next refresh.
@@ -37,8 +43,7 @@ export interface ListState {
   readonly line: number;
   /** The number of items in each tab, if known. */
   readonly counts: readonly (number | null)[];
-  /** A condition of the whole list, such as `paused`; '' if there is none. */
-  readonly status: string;
+  readonly summary: ListSummary;
   /** The ID of the selected item that has left the list, until the user selects another item. Blocks all actions. */
   readonly departedId: string | null;
 }
@@ -49,15 +54,19 @@ export interface OpenedItem {
   readonly details: ItemDetails | null;
   readonly isGone: boolean;
   readonly scroll: number;
+  /** True if a link led here, so that going back skips the item's list. */
+  readonly isLinked: boolean;
 }
 
 export type ActionTarget = Pick<ListItem, 'id' | 'cursor' | 'actions' | 'removal'>;
 
-/** An action on one item, which waits for confirmation or is running. A change of the selection does not affect it. */
-export interface RequestedAction extends ActionTarget {
+/** An action that waits for confirmation or is running. A change of the selection does not affect it. */
+export interface RequestedAction {
   readonly address: ListAddress;
   readonly action: ItemAction;
-  readonly isConfirmed: boolean;
+  readonly targets: readonly ActionTarget[];
+  /** Typed text still cancels a `confirmed` action, because the `y` was then a part of a word. */
+  readonly phase: 'asking' | 'confirmed' | 'running';
 }
 
 export interface BrowserState {
@@ -65,12 +74,14 @@ export interface BrowserState {
   readonly isOpen: boolean;
   /** Increases whenever different data must be read. */
   readonly generation: number;
-  /** The list from which `list` was opened; null if `list` is a root collection. */
-  readonly parent: ListState | null;
+  /** The places to which Esc returns, the nearest last. Empty at a root collection. */
+  readonly trail: readonly Pick<BrowserState, 'list' | 'opened'>[];
   readonly list: ListState;
   /** The item whose details are displayed instead of the list. */
   readonly opened: OpenedItem | null;
   readonly isEditingFilter: boolean;
+  /** True after a character that is no browser key. The user is then typing text, whose letters must not act as keys. */
+  readonly isIgnoringText: boolean;
   readonly requested: RequestedAction | null;
   /** The outcome of the last action, displayed until the next key press. */
   readonly notice: { readonly text: string; readonly isGood: boolean } | null;
@@ -89,7 +100,9 @@ export function createList(address: ListAddress): ListState {
     selected: 0,
     line: 0,
     counts: [],
-    status: '',
+    summary: {},
+    order: -1,
+    marked: [],
     departedId: null,
   };
 }
@@ -98,10 +111,11 @@ export function initialBrowserState(): BrowserState {
   return {
     isOpen: false,
     generation: 0,
-    parent: null,
+    trail: [],
     list: createList({ collection: 'queues' }),
     opened: null,
     isEditingFilter: false,
+    isIgnoringText: false,
     requested: null,
     notice: null,
     problem: '',
@@ -112,12 +126,25 @@ export function selectedItem({ window, selected }: ListState): ListItem | undefi
   return window.items[selected];
 }
 
-/** Returns the opened or else the selected item, as it is displayed. Returns null if that item is gone. */
-export function actionTarget({ opened, list }: BrowserState): ActionTarget | null {
+/** Returns the opened item, or else the marked items, or else the selected item. Omits an item that is gone. */
+export function actionTargets({ opened, list }: BrowserState): readonly ActionTarget[] {
   const item = selectedItem(list);
-  if (item === undefined || (opened === null && list.departedId !== null)) return null;
-  const { actions = [], removal } = opened?.details ?? item;
-  return opened?.isGone
-    ? null
-    : { id: opened?.id ?? item.id, cursor: item.cursor, actions, ...(removal && { removal }) };
+  if (opened === null) {
+    if (list.marked.length > 0) return list.marked;
+    return item === undefined || list.departedId !== null ? [] : [item];
+  }
+  const { actions = [], removal } = opened.details ?? item ?? {};
+  return opened.isGone ? [] : [{ id: opened.id, cursor: item?.cursor ?? '', actions, ...(removal && { removal }) }];
+}
+
+/** Returns the selected queue, or the queue whose jobs are listed. Its only action is `pause` or `resume`. */
+export function queueTarget(state: BrowserState): ActionTarget | undefined {
+  const { address, summary } = state.list;
+  if (address.collection === 'queues') return actionTargets(state)[0];
+  if (address.collection !== 'jobs' || state.opened !== null || summary.isPaused === undefined) return undefined;
+  return { id: address.queue, cursor: address.queue, actions: [summary.isPaused ? 'resume' : 'pause'] };
+}
+
+export function displayedLinks({ opened, list }: BrowserState): Links {
+  return (opened === null ? list.summary : opened.details)?.links ?? {};
 }

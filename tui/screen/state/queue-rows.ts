@@ -31,6 +31,13 @@ export function selectQueues(state: ScreenState): QueuePanelRow[] {
     );
 }
 
+/** Counts the queues with messages or workers, of which each node reports only the most recently used. */
+export function countQueues(state: ScreenState): number {
+  return sortedNodes(state)
+    .filter((node) => isLive(state, node))
+    .reduce((sum, node) => sum + (node.told.unlisted_queues ?? 0), reportedQueues(state).length);
+}
+
 /** Returns the queue states that shard leaders last reported. A leaderless shard keeps its last state. */
 function reportedQueues(state: ScreenState): QueueState[] {
   const queues = new Map<string, QueueState>();
@@ -78,9 +85,11 @@ const UNQUOTED_NAME_PATTERN = /^[\w:][\w:.{}-]*$/;
 export function deadLetterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.queues === after.queues) return [];
   return Object.entries(after.queues).flatMap(([name, { last }]) => {
-    const added = last.dead - (ownValue(before.queues, name)?.last.dead ?? 0);
+    const previous = ownValue(before.queues, name)?.last.dead;
+    const added = last.dead - (previous ?? 0);
     if (added <= 0) return [];
-    const description = added === 1 ? '1 new dead letter' : `${added} new dead letters`;
+    // The dead letters in a queue's first sample can have any age.
+    const description = `${added} ${previous === undefined ? '' : 'new '}dead letter${added === 1 ? '' : 's'}`;
     return [
       createEvent(
         'warn',

@@ -1,11 +1,11 @@
 /** Renders the live panels, side by side where they fit. */
 import { Box } from 'ink';
-import { formatKey, PANEL_KEYS } from '../state/key-bindings.js';
+import { formatKey, PANEL_COLLECTIONS, PANEL_KEYS } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { Lines } from './Lines.js';
 import type { PanelBand, ScreenLayout } from './layout.js';
-import type { LivePanel } from './live-panel.js';
+import { type LivePanel, moreText, REPORTED_ENTRIES_MAX } from './live-panel.js';
 import { PANELS } from './panel-registry.js';
 import { dim, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
@@ -51,22 +51,36 @@ function panelRows(
     return [
       panel.name === 'events'
         ? panel.renderSummary(state, theme)
-        : [dim(` ${panel.name} `), ...panel.renderSummary(state, theme)],
+        : [dim(` ${panel.name} `), ...panel.renderSummary(state, theme, width - panel.name.length - 2)],
     ];
   if (layout.mode !== 'cards' && !isOpen) {
     const rows = panel.renderTable(state, { width: width - 2, offset: 0, rows: height }, theme);
+    // The header of the queues panel counts its hidden entries.
+    if (panel.name !== 'events' && panel.name !== 'queues' && hiddenText(state, panel, height - 1) !== '')
+      rows[height - 1] = [dim(hiddenText(state, panel, height - 2))];
     return rows.map((row) => [span(' '), ...row]);
   }
   const offset = isOpen ? state.scroll : 0;
   const rows = panel.renderTable(state, { width: width - BOX_FRAME_WIDTH, offset, rows: height - 2 }, theme);
   if (panel.example !== undefined && panel.count(state) === 0 && rows.length < height - 2)
-    rows.push([dim('Nothing to show yet. Try '), span(panel.example, { tone: 'command' })]);
+    rows.push(
+      state.readonly
+        ? [dim('Nothing to show yet.')]
+        : [dim('Nothing to show yet. Try '), span(panel.example, { tone: 'command' })],
+    );
   while (rows.length < height - 2) rows.push([]);
   const borderStyle = isOpen ? { tone: 'command' as const } : { dim: true };
   const title = span(panel.title ?? panel.name, isOpen ? { bold: true } : { dim: true });
+  // An event can take several rows, of which only the first has its time.
+  const shown =
+    panel.name === 'events'
+      ? rows.filter(([time]) => time?.text.trim()).length
+      : Math.min(height - 3, panel.count(state) - offset);
+  const footer = hiddenText(state, panel, shown);
   return drawBox(rows, width, theme, {
     title: [title],
-    topRightText: cornerText(state, panel, height, width, isOpen),
+    topRightText: cornerText(panel, width, isOpen),
+    footer: footer === '' ? [] : [dim(footer)],
     borderStyle,
   });
 }
@@ -74,14 +88,23 @@ function panelRows(
 /** The cells that corners, padding and the minimum border take between a panel's title and its corner text. */
 const TITLE_MARGIN = 10;
 
-/** Returns a panel's corner text: its legend or, if some entries are hidden, their total and the key to open it. */
-function cornerText(state: ScreenState, panel: LivePanel, height: number, width: number, isOpen: boolean): ScreenRow {
-  const count = panel.count(state);
+function cornerText(panel: LivePanel, width: number, isOpen: boolean): ScreenRow {
   const legend = panel.legend === undefined ? [] : [dim(panel.legend)];
   if (isOpen) {
     const both = [...legend, dim(`${legend.length > 0 ? '   ' : ''}Esc close`)];
     return rowWidth(both) + panel.name.length + TITLE_MARGIN <= width ? both : [dim('Esc close')];
   }
-  const showsAll = count <= height - (panel.name === 'events' ? 2 : 3);
-  return legend.length > 0 || showsAll ? legend : [dim(`${formatKey(PANEL_KEYS[panel.name])} all ${count}`)];
+  return legend;
+}
+
+/** Counts the entries that a panel hides, and names the key that shows them. Returns '' if it hides none. */
+function hiddenText(state: ScreenState, panel: LivePanel, shown: number): string {
+  const count = panel.count(state);
+  const isOpen = state.open === panel.name;
+  const isRecentOnly = PANEL_COLLECTIONS[panel.name] !== undefined;
+  const more = isRecentOnly ? moreText(count, shown) : `${count - shown} more`;
+  const parts = count > shown ? [`${more}: ${isOpen ? 'PgUp PgDn' : formatKey(PANEL_KEYS[panel.name])}`] : [];
+  if (isRecentOnly && (isOpen || (count <= shown && count >= REPORTED_ENTRIES_MAX)))
+    parts.push('recent only, ^G lists all');
+  return parts.join('   ');
 }

@@ -4,12 +4,11 @@ import { displayWidth, wrapText } from '../../terminal/cells.js';
 import type { CursorPosition } from '../../terminal/frame-writer.js';
 import type { ScrollRange } from '../browser/browser-input.js';
 import { collectionAt, tabsAt } from '../browser/collection-registry.js';
-import { listHeight } from '../state/browser-list.js';
 import type { BrowserState, ListState } from '../state/browser-state.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { detailRows } from './browser-details.js';
-import { browserFooter, filterText, positionText, statusRows } from './browser-status.js';
+import { adviceRows, browserFooter, filterText, positionText, statusRows } from './browser-status.js';
 import { browserTableRows } from './browser-table.js';
 import { dim, fadeRow, fitRow, joinSegments, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
@@ -32,7 +31,7 @@ export function browserRows(state: ScreenState, theme: Theme): ScreenRow[] {
   const { width, height, status } = measure(state, theme);
   const { rows, corner } =
     browser.opened === null
-      ? { rows: listRows(browser, width, height, theme), corner: positionText(browser) }
+      ? { rows: listRows(state, width, height, theme), corner: positionText(browser) }
       : visibleDetails(browser, width, height);
   const content = Array.from({ length: height }, (_, index) => rows[index] ?? []);
   const title = titleRow(browser, theme);
@@ -47,8 +46,8 @@ export function browserRows(state: ScreenState, theme: Theme): ScreenRow[] {
 
 export function browserScrollRange(state: ScreenState, theme: Theme): ScrollRange {
   const { opened } = state.browser;
-  if (opened === null) return { page: listHeight(state.size.rows), max: 0 };
   const { width, height } = measure(state, theme);
+  if (opened === null) return { page: Math.max(1, height - LIST_HEADER_ROWS), max: 0 };
   const rowCount = opened.details === null ? 0 : detailRows(opened.details, width).length;
   return { page: Math.max(1, height - 1), max: Math.max(0, rowCount - height) };
 }
@@ -64,13 +63,16 @@ export function browserCursor({ browser, size }: ScreenState, theme: Theme): Cur
 function measure({ browser, size }: ScreenState, theme: Theme) {
   const width = size.columns - BOX_FRAME_WIDTH;
   const available = size.rows - FRAME_ROWS;
-  const status = statusRows(browser, width, Math.min(STATUS_ROWS_MAX, available - LIST_HEADER_ROWS - 1), theme);
+  const message = statusRows(browser, width, Math.min(STATUS_ROWS_MAX, available - LIST_HEADER_ROWS - 1), theme);
+  const status = [...adviceRows(browser, width, (available - message.length - LIST_HEADER_ROWS) >> 1), ...message];
   return { width, height: available - status.length, status };
 }
 
-function titleRow({ list: { address, status }, opened }: BrowserState, theme: Theme): ScreenRow {
-  const path = address.collection === 'jobs' ? ['queues', address.queue] : [address.collection];
-  if (opened !== null) path.push(address.collection === 'jobs' ? `job ${opened.id}` : opened.id);
+function titleRow({ list: { address, summary }, opened }: BrowserState, theme: Theme): ScreenRow {
+  const { status = '' } = summary;
+  const path = 'queue' in address ? ['queues', address.queue] : [address.collection];
+  if (address.collection === 'children') path.push(`job ${address.parentId}`);
+  if (opened !== null) path.push(...(address.collection === 'jobs' ? [`job ${opened.id}`] : opened.id.split('\t')));
   return [
     dim('browse'),
     ...path.flatMap((name) => [dim(` ${theme.glyphs.prompt} `), span(name, { bold: true })]),
@@ -78,15 +80,21 @@ function titleRow({ list: { address, status }, opened }: BrowserState, theme: Th
   ];
 }
 
-function listRows({ list, problem }: BrowserState, width: number, height: number, theme: Theme): ScreenRow[] {
-  const { columns, noun, emptyText } = collectionAt(list.address);
+function listRows(
+  { browser: { list, problem }, readonly }: ScreenState,
+  width: number,
+  height: number,
+  theme: Theme,
+): ScreenRow[] {
+  const { columns, noun, emptyText, example } = collectionAt(list.address);
   const tabs = tabRow(list, width);
   if (list.window.items.length > 0) {
     const table = browserTableRows(list, columns, width, height - LIST_HEADER_ROWS, theme);
     return [tabs, ...(problem === '' ? table : table.map(fadeRow))];
   }
   if (problem !== '' || list.window.unavailable.length > 0) return [tabs];
-  const noItemText = list.filter === '' ? emptyText : `No ${noun} matches the filter.`;
+  const suggestion = example === undefined || readonly ? '' : ` Try \`${example}\` at the prompt.`;
+  const noItemText = list.filter === '' ? emptyText + suggestion : `No ${noun} matches the filter.`;
   const text = list.phase === 'current' ? noItemText : 'Loading...';
   return [tabs, [], ...wrapText(span(text).text, width - 2, height).map((line) => [dim(`  ${line}`)])];
 }

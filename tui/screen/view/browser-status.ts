@@ -1,10 +1,20 @@
 /** Renders the browser's status line and its key hints. */
+
 import { formatCount, pluralize } from '../../format/format.js';
 import { compareNames } from '../../syntax/names.js';
-import { truncateStart, wrapText } from '../../terminal/cells.js';
-import { collectionAt, describeItem } from '../browser/collection-registry.js';
-import { ACTION_KEYS } from '../state/browser-keys.js';
-import { actionTarget, type BrowserState, selectedItem } from '../state/browser-state.js';
+import { truncateStart, wrapText, wrapWholeText } from '../../terminal/cells.js';
+import type { LinkName } from '../browser/collection.js';
+import { collectionAt, describeItem, describeItems } from '../browser/collection-registry.js';
+import { SORTED_ITEMS_MAX } from '../browser/window-reader.js';
+import { ACTION_KEYS, LINK_KEYS } from '../state/browser-keys.js';
+import {
+  actionTargets,
+  type BrowserState,
+  displayedLinks,
+  queueTarget,
+  type RequestedAction,
+  selectedItem,
+} from '../state/browser-state.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { dim, joinSegments, justify, type ScreenRow, span } from './row.js';
 import type { GlyphName, Theme, Tone } from './theme.js';
@@ -21,27 +31,56 @@ export function statusRows(browser: BrowserState, width: number, rowsMax: number
   return [...lines.map((line) => [span(line, { tone, bold: true })]), ...editor].slice(-rowsMax);
 }
 
-function findMessage({ requested, notice, problem, opened, list }: BrowserState): [GlyphName, Tone, string] | null {
-  if (requested !== null) {
-    const request = `${requested.action} ${describeItem(requested.address, requested.id)}`;
-    return requested.isConfirmed
-      ? ['waiting', 'plain', `${request}: waiting for the cluster`]
-      : [
-          'flag',
-          'warn',
-          [`${request}?`, requested.removal?.warning, 'This cannot be undone.'].filter(Boolean).join(' '),
-        ];
-  }
+/** Renders the list's advice. A truncated command could do something else, so it appears whole or not at all. */
+export function adviceRows({ opened, list, problem }: BrowserState, width: number, rowsMax: number): ScreenRow[] {
+  const { advice } = list.summary;
+  if (advice === undefined || opened !== null || problem !== '' || rowsMax < 1) return [];
+  const lines = wrapText(span(advice.text).text, width, rowsMax);
+  const command = advice.command === null ? [] : wrapWholeText(span(`command: ${advice.command}`).text, width);
+  return [
+    ...lines.map((line) => [span(line, { tone: 'warn' })]),
+    ...(lines.length + command.length > rowsMax ? [] : command.map((line) => [span(line, { tone: 'command' })])),
+  ];
+}
+
+function confirmationText({ action, address, targets }: RequestedAction): string {
+  const question = `${action} ${describeItems(address, targets)}?`;
+  if (action === 'pause') return `${question} No worker receives its jobs until it is resumed.`;
+  if (action === 'resume') return `${question} This also ends the pauses of its message groups.`;
+  const affected = action === 'remove' ? targets.filter(({ removal }) => removal?.warning) : [];
+  const [first] = affected;
+  const count = first && targets.length > 1 && `${affected.length} with side effects, such as job ${first.id}:`;
+  return [question, count, first?.removal?.warning, 'This cannot be undone.'].filter(Boolean).join(' ');
+}
+
+function findMessage(browser: BrowserState): [GlyphName, Tone, string] | null {
+  const { requested, notice, problem, opened, list } = browser;
+  if (requested?.phase === 'asking') return ['flag', 'warn', confirmationText(requested)];
+  if (requested !== null)
+    return [
+      'waiting',
+      'plain',
+      `${requested.action} ${describeItems(requested.address, requested.targets)}: in progress`,
+    ];
   if (notice !== null) return notice.isGood ? ['ok', 'good', notice.text] : ['fail', 'bad', notice.text];
+  if (browser.isIgnoringText)
+    return ['flag', 'warn', 'Typed text is ignored. Press Esc to use the keys, or ^G for the prompt.'];
   if (problem !== '') return ['fail', 'bad', problem];
   if (opened !== null)
     return opened.isGone ? ['flag', 'warn', `${describeItem(list.address, opened.id)} no longer exists`] : null;
-  if (list.departedId !== null && list.window.items.length > 0) {
+  if (list.departedId !== null && list.marked.length === 0 && list.window.items.length > 0) {
     const { noun } = collectionAt(list.address);
-    return ['flag', 'warn', `${noun} ${list.departedId} left this list. Press Down to select the marked ${noun}.`];
+    return ['flag', 'warn', `${noun} ${list.departedId} left this list. Press Down to select the highlighted ${noun}.`];
   }
   const shards = [...list.window.unavailable].sort(compareNames);
-  if (shards.length === 0) return null;
+  if (shards.length === 0)
+    return list.window.isPartlySorted
+      ? [
+          'flag',
+          'warn',
+          `Incomplete list: only the first ${formatCount(SORTED_ITEMS_MAX)} items are sorted. Press / to filter.`,
+        ]
+      : null;
   const names = shards.length > UNAVAILABLE_SHARDS_NAMED_MAX ? `${shards.length} shards` : shards.join(', ');
   return ['flag', 'warn', `Incomplete list: no leader responded for ${names}. Run \`health\` to check the cluster.`];
 }
@@ -52,18 +91,27 @@ export function filterText({ list }: BrowserState, width: number, theme: Theme):
 }
 
 function filterRow(browser: BrowserState, width: number, theme: Theme): ScreenRow {
-  const { filter, phase, window, address } = browser.list;
-  const isScanning = phase === 'seeking' || (phase !== 'current' && filter !== '');
-  const progress = isScanning ? [dim(`${pluralize(window.scanned, collectionAt(address).noun)} read so far`)] : [];
+  const { filter, phase, window, address, order, marked } = browser.list;
+  const { noun, orders } = collectionAt(address);
+  const isScanning = phase === 'seeking' || (phase !== 'current' && (filter !== '' || order >= 0));
+  const notes = [
+    isScanning && `${pluralize(window.scanned, noun)} read so far`,
+    marked.length > 0 && `${marked.length} marked`,
+    orders?.[order]?.label,
+  ];
   const isShown = browser.isEditingFilter || filter !== '';
-  return justify(isShown ? [span(filterText(browser, width, theme), { tone: 'command' })] : [], progress, width);
+  return justify(
+    isShown ? [span(filterText(browser, width, theme), { tone: 'command' })] : [],
+    [dim(notes.filter(Boolean).join('  '))],
+    width,
+  );
 }
 
 /** Returns the selection's position, as in `3 of 68+`. A plus sign means that more items follow. */
 export function positionText({ list: { window, selected, phase } }: BrowserState): string {
   const { starts, items, hasMore } = window;
   const offset = starts.at(-1)?.offset ?? 0;
-  const total = `${formatCount(offset + items.length)}${hasMore || phase === 'loading' ? '+' : ''}`;
+  const total = `${formatCount(offset + items.length)}${hasMore || window.isPartlySorted || phase === 'loading' ? '+' : ''}`;
   return items.length === 0 ? '' : `${formatCount(offset + selected + 1)} of ${total}`;
 }
 
@@ -79,10 +127,10 @@ export function browserFooter(state: ScreenState, width: number): ScreenRow {
 }
 
 function keyHints({ browser, readonly }: ScreenState): KeyHint[] {
-  const { requested, isEditingFilter, opened, parent, list } = browser;
-  if (requested?.isConfirmed === false)
+  const { requested, isEditingFilter, opened, trail, list } = browser;
+  if (requested?.phase === 'asking')
     return [
-      ['y', requested.action, 0],
+      ['y', `${requested.action} ${pluralize(requested.targets.length, collectionAt(requested.address).noun)}`, 0],
       ['Esc', 'cancel', 0],
     ];
   if (isEditingFilter)
@@ -91,26 +139,39 @@ function keyHints({ browser, readonly }: ScreenState): KeyHint[] {
       ['Enter', 'apply', 0],
       ['Esc', 'clear', 0],
     ];
-  const actions = readonly ? [] : (actionTarget(browser)?.actions ?? []);
-  const selection: KeyHint[] = [
-    ['Up Down', 'select', 6],
-    ['Enter', 'open', 2],
-  ];
+  if (browser.isIgnoringText)
+    return [
+      ['Esc', 'continue', 0],
+      ['^G', 'close', 0],
+    ];
+  const { orders, describe, tabs } = collectionAt(list.address);
+  const item = selectedItem(list);
+  const canChangeJobs = !readonly && list.address.collection === 'jobs';
+  const jobActions = new Set(canChangeJobs ? actionTargets(browser).flatMap(({ actions = [] }) => actions) : []);
+  const queueActions = readonly ? [] : (queueTarget(browser)?.actions ?? []);
+  const links = Object.entries(displayedLinks(browser)).flatMap(([name, link]) => (link ? [name as LinkName] : []));
+  const hintIf = (isShown: unknown, ...hint: KeyHint) => (isShown ? [hint] : []);
   const navigation: KeyHint[] =
     opened === null
       ? [
-          ...(selectedItem(list) === undefined ? [] : selection),
-          ['Tab', parent === null ? 'next list' : 'state', 3],
-          ['/', 'filter', 4],
+          ...hintIf(item, 'Up Down', 'select', 9),
+          ...hintIf(item && (item.link ?? describe), 'Enter', 'open', 4),
+          ...hintIf(tabs?.length !== 1, 'Tab', trail.length === 0 ? 'next list' : 'state', 3),
+          ['/', 'filter', 5],
+          ...hintIf(orders, 's', 'sort', 6),
+          ...hintIf(item && canChangeJobs, 'm', 'mark', 2),
         ]
       : [['Up Down PgUp PgDn', 'scroll', 2]];
-  const isAtRoot = opened === null && parent === null;
-  const escapeEffect = opened === null && list.filter !== '' ? 'clear' : isAtRoot ? 'close' : 'back';
+  const isAtRoot = opened === null && trail.length === 0;
+  const canClear = opened === null && (list.filter !== '' || list.marked.length > 0);
+  const escapeEffect = canClear ? 'clear' : isAtRoot ? 'close' : 'back';
   return [
     ...navigation,
-    ...actions.map((action): KeyHint => [ACTION_KEYS[action], action, 1]),
+    ...links.map((name): KeyHint => [LINK_KEYS[name], name, 1]),
+    ...[...jobActions].map((action): KeyHint => [ACTION_KEYS[action], action, 1]),
+    ...queueActions.map((action): KeyHint => [ACTION_KEYS[action], action, action === 'resume' ? 1 : 7]),
     ['Esc', escapeEffect, 0],
-    ...(escapeEffect === 'close' ? [] : [['q', 'close', 5] as const]),
+    ...hintIf(escapeEffect !== 'close', 'q', 'close', 8),
     ['?', 'help', 0],
   ];
 }

@@ -9,6 +9,9 @@ import type { Theme } from './theme.js';
 const COLUMN_GAP = '  ';
 const MARKER_WIDTH = 2;
 const TEXT_WIDTH_MIN = 8;
+const READABLE_TEXT_WIDTH = 14;
+/** The cells for the number of hidden columns, such as ` +2`. */
+const HIDDEN_COUNT_WIDTH = 3;
 
 export function styledSpan(text: StyledText): TextSpan {
   return typeof text === 'string' ? span(text) : span(text.text, { tone: text.tone });
@@ -23,7 +26,7 @@ export function browserTableRows(
   theme: Theme,
 ): ScreenRow[] {
   const { items } = list.window;
-  const widths = fitColumns(columns, measureCells(items), width - MARKER_WIDTH);
+  const { widths, hiddenCount } = fitColumns(columns, measureCells(items), width - MARKER_WIDTH);
   const renderCells = (cells: readonly TextSpan[]): ScreenRow =>
     cells.flatMap((cell, index) => {
       const align = columns[index]?.kind === 'number' ? 'right' : 'left';
@@ -33,10 +36,15 @@ export function browserTableRows(
   const first = firstVisibleIndex(list, height);
   const rows = items.slice(first, first + height).map((item, index): ScreenRow => {
     const cells = renderCells(item.cells.map(styledSpan));
-    if (first + index !== list.selected) return [span('  '), ...cells];
-    return fitRow([span(`${theme.glyphs.pick} `), ...cells], width, theme).map(({ text }) => ({ text, inverse: true }));
+    const mark = list.marked.some(({ id }) => id === item.id) ? '*' : ' ';
+    if (first + index !== list.selected) return [span(` ${mark}`, { tone: 'command', bold: true }), ...cells];
+    return fitRow([span(`${theme.glyphs.pick}${mark}`), ...cells], width, theme).map(({ text }) => ({
+      text,
+      inverse: true,
+    }));
   });
-  return [[span('  '), ...renderCells(columns.map(({ header }) => dim(header)))], ...rows];
+  const hidden = hiddenCount === 0 ? [] : [dim(` +${hiddenCount}`)];
+  return [[span('  '), ...renderCells(columns.map(({ header }) => dim(header))), ...hidden], ...rows];
 }
 
 const cellWidthCache = new WeakMap<readonly ListItem[], readonly number[]>();
@@ -53,15 +61,26 @@ function measureCells(items: readonly ListItem[]): readonly number[] {
   return widths;
 }
 
-/** Returns the width of each column, or 0 to hide it. While the table is too wide, the widest text column shrinks. */
-function fitColumns(columns: readonly ListColumn[], cellWidths: readonly number[], width: number): number[] {
+/** Returns the width of each column, or 0 to hide it. Only texts shrink: a figure is displayed whole or not at all. */
+function fitColumns(columns: readonly ListColumn[], cellWidths: readonly number[], width: number) {
   const widths = columns.map(({ header }, i) => (cellWidths[i] ? Math.max(header.length, cellWidths[i]) : 0));
-  const total = widths.reduce((sum, own) => (own === 0 ? sum : sum + own + COLUMN_GAP.length), -COLUMN_GAP.length);
-  for (let excess = total - width; excess > 0; excess--) {
+  let hiddenCount = 0;
+  const excessAt = (textWidthMax: number) =>
+    widths
+      .map((own, i) => (columns[i]?.kind === 'text' ? Math.min(own, textWidthMax) : own))
+      .reduce((sum, own) => (own === 0 ? sum : sum + own + COLUMN_GAP.length), -COLUMN_GAP.length) -
+    (hiddenCount === 0 ? width : width - HIDDEN_COUNT_WIDTH);
+  for (; excessAt(READABLE_TEXT_WIDTH) > 0; hiddenCount++) {
+    let index = widths.findLastIndex((own, i) => own > 0 && columns[i]?.isOptional);
+    if (index < 0 && excessAt(TEXT_WIDTH_MIN) > 0) index = widths.findLastIndex((own) => own > 0);
+    if (index <= 0) break;
+    widths[index] = 0;
+  }
+  for (let excess = excessAt(Number.POSITIVE_INFINITY); excess > 0; excess--) {
     const textWidths = widths.map((own, i) => (columns[i]?.kind === 'text' ? own : 0));
     const widest = Math.max(...textWidths);
     if (widest <= TEXT_WIDTH_MIN) break;
     widths[textWidths.indexOf(widest)] = widest - 1;
   }
-  return widths;
+  return { widths, hiddenCount };
 }

@@ -1,9 +1,11 @@
 /** The cache panel: recently changed keys, and their state on each node. */
+
 import type { CacheLine } from '../../../protocol/schema/node-state.js';
 import { type CacheKeyView, selectCacheKeys } from '../state/cache-keys.js';
 import type { NodeView, ScreenState } from '../state/screen-state.js';
 import { sortedNodes } from '../state/selectors.js';
 import { fittedColumn, type LivePanel, listPanel, type PanelColumn } from './live-panel.js';
+import { maskSessionIds } from './masked-names.js';
 import { dim, type ScreenRow, span, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
 
@@ -23,7 +25,7 @@ function cacheColumns(width: number, _: unknown, state: ScreenState, theme: Them
     cell: (view) => lineStateSpan(view, id, state.now, theme),
   });
   return [
-    fittedColumn('KEY', width < 50 ? 12 : 32, ({ key }) => span(key)),
+    fittedColumn('KEY', width < 50 ? 12 : 32, ({ key }) => span(maskSessionIds(key))),
     ...sortedNodes(state).map(copyColumn),
     { header: 'LAST ACCESS', width: 0, cell: ({ last }) => dim(last) },
   ];
@@ -33,7 +35,7 @@ function keySummaryRow({ key, copies }: CacheKeyView, { now }: ScreenState): Scr
   const copySpans = [...copies].map(([id, { state, at }]) =>
     span(` ${id}:${state}`, { ...styleOf(state), inverse: now - at < CHANGE_HIGHLIGHT_MS }),
   );
-  return [span(` ${key}`, { bold: true }), ...copySpans, span(' ')];
+  return [span(` ${maskSessionIds(key)}`, { bold: true }), ...copySpans, span(' ')];
 }
 
 function lineStateSpan(view: CacheKeyView, node: string, now: number, theme: Theme): TextSpan {

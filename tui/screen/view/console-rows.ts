@@ -30,7 +30,7 @@ export function consoleRows(state: ScreenState, layout: ScreenLayout, hint: stri
   const hiddenRowsBelow = Math.min(scroll, Math.max(0, all.length - height));
   const end = all.length - hiddenRowsBelow;
   const start = Math.max(0, end - height);
-  const visible = all.length === 0 ? welcomeRows(height, state.past !== null) : all.slice(start, end);
+  const visible = all.length === 0 ? welcomeRows(state, height, state.past !== null) : all.slice(start, end);
   const blank: ScreenRow[] = Array.from({ length: Math.max(0, height - visible.length) }, () => []);
   const prompt = state.question
     ? confirmationPromptRow(outputWidth, theme)
@@ -46,19 +46,26 @@ function popupRows(state: ScreenState, layout: ScreenLayout, theme: Theme): Scre
 }
 
 /** Suggestions for an empty console: a command, a follow-up command and a description. */
-const WELCOME_EXAMPLES = [
-  ['enqueue 5', 'dequeue', 'send and receive a value'],
-  ['write city Oslo', 'read city @n2', 'write a key, read it on another node'],
-  ['kill n1', 'start n1', 'crash a node, then restart it'],
-] as const;
+function welcomeExamples({ nodes, readonly }: ScreenState): (readonly [string, string, string])[] {
+  if (readonly) return [['queues', 'health', 'list the queues, check the cluster']];
+  return [
+    ['enqueue 5', 'dequeue', 'send and receive a value'],
+    nodes['n2'] === undefined
+      ? ['write city Oslo', 'read city', 'write a key, then read it']
+      : ['write city Oslo', 'read city @n2', 'write a key, read it on another node'],
+    // Only the supervisor of a local cluster can restart a node.
+    ...(nodes['n1']?.process ? [['kill n1', 'start n1', 'crash a node, then restart it'] as const] : []),
+  ];
+}
 
-function welcomeRows(height: number, isRewound: boolean): ScreenRow[] {
+function welcomeRows(state: ScreenState, height: number, isRewound: boolean): ScreenRow[] {
   if (isRewound) return height < REWIND_BINDINGS.length ? [] : rewindHelpRows();
-  if (height < WELCOME_EXAMPLES.length + 1) return [];
+  const examples = welcomeExamples(state);
+  if (height < examples.length + 1) return [];
   const commandSpan = (text: string, width: number) => span(text.padEnd(width), { tone: 'command' });
   return [
     [span('Try these commands, or type '), span('help', { tone: 'command' }), span(' to list all:')],
-    ...WELCOME_EXAMPLES.map(
+    ...examples.map(
       ([first, second, description]): ScreenRow => [
         span('  '),
         commandSpan(first, 17),

@@ -4,6 +4,7 @@ import { formatTime } from '../../format/format.js';
 import { wrapText } from '../../terminal/cells.js';
 import type { EventKind, LoggedEvent } from '../state/screen-state.js';
 import type { LivePanel } from './live-panel.js';
+import { maskSessionIds } from './masked-names.js';
 import { dim, type ScreenRow, span } from './row.js';
 import type { GlyphName, Theme, Tone } from './theme.js';
 
@@ -36,7 +37,8 @@ const EVENT_ROWS_MAX = 3;
 function eventRows(event: LoggedEvent, width: number, theme: Theme): ScreenRow[] {
   const { glyph, tone } = EVENT_STYLES[event.kind];
   const prefix: ScreenRow = [dim(`${formatTime(event.wall)}  `), span(`${theme.glyphs[glyph]} `, { tone })];
-  const [first = '', ...more] = wrapText(span(event.text).text, Math.max(1, width - PREFIX_WIDTH), EVENT_ROWS_MAX);
+  const masked = event.text.replace(/(?<=the lock )[^\s,]+/, maskSessionIds);
+  const [first = '', ...more] = wrapText(span(masked).text, Math.max(1, width - PREFIX_WIDTH), EVENT_ROWS_MAX);
   return [[...prefix, span(first)], ...more.map((text): ScreenRow => [span(' '.repeat(PREFIX_WIDTH)), span(text)])];
 }
 

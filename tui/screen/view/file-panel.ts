@@ -3,7 +3,8 @@
 import { formatSize } from '../../format/format.js';
 import { formatList } from '../../syntax/names.js';
 import { type FilePanelRow, selectFiles } from '../state/file-rows.js';
-import { fittedColumn, type LivePanel, listPanel } from './live-panel.js';
+import { figureColumn, fittedColumn, type LivePanel, listPanel } from './live-panel.js';
+import { maskSessionIds } from './masked-names.js';
 import { dim, type ScreenRow, span } from './row.js';
 
 export const FILE_PANEL: LivePanel = {
@@ -12,12 +13,12 @@ export const FILE_PANEL: LivePanel = {
   ...listPanel(
     selectFiles,
     (width) => [
-      fittedColumn('FILE', width < 50 ? 14 : 32, ({ path }) => span(path)),
-      { header: 'SIZE', width: 7, align: 'right', cell: (file) => span(formatSize(file.size)) },
+      fittedColumn('FILE', width < 50 ? 14 : 32, ({ path }) => span(maskSessionIds(path))),
+      { ...figureColumn('SIZE', 7, (file: FilePanelRow) => span(formatSize(file.size))), align: 'right' },
       { header: 'COPIES', width: 0, cell: (file) => [span(file.storedOn.join(' ')), ...missingCopiesRow(file)] },
     ],
     (file) => [
-      span(` ${file.path}`, { bold: true }),
+      span(` ${maskSessionIds(file.path)}`, { bold: true }),
       span(` ${formatSize(file.size)}`),
       ...missingCopiesRow(file),
       span(' '),

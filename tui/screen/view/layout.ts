@@ -99,7 +99,9 @@ function computeBands(state: ScreenState, mode: 'cards' | 'lines'): PanelBand[] 
   const [first, second, ...others] = nonEmpty;
   const tables = [first, second].filter((panel) => panel !== undefined);
   const entriesMax = rows < 34 ? 3 : 8;
-  const top = tables.length === 0 ? [] : [sizeBand(state, tables, entriesMax, 1)];
+  // A further row counts the hidden entries.
+  const frameRows = tables.some((panel) => panel !== PANELS.queues && panel.count(state) > entriesMax) ? 2 : 1;
+  const top = tables.length === 0 ? [] : [sizeBand(state, tables, entriesMax, frameRows)];
   return [...top, ...others.map(summaryBand), { panels: [PANELS.events], height: rows < 34 ? 1 : eventRows }];
 }
 

@@ -4,8 +4,10 @@ import { formatCountOrDash, formatSize } from '../../format/format.js';
 import { fitToWidth } from '../../terminal/cells.js';
 import { selectGroup } from '../state/group-summaries.js';
 import type { ScreenState } from '../state/screen-state.js';
-import { focusedGroup, sortedNodes } from '../state/selectors.js';
+import { focusedGroup, highestCommit, sortedNodes } from '../state/selectors.js';
+import { BOX_FRAME_WIDTH } from './box.js';
 import type { LivePanel } from './live-panel.js';
+import { maskSessionIds } from './masked-names.js';
 import { describeNode, type NodeDisplay } from './node-display.js';
 import { dim, type ScreenRow, span } from './row.js';
 import { tableRows } from './table.js';
@@ -36,15 +38,18 @@ const NODE_FIELDS = [
   defineField('pid', 'process ID', ({ pid }) => String(pid ?? '-')),
 ];
 
-/** Rows for the panel's title, the node names, a blank line and the header of the log table. */
-const HEADER_ROWS = 4;
+/** Rows for the node names, a blank line and the header of the log table. The title is the panel's own header. */
+const HEADER_ROWS = 3;
 const LABEL_WIDTH = 9;
-const VALUE_WIDTH = 13;
+const VALUE_WIDTH_MIN = 13;
 
 export const RAFT_PANEL: LivePanel = {
   name: 'raft',
   title: 'Raft',
-  count: ({ log }) => NODE_FIELDS.length + HEADER_ROWS + log.length,
+  count(state) {
+    const rowsPerField = hasInlineDescriptions(state, state.size.columns - BOX_FRAME_WIDTH) ? 1 : 2;
+    return NODE_FIELDS.length * rowsPerField + HEADER_ROWS + state.log.length;
+  },
   renderTable(state, { width, offset, rows }, theme) {
     const description = hasInlineDescriptions(state, width)
       ? []
@@ -61,21 +66,29 @@ export const RAFT_PANEL: LivePanel = {
 const DESCRIPTION_WIDTH = 56;
 
 function hasInlineDescriptions(state: ScreenState, width: number): boolean {
-  return width - LABEL_WIDTH - sortedNodes(state).length * VALUE_WIDTH >= DESCRIPTION_WIDTH;
+  return width - LABEL_WIDTH - sortedNodes(state).length * valueWidthOf(state) >= DESCRIPTION_WIDTH;
+}
+
+/** The commit index is the longest figure. */
+function valueWidthOf(state: ScreenState): number {
+  const commit = highestCommit(state, focusedGroup(state));
+  return Math.max(VALUE_WIDTH_MIN, formatCountOrDash(commit).length + 1);
 }
 
 function fieldRows(state: ScreenState, width: number, theme: Theme): ScreenRow[] {
   const group = focusedGroup(state);
   const { term = 0, leader = '' } = selectGroup(state, group) ?? {};
-  const nodesMax = Math.floor((width - LABEL_WIDTH) / VALUE_WIDTH);
+  const valueWidth = valueWidthOf(state);
+  const nodeCount = sortedNodes(state).length;
+  const nodesMax = Math.floor((width - LABEL_WIDTH) / valueWidth);
   const nodes = sortedNodes(state)
     .slice(0, nodesMax)
     .map((node) => describeNode(state, node, theme));
   const isInline = hasInlineDescriptions(state, width);
   const leaderText = leader === '' ? 'no leader' : `led by ${leader} in term ${term}`;
   const header: ScreenRow = [
-    dim(fitToWidth('', LABEL_WIDTH)),
-    ...nodes.map(({ id }) => span(fitToWidth(id, VALUE_WIDTH), { bold: true })),
+    dim(fitToWidth(nodeCount > nodesMax ? `${nodesMax} of ${nodeCount}` : '', LABEL_WIDTH)),
+    ...nodes.map(({ id }) => span(fitToWidth(id, valueWidth), { bold: true })),
     ...(isInline ? [dim('description')] : []),
   ];
   const title: ScreenRow = [
@@ -92,7 +105,7 @@ function fieldRows(state: ScreenState, width: number, theme: Theme): ScreenRow[]
       ({ label, description, format }): ScreenRow => [
         dim(fitToWidth(label, LABEL_WIDTH)),
         ...nodes.map((node) =>
-          span(`${fitToWidth(span(format(node)).text, VALUE_WIDTH - 1)} `, label === 'role' ? { tone: node.tone } : {}),
+          span(`${fitToWidth(span(format(node)).text, valueWidth - 1)} `, label === 'role' ? { tone: node.tone } : {}),
         ),
         ...(isInline ? [dim(description)] : []),
       ],
@@ -107,6 +120,6 @@ function logRows(state: ScreenState, width: number, theme: Theme): ScreenRow[] {
   }
   const rows = state.log
     .toReversed()
-    .map(({ index, term, command, kind, on }) => ({ index, term, entry: command || kind, on }));
+    .map(({ index, term, command, kind, on }) => ({ index, term, entry: maskSessionIds(String(command || kind)), on }));
   return tableRows(rows, width, theme);
 }

@@ -1,9 +1,11 @@
 /** The panel of the slowest commands of the last hour, and what they waited for. */
+
 import type { SlowState } from '../../../protocol/schema/node-state.js';
 import { formatLatency } from '../../format/format.js';
 import { describeWaits, takeSlowest } from '../../health/slowest.js';
 import type { ScreenState } from '../state/screen-state.js';
-import { fittedColumn, type LivePanel, listPanel } from './live-panel.js';
+import { figureColumn, fittedColumn, type LivePanel, listPanel } from './live-panel.js';
+import { maskSessionIds } from './masked-names.js';
 import { dim, span } from './row.js';
 
 export const SLOWEST_PANEL: LivePanel = {
@@ -12,12 +14,12 @@ export const SLOWEST_PANEL: LivePanel = {
   ...listPanel(
     selectSlowest,
     (width) => [
-      { header: 'TIME', width: 6, align: 'right', cell: ({ ms }) => span(formatLatency(ms), { bold: true }) },
-      fittedColumn('COMMAND', width < 80 ? 20 : 36, (slow) => span(slow.command)),
+      { ...figureColumn('TIME', 6, ({ ms }: SlowState) => span(formatLatency(ms), { bold: true })), align: 'right' },
+      fittedColumn('COMMAND', width < 80 ? 20 : 36, (slow) => span(maskSessionIds(slow.command))),
       { ...fittedColumn('CLIENT', 18, (slow: SlowState) => span(slow.client || '-')), panelWidthMin: 80 },
       { header: 'WAITED FOR', width: 0, cell: (slow) => span(describeWaits(slow)) },
     ],
-    (slow) => [span(` ${slow.command}`, { bold: true }), dim(` ${formatLatency(slow.ms)} `)],
+    (slow) => [span(` ${maskSessionIds(slow.command)}`, { bold: true }), dim(` ${formatLatency(slow.ms)} `)],
   ),
 };
 

@@ -14,6 +14,7 @@ const HEADER_WIDTH_MIN = 4;
 /** Spaces between two columns. `COLUMN_GAP_MIN` applies if the table does not fit otherwise. */
 const COLUMN_GAP = 2;
 const COLUMN_GAP_MIN = 1;
+const FORMATTED_FIGURE = /^[\d,]{1,15}(\.\d{1,3})? ?[a-z%]{0,3}([ /]\d{1,9}[a-z]{1,2})?$/i;
 
 export function isTable(value: unknown): value is readonly Readonly<Record<string, unknown>>[] {
   return Array.isArray(value) && value.length > 0 && value.every(isPlainObject);
@@ -23,6 +24,8 @@ interface TableColumn {
   readonly key: string;
   readonly cells: readonly string[];
   readonly isNumeric: boolean;
+  /** True for numbers, and for formatted figures such as `30/1m` or `1.2 GB`. */
+  readonly isFigure: boolean;
   readonly isEmpty: boolean;
   readonly contentWidth: number;
   readonly width: number;
@@ -34,11 +37,12 @@ export function tableRows(
   theme: Theme,
 ): ScreenRow[] {
   const visible = list.slice(0, TABLE_ROWS_MAX);
-  const { columns, gapWidth } = layOutTable(visible, width);
+  const { columns, gapWidth, hiddenCount } = layOutTable(visible, width);
   const gap = (index: number) => ' '.repeat(index === 0 ? 0 : gapWidth);
-  const header: ScreenRow = columns.map((column, index) =>
-    dim(gap(index) + formatCell(column, column.key.toUpperCase(), theme)),
-  );
+  const header: ScreenRow = [
+    ...columns.map((column, index) => dim(gap(index) + formatCell(column, column.key.toUpperCase(), theme))),
+    ...(hiddenCount > 0 ? [dim(hiddenLabel(hiddenCount))] : []),
+  ];
   const rows = visible.map(
     (_, line): ScreenRow =>
       columns.map((column, index) => span(gap(index) + formatCell(column, column.cells[line] ?? '', theme))),
@@ -48,12 +52,19 @@ export function tableRows(
 }
 
 export function fitsUntruncated(list: readonly Readonly<Record<string, unknown>>[], width: number): boolean {
-  return layOutTable(list, width).columns.every((column) => column.width >= column.contentWidth);
+  const { columns, hiddenCount } = layOutTable(list, width);
+  return hiddenCount === 0 && columns.every((column) => column.width >= column.contentWidth);
 }
 
 interface TableLayout {
   readonly columns: readonly TableColumn[];
   readonly gapWidth: number;
+  /** The number of columns that have values but do not fit. */
+  readonly hiddenCount: number;
+}
+
+function hiddenLabel(hiddenCount: number): string {
+  return hiddenCount === 0 ? '' : ` +${hiddenCount}`;
 }
 
 function layOutTable(list: readonly Readonly<Record<string, unknown>>[], width: number): TableLayout {
@@ -71,7 +82,8 @@ function measureColumn(key: string, list: readonly Readonly<Record<string, unkno
   const isEmpty = filled.length === 0;
   const isNumeric = !isEmpty && filled.every((value) => typeof value === 'number');
   const contentWidth = Math.max(...cells.map(displayWidth));
-  return { key, cells, isNumeric, isEmpty, contentWidth, width: Math.max(displayWidth(key), contentWidth) };
+  const isFigure = isNumeric || cells.every((cell) => cell === '-' || FORMATTED_FIGURE.test(cell));
+  return { key, cells, isNumeric, isFigure, isEmpty, contentWidth, width: Math.max(displayWidth(key), contentWidth) };
 }
 
 function cellText(key: string, value: unknown): string {
@@ -81,22 +93,23 @@ function cellText(key: string, value: unknown): string {
 
 /**
  * Fits columns to `width` by dropping empty columns, narrowing the gaps, truncating headers and then shrinking the
- * widest columns, in that order. Anything that still does not fit is truncated with the row.
+ * widest texts, in that order. If that is not enough, the last columns are hidden: a clipped figure would be wrong.
  */
-function shrinkToFit(columns: readonly TableColumn[], width: number): TableLayout {
+function shrinkToFit(columns: readonly TableColumn[], width: number, hiddenCount = 0): TableLayout {
   const excessOf = (subset: readonly TableColumn[], gapWidth: number) =>
-    subset.reduce((sum, column) => sum + column.width + gapWidth, -gapWidth) - width;
+    subset.reduce((sum, column) => sum + column.width + gapWidth, hiddenLabel(hiddenCount).length - gapWidth) - width;
   const kept = excessOf(columns, COLUMN_GAP) > 0 ? columns.filter(({ isEmpty }) => !isEmpty) : columns;
   const gapWidth = excessOf(kept, COLUMN_GAP) > 0 ? COLUMN_GAP_MIN : COLUMN_GAP;
   const shrunk = kept.map((column) => ({ ...column, width: Math.min(column.width, width) }));
   for (let excess = excessOf(shrunk, gapWidth); excess > 0; excess--) {
     const target =
       findMostShrinkable(shrunk, ({ contentWidth }) => Math.max(contentWidth, HEADER_WIDTH_MIN)) ??
-      findMostShrinkable(shrunk, () => COLUMN_WIDTH_MIN);
+      findMostShrinkable(shrunk, (column) => (column.isFigure ? column.width : COLUMN_WIDTH_MIN));
+    if (target === undefined && kept.length > 1) return shrinkToFit(kept.slice(0, -1), width, hiddenCount + 1);
     if (target === undefined) break;
     target.width--;
   }
-  return { columns: shrunk, gapWidth };
+  return { columns: shrunk, gapWidth, hiddenCount };
 }
 
 /** Returns the column that is furthest above its minimum width, or undefined if no column can shrink. */

@@ -137,7 +137,8 @@ export function interpolateText(
 export function parseTypedValue(text: string): unknown {
   const { argumentTokens, error } = lex(`- ${text}`);
   const [token] = argumentTokens;
-  if (error !== null || argumentTokens.length !== 1 || token?.text !== text) return text;
+  if (error !== null || argumentTokens.length !== 1 || token?.text !== text || token.valueError !== undefined)
+    return text;
   return readValue(token, { name: 'value', kind: 'value', help: '' });
 }
 

@@ -67,7 +67,7 @@ async function runOnTarget(
   reporter: BenchReporter,
 ): Promise<void> {
   reporter.onProgress('waiting for the cluster');
-  const target = await openBenchTarget(options, settings.slowDisk > 0 ? 'on' : 'off');
+  const target = await openBenchTarget(options, settings.slowDisk > 0 ? 'on' : 'off', settings.shards);
   try {
     if (signal.aborted) throw createInterruptedError();
     switch (kind) {

@@ -1,6 +1,9 @@
 /** Draws the dashboard's charts, tables and logs with blessed, laid out for the current terminal size. */
 import blessed from 'blessed';
-import contrib from 'blessed-contrib';
+import type contrib from 'blessed-contrib';
+// The package's index would add every widget to the bundle, including the map and its vulnerable dependency xml2js.
+// @ts-expect-error: only the index has type definitions.
+import lineChart from 'blessed-contrib/lib/widget/charts/line.js';
 import { formatCount } from '../../format/format.js';
 import { fitToWidth, truncateEnd } from '../../terminal/cells.js';
 import { suspendProcessGroup } from '../../terminal/environment.js';
@@ -161,7 +164,7 @@ function createChart(
   bounds: { top: number; left: number; width: number; height: number; label: string },
   ascii: boolean,
 ) {
-  const line = contrib.line({
+  const line = (lineChart as typeof contrib.line)({
     ...BORDER_STYLE,
     ...bounds,
     // A longer label would overlap the chart.

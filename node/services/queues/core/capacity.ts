@@ -15,11 +15,18 @@ export class QueueCapacity {
   readonly #messages: MessageStore;
   readonly #waiters: WaitQueues;
   readonly #limits: QueueLimits;
+  readonly #emptyQueuesWithWaiters = new Set<string>();
 
   constructor(messages: MessageStore, waiters: WaitQueues, limits: QueueLimits) {
     this.#messages = messages;
     this.#waiters = waiters;
     this.#limits = limits;
+    const update = (queue: string) => {
+      if (waiters.lengthOf(queue) > 0 && this.#sizeOf(queue) === 0) this.#emptyQueuesWithWaiters.add(queue);
+      else this.#emptyQueuesWithWaiters.delete(queue);
+    };
+    waiters.observe(update);
+    messages.onEmptinessChanged = update;
   }
 
   checkBodySize({ length }: Buffer): Outcome | undefined {
@@ -29,11 +36,9 @@ export class QueueCapacity {
       : undefined;
   }
 
-  /** Number of queues that have messages or waiters. Scans all queues that have waiters. */
+  /** Number of queues that have messages or waiters. */
   get queueCount(): number {
-    let { nonEmptyQueueCount } = this.#messages;
-    for (const queue of this.#waiters.names()) if (this.#sizeOf(queue) === 0) nonEmptyQueueCount++;
-    return nonEmptyQueueCount;
+    return this.#messages.nonEmptyQueueCount + this.#emptyQueuesWithWaiters.size;
   }
 
   checkAddAll(volumes: ReadonlyMap<string, MessageVolume>, at: Instant): Outcome | undefined {
@@ -98,12 +103,7 @@ export class QueueCapacity {
   /** Checks the limit on the number of queues. `newQueues` counts other queues that the same command creates. */
   checkNewQueue(newQueues = 0): Outcome | undefined {
     const { queues_max } = this.#limits;
-    // Fast path: this upper bound counts a queue with both messages and waiters twice, but needs no scan.
-    if (
-      this.#messages.nonEmptyQueueCount + this.#waiters.nameCount + newQueues < queues_max ||
-      this.queueCount + newQueues < queues_max
-    )
-      return undefined;
+    if (this.queueCount + newQueues < queues_max) return undefined;
     return rejection('QUEUE_LIMIT', `queue limit reached (${queues_max} per shard)`);
   }
 }

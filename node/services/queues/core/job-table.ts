@@ -8,7 +8,7 @@ import type { RowObserver, Table } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { JobRowBlocks } from './job-row-blocks.js';
-import { NEAR_LIMIT_RATIO } from './limits.js';
+import { NEAR_LIMIT_RATIO, type QueueLimits } from './limits.js';
 
 const JOB_KEY = tupleKey('string', 'number');
 type JobKey = TupleKey<readonly ['string', 'number']>;
@@ -47,16 +47,20 @@ export function jobRowBytes(queue: string, size: number): number {
 
 /** The job tables of a shard. */
 export class JobTables {
-  readonly bytes_max: number;
+  readonly #limits: Pick<QueueLimits, 'job_data_bytes_max'>;
   /** The total size of all rows. */
   bytes = 0;
   readonly #tables: Tables;
   readonly #deletedWithJob: JobRowOwner[] = [];
   readonly #rowCountByQueue = new Map<string, number>();
 
-  constructor(tables: Tables, bytes_max: number) {
+  constructor(tables: Tables, limits: Pick<QueueLimits, 'job_data_bytes_max'>) {
     this.#tables = tables;
-    this.bytes_max = bytes_max;
+    this.#limits = limits;
+  }
+
+  get bytes_max(): number {
+    return this.#limits.job_data_bytes_max;
   }
 
   /**

@@ -7,6 +7,7 @@ import { toPositional } from '../../../../protocol/schema/services/queue-setting
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { matchesGlob } from '../../../engine/glob.js';
 import { PermittedNames } from '../../../engine/listing-scope.js';
+import { isFencedRead, listInSteps } from '../../../engine/listing-steps.js';
 import { listAllOrReject, ResponsePage } from '../../../engine/paging.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, result } from '../../../engine/service.js';
@@ -20,6 +21,7 @@ import type { MessageLifecycle } from './message-lifecycle.js';
 import { LEGACY_STATE_MASKS, legacyStateName, STATE_MASKS, stateNameAt } from './state-names.js';
 
 const RESPONSE_ROWS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+const QUEUES_PER_STEP = 10_000;
 /** Maximum size of the message bodies that one response contains or loads, unless a single body is larger. */
 export const RESPONSE_BYTES_MAX = 500_000;
 export const ALL_STATES_MASK = MESSAGE_STATES.reduce((stateMask, state) => stateMask | STATE_MASKS[state], 0);
@@ -158,35 +160,62 @@ export function listQueues(
   argument: ArgumentOf<'queue.list'>,
   now: Instant,
   scope = PermittedNames.ALL,
-): unknown[] {
+): Outcome {
   const [glob, after, limit] = argument;
-  const names = new Set([...waiters.names(), ...lifecycle.settings.configuredQueues()]);
-  for (const { name } of lifecycle.messages.nonEmptyQueues()) names.add(name);
+  const sources: Iterable<string>[] = [
+    waiters.names(),
+    lifecycle.settings.configuredQueues(),
+    Array.from(lifecycle.messages.nonEmptyQueues(), ({ name }) => name),
+  ];
   if (now.rulesVersion >= RULES_V4)
-    for (const name of [
-      ...schedules.queueNames(),
-      ...lifecycle.events.retainingQueues(),
-      ...Array.from(lifecycle.retention.lists.queuesWith('completed').scan(), ([name]) => name),
-      ...lifecycle.rates.limitedQueues(),
-      ...lifecycle.queueThrottles.queueNames(),
-    ])
-      names.add(name);
-  const matching = [...names]
-    .filter((name) => name > after && scope.has(name) && (glob === '' || matchesGlob(name, glob)))
-    .sort(compareStrings);
-  const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
-  for (const name of matching)
-    if (
-      page.isFull ||
-      !page.add([
-        name,
-        ...queueStatsRow(lifecycle, waiters, name, now),
-        ...blockedCountField(lifecycle, name, now),
-        ...rateLimitsField(lifecycle, name, now),
-      ])
-    )
-      break;
-  return page.rows;
+    sources.push(
+      schedules.queueNames(),
+      lifecycle.events.retainingQueues(),
+      Array.from(lifecycle.retention.lists.queuesWith('completed').scan(), ([name]) => name),
+      lifecycle.rates.limitedQueues(),
+      lifecycle.queueThrottles.queueNames(),
+    );
+  // The names are copied, because a queue can move from one source to another between two steps.
+  const candidates: string[] = [];
+  for (const source of sources) for (const name of source) if (name > after) candidates.push(name);
+  let matching: string[] = [];
+  return listInSteps(now, QUEUES_PER_STEP, (names_max, at) => {
+    matching = findFirstNames(
+      [matching, candidates.splice(0, names_max)],
+      (name) => scope.has(name) && (glob === '' || matchesGlob(name, glob)),
+    );
+    if (candidates.length > 0) return undefined;
+    const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
+    for (const name of matching)
+      if (
+        page.isFull ||
+        !page.add([
+          name,
+          ...queueStatsRow(lifecycle, waiters, name, at),
+          ...blockedCountField(lifecycle, name, at),
+          ...rateLimitsField(lifecycle, name, at),
+        ])
+      )
+        break;
+    return result(encode(page.rows));
+  });
+}
+
+/** Returns the lowest matching names in order, enough for one page. Sorting all names would block the event loop. */
+function findFirstNames(sources: readonly Iterable<string>[], isMatch: (name: string) => boolean): string[] {
+  let names: string[] = [];
+  let highest: string | undefined;
+  const trim = () => {
+    names = [...new Set(names)].sort(compareStrings).slice(0, RESPONSE_ROWS_MAX);
+    highest = names[RESPONSE_ROWS_MAX - 1];
+  };
+  for (const source of sources)
+    for (const name of source) {
+      if ((highest === undefined || compareStrings(name, highest) < 0) && isMatch(name)) names.push(name);
+      if (names.length === 2 * RESPONSE_ROWS_MAX) trim();
+    }
+  trim();
+  return names;
 }
 
 /** Returns all requested stack traces or an error, because clients match them to IDs by position. */
@@ -223,9 +252,4 @@ function rateLimitsField(
   const { paused_ms } = queueThrottles.remaining(name, now.date);
   if (now.rulesVersion < RULES_V4 || rate + group_rate + paused_ms === 0) return [];
   return [[rate, rate_period_ms, group_rate, group_rate_period_ms, paused_ms]];
-}
-
-/** True for a fenced read, which runs as a log entry, so its response must not depend on replica-local data. */
-function isFencedRead(now: Instant): boolean {
-  return 'index' in now;
 }

@@ -89,18 +89,18 @@ export abstract class QueueStores {
     this.events = new JobEvents(tables, limits, this);
     this.inFlightRemovals = new InFlightRemovals(tables, this.events.changes);
     this.rates = new RateLimiter(tables);
-    this.queueThrottles = new QueueThrottles(tables, limits.queues_max, (queue) => ({
+    this.queueThrottles = new QueueThrottles(tables, limits, (queue) => ({
       rate: this.rates.rateOf(queue),
       period_ms: this.settings.get(queue).rate_period_ms,
     }));
-    this.groupThrottles = new GroupThrottles(tables, limits.throttled_groups_max, this, (queue) => {
+    this.groupThrottles = new GroupThrottles(tables, limits, this, (queue) => {
       const { group_rate, group_rate_period_ms } = this.settings.get(queue);
       return { rate: group_rate, period_ms: group_rate_period_ms };
     });
     this.groups = new MessageGroups(tables);
-    this.groupHolds = new GroupHolds(tables, limits.group_holds_max, (queue, id) => this.endGroupHold(queue, id));
-    this.settings = new QueueSettingsStore(tables, limits.queues_max, this);
-    this.jobTables = new JobTables(tables, limits.job_data_bytes_max);
+    this.groupHolds = new GroupHolds(tables, limits, (queue, id) => this.endGroupHold(queue, id));
+    this.settings = new QueueSettingsStore(tables, limits, this);
+    this.jobTables = new JobTables(tables, limits);
     this.features = new JobFeatures(this.jobTables);
     this.completingDeliveries = this.jobTables.open('queues.reruns', JOB_NUMBER_ROW, { since: 6 });
     this.retryPolicies = new RetryPolicies(this.jobTables, this.settings);
@@ -109,7 +109,7 @@ export abstract class QueueStores {
     this.retention = new JobRetention(tables, this);
     this.lifecycleEvents = new LifecycleEvents(tables, this);
     this.rules = new StateMachineRules(tables);
-    this.partitions = new Partitions(tables, limits.throttled_partitions_max, this);
+    this.partitions = new Partitions(tables, limits, this);
     this.wokenQueues = tables.open('queues.woken', stringKey, { ...numberRow, since: 5 });
   }
 

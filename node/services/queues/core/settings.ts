@@ -26,6 +26,7 @@ import type { JobRetention } from '../retention/job-retention.js';
 import type { GroupThrottles } from '../throttling/group-throttles.js';
 import type { QueueThrottles } from '../throttling/queue-throttles.js';
 import type { RateLimiter } from '../throttling/rate-limiter.js';
+import type { QueueLimits } from './limits.js';
 
 type RowSettings = Omit<QueueSettingValues, 'keep_ms' | 'rate'>;
 
@@ -60,12 +61,12 @@ interface SettingsDependents {
 
 export class QueueSettingsStore {
   readonly #table: Table<string, RowSettings>;
-  readonly #queues_max: number;
+  readonly #limits: QueueLimits;
   readonly #dependents: SettingsDependents;
 
-  constructor(tables: Tables, queues_max: number, dependents: SettingsDependents) {
+  constructor(tables: Tables, limits: QueueLimits, dependents: SettingsDependents) {
     this.#table = tables.open('queues.settings', stringKey, SETTINGS_ROW);
-    this.#queues_max = queues_max;
+    this.#limits = limits;
     this.#dependents = dependents;
   }
 
@@ -96,11 +97,11 @@ export class QueueSettingsStore {
     if (invalid !== undefined) return invalid;
     if (change.lifecycle_events && (keep_ms ?? events.retentionOf(queue)) === 0)
       return rejection('INVALID', 'lifecycle events need a retention period for events: set keep_ms as well');
-    if (isCustom && previous === QUEUE_DEFAULTS && this.#table.size >= this.#queues_max)
+    if (isCustom && previous === QUEUE_DEFAULTS && this.#table.size >= this.#limits.queues_max)
       return this.#limitError('have custom settings');
     if (keep_ms && !events.canRetain(queue, at))
       return this.#limitError('retain job events; set keep_ms to 0 on another queue');
-    if (rate && rates.rateOf(queue) === 0 && rates.size >= this.#queues_max)
+    if (rate && rates.rateOf(queue) === 0 && rates.size >= this.#limits.queues_max)
       return this.#limitError('have a rate limit');
 
     if (!isCustom) this.#table.delete(queue);
@@ -118,7 +119,10 @@ export class QueueSettingsStore {
   }
 
   #limitError(feature: string): Outcome {
-    return rejection('QUEUE_LIMIT', `limit reached: at most ${this.#queues_max} queues per shard can ${feature}`);
+    return rejection(
+      'QUEUE_LIMIT',
+      `limit reached: at most ${this.#limits.queues_max} queues per shard can ${feature}`,
+    );
   }
 }
 

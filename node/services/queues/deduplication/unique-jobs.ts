@@ -204,6 +204,11 @@ export class UniqueJobs implements JobFeature {
     return this.#rowOf(queue, id).previousId;
   }
 
+  /** Returns the wall-clock time at which the delay of a job that is blocked by its key ends, or 0. */
+  blockedDueOf(queue: string, id: number): number {
+    return this.blockReasonOf(queue, id) === undefined ? 0 : this.#rowOf(queue, id).due;
+  }
+
   blockReasonOf(queue: string, id: number): BlockReason | undefined {
     const job = this.#jobs.get(queue, id);
     return job?.group === '' && job.previousId !== 0 ? 'unique' : undefined;

@@ -6,6 +6,7 @@ import type { Effects, Position } from '../../../engine/service.js';
 import type { WaitQueues } from '../../../engine/wait-queues.js';
 import type { MessageStore } from '../../messages/message-store.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { ENDED_HOLDS_PER_ENTRY_MAX } from './group-holds.js';
 import { releaseJob } from './settlement.js';
 
 export function* queueWaitClaims(
@@ -31,8 +32,14 @@ export function* queueHoldClaims(
   lifecycle: MessageLifecycle,
   serveWaiters: (queue: string, at: Position, effects: Effects) => void,
 ): Iterable<HoldClaim> {
-  const createClaim = (session: number, queue: string, release: (at: Position) => void): HoldClaim => ({
+  const createClaim = (
+    session: number,
+    queue: string,
+    release: (at: Position) => void,
+    perEntry_max = Number.POSITIVE_INFINITY,
+  ): HoldClaim => ({
     session,
+    perEntry_max,
     requirement: writeAccess('queue', queue),
     end(at, effects) {
       messages.setTime(at.time);
@@ -42,7 +49,7 @@ export function* queueHoldClaims(
   });
   for (const session of sessions)
     for (const [queue, id] of lifecycle.groupHolds.jobsOfSession(session))
-      yield createClaim(session, queue, () => lifecycle.endGroupHold(queue, id));
+      yield createClaim(session, queue, () => lifecycle.endGroupHold(queue, id), ENDED_HOLDS_PER_ENTRY_MAX);
   for (const [queue, id, session] of messages.inFlightMessagesOf(sessions))
     yield createClaim(session, queue, (at) => {
       const location = messages.find(queue)?.find(id);

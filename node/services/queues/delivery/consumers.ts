@@ -39,7 +39,7 @@ import {
   hasDeliverable,
   isCurrentDelivery,
 } from './dispatch.js';
-import type { DeliveryChoice } from './poison-quarantine.js';
+import type { DeliveryChoice, DeliveryRank } from './poison-quarantine.js';
 import { failJob, fireTimer, recoverJob } from './settlement.js';
 import {
   CONSUME_MODES,
@@ -104,6 +104,28 @@ export class Consumers implements JobFeature, Reservations {
     return outcomes;
   }
 
+  waiterCountOf(queue: string): number {
+    return this.#waiters.lengthOf(queue);
+  }
+
+  /** True if workers wait, but quarantines would keep all of them from receiving `job` even if it were ready. */
+  areWaitersReserved(queue: string, job: DeliveryRank): boolean {
+    const { quarantine, partitions } = this.#lifecycle;
+    if (quarantine.isEmpty) return false;
+    const canDeliver = (id: number) => id !== job.id && partitions.canDeliver(queue, id);
+    // Once the job is ready, its own quarantine holds back no worker.
+    const ownCount = Number(quarantine.phaseOf(queue, job.id) === 'waiting');
+    let reserved = 0;
+    for (const waiter of this.#waiters.waitersFor(queue)) {
+      const { session } = waiter;
+      const inFlight = this.#messages.inFlight.countOf(session);
+      const choice = quarantine.chooseDelivery(queue, session, inFlight, ownCount + reserved, () => job, canDeliver);
+      if (choice !== 'later' || !needsAck(this.#requestOf(waiter))) return false;
+      if (++reserved >= SCANNED_WAITERS_MAX) break;
+    }
+    return reserved > 0;
+  }
+
   cancelWaits(commands: readonly CommandId[]): void {
     for (const { session, lane } of commands) {
       this.#waiters.cancel(session, lane);
@@ -125,7 +147,7 @@ export class Consumers implements JobFeature, Reservations {
       affectedQueues.add(queue);
       for (const [id, delivery] of toPairs(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);
     }
-    for (const [queue, id] of sessions.flatMap((session) => lifecycle.groupHolds.jobsOfSession(session))) {
+    for (const [queue, id] of lifecycle.groupHolds.firstJobsOf(sessions)) {
       affectedQueues.add(queue);
       lifecycle.endGroupHold(queue, id);
     }

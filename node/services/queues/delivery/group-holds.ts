@@ -5,6 +5,7 @@
 
 import { u53 } from '../../../../protocol/encoding/fields.js';
 import type { Effects, Instant } from '../../../engine/service.js';
+import { countBySession, firstHoldsOf } from '../../../engine/session-holds.js';
 import { indexBy } from '../../../engine/tables/indexes.js';
 import { type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
 import { lowestKeyElement, type ReadonlyIndex, type Table } from '../../../engine/tables/table.js';
@@ -12,6 +13,7 @@ import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { TIMERS_PER_ENTRY_MAX } from '../core/entry-budget.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
+import { QUEUE_LIMITS, type QueueLimits } from '../core/limits.js';
 
 export interface GroupHold {
   readonly session: number;
@@ -19,6 +21,8 @@ export interface GroupHold {
   /** Cluster time at which the delivery times out, in ms. */
   readonly expiresAt: number;
 }
+
+export const ENDED_HOLDS_PER_ENTRY_MAX = QUEUE_LIMITS.group_holds_max;
 
 const JOB_KEY = tupleKey('string', 'number');
 type JobKey = TupleKey<readonly ['string', 'number']>;
@@ -31,24 +35,26 @@ const HOLD_ROW: RowCodec<unknown, GroupHold> = {
 };
 
 export class GroupHolds implements JobFeature {
+  readonly countBySession: ReadonlyMap<number, number>;
   readonly #table: Table<JobKey, GroupHold>;
-  readonly #holds_max: number;
+  readonly #limits: QueueLimits;
   readonly #endHold: (queue: string, id: number) => void;
   readonly #byDeadline: ReadonlyIndex<HoldIndexKey, GroupHold>;
   readonly #bySession: ReadonlyIndex<HoldIndexKey, GroupHold>;
 
   /** `endHold` must `delete` the hold, and unblock the job that waits for it. */
-  constructor(tables: Tables, holds_max: number, endHold: (queue: string, id: number) => void) {
+  constructor(tables: Tables, limits: QueueLimits, endHold: (queue: string, id: number) => void) {
     this.#endHold = endHold;
     this.#table = tables.open('queues.groups.holds', JOB_KEY, HOLD_ROW);
     this.#byDeadline = indexBy(this.#table, HOLD_INDEX_KEY, (job, { expiresAt }) => [expiresAt, ...job]);
     this.#bySession = indexBy(this.#table, HOLD_INDEX_KEY, (job, { session }) => [session, ...job]);
-    this.#holds_max = holds_max;
+    this.countBySession = countBySession(this.#table, (_, { session }) => session);
+    this.#limits = limits;
   }
 
   /** Returns false if the shard already has the maximum number of message group holds. */
   add(queue: string, id: number, hold: GroupHold): boolean {
-    if (this.#table.size >= this.#holds_max) return false;
+    if (this.#table.size >= this.#limits.group_holds_max) return false;
     this.#table.put([queue, id], hold);
     return true;
   }
@@ -72,8 +78,13 @@ export class GroupHolds implements JobFeature {
     this.#table.delete([queue, id]);
   }
 
-  jobsOfSession(session: number): JobKey[] {
-    return Array.from(this.#bySession.scan([session, '', 0], [session + 1, '', 0]), ([[, ...job]]) => job);
+  *jobsOfSession(session: number): Iterable<JobKey> {
+    for (const [[, ...job]] of this.#bySession.scan([session, '', 0], [session + 1, '', 0])) yield job;
+  }
+
+  /** Returns the jobs whose holds one log entry ends. */
+  firstJobsOf(endedSessions: readonly number[]): JobKey[] {
+    return firstHoldsOf(endedSessions, ENDED_HOLDS_PER_ENTRY_MAX, (session) => this.jobsOfSession(session));
   }
 
   advance({ time }: Instant, _effects: Effects, serveWaiters: ServeWaiters): void {

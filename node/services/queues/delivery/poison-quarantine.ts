@@ -112,6 +112,17 @@ export class PoisonQuarantine implements JobFeature {
     return this.#recordOf(queue, id).quarantine_ms > 0;
   }
 
+  /** A quarantined message is first delayed, and then waits for an idle session. */
+  phaseOf(queue: string, id: number): 'delayed' | 'waiting' | undefined {
+    if (!this.has(queue, id)) return undefined;
+    return this.#recordOf(queue, id).awaitsIdleSession ? 'waiting' : 'delayed';
+  }
+
+  firstWaitingId(queue: string): number | undefined {
+    if (this.waitingCountOf(queue) > 0) for (const [[, , id]] of this.#waitingMessages.scan([queue, 0, 0])) return id;
+    return undefined;
+  }
+
   waitingCountOf(queue: string): number {
     return this.#waitingCountByQueue.get(queue) ?? 0;
   }

@@ -130,7 +130,7 @@ export class JobEvents implements JobFeature {
     this.#log = new JobEventLog(tables);
     this.#times = new JobTimes(
       tables,
-      limits.job_time_rows_max,
+      limits,
       // When `keep_ms` returns to 0, the queue keeps its retention row until that is evicted.
       (queue) => this.#eventNumberFloor.size > 0 || this.#retentionByQueue.get(queue) !== undefined,
     );

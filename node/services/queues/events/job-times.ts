@@ -6,6 +6,7 @@ import { numberRow, plainRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import type { QueueLimits } from '../core/limits.js';
 
 /** Times are Unix times in ms. In every field, 0 means that nothing was recorded. */
 export interface JobTimeline {
@@ -34,7 +35,7 @@ const TIMES_ROW: PagedRowCodec<RowKey, readonly number[]> = {
 
 export class JobTimes {
   readonly #rows: PagedIndex<RowKey, readonly number[]>;
-  readonly #rows_max: number;
+  readonly #limits: QueueLimits;
   readonly #rowCounts: Table<string, number>;
   readonly #hasRetainedEvents: (queue: string) => boolean;
 
@@ -42,11 +43,11 @@ export class JobTimes {
    * `hasRetainedEvents` must stay true once it is true. Release 0.3.0 recorded times only for such queues, and did not
    * count their rows, so only the rows of other queues are counted.
    */
-  constructor(tables: Tables, rows_max: number, hasRetainedEvents: (queue: string) => boolean) {
+  constructor(tables: Tables, limits: QueueLimits, hasRetainedEvents: (queue: string) => boolean) {
     this.#rowCounts = tables.open('queues.times.counts', stringKey, { ...numberRow, since: 6 });
     this.#hasRetainedEvents = hasRetainedEvents;
     this.#rows = openPagedV5(tables, 'queues.times', ROW_KEY, TIMES_ROW);
-    this.#rows_max = rows_max;
+    this.#limits = limits;
   }
 
   get(queue: string, id: number): JobTimeline {
@@ -59,7 +60,7 @@ export class JobTimes {
     if (value === 0) return;
     const key = keyOf(queue, id);
     const previous = this.#rows.get(key);
-    if (previous === undefined && this.#rows.size >= this.#rows_max) return;
+    if (previous === undefined && this.#rows.size >= this.#limits.job_time_rows_max) return;
     const row = (previous ?? EMPTY_ROW).slice();
     row[offsetOf(id) + FIELD_OFFSETS[field]] = value;
     this.#rows.put(key, row, previous === undefined);

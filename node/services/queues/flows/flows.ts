@@ -1,5 +1,5 @@
 /**
- * Flows: a parent job is blocked while it has pending children. Only a failure or a redrive of a parent reads all of
+ * Flows: a parent job is blocked while it has pending children. Only its failure, redrive or diagnosis reads all of
  * its children. Once no child is pending, the parent never blocks again and its child records no longer change.
  */
 import { clipText, oneOf, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
@@ -87,6 +87,23 @@ export class Flows implements JobFeature {
 
   childCountOf(queue: string, id: number): number {
     return this.#parents.get(queue, id)?.childCount ?? 0;
+  }
+
+  /** Finds the child that most needs attention among those that a parent waits for: dead, else waiting, else running. */
+  findPendingChild(queue: string, id: number): { child: ChildRecord | undefined; hasRemovedChild: boolean } {
+    const { childCount, pendingCount } = this.#parents.get(queue, id) as ParentRow;
+    const pending: ChildRecord[] = [];
+    for (let position = 0; position < childCount && pending.length < pendingCount; position++) {
+      const child = this.children.get([queue, id], position) as ChildRecord;
+      const isAwaitedDead = child.status === 'dead' && this.#links.get(child.queue, child.id)?.onDead !== 'ignore';
+      if (child.status === 'live' || isAwaitedDead) pending.push(child);
+    }
+    const isWaiting = (child: ChildRecord) =>
+      stateNameAt(this.#lifecycle.locate(child.queue, child.id) as MessageLocation) !== 'taken';
+    return {
+      child: pending.find(({ status }) => status === 'dead') ?? pending.find(isWaiting) ?? pending[0],
+      hasRemovedChild: pending.length < pendingCount,
+    };
   }
 
   check(jobs: readonly NewJob[]): Outcome | undefined {

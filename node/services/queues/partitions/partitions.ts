@@ -18,6 +18,7 @@ import type { MessageStore } from '../../messages/message-store.js';
 import { STATES } from '../../messages/state-bits.js';
 import type { AddOptions, JobFeature, JobProperty, NewJob, ServeWaiters } from '../core/job-feature.js';
 import { type JobRowCodec, type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
+import type { QueueLimits } from '../core/limits.js';
 import { windowFullUntil } from '../throttling/rate-window.js';
 import { NO_THROTTLE, type Throttle, ThrottleTable } from '../throttling/throttle-table.js';
 import { countReady, type Partition, type PartitionKey, PartitionTable } from './partition-table.js';
@@ -55,7 +56,7 @@ const MEMBER_ROW: JobRowCodec<Member> = {
 const PARTITIONS_PER_ENTRY_MAX = 1000;
 
 export class Partitions implements JobFeature {
-  readonly throttled_max: number;
+  readonly #limits: QueueLimits;
   readonly #host: PartitionHost;
   readonly #members: JobTable<Member>;
   /** Has a row for each partition with jobs that are ready or in flight, or with a row in `#throttles`. */
@@ -65,8 +66,8 @@ export class Partitions implements JobFeature {
   /** For each queue whose limits have changed: the first partition to which a sweep has not applied them yet. */
   readonly #sweepByQueue: Table<string, string>;
 
-  constructor(tables: Tables, throttled_max: number, host: PartitionHost) {
-    this.throttled_max = throttled_max;
+  constructor(tables: Tables, limits: QueueLimits, host: PartitionHost) {
+    this.#limits = limits;
     this.#host = host;
     this.#members = host.jobTables.open('queues.partitions.jobs', MEMBER_ROW, { since: 6 });
     this.#table = new PartitionTable(tables);
@@ -116,6 +117,10 @@ export class Partitions implements JobFeature {
     return this.#limitOfJob(queue, id) !== 'concurrency';
   }
 
+  partitionOf(queue: string, id: number): string | undefined {
+    return this.#members.get(queue, id)?.partition;
+  }
+
   statusOf(key: PartitionKey, date: number) {
     const partition = this.#table.get(key);
     return {
@@ -133,7 +138,7 @@ export class Partitions implements JobFeature {
     this.#passTurn(queue, id, name);
     if (name === NO_PARTITION || this.#host.settings.get(queue).partition_rate === 0) return;
     const throttle = this.#throttleOf([queue, name]);
-    if (throttle !== NO_THROTTLE || this.#throttles.size < this.throttled_max)
+    if (throttle !== NO_THROTTLE || this.#throttles.size < this.#limits.throttled_partitions_max)
       this.#throttles.recordDelivery([queue, name], throttle, date);
   }
 

@@ -29,6 +29,7 @@ import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageStore } from '../../messages/message-store.js';
 import { STATES } from '../../messages/state-bits.js';
+import type { QueueLimits } from '../core/limits.js';
 import { SCHEDULE_ROW, type ScheduleKey, type StoredSchedule } from './schedule-row.js';
 import {
   addClamped,
@@ -124,9 +125,9 @@ export class Schedules {
   /** Derived count of schedules per queue, so that listing queues reads no message bodies. */
   readonly #countsByQueue: PagedIndex<string, number>;
   readonly #messages: MessageStore;
-  readonly #schedules_max: number;
+  readonly #limits: QueueLimits;
 
-  constructor(tables: Tables, messages: MessageStore, schedules_max: number) {
+  constructor(tables: Tables, messages: MessageStore, limits: QueueLimits) {
     this.#table = openPagedV5(tables, 'queues.schedules', SCHEDULE_KEY, SCHEDULE_ROW);
     this.#byDueTime = openPagedV5(tables, 'queues.schedules.due', DUE_KEY, DUE_INDEX_ROW, true);
     this.#unplanned = openPagedV5(tables, 'queues.schedules.unplanned', SCHEDULE_KEY, UNPLANNED_ROW, true);
@@ -137,7 +138,7 @@ export class Schedules {
     maintainIndex(this.#table, this.#byWallTime, wallTimeKeyOf, plannedCronOf);
     maintainCounts(this.#table, this.#countsByQueue, ([queue]) => queue);
     this.#messages = messages;
-    this.#schedules_max = schedules_max;
+    this.#limits = limits;
   }
 
   /** Creates or updates a schedule. It keeps its previous job, and its next run if its times are unchanged. */
@@ -147,10 +148,10 @@ export class Schedules {
       return rejection('INVALID', 'a schedule needs either a cron expression or an interval, but not both');
     if (endAt > 0 && endAt < startAt) return rejection('INVALID', "a schedule's end must not be before its start");
     const previous = this.#table.get([queue, name]);
-    if (previous === undefined && this.#table.size >= this.#schedules_max)
+    if (previous === undefined && this.#table.size >= this.#limits.schedules_max)
       return rejection(
         'QUEUE_LIMIT',
-        `schedule limit reached (${this.#schedules_max} per shard): remove one with \`unschedule\``,
+        `schedule limit reached (${this.#limits.schedules_max} per shard): remove one with \`unschedule\``,
       );
     const times = { cron, timezone, every_ms, startAt, endAt };
     const { changedAtIndex, due, nextRunWallTime, wallPlan } = cursorAfterSet(times, previous, at);

@@ -14,6 +14,7 @@ import { stringKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { JobFeature } from '../core/job-feature.js';
+import type { QueueLimits } from '../core/limits.js';
 import { stateNameAt } from '../core/state-names.js';
 import type { MessageGroups } from '../delivery/message-groups.js';
 import {
@@ -49,14 +50,14 @@ interface JobStores {
 }
 
 export class GroupThrottles implements JobFeature {
-  readonly groups_max: number;
+  readonly #limits: QueueLimits;
   readonly #table: ThrottleTable;
   /** Has a row only for a queue with more than `GROUPS_PER_ENTRY_MAX` throttled groups, so it stays small. */
   readonly #sweepByQueue: Table<string, Sweep>;
   readonly #jobs: JobStores;
 
-  constructor(tables: Tables, groups_max: number, jobs: JobStores, limitOf: (queue: string) => RateLimit) {
-    this.groups_max = groups_max;
+  constructor(tables: Tables, limits: QueueLimits, jobs: JobStores, limitOf: (queue: string) => RateLimit) {
+    this.#limits = limits;
     this.#table = new ThrottleTable(
       (name, key, row) => openPagedV5(tables, name, key, row),
       'queues.groups.throttles',
@@ -72,6 +73,12 @@ export class GroupThrottles implements JobFeature {
 
   remaining(queue: string, group: string, date: number): RemainingThrottle {
     return this.#table.remaining([queue, group], date);
+  }
+
+  /** Returns when a job that is delayed until `due` would be due if its message group were not throttled. */
+  ownDueOf(queue: string, id: number, due: number): number {
+    const { closedUntil, jobDue } = this.#table.get([queue, this.#jobs.groups.groupOf(queue, id)]);
+    return due === closedUntil ? jobDue : due;
   }
 
   /** Counts a delivery against `group_rate`. Call this while the job is still a member of its message group. */
@@ -95,7 +102,7 @@ export class GroupThrottles implements JobFeature {
     if (!this.#canStore(this.#table.get([queue, group])))
       return rejection(
         'QUEUE_LIMIT',
-        `cannot pause message group ${group}: ${this.groups_max} message groups of this shard are already paused or rate-limited; pause queue ${queue} instead`,
+        `cannot pause message group ${group}: ${this.#limits.throttled_groups_max} message groups of this shard are already paused or rate-limited; pause queue ${queue} instead`,
       );
     // A sweep that is under way must not end this pause, even if the queue was resumed in the same millisecond.
     const pausedAt = Math.max(date, this.#sweepByQueue.get(queue)?.resumesBefore ?? 0);
@@ -132,7 +139,7 @@ export class GroupThrottles implements JobFeature {
   }
 
   #canStore(throttle: Throttle): boolean {
-    return throttle !== NO_THROTTLE || this.#table.size < this.groups_max;
+    return throttle !== NO_THROTTLE || this.#table.size < this.#limits.throttled_groups_max;
   }
 
   #continueSweep(queue: string, { nextGroup, resumesBefore }: Sweep, date: number): void {

@@ -8,17 +8,18 @@ import { type Effects, type Instant, type Outcome, rejection } from '../../../en
 import type { Tables } from '../../../engine/tables/tables.js';
 import { TIMERS_PER_ENTRY_MAX } from '../core/entry-budget.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
+import type { QueueLimits } from '../core/limits.js';
 import { countDeliveriesAt, windowShapeOf } from './rate-window.js';
 import { NO_THROTTLE, type RateLimit, type RemainingThrottle, ThrottleTable, withPause } from './throttle-table.js';
 
 export class QueueThrottles implements JobFeature {
   /** Has at most `queues_max` rows for pauses, and as many for rate limits. */
   readonly #table: ThrottleTable;
-  readonly #queues_max: number;
+  readonly #limits: QueueLimits;
   readonly #limitOf: (queue: string) => RateLimit;
 
-  constructor(tables: Tables, queues_max: number, configuredLimitOf: (queue: string) => RateLimit) {
-    this.#queues_max = queues_max;
+  constructor(tables: Tables, limits: QueueLimits, configuredLimitOf: (queue: string) => RateLimit) {
+    this.#limits = limits;
     this.#limitOf = (queue) => {
       const limit = configuredLimitOf(queue);
       return limit.period_ms === RATE_PERIOD_MS.default ? { ...limit, rate: 0 } : limit;
@@ -52,10 +53,10 @@ export class QueueThrottles implements JobFeature {
   /** Stops deliveries for at least `pause_ms`, or returns an error response and changes nothing. */
   pause(queue: string, pause_ms: number, date: number): Outcome | undefined {
     const throttle = this.#table.get([queue, '']);
-    if (throttle === NO_THROTTLE && this.#table.size >= this.#queues_max)
+    if (throttle === NO_THROTTLE && this.#table.size >= this.#limits.queues_max)
       return rejection(
         'QUEUE_LIMIT',
-        `cannot pause queue ${queue} for a time: ${this.#queues_max} queues of its shard already have a timed pause or use a rate period; resume one of them`,
+        `cannot pause queue ${queue} for a time: ${this.#limits.queues_max} queues of its shard already have a timed pause or use a rate period; resume one of them`,
       );
     this.#table.update([queue, ''], withPause(throttle, pause_ms, date), date);
     return undefined;

@@ -52,11 +52,10 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
   }
 
   resourceUsage(): GroupResourceUsage {
-    const { size, groups_max } = this.#lifecycle.groupThrottles;
-    const { throttledCount, throttled_max } = this.#lifecycle.partitions;
+    const { groupThrottles, partitions, limits } = this.#lifecycle;
     return {
-      queue_throttled_groups: { held: size, limit: groups_max },
-      queue_throttled_partitions: { held: throttledCount, limit: throttled_max },
+      queue_throttled_groups: { held: groupThrottles.size, limit: limits.throttled_groups_max },
+      queue_throttled_partitions: { held: partitions.throttledCount, limit: limits.throttled_partitions_max },
     };
   }
 

@@ -38,6 +38,15 @@ describe('node configuration', () => {
     return readConfig(file === undefined ? argv : [...argv, '--config', path], '1.2.3');
   }
 
+  it('derives the default number of shards from the number of initial members', () => {
+    const shardsOf = (length: number, shards?: string) => {
+      const peers = Array.from({ length }, (_, i) => `n${i + 1}=127.0.0.1:${7101 + i}`).join();
+      return readFromFlags({ ...REQUIRED_FLAGS, peers, shards }).shards;
+    };
+    expect([1, 4, 5, 8, 9, 17, 64].map((members) => shardsOf(members))).to.deep.equal([4, 4, 8, 8, 16, 32, 32]);
+    expect(shardsOf(9, '4')).to.equal(4);
+  });
+
   function configError(flags: Record<string, string | undefined>, file?: string | Buffer): string {
     try {
       readFromFlags(flags, file);
@@ -79,7 +88,7 @@ describe('node configuration', () => {
       tls_name: '',
       insecure: false,
       connections: 1024,
-      shards: 32,
+      shards: 4,
       zone: '',
       replicas: 3,
       copies: 3,

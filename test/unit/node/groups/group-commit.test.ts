@@ -21,7 +21,7 @@ function isSlowAfter(syncTimes_ms: readonly number[]): boolean {
     () => {},
     () => true,
   );
-  while (remaining.length > 0) commit.writePending([group]);
+  while (remaining.length > 0) commit.writePending(() => [group]);
   return commit.isDiskSlow;
 }
 

@@ -46,6 +46,14 @@ const bootstrappedIdentity = bootstrapAfterMeeting(
 ).identity;
 
 describe('cluster bootstrap', () => {
+  it('reports both numbers of shards if two members have persisted different ones', () => {
+    const bootstrap = new Bootstrap(FRESH_IDENTITY, INITIAL_MEMBERS, 4);
+    for (const id of ['n2', 'n3']) bootstrap.admitPeer(createPeer(id));
+    expect(formatOutcome(bootstrap.admitPeer(createSameClusterPeer('n2')))).to.match(
+      /^refuse WRONG_CLUSTER: .*shards is 4 on n1, but 1 on n2.*same `shards` setting/,
+    );
+  });
+
   describe('a node with an empty data directory', () => {
     it('records each peer, and persists the peers once it has met all initial members', () => {
       const bootstrap = bootstrapAfterMeeting(FRESH_IDENTITY);

@@ -68,6 +68,7 @@ describe('recover: replay of a surviving log', () => {
     const run = encodeEntryBatch('c', 1, 1, 0, proposals);
     const replica = stub<SurvivingReplica>({
       survivor: stub({
+        identity: stub({ shards: 1 }),
         scratchStore: stub({ begin: () => stub({ add() {}, commit: (_, done) => done(null) }) }),
         readEntryBatch: async () => run.bytes as Buffer,
       }),

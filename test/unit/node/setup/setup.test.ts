@@ -43,6 +43,7 @@ describe('concord-node setup', () => {
     expect(() => validateOptions({ listen: '127.0.0.1:0' })).to.throw(/needs a fixed port/);
     expect(() => validateOptions({ id: '1st' })).to.throw(/id: /);
     expect(() => validateOptions({ replicas: '0' })).to.throw(/replicas: /);
+    expect(() => validateOptions({ shards: '65' })).to.throw(/shards: /);
     expect(validateOptions({ data: 'relative' }).data).to.equal(join(process.cwd(), 'relative'));
   });
 

@@ -371,6 +371,11 @@ describe('pasting', () => {
     expect([tui.executedLines, tui.line]).to.deep.equal([[], 'en']);
   });
 
+  it('declines a confirmation if the user types a word that contains a y', async () => {
+    const tui = await new TuiDriver().type(`kill n1${ENTER}`, ...'keys');
+    expect([tui.executedLines, tui.state.question]).to.deep.equal([[], null]);
+  });
+
   it('asks for separate confirmation of each destructive pasted command', async () => {
     const tui = await new TuiDriver().type(bracketedPaste('log\nkill n1\nnodes'), 'y');
     expect(tui.executedLines).to.deep.equal(['log']);

@@ -1,6 +1,7 @@
 /** `bench compare`: runs the same load on Concord and on other servers on this machine, in interleaved runs. */
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { NodeState } from '../../../../protocol/schema/node-state.js';
+import { CACHE_SERVICE } from '../../../../protocol/schema/services/cache.js';
 import { type ComparedServer, OTHER_SERVERS } from '../drivers/servers.js';
 import { type LoadRequest, runLoadProcess } from '../load/load-process.js';
 import type { BenchOptions } from '../load/options.js';
@@ -9,6 +10,9 @@ import type { BenchReporter } from '../measurement/results.js';
 import { ComparisonRuns, type Contender, runInterleaved } from './interleaved-runs.js';
 import { detectServerVersion, startServers } from './server-host.js';
 import type { RunningServer } from './server-processes.js';
+
+/** A cache value has a lower limit than a message. The encoding of a large buffer adds 5 bytes. */
+const PUT_BYTES_MAX = CACHE_SERVICE.limits.value_bytes_max.value - 5;
 
 type ServerWithVersion = readonly [ComparedServer, string];
 
@@ -30,10 +34,23 @@ export async function benchCompare(
       runLoadProcess(fullRequest, signal, (event) => event.type === 'measured' && onResult(event.figures));
   };
   const { version } = (await cluster.admin('status', null)).value as NodeState;
-  const concord: Contender = {
+  const access = { nodes: reachableAddresses, secret, pids: Object.fromEntries(pids) };
+  const enqueues: Contender = {
     ...{ name: 'Concord', version, command: 'enqueue', nodes: reachableAddresses.length, durable: 'majority' },
-    measure: createMeasure({ kind: 'queue', nodes: reachableAddresses, secret, pids: Object.fromEntries(pids) }),
+    workload: 'enqueue',
+    measure: createMeasure({ kind: 'queue', ...access }),
   };
+  const puts: Contender = {
+    ...enqueues,
+    // Scripts select the result of the enqueues by the name "Concord".
+    name: 'Concord-KV',
+    command: 'set',
+    workload: 'put',
+    measure: createMeasure({ kind: 'put', ...access }),
+  };
+  const concord = [enqueues];
+  if (size <= PUT_BYTES_MAX) concord.push(puts);
+  else reporter.onProgress(`skipping ${puts.name}, which requires a --size of at most ${PUT_BYTES_MAX}`);
   const results = new ComparisonRuns();
   reporter.onProgress('starting the servers to compare with');
   const servers = await startServers(
@@ -41,12 +58,12 @@ export async function benchCompare(
     signal,
   );
   try {
-    const others = installed.map(([{ id, name, command, nodes, durable }, version]): Contender => {
+    const others = installed.map(([{ id, name, command, workload, nodes, durable }, version]): Contender => {
       const { addresses, pids } = servers.running.get(id) as RunningServer;
       const measure = createMeasure({ kind: id, nodes: addresses, secret: undefined, pids });
-      return { name, version, command, nodes, durable, measure };
+      return { name, version, command, workload, nodes, durable, measure };
     });
-    await runInterleaved([concord, ...others], runs, results, ({ name }, run) =>
+    await runInterleaved([...concord, ...others], runs, results, ({ name }, run) =>
       reporter.onProgress(`run ${run} of ${runs}: ${name}`),
     );
   } finally {

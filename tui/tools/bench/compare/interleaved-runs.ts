@@ -1,7 +1,7 @@
 /** Measures servers in interleaved runs, so that background noise affects all equally, and takes the medians. */
 import { type LoadResult, median, roundTo, type ServerComparison } from '../measurement/results.js';
 
-export interface Contender extends Pick<ServerComparison, 'version' | 'command' | 'nodes' | 'durable'> {
+export interface Contender extends Pick<ServerComparison, 'version' | 'command' | 'workload' | 'nodes' | 'durable'> {
   readonly name: string;
   /** Performs one run, with a result for each number of commands in flight. @throws ConcordError */
   measure(onResult: (result: LoadResult) => void): Promise<void>;

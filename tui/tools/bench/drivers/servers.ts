@@ -7,6 +7,9 @@ export type OtherServerId = 'etcd' | 'rabbitmq' | 'redis' | 'zookeeper';
 /** Where an acknowledged write is stored: only in the memory of a process, or on the disks of a majority. */
 export type ServerDurability = 'memory' | 'majority';
 
+/** The load on a server: messages appended to one queue, or values that overwrite a set of keys. */
+export type ComparedWorkload = 'enqueue' | 'put';
+
 export const ZOOKEEPER_SESSION_TIMEOUT_MS = 86_400_000;
 
 export interface ServerNodePlacement {
@@ -43,6 +46,7 @@ export interface ComparedServer extends ServerLaunchSpec {
   readonly debianPackage: string;
   /** The server's write command that the benchmark sends, such as `SET`. */
   readonly command: string;
+  readonly workload: ComparedWorkload;
   readonly durable: ServerDurability;
 }
 
@@ -53,6 +57,7 @@ const etcd: ComparedServer = {
   versionCommand: ['etcd', '--version'],
   debianPackage: 'etcd-server',
   command: 'Put',
+  workload: 'put',
   nodes: 3,
   // etcd syncs every write before it responds, unless --unsafe-no-fsync is set.
   durable: 'majority',
@@ -79,6 +84,7 @@ const redis: ComparedServer = {
   versionCommand: ['redis-server', '--version'],
   debianPackage: 'redis-server',
   command: 'SET',
+  workload: 'put',
   nodes: 1,
   durable: 'memory',
   portsPerNode: 1,
@@ -99,6 +105,7 @@ const zookeeper: ComparedServer = {
   versionCommand: ['java', '-cp', ZOOKEEPER_JAR, 'org.apache.zookeeper.version.VersionInfoMain'],
   debianPackage: 'zookeeper',
   command: 'setData',
+  workload: 'put',
   nodes: 3,
   // ZooKeeper syncs every write before it responds, unless forceSync is off.
   durable: 'majority',
@@ -150,6 +157,7 @@ const rabbitmq: ComparedServer = {
   versionCommand: ['readlink', '-e', RABBITMQ_SERVER],
   debianPackage: 'rabbitmq-server',
   command: 'publish',
+  workload: 'enqueue',
   nodes: 3,
   // A quorum queue confirms a message once a majority has synced it.
   durable: 'majority',

@@ -2,6 +2,7 @@
 import { connect } from '../../../../protocol/client/index.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { serializeError } from '../../../supervisor/ipc.js';
+import { createQuorumWriter } from '../drivers/concord.js';
 import type { OtherServerId } from '../drivers/servers.js';
 import { type MonitoredCluster, measureWorkload } from '../measurement/measure.js';
 import { sampleLoadAverage, summarizeLoad } from '../measurement/results.js';
@@ -35,7 +36,7 @@ async function measureAllDepths(request: LoadRequest, signal: AbortSignal): Prom
   const { kind, slow_disk_ms, size, names, queues, seconds } = request;
   const connections: Closable[] = [];
   try {
-    const isConcord = kind === 'queue' || kind === 'read' || kind === 'lock';
+    const isConcord = kind === 'queue' || kind === 'read' || kind === 'lock' || kind === 'put';
     const { cluster, workload } = await (isConcord
       ? prepareConcordLoad(kind, request, connections)
       : prepareOtherServerLoad(kind, request, connections));
@@ -61,7 +62,7 @@ async function measureAllDepths(request: LoadRequest, signal: AbortSignal): Prom
 }
 
 async function prepareConcordLoad(
-  kind: LoadKind,
+  kind: LoadKind | 'put',
   request: LoadRequest,
   connections: Closable[],
 ): Promise<PreparedLoad> {
@@ -74,7 +75,10 @@ async function prepareConcordLoad(
   const cluster = await openClient();
   const clients: Cluster[] = [];
   while (clients.length < request.clients) clients.push(await openClient());
-  return { cluster, workload: createWorkload(kind, clients, request) };
+  if (kind !== 'put') return { cluster, workload: createWorkload(kind, clients, request) };
+  const { WriteWorkload } = await import('./write-workload.js');
+  const writers = clients.map((client) => createQuorumWriter(client, request.size));
+  return { cluster, workload: new WriteWorkload(writers, request.size) };
 }
 
 async function prepareOtherServerLoad(

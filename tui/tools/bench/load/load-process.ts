@@ -11,7 +11,7 @@ import type { LoadParameters } from './workloads.js';
 /** What to measure. This is the first message that the load generator process receives. */
 export interface LoadRequest extends LoadParameters {
   /** The kind of load on Concord, or the other server that `bench compare` writes to. */
-  readonly kind: LoadKind | OtherServerId;
+  readonly kind: LoadKind | 'put' | OtherServerId;
   readonly nodes: readonly string[];
   readonly secret: string | undefined;
   readonly timeout_ms: number;

@@ -3,6 +3,7 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { FILE_SERVICE } from '../../../../protocol/schema/services/files.js';
+import { SHARDS_DEFAULT } from '../../../../protocol/schema/shards.js';
 import { addGlobalOptions, type GlobalOptions } from '../../../config/global-options.js';
 import { parseDuration } from '../../../syntax/value.js';
 import { type LoadParameters, READ_BENCH_QUEUE_LENGTH } from './workloads.js';
@@ -29,6 +30,8 @@ export interface BenchOptions extends LoadParameters {
   readonly files: number;
   /** Number of runs per server in `bench compare`. */
   readonly runs: number;
+  /** Number of shards of the temporary cluster. */
+  readonly shards: number;
 }
 
 const LOAD_DEFAULTS: BenchOptions = {
@@ -44,6 +47,7 @@ const LOAD_DEFAULTS: BenchOptions = {
   trials: 10,
   files: 0,
   runs: 0,
+  shards: SHARDS_DEFAULT,
 };
 
 export const BENCH_DEFAULTS: Readonly<Record<BenchKind, BenchOptions>> = {
@@ -73,6 +77,8 @@ export function createBenchCommands(): [BenchKind, Command][] {
   return BENCH_KINDS.map((kind) => {
     const command = new Command(kind).description(DESCRIPTION_BY_KIND[kind]);
     for (const option of createOptions(kind)) command.addOption(option);
+    const shardsHelp = `number of shards of the temporary cluster (default: ${SHARDS_DEFAULT})`;
+    command.option('--shards <n>', shardsHelp, integerParser(1, LIMITS.shards_max));
     return [kind, addGlobalOptions(command).addHelpText('after', `\n${HELP_BY_KIND[kind].join('\n')}`)];
   });
 }
@@ -195,7 +201,10 @@ const HELP_BY_KIND: Readonly<Record<BenchKind, readonly string[]>> = {
     'in-memory server. The others have three nodes each, and acknowledge a write once it is',
     'on disk on a majority.',
     'Concord and RabbitMQ append messages to a queue, which is emptied between --in-flight',
-    'values and whenever it grows large. The others repeatedly overwrite up to 1000 keys.',
+    'values and whenever it grows large. The others repeatedly overwrite up to 1000 keys, as',
+    'does "Concord-KV": cache writes with `quorum` durability on the same Concord cluster.',
+    'Only rows of the same table are comparable; in JSON, those with equal `workload` and',
+    '`durable`.',
     'A separate process generates the load, with a 2 s warm-up. "load core" is its CPU use',
     'in cores: if that is close to 1, the load generator is the bottleneck.',
   ],
@@ -203,7 +212,7 @@ const HELP_BY_KIND: Readonly<Record<BenchKind, readonly string[]>> = {
 
 /** Extracts the benchmark's options and applies its defaults. @throws ConcordError USAGE if options conflict */
 export function resolveBenchOptions(kind: BenchKind, options: GlobalOptions & Partial<BenchOptions>): BenchOptions {
-  const { inFlight, size, names, queues, seconds, rest, clients, profile, slowDisk, trials, files, runs } = {
+  const { inFlight, size, names, queues, seconds, rest, clients, profile, slowDisk, trials, files, runs, shards } = {
     ...BENCH_DEFAULTS[kind],
     ...options,
   };
@@ -224,7 +233,12 @@ export function resolveBenchOptions(kind: BenchKind, options: GlobalOptions & Pa
       'USAGE',
       'bench compare does not accept --connect: it starts every server itself, on this machine.',
     );
-  return { inFlight, size, names, queues, seconds, rest, clients, profile, slowDisk, trials, files, runs };
+  if (options.shards !== undefined && options.connect.length > 0)
+    throw new ConcordError(
+      'USAGE',
+      '--shards cannot be combined with --connect: the shard count of an existing cluster is fixed. Omit one of them.',
+    );
+  return { inFlight, size, names, queues, seconds, rest, clients, profile, slowDisk, trials, files, runs, shards };
 }
 
 function parseDepths(text: string): number[] {

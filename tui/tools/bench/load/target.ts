@@ -29,9 +29,13 @@ export interface BenchTarget {
 }
 
 /** Starts a temporary cluster in the given fault mode, unless `--connect` is set. @throws ConcordError */
-export async function openBenchTarget(options: GlobalOptions, faults: FaultMode): Promise<BenchTarget> {
+export async function openBenchTarget(
+  options: GlobalOptions,
+  faults: FaultMode,
+  shards?: number,
+): Promise<BenchTarget> {
   const temp = options.connect.length === 0;
-  const handle = createClusterHandle({ ...options, temp, follow: true }, faults);
+  const handle = createClusterHandle({ ...options, temp, follow: true }, faults, shards);
   try {
     const cluster = await handle.context.cluster();
     const supervisor = await handle.context.supervisor();

@@ -9,11 +9,7 @@ import { connectZookeeper, findZookeeperLeader } from '../drivers/zookeeper.js';
 import type { MonitoredCluster } from '../measurement/measure.js';
 import { PIPELINE_FAILURES_MAX } from '../measurement/pipeline.js';
 import type { Workload } from '../measurement/workload.js';
-import { messagesBeforeDrain } from './workloads.js';
-
-/** Keys are written round-robin. Large values use fewer keys, because the server keeps all values in memory. */
-const KEYS_MAX = 1000;
-const STORED_BYTES_MAX = 64 << 20;
+import { countPutKeys, messagesBeforeDrain } from './workloads.js';
 
 const DRIVERS = {
   etcd: { chooseNode: findEtcdLeader, connect: connectEtcd },
@@ -44,18 +40,19 @@ export class WriteWorkload implements Workload {
   readonly group = '';
   readonly calls_max: number;
   readonly #keys: readonly string[];
-  readonly #writers: readonly ServerWriter[];
+  readonly #writers: readonly Omit<ServerWriter, 'close'>[];
   readonly #calls: readonly (() => Promise<void>)[];
   #fatalError: ConcordError | null = null;
 
-  constructor(writers: readonly ServerWriter[], size: number) {
-    const count = Math.min(KEYS_MAX, Math.ceil(STORED_BYTES_MAX / Math.max(1, size)));
+  constructor(writers: readonly Omit<ServerWriter, 'close'>[], size: number) {
+    const count = countPutKeys(size);
     const keys = Array.from({ length: count }, (_, i) => `bench:${i}`);
     this.#keys = keys;
     this.#writers = writers;
     this.calls_max = writers[0]?.purge === undefined ? Number.POSITIVE_INFINITY : messagesBeforeDrain(size);
     this.#calls = writers.map((writer, i) => {
-      let next = i;
+      // Connections that started on adjacent keys would write to the same few shards, which would favour Concord.
+      let next = Math.floor((i * count) / writers.length);
       return () => {
         next = (next + 1) % count;
         return writer.write(keys[next] ?? '');

@@ -1,6 +1,6 @@
 /** Benchmark results as in the JSON report. Every key is always present, and null or empty if it is unknown. */
 import { loadavg } from 'node:os';
-import type { ServerDurability } from '../drivers/servers.js';
+import type { ComparedWorkload, ServerDurability } from '../drivers/servers.js';
 import type { LoadSample } from './measure.js';
 import { type CpuTime, totalCpu_us } from './proc.js';
 
@@ -128,6 +128,8 @@ export interface ServerComparison extends ThroughputResult {
   readonly version: string;
   /** The server's command that the load sends, such as `SET`. */
   readonly command: string;
+  /** Two results are comparable if they have the same `workload` and `durable`. */
+  readonly workload: ComparedWorkload;
   readonly nodes: number;
   readonly durable: ServerDurability;
   /** The throughput of each run, in commands per second. */

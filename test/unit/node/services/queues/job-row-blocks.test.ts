@@ -6,7 +6,11 @@ import { JOB_NUMBER_ROW, JobTables } from '../../../../../node/services/queues/c
 
 function openDenseTable() {
   const tables = new Tables();
-  const table = new JobTables(tables, 1 << 20).open('jobs', { ...JOB_NUMBER_ROW, isDense: true }, { since: 6 });
+  const table = new JobTables(tables, { job_data_bytes_max: 1 << 20 }).open(
+    'jobs',
+    { ...JOB_NUMBER_ROW, isDense: true },
+    { since: 6 },
+  );
   return { tables, table };
 }
 

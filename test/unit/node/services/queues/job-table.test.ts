@@ -4,7 +4,7 @@ import { JobTables, jobRowBytes } from '../../../../../node/services/queues/core
 
 function openTables(bytes_max = 1000) {
   const tables = new Tables();
-  const jobTables = new JobTables(tables, bytes_max);
+  const jobTables = new JobTables(tables, { job_data_bytes_max: bytes_max });
   const open = (name: string) =>
     jobTables.open<string>(name, { pack: (row) => row, unpack: String, sizeOf: (row) => row.length }, { since: 5 });
   return { tables, jobTables, notes: open('notes'), labels: open('labels') };

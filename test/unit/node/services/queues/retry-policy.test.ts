@@ -146,7 +146,7 @@ describe('the retry options of a job', () => {
   });
 
   it("are the job's properties in its details", () => {
-    const policies = new RetryPolicies(new JobTables(new Tables(), 1000), stub());
+    const policies = new RetryPolicies(new JobTables(new Tables(), { job_data_bytes_max: 1000 }), stub());
     policies.onAdded('jobs', 1, { priority: 1, max_deliver: 0, ...FIXED_MINUTE });
     expect(policies.describe('jobs', 1)).to.deep.equal(Object.entries({ max_deliver: 0, ...FIXED_MINUTE }));
     expect(policies.describe('jobs', 2)).to.deep.equal([]);

@@ -33,6 +33,22 @@ describe('command line parser', () => {
     expect(parseWithoutSource('status')).to.deep.equal(parseWithoutSource('status()'));
   });
 
+  it('accepts a name that starts with a tag without quotes', () => {
+    for (const name of ['{shop}orders', '{shop}', '{user:1}cart', '{bull}{mail}', '{bull}*'])
+      for (const line of ['why %', 'why(%, 1)', 'get %', 'lock %', 'queues %', 'why jobs --key %'])
+        expect(parseWithoutSource(line.replace('%', name))).to.deep.equal(
+          parseWithoutSource(line.replace('%', `"${name}"`)),
+        );
+  });
+
+  it('rejects a malformed object as a value, even if it looks like a tagged name', () => {
+    for (const value of ['{a}', '{a:b}', '{a:1}}']) expect(parseErrorOf(`produce jobs ${value}`)[0]).to.equal('USAGE');
+  });
+
+  it('reads a shell argument that starts with a tag as a string value', () => {
+    expect(joinShellArguments(['produce', 'jobs', '{shop}orders'])).to.equal('produce jobs "{shop}orders"');
+  });
+
   it('keeps the original text of the line', () => {
     expect(parseCommand('  enqueue( 5 ) ').line).to.equal('  enqueue( 5 ) ');
   });

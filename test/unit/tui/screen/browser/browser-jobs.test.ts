@@ -30,6 +30,9 @@ async function browse(states: readonly string[], attributes = {}, responses: Pre
     'queue.throttling': [0, 0],
     'queue.retry': 'blocked',
     'queue.discard': 'dead',
+    'queue.reschedule': null,
+    'queue.logs': new ConcordError('UNKNOWN_COMMAND'),
+    'queue.why': new ConcordError('UNKNOWN_COMMAND'),
     'queue.get': (request: RecordedRequest) => {
       const state = jobs.get(numberAt(request, 0));
       return state === undefined ? null : jobResponse(numberAt(request, 0), state, attributes);
@@ -48,6 +51,7 @@ async function browse(states: readonly string[], attributes = {}, responses: Pre
       if (action !== null) store.dispatch({ kind: 'browser', action });
     }
     store.dispatch({ kind: 'tick' });
+    if (keys.includes('y')) clock.advance(500);
     await new Promise(setImmediate);
     driver.state = store.get();
     return driver.text;
@@ -108,12 +112,81 @@ describe('jobs in the browser', () => {
     expect(await refresh()).to.contain('job 1 left this list');
     expect(await press('r', 'r')).to.contain('job 1 left this list');
     expect(idsSentWith('queue.retry')).to.eql([]);
-    await press('down', 'r');
+    await press('down', 'r', 'y');
     expect(idsSentWith('queue.retry')).to.eql([2]);
   });
 
+  it('changes no job if the user types words', async () => {
+    for (const word of [
+      'help',
+      'retry',
+      'history',
+      'copy',
+      'proxy',
+      'python',
+      'xyz',
+      'ryan',
+      'Pyramid',
+      'r',
+      'p',
+      'purge mail --yes',
+    ])
+      for (const state of ['dead', 'delayed']) {
+        const { press, refresh, idsSentWith } = await browse([state]);
+        await press(...word, 'enter');
+        await refresh();
+        expect(
+          ['queue.retry', 'queue.reschedule', 'queue.discard', 'queue.configure'].flatMap(idsSentWith),
+          word,
+        ).to.eql([]);
+      }
+  });
+
+  it('accepts keys again after Esc has ended typed text', async () => {
+    const { press } = await browse(['delayed']);
+    expect(await press(...'help')).to.contain('Typed text is ignored');
+    expect(await press('escape', 'p', 'y')).to.contain('promoted job 1');
+  });
+
+  it('counts and changes only the marked jobs whose state allows the action', async () => {
+    const { press, idsSentWith } = await browse(['dead', 'ready', 'dead', 'dead']);
+    expect(await press(...'mmmr')).to.contain('retry 2 jobs of queue mail?');
+    await press('y');
+    expect(idsSentWith('queue.retry')).to.eql([1, 3]);
+  });
+
+  it('continues after a marked job that has changed, but stops at any other error', async () => {
+    for (const [code, ids] of [
+      ['WRONG_STATE', [1, 2]],
+      ['FORBIDDEN', [1]],
+    ] as const) {
+      const { press, idsSentWith } = await browse(['dead', 'dead'], {}, { 'queue.retry': new ConcordError(code) });
+      expect(await press(...'Mry'))
+        .to.contain('retried 0 of 2 jobs')
+        .and.contain(code);
+      expect(idsSentWith('queue.retry')).to.eql(ids);
+    }
+  });
+
+  it('removes none of the marked jobs if one has changed its state', async () => {
+    const { jobs, press, idsSentWith } = await browse(['dead', 'dead']);
+    await press('M', 'x');
+    jobs.set(2, 'taken');
+    expect(await press('y')).to.contain('job 2 of queue mail was not removed: it is now taken');
+    expect(idsSentWith('queue.discard')).to.eql([]);
+  });
+
+  it('recommends a retention only for a queue that has none', async () => {
+    for (const name of ['max_deliver', 'keep_ms', 'keep_completed', 'keep_completed_ms']) {
+      const { press } = await browse([], {}, { 'queue.settings': [[name, 1000]], 'queue.completed': [[], 0] });
+      const text = await press('left');
+      expect(text).to.contain('No completed job is retained.');
+      expect(text.includes('set keep=1h'), name).to.equal(name === 'max_deliver');
+    }
+  });
+
   it('reports the state of a retried job', async () => {
-    expect(await (await browse(['dead'])).press('r')).to.contain('retried job 1 of queue mail: it is blocked');
+    expect(await (await browse(['dead'])).press('r', 'y')).to.contain('retried job 1 of queue mail: it is blocked');
   });
 
   it("lists the first children in a parent's details", async () => {

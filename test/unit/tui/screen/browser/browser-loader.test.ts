@@ -32,6 +32,7 @@ async function createScreen(error: ConcordError, change = (state: ScreenState) =
       counts: fail('counts'),
       settings: fail('settings'),
       throttling: fail('throttling'),
+      why: fail('why'),
       retry: fail('retry'),
     }) as Partial<Queue<Job, Result>> as Queue<Job, Result>;
   const cluster = async () => stub<Cluster>({ groups: [], queue });
@@ -78,8 +79,10 @@ describe('the browser within the TUI', () => {
       [forbidden, 'job 7 of queue mail was not retried. FORBIDDEN'],
       [timeout, 'job 7 of queue mail may or may not have been retried. TIMEOUT'],
     ] as const) {
-      const { requests, type } = await createScreen(error);
-      const state = await type('r');
+      const { requests, clock, type } = await createScreen(error);
+      await type('ry');
+      clock.advance(500);
+      const state = await type('');
       expect(state.browser.notice?.text).to.contain(text);
       expect(notesOf(state)).to.contain(text);
       expect(requests.filter((name) => name === 'retry')).to.have.length(1);
@@ -87,16 +90,17 @@ describe('the browser within the TUI', () => {
   });
 
   it('sends no action in read-only mode, even if the state requests one', async () => {
-    const { requests, type } = await createScreen(forbidden, (state) => {
+    const { requests, clock, type } = await createScreen(forbidden, (state) => {
       const requested = {
         address: state.browser.list.address,
-        id: '7',
-        cursor: '4:7',
+        targets: [deadJob(7)],
         action: 'retry',
-        isConfirmed: true,
+        phase: 'confirmed',
       } as const;
       return { ...state, readonly: true, browser: { ...state.browser, requested } };
     });
+    await type('');
+    clock.advance(500);
     expect((await type('')).browser.notice?.text).to.contain('NOT_ALLOWED');
     expect(requests).not.to.include('retry');
   });

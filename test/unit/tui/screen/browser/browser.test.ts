@@ -46,6 +46,14 @@ describe('the browser', () => {
       expect((await driver.press(...Array(50).fill('up'))).selectedId).to.equal('4952');
     });
 
+    it('stays near the top of the dead letters if the selected one, or the whole window, leaves', async () => {
+      const driver = await new BrowserDriver(jobsFrom(1, 1000)).press('left', 'left');
+      for (const first of [2, 300]) {
+        driver.jobs = jobsFrom(first, 700);
+        expect((await driver.refresh()).selectedId).to.equal(String(first));
+      }
+    });
+
     it('stays on the same item if the terminal shrinks', async () => {
       const driver = await new BrowserDriver(jobsFrom(1, 500)).resize(120, 40).press('pagedown', 'pagedown');
       expect((await driver.resize(40, 8).refresh()).text).to.match(/▸ +69 /);
@@ -81,6 +89,45 @@ describe('the browser', () => {
     });
   });
 
+  describe('sorting', () => {
+    const sorted = (count: number) =>
+      new BrowserDriver(jobsFrom(1, count).map((job) => ({ ...job, ranks: { failures: Number(job.id) } }))).press(
+        's',
+        's',
+      );
+
+    it('sorts and pages beyond the first window, and returns to the original order', async () => {
+      const driver = await sorted(300);
+      expect(driver.text)
+        .to.contain('most failures first')
+        .and.match(/▸ +300 /);
+      expect((await driver.press(...Array(10).fill('pagedown'))).selectedId).to.equal('120');
+      expect((await driver.press('end')).selectedId).to.equal('1');
+      expect((await driver.press('s', 'down')).selectedId).to.equal('2');
+    });
+
+    it('reports a list that is too long to sort', async () => {
+      expect((await sorted(10_000)).text).not.to.contain('Incomplete');
+      expect((await sorted(10_001)).text).to.contain('only the first 10,000 items are sorted');
+    });
+  });
+
+  describe('marks', () => {
+    it('are cleared by Esc, a new filter or another job state', async () => {
+      for (const keys of [['escape'], ['/', '1'], ['tab'], ['M']]) {
+        const driver = await (await browse(3)).press('M');
+        expect(driver.text).to.contain('3 marked');
+        expect((await driver.press(...keys)).text).not.to.contain('marked');
+      }
+    });
+
+    it('last outside the window, up to 200 jobs', async () => {
+      const driver = await browse(1000);
+      expect((await driver.press(...Array(201).fill('m'))).text).to.contain('Only 200 jobs can be marked');
+      expect((await driver.press('home', 'r')).text).to.contain('retry 200 jobs of queue mail?');
+    });
+  });
+
   describe('filter', () => {
     it('finds items beyond the first window, ignoring case, and treats action keys as text', async () => {
       const driver = new BrowserDriver([...jobsFrom(1, 2000), deadJob(2001, 'Export')]);
@@ -104,7 +151,10 @@ describe('the browser', () => {
       const driver = await (await browse(3)).press('x');
       driver.jobs = jobsFrom(102, 2);
       expect((await driver.refresh()).text).to.contain('remove job 101 of queue mail? This cannot be undone.');
-      expect((await driver.press('y')).state.browser.requested).to.include({ id: '101', isConfirmed: true });
+      expect((await driver.press('y')).state.browser.requested).to.nested.include({
+        'targets[0].id': '101',
+        phase: 'confirmed',
+      });
     });
 
     it('cancels a removal on any key but y', async () => {
@@ -113,8 +163,12 @@ describe('the browser', () => {
     });
 
     it('starts no second action while one is running', async () => {
-      const driver = await (await browse(3)).press('r', 'down', 'r');
-      expect(driver.state.browser.requested).to.include({ id: '101', action: 'retry', isConfirmed: true });
+      const driver = await (await browse(3)).press('r', 'y', 'down', 'r');
+      expect(driver.state.browser.requested).to.nested.include({
+        'targets[0].id': '101',
+        action: 'retry',
+        phase: 'confirmed',
+      });
     });
 
     it("offers only the actions that the job's state allows, and explains a refusal", async () => {
@@ -127,7 +181,7 @@ describe('the browser', () => {
     it('neither offers nor requests an action in read-only mode', async () => {
       const driver = await browse(3, true);
       expect(driver.text).not.to.match(/retry|remove/);
-      for (const key of ['r', 'p', 'x']) {
+      for (const key of ['r', 'p', 'x', 'P']) {
         expect((await driver.press(key)).text).to.contain('read-only mode');
         expect(driver.state.browser.requested).to.equal(null);
       }
@@ -186,6 +240,25 @@ describe('the browser', () => {
       await driver.open({ fields: [[text, text]], blocks: [textBlock(text, text)] });
       expectExactFit();
       expect((await driver.press('end')).text).to.contain('\\u001b[2J');
+    });
+
+    it('shows a figure whole, or hides and counts its column', async () => {
+      const cells = [
+        '1234567',
+        'delayed',
+        'n'.repeat(30),
+        'k'.repeat(30),
+        '4321',
+        'in 29d 23h',
+        'b'.repeat(30),
+        'e'.repeat(30),
+      ];
+      const driver = await new BrowserDriver([{ ...deadJob(1), cells }]).refresh();
+      for (let columns = 40; columns <= 130; columns++) {
+        const [, , header = '', row = ''] = driver.resize(columns, 24).rows;
+        expect(row.replace(/ 1234567 | 4321 | in 29d 23h /g, ''), row).not.to.match(/\d/);
+        expect((header.match(/[A-Z]+/g)?.length ?? 0) + Number(/\+\d/.exec(header) ?? 0), header).to.equal(8);
+      }
     });
 
     it('truncates a huge value and states its length', () => {

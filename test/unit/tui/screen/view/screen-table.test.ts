@@ -1,5 +1,6 @@
 /** Tests how a TUI table shrinks when it is wider than the screen. */
 import { expect } from 'chai';
+import { fitRow, rowText } from '../../../../../tui/screen/view/row.js';
 import { tableRows } from '../../../../../tui/screen/view/table.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';
 
@@ -44,5 +45,17 @@ describe('TUI table', () => {
       'n2 127.0.0.1:7102    12  4.0s',
     ]);
     expect(renderLines(24)[1]).to.equal('n1 127.0.0.1:…    8 3.0s');
+  });
+
+  it('shows a figure whole or not at all, and counts the hidden columns', () => {
+    const theme = createTheme({ ascii: false, colour: false });
+    const list = [{ queue: 'notifications', ready: 123_456_789, oldest: 754_000, token: 9_876_543_210 }];
+    for (let width = 20; width <= 50; width++) {
+      const [header, row = ''] = tableRows(list, width, theme).map((line) =>
+        rowText(fitRow(line, width, theme), theme),
+      );
+      expect(row, `width ${width}`).to.match(/^noti\S+ +123456789( +12m ?34s( +9876543210)?)?$/);
+      if (!row.endsWith('9876543210')) expect(header).to.match(row.endsWith('s') ? / \+1$/ : / \+2$/);
+    }
   });
 });

@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
+import type { WriteResult } from '../../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { DEFAULT_OPTIONS } from '../../../../../tui/config/global-options.js';
 import {
@@ -19,6 +20,7 @@ import {
 } from '../../../../../tui/tools/bench/compare/interleaved-runs.js';
 import { type HostedServers, startServers } from '../../../../../tui/tools/bench/compare/server-host.js';
 import { ServerProcesses } from '../../../../../tui/tools/bench/compare/server-processes.js';
+import { createQuorumWriter } from '../../../../../tui/tools/bench/drivers/concord.js';
 import { connectEtcd, findEtcdLeader } from '../../../../../tui/tools/bench/drivers/etcd.js';
 import { connectRabbitmq, declareRabbitmqQueue } from '../../../../../tui/tools/bench/drivers/rabbitmq.js';
 import { connectRedis } from '../../../../../tui/tools/bench/drivers/redis.js';
@@ -55,7 +57,7 @@ const loadResult = (members: Partial<LoadResult>) =>
  */
 function createContender(name: string, rates: number[], measured: string[] = []): Contender {
   return {
-    ...{ name, version: '1.2.3', command: 'write', nodes: 3, durable: 'majority' },
+    ...{ name, version: '1.2.3', command: 'write', workload: 'put', nodes: 3, durable: 'majority' },
     async measure(report) {
       const per_second = rates.shift();
       if (per_second === undefined) throw new Error(`${name} is gone`);
@@ -136,6 +138,18 @@ describe('benchmark comparison of servers', () => {
     expect(report).to.not.contain('! Concord');
   });
 
+  it('puts servers in the same table only if they have the same workload and durability', () => {
+    const runs = new ComparisonRuns();
+    for (const { name, workload, durable } of OTHER_SERVERS)
+      runs.add({ ...createContender(name, []), workload, durable }, loadResult({ in_flight: 1, per_second: 7 }));
+    const tables = formatBenchReport(runs.medians(), false).split('\n\n').slice(1, -1);
+    expect(tables.map((table) => table.match(/^.*:$|(?<=^ +1 +)\w+/gm))).to.deep.equal([
+      ['Puts over 1000 keys, on the disks of a majority:', 'etcd', 'ZooKeeper'],
+      ['Enqueues into one queue, on the disks of a majority:', 'RabbitMQ'],
+      ['Puts over 1000 keys, in memory only:', 'Redis'],
+    ]);
+  });
+
   it('rejects --connect, because the benchmark starts every server', () => {
     expect(() => resolveBenchOptions('compare', { ...DEFAULT_OPTIONS, connect: ['a:1'] }))
       .to.throw('--connect')
@@ -157,7 +171,7 @@ describe('the write workload for other servers', () => {
   it('cycles through its keys, and reports the server error once too many writes have failed', async () => {
     const written: string[] = [];
     const write = async (key: string) => void written.push(key);
-    const load = new WriteWorkload([{ write, close: () => {} }], 32 << 20);
+    const load = new WriteWorkload([{ write }], 32 << 20);
     for (let i = 0; i < 3; i++) await load.createCalls()[0]?.();
     // The workload's size limit allows a server to store only two values of this size.
     expect(written).to.deep.equal(['bench:1', 'bench:0', 'bench:1']);
@@ -181,9 +195,21 @@ describe('the write workload for other servers', () => {
     await load.drain();
     await load.cleanUp();
     expect(actions).to.deep.equal(['empty', 'leave']);
-    expect(new WriteWorkload([{ write: recordCall('write'), close: () => {} }], 4 << 20).calls_max).to.equal(
-      Number.POSITIVE_INFINITY,
-    );
+    expect(new WriteWorkload([{ write: recordCall('write') }], 4 << 20).calls_max).to.equal(Number.POSITIVE_INFINITY);
+  });
+});
+
+describe('the put workload for Concord', () => {
+  it('writes 1,000 keys with quorum durability, and starts each connection on its own share of them', async () => {
+    const writes = new Map<string, unknown>();
+    const set = async (key: string, ...rest: unknown[]) => {
+      writes.set(key, rest);
+      return stub<WriteResult>();
+    };
+    const writer = createQuorumWriter(stub({ cache: () => stub({ set }) }), 4);
+    for (const call of new WriteWorkload([writer, writer], 4).createCalls()) for (let i = 0; i < 500; i++) await call();
+    expect(writes.size).to.equal(1000);
+    expect(writes.get('bench:999')).to.deep.equal([Buffer.from('xxxx'), { durability: 'quorum' }]);
   });
 });
 

@@ -1,0 +1,23 @@
+/** Serves `queue.workers`. */
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { addCount } from '../../../../protocol/util/maps.js';
+import { fillPage } from '../../../engine/paging.js';
+import { type Outcome, result } from '../../../engine/service.js';
+import type { MessageQueue } from '../../messages/message-queue.js';
+
+export function listWorkers(
+  messages: MessageQueue | undefined,
+  waiters: Iterable<{ readonly session: number }>,
+  [after, most]: ArgumentOf<'queue.workers'>,
+): Outcome {
+  const inFlight = new Map<number, number>();
+  messages?.forEachInFlight((session) => addCount(inFlight, session, 1));
+  const waiting = new Set(Array.from(waiters, ({ session }) => session));
+  const rows = [...new Set([...inFlight.keys(), ...waiting])]
+    .filter((session) => session > after)
+    .sort((a, b) => a - b)
+    .map((session) => [session, inFlight.get(session) ?? 0, waiting.has(session)]);
+  return result(encode(fillPage(rows, Math.min(most, QUEUE_SERVICE.limits.messages_per_command_max.value)).rows));
+}

@@ -1,0 +1,45 @@
+/** Implements `queue.why()`: reads the facts of a job, and of the chain of jobs that block it. */
+import { ConcordError } from '../../errors.js';
+import { fromPairs } from '../../schema/primitives/named-values.js';
+import type { RequestDestination } from '../../schema/routing.js';
+import { FLOW_SERVICE } from '../../schema/services/flows.js';
+import { queueOrDefault } from '../../schema/services/queue-model.js';
+import type { Compatibility } from '../session/compatibility.js';
+import type { CallOptions } from '../session/types.js';
+import type { Diagnosis } from './diagnosis-types.js';
+import { explain } from './explanations.js';
+import { JobResolver } from './job-references.js';
+import type { JobReference } from './job-types.js';
+
+/** Enough to reach a leaf of the deepest flow, and the job that blocks that leaf. */
+const BLOCKERS_MAX = FLOW_SERVICE.limits.flow_depth_max.value;
+
+export async function readDiagnosis(
+  compatibility: Compatibility,
+  target: RequestDestination,
+  job: JobReference | undefined,
+  options: CallOptions | undefined,
+): Promise<Diagnosis> {
+  const remainingOptions = compatibility.startDeadline(options);
+  // A blocking job is always in the shard of the job that it blocks.
+  async function read(name: string, id: number | undefined, depth: number): Promise<Diagnosis> {
+    const argument: ['id', number][] = id === undefined ? [] : [['id', id]];
+    const facts = fromPairs(
+      await compatibility.request({ ...target, name }, 'queue.why', argument, remainingOptions()),
+    );
+    const blocking =
+      facts.blocker && depth < BLOCKERS_MAX
+        ? await read(...facts.blocker, depth + 1).catch(ignoreForbidden)
+        : undefined;
+    return explain(name, facts, id === undefined ? 'queue' : 'job', blocking);
+  }
+  const queue = queueOrDefault(target.name);
+  if (job === undefined) return await read(queue, undefined, 0);
+  const diagnosis = await new JobResolver(compatibility, () => target).find(job, options, (id) => read(queue, id, 0));
+  return diagnosis ?? explain(queue, {}, 'job');
+}
+
+function ignoreForbidden(error: unknown): undefined {
+  if (error instanceof ConcordError && error.code === 'FORBIDDEN') return undefined;
+  throw error;
+}

@@ -1,0 +1,82 @@
+/** Decides why a queue or a job is not running. Pure, so that the library and the node status always agree. */
+import type { QueueFacts } from './services/queue-diagnosis.js';
+
+/**
+ * Why a job is not running, in one word. `rate` and `concurrency` are limits that have been reached. `group`, `unique`
+ * and `children` name the jobs that block it. `ready` and `running` mean that nothing holds the job back.
+ */
+export type Cause =
+  | 'paused'
+  | 'rate'
+  | 'concurrency'
+  | 'no-workers'
+  | 'busy'
+  | 'delayed'
+  | 'retry'
+  | 'sleeping'
+  | 'quarantined'
+  | 'group'
+  | 'unique'
+  | 'children'
+  | 'ready'
+  | 'running'
+  | 'dead'
+  | 'completed'
+  | 'empty'
+  | 'unknown';
+
+/** What a cause applies to: the whole queue, one message group, one partition or one job. */
+export type CauseScope = 'queue' | 'group' | 'partition' | 'job';
+
+export interface Finding {
+  readonly cause: Cause;
+  readonly scope: CauseScope;
+}
+
+/** Returns all causes that hold, in an order in which they can be removed. */
+export function diagnose(facts: QueueFacts, subject: 'queue' | 'job'): [Finding, ...Finding[]] {
+  const { state } = facts;
+  const pause = findings('queue', { paused: facts.paused ?? facts.paused_ms });
+  let all: Finding[];
+  if (state === 'ready' || state === 'delayed' || state === 'blocked') {
+    const own = ownCauses(facts);
+    all = [...(subject === 'queue' ? [...pause, ...own] : [...own, ...pause]), ...sharedCauses(facts)];
+  } else {
+    const cause = state === 'taken' ? 'running' : (state ?? (subject === 'queue' ? 'empty' : 'unknown'));
+    all = [...(subject === 'queue' ? pause : []), { cause, scope: cause === 'empty' ? 'queue' : 'job' }];
+  }
+  const fallback: Finding = { cause: 'ready', scope: 'job' };
+  const [first = fallback, ...others] = all;
+  return [first, ...others];
+}
+
+/** The throttles of the message group come before the delay, because a job cannot be promoted while they last. */
+function ownCauses(facts: QueueFacts): Finding[] {
+  return [
+    ...(facts.blocked_by === undefined ? [] : [{ cause: facts.blocked_by, scope: 'job' } as const]),
+    ...findings('group', { paused: facts.group_paused_ms, rate: facts.group_rate }),
+    ...findings('job', { [delayCause(facts)]: facts.delay_ms }),
+  ];
+}
+
+function delayCause({ quarantine, sleeping, failures }: QueueFacts): Cause {
+  if (quarantine !== undefined) return 'quarantined';
+  if (sleeping) return 'sleeping';
+  return failures ? 'retry' : 'delayed';
+}
+
+function sharedCauses(facts: QueueFacts): Finding[] {
+  return [
+    ...findings('queue', { concurrency: facts.concurrency, rate: facts.rate }),
+    ...findings('partition', { concurrency: facts.partition_concurrency, rate: facts.partition_rate }),
+    ...findings('queue', { quarantined: facts.isolating }),
+    ...(facts.waiters ? [] : [{ cause: facts.taken ? 'busy' : 'no-workers', scope: 'queue' } as const]),
+  ];
+}
+
+/** Returns a finding for each cause whose fact is present. */
+function findings(scope: CauseScope, factByCause: Partial<Record<Cause, unknown>>): Finding[] {
+  return Object.entries(factByCause).flatMap(([cause, fact]) =>
+    fact === undefined ? [] : [{ cause: cause as Cause, scope }],
+  );
+}

@@ -1,0 +1,70 @@
+/** The command `why`, which explains a queue or a job that is not running. */
+import type { Diagnosis, Explanation } from '../../../protocol/client/types.js';
+import { runWithReceipt } from '../../connection/command-call.js';
+import { formatValue } from '../../syntax/format-value.js';
+import { lex } from '../../syntax/lexer.js';
+import { defineCommand } from './define-command.js';
+import { JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS, toJobReference } from './job-selection.js';
+import { fetchClientNames } from './list-sessions.js';
+
+type WhyResult = ReturnType<typeof toResult>;
+
+export const WHY_COMMANDS = {
+  why: defineCommand({
+    section: 'queue',
+    synonyms: ['stuck'],
+    arguments: [
+      { name: 'queue', kind: 'queue', help: 'the queue name' },
+      { ...JOB_ID_ARGUMENT, help: 'the ID of the job to explain (default: explain the queue)', optional: true },
+    ],
+    flags: JOB_SELECTION_FLAGS,
+    effect: 'reads',
+    returns: '{queue, id, cause, scope, message, command, shellCommand, until, blocker, worker, others}',
+    help: 'explain why a queue or a job is not running',
+    details:
+      '`id`: the job that was selected, or that represents the queue, or null.\n`cause`: paused, rate, concurrency, no-workers, busy, delayed, retry, sleeping, quarantined, group, unique, children, ready, running, dead, completed, empty or unknown.\n`scope`: what the cause applies to: queue, group, partition or job.\n`message`: the cause as a sentence.\n`command`, `shellCommand`: the command that removes the cause, for the prompt and for a shell, or null if no command helps.\n`until`: milliseconds until the cause ends without intervention, or null.\n`blocker`: the {queue, id} of the job that must end first, or null.\n`worker`: the {session, client} that runs the job, or null.\n`others`: the further causes that hold, in an order in which they can be removed.',
+    examples: ['why jobs', 'why jobs 17', 'why jobs --key order-7'],
+    format: {
+      description: 'one line per cause, each followed by the command that removes it',
+      text: (result: WhyResult) => formatResult(result, 'shellCommand'),
+    },
+    async run({ arguments: { queue, id }, flags }, call) {
+      const job = toJobReference(id, flags);
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.queue(queue).why(job, options),
+      );
+      const client = entry.worker === null ? undefined : (await fetchClientNames(call)).get(entry.worker);
+      return toOutcome(toResult(entry, client ?? null));
+    },
+    screenResult: (result) => ({ text: formatResult(result, 'command') }),
+  }),
+} as const;
+
+function toResult(diagnosis: Diagnosis, client: string | null) {
+  const { queue, id, worker: session, others } = diagnosis;
+  const worker = session === null ? null : { session, client };
+  return { queue, id, ...toCauseFields(diagnosis), worker, others: others.map(toCauseFields) };
+}
+
+function toCauseFields({ cause, scope, message, command, until_ms, blocker }: Explanation) {
+  return { cause, scope, message, command, shellCommand: command && toShellCommand(command), until: until_ms, blocker };
+}
+
+/** Keeps the double quotes of a name inside single quotes, so that neither the shell nor the CLI interprets it. */
+function toShellCommand(command: string): string {
+  const words = lex(`concord ${command}`).argumentTokens.map(({ text }) =>
+    /^[\w:./=-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`,
+  );
+  return ['concord', ...words].join(' ');
+}
+
+function formatResult(result: WhyResult, commandKey: 'command' | 'shellCommand'): string {
+  const { worker, others } = result;
+  const lines = [result, ...others].flatMap(({ cause, message, [commandKey]: command }) => [
+    `${cause}: ${message}`,
+    ...(command === null ? [] : [`  ${command}`]),
+  ]);
+  if (worker !== null)
+    lines.push(`worker: session ${worker.session}${worker.client === null ? '' : ` (${formatValue(worker.client)})`}`);
+  return lines.join('\n');
+}
