@@ -64,14 +64,16 @@ export function watchForFormerCluster(
 
 /** True if the sender is in another cluster of the same name, and knows this node under another incarnation. */
 export function isFromFormerCluster(
-  hello: Pick<Hello, 'role' | 'to' | 'bootstrapped' | 'recorded' | 'cluster'>,
+  hello: Pick<Hello, 'role' | 'to' | 'bootstrapped' | 'as_of' | 'recorded' | 'cluster'>,
   identity: BootstrappedIdentity,
 ): boolean {
   const knowsOtherIncarnation =
     hello.to === identity.node && hello.recorded !== '' && hello.recorded !== identity.incarnation;
   const hasSameClusterName =
     hello.cluster !== identity.cluster && clusterName(hello.cluster) === clusterName(identity.cluster);
-  return hello.role === 'peer' && hello.bootstrapped && knowsOtherIncarnation && hasSameClusterName;
+  // A node that has joined holds a cluster map at once, but is bootstrapped only after its first peer connection.
+  const isMember = hello.bootstrapped || hello.as_of > 0;
+  return hello.role === 'peer' && isMember && knowsOtherIncarnation && hasSameClusterName;
 }
 
 function onFirstChunk(handlers: SocketHandlers, inspect: (chunk: Buffer) => void): SocketHandlers {

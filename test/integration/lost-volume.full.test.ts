@@ -4,6 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { join as joinCluster } from '../../node/startup/join.js';
+import { createRealEnvironment } from '../../node/startup/real-environment.js';
 import { listMembers } from '../../protocol/client/admin/listings.js';
 import { connect } from '../../protocol/client/index.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
@@ -68,6 +70,23 @@ describe('a node that has lost its data', () => {
     await wipeNode('n1');
     await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
     await killNode('n2');
+    await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
+  });
+
+  it('also stops if that member was admitted but has never connected to it as a peer', async () => {
+    const [first = '', second = ''] = await findFreeAddresses(2);
+    const startFirst = () => startNode('n1', first, '--peers', `n1=${first}`);
+    startFirst();
+    const data = join(directory, 'n2');
+    await joinCluster(createRealEnvironment(null), {
+      id: 'n2',
+      cluster: 'concord',
+      data,
+      listen: second,
+      join: [first],
+    });
+    await wipeNode('n1');
+    startNode('n2', second, '--join', first);
     await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
   });
 

@@ -65,9 +65,16 @@ describe('a node with an empty data directory', () => {
 
   it("recognizes a peer of its former cluster only if the peer knows this node's ID with a different incarnation", () => {
     const own = { node: 'n1', incarnation: 'new', cluster: 'shop#2' };
-    const hello = { role: 'peer', to: 'n1', bootstrapped: true, recorded: 'old', cluster: 'shop#1' } as const;
+    const hello = { role: 'peer', to: 'n1', bootstrapped: true, as_of: 0, recorded: 'old', cluster: 'shop#1' } as const;
     expect(isFromFormerCluster(hello, own)).to.equal(true);
-    for (const change of [{ to: 'n2' }, { recorded: '' }, { cluster: 'shop#2' }, { cluster: 'other#1' }])
+    expect(isFromFormerCluster({ ...hello, bootstrapped: false, as_of: 5 }, own)).to.equal(true);
+    for (const change of [
+      { to: 'n2' },
+      { bootstrapped: false },
+      { recorded: '' },
+      { cluster: 'shop#2' },
+      { cluster: 'other#1' },
+    ])
       expect(isFromFormerCluster({ ...hello, ...change }, own), JSON.stringify(change)).to.equal(false);
   });
 });
