@@ -75,7 +75,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     ],
   },
   flows: {
-    seeds: [12, 193],
+    seeds: [2, 12, 193],
     checks: [
       'completed child of a delivered parent',
       'dead child of a delivered parent',
