@@ -16,6 +16,10 @@ import {
 const SERVER_NAME = 'ZooKeeper';
 const CREATE_OPCODE = 1;
 const SET_DATA_OPCODE = 5;
+/** A ping has a fixed request ID, followed by its opcode. */
+const PING_REQUEST = [int32(-2), int32(11)];
+/** ZooKeeper 3.8.0 can withhold a response until its next request arrives (ZOOKEEPER-4537). */
+const PING_AFTER_IDLE_MS = 1000;
 const CODE_OK = 0;
 const CODE_NODE_EXISTS = -110;
 const PASSWORD_BYTES = 16;
@@ -56,6 +60,9 @@ class ZookeeperWriter implements ServerWriter {
     this.#value = lengthPrefixed('x'.repeat(size));
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));
     this.#pending = new OrderedRequests(socket, SERVER_NAME, address);
+    socket.setTimeout(PING_AFTER_IDLE_MS);
+    // A ping fails only with its connection, which the next write reports.
+    socket.on('timeout', () => this.#send(PING_REQUEST).catch(() => {}));
   }
 
   /** Requests a new session, by sending zeros as the last seen transaction ID, the session ID and the password. */

@@ -345,6 +345,23 @@ describe('the benchmark client for ZooKeeper', () => {
     expect(frames[0]).to.have.length(4 + 8 + 4 + 8 + 4 + 16);
   });
 
+  it('pings a server that withholds a response until the next request', async () => {
+    const requests: Buffer[] = [];
+    const server = createServer((socket) =>
+      socket.on('data', (request: Buffer) => {
+        const count = requests.push(request);
+        if (count === 1) socket.write(encodeResponse(0, 0));
+        if (count === 3) socket.write(Buffer.concat([encodeResponse(1, 0), encodeResponse(-2, 0)]));
+      }),
+    );
+    await withListeningServer(server, async (address) => {
+      const writer = await connectZookeeper(address, 4);
+      await writer.write('a');
+      writer.close();
+    });
+    expect(requests[2]?.toString('hex')).to.equal('00000008fffffffe0000000b');
+  });
+
   it('finds the leader with the `srvr` command', async () => {
     const createMockServer = (mode: string) =>
       createServer((socket) =>
