@@ -107,6 +107,8 @@ export interface ArgumentSpec {
   readonly effect?: CommandEffect;
   /** The name of a flag that can be given instead of this argument, or the names of several. */
   readonly replacedByFlag?: string | readonly string[];
+  /** Advice that is appended to the error for an invalid value, in case the user meant something else. */
+  readonly adviceIfInvalid?: string;
   /** Shown in the usage line instead of `name`. */
   readonly placeholder?: string;
   /** Literal values that are accepted in addition to the values of the argument's kind, such as `auto`. */
@@ -148,8 +150,6 @@ export interface CliCommandSpec {
   readonly details: string;
   readonly examples: readonly string[];
   readonly tooManyArgumentsMessage?: string;
-  /** Advice that is appended to the error for an invalid file path, in case the user meant a cache key. */
-  readonly badPathAdvice?: string;
 }
 
 type ParsedArgument<A extends ArgumentSpec> =

@@ -54,7 +54,10 @@ const COPIES_FLAG = {
 export const FILE_COMMANDS = {
   put: defineCommand({
     section: 'files',
-    arguments: [LOCAL_FILE_ARGUMENT, PATH_ARGUMENT],
+    arguments: [
+      LOCAL_FILE_ARGUMENT,
+      { ...PATH_ARGUMENT, adviceIfInvalid: '`put` uploads a file; to set a key, use `write <key> <value>`' },
+    ],
     flags: [
       { name: 'create', kind: 'switch', help: 'fail if the file already exists' },
       IF_VERSION_FLAG,
@@ -82,7 +85,6 @@ export const FILE_COMMANDS = {
       'put logo.png img/logo.png --if-version 3',
       'put logo.png img/logo.png --content-type image/png --metadata {owner: "ada"}',
     ],
-    badPathAdvice: '`put` uploads a file; to set a key, use `write <key> <value>`',
     format: 'record',
     async run({ arguments: { local, path }, flags }, call) {
       if (flags.create && flags['if-version'] !== undefined)
@@ -129,7 +131,7 @@ export const FILE_COMMANDS = {
   get: defineCommand({
     section: 'files',
     arguments: [
-      PATH_ARGUMENT,
+      { ...PATH_ARGUMENT, adviceIfInvalid: '`get` downloads a file; to get the value of a key, use `read <key>`' },
       {
         name: 'local',
         kind: 'path',
@@ -145,7 +147,6 @@ export const FILE_COMMANDS = {
     details:
       'The local file is written completely or not at all. Without a destination, the file is saved in the current directory and never overwrites an existing file. To get the value of a key, use `read` instead.\n`from`: the node that served the file.\n`to`: where the file was written.\n`size`: the file size in bytes.',
     examples: ['get img/logo.png', 'get img/logo.png old.png --version 3', 'get backup/shop.sql -'],
-    badPathAdvice: '`get` downloads a file; to get the value of a key, use `read <key>`',
     format: 'text',
     run({ arguments: { path, local }, flags: { version } }, call) {
       if (STDOUT_PATHS.has(local ?? '')) return printFile(path, version, call);

@@ -9,6 +9,7 @@ export const JOB_ID_ARGUMENT = {
   kind: 'index',
   help: 'the job ID, as returned by `produce` or listed by `peek`; omit it with --key or --unique',
   replacedByFlag: ['key', 'unique'],
+  adviceIfInvalid: 'For a job key, such as a custom BullMQ job ID, use --key',
 } as const;
 
 export const JOB_SELECTION_FLAGS = [

@@ -223,7 +223,7 @@ function readArguments(
       parsed[argument.name] = readVariadic(argument.kind, rest, end);
       used = positionals.length;
     } else if (token !== undefined) {
-      parsed[argument.name] = readArgument(token, argument, spec);
+      parsed[argument.name] = readArgument(token, argument);
       if (argument.kind === 'value') parts.dataTokens.push(token);
       // Check now that a choice such as `remove` has its argument, before the user is asked to confirm the command.
       const needs = argument.choices?.[token.text]?.needs;
@@ -261,12 +261,12 @@ function isChoiceOmitted(argument: ArgumentSpec, next: ArgumentSpec | undefined,
   );
 }
 
-function readArgument(token: Token, argument: ArgumentSpec, { badPathAdvice }: CliCommandSpec): unknown {
+function readArgument(token: Token, argument: ArgumentSpec): unknown {
   try {
     return readValue(token, argument);
   } catch (error) {
-    if (argument.kind !== 'file' || badPathAdvice === undefined) throw error;
-    throw usageError(`${(error as Error).message}. ${badPathAdvice}`, token.start);
+    if (argument.adviceIfInvalid === undefined) throw error;
+    throw usageError(`${(error as Error).message}. ${argument.adviceIfInvalid}`, token.start);
   }
 }
 

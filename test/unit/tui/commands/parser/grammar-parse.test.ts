@@ -41,6 +41,11 @@ describe('command line parser', () => {
         );
   });
 
+  it('suggests --key for a job ID that is not a number', () => {
+    for (const line of ['why jobs order-7', 'job jobs order-7 retry'])
+      expect(failureOf(() => parseCommand(line)).message).to.contain('use --key');
+  });
+
   it('rejects a malformed object as a value, even if it looks like a tagged name', () => {
     for (const value of ['{a}', '{a:b}', '{a:1}}']) expect(parseErrorOf(`produce jobs ${value}`)[0]).to.equal('USAGE');
   });
