@@ -43,7 +43,7 @@ export function describeRemoval(state: JobState, attributes: JobInfo['attributes
       : [`Removing it fails its parent, job ${parent.id} of queue ${parent.queue}.`]),
     ...(children?.pending ? ['Its children stay in their queues.'] : []),
     ...('every_ms' in attributes ? ['It is recurring, and adds no further copies.'] : []),
-    ...(scheduler ? [`If it has never started, its BullMQ scheduler ${scheduler} stops.`] : []),
+    ...(scheduler ? [`If it has never started, its BullMQ scheduler ${scheduler} stops until it is upserted.`] : []),
   ];
   return { state, warning: warnings.join(' ') };
 }
