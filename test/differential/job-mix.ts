@@ -382,7 +382,7 @@ class JobMix {
     const [[completedId = id] = []] = jobs;
     const [operation, argument] = random.pick<readonly [OperationName, unknown]>([
       ['queue.rerun', [['id', completedId]]],
-      ['queue.clean', [['id', completedId]]],
+      ['queue.clean', [['id', completedId], ...(id % 2 === 0 ? [] : [['state', 'completed']])]],
       [
         'queue.clean',
         [

@@ -1,4 +1,5 @@
 /** Tests the behaviour of the BullMQ backend that has no counterpart on Redis, with a real node. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import * as library from 'bullmq';
 import { expect } from 'chai';
 import { type BullMQBackendOptions, createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
@@ -192,5 +193,59 @@ describe('the BullMQ backend', () => {
     expect(await queue.getGlobalRateLimit()).to.deep.equal({ max: 5, duration: 1000 });
     await native.settings({ rate: 0 });
     expect(await queue.getGlobalRateLimit()).to.equal(null);
+  });
+
+  describe('if a job starts during a call', () => {
+    /** Returns an application in which a worker takes the next job just before the first removal is sent. */
+    function createRacingApp(): ScenarioApp {
+      let taking: Promise<unknown> | undefined;
+      const command: Cluster['command'] = async (name, ...rest) => {
+        if (name === 'queue.clean') {
+          taking ??= app.take();
+          await taking;
+        }
+        return await cluster.command(name, ...rest);
+      };
+      const client = new Proxy(cluster, {
+        get(target, name) {
+          const member = name === 'command' ? command : Reflect.get(target, name);
+          return typeof member === 'function' ? member.bind(target) : member;
+        },
+      });
+      const app = createApp({}, client);
+      return app;
+    }
+
+    it('does not remove that job in remove()', async () => {
+      const app = createRacingApp();
+      await app.add('a');
+      expect(await app.queue.remove('a')).to.equal(0);
+      expect(await app.states('a')).to.deep.equal(['active']);
+    });
+
+    it('removes only the other jobs in clean()', async () => {
+      const app = createRacingApp();
+      await app.addAll('ab');
+      expect(await app.queue.clean(0, 0, 'wait')).to.deep.equal(['b']);
+      expect(await app.states('ab')).to.deep.equal(['active', 'unknown']);
+    });
+
+    it('applies a changed scheduler to the next run, instead of repeating that job', async () => {
+      const app = createRacingApp();
+      for (const name of ['old', 'new']) await app.queue.upsertJobScheduler('s', { every: HOUR_MS }, { name });
+      expect(namesOf(await app.queue.getActive())).to.deep.equal(['old']);
+      expect(namesOf(await app.queue.getJobs(['waiting', 'delayed']))).to.deep.equal(['new']);
+    });
+
+    it('keeps the next run of a cron scheduler, instead of reporting a collision', async () => {
+      const app = createApp();
+      const due = Date.now() + 1000;
+      const started = app.take();
+      const upsert = (repeatStrategy: () => number | Promise<number>) =>
+        app.openQueue(app.name, { settings: { repeatStrategy } }).upsertJobScheduler('s', { pattern: '0 0 1 1 *' });
+      const [, second] = await Promise.all([upsert(() => due), upsert(() => started.then(() => sleep(50, due)))]);
+      expect((await started).id).to.equal(`repeat:s:${due}`);
+      expect((await app.queue.getJobs(['waiting', 'delayed'])).map(({ id }) => id)).to.deep.equal([second.id]);
+    });
   });
 });

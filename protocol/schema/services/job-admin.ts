@@ -183,7 +183,7 @@ export const JOB_ADMIN_SERVICE = {
       argument: namedFields({ state: jobState, older_than_ms: quantity('older_than_ms', u53), id, cursor: CURSOR }),
       result: namedFields({ count: u53, state: jobState, cursor: CURSOR }),
       description:
-        'Removes one job in any state, or a page of jobs by their state and age. Argument: `id`: the one job, which can be a retained completed job. Otherwise `state` (default: all except `taken` and `completed`), `older_than_ms`, and `cursor` from the previous result. The age of a completed or dead job counts from its end, and that of another job from its creation; a job whose creation time was not recorded stays. Result: `count`; with `id`, the `state` that the job had; and a `cursor` if the command must be repeated. Fails with `NOT_FOUND` if the job `id` is unknown.',
+        'Removes one job in any state, or a page of jobs by their state and age. Argument: `id`: the one job, which can be a retained completed job; with `state`, the command fails with `WRONG_STATE` if the job is in another state. Otherwise `state` (default: all except `taken` and `completed`), `older_than_ms`, and `cursor` from the previous result. The age of a completed or dead job counts from its end, and that of another job from its creation; a job whose creation time was not recorded stays. Result: `count`; with `id`, the `state` that the job had; and a `cursor` if the command must be repeated. Fails with `NOT_FOUND` if the job `id` is unknown.',
       text(argument, queue) {
         const { id: jobId, state, older_than_ms } = fromPairs(argument);
         if (jobId !== undefined) return `${queuePrefix(queue)}job ${jobId} cancel --completed`;

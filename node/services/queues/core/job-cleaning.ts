@@ -4,9 +4,9 @@ import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named
 import type { Outcome } from '../../../engine/service.js';
 import { DEFAULT_PURGE_MASK, purgeMessages, selectBelow } from './bulk-operations.js';
 import { encodeResult, type QueueCommandContext } from './commands.js';
-import { rejectMissingJob } from './job-errors.js';
+import { rejectChange, rejectMissingJob } from './job-errors.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
-import { STATE_MASKS } from './state-names.js';
+import { STATE_MASKS, stateNameAt } from './state-names.js';
 
 /** The cursor is [the age limit as `Instant.date`, the same as Unix time, the ID below which the purge continues]. */
 export function cleanQueue(
@@ -16,7 +16,11 @@ export function cleanQueue(
 ): Outcome {
   const { queue, at, serveWaiters } = context;
   const { id, state, older_than_ms = 0, cursor = [] } = fromPairs(argument);
-  if (id !== undefined) return removeJob(lifecycle, id, context);
+  if (id !== undefined) {
+    const location = lifecycle.locate(queue, id);
+    const isExpected = state === undefined || state === (location === undefined ? 'completed' : stateNameAt(location));
+    return isExpected ? removeJob(lifecycle, id, context) : rejectChange(lifecycle, 'remove', queue, id, at);
+  }
   const [date = Math.max(0, at.date - older_than_ms), wall = Math.max(0, (at.wall ?? 0) - older_than_ms)] = cursor;
   if (state === 'completed') {
     const { count, hasMore } = lifecycle.retention.purgeCompleted(queue, date, at);

@@ -99,8 +99,7 @@ async function addWithTtl(
       await cache.set(key, jobId, { ...queue.writeOptions, expire_ms, ifVersion }).catch(ignoring('CONFLICT'));
     if (holder === undefined) return [jobId];
     // The old job is removed last, so that a crash in between leaves both jobs instead of none.
-    await queue.handle.cancel(holder.id, queue.options).catch(ignoring('NOT_FOUND'));
-    return [jobId, jobIdOf(holder)];
+    return (await queue.remove(holder)) ? [jobId, jobIdOf(holder)] : [jobId];
   }
 }
 
@@ -149,7 +148,7 @@ export function createDeduplicationAdmin(
     const { holder, successor } = await findJobs(id);
     if (holder === undefined || (jobId ?? jobIdOf(holder)) !== jobIdOf(holder)) return 0;
     // The successor goes first, because it would otherwise run next to the active job.
-    if (successor !== undefined) await queue.handle.cancel(successor.id, queue.options).catch(ignoring('NOT_FOUND'));
+    if (successor !== undefined) await queue.remove(successor);
     await queue.update({ id: holder.id, free_unique: true }).catch(ignoring('NOT_FOUND'));
     return 1;
   };

@@ -5,7 +5,7 @@ import { fromPairs, toPairs, type ValuesByName } from '../../../schema/primitive
 import type { JobUpdate, JobUpdateField } from '../../../schema/services/job-updates.js';
 import type { Cache, Cluster, JobInfo, Queue } from '../../types.js';
 import { escapeText, hashIfLonger } from '../key-encoding.js';
-import { ignoring } from './failures.js';
+import { hasCode, ignoring } from './failures.js';
 
 /** A job that a worker of this process has received. */
 export interface JobLock {
@@ -136,6 +136,23 @@ export class NativeQueue {
     if (lock !== undefined) return lock.id;
     if (GENERATED_ID.test(jobId)) return Number(jobId);
     return jobId ? fromPairs(await this.read('queue.lookup', [['key', jobId]])).id : undefined;
+  }
+
+  /** Returns false, and keeps the job, if it has left `state` since it was read, as when a worker has taken it. */
+  async remove({
+    id,
+    state,
+  }: {
+    readonly id: number;
+    readonly state?: JobInfo['state'] | undefined;
+  }): Promise<boolean> {
+    try {
+      await this.command('queue.clean', toPairs<ArgumentOf<'queue.clean'>[number]>({ id, state }));
+    } catch (error) {
+      if (hasCode(error, 'WRONG_STATE')) return false;
+      if (!hasCode(error, 'NOT_FOUND')) throw error;
+    }
+    return true;
   }
 
   /** An undefined entry of `saved` is deleted. Returns the number of log lines if the log has changed. */

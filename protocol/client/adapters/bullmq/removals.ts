@@ -16,6 +16,8 @@ interface Removal extends Pick<JobsOptions, 'parent' | 'deduplication'> {
   readonly queue: NativeQueue;
   readonly id: number;
   readonly jobId: string;
+  /** If the job has left this state, it stays. A child is removed in any state, because it is already detached. */
+  readonly state?: JobInfo['state'] | undefined;
 }
 
 function toRemoval(queue: NativeQueue, id: number, jobId: string, body: unknown): Removal {
@@ -23,13 +25,15 @@ function toRemoval(queue: NativeQueue, id: number, jobId: string, body: unknown)
   return { queue, id, jobId, ...(parent && { parent }), ...(deduplication && { deduplication }) };
 }
 
-/** The commands run in the given order. */
-async function removeAll(jobs: readonly Removal[]): Promise<void> {
-  await mapInBatches(jobs, async ({ queue, id, jobId, parent, deduplication }) => {
-    const detaching = parent && queue.update({ id, detach: true });
-    await Promise.all([detaching, queue.command('queue.clean', [['id', id]])]).catch(ignoring('NOT_FOUND'));
-    if (deduplication?.ttl) await freeExpiringId(queue, deduplication.id, jobId);
+/** The commands run in the given order. Returns the jobs that are gone. */
+async function removeAll(jobs: readonly Removal[]): Promise<Set<Removal>> {
+  const isRemoved = await mapInBatches(jobs, async ({ queue, id, jobId, state, parent, deduplication }) => {
+    const detaching = parent && queue.update({ id, detach: true }).catch(ignoring('NOT_FOUND'));
+    const [, isGone] = await Promise.all([detaching, queue.remove(parent ? { id } : { id, state })]);
+    if (isGone && deduplication?.ttl) await freeExpiringId(queue, deduplication.id, jobId);
+    return isGone;
   });
+  return new Set(jobs.filter((_, i) => isRemoved[i]));
 }
 
 /** Returns the descendants that `isSelected` accepts, each before its children. */
@@ -67,7 +71,7 @@ async function withEmptiedParents(queue: NativeQueue, jobs: readonly Removal[]):
 export function createRemovalMethods(queue: NativeQueue) {
   const { handle, options } = queue;
   const removeTree = (tree: readonly (readonly [NativeQueue, JobInfo])[]) =>
-    removeAll(tree.map(([owner, job]) => toRemoval(owner, job.id, jobIdOf(job), job.body)));
+    removeAll(tree.map(([owner, job]) => ({ ...toRemoval(owner, job.id, jobIdOf(job), job.body), state: job.state })));
 
   /** Removes up to `limit` jobs that were last changed at or before `before`, except for the next jobs of schedulers. */
   async function clean(selection: Selection, isPrioritized: boolean, before: number, limit: number): Promise<string[]> {
@@ -79,21 +83,22 @@ export function createRemovalMethods(queue: NativeQueue) {
       const time = (isFinished ? finishedAt : startedAt) ?? parseBody(decoded).timestamp;
       if (isFinished && time > before) break;
       if (time > before || kept.has(jobId) || (isPrioritized && priority === UNPRIORITIZED)) continue;
-      if (jobs.push(toRemoval(queue, id, jobId, decoded)) === limit) break;
+      if (jobs.push({ ...toRemoval(queue, id, jobId, decoded), state: selection.state }) === limit) break;
     }
-    await removeAll(selection.state === 'completed' ? jobs : await withEmptiedParents(queue, jobs));
-    return jobs.map(({ jobId }) => jobId);
+    const removed = await removeAll(selection.state === 'completed' ? jobs : await withEmptiedParents(queue, jobs));
+    return jobs.filter((job) => removed.has(job)).map(({ jobId }) => jobId);
   }
 
   return {
     async remove(jobId, removeChildren) {
-      const job = await queue.get(jobId);
-      if (job === undefined) return 1;
-      if (await isNextJobOfScheduler(queue, job)) throw ownedByScheduler(jobId);
-      const tree = [[queue, job] as const, ...(removeChildren ? await descendantsOf(queue, job, () => true) : [])];
-      if (tree.some(([, { state }]) => state === 'taken')) return 0;
-      await removeTree(tree);
-      return 1;
+      for (;;) {
+        const job = await queue.get(jobId);
+        if (job === undefined) return 1;
+        if (await isNextJobOfScheduler(queue, job)) throw ownedByScheduler(jobId);
+        const tree = [[queue, job] as const, ...(removeChildren ? await descendantsOf(queue, job, () => true) : [])];
+        if (tree.some(([, { state }]) => state === 'taken')) return 0;
+        if ((await removeTree(tree)).size === tree.length) return 1;
+      }
     },
 
     async removeUnprocessedChildren(jobId) {

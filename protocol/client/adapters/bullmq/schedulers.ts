@@ -1,4 +1,5 @@
 /** Job schedulers. Each is a cache key and its next job, which one transaction changes. BullMQ computes cron times. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { IQueueBackend, JobSchedulerJobOptions, RepeatableOptions } from 'bullmq';
 import type { JobInfo } from '../../types.js';
 import { hasCode, ignoring, schedulerCollision, schedulerSlotsBusy } from './failures.js';
@@ -18,6 +19,9 @@ interface Scheduler extends RepeatableOptions {
 const KEY_KIND = 'scheduler';
 /** How many later runs an interval scheduler tries if the id of its next job is taken. */
 const SLOTS_MAX = 32;
+/** If a cron run has just started, an upsert waits for its worker to add the next run, whose time only BullMQ knows. */
+const ADVANCE_POLL_MS = 50;
+const ADVANCE_POLLS_MAX = 40;
 
 const jobIdAt = (schedulerId: string, time: number) => `repeat:${schedulerId}:${time}`;
 
@@ -77,7 +81,15 @@ export function createSchedulerMethods(queue: NativeQueue) {
     const job = await queue.get(jobIdAt(id, next));
     return job?.state === 'delayed' || job?.state === 'ready' ? job : undefined;
   }
-  const cancel = (job: JobInfo) => queue.handle.cancel(job.id, options).catch(ignoring('NOT_FOUND'));
+
+  /** True if the scheduler has moved past `cronTime` since BullMQ computed it. `immediately` gives a time without a delay. */
+  async function hasPassed(
+    { id, next }: Scheduler,
+    cronTime: number,
+    { delay }: JobSchedulerJobOptions,
+  ): Promise<boolean> {
+    return cronTime < next && cronTime <= Date.now() && (Boolean(delay) || (await exists(jobIdAt(id, cronTime))));
+  }
 
   async function toFields(id: string): Promise<[fields: [string, string][], next: string | null]> {
     const { id: _, next = null, ...fields } = (await read(id))?.value ?? {};
@@ -93,7 +105,7 @@ export function createSchedulerMethods(queue: NativeQueue) {
   return {
     async addJobScheduler(id, cronTime, data, templateOptions, repeat, jobOptions) {
       toNativeOptions(queue.shared, { name: repeat.name, data, opts: jobOptions, timestamp: 0 });
-      for (;;) {
+      for (let attempts = 1; ; attempts++) {
         const { value: previous, version = 0 } = (await read(id)) ?? {};
         const waiting = previous && (await findWaitingJob(previous));
         const { every, startDate } = repeat;
@@ -106,11 +118,17 @@ export function createSchedulerMethods(queue: NativeQueue) {
           } else if (startDate) next = Math.max(startDate, now);
           else next = offset > 0 ? alignedAfter(now, every, offset) : now;
           offset ||= next % every;
-        }
+        } else if (previous && previous.pattern === repeat.pattern && (await hasPassed(previous, cronTime, jobOptions)))
+          next = previous.next;
         // A job that keeps its time also keeps its id, so it must be removed before its replacement is added.
         const isKept = waiting !== undefined && previous?.next === next;
-        for (let slots = 0; !isKept && (await exists(jobIdAt(id, next))); slots++) {
-          if (!every) throw schedulerCollision();
+        if (!every && !isKept && (await exists(jobIdAt(id, next)))) {
+          if (previous === undefined || previous.next > now || attempts >= ADVANCE_POLLS_MAX)
+            throw schedulerCollision();
+          await sleep(ADVANCE_POLL_MS);
+          continue;
+        }
+        for (let slots = 0; every && !isKept && (await exists(jobIdAt(id, next))); slots++) {
           if (slots === SLOTS_MAX) throw schedulerSlotsBusy();
           next += every;
         }
@@ -122,10 +140,10 @@ export function createSchedulerMethods(queue: NativeQueue) {
             (field) => previous[field] === stored[field],
           );
         if (isUnchanged) return [jobIdAt(id, next), Math.max(0, next - now)];
-        if (isKept) await cancel(waiting);
+        if (isKept && !(await queue.remove(waiting))) continue;
         const delay = await commit(stored, version, jobOptions);
         if (delay === undefined) continue;
-        if (waiting !== undefined && !isKept) await cancel(waiting);
+        if (waiting !== undefined && !isKept) await queue.remove(waiting);
         return [jobIdAt(id, next), delay];
       }
     },
@@ -153,7 +171,7 @@ export function createSchedulerMethods(queue: NativeQueue) {
         const deletion = cache.delete(queue.keyOf(KEY_KIND, id), { ...queue.writeOptions, ifVersion: entry.version });
         if ((await deletion.catch(ignoring('CONFLICT'))) === undefined) continue;
         const job = await findWaitingJob(entry.value);
-        if (job?.state === 'delayed') await cancel(job);
+        if (job?.state === 'delayed') await queue.remove(job);
         return 0;
       }
     },
