@@ -6,4 +6,8 @@ const INTERVAL_MS = 200;
 
 const { gc } = globalThis;
 if (gc === undefined) throw new Error('start the process with --expose-gc');
-setInterval(() => gc(), INTERVAL_MS).unref();
+// The interval starts after a collection, which on a busy machine would otherwise leave no time for any other work.
+const timer = setTimeout(() => {
+  gc();
+  setImmediate(() => timer.refresh());
+}, INTERVAL_MS).unref();
