@@ -198,4 +198,5 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
     seed: 133,
     bug: 'checker bug: a candidacy that no peer saw still counted as a vote after a repair in the same term',
   },
+  { seed: 150, bug: 'checker bug: an entry from the shutdown of a paused node was dated to the end of the pause' },
 ];

@@ -195,6 +195,8 @@ export class SimulatedNodes extends SimulatedEnvironment {
     };
     process.after(SHUTDOWN_MS_MAX, end);
     node.stop(end);
+    // `stop` can append entries. In a paused node, the checker would otherwise date them to the end of the pause.
+    if (process.alive && process.paused) this.raftChecker.checkNode(id, node);
   }
 
   pause(id: string): void {
