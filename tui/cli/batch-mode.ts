@@ -139,7 +139,9 @@ export function createSessions(batch: Batch, target: BatchTarget, options: Globa
 
 /** Connects to the target cluster, or returns early if `signal` aborts. @throws ConcordError */
 export async function openSessions(sessions: BatchSessions, target: BatchTarget, signal: AbortSignal): Promise<void> {
-  await Promise.race([sessions.open(target, signal), once(signal, 'abort')]);
+  const settled = new AbortController();
+  const interrupted = once(signal, 'abort', { signal: settled.signal });
+  await Promise.race([sessions.open(target, signal), interrupted]).finally(() => settled.abort());
 }
 
 function roundTotals(totals: BatchTotals): BatchTotals {
