@@ -46,7 +46,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
           'for (const hold of this.#tables.holdsOf(owner)) if (hold.delay_ms > 0) this.#endHoldOfEndedSession(hold, context);',
       },
     ],
-    caughtBy: { workload: 'locks', seed: 3 },
+    caughtBy: { workload: 'locks', seed: 10 },
   },
   {
     name: 'multi-lock-granted-when-first-is-free',

@@ -21,7 +21,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     if (sequence === responses.last) responses.last--;`,
       },
     ],
-    caughtBy: { workload: 'queue', seed: 1 },
+    caughtBy: { workload: 'queue', seed: 5 },
   },
   {
     name: 'response-not-cached',

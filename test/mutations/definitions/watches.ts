@@ -71,6 +71,6 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
         after: 'if (boundSession > 0 && !bindings.has(key)) bindings.set(',
       },
     ],
-    caughtBy: { workload: 'watches', seed: 4 },
+    caughtBy: { workload: 'watches', seed: 1 },
   },
 ];
