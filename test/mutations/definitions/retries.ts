@@ -36,6 +36,6 @@ export const RETRY_MUTATIONS: readonly Mutation[] = [
         after: '.get(queue).quarantine && location.id < 0) {',
       },
     ],
-    caughtBy: { workload: 'retries', seed: 189 },
+    caughtBy: { workload: 'retries', seed: 193 },
   },
 ];
