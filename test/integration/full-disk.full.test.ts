@@ -19,8 +19,7 @@ const BODY = randomBytes(200_000);
 const WRITERS = 8;
 const RECOVERY_MS_MAX = 60_000;
 
-describe('full disks', function () {
-  this.timeout(4 * RECOVERY_MS_MAX);
+describe('full disks', () => {
   const createCluster = useClusters();
   let disks: SmallDisk[] = [];
   let cluster: TestCluster;
