@@ -1,5 +1,4 @@
 /** Tests the behaviour of the BullMQ backend that has no counterpart on Redis, with a real node. */
-import { setTimeout as sleep } from 'node:timers/promises';
 import * as library from 'bullmq';
 import { expect } from 'chai';
 import { type BullMQBackendOptions, createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
@@ -239,12 +238,13 @@ describe('the BullMQ backend', () => {
 
     it('keeps the next run of a cron scheduler, instead of reporting a collision', async () => {
       const app = createApp();
-      const due = Date.now() + 1000;
-      const started = app.take();
-      const upsert = (repeatStrategy: () => number | Promise<number>) =>
+      const upsert = (repeatStrategy: (now: number) => number | Promise<number>) =>
         app.openQueue(app.name, { settings: { repeatStrategy } }).upsertJobScheduler('s', { pattern: '0 0 1 1 *' });
-      const [, second] = await Promise.all([upsert(() => due), upsert(() => started.then(() => sleep(50, due)))]);
-      expect((await started).id).to.equal(`repeat:s:${due}`);
+      const second = await upsert(async () => {
+        const first = await upsert((now) => now);
+        expect((await app.take()).id).to.equal(first.id);
+        return Number(first.id?.split(':').at(-1));
+      });
       expect((await app.queue.getJobs(['waiting', 'delayed'])).map(({ id }) => id)).to.deep.equal([second.id]);
     });
   });

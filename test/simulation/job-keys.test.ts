@@ -133,6 +133,25 @@ describe('jobs with keys and retention', () => {
     expect(await run(jobs.cancel(job, { completed: true }))).to.equal('completed');
   });
 
+  it('removes a job with `queue.clean` only in the expected state', async () => {
+    const { id } = await run(jobs.produce('x', { jobKey: 'k', keep_completed: 1 }));
+    const remove = (state: 'ready' | 'taken' | 'completed') =>
+      client.command(
+        'queue.clean',
+        [
+          ['id', id],
+          ['state', state],
+        ],
+        { queue: nameOf('jobs') },
+      );
+    const message = await consume();
+    expect(await expectFailure(cluster, remove('ready'))).to.include({ code: 'WRONG_STATE' });
+    await run(message.ack());
+    expect(await expectFailure(cluster, remove('taken'))).to.include({ code: 'WRONG_STATE' });
+    await run(remove('completed'));
+    expect(await expectFailure(cluster, remove('completed'))).to.include({ code: 'NOT_FOUND' });
+  });
+
   it('lists jobs by offset and in reverse, with their names', async () => {
     await run(jobs.produceMany([1, 2, 3, 4], { jobName: (body) => `job ${body}` }));
     const page = await run(jobs.peek({ reverse: true, offset: 1, n: 1 }));
