@@ -9,7 +9,7 @@ import type { FileSystem } from '../environment/environment.js';
 import type { SavedGraceBucket } from './grace-periods.js';
 
 const FILE_NAME = 'touched';
-const FORMAT_VERSION = 1;
+export const FORMAT_VERSION = 1;
 /** File body, after its CRC: [format version, boot ID, since, until, [[bucket number, filter bits], ...]]. */
 const FILE_SCHEMA = tuple(u32, text(64), u53, u53, list(tuple(u53, bytes(1 << 23)), 16));
 const CRC_BYTES = 4;

@@ -18,7 +18,7 @@ export interface CheckpointMetadata {
   readonly rows: number;
 }
 
-const FORMAT_VERSION = 1;
+export const FORMAT_VERSION = 1;
 
 const NODE_IDS_FIELD = list(text(LIMITS.id_length_max), LIMITS.members_max);
 const METADATA_SCHEMA = tuple(u32, u53, u53, u53, u53, tuple(NODE_IDS_FIELD, NODE_IDS_FIELD, NODE_IDS_FIELD), u32);

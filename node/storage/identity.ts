@@ -37,7 +37,7 @@ export interface Identity {
 export type SkippedEntry = readonly [group: string, index: number, term: number];
 
 const IDENTITY_FILE = 'identity.json';
-const FORMAT_VERSION = 4;
+export const FORMAT_VERSION = 4;
 const IDENTITY_BYTES_MAX = 128 << 10;
 const BOOT_ID_LENGTH_MAX = 32;
 

@@ -26,7 +26,7 @@ export interface Segment {
 export const SEGMENT_HEADER_BYTES = SECTOR_BYTES;
 
 /** Since format 2, each segment starts with end markers, without which no older segment could be deleted. */
-const FORMAT_VERSION = 2;
+export const FORMAT_VERSION = 2;
 const SEGMENT_MAGIC = Buffer.from('CONCORDL');
 /** Zeros per write during preallocation. A larger write would delay a log sync that is queued after it. */
 const ZERO_FILL_BYTES = 1 << 20;

@@ -39,7 +39,7 @@ export interface BackupRecord {
 }
 
 const MAGIC = Buffer.from('CONCORDB');
-const FORMAT_VERSION = 1;
+export const FORMAT_VERSION = 1;
 const HEADER_BYTES = MAGIC.length + 4;
 const RECORD_HEADER_BYTES = 9;
 /** No record is larger than a frame, because all backup data arrived in frames. */

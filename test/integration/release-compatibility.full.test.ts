@@ -15,6 +15,7 @@ import {
 } from '../support/released/clusters.js';
 import { testContentsOfRelease020 } from '../support/released/contents-0.2.0.js';
 import { testContentsOfRelease030 } from '../support/released/contents-0.3.0.js';
+import { testContentsOfRelease040 } from '../support/released/contents-0.4.0.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 const [LEFT_ARROW, CTRL_D] = ['\u001b[D', '\u0004'];
@@ -99,9 +100,14 @@ describe('the data directories of release 0.2.0', () => {
   testContentsOfRelease020(useArchivedCluster('1c86feaa'));
 });
 
+describe('the data directories of release 0.3.0', () => {
+  testContentsOfRelease030(useArchivedCluster('9ab543ee'));
+});
+
 for (const { version, commit, testContents } of [
   { version: '0.2.0', commit: '1c86feaa', testContents: testContentsOfRelease020 },
   { version: '0.3.0', commit: '9ab543ee', testContents: testContentsOfRelease030 },
+  { version: '0.4.0', commit: 'ba19ee70', testContents: testContentsOfRelease040 },
 ]) {
   describe(`the backup of release ${version}`, () => {
     testContents(useRestoredCluster(commit));

@@ -3,8 +3,8 @@
  * `test/released` are in `release-compatibility.full.test.ts`.
  */
 import { useArchivedCluster } from '../support/released/clusters.js';
-import { testContentsOfRelease030 } from '../support/released/contents-0.3.0.js';
+import { testContentsOfRelease040 } from '../support/released/contents-0.4.0.js';
 
-describe('the data directories of release 0.3.0', () => {
-  testContentsOfRelease030(useArchivedCluster('9ab543ee'));
+describe('the data directories of release 0.4.0', () => {
+  testContentsOfRelease040(useArchivedCluster('ba19ee70'));
 });

@@ -1,7 +1,7 @@
 /** `npm run record:replay`: records the golden replay's fixture for the version in `package.json`. */
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { RULES_V3 } from '../../node/engine/rules.js';
+
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { runJobMix } from '../differential/job-mix.js';
 import { ALL_OPERATIONS, FOCUS_COMMANDS, focusCommandOf, runBoundaries, runSequence } from '../differential/run.js';
@@ -13,18 +13,25 @@ import { findMissingSuccesses, hashRun, listSuccesses } from './replayer.js';
 import { RunSelector } from './selection.js';
 
 /** Each round has one seed for each command. Later rounds run only the seeds for operations that have not succeeded. */
-const SEQUENCE_ROUNDS = { complete: 5, max: 60 };
+const SEQUENCE_ROUNDS = { complete: 3, max: 60 };
 const JOB_MIX_SEEDS = 160;
 /** These job mixes are recorded even if they execute no new code, because a result also depends on the data. */
 const REQUIRED_JOB_MIXES = 64;
 /** `npm test` replays the leading runs up to about this many steps, or until every operation has succeeded. */
 const QUICK_STEPS = 22_000;
 
-const rulesVersions = Array.from({ length: NEWEST_ENTRY_VERSION - RULES_V3 + 1 }, (_, i) => RULES_V3 + i);
+/** The fixtures of earlier releases cover the earlier rules. */
+const rulesVersions = [NEWEST_ENTRY_VERSION];
 const operations = ALL_OPERATIONS.map(({ name, operation: { number, since = 1 } }) => ({ name, number, since }));
 
+function reachesNewestRules({ steps }: Run): boolean {
+  return steps.some((step) => step.kind === 'entry' && step.version === NEWEST_ENTRY_VERSION);
+}
+
 function captureSeeds(mode: string, runSeed: (seed: number) => unknown, count: number): Run[] {
-  return Array.from({ length: count }, (_, seed) => captureSeed(mode, runSeed, seed)).flat();
+  return Array.from({ length: count }, (_, seed) => captureSeed(mode, runSeed, seed))
+    .flat()
+    .filter(reachesNewestRules);
 }
 
 /** Adds random sequences to `runs`, at least until each operation has succeeded under each rules version. */
@@ -35,7 +42,7 @@ function addSequences(runs: Run[]): void {
     const { name: focus, service } = focusCommandOf(seed);
     const wanted = operations.filter(({ name }) => name === focus || service.operations[name]?.kind === 'read');
     if (seed >= SEQUENCE_ROUNDS.complete * FOCUS_COMMANDS.length && findMissing(wanted).length === 0) continue;
-    for (const run of captureSeed('sequence', runSequence, seed)) {
+    for (const run of captureSeed('sequence', runSequence, seed).filter(reachesNewestRules)) {
       runs.push(run);
       for (const success of listSuccesses(run)) successes.add(success);
     }
@@ -70,7 +77,7 @@ Error.stackTraceLimit = 0;
 const selector = new RunSelector();
 await selector.start();
 const jobMixes = captureSeeds('job-mix', runJobMix, JOB_MIX_SEEDS);
-const candidates = [...(await captureDirectedTests()), ...jobMixes];
+const candidates = [...(await captureDirectedTests()).filter(reachesNewestRules), ...jobMixes];
 addSequences(candidates);
 candidates.push(...captureSeeds('boundaries', runBoundaries, FOCUS_COMMANDS.length));
 const selected = [...new Set([...(await selector.select(candidates)), ...jobMixes.slice(0, REQUIRED_JOB_MIXES)])];

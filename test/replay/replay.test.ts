@@ -8,7 +8,7 @@ describeReplay(
   'the golden replay',
   ({ runs, quickRunCount }) => runs.slice(0, quickRunCount),
   (getResult) => {
-    it('has a success of each operation of the release, under each rules version in which the operation exists', () => {
+    it('has a success of each operation of the release, under each recorded rules version in which the operation exists', () => {
       const { fixture, successes } = getResult();
       expect(fixture.operations).not.to.be.empty;
       expect(findMissingSuccesses(fixture.operations, fixture.rulesVersions, successes)).to.deep.equal([]);

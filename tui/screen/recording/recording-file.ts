@@ -7,7 +7,7 @@ import { decodeOutputEntry, encodeOutputEntry } from './action-codec.js';
 import { GZIP_LEVEL, Recording, type RecordingChapter, toRedactedText } from './recording.js';
 
 /** The version of the recording file format. Adding fields does not require a new version. */
-const FORMAT_VERSION = 1;
+export const FORMAT_VERSION = 1;
 /** Maximum decompressed size of a recording. Ten minutes of a busy 64-node cluster need less. */
 const DECOMPRESSED_BYTES_MAX = 500 << 20;
 const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
