@@ -5,8 +5,7 @@ import { posix } from 'node:path';
 
 const { dirname, join, relative } = posix;
 const CLIENT = 'protocol/client';
-/** The API reference repeats the doc comments of the package's type declarations. */
-const OMITTED_PAGES = ['internals.md', 'api.md'];
+const OMITTED_PAGES = ['internals.md'];
 /** Code, which is left unchanged, or a link with its text, relative path and anchor. */
 const CODE_OR_LINK = /^```.*?^```|`[^`\n]*`|\[((?:`[^`\n]*`|[^[\]`])+)\]\((?![a-z]+:)([^)#\s]+)(#[^)\s]*)?\)/gms;
 /** The package has no images. */
@@ -14,7 +13,7 @@ const IMAGE_PARAGRAPH = /^!\[.*\)\n\n/gm;
 
 /** Maps each file's path in the repository to its path in the package. */
 function packagedFiles() {
-  const guides = readdirSync(join(CLIENT, 'docs'))
+  const guides = readdirSync(join(CLIENT, 'docs'), { recursive: true })
     .filter((name) => name.endsWith('.md') && !OMITTED_PAGES.includes(name))
     .map((name) => join('docs', name));
   return new Map([
@@ -33,10 +32,10 @@ function withPackageLinks(text, source, files) {
   });
 }
 
-/** Writes the README, the guides and the example into the package's directory. */
+/** Writes the README, the guides, the API reference and the example into the package's directory. */
 export function writeClientPages(directory) {
   const files = packagedFiles();
-  mkdirSync(join(directory, 'docs'), { recursive: true });
+  mkdirSync(join(directory, 'docs/api'), { recursive: true });
   for (const [source, path] of files) {
     const text = readFileSync(source, 'utf8');
     const packaged = path.endsWith('.md')

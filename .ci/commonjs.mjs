@@ -4,7 +4,6 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { build } from 'esbuild';
 import { ADAPTER_MODULES, ADAPTERS } from './adapters.mjs';
-import { findDeclarations } from './declarations.mjs';
 
 const OUT = 'dist/cjs';
 const CLIENT = 'dist/protocol/client/index';
@@ -90,42 +89,6 @@ const MODULE_URLS = {
   },
 };
 
-/**
- * Matches a member of an operation's declaration that the client never reads: its description, its permission rule, its
- * message for a malformed argument, and its formatter for the log view. The compiler writes a member either on one
- * line, or as a block that ends at the member's own indentation.
- */
-const NODE_ONLY_MEMBER =
-  /^( +)(?:(?:description|malformedMessage): ['"`]|needs: |text: \()(?:.*,\n|.*\{\n(?:\1 .*\n)*\1\},\n)(?!\1 )/gm;
-const METRICS = /^( +)metrics: \{\n(?:\1 .*\n)*\1\},\n/gm;
-const METRICS_TABLE = /^(export const \w+_METRICS = )\{\n(?: .*\n)*\};\n/gm;
-const LIMIT_DESCRIPTION = /( limit\([^'"`\n]+), (['"`]).*\2\),$/gm;
-
-const SCHEMA_EDITS = new Map([
-  [NODE_ONLY_MEMBER, ''],
-  [METRICS, '$1metrics: {},\n'],
-  [METRICS_TABLE, '$1{};\n'],
-  [LIMIT_DESCRIPTION, '$1),'],
-]);
-
-/** Removes the parts of the service declarations that only nodes and the reference pages use, which add 80 kB. */
-const CLIENT_SCHEMA = {
-  name: 'client schema',
-  setup({ onLoad, onEnd }) {
-    const unmatched = new Set(SCHEMA_EDITS.keys());
-    onLoad({ filter: /\/protocol\/schema\/services\/[\w-]+\.js$/ }, ({ path }) => {
-      let contents = readFileSync(path, 'utf8');
-      for (const [pattern, replacement] of SCHEMA_EDITS) {
-        const edited = contents.replace(pattern, replacement);
-        if (edited !== contents) unmatched.delete(pattern);
-        contents = edited;
-      }
-      return { contents };
-    });
-    onEnd(() => ({ errors: [...unmatched].map((pattern) => ({ text: `${pattern} matches no service declaration` })) }));
-  },
-};
-
 /** The result is not minified: Node.js prints the source line of an uncaught error, and users step through it. */
 async function bundle(entry, plugins) {
   const { outputFiles } = await build({
@@ -147,6 +110,17 @@ function withPortableBuiltins(code) {
   return code.replace(/require\(("node:[\w/]+")\)/g, '(process.getBuiltinModule?.($1) ?? require($1))');
 }
 
+const RELATIVE_IMPORT = /(?:from|import)\s*\(?\s*['"](\.[^'"]+)\.js['"]/g;
+
+/** Returns the declaration files `entries` and all files that they import, directly or indirectly. */
+function findDeclarations(entries) {
+  const found = new Set(entries);
+  for (const file of found)
+    for (const [, path] of readFileSync(file, 'utf8').matchAll(RELATIVE_IMPORT))
+      found.add(join(dirname(file), `${path}.d.ts`));
+  return found;
+}
+
 function write(path, text) {
   mkdirSync(dirname(join(OUT, path)), { recursive: true });
   writeFileSync(join(OUT, path), text);
@@ -154,14 +128,14 @@ function write(path, text) {
 
 rmSync(OUT, { recursive: true, force: true });
 write('package.json', '{ "type": "commonjs" }\n');
-write('index.js', withPortableBuiltins(await bundle(CLIENT, [CLIENT_SCHEMA, EXPOSED_INTERNALS])));
+write('index.js', withPortableBuiltins(await bundle(CLIENT, [EXPOSED_INTERNALS])));
 write('testing.js', await bundle(TESTING, [SHARED_CLIENT, MODULE_URLS]));
 for (const name of ADAPTER_MODULES)
   write(
     `adapters/${name}.js`,
     withPortableBuiltins(await bundle(`${ADAPTER_DIRECTORY}/${name}`, [SHARED_BY_ADAPTERS])),
   );
-const entries = [TESTING, ...ADAPTERS.map((name) => `${ADAPTER_DIRECTORY}/${name}`)];
+const entries = [CLIENT, TESTING, ...ADAPTERS.map((name) => `${ADAPTER_DIRECTORY}/${name}`)];
 // TypeScript treats a declaration file as CommonJS only below a package.json of that type.
 for (const path of findDeclarations(entries.map((entry) => `${entry}.d.ts`)))
   write(join('types', relative('dist', path)), readFileSync(path));

@@ -3,21 +3,13 @@
 // git installs.
 // `node .ci/packages.mjs <directory>` only writes the files of concord-client into that directory.
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join, relative } from 'node:path';
-import { ADAPTER_MODULES, ADAPTERS } from './adapters.mjs';
+import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ADAPTERS } from './adapters.mjs';
 import { commitTo } from './branch.mjs';
 import { writeClientPages } from './client-pages.mjs';
-import { pruneDeclarations } from './declarations.mjs';
-import { minify } from './minify.mjs';
 
-const TYPES = 'dist/cjs/types/protocol';
 const OUT = 'dist/.packages';
-
-/** Removes indentation, and the default type argument of `Buffer`, which the compiler writes out in inferred types. */
-function compactDeclarations(text) {
-  return text.replace(/^ +/gm, '').replaceAll('Buffer<ArrayBufferLike>', 'Buffer');
-}
 
 /**
  * Writes the client package into a directory. The library is one CommonJS module, which `import` and `require` both load:
@@ -27,15 +19,9 @@ function writeClient(directory) {
   const { version, license, engines, dependencies, peerDependencies, peerDependenciesMeta } = JSON.parse(
     readFileSync('package.json', 'utf8'),
   );
-  const write = (path, text) => {
-    mkdirSync(dirname(join(directory, path)), { recursive: true });
-    writeFileSync(join(directory, path), text);
-  };
-  for (const name of ['index', ...ADAPTER_MODULES.map((module) => `adapters/${module}`)])
-    write(`${name}.js`, minify(readFileSync(`dist/cjs/${name}.js`, 'utf8')));
-  const entries = ['index', ...ADAPTERS.map((name) => `adapters/${name}`)];
-  for (const [path, text] of pruneDeclarations(entries.map((name) => `${TYPES}/client/${name}.d.ts`)))
-    write(join('types', relative(TYPES, path)), compactDeclarations(text));
+  for (const path of ['index.js', 'adapters'])
+    cpSync(join('dist/cjs', path), join(directory, path), { recursive: true });
+  cpSync('dist/cjs/types/protocol', join(directory, 'types'), { recursive: true });
   const exportOf = (name) => ({ types: `./types/client/${name}.d.ts`, default: `./${name}.js` });
   const adapters = ADAPTERS.map((name) => [name, exportOf(`adapters/${name}`)]);
   const manifest = {
@@ -59,7 +45,7 @@ function writeClient(directory) {
     peerDependencies,
     peerDependenciesMeta,
   };
-  write('package.json', `${JSON.stringify(manifest, null, 2)}\n`);
+  writeFileSync(join(directory, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   cpSync('LICENSE', join(directory, 'LICENSE'));
   writeClientPages(directory);
 }

@@ -9,7 +9,6 @@ import {
   readFileSync,
   realpathSync,
   rmSync,
-  statSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
@@ -136,14 +135,15 @@ describe('the concord-client package', function () {
       await cluster.close();
     })();`;
 
-  it('is smaller than 1 MB with its dependencies, plus less than 200 kB of guides', () => {
-    const bytesIn = (...path: string[]) =>
-      readdirSync(join(directory, ...path), { recursive: true, withFileTypes: true })
-        .filter((file) => file.isFile())
-        .reduce((sum, file) => sum + statSync(join(file.parentPath, file.name)).size, 0);
-    const guides = bytesIn('node_modules', 'concord-client', 'docs');
-    expect(bytesIn('node_modules') - guides).to.be.below(1_000_000);
-    expect(guides).to.be.below(200_000);
+  it('has the declarations as the compiler wrote them, with all doc comments', () => {
+    const types = join(directory, 'node_modules/concord-client/types');
+    const files = readdirSync(types, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.d.ts'));
+    const read = (...path: string[]) => readFileSync(join(...path), 'utf8');
+    expect(files.filter((file) => read(types, file) !== read(root, 'dist/protocol', file))).to.deep.equal([]);
+    const commentsOf = (text: string) => text.replace(/^ +/gm, '').match(/(?<=\n)\/\*\*.*?\*\//gs) ?? [];
+    const comments = commentsOf(read(root, 'protocol/client/queues/types.ts'));
+    expect(comments).not.to.deep.equal([]);
+    expect(commentsOf(read(types, 'client/queues/types.d.ts'))).to.include.members(comments);
   });
 
   it('is committed to its own Git branch, from which npm can install it', async () => {
@@ -210,6 +210,23 @@ describe('the concord-client package', function () {
     );
     expect(await program.ended, program.stderr).to.equal(0);
     expect(program.stdout).to.match(/at checkName .*\n +at .*#write .*\n +at RemoteCache\.set /);
+  });
+
+  it('has stack frames that point to single statements with readable names', async () => {
+    const program = new ChildProgram(
+      writeFile(
+        'frame.cjs',
+        `const { ConcordKeyvStore } = require('concord-client/keyv');
+         try { new ConcordKeyvStore(); } catch (error) { console.log(error.stack); }`,
+      ),
+    );
+    expect(await program.ended, program.stderr).to.equal(0);
+    const lines = [...program.stdout.matchAll(/\((.*\/concord-client\/.*):(\d+):\d+\)/g)].map(([, file = '', line]) =>
+      readFileSync(file, 'utf8').split('\n')[Number(line) - 1]?.trim().replaceAll('"', "'"),
+    );
+    // The bundler numbers a name that several modules use.
+    expect(lines[0]).to.match(/^throw new ConcordError\('INVALID', message\d*\);$/);
+    expect(lines.at(-1)).to.match(/^this\.#allNamespaces = .*OPTIONS\.check\(options\)/);
   });
 
   it('loads the Keyv and rate limit stores without any other package', async () => {

@@ -62,7 +62,11 @@ describe('documentation links in installed packages', () => {
 
   it('all resolve in concord-client, which names the pages that only the concord package contains', () => {
     execFileSync(process.execPath, ['.ci/packages.mjs', directory], { cwd: ROOT });
-    expect(findLinkTargets(directory, 'README.md')).to.include.members(['docs/queues.md', 'example.mjs']);
+    expect(findLinkTargets(directory, 'README.md')).to.include.members([
+      'docs/queues.md',
+      'docs/api.md',
+      'example.mjs',
+    ]);
     expect(findDeadLinks(directory, listFiles(directory))).to.deep.equal([]);
     expect(listFiles(directory).filter((file) => file.endsWith('.png'))).to.deep.equal([]);
     const readme = readFileSync(join(directory, 'README.md'), 'utf8');
