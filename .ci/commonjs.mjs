@@ -1,9 +1,9 @@
 // Builds dist/cjs: the library, its adapters and its test clusters as CommonJS, for Jest and for TypeScript projects
 // that emit `require`. The package concord-client is made of the same files.
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { dirname, join, relative, resolve, sep } from 'node:path';
+import { basename, dirname, join, relative, resolve, sep } from 'node:path';
 import { build } from 'esbuild';
-import { ADAPTER_MODULES, ADAPTERS } from './adapters.mjs';
+import { ADAPTER_MODULES, ADAPTERS, SHARED_MODULES } from './adapters.mjs';
 
 const OUT = 'dist/cjs';
 const CLIENT = 'dist/protocol/client/index';
@@ -61,14 +61,14 @@ const EXPOSED_INTERNALS = {
   },
 };
 
-/** Makes the adapters share key-space.js, and take the rest of the library from index.js instead of copying it. */
+/** Makes the adapters share SHARED_MODULES, and take the rest of the library from index.js instead of copying it. */
 const SHARED_BY_ADAPTERS = {
   name: 'shared by adapters',
   setup({ onResolve, onLoad }) {
     onResolve({ filter: /^\./, namespace: 'internals' }, ({ path }) => ({ path, external: true }));
     onResolve({ filter: /^\./ }, ({ path, resolveDir, kind }) => {
       if (kind === 'entry-point') return undefined;
-      if (path.endsWith('/key-space.js')) return { path: './key-space.js', external: true };
+      if (SHARED_MODULES.includes(basename(path, '.js'))) return { path: `./${basename(path)}`, external: true };
       return isAdapterFile(join(resolveDir, path)) ? undefined : { path: 'index.js', namespace: 'internals' };
     });
     onLoad({ filter: /.*/, namespace: 'internals' }, () => ({
@@ -98,6 +98,8 @@ async function bundle(entry, plugins) {
     platform: 'node',
     format: 'cjs',
     target: 'node20',
+    // library-version.js then uses `__filename`.
+    define: { 'import.meta.url': 'undefined' },
     write: false,
     logLevel: 'warning',
     plugins,

@@ -16,7 +16,7 @@ const OUT = 'dist/.packages';
  * a second copy as an ES module would double the size, and give a process two sets of signal handlers.
  */
 function writeClient(directory) {
-  const { version, license, engines, dependencies, peerDependencies, peerDependenciesMeta } = JSON.parse(
+  const { version, license, engines, dependencies, peerDependenciesMeta } = JSON.parse(
     readFileSync('package.json', 'utf8'),
   );
   for (const path of ['index.js', 'adapters'])
@@ -42,7 +42,7 @@ function writeClient(directory) {
       './package.json': './package.json',
     },
     dependencies: { 'msgpack-lite': dependencies['msgpack-lite'] },
-    peerDependencies,
+    // Without `peerDependencies`, npm resolves nothing for these libraries, and pnpm still links them.
     peerDependenciesMeta,
   };
   writeFileSync(join(directory, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);

@@ -49,7 +49,7 @@ describe('the installed concord package', function () {
   const isMissing = (path: string) => !existsSync(join(installed, path));
 
   function findUnresolved(imports: Import[]): string[] {
-    const declared = { ...MANIFEST.dependencies, ...MANIFEST.peerDependencies };
+    const declared = { ...MANIFEST.dependencies, ...MANIFEST.peerDependenciesMeta };
     return imports
       .filter(({ file, specifier }) =>
         specifier.startsWith('.')

@@ -14,6 +14,9 @@ const TOOLS = [
   'typescript@5.9.3',
   'typescript7@npm:typescript@7.0.2',
   '@types/node@20.19.43',
+  // One supported and one unsupported library, for the adapters' version check.
+  'express-session@1.19.0',
+  'bullmq@5.1.0',
 ];
 const PACKAGES = ['concord', 'concord-client'];
 const TIMEOUT_MS = 180_000;
@@ -60,9 +63,13 @@ const compiled = (version, file, flags) => ({
   text: (name) => importing(name) + AS_PROGRAM + TYPED,
   commands: [tsc(version, ...flags, file), [file.replace(/ts$/, 'js')]],
 });
+const checkingVersions = (name) => `test('checks the versions of adapted libraries', () => {
+  require('${name}/express-session');
+  expect(() => require('${name}/bullmq')).toThrow('needs bullmq 6.x, but found 5.1.0');
+});`;
 const jest = (directory) => ({
   file: 'use.test.js',
-  text: (name) => requiring(name) + AS_TEST,
+  text: (name) => requiring(name) + AS_TEST + checkingVersions(name),
   commands: [[`../node_modules/${directory}/bin/jest.js`]],
 });
 const BUNDLER = ['--module', 'esnext', '--moduleResolution', 'bundler', '--target', 'es2022'];

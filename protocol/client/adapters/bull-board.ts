@@ -1,4 +1,5 @@
 /** A Bull Board adapter for native queues: `createBullBoard({ queues: [new ConcordBoardAdapter(cluster, name)] })`. */
+import './bull-board-version.js';
 import { BaseAdapter } from '@bull-board/api/dist/queueAdapters/base.js';
 import type {
   JobCounts,

@@ -3,6 +3,9 @@ import type { BackendFactory } from 'bullmq';
 import type { Cluster } from '../types.js';
 import { createBackend } from './bullmq/backend.js';
 import { checkDuration, describeValue, OptionNames, throwInvalid } from './key-space.js';
+import { checkLibraryVersion } from './library-version.js';
+
+checkLibraryVersion('bullmq', { majors: [6] });
 
 /** Options of `createBullMQBackend()`. */
 export interface BullMQBackendOptions {

@@ -9,9 +9,12 @@ import {
   STORE_KEYS,
   throwInvalid,
 } from './key-space.js';
+import { warnOfLibraryVersion } from './library-version.js';
 import type { StoreOptions } from './types.js';
 
 export type { StoreOptions };
+
+warnOfLibraryVersion('express-rate-limit', { majors: [8] });
 
 /** The state of one client's current window. */
 export interface RateLimitWindow {

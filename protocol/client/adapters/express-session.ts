@@ -10,7 +10,10 @@ import {
   STORE_KEYS,
   tryConditionalWrite,
 } from './key-space.js';
+import { checkLibraryVersion } from './library-version.js';
 import type { StoreOptions } from './types.js';
+
+checkLibraryVersion('express-session', { majors: [1], minMinor: 17 });
 
 /** Options of `ConcordSessionStore`. */
 export interface SessionStoreOptions extends StoreOptions {

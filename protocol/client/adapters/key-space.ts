@@ -1,7 +1,4 @@
-/**
- * The cache keys of one store. This is the only module that the adapters import at run time, so that the CommonJS build
- * can share it between them.
- */
+/** The cache keys of one store. The CommonJS build shares this module between the adapters. */
 import type { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { isPrintable } from '../../util/printable.js';

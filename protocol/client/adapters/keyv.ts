@@ -11,9 +11,12 @@ import {
   STORE_KEYS,
   tryConditionalWrite,
 } from './key-space.js';
+import { warnOfLibraryVersion } from './library-version.js';
 import type { StoreOptions } from './types.js';
 
 export type { StoreOptions };
+
+warnOfLibraryVersion('keyv', { majors: [5, 6] });
 
 const OPTIONS = new OptionNames('ConcordKeyvStore', STORE_KEYS, {
   ...STORE_ALIASES,

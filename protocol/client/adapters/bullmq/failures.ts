@@ -1,5 +1,6 @@
 /** The errors of the backend. Applications and BullMQ's worker branch on BullMQ's classes, codes and messages. */
-import { ConnectionClosedError } from 'bullmq';
+// With an older BullMQ, a named import would fail before the version check runs.
+import * as bullmq from 'bullmq';
 import { ConcordError, type ErrorCode } from '../../../errors.js';
 
 const UNAVAILABLE: readonly ErrorCode[] = [
@@ -17,7 +18,7 @@ export function toBullMQError(error: unknown): unknown {
   if (!hasCode(error, ...UNAVAILABLE)) return error;
   const outcome = error.definite ? 'had no effect' : 'may have taken effect';
   const message = `the Concord cluster is unavailable, and the call ${outcome}: ${error.message}`;
-  return Object.assign(new ConnectionClosedError(message, error), { code: 'ECONNREFUSED' });
+  return Object.assign(new bullmq.ConnectionClosedError(message, error), { code: 'ECONNREFUSED' });
 }
 
 export function hasCode(error: unknown, ...codes: ErrorCode[]): error is ConcordError {
