@@ -29,12 +29,21 @@ export interface TrackedJob {
   failedBy?: TrackedJob | undefined;
 }
 
+interface JobReport {
+  readonly state: string;
+  readonly until_ms: number;
+  readonly blockedBy?: number;
+  readonly expires_in_ms?: number;
+}
+
 export class JobLedger {
   /** Each violation starts with its kind, followed by a colon. */
   readonly violations: string[] = [];
   readonly #replica: TestReplica;
   readonly #jobs = new Map<string, TrackedJob>();
   readonly #lastEventByQueue: Map<string, number>;
+  /** Several checks inspect every job after each step, and only a log entry can change a report. */
+  readonly #lastReports = new Map<TrackedJob, { readonly index: number; readonly report: JobReport }>();
 
   constructor(replica: TestReplica, queues: readonly string[]) {
     this.#replica = replica;
@@ -62,7 +71,16 @@ export class JobLedger {
   }
 
   /** Returns what the shard reports about an unfinished job. */
-  inspect({ queue, id }: TrackedJob) {
+  inspect(job: TrackedJob): JobReport {
+    const { index } = this.#replica;
+    const last = this.#lastReports.get(job);
+    if (last?.index === index) return last.report;
+    const report = this.#readReport(job);
+    this.#lastReports.set(job, { index, report });
+    return report;
+  }
+
+  #readReport({ queue, id }: TrackedJob): JobReport {
     const row = this.#replica.query('queue.get', [id], queue) as ResultOf<'queue.get'>;
     const [, state = 'missing', , [, , , , until_ms = 0] = [], , , , , attributes = []] = row ?? [];
     return { state, until_ms, ...(Object.fromEntries(attributes) as { blockedBy?: number; expires_in_ms?: number }) };
