@@ -1,0 +1,36 @@
+/** Runs one full-length seed of each workload that `features/seeds.full.test.ts` does not cover. */
+import { expect } from 'chai';
+import { omitStackTraces } from '../support/stack-traces.js';
+import type { FeatureName, WorkloadName } from './seed-config.js';
+import { generateSeedConfig, runSeed } from './seed-run.js';
+
+/** Timeout for two runs of a seed on a busy machine, in ms. */
+const TEST_TIMEOUT_MS = 600_000;
+
+/** The fastest seed of each workload, on 3 or 4 nodes. */
+const FASTEST_SEED_BY_WORKLOAD: Readonly<Record<Exclude<WorkloadName, FeatureName>, number>> = {
+  queue: 12,
+  locks: 10,
+  caches: 16,
+  workers: 14,
+  files: 21,
+};
+const DETERMINISM_WORKLOADS: readonly WorkloadName[] = ['queue', 'locks'];
+
+describe('a full-length simulator seed', function () {
+  this.timeout(TEST_TIMEOUT_MS);
+  omitStackTraces();
+
+  for (const [work, seed] of Object.entries(FASTEST_SEED_BY_WORKLOAD) as [WorkloadName, number][]) {
+    const checksDeterminism = DETERMINISM_WORKLOADS.includes(work);
+    it(`holds all invariants${checksDeterminism ? ' and is deterministic' : ''} with the ${work} workload`, async () => {
+      expect(generateSeedConfig(seed).workload).to.equal(work);
+      const { trace, events, isInconclusive } = await runSeed(seed);
+      expect(isInconclusive).to.equal(false);
+      if (!checksDeterminism) return;
+      const rerun = await runSeed(seed);
+      expect(rerun.trace).to.deep.equal(trace);
+      expect(rerun.events).to.equal(events);
+    });
+  }
+});
