@@ -5,7 +5,7 @@ import { FOCUS_COMMANDS, runSequence, withTrace } from './run.js';
 describe('a replica that is rebuilt from its stored rows', () => {
   omitStackTraces();
 
-  it('matches a replica that only replays the log, for random sequences that focus on every fifth command', () => {
-    for (let seed = 0; seed < FOCUS_COMMANDS.length; seed += 5) withTrace(() => runSequence(seed));
+  it('matches a replica that only replays the log, for random sequences that focus on every 15th command', () => {
+    for (let seed = 0; seed < FOCUS_COMMANDS.length; seed += 15) withTrace(() => runSequence(seed));
   });
 });

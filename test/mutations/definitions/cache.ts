@@ -7,7 +7,7 @@ const CACHE_HOST_FILE = 'protocol/client/cache/host.ts';
 const REPLICATION_FILE = 'node/cache/backup-replication.ts';
 const COHERENCE_FILE = 'node/services/cache/coherence-service.ts';
 
-const directedTest = (title: string): DirectedTest => ({ file: 'test/simulation/cache-coherence.test.ts', title });
+const directedTest = (title: string): DirectedTest => ({ file: 'test/simulation/cache-coherence.full.test.ts', title });
 
 export const CACHE_MUTATIONS: readonly Mutation[] = [
   {
@@ -17,7 +17,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [{ file: 'node/cache/node-cache.ts', before: '() => !replication.canStop()', after: '() => false' }],
     caughtBy: {
-      file: 'test/simulation/cache-coherence.test.ts',
+      file: 'test/simulation/cache-coherence.full.test.ts',
       title: 'nodes stop gracefully at about the same time',
     },
   },

@@ -280,7 +280,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [{ file: 'protocol/client/session/query.ts', before: 'if (links.wasRemoved(node))', after: 'if (false)' }],
     caughtBy: {
-      file: 'test/simulation/node-removal.test.ts',
+      file: 'test/simulation/node-removal.full.test.ts',
       title: 'ends with an indefinite error when the unresponsive node is removed',
     },
   },
@@ -290,7 +290,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [{ file: 'protocol/client/links/links.ts', before: 'link.retire();', after: 'link.stop();' }],
     caughtBy: {
-      file: 'test/simulation/node-removal.test.ts',
+      file: 'test/simulation/node-removal.full.test.ts',
       title: 'fails and stalls none of the cache writes that the node has in flight',
     },
   },
@@ -306,7 +306,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/node-removal.test.ts',
+      file: 'test/simulation/node-removal.full.test.ts',
       title: 'fails and stalls none of the cache writes that the node has in flight',
     },
   },

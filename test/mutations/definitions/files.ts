@@ -133,7 +133,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: acknowledged data survives a power failure",
     edits: [{ file: PACKS_FILE, before: 'else file.sync(next);', after: 'else next(null);' }],
     caughtBy: {
-      file: 'test/unit/node/files/chunk-store.test.ts',
+      file: 'test/unit/node/files/chunk-store.full.test.ts',
       title: 'keeps every acknowledged chunk after a power failure at any moment, and never returns a partial chunk',
     },
   },
@@ -166,7 +166,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/files/chunk-store.test.ts',
+      file: 'test/unit/node/files/chunk-store.full.test.ts',
       title: 'keeps every acknowledged chunk after a power failure at any moment, and never returns a partial chunk',
     },
   },

@@ -4,7 +4,7 @@ import type { Mutation } from '../mutation.js';
 const DIRECTORY = 'node/services/queues';
 const source = 'a past Concord bug';
 const caughtBy = {
-  file: 'test/unit/node/services/queues/job-combinations.test.ts',
+  file: 'test/unit/node/services/queues/job-combinations.full.test.ts',
   title: 'never run after their expiry, never block forever, end exactly once and leave no rows',
 };
 

@@ -71,7 +71,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     source: 'VMS distributed lock manager: protected write excludes itself',
     edits: [{ file: MODES_FILE, before: '[LOCK_MODES.u]: [UPDATE, EXCLUSIVE]', after: '[LOCK_MODES.u]: [EXCLUSIVE]' }],
     caughtBy: {
-      file: 'test/unit/node/services/locks/locks-deadlock.test.ts',
+      file: 'test/unit/node/services/locks/locks-deadlock.full.test.ts',
       title:
         'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
     },
@@ -243,7 +243,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/locks/locks-deadlock.test.ts',
+      file: 'test/unit/node/services/locks/locks-deadlock.full.test.ts',
       title: 'immediately fails the second of two shared holders that both request an upgrade',
     },
   },
@@ -260,7 +260,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/locks/locks-deadlock.test.ts',
+      file: 'test/unit/node/services/locks/locks-deadlock.full.test.ts',
       title:
         'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
     },
@@ -278,7 +278,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/locks/locks-deadlock.test.ts',
+      file: 'test/unit/node/services/locks/locks-deadlock.full.test.ts',
       title:
         'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
     },
@@ -296,7 +296,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/locks/locks-deadlock.test.ts',
+      file: 'test/unit/node/services/locks/locks-deadlock.full.test.ts',
       title:
         'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
     },
@@ -419,7 +419,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/engine/fences-locks.test.ts',
+      file: 'test/unit/node/engine/fences-locks.full.test.ts',
       title: "accepts the current holder's token, and rejects a previous holder's token",
     },
   },
@@ -470,7 +470,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/engine/fences-locks.test.ts',
+      file: 'test/unit/node/engine/fences-locks.full.test.ts',
       title: 'rejects all waiters with a stale token together, so that removing one does not grant the lock to another',
     },
   },
