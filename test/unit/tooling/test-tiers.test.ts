@@ -29,7 +29,8 @@ describe('the test tiers', () => {
   const isFull = (path: string) => path.endsWith('.full.test.js');
 
   it('run each .full.test file once in `npm run test:full`', () => {
-    expect(filesOf('test:full').sort()).to.deep.equal(testFiles.filter(isFull).sort());
+    const stages = scripts['test:full']?.match(/test:full:\w+/g) ?? [];
+    expect(stages.flatMap(filesOf).sort()).to.deep.equal(testFiles.filter(isFull).sort());
   });
 
   it('run each other test file once in `npm test`', () => {
