@@ -92,7 +92,7 @@ describe('fault injection', function () {
 
   for (const way of ['out', 'in'] as const)
     it(`makes the cluster replace a leader that is partitioned in one direction (${way}), without losing a message`, async () => {
-      await startCluster();
+      await startCluster({ election_ms: 300 });
       const traffic = new EnqueueTraffic(await cluster.client());
       await traffic.waitForAcks(ACKS_PER_FAULT);
       const oldLeader = await cluster.leader('s0');
@@ -137,7 +137,7 @@ describe('fault injection', function () {
   });
 
   it('causes no election and does not stop commits if every link has a 200 ms delay', async () => {
-    await startCluster({ election_ms: null });
+    await startCluster();
     const before = await cluster.replica('s0', 'n1');
     const traffic = new EnqueueTraffic(await cluster.client());
     await sendFaultToAll('slow', { ms: 200, disk: false, peers: null });

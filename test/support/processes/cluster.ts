@@ -17,15 +17,13 @@ import { until } from '../until.js';
 import { type LinkMode, LinkProxy } from './link-proxy.js';
 import { type NodeExit, RealNode, type RealNodeSettings } from './real-node.js';
 
-/** Default election timeout in these tests. An election starts after 300 to 600 ms without a leader. */
-const ELECTION_TIMEOUT_MS = 300;
 /** Number of heartbeats per election timeout. */
 const HEARTBEATS_PER_ELECTION = 6;
 
 export interface RealClusterOptions {
   /** Number of nodes, named n1, n2 and so on. Default: 3. */
   readonly nodes?: number;
-  /** Election timeout in ms, or null for the node's own default. Default: 300. */
+  /** Election timeout in ms, or null for the node's own default. Default: null. */
   readonly election_ms?: number | null;
   /** Number of shards, or null for the node's own default. Default: 1, so that all queues are in s0. */
   readonly shards?: number | null;
@@ -79,7 +77,7 @@ export class TestCluster implements AsyncDisposable {
 
   static async make({
     nodes = 3,
-    election_ms = ELECTION_TIMEOUT_MS,
+    election_ms = null,
     proxies: useProxies = false,
     name = 'test',
     shards = 1,
