@@ -22,6 +22,8 @@ import {
 } from './removal-obstacles.js';
 
 export interface RemovalTiming {
+  /** Reads a monotonic clock, in ms. */
+  readonly now: () => number;
   readonly mapPoll_ms: number;
   readonly statusPoll_ms: number;
   /** Time without progress after which a known obstacle ends the wait. Longer than a node restart. */
@@ -30,7 +32,13 @@ export interface RemovalTiming {
   readonly stalled_ms: number;
 }
 
-const DEFAULT_TIMING: RemovalTiming = { mapPoll_ms: 200, statusPoll_ms: 2000, blocked_ms: 10_000, stalled_ms: 60_000 };
+const DEFAULT_TIMING: RemovalTiming = {
+  now: () => performance.now(),
+  mapPoll_ms: 200,
+  statusPoll_ms: 2000,
+  blocked_ms: 10_000,
+  stalled_ms: 60_000,
+};
 
 /** Checks, without changing anything, that the node's removal could finish. @throws ConcordError if not */
 export async function requireRemovable(node: string, isForced: boolean, call: CommandCall): Promise<void> {
@@ -101,7 +109,7 @@ async function pollUntilRemoved(
   timing: RemovalTiming,
 ): Promise<number> {
   const cluster = await call.cluster();
-  const startedAt = performance.now();
+  const startedAt = timing.now();
   let total = initialShards;
   let remaining = initialShards;
   let moving = 0;
@@ -113,13 +121,13 @@ async function pollUntilRemoved(
     const counts = await nullOnError(countShards(node, cluster, call));
     if (counts === 'removed') return total;
     if (counts !== null && counts.onLeavingNode !== remaining)
-      [remaining, progressAt] = [counts.onLeavingNode, performance.now()];
+      [remaining, progressAt] = [counts.onLeavingNode, timing.now()];
     moving = counts?.moving ?? moving;
     // A recently added node may have been assigned more shards before it was marked as leaving.
     total = Math.max(total, remaining);
-    if (performance.now() - observedAt >= timing.statusPoll_ms) {
+    if (timing.now() - observedAt >= timing.statusPoll_ms) {
       const next: RemovalProgress | null = await nullOnError(observeRemoval(node, remaining === 0, call));
-      observedAt = performance.now();
+      observedAt = timing.now();
       if (next?.isTransferring || (next && observed && next.fingerprint !== observed.fingerprint))
         progressAt = observedAt;
       observed = next ?? observed;
@@ -132,13 +140,13 @@ async function pollUntilRemoved(
     call.reportProgress(`removing ${node}: ${progress}`);
 
     // Measure the time without progress up to the last status poll, because later progress is not known yet.
-    const idle_ms = (observed === null ? performance.now() : observedAt) - progressAt;
+    const idle_ms = (observed === null ? timing.now() : observedAt) - progressAt;
     const obstacle = observed?.obstacle ?? null;
     if (obstacle !== null && idle_ms > timing.blocked_ms)
       throw stillLeavingError(node, obstacle.reason, obstacle.nextStep);
     if (idle_ms > timing.stalled_ms)
       throw stillLeavingError(node, `no progress for ${timing.stalled_ms / 1000} s (${progress})`, STALLED_ADVICE);
-    if (performance.now() - startedAt > (call.explicit_timeout_ms ?? Number.POSITIVE_INFINITY))
+    if (timing.now() - startedAt > (call.explicit_timeout_ms ?? Number.POSITIVE_INFINITY))
       throw stillLeavingError(node, progress, 'To wait longer, run the command again');
     await call.awaitOrCancel(sleep(timing.mapPoll_ms), false);
   }

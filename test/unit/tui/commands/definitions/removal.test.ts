@@ -173,13 +173,20 @@ describe('remove command: checks before any change', () => {
 });
 
 describe('remove command: after the request is sent', () => {
-  const timing = { mapPoll_ms: 0, statusPoll_ms: 0, blocked_ms: 0, stalled_ms: 20 };
+  /** The clock advances by 1 ms with each poll. */
+  let now = 0;
+  const timing = { now: () => now, mapPoll_ms: 0, statusPoll_ms: 0, blocked_ms: 0, stalled_ms: 5 };
   function waitForRemoval(
     scenario: RemovalScenario,
     signal = new AbortController().signal,
   ): Promise<number | ConcordError> {
     const command = { node: null, line: 'remove', flags: {} };
-    const call = new CommandCall(command, createCommandContext(createCluster(scenario)), signal, () => ({}));
+    const isRemoved = () => {
+      now++;
+      return scenario.isRemoved?.() ?? false;
+    };
+    const context = createCommandContext(createCluster({ ...scenario, isRemoved }));
+    const call = new CommandCall(command, context, signal, () => ({}));
     return awaitRemoval('n3', 1, call, timing).catch((error: ConcordError) => error);
   }
 
@@ -202,10 +209,10 @@ describe('remove command: after the request is sent', () => {
   });
 
   it('keeps waiting while a new replica catches up', async () => {
-    const end = performance.now() + 3 * timing.stalled_ms;
+    const end = now + 3 * timing.stalled_ms;
     let n4 = 0;
     const shardState = () => ({ aim: ['n1', 'n2', 'n4'], match: { n4: n4++ } });
-    const slowScenario = { nodeCount: 4, shardState, isRemoved: () => n4 > 0 && performance.now() > end };
+    const slowScenario = { nodeCount: 4, shardState, isRemoved: () => n4 > 0 && now > end };
     expect(await waitForRemoval(slowScenario)).to.equal(1);
   });
 });
