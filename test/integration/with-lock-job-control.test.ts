@@ -1,27 +1,19 @@
 /** Tests that keyboard signals and shell job control work for a program under `with-lock` as for any other program. */
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import pty from '@lydell/node-pty';
 import { expect } from 'chai';
-import { SIGNAL_DEBOUNCE_MS } from '../../protocol/platform/signal-debounce.js';
+import { kernelState } from '../support/processes/local-cluster.js';
 import { until } from '../support/until.js';
 
 const WITH_LOCK_STUB = fileURLToPath(new URL('../support/processes/stub-with-lock.js', import.meta.url));
+const MANUAL_DEBOUNCE = import.meta.resolve('../support/processes/manual-debounce.js');
 
-/** Script that prints a line for each SIGINT, and exits after it has read and printed one input line. */
-const READER_SCRIPT = 'trap "echo caught INT" INT; echo ready; while ! read x; do :; done; echo "read: $x"';
-
-function childrenOf(pid: number): string[] {
-  return readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ');
-}
-
-/** Returns true if any process in `pids` is stopped by a signal. */
-function isStopped(pids: readonly string[]): boolean {
-  return pids.some((pid) => / T /.test(readFileSync(`/proc/${pid}/stat`, 'utf8')));
-}
+/** Script that prints a line for each SIGINT or SIGUSR2, and exits after it has read and printed one input line. */
+const READER_SCRIPT =
+  'trap "echo caught INT" INT; trap "echo caught USR2" USR2; echo ready $$.; while ! read x; do :; done; echo "read: $x"';
 
 describe('with-lock in an interactive shell', () => {
   let shell: pty.IPty;
@@ -53,22 +45,46 @@ describe('with-lock in an interactive shell', () => {
     const isAtPrompt = () => output.includes('Stopped') && output.endsWith('$ ');
     return until('the shell prompt is back', isAtPrompt, () => output);
   };
+  const programPid = () => Number(/ready (\d+)\./.exec(output)?.[1]);
+  const waitUntilStopped = () => until('the program is stopped', () => kernelState(programPid()) === 'T');
+  /** If a signal arrives just before `read` blocks, `sh` does not run the trap until it has read a line. */
+  const waitUntilReading = () => until('the program waits for input', () => kernelState(programPid()) === 'S');
+  const waitForTrap = async (signal: string, times = 1) => {
+    await waitForOutput(`caught ${signal}\r`, times);
+    await waitUntilReading();
+  };
+  /** Waits until with-lock has forwarded or dropped all earlier signals, which it handles in order. */
+  const flushSignals = async (pid: number) => {
+    const caught = count('caught USR2\r');
+    process.kill(pid, 'SIGUSR2');
+    await waitForTrap('USR2', caught + 1);
+  };
   const startProgram = async () => {
-    shell.write(`'${process.execPath}' '${WITH_LOCK_STUB}' sh -c '${READER_SCRIPT}'\r`);
-    // Match the start of a line, because the shell also echoes the command.
-    await waitForOutput('\nready');
+    shell.write(`'${process.execPath}' --import '${MANUAL_DEBOUNCE}' '${WITH_LOCK_STUB}' sh -c '${READER_SCRIPT}'\r`);
+    await until(
+      'the program is ready',
+      () => programPid() > 0,
+      () => output,
+    );
+    await waitUntilReading();
     return Number(/with-lock (\d+)/.exec(output)?.[1]);
+  };
+  const pressControlC = async () => {
+    shell.write('\u0003');
+    await waitForOutput('received SIGINT');
+    await waitForTrap('INT');
   };
 
   it('delivers one SIGINT per Ctrl-C, and forwards a SIGINT that is sent only to with-lock', async () => {
     const pid = await startProgram();
-    shell.write('\u0003');
-    await waitForOutput('caught INT\r');
-    await sleep(2 * SIGNAL_DEBOUNCE_MS);
+    await pressControlC();
+    process.kill(pid, 'SIGURG');
+    await waitForOutput('debounce ended');
     process.kill(pid, 'SIGINT');
-    await waitForOutput('caught INT\r', 2);
+    await waitForTrap('INT', 2);
     process.kill(pid, 'SIGINT');
-    await waitForOutput('caught INT\r', 3);
+    await waitForTrap('INT', 3);
+    await flushSignals(pid);
     shell.write('done\r');
     await waitForOutput('\nread: done');
     expect(count('caught INT\r')).to.equal(3);
@@ -76,10 +92,10 @@ describe('with-lock in an interactive shell', () => {
 
   it('delivers one SIGINT per Ctrl-C even if npm also forwards the signal to with-lock', async () => {
     const pid = await startProgram();
-    shell.write('\u0003');
+    await pressControlC();
     process.kill(pid, 'SIGINT');
-    await waitForOutput('caught INT\r');
-    await sleep(2 * SIGNAL_DEBOUNCE_MS);
+    await waitForOutput('received SIGINT', 2);
+    await flushSignals(pid);
     shell.write('done\r');
     await waitForOutput('\nread: done');
     expect(count('caught INT\r')).to.equal(1);
@@ -105,6 +121,7 @@ describe('with-lock in an interactive shell', () => {
     await startProgram();
     shell.write('\u001a');
     await waitForPrompt();
+    await waitUntilStopped();
     shell.write('echo "in the ""shell"\r');
     await waitForOutput('\nin the shell');
     shell.write('fg\r');
@@ -117,7 +134,7 @@ describe('with-lock in an interactive shell', () => {
     process.kill(pid, 'SIGTSTP');
     await waitForPrompt();
     // The program stops shortly after with-lock, and would consume any input typed until then.
-    await until('the program is stopped', () => isStopped(childrenOf(pid)));
+    await waitUntilStopped();
     shell.write('fg\r');
     shell.write('line\r');
     await waitForOutput('\nread: line');

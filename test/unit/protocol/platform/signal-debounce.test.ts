@@ -1,8 +1,9 @@
 /** Tests that duplicate signals in quick succession count as one interrupt, and that later signals count separately. */
+import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
-import { SIGNAL_DEBOUNCE_MS } from '../../../../protocol/platform/signal-debounce.js';
 import { onInterrupt } from '../../../../tui/line-mode/line-mode.js';
+import { DebounceClock } from '../../../support/processes/debounce-clock.js';
 
 describe('interrupt signal handler', () => {
   let interrupts = 0;
@@ -15,23 +16,25 @@ describe('interrupt signal handler', () => {
   afterEach(() => stop());
 
   it('counts one interrupt if npm forwards a signal that the process has already received', async () => {
+    using clock = new DebounceClock();
     process.emit('SIGTERM', 'SIGTERM');
-    await sleep(20);
+    await sleep(0);
     process.emit('SIGTERM', 'SIGTERM');
     expect(interrupts).to.equal(1);
-    await sleep(SIGNAL_DEBOUNCE_MS + 50);
+    await clock.expire();
     process.emit('SIGTERM', 'SIGTERM');
     expect(interrupts, 'a later signal is a second interrupt').to.equal(2);
   });
 
   it('counts one interrupt if the event loop is blocked between two duplicate signals', async () => {
+    using clock = new DebounceClock();
     // Resume the test from a timer callback, so that the event loop must poll again before it sees the second signal.
     const firstSignal = new Promise((resolve) => process.once('SIGTERM', () => setTimeout(resolve, 0)));
     process.kill(process.pid, 'SIGTERM');
     await firstSignal;
     process.kill(process.pid, 'SIGTERM');
-    for (const end = performance.now() + 2 * SIGNAL_DEBOUNCE_MS; performance.now() < end; );
-    await sleep(50);
+    // As after a blocked event loop, the timer fires while the second signal is still pending.
+    await Promise.all([once(process, 'SIGTERM'), clock.expire()]);
     expect(interrupts).to.equal(1);
   });
 });
