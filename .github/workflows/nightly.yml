@@ -29,6 +29,14 @@ jobs:
             run: npm run test:models
           - name: Mutations
             run: npm run mutations
+          - name: Throughput with a suspended TUI
+            run: node dist/test/bench/stopped-terminal.js
+          - name: Latency during a flood
+            run: node dist/test/bench/flood-latency.js
+          - name: Deadlines of locks
+            run: npm run soak:locks -- locks --runs 1 && npm run soak:locks -- stuck --holders 100 --hold 300ms
+          - name: Deadlines of the bundled batch files
+            run: for file in configs/batches/*; do node dist/tui/main.js run "$file" --temp; done
           - name: New simulator seeds
             run: npm run simulate -- --each-work --seeds 100 --first "$FIRST_SEED"
           - name: New differential seeds

@@ -11,6 +11,14 @@ import { parseBatch } from '../../tui/tools/batch/read.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const BATCH_DIRECTORY = join(dirname(resolveConfigFile(null)), 'batches');
+const DUPLICATE_INTERRUPT = import.meta.resolve('../support/processes/duplicate-interrupt.js');
+/** Overrides the deadlines that only an idle machine meets. The nightly workflow runs the files without overrides. */
+const DEADLINE_OVERRIDES: Readonly<Record<string, readonly string[]>> = {
+  'failover.yaml': ['recovery=60s'],
+  'locks.yaml': ['recovery=60s', 'ttl=5s', 'granted=60s'],
+  'tour.yaml': ['patience=60s'],
+  'work.yaml': ['time=4s'],
+};
 
 interface RunResult {
   readonly code: number | null;
@@ -22,8 +30,11 @@ interface RunResult {
 function runBatch(
   args: readonly string[],
   onOut: (out: string, child: ChildProcess) => void = () => {},
+  runtimeFlags: readonly string[] = [],
 ): Promise<RunResult> {
-  const child = spawn(process.execPath, [CLI_PROGRAM, 'run', ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
+  const child = spawn(process.execPath, [...runtimeFlags, CLI_PROGRAM, 'run', ...args], {
+    stdio: ['ignore', 'pipe', 'pipe'],
+  });
   let out = '';
   let err = '';
   child.stdout.on('data', (chunk) => {
@@ -44,7 +55,7 @@ function parseJsonLines(out: string): Record<string, unknown>[] {
 }
 
 describe('concord run', function () {
-  this.timeout(90_000);
+  this.timeout(180_000);
   // Redirect temporary clusters to a directory of this test, so that leftovers can be detected.
   const originalTmpdir = process.env['TMPDIR'];
   let home = '';
@@ -76,7 +87,14 @@ describe('concord run', function () {
 
   for (const name of readdirSync(BATCH_DIRECTORY))
     it(`passes the bundled ${name} on a temporary cluster and leaves no files`, async () => {
-      const { code, out, err } = await runBatch([join(BATCH_DIRECTORY, name), '--temp']);
+      const overrides = (DEADLINE_OVERRIDES[name] ?? []).flatMap((variable) => ['--set', variable]);
+      const { code, out, err } = await runBatch([
+        join(BATCH_DIRECTORY, name),
+        '--temp',
+        '--timeout',
+        '30s',
+        ...overrides,
+      ]);
       expect(code, `${out}${err}`).to.equal(0);
       expect(err).to.equal('');
       expect(out).to.match(new RegExp(`^${basename(name).replace(/\..*/, '')}: all \\d+ steps .*passed`, 'm'));
@@ -118,12 +136,10 @@ describe('concord run', function () {
       'i.yaml',
       'version: 1\ntemp: {nodes: 1}\nsteps: [size, dequeue --wait 1h, size]\nfinally: [enqueue(5)]\n',
     );
-    const { code, out } = await runBatch([batch], (output, child) => {
-      if (!output.includes('size') || output.includes('stop')) return;
-      child.kill('SIGINT');
-      // Under npm, one Ctrl-C delivers two signals.
-      setTimeout(() => child.kill('SIGINT'), 20);
-    });
+    const interruptOnce = (output: string, child: ChildProcess) => {
+      if (output.includes('size') && !child.killed) child.kill('SIGINT');
+    };
+    const { code, out } = await runBatch([batch], interruptOnce, ['--import', DUPLICATE_INTERRUPT]);
     expect(code).to.equal(130);
     expect(out)
       .to.match(/^stop .*dequeue --wait 1h$/m)

@@ -46,7 +46,8 @@ export interface LockSoakResult {
 /** Runs the lock clients until `injectFaults` resolves, then checks their history and returns the result. */
 export async function runLockSoak(
   seed: number,
-  injectFaults: (nemesis: SoakFaultInjector, cluster: TestCluster) => Promise<void>,
+  injectFaults: (nemesis: SoakFaultInjector, cluster: TestCluster, workers: WorkerProcesses) => Promise<void>,
+  leakGrace_ms = LEAK_GRACE_MS,
 ): Promise<LockSoakResult> {
   const violations: LockViolation[] = [];
   const onProcessFailure = (description: string) =>
@@ -63,11 +64,11 @@ export async function runLockSoak(
   );
   await workers.start(PROCESS_COUNT);
   const nemesis = new SoakFaultInjector(cluster, control, workers);
-  await injectFaults(nemesis, cluster);
+  await injectFaults(nemesis, cluster, workers);
   await cluster.leader('c');
   const isIdle = await Promise.race([workers.stop().then(() => true), sleep(STOP_TIMEOUT_MS, false, { ref: false })]);
   if (!isIdle) onProcessFailure(`a call is still pending ${STOP_TIMEOUT_MS} ms after all faults were removed`);
-  const allFree_ms = await waitUntilAllFree(control, violations);
+  const allFree_ms = await waitUntilAllFree(control, leakGrace_ms, violations);
   const history = mergeJournals(workers.journals.map(readJournal));
   violations.push(...checkLockHistory(history));
   const counterTotals = sumCounters(workers, violations);
@@ -83,7 +84,7 @@ export async function runLockSoak(
 }
 
 /** Waits until no lock is held or requested, and returns the elapsed time in ms. Records a leak on timeout. */
-async function waitUntilAllFree(control: Cluster, violations: LockViolation[]): Promise<number> {
+async function waitUntilAllFree(control: Cluster, grace_ms: number, violations: LockViolation[]): Promise<number> {
   const startedAt = now();
   for (;;) {
     const { value } = await control.read('lock.list', ['*', 0, LISTED_LOCKS_MAX], { timeout_ms: 30_000 });
@@ -91,7 +92,7 @@ async function waitUntilAllFree(control: Cluster, violations: LockViolation[]): 
     const rows = value as readonly (readonly [string, ...unknown[]])[];
     const [first] = rows;
     if (first === undefined) return waited;
-    if (waited > SESSION_TTL_MS + LEAK_GRACE_MS) {
+    if (waited > SESSION_TTL_MS + grace_ms) {
       const details = await control.read('lock.find', [first[0]]);
       const description = `${waited.toFixed(0)} ms after all locks were released: ${JSON.stringify(rows)}, ${JSON.stringify(details.value)}`;
       violations.push({ guarantee: 'leak', description, lock: first[0], at: null });

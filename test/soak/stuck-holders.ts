@@ -40,7 +40,11 @@ export interface StuckHoldersResult {
 }
 
 /** Acquires `holders` locks for `hold_ms` each, and waits until all their waiters have been granted them. */
-export async function runStuckHolders(holders: number, hold_ms: number): Promise<StuckHoldersResult> {
+export async function runStuckHolders(
+  holders: number,
+  hold_ms: number,
+  notificationTimeout_ms = GRANT_DELAY_MS_MAX,
+): Promise<StuckHoldersResult> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak' });
   await cluster.start();
   await cluster.leader('c');
@@ -58,7 +62,8 @@ export async function runStuckHolders(holders: number, hold_ms: number): Promise
       const requestedAt = now();
       const lock = await clientAt(holderClients, i).lock(name).acquire({ hold_ms, wait_ms: LOCK_WAIT_MS });
       const grantedAt = now();
-      lock.signal.addEventListener('abort', () => abortedHolders++);
+      if (lock.signal.aborted) abortedHolders++;
+      else lock.signal.addEventListener('abort', () => abortedHolders++);
       const nextGrantTimes = await Promise.all(
         Array.from({ length: WAITERS_PER_LOCK }, (_, w) => awaitGrant(clientAt(waiterClients, i + w), name)),
       );
@@ -67,7 +72,7 @@ export async function runStuckHolders(holders: number, hold_ms: number): Promise
     }),
   );
   const backgroundCycles = await load.stop();
-  const deadline = now() + GRANT_DELAY_MS_MAX;
+  const deadline = now() + notificationTimeout_ms;
   while (Math.min(abortedHolders, lossEvents.length) < holders && now() < deadline) await sleep(POLL_INTERVAL_MS);
   return {
     holders,

@@ -1,6 +1,6 @@
 /**
  * Child process that repeatedly connects to a test node and sends garbage or decode bombs (small payloads that exhaust
- * a decoder). Its parent sends "on" or "off", and it responds to "off" with the number of connections made.
+ * a decoder). Its parent sends "on" or "off". It responds to "count" with the number of connections since "on".
  */
 import { randomBytes } from 'node:crypto';
 import { connect, type Socket } from 'node:net';
@@ -44,6 +44,10 @@ function sendPayload(index: number): void {
 }
 
 process.on('message', (command) => {
+  if (command === 'count') {
+    process.send?.(connectionCount);
+    return;
+  }
   for (const timer of timers) clearInterval(timer);
   timers = [];
   if (command === 'on') {
@@ -53,7 +57,6 @@ process.on('message', (command) => {
     );
   } else {
     for (const socket of openSockets) socket.destroy();
-    process.send?.(connectionCount);
   }
 });
 process.on('disconnect', () => process.exit(0));

@@ -1,28 +1,29 @@
-/** Measures a cluster's throughput while the TUI that started it is stopped, as by Ctrl-Z or a debugger. */
+/** Puts load on a cluster while the TUI that started it is stopped, as by Ctrl-Z or a debugger. */
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import pty from '@lydell/node-pty';
 import { type Cluster, connect } from '../../../protocol/client/index.js';
 import { until } from '../until.js';
+import { kernelState } from './local-cluster.js';
 import type { NodeLogLine } from './real-node.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
-const MEASUREMENT_WINDOW_MS = 500;
 /** Number of concurrent loops that enqueue and dequeue. */
 const LOAD_CONCURRENCY = 64;
 
-/** Acknowledged commands per second, for each measurement window. */
-export interface ThroughputSamples {
-  /** Commands per second in each measurement window while the TUI process was running, before and after its pause. */
-  readonly running: readonly number[];
-  readonly stopped: readonly number[];
+/** The results of the phases before, during and after the TUI's suspension. */
+export interface PhaseResults<T> {
+  readonly before: T;
+  readonly stopped: T;
+  readonly after: T;
 }
 
-/** Starts the TUI with a temporary cluster under load, stops the TUI for `stopped_ms`, and then resumes it. */
-export async function measureStoppedTui(stopped_ms: number): Promise<ThroughputSamples> {
+/** Starts the TUI with a temporary cluster under load, and calls `runPhase` before, while and after it is stopped. */
+export async function runWithStoppedTui<T>(
+  runPhase: (load: QueueLoad, isStopped: boolean) => Promise<T>,
+): Promise<PhaseResults<T>> {
   const directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord-test-')));
   const terminal = pty.spawn(process.execPath, [CLI_PROGRAM, '--temp'], {
     cols: 120,
@@ -40,22 +41,25 @@ export async function measureStoppedTui(stopped_ms: number): Promise<ThroughputS
   });
   try {
     await until('three nodes listen', () => findLogLines(directory, 'listening').length === 3);
-    const client = await connect({ nodes: findLogLines(directory, 'listening').map(({ address }) => String(address)) });
+    const client = await connect({
+      nodes: findLogLines(directory, 'listening').map(({ address }) => String(address)),
+      timeout_ms: 30_000,
+    });
     const load = new QueueLoad(client);
-    const measure = (duration_ms: number) => measureThroughput(load, duration_ms);
     await until('the load is running', () => load.completed > 1000);
+    await until('the TUI renders', () => renderedBytes > 0);
 
-    const before = await measure(stopped_ms / 2);
-    const renderedBefore = renderedBytes;
-    if (renderedBefore === 0) throw new Error('the TUI has rendered nothing, so stopping it would prove nothing');
+    const before = await runPhase(load, false);
     process.kill(terminal.pid, 'SIGSTOP');
-    const stopped = await measure(stopped_ms);
+    await until('the TUI is stopped', () => kernelState(terminal.pid) === 'T');
+    const stopped = await runPhase(load, true);
+    const renderedBefore = renderedBytes;
     process.kill(terminal.pid, 'SIGCONT');
-    const after = await measure(stopped_ms / 2);
+    const after = await runPhase(load, false);
     await until('the TUI renders again', () => renderedBytes > renderedBefore);
     await load.stop();
     await client.close();
-    return { running: [...before, ...after], stopped };
+    return { before, stopped, after };
   } finally {
     const pids = findLogLines(directory, 'starting').map(({ pid }) => Number(pid));
     // The supervisor stops the nodes and deletes their directory when its last client is gone.
@@ -68,12 +72,8 @@ export async function measureStoppedTui(stopped_ms: number): Promise<ThroughputS
   }
 }
 
-export function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? Number.NaN;
-}
-
 /** Enqueues and dequeues as fast as possible. It also dequeues because a queue's size is limited. */
-class QueueLoad {
+export class QueueLoad {
   /** The number of completed commands. */
   completed = 0;
   #stopped = false;
@@ -100,17 +100,6 @@ class QueueLoad {
       this.completed += 2;
     }
   }
-}
-
-async function measureThroughput(load: QueueLoad, duration_ms: number): Promise<number[]> {
-  const samples: number[] = [];
-  while (samples.length * MEASUREMENT_WINDOW_MS < duration_ms) {
-    const before = load.completed;
-    const start = performance.now();
-    await sleep(MEASUREMENT_WINDOW_MS);
-    samples.push(((load.completed - before) * 1000) / (performance.now() - start));
-  }
-  return samples;
 }
 
 /** Returns the log lines with the given message from all nodes of the temporary cluster. */
