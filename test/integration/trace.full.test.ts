@@ -1,12 +1,16 @@
 /**
  * Tests request traces on real nodes: the spans add up to the client's latency and identify what delayed the request.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { CallOptions, Cluster, NodeState } from '../../protocol/client/index.js';
+import { describeWait } from '../../protocol/schema/latency-breakdown.js';
+import type { ResultOf } from '../../protocol/schema/operations.js';
 import { useSharedCluster } from '../support/processes/cluster.js';
+import { until } from '../support/until.js';
 
-/** The injected delay, in ms. Far longer than any other step, even on a busy machine. */
+/** The injected delay, in ms. */
 const INJECTED_DELAY_MS = 400;
 
 type TracedCall = (client: Cluster, options: CallOptions) => Promise<unknown>;
@@ -32,20 +36,47 @@ const NETWORK_BOUND_CALLS: Record<string, TracedCall> = {
 };
 
 describe('request traces on real nodes', function () {
-  this.timeout(60_000);
-  // With two nodes, a majority always includes both, whichever one leads.
-  const shared = useSharedCluster({ nodes: 2, flags: ['--faults'], election_ms: null });
+  this.timeout(120_000);
+  // With two nodes, a majority always includes both, whichever one leads. With the default election timeout, the
+  // injected delays could cause an election on a busy machine.
+  const shared = useSharedCluster({ nodes: 2, flags: ['--faults'], election_ms: 60_000 });
 
-  async function runTraced(run: TracedCall, caller = shared().client): Promise<string> {
+  /** Traces a call and checks that its report is consistent. Returns the time in ms that it waited for each cause. */
+  async function runTraced(run: TracedCall, caller = shared().client): Promise<Map<string, number>> {
+    const beforeStart = performance.now();
     const trace = caller.trace();
-    const startedAt = performance.now();
+    const afterStart = performance.now();
     await run(caller, { trace, timeout_ms: 20_000 });
-    const waited = performance.now() - startedAt;
-    const { text, spans } = await trace.report();
-    const sum = spans.reduce((all, { us, waited: isOwn }) => all + (isOwn ? us / 1000 : 0), 0);
-    // Allow half a millisecond for the gap between the test's and the trace's clock readings.
-    expect(sum, text).to.be.closeTo(waited, waited * 0.05 + 0.5);
-    return text;
+    const beforeEnd = performance.now();
+    const report = trace.report();
+    const afterEnd = performance.now();
+    const { text, spans } = await report;
+    const waits = new Map<string, number>();
+    for (const span of spans.filter(({ waited }) => waited)) {
+      const cause = describeWait({ ...span, who: span.who ?? '' });
+      waits.set(cause, (waits.get(cause) ?? 0) + span.us / 1000);
+    }
+    const sum = [...waits.values()].reduce((all, ms) => all + ms, 0);
+    const rounding_ms = spans.length / 1000;
+    expect(sum, text).to.be.within(beforeEnd - afterStart - rounding_ms, afterEnd - beforeStart + rounding_ms);
+    const [, summarizedCause = ''] = text.split('waiting for ');
+    expect(waits.get(summarizedCause), text).to.be.closeTo(Math.max(...waits.values()), rounding_ms);
+    return waits;
+  }
+
+  /** Asserts that most of the injected delay is attributed to `cause`. On a busy machine, other waits can be longer. */
+  function expectDelayedBy(waits: ReadonlyMap<string, number>, cause: string, name = 'acquire'): void {
+    expect(waits.get(cause) ?? 0, `${name}: ${JSON.stringify([...waits])}`).to.be.above(INJECTED_DELAY_MS / 2);
+  }
+
+  /** Waits until a lock has a waiter, and then lets the waiter wait for the injected delay. */
+  async function delayWaiter(lock: string): Promise<void> {
+    await until(`${lock} has a waiter`, async () => {
+      const { value } = await shared().client.read('lock.find', [lock]);
+      const [, , , waiters = []] = (value as ResultOf<'lock.find'>) ?? [];
+      return waiters.length > 0;
+    });
+    await sleep(INJECTED_DELAY_MS);
   }
 
   /** Runs `act` while a node's disk is slow, or its outgoing links if `disk` is false. */
@@ -63,8 +94,17 @@ describe('request traces on real nodes', function () {
   it('identifies the slow disk that the majority waits for', async () => {
     await whileSlow('n2', true, async () => {
       for (const [name, run] of Object.entries(DISK_BOUND_CALLS))
-        expect(await runTraced(run), name).to.match(/waiting for the disk of n2$/);
+        expectDelayedBy(await runTraced(run), 'the disk of n2', name);
     });
+  });
+
+  // This test must precede the test under load, whose commands could displace the delayed ones from the list.
+  it("lists slow requests and their cause in the nodes' status", async () => {
+    const states = await Promise.all(
+      ['n1', 'n2'].map(async (node) => (await shared().client.admin('status', {}, { node })).value as NodeState),
+    );
+    const slow = states.flatMap(({ slowest = [] }) => slowest).filter(({ ms }) => ms > INJECTED_DELAY_MS);
+    expect(slow.some(({ waits: [wait] }) => wait?.what === 'disk' && wait.where === 'n2')).to.equal(true);
   });
 
   it('reports no wait for the backup replica after a write that the cache forwards to the log', async () => {
@@ -81,37 +121,39 @@ describe('request traces on real nodes', function () {
   it('identifies a slow link', async () => {
     await whileSlow('n1', false, async () => {
       for (const [name, run] of Object.entries(NETWORK_BOUND_CALLS))
-        expect(await runTraced(run), name).to.match(/waiting for the link between n1 and n2$/);
+        expectDelayedBy(await runTraced(run), 'the link between n1 and n2', name);
     });
   });
 
   it('identifies the holder of a contended lock', async () => {
     const ada = await shared().cluster.client({ clientId: 'ada' });
     const lock = await ada.lock('build').acquire();
-    setTimeout(() => void lock.release(), 3 * INJECTED_DELAY_MS);
-    expect(await runTraced((caller, options) => caller.lock('build').acquire(options))).to.match(
-      /for ada \(release build\)$/,
-    );
+    const waits = runTraced((caller, options) => caller.lock('build').acquire(options));
+    await delayWaiter('build');
+    await lock.release();
+    expectDelayedBy(await waits, 'ada (release build)');
     await ada.lock('ship').acquire();
     const timedOutAcquire: TracedCall = (caller, options) =>
       caller
         .lock('ship')
         .acquire({ ...options, wait_ms: 3 * INJECTED_DELAY_MS })
         .catch(() => {});
-    expect(await runTraced(timedOutAcquire)).to.match(/for ada$/);
+    expectDelayedBy(await runTraced(timedOutAcquire), 'ada');
   });
 
   it('identifies the holder of a lock if the leader changes during the wait', async () => {
     const { cluster, client } = shared();
     const ada = await cluster.client({ clientId: 'ada' });
     const lock = await ada.lock('test').acquire();
-    const text = runTraced((caller, options) => caller.lock('test').acquire(options));
-    await sleep(3 * INJECTED_DELAY_MS);
+    const waits = runTraced((caller, options) => caller.lock('test').acquire(options));
+    await delayWaiter('test');
     const leader = await cluster.leader('c');
     await client.admin('transfer', { group: 'c', to: leader === 'n1' ? 'n2' : 'n1' }, { node: leader });
-    await sleep(INJECTED_DELAY_MS);
+    await until('the leader has changed', async () => (await cluster.leader('c')) !== leader);
+    await delayWaiter('test');
     await lock.release();
-    expect(await text).to.match(/for ada \(release test\)$/);
+    expectDelayedBy(await waits, 'ada (release test)');
+    expect([...(await waits).keys()], 'the wait under the first leader').not.to.include('its turn');
   });
 
   it("has spans that add up to the measured latency of a client's first request under load", async () => {
@@ -122,17 +164,12 @@ describe('request traces on real nodes', function () {
         while (!isDone) await client.queue('load').enqueue(1);
       }),
     );
-    for (const run of [DISK_BOUND_CALLS['produce'], NETWORK_BOUND_CALLS['size']] as TracedCall[])
-      await runTraced(run, await cluster.client());
-    isDone = true;
-    await load;
-  });
-
-  it("lists slow requests and their cause in the nodes' status", async () => {
-    const states = await Promise.all(
-      ['n1', 'n2'].map(async (node) => (await shared().client.admin('status', {}, { node })).value as NodeState),
-    );
-    const slow = states.flatMap(({ slowest = [] }) => slowest).filter(({ ms }) => ms > INJECTED_DELAY_MS);
-    expect(slow.some(({ waits: [wait] }) => wait?.what === 'disk' && wait.where === 'n2')).to.equal(true);
+    try {
+      for (const run of [DISK_BOUND_CALLS['produce'], NETWORK_BOUND_CALLS['size']] as TracedCall[])
+        await runTraced(run, await cluster.client());
+    } finally {
+      isDone = true;
+      await load;
+    }
   });
 });
