@@ -10,18 +10,24 @@ const ORDER_COUNT = 1000;
 const STEPS = ['charge', 'reserve', 'ship'] as const;
 /** A worker process and a node are killed each time this many more steps have run. */
 const RUNS_PER_FAULT = 500;
+const ORDERS_PER_BATCH = 200;
 const TIMEOUT_MS = 240_000;
 
-/** A step's result is its delivery number. `writeSync` cannot lose a line when the process is killed. */
-const workerSource = (addresses: readonly string[]) => `
+/**
+ * A step's result is its delivery number. `writeSync` cannot lose a line when the process is killed.
+ * If `hangsOnce` is true, the first step never ends, so that killing the worker is certain to interrupt a step.
+ */
+const workerSource = (addresses: readonly string[], hangsOnce: boolean) => `
   import { writeSync } from 'node:fs';
   const cluster = await connect({ nodes: ${JSON.stringify(addresses)}, ttl_ms: 3000, timeout_ms: 60_000 });
+  let runs = 0;
   cluster.queue('orders').work(async (order, task) => {
     const print = (event, name, delivery) => writeSync(1, JSON.stringify([event, name + ' ' + order, delivery]) + '\\n');
     const step = async (name) => {
       const result = await task.step(name, async () => {
         print('ran', name, task.deliveries);
-        await new Promise((resolve) => setTimeout(resolve, 100));
+        if (${hangsOnce} && runs++ === 0) await new Promise(() => {});
+        await new Promise((resolve) => setTimeout(resolve, 50));
         return task.deliveries;
       });
       print('stored', name, result);
@@ -50,7 +56,8 @@ describe('durable steps with killed workers and nodes', function () {
   });
 
   it('finishes each of 1,000 orders, and runs no step again after its result was stored', async () => {
-    const startWorker = () => workers.push(ChildProgram.fromSource(workerSource(cluster.addresses)));
+    const startWorker = () =>
+      workers.push(ChildProgram.fromSource(workerSource(cluster.addresses, workers.length === 0)));
     const waitFor = (description: string, condition: () => boolean | Promise<boolean>) =>
       until(
         description,
@@ -62,18 +69,26 @@ describe('durable steps with killed workers and nodes', function () {
     const orders = client.queue<number, number[]>('orders');
     // Failures that the kills cause must not turn an order into a dead letter.
     await orders.settings({ max_deliver: 0, keep_ms: 3_600_000 });
-    await orders.produceMany(Array.from({ length: ORDER_COUNT }, (_, order) => order));
-    for (let i = 0; i < 2; i++) startWorker();
+    // Add the orders in batches, so that the workers cannot finish them all while a node restarts.
+    const remaining = Array.from({ length: ORDER_COUNT }, (_, order) => order);
+    const addOrders = () => orders.produceMany(remaining.splice(0, ORDERS_PER_BATCH));
+    await addOrders();
+    startWorker();
+    await workers[0]?.waitForOutput('ran');
+    startWorker();
 
     let faults = 0;
     for (; (faults + 1) * RUNS_PER_FAULT < STEPS.length * ORDER_COUNT; faults++) {
       const wanted = (faults + 1) * RUNS_PER_FAULT;
       await waitFor('more steps have run', () => lines().filter((line) => line.includes('ran')).length >= wanted);
+      // A request makes the client find the current leader.
+      await orders.size();
       const leader = client.leaderOf(client.groupOf('orders'));
       workers[faults]?.process.kill('SIGKILL');
       await cluster.kill(leader);
       startWorker();
       await cluster.start(leader);
+      if (remaining.length > 0) await addOrders();
     }
     await waitFor('the queue is empty', async () => (await orders.peek({ n: 1 })).length === 0);
     for (const { process } of workers) process.kill('SIGKILL');

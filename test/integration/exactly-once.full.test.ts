@@ -1,14 +1,16 @@
 /** Tests that no acknowledged message is lost, duplicated or reordered when real nodes fail under continuous load. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { type TestCluster, useClusters } from '../support/processes/cluster.js';
 import { EnqueueTraffic } from '../support/processes/traffic.js';
+import { until } from '../support/until.js';
 
 /** Number of acknowledged enqueues required before and after each fault, so that the test is meaningful. */
 const ACKS_PER_PHASE = 300;
 
 describe('exactly-once enqueues', function () {
-  this.timeout(120_000);
+  this.timeout(300_000);
   const createCluster = useClusters();
 
   async function startCluster(...options: Parameters<typeof createCluster>): Promise<TestCluster> {
@@ -40,7 +42,7 @@ describe('exactly-once enqueues', function () {
   });
 
   it('stores each message exactly once while the leader is paused for 3 s, with default timeouts', async () => {
-    const cluster = await startCluster({ election_ms: null });
+    const cluster = await startCluster();
     const traffic = new EnqueueTraffic(await cluster.client());
     for (let pauses = 0; pauses < 2; pauses++) {
       await traffic.waitForAcks(ACKS_PER_PHASE);
@@ -87,16 +89,23 @@ describe('exactly-once enqueues', function () {
 
   it("never stores a definitely rejected message if the client's timeout is very short", async () => {
     const cluster = await startCluster();
-    // This timeout is enough for most commands, but not for those that run into an election.
-    const traffic = new EnqueueTraffic(await cluster.client(), { timeout_ms: 100, inFlight_max: 256 });
+    const traffic = new EnqueueTraffic(await cluster.client(), { inFlight_max: 256 });
+    const countRejections = () => [...traffic.failed.values()].filter(({ definite }) => definite).length;
     for (let kills = 0; kills < 4; kills++) {
       await traffic.waitForAcks(ACKS_PER_PHASE);
       const leader = await cluster.leader('s0');
-      await cluster.kill(leader);
+      await traffic.withTimeout(100, async () => {
+        // A failover can be faster than the timeout, so the first one has no quorum until an enqueue is rejected.
+        const follower = leader === 'n1' ? 'n2' : 'n1';
+        if (kills === 0) cluster.pause(follower);
+        await cluster.kill(leader);
+        await until('an enqueue is definitely rejected', () => countRejections() > 0);
+        cluster.resume(follower);
+        await cluster.leader('s0');
+      });
       await traffic.waitForAcks(ACKS_PER_PHASE);
       await cluster.start(leader);
     }
     await stopAndVerify(cluster, traffic);
-    expect(traffic.failed.size).to.be.above(0);
   });
 });

@@ -10,6 +10,7 @@ const ORDER_COUNT = 1000;
 const STEPS = ['charge', 'reserve', 'ship'] as const;
 /** A worker process and a node are killed each time this many more orders have shipped. */
 const ORDERS_PER_FAULT = 150;
+const ORDERS_PER_BATCH = 170;
 const TIMEOUT_MS = 240_000;
 
 interface Shipment {
@@ -17,13 +18,18 @@ interface Shipment {
   readonly children: readonly ChildJob[];
 }
 
-/** The effect of shipping is a message in `shipped{shop}`, which the acknowledgement adds atomically. */
-const workerSource = (addresses: readonly string[]) => `
+/**
+ * The effect of shipping is a message in `shipped{shop}`, which the acknowledgement adds atomically.
+ * If `hangsOnce` is true, the first step never ends, so that killing the worker is certain to interrupt a step.
+ */
+const workerSource = (addresses: readonly string[], hangsOnce: boolean) => `
   const cluster = await connect({ nodes: ${JSON.stringify(addresses)}, ttl_ms: 3000, timeout_ms: 60_000 });
+  let runs = 0;
   const work = (step, handler) =>
     cluster.queue(step + '{shop}').work(async (order, task) => {
       console.log(step, order);
-      await new Promise((resolve) => setTimeout(resolve, 100));
+      if (${hangsOnce} && runs++ === 0) await new Promise(() => {});
+      await new Promise((resolve) => setTimeout(resolve, 50));
       return await handler(order, task);
     }, { concurrency: 4, onFailure() {} });
   work('charge', (order) => 'payment ' + order);
@@ -49,25 +55,29 @@ describe('an order workflow with killed workers and nodes', function () {
   });
 
   it('ships each of 1,000 orders once, after both of its children, with their results', async () => {
-    const startWorker = () => workers.push(ChildProgram.fromSource(workerSource(cluster.addresses)));
+    const startWorker = () =>
+      workers.push(ChildProgram.fromSource(workerSource(cluster.addresses, workers.length === 0)));
     const shipped = client.queue<Shipment>('shipped{shop}');
     const waitFor = (description: string, condition: () => Promise<boolean>) =>
       until(description, () => sleep(50).then(condition), undefined, TIMEOUT_MS);
     // Failures that the kills cause must not turn an order into a dead letter.
     for (const step of STEPS) await client.queue(`${step}{shop}`).settings({ max_deliver: 0 });
-    const flows = await Promise.all(
-      Array.from({ length: ORDER_COUNT }, (_, body) =>
-        client.flow({
-          queue: 'ship{shop}',
-          body,
-          children: [
-            { queue: 'charge{shop}', body },
-            { queue: 'reserve{shop}', body },
-          ],
-        }),
-      ),
-    );
-    for (let i = 0; i < 2; i++) startWorker();
+    // Add the orders in batches, so that the workers cannot finish them all while a node restarts.
+    const remaining = Array.from({ length: ORDER_COUNT }, (_, order) => order);
+    const addOrder = (body: number) =>
+      client.flow({
+        queue: 'ship{shop}',
+        body,
+        children: [
+          { queue: 'charge{shop}', body },
+          { queue: 'reserve{shop}', body },
+        ],
+      });
+    const addOrders = () => Promise.all(remaining.splice(0, ORDERS_PER_BATCH).map(addOrder));
+    const flows = await addOrders();
+    startWorker();
+    await workers[0]?.waitForOutput('charge');
+    startWorker();
 
     let faults = 0;
     for (; (faults + 1) * ORDERS_PER_FAULT < ORDER_COUNT; faults++) {
@@ -77,6 +87,7 @@ describe('an order workflow with killed workers and nodes', function () {
       await cluster.kill(leader);
       startWorker();
       await cluster.start(leader);
+      flows.push(...(await addOrders()));
     }
     await waitFor('the queues are empty', async () => {
       for (const step of STEPS) if ((await client.queue(`${step}{shop}`).peek({ n: 1 })).length > 0) return false;

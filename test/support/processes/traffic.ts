@@ -12,12 +12,12 @@ import { until } from '../until.js';
 const SEND_INTERVAL_MS = 10;
 /** Number of concurrent dequeues while the queue is drained. */
 const DRAIN_CONCURRENCY = 256;
+/** Timeout of each enqueue, in ms. Longer than any fault lasts. */
+const ENQUEUE_TIMEOUT_MS = 30_000;
 
 export interface TrafficOptions {
   /** Maximum number of enqueues in flight. Default: 64. */
   readonly inFlight_max?: number;
-  /** Timeout of each enqueue, in ms. Default: 30,000, which is longer than any fault lasts. */
-  readonly timeout_ms?: number;
 }
 
 /** Enqueues the numbers 1, 2, 3 and so on, from construction until `stop` is called. */
@@ -28,14 +28,13 @@ export class EnqueueTraffic {
   readonly failed = new Map<number, ConcordError>();
   readonly #client: Cluster;
   readonly #inFlight_max: number;
-  readonly #timeout_ms: number;
+  #timeout_ms = ENQUEUE_TIMEOUT_MS;
   #sentCount = 0;
   #isStopped = false;
 
-  constructor(client: Cluster, { inFlight_max = 64, timeout_ms = 30_000 }: TrafficOptions = {}) {
+  constructor(client: Cluster, { inFlight_max = 64 }: TrafficOptions = {}) {
     this.#client = client;
     this.#inFlight_max = inFlight_max;
-    this.#timeout_ms = timeout_ms;
     void this.#sendUntilStopped();
   }
 
@@ -48,6 +47,15 @@ export class EnqueueTraffic {
     const target = this.acknowledged.size + count;
     const isReached = () => this.acknowledged.size >= target;
     await until(`${count} more acknowledgements`, isReached, () => `(${this.#describeProgress()})`);
+  }
+
+  /** Runs `act` while enqueues are sent with another timeout. */
+  async withTimeout(timeout_ms: number, act: () => Promise<void>): Promise<void> {
+    this.#timeout_ms = timeout_ms;
+    const target = this.#sentCount + this.#inFlight_max;
+    await until('the enqueues in flight have the new timeout', () => this.#sentCount >= target);
+    await act();
+    this.#timeout_ms = ENQUEUE_TIMEOUT_MS;
   }
 
   /** Stops sending, and resolves when all pending enqueues have completed. */
