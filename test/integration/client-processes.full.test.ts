@@ -1,16 +1,28 @@
 /** Tests the library's guarantees for applications that block the event loop, are paused, are bundled, or exit. */
+
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { type BuildOptions, build } from 'esbuild';
 import type { Cluster } from '../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
-import { ChildProgram, createPrelude, LIBRARY_PATH } from '../support/processes/program.js';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import { BEYOND_SESSION_TTL_MS, ChildProgram, createPrelude, LIBRARY_PATH } from '../support/processes/program.js';
+import { until } from '../support/until.js';
 
-/** Session TTL, in ms. It allows for a busy machine that delays a thread by half a second. */
-const SESSION_TTL_MS = 3000;
+/** Defines a test that starts together with the suite, so that all such tests wait for the session TTL in parallel. */
+function itConcurrently(title: string, test: () => Promise<void>): void {
+  let outcome: Promise<void>;
+  before(() => {
+    outcome = test();
+    // The test below reports the failure.
+    outcome.catch(() => {});
+  });
+  it(title, () => outcome);
+}
 
-describe('an application process that uses the library', () => {
+describe('an application process that uses the library', function () {
+  this.timeout(180_000);
   let cluster: TestCluster;
   let client: Cluster;
   before(async () => {
@@ -19,15 +31,14 @@ describe('an application process that uses the library', () => {
   });
   after(() => cluster?.close());
 
-  const connectOptions = () =>
-    `{ nodes: ${JSON.stringify(cluster.addresses)}, ttl_ms: ${SESSION_TTL_MS}, timeout_ms: 30_000 }`;
+  const connectOptions = () => `{ nodes: ${JSON.stringify(cluster.addresses)}, timeout_ms: 30_000 }`;
 
-  it('keeps its locks while its event loop is blocked, also when it is bundled into one file', async () => {
+  itConcurrently('keeps its locks while its event loop is blocked, also when it is bundled into one file', async () => {
     const sourceFor = (lock: string) => `
       (async () => {
         const cluster = await connect(${connectOptions()});
         const lock = await cluster.lock('${lock}').acquire();
-        compute(${2 * SESSION_TTL_MS});
+        compute(${BEYOND_SESSION_TTL_MS});
         console.log(lock.signal.aborted, lock.state);
         await lock.release();
         await cluster.close();
@@ -57,6 +68,22 @@ describe('an application process that uses the library', () => {
     expect(programs.map(({ lines, stderr }) => ({ lines, stderr }))).to.deep.equal([expected, expected, expected]);
   });
 
+  itConcurrently(
+    "keeps a user's lock while the event loop is blocked, because the keepalive thread also logs in",
+    async () => {
+      await using certified = await CertifiedCluster.make({ nodes: 1 });
+      const secret = await certified.createUser('busy', 'write lock=*');
+      const options = { nodes: certified.cluster.addresses, secret, timeout_ms: 30_000 };
+      const program = ChildProgram.fromSource(`const cluster = await connect(${JSON.stringify(options)});
+      const lock = await cluster.lock('long').acquire();
+      compute(${BEYOND_SESSION_TTL_MS});
+      console.log(lock.state);
+      await lock.release();
+      await cluster.close();`);
+      expect([await program.ended, program.lines], program.stderr).to.deep.equal([0, ['held']]);
+    },
+  );
+
   it('warns once and keeps working if the keepalive thread cannot be started', async () => {
     const program = new ChildProgram(
       '--input-type=module',
@@ -77,45 +104,49 @@ describe('an application process that uses the library', () => {
     expect(program.stderr.match(/the keepalive thread is unavailable, .*not here/g)).to.have.length(1);
   });
 
-  it('keeps a dequeued message while its event loop is blocked, but not one that was redelivered while the process was paused', async () => {
-    const jobs = client.queue('dequeued');
-    await jobs.enqueue('first');
-    const busy = ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
+  itConcurrently(
+    'keeps a dequeued message while its event loop is blocked, but not one that was redelivered while the process was paused',
+    async () => {
+      const jobs = client.queue('dequeued');
+      await jobs.enqueue('first');
+      const busy = ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
       console.log('got', (await cluster.queue('dequeued').dequeue()).body);
-      compute(${2 * SESSION_TTL_MS});
+      compute(${BEYOND_SESSION_TTL_MS});
       await cluster.close();`);
-    await busy.waitForOutput('got first');
-    const paused = ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
-      await cluster.queue('dequeued').size();
-      const message = cluster.queue('dequeued').dequeue({ wait_ms: 60_000 });
-      setTimeout(() => console.log('waits'), 200);
+      await busy.waitForOutput('got first');
+      const paused = ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
+      const message = cluster.queue('awaited').dequeue({ wait_ms: 60_000 });
       await message.then(({ body }) => console.log('got', body), ({ code, details }) => console.log(code, details.message.body));
       await cluster.close();`);
-    await paused.waitForOutput('waits');
-    paused.process.kill('SIGSTOP');
-    await jobs.enqueue('second');
-    expect((await jobs.dequeue({ wait_ms: 20_000 }))?.body).to.equal('second');
-    paused.process.kill('SIGCONT');
-    await Promise.all([paused.ended, busy.ended]);
-    expect(paused.lines).to.deep.equal(['waits', 'SESSION_EXPIRED second']);
-    expect(await jobs.dequeue()).to.equal(undefined);
-  });
+      const awaited = client.queue('awaited');
+      await until('the program waits for a message', async () => (await awaited.counts()).workers === 1);
+      paused.process.kill('SIGSTOP');
+      await awaited.enqueue('second');
+      expect((await awaited.dequeue({ wait_ms: 60_000 }))?.body).to.equal('second');
+      paused.process.kill('SIGCONT');
+      await Promise.all([paused.ended, busy.ended]);
+      expect(paused.lines).to.deep.equal(['SESSION_EXPIRED second']);
+      expect([await jobs.dequeue(), await awaited.dequeue()]).to.deep.equal([undefined, undefined]);
+    },
+  );
 
-  it('runs no job twice if a handler blocks the event loop or the process exits right after close()', async () => {
-    await client.queue('long').produce('resize');
-    const workers = [1, 2].map(() =>
-      ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
+  itConcurrently(
+    'runs no job twice if a handler blocks the event loop or the process exits right after close()',
+    async () => {
+      await client.queue('long').produce('resize');
+      const workers = [1, 2].map(() =>
+        ChildProgram.fromSource(`const cluster = await connect(${connectOptions()});
         const stop = new AbortController();
-        setTimeout(() => stop.abort(), ${3 * SESSION_TTL_MS});
+        process.once('SIGUSR2', () => stop.abort());
         console.log('ready');
-        await cluster.queue('long').work(() => { compute(${2 * SESSION_TTL_MS}); console.log('done'); }, { signal: stop.signal });
+        await cluster.queue('long').work(() => { compute(${BEYOND_SESSION_TTL_MS}); console.log('done'); }, { signal: stop.signal });
         await cluster.close();`),
-    );
-    await client.queue('short').produceMany(Array.from({ length: 600 }, (_, i) => i));
-    const done: string[] = [];
-    for (let round = 0; round < 4; round++) {
-      // This process exits while acks are still being batched and enqueues are in flight.
-      const shortLived = ChildProgram.fromSource(`import { writeSync } from 'node:fs';
+      );
+      await client.queue('short').produceMany(Array.from({ length: 600 }, (_, i) => i));
+      const done: string[] = [];
+      for (let round = 0; round < 4; round++) {
+        // This process exits while acks are still being batched and enqueues are in flight.
+        const shortLived = ChildProgram.fromSource(`import { writeSync } from 'node:fs';
         const cluster = await connect(${connectOptions()});
         let left = 150;
         await cluster.queue('short').work(async (job) => {
@@ -125,12 +156,16 @@ describe('an application process that uses the library', () => {
           void cluster.queue('made').enqueue(job);
           if (--left === 0) setTimeout(() => cluster.close().then(() => process.exit()));
         }, { concurrency: 64 });`);
-      expect([await shortLived.ended, shortLived.stderr]).to.deep.equal([0, '']);
-      done.push(...shortLived.lines);
-    }
-    expect([done.length, new Set(done).size]).to.deep.equal([600, 600]);
-    expect([await client.queue('short').size(), await client.queue('made').size()]).to.deep.equal([0, 600]);
-    await Promise.all(workers.map(({ ended }) => ended));
-    expect(workers.flatMap(({ lines }) => lines).sort()).to.deep.equal(['done', 'ready', 'ready']);
-  });
+        expect([await shortLived.ended, shortLived.stderr]).to.deep.equal([0, '']);
+        done.push(...shortLived.lines);
+      }
+      expect([done.length, new Set(done).size]).to.deep.equal([600, 600]);
+      expect([await client.queue('short').size(), await client.queue('made').size()]).to.deep.equal([0, 600]);
+      await Promise.all(workers.map((worker) => worker.waitForOutput('ready')));
+      await until('the long job is done', () => workers.some(({ lines }) => lines.includes('done')));
+      for (const { process } of workers) process.kill('SIGUSR2');
+      await Promise.all(workers.map(({ ended }) => ended));
+      expect(workers.flatMap(({ lines }) => lines).sort()).to.deep.equal(['done', 'ready', 'ready']);
+    },
+  );
 });

@@ -2,7 +2,7 @@
 
 import net from 'node:net';
 import { expect } from 'chai';
-import type { Cluster } from '../../protocol/client/index.js';
+import type { Cluster, ConcordError } from '../../protocol/client/index.js';
 import { parseAddress } from '../../protocol/platform/address.js';
 import type { Env } from '../../protocol/platform/env.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
@@ -14,7 +14,6 @@ import { LOGIN_METRICS } from '../support/node/process-metrics.js';
 import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 import type { TestCluster } from '../support/processes/cluster.js';
 import { expectRejection } from '../support/processes/local-cluster.js';
-import { blockEventLoop } from '../support/processes/program.js';
 import { createTrustingNetwork } from '../support/protocol/trusting-network.js';
 import { until } from '../support/until.js';
 
@@ -48,7 +47,7 @@ describe('user authentication and permissions', () => {
   const createUser = (name: string, permissions: string) => tlsCluster.createUser(name, permissions);
 
   before(async () => {
-    tlsCluster = await CertifiedCluster.make({ election_ms: null });
+    tlsCluster = await CertifiedCluster.make();
     ({ cluster, operator } = tlsCluster);
   });
   after(() => tlsCluster[Symbol.asyncDispose]());
@@ -82,13 +81,6 @@ describe('user authentication and permissions', () => {
     const lock = await client.lock('build').acquire();
     await client.queue('builds').produce(1, { fence: `build:${lock.token}` });
     await expectRejection(client.queue('builds').produce(1, { fence: 'deploy:9000000000' }), 'FORBIDDEN');
-  });
-
-  it("keeps a user's lock while the event loop is blocked, because the keepalive thread also logs in", async () => {
-    const client = await cluster.client({ secret: await createUser('busy', 'write lock=*'), ttl_ms: 2000 });
-    const lock = await client.lock('long').acquire();
-    blockEventLoop(6000);
-    await lock.release();
   });
 
   it("does not let a user close another user's session", async () => {
@@ -189,8 +181,8 @@ describe('user authentication and permissions', () => {
     let isDone = false;
     const load = Promise.all(
       Array.from({ length: 8 }, async () => {
-        while (!isDone) await client.queue('heavy').produce(body);
-        await client.queue('heavy').size();
+        // Overwrite one key, so that the load cannot reach a size limit, however long it runs.
+        while (!isDone) await client.cache().set('heavy', body, { durability: 'quorum' });
       }),
     );
     await until('every login metric is above zero', async () => (await readLoginMetrics()).every((value) => value > 0));
@@ -208,7 +200,7 @@ describe('user authentication and permissions', () => {
         .produce(1)
         .then(
           () => false,
-          () => true,
+          ({ code }: ConcordError) => code === 'FORBIDDEN',
         ),
     );
     await client.queue('b').produce(1);
@@ -216,10 +208,10 @@ describe('user authentication and permissions', () => {
     await until('the removed user is locked out', () =>
       client
         .queue('b')
-        .produce(1, { timeout_ms: 500 })
+        .produce(1)
         .then(
           () => false,
-          () => true,
+          ({ code }: ConcordError) => code === 'LOGIN_FAILED',
         ),
     );
   });

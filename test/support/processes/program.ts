@@ -6,6 +6,9 @@ import { until } from '../until.js';
 /** Path of the client library's entry point, for test programs to import. */
 export const LIBRARY_PATH = fileURLToPath(new URL('../../../protocol/client/index.js', import.meta.url));
 
+/** A time in ms after which a session with the default TTL of 10 s has expired, unless it is kept alive. */
+export const BEYOND_SESSION_TTL_MS = 15_000;
+
 /** Running child processes, which are killed when this process exits. */
 const runningChildren = new Set<ChildProcess>();
 process.on('exit', () => {
@@ -59,7 +62,7 @@ export class ChildProgram {
 }
 
 /** Blocks the event loop like CPU-bound code would, but sleeps, so that other tests can use the CPU. */
-export const blockEventLoop = (ms: number): void => {
+const blockEventLoop = (ms: number): void => {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 };
 
