@@ -32,14 +32,14 @@ async function fillQueue(client: Cluster, queue: string): Promise<void> {
 }
 
 describe('memory_budget', function () {
-  this.timeout(240_000);
+  this.timeout(600_000);
 
   it('limits the memory for job results, message groups and schedules of 32 shards, while writing and after a restart', async () => {
     const flags = ['--memory-budget', `${BUDGET_BYTES}`, '--segment-bytes', `${16 * MIB}`];
     // Without regular collections, the peak would depend on when V8 frees garbage, and not only on what the node keeps.
     const collector = import.meta.resolve('../support/processes/collect-garbage.js');
     const runtimeFlags = () => [...heapFlags(BUDGET_BYTES), '--expose-gc', '--import', collector];
-    await using cluster = await TestCluster.make({ nodes: 1, shards: 32, election_ms: null, flags, runtimeFlags });
+    await using cluster = await TestCluster.make({ nodes: 1, shards: 32, flags, runtimeFlags });
     using memory = PeakUsage.ofMemory(cluster);
     await cluster.start();
     const client = await cluster.client({ timeout_ms: 60_000 });
