@@ -30,7 +30,7 @@ describe('a cluster whose nodes have TLS certificates', () => {
     directory = mkdtempSync(join(tmpdir(), 'concord-certificates-'));
     writePemFiles(authority.issueNodeCertificate('concord.example'));
     const flags = names.flatMap((name) => [`--${name}`, join(directory, name)]);
-    cluster = await TestCluster.make({ flags, election_ms: null });
+    cluster = await TestCluster.make({ flags });
     await cluster.start();
   });
   after(async () => {
@@ -58,8 +58,12 @@ describe('a cluster whose nodes have TLS certificates', () => {
   it('reloads rotated certificates, including from a new CA, without a failed command', async () => {
     const client = await cluster.client({ env: envWith(authority.issueNodeCertificate('concord.example')) });
     let isDone = false;
+    let commands = 0;
+    const waitForCommands = () => {
+      const target = commands + 5;
+      return until('more commands have succeeded', () => commands >= target);
+    };
     const load = async () => {
-      let commands = 0;
       for (; !isDone; commands++) await client.queue('load').produce(commands);
       return commands;
     };
@@ -79,10 +83,12 @@ describe('a cluster whose nodes have TLS certificates', () => {
         writePemFiles(files);
         for (const { pid } of cluster.nodes.values()) process.kill(pid, 'SIGHUP');
         await until(`round ${round}`, () => reloadCounts().every((count) => count === round + 1));
+        await waitForCommands();
       }
       // Restart n3, so that its links are established with the new certificates.
       await cluster.kill('n3');
       await cluster.start('n3');
+      await waitForCommands();
       isDone = true;
       expect(await loadResult).to.be.above(10);
       const later = await cluster.client({ env: envWith(next) });

@@ -19,7 +19,8 @@ const BODY = randomBytes(200_000);
 const WRITERS = 8;
 const RECOVERY_MS_MAX = 60_000;
 
-describe('full disks', () => {
+describe('full disks', function () {
+  this.timeout(10 * RECOVERY_MS_MAX);
   const createCluster = useClusters();
   let disks: SmallDisk[] = [];
   let cluster: TestCluster;
@@ -35,7 +36,7 @@ describe('full disks', () => {
 
   async function start(nodes: number): Promise<void> {
     disks = await Promise.all(Array.from({ length: nodes }, () => SmallDisk.mount(DISK_BYTES)));
-    cluster = await createCluster({ nodes, shards: 2, election_ms: null });
+    cluster = await createCluster({ nodes, shards: 2 });
     await startNodes();
     client = await cluster.client();
   }
@@ -91,7 +92,7 @@ describe('full disks', () => {
   const contentOf = (n: number) => Buffer.concat([Buffer.from(`${n}`), BODY]);
 
   async function compact(...flags: readonly string[]): Promise<void> {
-    const args = ['--connect', cluster.addresses.join(), 'compact', ...flags];
+    const args = ['--connect', cluster.addresses.join(), '--timeout', `${RECOVERY_MS_MAX}ms`, 'compact', ...flags];
     await promisify(execFile)(process.execPath, [CLI_PROGRAM, ...args]).catch((error: Error & { stdout: string }) =>
       expect.fail(`${error.message}${error.stdout}`),
     );

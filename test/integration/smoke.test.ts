@@ -24,7 +24,7 @@ describe('a cluster of three real nodes', () => {
   async function runCli(command: string): Promise<unknown> {
     const { code, out, err } = await runBash(
       tmpdir(),
-      `concord --connect ${cluster.addresses.join()} --json ${command}`,
+      `concord --connect ${cluster.addresses.join()} --timeout 30s --json ${command}`,
     );
     expect(code, `${out}${err}`).to.equal(0);
     return JSON.parse(out).result;

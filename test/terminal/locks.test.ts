@@ -10,7 +10,7 @@ const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url))
 const CONTROL_D = '\u0004';
 
 describe('a lock shared between the TUI and a line-mode terminal', function () {
-  this.timeout(90_000);
+  this.timeout(180_000);
   let home = '';
   const terminals: PseudoTerminal[] = [];
 

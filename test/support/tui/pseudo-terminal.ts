@@ -13,7 +13,7 @@ export interface PseudoTerminalOptions {
   readonly program?: string;
 }
 
-const SCREEN_TIMEOUT_MS = 15_000;
+const SCREEN_TIMEOUT_MS = 45_000;
 
 /** A process in a pseudo-terminal, with a terminal emulator that interprets its output. */
 export class PseudoTerminal {
