@@ -10,7 +10,7 @@ const ORDER_COUNT = 1000;
 const STEPS = ['charge', 'reserve', 'ship'] as const;
 /** A worker process and a node are killed each time this many more steps have run. */
 const RUNS_PER_FAULT = 500;
-const ORDERS_PER_BATCH = 200;
+const ORDERS_PER_BATCH = 185;
 const TIMEOUT_MS = 240_000;
 
 /**
@@ -81,14 +81,14 @@ describe('durable steps with killed workers and nodes', function () {
     for (; (faults + 1) * RUNS_PER_FAULT < STEPS.length * ORDER_COUNT; faults++) {
       const wanted = (faults + 1) * RUNS_PER_FAULT;
       await waitFor('more steps have run', () => lines().filter((line) => line.includes('ran')).length >= wanted);
-      // A request makes the client find the current leader.
-      await orders.size();
+      const target = lines().length + ORDERS_PER_BATCH / 2;
+      await addOrders();
+      await waitFor('the workers are busy with the batch', () => lines().length >= target);
       const leader = client.leaderOf(client.groupOf('orders'));
       workers[faults]?.process.kill('SIGKILL');
       await cluster.kill(leader);
       startWorker();
       await cluster.start(leader);
-      if (remaining.length > 0) await addOrders();
     }
     await waitFor('the queue is empty', async () => (await orders.peek({ n: 1 })).length === 0);
     for (const { process } of workers) process.kill('SIGKILL');

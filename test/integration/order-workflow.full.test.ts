@@ -10,7 +10,7 @@ const ORDER_COUNT = 1000;
 const STEPS = ['charge', 'reserve', 'ship'] as const;
 /** A worker process and a node are killed each time this many more orders have shipped. */
 const ORDERS_PER_FAULT = 150;
-const ORDERS_PER_BATCH = 170;
+const ORDERS_PER_BATCH = 160;
 const TIMEOUT_MS = 240_000;
 
 interface Shipment {
@@ -79,15 +79,18 @@ describe('an order workflow with killed workers and nodes', function () {
     await workers[0]?.waitForOutput('charge');
     startWorker();
 
+    const countRuns = () => workers.flatMap(({ lines }) => lines).length;
     let faults = 0;
     for (; (faults + 1) * ORDERS_PER_FAULT < ORDER_COUNT; faults++) {
       await waitFor('more orders have shipped', async () => (await shipped.size()) >= (faults + 1) * ORDERS_PER_FAULT);
+      const target = countRuns() + ORDERS_PER_BATCH / 4;
+      flows.push(...(await addOrders()));
+      await waitFor('the workers are busy with the batch', async () => countRuns() >= target);
       const leader = client.leaderOf(client.groupOf('ship{shop}'));
       workers[faults]?.process.kill('SIGKILL');
       await cluster.kill(leader);
       startWorker();
       await cluster.start(leader);
-      flows.push(...(await addOrders()));
     }
     await waitFor('the queues are empty', async () => {
       for (const step of STEPS) if ((await client.queue(`${step}{shop}`).peek({ n: 1 })).length > 0) return false;
@@ -107,10 +110,7 @@ describe('an order workflow with killed workers and nodes', function () {
     const runs = STEPS.map(
       (step) => workers.flatMap(({ lines }) => lines).filter((line) => line.startsWith(step)).length,
     );
-    expect(
-      runs.reduce((sum, count) => sum + count),
-      'the kills interrupted handlers',
-    ).to.be.above(3 * ORDER_COUNT);
+    expect(countRuns(), 'the kills interrupted handlers').to.be.above(3 * ORDER_COUNT);
     console.log(
       `      ${shipments.length} orders shipped once; ${faults} workers and ${faults} shard leaders killed; handler runs: ${STEPS.map((step, i) => `${runs[i]} ${step}`).join(', ')}`,
     );
