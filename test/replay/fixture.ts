@@ -72,11 +72,12 @@ export function fixturePathOf(release: string): string {
   return join(DIRECTORY, release + EXTENSION);
 }
 
-/** Returns the versions of the releases that have a fixture. */
+/** Returns the versions of the releases that have a fixture, oldest first. */
 export function listRecordedReleases(): string[] {
   return readdirSync(DIRECTORY)
     .filter((name) => name.endsWith(EXTENSION))
-    .map((name) => basename(name, EXTENSION));
+    .map((name) => basename(name, EXTENSION))
+    .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
 }
 
 /** The fixture is JSON, so that reading it does not depend on the codec under test. Binary values are hex strings. */

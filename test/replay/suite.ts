@@ -1,8 +1,9 @@
 /** Registers the tests that replay a part of each release's fixture. */
 import { expect } from 'chai';
 import { findDifference } from './differences.js';
-import { type Fixture, listRecordedReleases, type RecordedRun, readFixture } from './fixture.js';
-import { Replayer } from './replayer.js';
+import { type Fixture, type RecordedRun, readFixture } from './fixture.js';
+import { DEFAULT_LIMITS } from './limits.js';
+import { findMissingSuccesses, Replayer } from './replayer.js';
 
 const REPORTED_RUNS_MAX = 3;
 
@@ -15,10 +16,10 @@ export interface ReplayResult {
 /** `addTests` can register further tests for each release, which get the result of the replay. */
 export function describeReplay(
   title: string,
+  releases: readonly string[],
   selectRuns: (fixture: Fixture) => readonly RecordedRun[],
   addTests: (getResult: () => ReplayResult) => void = () => {},
 ): void {
-  const releases = listRecordedReleases();
   if (releases.length === 0) throw new Error('test/golden/replay has no fixture');
   for (const release of releases)
     describe(`${title} of release ${release}`, () => {
@@ -26,7 +27,8 @@ export function describeReplay(
       const differences: string[] = [];
       const successes = new Set<string>();
 
-      before(() => {
+      before(function () {
+        this.timeout(600_000);
         fixture = readFixture(release);
         // Rejected values throw thousands of errors, whose stacks are slow to collect and source-map.
         const { stackTraceLimit } = Error;
@@ -53,4 +55,17 @@ export function describeReplay(
 
       addTests(() => ({ fixture, successes }));
     });
+}
+
+export function testCoverageAndLimits(getResult: () => ReplayResult): void {
+  it('has a success of each operation of the release, under each recorded rules version in which the operation exists', () => {
+    const { fixture, successes } = getResult();
+    expect(fixture.operations).not.to.be.empty;
+    expect(findMissingSuccesses(fixture.operations, fixture.rulesVersions, successes)).to.deep.equal([]);
+  });
+
+  // Runs replay with the recorded limits, and few of them reach a default limit, so only this test notices a change.
+  it("keeps the release's default limits, on which the results of its log entries depend", () => {
+    expect(DEFAULT_LIMITS).to.include(getResult().fixture.defaultLimits);
+  });
 }

@@ -113,7 +113,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/replay/replay.test.ts',
+      file: 'test/replay/replay.full.test.ts',
       title: 'returns the recorded responses and stores the recorded rows',
     },
   },

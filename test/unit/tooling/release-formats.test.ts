@@ -47,7 +47,7 @@ const withoutPatch = (version: string) => version.split('.', 2).join('.');
 
 describe('the stored formats', () => {
   it('are compared with the latest release that has a golden replay', () => {
-    expect(listRecordedReleases().sort(compareVersions).at(-1)).to.equal(LATEST_RELEASE);
+    expect(listRecordedReleases().at(-1)).to.equal(LATEST_RELEASE);
     expect(compareVersions(currentRelease(), LATEST_RELEASE), 'the version in package.json').to.be.at.least(0);
   });
 
