@@ -17,6 +17,9 @@ export const RULES_V4 = 4;
 /** The state machine behaviour of release 0.4.0. */
 export const RULES_V5 = 5;
 
+/** The state machine behaviour of release 0.5.0. */
+export const RULES_V6 = 6;
+
 const RULES_ROW_KEY = 0;
 
 export class StateMachineRules {

@@ -8,6 +8,7 @@ import type { MetricDeclaration } from '../../protocol/schema/primitives/metric.
 import type { Operation, ServiceDeclaration } from '../../protocol/schema/services/service.js';
 import type { ChangeFeed } from './change-feed.js';
 import type { InternalEntry } from './log-entries.js';
+import type { WorkBudget } from './tables/work-budget.js';
 
 export interface LogPosition {
   readonly index: number;
@@ -36,6 +37,8 @@ export interface Instant {
    * result of an existing kind of entry must depend on this version, so that a replayed log keeps its meaning.
    */
   readonly rulesVersion: number;
+  /** The budget for bulk work (see `hasBudget`). Undefined in reads, and in log entries before `RULES_V6`. */
+  readonly work?: WorkBudget | undefined;
 }
 
 /** The log position and time of the entry that is being applied. */

@@ -3,6 +3,7 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { FencingTokens } from '../engine/fences.js';
 import type { LaneLimits } from '../engine/lanes.js';
 import { Tables } from '../engine/tables/tables.js';
+import { WORK_ROWS_MAX } from '../engine/tables/work-budget.js';
 import { LastBackup } from '../services/backups/last-backup.js';
 import { CacheLineCounts, CoherenceService } from '../services/cache/coherence-service.js';
 import { KeyService } from '../services/cache/key-service.js';
@@ -41,6 +42,7 @@ export interface MachineLimits {
   readonly queue?: QueueLimits;
   readonly sessions_max?: number;
   readonly fence_marks_max?: number;
+  readonly work_rows_max?: number;
   readonly locks?: LockLimits;
   readonly semaphores?: SemaphoreLimits;
   readonly members?: MemberLimits;
@@ -73,6 +75,7 @@ export function createCoordinationMachine(
   onVersionDeleted?: OnVersionDeleted,
   onUserChange?: OnUserChange,
 ): CoordinationMachine {
+  tables.work.rows_max = limits.work_rows_max ?? WORK_ROWS_MAX;
   const sessions = new SessionService(tables, limits.sessions_max);
   const clientOf = (session: number) => sessions.find(session)?.client ?? '';
   const locks = new ClusterLockService(tables, clientOf, limits.locks, counts.locks);
@@ -100,6 +103,7 @@ export function createShardMachine(
   counts = new ServiceCounts(),
   shardCount = UNSCALED_SHARD_COUNT,
 ): GroupMachine {
+  tables.work.rows_max = limits.work_rows_max ?? WORK_ROWS_MAX;
   const scaled = new ScaledLimits(shardCount);
   const fences = new FencingTokens(tables, limits.fence_marks_max);
   const queues = new ShardQueueService(tables, messages, limits.queue ?? scaled.queue, counts.queues);

@@ -17,7 +17,7 @@ import { FencingTokens, rejectStaleToken } from '../engine/fences.js';
 import { CANCELLED, type LaneLimits, Lanes } from '../engine/lanes.js';
 import { decodeEntry, type InternalEntry, type Revocation } from '../engine/log-entries.js';
 import { OperationDispatcher } from '../engine/operation-dispatcher.js';
-import { RULES_V4, StateMachineRules } from '../engine/rules.js';
+import { RULES_V4, RULES_V6, StateMachineRules } from '../engine/rules.js';
 import {
   type CacheNotice,
   type CacheNotices,
@@ -42,6 +42,7 @@ import { numberRow } from '../engine/tables/stored-table.js';
 import type { Table } from '../engine/tables/table.js';
 import { stringKey } from '../engine/tables/table-keys.js';
 import type { Tables } from '../engine/tables/tables.js';
+import type { WorkBudget } from '../engine/tables/work-budget.js';
 import { WallClockTimeline } from '../engine/timeline.js';
 import { isUnsequenced } from '../engine/unsequenced.js';
 import type { SessionService } from '../services/sessions/sessions.js';
@@ -100,6 +101,7 @@ export class GroupMachine {
   readonly #sweptIndexTable: Table<string, number>;
   readonly timeline: WallClockTimeline;
   readonly rules: StateMachineRules;
+  readonly work: WorkBudget;
   readonly #effects: Effects;
   readonly #laneOperations: OperationProvider<typeof LANE_SERVICE> = {
     declaration: LANE_SERVICE,
@@ -127,6 +129,7 @@ export class GroupMachine {
   ) {
     this.group = group;
     this.#tables = tables;
+    this.work = tables.work;
     this.#services = services;
     this.#deadlines = new ServiceDeadlines(services);
     this.#idle_ms_max = Math.min(...services.map(({ idle_ms_max }) => idle_ms_max ?? Number.POSITIVE_INFINITY));
@@ -178,6 +181,7 @@ export class GroupMachine {
     this.#settled = [];
     this.#endedSessions = [];
     this.#notices = [];
+    this.work.beginEntry();
     const lastEntryTime = this.time;
     this.time = position.time;
     const entry = decodeEntry(bytes);
@@ -200,6 +204,7 @@ export class GroupMachine {
       hasTimestamp,
       lastJumpIndex,
       rulesVersion,
+      work: rulesVersion >= RULES_V6 ? this.work : undefined,
     };
     if (rulesVersion !== previousRules)
       for (const service of this.#services) service.onRulesChanged?.(previousRules, at);
@@ -209,6 +214,7 @@ export class GroupMachine {
     const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
     if (entry?.kind !== 'command' || rulesVersion !== previousRules) this.#deadlines.invalidate();
     if (!isDeferred) this.#deadlines.runDueWork(at, this.#effects);
+    this.work.renew();
     let session = 0;
     let lane = 0;
     let outcome: Outcome | undefined;

@@ -1,5 +1,6 @@
 /** Low state machine limits for differential test runs. */
 import { LANE_LIMITS } from '../../node/engine/lanes.js';
+import { WORK_ROWS_MAX } from '../../node/engine/tables/work-budget.js';
 import { CACHE_LINE_LIMITS } from '../../node/services/cache/limits.js';
 import { FILE_LIMITS } from '../../node/services/files/file-service.js';
 import { LOCK_LIMITS } from '../../node/services/locks/model.js';
@@ -25,5 +26,6 @@ export function pickLowLimits(random: RandomChoices): MachineLimits {
     cacheLines: lower(CACHE_LINE_LIMITS),
     files: lower(FILE_LIMITS),
     fence_marks_max: random.pick([1, 1000]),
+    work_rows_max: random.pick([1, 5, 40, WORK_ROWS_MAX]),
   };
 }

@@ -3,7 +3,7 @@
  * its stored rows.
  */
 
-import { RULES_V3 } from '../../node/engine/rules.js';
+import { RULES_V3, RULES_V6 } from '../../node/engine/rules.js';
 import type { LogPosition, Outcome } from '../../node/engine/service.js';
 import { createRowTransform, initialRows, RESTORE_COUNTER_OFFSET } from '../../node/startup/new-cluster.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
@@ -71,8 +71,10 @@ export class ReplicaPair {
     );
     this.#observer?.onEntry(entry, position);
     applied = this.#replayedReplica.apply(entry, position);
-    if (this.#rebuiltReplica !== undefined)
-      checkEqual('a response', applied, this.#rebuiltReplica.apply(entry, position), formatApplied);
+    if (this.#rebuiltReplica === undefined) return applied;
+    checkEqual('a response', applied, this.#rebuiltReplica.apply(entry, position), formatApplied);
+    if (this.machine.rules.version >= RULES_V6)
+      checkEqual('the work of an entry', this.machine.work.spent, this.#rebuiltReplica.machine.work.spent);
     return applied;
   }
 

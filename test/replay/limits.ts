@@ -2,6 +2,7 @@
 import { FencingTokens } from '../../node/engine/fences.js';
 import { LANE_LIMITS } from '../../node/engine/lanes.js';
 import { Tables } from '../../node/engine/tables/tables.js';
+import { WORK_ROWS_MAX } from '../../node/engine/tables/work-budget.js';
 import { CACHE_LINE_LIMITS } from '../../node/services/cache/limits.js';
 import { FILE_LIMITS } from '../../node/services/files/file-service.js';
 import { LOCK_LIMITS } from '../../node/services/locks/model.js';
@@ -22,6 +23,7 @@ const DEFAULTS: Required<MachineLimits> = {
   queue: QUEUE_LIMITS,
   sessions_max: SESSION_SERVICE.limits.sessions_max.value,
   fence_marks_max: new FencingTokens(new Tables()).resourceUsage().fence_marks?.limit ?? 0,
+  work_rows_max: WORK_ROWS_MAX,
   locks: LOCK_LIMITS,
   semaphores: SEMAPHORE_LIMITS,
   members: { members_max: LIMITS.members_max, nodeIds_max: LIMITS.member_names_max },

@@ -17,6 +17,7 @@ import type { StoredRows } from './stored-rows.js';
 import type { RowCodec } from './stored-table.js';
 import { createIndex, type RowObserver, type SortedIndex } from './table.js';
 import type { KeyCodec } from './table-keys.js';
+import type { WorkBudget } from './work-budget.js';
 
 /** Marks a row as deleted in one layer, and hides its value in the layers below. */
 const TOMBSTONE = Symbol('gone');
@@ -35,7 +36,10 @@ export const ROW_COUNTS_SINCE = 4;
 const COUNT_KEY = Buffer.alloc(0);
 
 export interface PagedRowCodec<K, V> extends RowCodec<K, V> {
-  /** Returns the approximate memory use of the row's strings, buffers and arrays. Default: 0. */
+  /**
+   * Returns the approximate memory use of the row's strings, buffers and arrays. Default: 0. It counts towards the work
+   * budget, so replicas must agree on it.
+   */
   bytesOf?(key: K, value: V): number;
   /** For a row count newer than `ROW_COUNTS_SINCE`: its row format version, and whether it can be stored now. */
   readonly rowCount?: { readonly since: number; isAllowed(): boolean };
@@ -65,6 +69,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
   readonly #observers: RowObserver<K, V>[] = [];
   #recentBytes = 0;
   #onFirstChange: (() => void) | undefined;
+  #work: WorkBudget | undefined;
   #isCountEnabled = false;
   /** The row count in the state store once the current checkpoint is flushed, or -1 if no count is stored. */
   #storedCount = -1;
@@ -103,6 +108,7 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     if (previous === TOMBSTONE) this.size++;
     change.value = value;
     this.#setDirtyBytes(change, this.#bytesOf(key, value));
+    this.#work?.spend(1, change.bytes);
     this.#changeCount++;
     const top = this.#firstRow;
     const floor = this.#lowerBound;
@@ -123,8 +129,10 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     this.size--;
     const change = existing ?? this.#addToRecent(key, value);
     change.value = TOMBSTONE;
+    const bytes = this.#bytesOf(key, value);
+    this.#work?.spend(1, bytes);
     // Scans must read past a deleted row until a checkpoint removes it, so the row counts with its full size.
-    this.#setDirtyBytes(change, change.existsInOlderLayer ? this.#bytesOf(key, value) : 0);
+    this.#setDirtyBytes(change, change.existsInOlderLayer ? bytes : 0);
     // A row that is added and deleted between two checkpoints never reaches the state store.
     if (!change.existsInOlderLayer) this.#recent.delete(key);
     this.#changeCount++;
@@ -157,6 +165,10 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
         if (!isDone) break;
       }
     }
+  }
+
+  countWorkIn(work: WorkBudget): void {
+    this.#work = work;
   }
 
   onFirstChange(listener: () => void): void {

@@ -1,10 +1,11 @@
 /** The interface of a named piece of a Raft group's state: a table, or a store with its own row format. */
+import type { WorkBudget } from './work-budget.js';
 
 /**
  * The row format versions that this release reads. A checkpoint carries the oldest version that can represent its rows.
  * Rows migrate only when they are rewritten, so each store must recognize and read every format that it has ever had.
  */
-export const ROWS_VERSION = { oldest: 2, newest: 6 } as const;
+export const ROWS_VERSION = { oldest: 2, newest: 7 } as const;
 
 /** A named set of rows that can be checkpointed while it keeps changing, and loaded again. */
 export interface RowStore {
@@ -14,6 +15,8 @@ export interface RowStore {
   readonly dirtyBytes: number;
   /** If present, `dirtyBytes` is 0 until the store calls `listener`, once, at its first change. */
   onFirstChange?(listener: () => void): void;
+  /** Makes the store count each later change of a row in `work`. */
+  countWorkIn?(work: WorkBudget): void;
   /** The oldest row format version that can represent the current rows. */
   readonly version: number;
   /** Yields all rows in key order, as `load` accepts them. Equal states yield equal bytes, whatever their history. */

@@ -12,6 +12,7 @@ import { ROWS_VERSION, type RowSink, type RowStore } from './row-store.js';
 import { type RowBlock, SortedBlocks } from './sorted-blocks.js';
 import { createIndex, type RowObserver, type SortedIndex, type Table } from './table.js';
 import type { KeyCodec } from './table-keys.js';
+import type { WorkBudget } from './work-budget.js';
 
 export interface RowCodec<K, V> {
   /** Returns a MessagePack value without the key's fields. It is encoded immediately, so it can share memory. */
@@ -75,6 +76,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   /** Number of rows that were changed or deleted since the last checkpoint began. */
   #changedRows = 0;
   #onFirstChange: (() => void) | undefined;
+  #work: WorkBudget | undefined;
   /** Keys of rows that are in the state store and were deleted since the last checkpoint began. */
   #deletedKeys: SortedIndex<K, null>;
   /** The lowest change mark of the running checkpoint's rows. Rows that still have such a mark are not written yet. */
@@ -104,6 +106,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   }
 
   put(key: K, value: V): void {
+    this.#work?.spend(1);
     const blocks = this.#blocks;
     if (blocks.find(key) && blocks.block !== undefined) {
       this.#markChanged(blocks.block, blocks.row);
@@ -139,6 +142,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
     }
     const previous = blocks.block.values[blocks.row];
     blocks.removeAtCursor();
+    this.#work?.spend(1);
     this.#notify(key, previous, undefined);
     return true;
   }
@@ -149,6 +153,10 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
 
   scan(from?: K, to?: K): IterableIterator<[K, V]> {
     return this.#blocks.scan(from, to);
+  }
+
+  countWorkIn(work: WorkBudget): void {
+    this.#work = work;
   }
 
   onFirstChange(listener: () => void): void {

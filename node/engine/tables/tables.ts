@@ -8,6 +8,7 @@ import { InMemoryRows, type StoredRows } from './stored-rows.js';
 import { type RowCodec, StoredTable } from './stored-table.js';
 import type { Table } from './table.js';
 import { compareStrings, type KeyCodec } from './table-keys.js';
+import { WorkBudget } from './work-budget.js';
 
 export type TableFactory = <K, V>(key: KeyCodec<K>, row: RowCodec<K, V>) => Table<K, V> & RowStore;
 
@@ -33,6 +34,7 @@ const STARTUP_SCAN_ROWS_MAX = 5000;
 const END_OF_ROWS = Buffer.from([0xff]);
 
 export class Tables {
+  readonly work = new WorkBudget();
   readonly #stores = new Map<string, RowStore>();
   /** A shard has about a hundred tables, of which a workload uses a few. */
   readonly #usedStores: RowStore[] = [];
@@ -77,6 +79,7 @@ export class Tables {
   add(name: string, store: RowStore): void {
     if (this.#stores.has(name) || name.includes('\0')) throw new Error(`duplicate or invalid table name ${name}`);
     this.#stores.set(name, store);
+    if (store.isDerived !== true) store.countWorkIn?.(this.work);
     if (store.onFirstChange === undefined) this.#usedStores.push(store);
     else store.onFirstChange(() => this.#usedStores.push(store));
   }

@@ -52,6 +52,7 @@ export class Backlog {
 
   /** Adds a message as `MessagePage.append` does. `id` must be higher than every ID that the queue has ever had. */
   append(id: number, body: Buffer, record = NEW_RECORD, isImmutable = false): void {
+    this.#context.work?.spend(1, isImmutable ? 0 : body.length);
     const page = this.#pageForAppend(id, body.length);
     const { readyCount } = page;
     page.append(id, body, record, isImmutable);
@@ -69,6 +70,7 @@ export class Backlog {
       this.append(id, body, record);
       return;
     }
+    this.#context.work?.spend(1, body.length);
     this.pages.splice(pageIndex, 1, ...page.rebuildWith(id, body, record));
     this.#firstReadyPageIndex = Math.min(this.#firstReadyPageIndex, pageIndex);
     this.#firstInLinePageIndex = Math.min(this.#firstInLinePageIndex, pageIndex);
@@ -130,6 +132,7 @@ export class Backlog {
   setState({ page, pageIndex, slot }: MessageLocation, record: StateRecord): void {
     const { readyCount, inLineCount } = page;
     page.setState(slot, record);
+    this.#context.work?.spend(1);
     if (page.inLineCount > inLineCount) this.#joinLine(pageIndex);
     else this.#inLineCount += page.inLineCount - inLineCount;
     this.readyCount += page.readyCount - readyCount;
@@ -148,6 +151,7 @@ export class Backlog {
     if (page.stateAt(slot) === STATES.ready) this.readyCount--;
     const { inLineCount } = page;
     page.remove(slot);
+    this.#context.work?.spend(1);
     this.#inLineCount += page.inLineCount - inLineCount;
     this.#adjustCounts(-1, -length);
     this.#addPrefetchCredit(2 * (length + MESSAGE_OVERHEAD_BYTES));
@@ -170,6 +174,7 @@ export class Backlog {
   *idsBelow(id: number, stateMask: number): IterableIterator<number> {
     for (let pageIndex = Math.min(this.#pageIndexOf(id), this.pages.length - 1); pageIndex >= 0; pageIndex--) {
       const page = this.pages[pageIndex] as MessagePage;
+      if (!page.hasStateIn(stateMask)) continue;
       for (let slot = page.index.slotCount - 1; slot >= 0; slot--)
         if (((stateMask >>> page.effectiveStateAt(slot)) & 1) === 1 && page.idAt(slot) < id) yield page.idAt(slot);
     }

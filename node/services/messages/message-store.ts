@@ -10,6 +10,7 @@ import type { Instant } from '../../engine/service.js';
 import { ROWS_VERSION, type RowSink, type RowStore } from '../../engine/tables/row-store.js';
 import { lowestKeyElement } from '../../engine/tables/table.js';
 import { compareStrings } from '../../engine/tables/table-keys.js';
+import type { WorkBudget } from '../../engine/tables/work-budget.js';
 import type { Backlog } from './backlog.js';
 import type { InFlightCounts, MessageVolume } from './counts.js';
 import { MessagePage } from './message-page.js';
@@ -151,6 +152,10 @@ export class MessageStore implements RowStore {
   /** `listener` is called after a queue has received its first message or lost its last. */
   set onEmptinessChanged(listener: (queue: string) => void) {
     this.#context.onEmptinessChanged = listener;
+  }
+
+  countWorkIn(work: WorkBudget): void {
+    this.#context.work = work;
   }
 
   get dirtyBytes(): number {

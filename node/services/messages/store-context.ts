@@ -2,6 +2,7 @@
 
 import { createIndex, type SortedIndex } from '../../engine/tables/table.js';
 import { tupleKey } from '../../engine/tables/table-keys.js';
+import type { WorkBudget } from '../../engine/tables/work-budget.js';
 import { InFlightCounts, StateCounts } from './counts.js';
 import type { ReadStoredRow } from './row-formats.js';
 
@@ -40,6 +41,7 @@ export class StoreContext<Page = unknown, Backlog = unknown> {
   nonDefaultStateCount = 0;
   nonEmptyQueueCount = 0;
   onEmptinessChanged: ((queue: string) => void) | undefined;
+  work: WorkBudget | undefined;
   residentBytes = 0;
   indexBytes = 0;
   /** Recently consumed backlogs whose bodies can be prefetched, longest waiting first. */

@@ -8,6 +8,7 @@ import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { TRANSACTION_SERVICE, transactionAccess } from '../../../protocol/schema/services/transactions.js';
 import { findTransactionProblem } from '../../../protocol/schema/transaction-rules.js';
 import type { WaitClaim } from '../../engine/claims.js';
+import { EntryBudget } from '../../engine/entry-budget.js';
 import { readArgument } from '../../engine/fast-codec.js';
 import {
   type Command,
@@ -36,7 +37,6 @@ import {
   TRANSACTION_OPERATION,
 } from '../cache/line-request.js';
 import type { LineRow } from '../cache/rows.js';
-import { EntryBudget } from '../queues/core/entry-budget.js';
 import type { JobService } from '../queues/core/jobs.js';
 import { type KeyAccess, keyAccessOf, runTransaction, type Transaction } from './run-transaction.js';
 

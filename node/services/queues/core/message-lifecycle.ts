@@ -7,6 +7,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
+import { EntryBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
@@ -31,7 +32,6 @@ import { TIMER_CLOCKS } from '../../messages/store-context.js';
 import type { FailureDetails } from '../delivery/dead-letter-reasons.js';
 import { RETAINED_BODY_BYTES_MAX } from '../events/completed-jobs.js';
 import { hasRetentionOptions } from '../retention/retention-options.js';
-import { EntryBudget, TIMERS_PER_ENTRY_MAX } from './entry-budget.js';
 import {
   type AddOptions,
   type BlockReason,

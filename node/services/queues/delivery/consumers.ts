@@ -2,6 +2,7 @@
 
 import { u53 } from '../../../../protocol/encoding/fields.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import { type DeliveryTuple, NULL_VALUE, writeDeliveries, writeMessage } from '../../../engine/fast-codec.js';
 import { RESPONSE_FORGOTTEN } from '../../../engine/lanes.js';
 import type { RecentNames } from '../../../engine/recent-names.js';
@@ -25,7 +26,6 @@ import { type Waiter, type WaiterCodec, WaitQueues, waiterKeyFields } from '../.
 import type { MessageStore } from '../../messages/message-store.js';
 import { failuresOf } from '../../messages/state-bits.js';
 import { TIMER_CLOCKS } from '../../messages/store-context.js';
-import { TIMERS_PER_ENTRY_MAX } from '../core/entry-budget.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
 import type { QueueLimits } from '../core/limits.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';

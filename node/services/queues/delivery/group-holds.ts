@@ -4,6 +4,7 @@
  */
 
 import { u53 } from '../../../../protocol/encoding/fields.js';
+import { TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import type { Effects, Instant } from '../../../engine/service.js';
 import { countBySession, firstHoldsOf } from '../../../engine/session-holds.js';
 import { indexBy } from '../../../engine/tables/indexes.js';
@@ -11,7 +12,6 @@ import { type RowCodec, recordRow } from '../../../engine/tables/stored-table.js
 import { lowestKeyElement, type ReadonlyIndex, type Table } from '../../../engine/tables/table.js';
 import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
-import { TIMERS_PER_ENTRY_MAX } from '../core/entry-budget.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../core/limits.js';
 

@@ -5,13 +5,13 @@
  */
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { JobEventKind } from '../../../../protocol/schema/services/queue-model.js';
+import { EntryBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import { numberRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
-import { EntryBudget, TIMERS_PER_ENTRY_MAX } from '../core/entry-budget.js';
 import type { JobFeature, JobKey } from '../core/job-feature.js';
 import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
 

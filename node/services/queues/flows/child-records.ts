@@ -3,6 +3,7 @@
 import { bytes, oneOf, orNull, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { EntryBudget } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
@@ -10,7 +11,6 @@ import { numberRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { numberKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
-import { EntryBudget } from '../core/entry-budget.js';
 import type { JobKey } from '../core/job-feature.js';
 
 export interface ChildRecord {

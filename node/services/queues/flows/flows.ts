@@ -6,12 +6,12 @@ import { clipText, oneOf, text, tuple, u53 } from '../../../../protocol/encoding
 import { LIMITS } from '../../../../protocol/limits.js';
 import { DEAD_CHILD_POLICIES, type DeadChildPolicy } from '../../../../protocol/schema/services/flows.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import type { EntryBudget } from '../../../engine/entry-budget.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import type { Instant, Outcome } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
-import type { EntryBudget } from '../core/entry-budget.js';
 import type { AddOptions, BlockReason, JobFeature, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
 import { JOB_NUMBER_ROW, type JobRowCodec, type JobTable, jobRowBytes } from '../core/job-table.js';
 import { NEAR_LIMIT_RATIO, type QueueLimits } from '../core/limits.js';

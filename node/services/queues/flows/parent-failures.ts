@@ -4,13 +4,13 @@
  */
 import { clipText, text } from '../../../../protocol/encoding/fields.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { EntryBudget } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { plainRow } from '../../../engine/tables/stored-table.js';
 import { tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
-import { EntryBudget } from '../core/entry-budget.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { stateNameAt } from '../core/state-names.js';

@@ -4,6 +4,7 @@
  * therefore never drop a job that has other options.
  */
 import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
+import { EntryBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import { maintainIndex } from '../../../engine/tables/indexes.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
@@ -13,7 +14,6 @@ import { lowestKeyElement, type Table } from '../../../engine/tables/table.js';
 import { numberKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
-import { EntryBudget, TIMERS_PER_ENTRY_MAX } from '../core/entry-budget.js';
 import type { AddOptions, JobFeature, JobFeatures, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
 import { type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
 import type { QueueLimits } from '../core/limits.js';

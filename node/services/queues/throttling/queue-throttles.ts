@@ -4,9 +4,9 @@
  */
 
 import { type QueueSettingsChange, RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
+import { TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import { type Effects, type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
-import { TIMERS_PER_ENTRY_MAX } from '../core/entry-budget.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
 import type { QueueLimits } from '../core/limits.js';
 import { countDeliveriesAt, windowShapeOf } from './rate-window.js';
