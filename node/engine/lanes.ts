@@ -282,7 +282,9 @@ export class Lanes {
     const { generation } = this.#lanes;
     if (lane.touchedGeneration === generation) return;
     lane.touchedGeneration = generation;
-    this.#lanes.put(lane.session, lane);
+    // Generations differ between replicas, and `put` counts towards the work budget.
+    if (this.#lanes.get(lane.session) === undefined) this.#lanes.put(lane.session, lane);
+    else this.#lanes.touch(lane.session);
   }
 }
 

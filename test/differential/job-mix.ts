@@ -5,6 +5,7 @@
 
 import { ENTRY_KINDS, encodeTickEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
 import { RULES_V3, RULES_V4, RULES_V5 } from '../../node/engine/rules.js';
+import { WORK_ROWS_MAX } from '../../node/engine/tables/work-budget.js';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
@@ -68,10 +69,10 @@ class JobMix {
     const random = new RandomChoices(seed);
     this.#random = random;
     this.#switchRound = [0, 0, ROUNDS / 2, ROUNDS][seed % 4] ?? 0;
-    this.#oldRules = seed % 8 < 4 ? RULES_V3 : RULES_V4;
+    this.#oldRules = RULES_V3 + (Math.floor(seed / 4) % (NEWEST_ENTRY_VERSION - RULES_V3));
     this.#features = new Set(random.subset(FEATURES, random.pick([0.25, 0.5, 0.8])));
     const { queue = QUEUE_LIMITS } = random.chance(0.3) ? pickLowLimits(random) : {};
-    this.#pair = new ReplicaPair('s0', { queue });
+    this.#pair = new ReplicaPair('s0', { queue, work_rows_max: seed % 3 === 0 ? 1 + (seed % 20) : WORK_ROWS_MAX });
     this.#workload = new DifferentialWorkload(random, this.#pair, {
       operations: ALL_OPERATIONS.filter(
         ({ operation }) => operation.nameRule === QUEUE_NAMING && operation.kind === 'read',

@@ -9,6 +9,7 @@ import { createRowTransform, initialRows, RESTORE_COUNTER_OFFSET } from '../../n
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import type { DeclaredOperation } from '../../protocol/schema/operations.js';
+import { findExcessWork } from '../support/services/work-check.js';
 import { checkEqual, checkReadsEqual, checkRowsEqual, derivedStateOf, formatOutcome, formatValue } from './checks.js';
 import { TestReplica } from './replica.js';
 import type { Row } from './row-store.js';
@@ -71,6 +72,8 @@ export class ReplicaPair {
     );
     this.#observer?.onEntry(entry, position);
     applied = this.#replayedReplica.apply(entry, position);
+    const excess = findExcessWork(this.machine, entry, applied);
+    if (excess !== undefined) throw new Error(excess);
     if (this.#rebuiltReplica === undefined) return applied;
     checkEqual('a response', applied, this.#rebuiltReplica.apply(entry, position), formatApplied);
     if (this.machine.rules.version >= RULES_V6)

@@ -18,6 +18,7 @@ import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP, routeQueue } from '../../protocol/schema/routing.js';
 import { decodeBatch } from '../../protocol/schema/services/queue-batches.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
+import { findExcessWork } from '../support/services/work-check.js';
 import { CacheSessionChecker } from './cache-session-checker.js';
 import { FenceChecker } from './fence-checker.js';
 import { InvariantViolation } from './invariant-violation.js';
@@ -92,6 +93,8 @@ export function replayLog(
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
     const applied = machine.applyEntry(entry, at);
     try {
+      const excess = findExcessWork(machine, entry, applied);
+      if (excess !== undefined) throw new InvariantViolation(excess);
       checkEntry(entry, at, applied);
       fences.onApplied(entry, applied);
       wallTimes.onApplied(decodeEntry(entry), machine.timeline.dateAt(at.time), createdAt);

@@ -5,6 +5,7 @@
  * is built and when the next one replaces it.
  */
 
+import { RULES_V6 } from '../../node/engine/rules.js';
 import type { LogPosition } from '../../node/engine/service.js';
 import type { CheckpointView } from '../../node/engine/tables/checkpoint-view.js';
 import type { GroupMachine } from '../../node/state-machine/group-machine.js';
@@ -40,6 +41,9 @@ export class RebuildChecker {
   onApplied(entry: Buffer, at: LogPosition): void {
     this.#appliedCount++;
     this.#rebuiltMachine?.applyEntry(entry, at);
+    const { work, rules } = this.#rebuiltMachine ?? this.#machine;
+    if (rules.version >= RULES_V6 && work.spent !== this.#machine.work.spent)
+      throw new InvariantViolation('Replicas: a state machine that was rebuilt from checkpoint rows counts other work');
     this.#entriesSinceView.push({ entry, at });
     if (this.#view !== undefined && this.#writeSlice(this.#view)) this.#view = undefined;
     if (this.#view !== undefined) return;

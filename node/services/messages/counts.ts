@@ -1,4 +1,5 @@
 /** Message counts by state, by queue and by session. */
+import { addCount, getOrInsert } from '../../../protocol/util/maps.js';
 export interface MessageVolume {
   readonly messages: number;
   readonly bytes: number;
@@ -53,24 +54,40 @@ export class QueueTotals {
 }
 
 /** Counts the in-flight messages of each session, across all queues of a message store. */
-export class InFlightCounts {
+export class InFlightCounts<Page = unknown> {
   /** Sessions whose in-flight count has decreased. The code that reads this set must clear it. */
   readonly decreasedSessions = new Set<number>();
   readonly #countBySession = new Map<number, number>();
+  readonly #pagesBySession = new Map<number, Map<Page, number>>();
+  readonly #sessionsByBacklog = new Map<string, Map<number, number>>();
   #isMoving = false;
 
   countOf(session: number): number {
     return this.#countBySession.get(session) ?? 0;
   }
 
+  /** The pages in which the session has messages in flight, in no fixed order. */
+  pagesOf(session: number): Iterable<Page> {
+    return this.#pagesBySession.get(session)?.keys() ?? [];
+  }
+
+  /** The number of a backlog's messages that each session has in flight, in no fixed order. */
+  countsIn(backlog: string): Iterable<readonly [session: number, count: number]> {
+    return this.#sessionsByBacklog.get(backlog) ?? [];
+  }
+
   /** Moves one in-flight message from one session to another. 0 means no session. */
-  transfer(from: number, to: number): void {
-    if (to > 0) this.#countBySession.set(to, this.countOf(to) + 1);
+  transfer(from: number, to: number, backlog: string, page: Page): void {
+    if (to > 0) this.#add(to, backlog, page, 1);
     if (from === 0) return;
-    const remaining = this.countOf(from) - 1;
-    if (remaining > 0) this.#countBySession.set(from, remaining);
-    else this.#countBySession.delete(from);
+    this.#add(from, backlog, page, -1);
     if (!this.#isMoving) this.decreasedSessions.add(from);
+  }
+
+  #add(session: number, backlog: string, page: Page, delta: number): void {
+    addCount(this.#countBySession, session, delta);
+    addNestedCount(this.#pagesBySession, session, page, delta);
+    addNestedCount(this.#sessionsByBacklog, backlog, session, delta);
   }
 
   /** Runs `move`, which must add back each in-flight message that it removes, without reporting a decrease. */
@@ -79,4 +96,10 @@ export class InFlightCounts {
     move();
     this.#isMoving = false;
   }
+}
+
+function addNestedCount<A, B>(maps: Map<A, Map<B, number>>, outer: A, inner: B, delta: number): void {
+  const counts = getOrInsert(maps, outer, () => new Map<B, number>());
+  addCount(counts, inner, delta);
+  if (counts.size === 0) maps.delete(outer);
 }

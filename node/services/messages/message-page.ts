@@ -440,7 +440,7 @@ export class MessagePage implements PageSource {
     const newState = stateOf(bits) === STATES.delayed && due === BLOCKED_DUE_TIME ? BLOCKED_STATE : stateOf(bits);
     const oldHolder = oldState === STATES.taken ? index.getTime(slot, HOLDER_COLUMN) : 0;
     const newHolder = newState === STATES.taken ? holder : 0;
-    if (oldHolder !== newHolder) context.inFlight.transfer(oldHolder, newHolder);
+    if (oldHolder !== newHolder) context.inFlight.transfer(oldHolder, newHolder, this.backlogName, this);
     index.set(slot, STATE_BITS_COLUMN, bits);
     this.#stateMask = 0;
     if (index.hasTimes || due + holder + expiry > 0) {

@@ -1,5 +1,6 @@
 /** The messages of one queue, in one backlog per priority. The highest priority is delivered first. */
 import { PRIORITY } from '../../../protocol/schema/services/queue-model.js';
+import { addCount } from '../../../protocol/util/maps.js';
 import { createIndex, type SortedIndex } from '../../engine/tables/table.js';
 import { compareNumbers } from '../../engine/tables/table-keys.js';
 import { Backlog, type LocatedMessage, type MessageLocation } from './backlog.js';
@@ -196,10 +197,13 @@ export class MessageQueue {
     return this.backlogs().reduce((age, backlog) => Math.max(age, backlog.readyAge(now)), 0);
   }
 
-  forEachInFlight(visit: (session: number) => void): void {
-    if (this.countInState(STATES.taken) === 0) return;
-    for (const { pages } of this.backlogs())
-      for (const page of pages) page.forEachInFlight((_, session) => visit(session));
+  /** Returns the number of messages that each session has in flight, in no fixed order. */
+  inFlightBySession(): Map<number, number> {
+    const counts = new Map<number, number>();
+    if (this.countInState(STATES.taken) === 0) return counts;
+    for (const { name } of this.backlogs())
+      for (const [session, count] of this.#context.inFlight.countsIn(name)) addCount(counts, session, count);
+    return counts;
   }
 
   backlogs(): Backlog[] {

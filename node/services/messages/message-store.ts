@@ -6,6 +6,7 @@
  * in page boundaries and in which bodies are in memory, so neither may affect a response or a state digest.
  */
 
+import { getOrInsert } from '../../../protocol/util/maps.js';
 import type { Instant } from '../../engine/service.js';
 import { ROWS_VERSION, type RowSink, type RowStore } from '../../engine/tables/row-store.js';
 import { lowestKeyElement } from '../../engine/tables/table.js';
@@ -119,20 +120,32 @@ export class MessageStore implements RowStore {
     return { queue: parseBacklogName(page.backlogName).queue, id: page.idAt(slot), overdue_ms };
   }
 
-  get inFlight(): InFlightCounts {
+  get inFlight(): InFlightCounts<MessagePage> {
     return this.#context.inFlight;
   }
 
-  /** Returns the in-flight messages of these sessions, sorted by queue and ID. */
-  inFlightMessagesOf(sessions: ReadonlySet<number>): (readonly [queue: string, id: number, session: number])[] {
+  /**
+   * Returns in-flight messages of these sessions, sorted by queue and ID: the first `count_max` in the order of backlog
+   * and ID, of those that `isWanted` accepts.
+   */
+  inFlightMessagesOf(
+    sessions: ReadonlySet<number>,
+    count_max = Number.POSITIVE_INFINITY,
+    isWanted = (_queue: string, _session: number) => true,
+  ): (readonly [queue: string, id: number, session: number])[] {
+    const sessionsByPage = new Map<MessagePage, Set<number>>();
+    for (const session of sessions)
+      for (const page of this.#context.inFlight.pagesOf(session))
+        if (isWanted(parseBacklogName(page.backlogName).queue, session))
+          getOrInsert(sessionsByPage, page, () => new Set<number>()).add(session);
     const messages: (readonly [string, number, number])[] = [];
-    let inFlightCount = 0;
-    for (const session of sessions) inFlightCount += this.inFlight.countOf(session);
-    if (inFlightCount === 0) return messages;
-    for (const [, page] of this.#context.timers[TIMER_CLOCKS.cluster].scan())
+    for (const [page, holders] of [...sessionsByPage].sort(([a], [b]) => comparePageKeys(a, b))) {
+      if (messages.length === count_max) break;
+      const { queue } = parseBacklogName(page.backlogName);
       page.forEachInFlight((id, session) => {
-        if (sessions.has(session)) messages.push([parseBacklogName(page.backlogName).queue, id, session]);
+        if (messages.length < count_max && holders.has(session)) messages.push([queue, id, session]);
       });
+    }
     return messages.sort(([queueA, idA], [queueB, idB]) => compareStrings(queueA, queueB) || idA - idB);
   }
 

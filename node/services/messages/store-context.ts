@@ -30,7 +30,7 @@ export class StoreContext<Page = unknown, Backlog = unknown> {
     createIndex(compareTimerKeys),
     createIndex(compareTimerKeys),
   ];
-  readonly inFlight = new InFlightCounts();
+  readonly inFlight = new InFlightCounts<Page>();
   /** Approximate number of bytes changed since the last checkpoint began. */
   dirtyBytes = 0;
   messageCount = 0;

@@ -30,6 +30,7 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
     lifecycle.quarantine,
     lifecycle.groupThrottles,
     lifecycle.partitions,
+    consumers.endedSessions,
     consumers,
     lifecycle.groupHolds,
     lifecycle.rates,

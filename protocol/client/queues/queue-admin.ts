@@ -14,7 +14,7 @@ import {
   type QueueSettingValues,
   SETTING_ENTRIES,
 } from '../../schema/services/queue-settings.js';
-import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+
 import { checkDuration, checkName, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
@@ -38,7 +38,6 @@ import type {
   QueueSettings,
 } from './types.js';
 
-const JOBS_PER_PURGE = QUEUE_SERVICE.limits.moves_per_command_max.value;
 const U32_MAX = 2 ** 32 - 1;
 
 export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueAdmin<Job> {
@@ -124,10 +123,15 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     QUEUE_OPTION_NAMES.delete.check(options);
     // Delete the schedules first, or they would refill the queue.
     const schedules = await deleteSchedules(this.#compatibility, this.#destination(), options);
-    const empty = () => removeInPages((cursor) => this.#request('queue.empty', [cursor], options));
+    let pageCount = 0;
+    const empty = () =>
+      removeInPages((cursor) => {
+        pageCount++;
+        return this.#request('queue.empty', [cursor], options);
+      });
     let jobs = await empty();
     // Between two pages, recurring jobs and follow-ups can add jobs, which the first pass skips.
-    if (jobs >= JOBS_PER_PURGE) jobs += await empty();
+    if (pageCount > 1) jobs += await empty();
     // Setting the deduplication window to 0 discards the stored deduplication IDs. Resuming ends timed pauses.
     const current = await this.settings({ dedup_window_ms: 0, paused: false }, options);
     // Reset only changed settings: older nodes reject an unknown setting, even with its default value.

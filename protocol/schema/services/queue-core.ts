@@ -188,7 +188,7 @@ export const CORE_OPERATIONS = {
     argument: tuple(clamped('most', u32, limits.moves_per_command_max.value), REDRIVE_CURSOR),
     result: tuple(u53, REDRIVE_CURSOR),
     description:
-      'Moves dead letters back into their queue, in delivery order and as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Argument: `[maximum number to move, or 0 for all, cursor]`. Result: `[number moved, next cursor]`. One command moves at most 10,000 messages. Start with the cursor nil, and repeat with each returned cursor until it is nil. The cursor skips the messages that fail again between the commands, and those that were added after the first command. Fails with `QUEUE_FULL` if the next dead letter does not fit.',
+      'Moves dead letters back into their queue, in delivery order and as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Argument: `[maximum number to move, or 0 for all, cursor]`. Result: `[number moved, next cursor]`. One command moves as many messages as its work budget allows. Start with the cursor nil, and repeat with each returned cursor until it is nil. The cursor skips the messages that fail again between the commands, and those that were added after the first command. Fails with `QUEUE_FULL` if the next dead letter does not fit.',
     text: ([maxCount], queue) => `${queuePrefix(queue)}redrive ${maxCount === 0 ? 'all' : maxCount}`,
   }),
   'queue.clear': command(139, {
@@ -198,7 +198,7 @@ export const CORE_OPERATIONS = {
     argument: tuple(messageStateOrAll, identifier('below', u53)),
     result: bulkResult,
     description:
-      'Removes the messages of a queue that are in a given state, about 10,000 per command. Argument: `[state, cursor]`. The state is one that `queue.peek` reports, or `""` for all messages that are not in flight. Result: `[number removed, next cursor]`. Start with the cursor 0, and repeat with each returned cursor until it is 0. Messages that are added between the commands stay.',
+      'Removes the messages of a queue that are in a given state, as many per command as its work budget allows. Argument: `[state, cursor]`. The state is one that `queue.peek` reports, or `""` for all messages that are not in flight. Result: `[number removed, next cursor]`. Start with the cursor 0, and repeat with each returned cursor until it is 0. Messages that are added between the commands stay.',
     text: ([filter], queue) => `${queuePrefix(queue)}purge${filter === '' ? '' : ` ${filter}`}`,
   }),
   'queue.empty': command(207, {

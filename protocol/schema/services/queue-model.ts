@@ -41,7 +41,10 @@ export const QUEUE_LIMIT_DECLARATIONS = {
     1000,
     'Messages in one `queue.produce`, `queue.consume` or `queue.ack`, and rows in one `queue.look` or `queue.list` response.',
   ),
-  moves_per_command_max: limit(10_000, 'Messages that one `queue.redrive` or `queue.purge` changes.'),
+  moves_per_command_max: limit(
+    10_000,
+    'Messages that one `queue.redrive` or `queue.purge` changes, unless the work budget of its log entry ends first.',
+  ),
   dedup_bytes_max: limit(
     64 << 20,
     'Total size of the deduplication IDs of one queue, counting 60 extra bytes per ID. The limit for a whole shard is four times as high, multiplied by the capacity factor.',

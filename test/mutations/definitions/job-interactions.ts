@@ -40,7 +40,11 @@ export const JOB_INTERACTION_MUTATIONS: readonly Mutation[] = [
     description: 'A redriven parent waits forever for a child that was removed or is dead again.',
     source,
     edits: [
-      { file: `${DIRECTORY}/flows/flows.ts`, before: 'this.failures.add([queue, id], UNEXAMINED, at);', after: '' },
+      {
+        file: `${DIRECTORY}/flows/flows.ts`,
+        before: 'else this.failures.add([queue, id], UNEXAMINED, at);',
+        after: '',
+      },
     ],
     caughtBy,
   },

@@ -157,8 +157,8 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CONSUMERS_FILE,
-        before: 'of toPairs(messages)) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
-        after: 'of toPairs(messages)) if (id < 0) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
+        before: 'of toReceipts(messages)) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
+        after: 'of toReceipts(messages)) if (id < 0) cancelDelivery(this.#lifecycle, queue, id, delivery, at);',
       },
     ],
     caughtBy: {
@@ -172,9 +172,14 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: no acknowledged message is lost",
     edits: [
       {
-        file: CONSUMERS_FILE,
-        before: 'of toPairs(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);',
-        after: 'of toPairs(messages)) if (delivery > 0) completeOnArrival(lifecycle, queue, id, at);',
+        file: 'node/services/queues/delivery/ended-sessions.ts',
+        before: 'of toReceipts(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);',
+        after: 'of toReceipts(messages)) if (delivery > 0) completeOnArrival(lifecycle, queue, id, at);',
+      },
+      {
+        file: 'node/services/queues/delivery/ended-sessions.ts',
+        before: '{ cancelDelivery }',
+        after: '{ completeOnArrival }',
       },
     ],
     caughtBy: {

@@ -4,11 +4,12 @@
  */
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
-import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
-import type { Instant, Outcome } from '../../../engine/service.js';
+import { RULES_V5 } from '../../../engine/rules.js';
+import type { Outcome } from '../../../engine/service.js';
 import { queueFullError } from './capacity.js';
 import { encodeResult, type QueueCommandContext } from './commands.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
+import { purgeSelection } from './purge.js';
 import { STATE_MASKS } from './state-names.js';
 
 /** The states that a purge removes by default: all except in-flight messages. */
@@ -32,17 +33,14 @@ function purgeBelow(
   end: number,
   { queue, at, serveWaiters }: QueueCommandContext,
 ): readonly [count: number, next: number] {
-  const { moves_per_command_max: page_max } = lifecycle.limits;
-  const select = (mask: number, limit: number) => selectBelow(lifecycle, queue, end, mask, limit, at);
   // A job that waits for a purged job must not reach a worker before a later page. If the purge covers blocked jobs,
   // they therefore go first. Otherwise the highest IDs go first, so that later pages skip the unblocked jobs.
   const otherStates = stateMask & ~STATE_MASKS.blocked;
   const blockedGoFirst = at.rulesVersion >= RULES_V5 && otherStates !== 0 && otherStates !== stateMask;
-  const ids = select(blockedGoFirst ? STATE_MASKS.blocked : stateMask, page_max);
-  if (blockedGoFirst) ids.push(...select(otherStates, page_max - ids.length));
-  purgeMessages(lifecycle, queue, ids, at);
+  const stateMasks = blockedGoFirst ? [STATE_MASKS.blocked, otherStates] : [stateMask];
+  const [count, next] = purgeSelection(lifecycle, queue, { end, stateMasks }, at);
   serveWaiters(queue);
-  return [ids.length, ids.length < page_max ? 0 : blockedGoFirst ? end : (ids.at(-1) as number)];
+  return [count, next !== 0 && blockedGoFirst ? end : next];
 }
 
 /** Purges one page of all jobs. The completed jobs go last, and are not counted, because they were not in the queue. */
@@ -54,38 +52,6 @@ export function emptyPage(lifecycle: MessageLifecycle, belowId: number, context:
   return encodeResult([count, hasMore ? end : next]);
 }
 
-/** Returns the `limit` highest matching IDs below `end`, descending. `RULES_V5` adds the rest of the last job's flow. */
-export function selectBelow(
-  { messages, features, limits }: MessageLifecycle,
-  queue: string,
-  end: number,
-  stateMask: number,
-  limit: number,
-  { rulesVersion }: Instant,
-): number[] {
-  const messageQueue = messages.find(queue);
-  if (messageQueue === undefined || limit <= 0 || messageQueue.countInStates(stateMask) === 0) return [];
-  const ids = messageQueue.idsBelow(end, stateMask, limit);
-  if (ids.length < limit || rulesVersion < RULES_V5) return ids;
-  // One command adds all jobs of a flow, so only the last flow of a page can continue below it.
-  for (let checked = Math.max(0, ids.length - limits.flow_jobs_max); checked < ids.length; ) {
-    const last = ids.at(-1) as number;
-    let lowest = last;
-    while (checked < ids.length) lowest = Math.min(lowest, features.lowestDependentId(queue, ids[checked++] as number));
-    if (lowest < last) ids.push(...messageQueue.idsBelow(last, stateMask, last - lowest).filter((id) => id >= lowest));
-  }
-  return ids;
-}
-
-export function purgeMessages(lifecycle: MessageLifecycle, queue: string, ids: readonly number[], at: Instant): void {
-  // A flow's parent has a lower ID than its children. It goes first, or the removal of a child would fail it.
-  for (const id of at.rulesVersion >= RULES_V4 ? [...ids].sort((a, b) => a - b) : ids) {
-    const location = lifecycle.locate(queue, id);
-    if (location !== undefined) lifecycle.cancel(queue, location, at);
-  }
-  lifecycle.events.recordMany(queue, ids, 'purged', at);
-}
-
 /** Redrives up to `limit` (0: a full page) of the dead letters that follow `cursor`. Returns an error if none fits. */
 export function redrivePage(
   lifecycle: MessageLifecycle,
@@ -94,7 +60,9 @@ export function redrivePage(
   { queue, at, serveWaiters }: QueueCommandContext,
 ): { readonly count: number; readonly next: RedriveCursor } | Outcome {
   const start = cursor ?? [PRIORITY.highest, 0, lifecycle.ids.last(queue)];
-  const page_max = Math.min(limit || Number.POSITIVE_INFINITY, lifecycle.limits.moves_per_command_max);
+  // Each job changes a row, so the work budget ends before this many jobs.
+  const beyondBudget = (at.work?.rows_max ?? Number.POSITIVE_INFINITY) + 1;
+  const page_max = Math.min(limit || Number.POSITIVE_INFINITY, lifecycle.limits.moves_per_command_max, beyondBudget);
   const page = deadLettersAfter(lifecycle, queue, start, page_max);
   const ids = page.map(([, id]) => id);
   const count = ids.length === 0 ? 0 : lifecycle.redrive(queue, ids, at);

@@ -2,10 +2,11 @@
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { Outcome } from '../../../engine/service.js';
-import { DEFAULT_PURGE_MASK, purgeMessages, selectBelow } from './bulk-operations.js';
+import { DEFAULT_PURGE_MASK } from './bulk-operations.js';
 import { encodeResult, type QueueCommandContext } from './commands.js';
 import { rejectChange, rejectMissingJob } from './job-errors.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
+import { purgeSelection } from './purge.js';
 import { STATE_MASKS, stateNameAt } from './state-names.js';
 
 /** The cursor is [the age limit as `Instant.date`, the same as Unix time, the ID below which the purge continues]. */
@@ -26,15 +27,12 @@ export function cleanQueue(
     const { count, hasMore } = lifecycle.retention.purgeCompleted(queue, date, at);
     return encodeResult(toPairs({ count, cursor: hasMore ? [date, wall] : undefined }));
   }
-  const { moves_per_command_max: page_max } = lifecycle.limits;
   const end = cursor[2] ?? lifecycle.ids.last(queue) + 1;
-  const page = selectBelow(lifecycle, queue, end, state ? STATE_MASKS[state] : DEFAULT_PURGE_MASK, page_max, at);
-  const ids = page.filter((candidate) => isOld(lifecycle, queue, candidate, date, wall));
-  purgeMessages(lifecycle, queue, ids, at);
+  const stateMasks = [state ? STATE_MASKS[state] : DEFAULT_PURGE_MASK];
+  const matches = (candidate: number) => isOld(lifecycle, queue, candidate, date, wall);
+  const [count, next] = purgeSelection(lifecycle, queue, { end, stateMasks, matches }, at);
   serveWaiters(queue);
-  return encodeResult(
-    toPairs({ count: ids.length, cursor: page.length < page_max ? undefined : [date, wall, page.at(-1)] }),
-  );
+  return encodeResult(toPairs({ count, cursor: next === 0 ? undefined : [date, wall, next] }));
 }
 
 function isOld(

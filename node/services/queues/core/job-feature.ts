@@ -64,8 +64,11 @@ export interface JobFeature {
   onRequeued?(queue: string, id: number, cause: RequeueCause, at: Instant): void;
   /** A retained completed job is in its queue again. `onRedriven` follows. */
   onRerun?(queue: string, id: number, at: Instant): void;
-  /** Called once for all dead letters or retained completed jobs that a command has requeued. */
-  onRedriven?(queue: string, ids: readonly number[], at: Instant): void;
+  /**
+   * Called once for all dead letters or retained completed jobs that a command has requeued.
+   * `isPartial`: the work budget has left the rest of the redrive to a later command.
+   */
+  onRedriven?(queue: string, ids: readonly number[], at: Instant, isPartial: boolean): void;
   /** The properties that `queue.work` delivers with the job. Their total size must stay below 16 KiB. */
   deliveryPropertiesOf?(queue: string, id: number): readonly JobProperty[];
   /** True if the queue's jobs have delivery properties even if the queue has no rows in job tables. */
@@ -170,8 +173,9 @@ export class JobFeatures {
     if (this.#tables.hasRowsOf(queue)) for (const feature of this.#with.onRerun) feature.onRerun(queue, id, at);
   }
 
-  onRedriven(queue: string, ids: readonly number[], at: Instant): void {
-    if (this.#tables.hasRowsOf(queue)) for (const feature of this.#with.onRedriven) feature.onRedriven(queue, ids, at);
+  onRedriven(queue: string, ids: readonly number[], at: Instant, isPartial: boolean): void {
+    if (this.#tables.hasRowsOf(queue))
+      for (const feature of this.#with.onRedriven) feature.onRedriven(queue, ids, at, isPartial);
   }
 
   /** Returns the encoded list of the properties that are delivered with a job, or undefined if it has none. */

@@ -7,7 +7,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
-import { EntryBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
+import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
@@ -157,10 +157,14 @@ export class MessageLifecycle extends QueueStores {
     this.features.onRequeued(queue, id, cause, at);
   }
 
-  /** Requeues dead letters in the given order, with a failure count of 0, while the queue has capacity. Returns the count. */
+  /**
+   * Requeues dead letters in the given order, with a failure count of 0, while the queue has capacity and the work budget
+   * lasts. Returns the count.
+   */
   redrive(queue: string, deadIds: readonly number[], at: Instant): number {
     const ids: number[] = [];
     for (const id of deadIds) {
+      if (!hasBudget(at, ids.length)) break;
       const location = this.locate(queue, id);
       if (location === undefined) continue;
       const volume = { messages: 1, bytes: location.page.lengthAt(location.slot) };
@@ -171,7 +175,7 @@ export class MessageLifecycle extends QueueStores {
       this.#restart(queue, location, this.groups.groupOf(queue, id), at);
     }
     this.counts.redriven += ids.length;
-    this.#reportRedriven(queue, ids, at);
+    this.#reportRedriven(queue, ids, at, ids.length < deadIds.length && !hasBudget(at, ids.length));
     return ids.length;
   }
 
@@ -201,9 +205,9 @@ export class MessageLifecycle extends QueueStores {
     this.groupThrottles.holdBack(queue, id, at.date);
   }
 
-  #reportRedriven(queue: string, ids: readonly number[], at: Instant): void {
+  #reportRedriven(queue: string, ids: readonly number[], at: Instant, isPartial = false): void {
     this.events.recordMany(queue, ids, 'redriven', at);
-    this.features.onRedriven(queue, ids, at);
+    this.features.onRedriven(queue, ids, at, isPartial);
   }
 
   /** Blocks a ready or delayed message. The calling feature must report its reason until it calls `unblock`. */

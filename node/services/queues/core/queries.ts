@@ -146,8 +146,8 @@ export function toQueueView(lifecycle: MessageLifecycle, waiters: WaitQueues, na
 }
 
 function workerSessionsOf(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string): number[] {
-  const workers = new Set<number>();
-  lifecycle.messages.find(name)?.forEachInFlight((session) => workers.add(session));
+  const holders = lifecycle.messages.find(name)?.inFlightBySession().keys() ?? [];
+  const workers = new Set([...holders].sort((a, b) => a - b));
   for (const { session } of waiters.waitersFor(name)) workers.add(session);
   return [...workers];
 }

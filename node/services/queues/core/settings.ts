@@ -110,7 +110,7 @@ export class QueueSettingsStore {
     if (keep_ms !== undefined) events.setRetention(queue, keep_ms, at);
     if (rate !== undefined) rates.set(queue, rate, at.time, at.rulesVersion);
     this.#dependents.queueThrottles.onSettingsChanged(queue, change, at.date);
-    this.#dependents.groupThrottles.onSettingsChanged(queue, change, at.date);
+    this.#dependents.groupThrottles.onSettingsChanged(queue, change, at);
     this.#dependents.retention.onSettingsChanged(queue, change);
     if (row.paused !== previous.paused)
       this.#dependents.lifecycleEvents.record(queue, 0, row.paused ? 'paused' : 'resumed', at);

@@ -2,7 +2,7 @@
 
 import { u53 } from '../../../../protocol/encoding/fields.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
-import { TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
+import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import { type DeliveryTuple, NULL_VALUE, writeDeliveries, writeMessage } from '../../../engine/fast-codec.js';
 import { RESPONSE_FORGOTTEN } from '../../../engine/lanes.js';
 import type { RecentNames } from '../../../engine/recent-names.js';
@@ -19,8 +19,9 @@ import {
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../../engine/service.js';
-import { recordRow } from '../../../engine/tables/stored-table.js';
-import { compareStrings } from '../../../engine/tables/table-keys.js';
+import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
+import type { Table } from '../../../engine/tables/table.js';
+import { stringKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { type Waiter, type WaiterCodec, WaitQueues, waiterKeyFields } from '../../../engine/wait-queues.js';
 import type { MessageStore } from '../../messages/message-store.js';
@@ -39,13 +40,15 @@ import {
   hasDeliverable,
   isCurrentDelivery,
 } from './dispatch.js';
+import { EndedSessions } from './ended-sessions.js';
 import type { DeliveryChoice, DeliveryRank } from './poison-quarantine.js';
-import { failJob, fireTimer, recoverJob } from './settlement.js';
+import { fireTimer } from './settlement.js';
 import {
   CONSUME_MODES,
   type ConsumeRequest,
   includesProperties,
   needsAck,
+  toReceipts,
   UnconfirmedDeliveries,
   type UnconfirmedDelivery,
 } from './unconfirmed-deliveries.js';
@@ -68,10 +71,17 @@ export function openQueueWaiters(tables: Tables): WaitQueues {
 }
 
 export class Consumers implements JobFeature, Reservations {
+  readonly endedSessions: EndedSessions;
   readonly #lifecycle: MessageLifecycle;
   readonly #messages: MessageStore;
-  /** Commands that wait for messages. No command waits while a message can be delivered to it. */
+  /** Commands that wait for messages. None waits while it can receive a message, unless its queue is deferred. */
   readonly #waiters: WaitQueues;
+  /**
+   * The queues whose waiters the work budget has left unserved. Only `advance` serves them: replicas can differ in calls
+   * of `serveWaiters` that follow no change, so such a call must have no effect.
+   */
+  readonly #deferredQueues: Table<string, number>;
+  readonly #servingBudget = new EntryBudget();
   readonly #unconfirmed: UnconfirmedDeliveries;
   readonly #limits: QueueLimits;
   readonly #recentQueues: RecentNames;
@@ -89,6 +99,8 @@ export class Consumers implements JobFeature, Reservations {
     this.#messages = lifecycle.messages;
     this.#waiters = waiters;
     this.#unconfirmed = new UnconfirmedDeliveries(tables);
+    this.endedSessions = new EndedSessions(tables, lifecycle, this.#unconfirmed);
+    this.#deferredQueues = tables.open('queues.deferred', stringKey, { ...numberRow, since: 7 });
     this.#limits = limits;
     this.#recentQueues = recentQueues;
   }
@@ -141,32 +153,18 @@ export class Consumers implements JobFeature, Reservations {
       this.#waiters.removeSession(session);
       lifecycle.events.endSession(session);
     }
-    const affectedQueues = new Set<string>();
-    for (const { queue, request, messages } of this.#unconfirmed.removeSessions(sessions)) {
-      if (needsAck(request)) continue;
-      affectedQueues.add(queue);
-      for (const [id, delivery] of toPairs(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);
-    }
-    for (const [queue, id] of lifecycle.groupHolds.firstJobsOf(sessions)) {
-      affectedQueues.add(queue);
-      lifecycle.endGroupHold(queue, id);
-    }
-    const inFlight = this.#messages.inFlightMessagesOf(new Set(sessions));
-    const singleMessageSessions = new Set(sessions.filter((session) => this.#messages.inFlight.countOf(session) === 1));
-    for (const [queue, id, session] of inFlight) {
-      affectedQueues.add(queue);
-      const location = this.#messages.find(queue)?.find(id);
-      if (location === undefined) continue;
-      if (at.hasTimestamp) recoverJob(lifecycle, queue, location, singleMessageSessions.has(session), at);
-      else failJob(lifecycle, queue, location, 'lost', 0, at);
-    }
-    for (const queue of [...affectedQueues].sort(compareStrings)) this.serveWaiters(queue, at, effects);
+    this.endedSessions.add(sessions, at, (queue) => this.serveWaiters(queue, at, effects));
     this.serveUnblockedSessions(at, effects);
   }
 
-  /** Fires due message timers and wait timeouts in chronological order. */
+  /** Serves deferred queues, and fires due message timers and wait timeouts in chronological order. */
   advance(at: Position, effects: Effects, serveWaiters: ServeWaiters): void {
-    for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX; fired++) {
+    for (let served = 0; this.#deferredQueues.size > 0 && hasBudget(at, served); served++) {
+      const [queue] = this.#deferredQueues.first() as [string, number];
+      this.#deferredQueues.delete(queue);
+      serveWaiters(queue);
+    }
+    for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX && hasBudget(at, fired); fired++) {
       const due = this.#messages.firstDue(at);
       if (due !== undefined && due.overdue_ms >= at.time - this.#waiters.deadline()) {
         fireTimer(this.#lifecycle, due, at);
@@ -182,6 +180,7 @@ export class Consumers implements JobFeature, Reservations {
   }
 
   deadline(): number {
+    if (this.#deferredQueues.size > 0) return 0;
     return Math.min(this.#waiters.deadline(), this.#messages.nextTimerTime(TIMER_CLOCKS.cluster));
   }
 
@@ -195,7 +194,7 @@ export class Consumers implements JobFeature, Reservations {
     const { queue, request, messages } = pending;
     const deliveries: DeliveryTuple[] = [];
     let bytes = 0;
-    for (const [id, delivery] of toPairs(messages)) {
+    for (const [id, delivery] of toReceipts(messages)) {
       const location = this.#messages.find(queue)?.find(id);
       // When a response is rebuilt for a retry, omit the messages that this worker no longer holds and cannot regain.
       if (
@@ -233,7 +232,7 @@ export class Consumers implements JobFeature, Reservations {
     if (pending === undefined || pending.messages.length === 0) return;
     const { queue, messages } = pending;
     this.#unconfirmed.delete(session, lane);
-    for (const [id, delivery] of toPairs(messages)) cancelDelivery(this.#lifecycle, queue, id, delivery, at);
+    for (const [id, delivery] of toReceipts(messages)) cancelDelivery(this.#lifecycle, queue, id, delivery, at);
     this.serveWaiters(queue, at, effects);
     this.serveUnblockedSessions(at, effects);
   }
@@ -329,6 +328,7 @@ export class Consumers implements JobFeature, Reservations {
     const limit = Math.min(choice === 'next' ? request.messages_max : 1, allowedDeliveries(this.#lifecycle, name, at));
     if (limit <= 0) return undefined;
     if (request.mode === CONSUME_MODES.dequeue) {
+      at.work?.spend(0, next.body.length);
       this.#lifecycle.deliverAndComplete(name, next, at);
       return result(writeMessage(next.id, next.body));
     }
@@ -341,6 +341,7 @@ export class Consumers implements JobFeature, Reservations {
       bytes += next.body.length + (properties?.length ?? 0);
       if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
       const { id, body } = next;
+      at.work?.spend(0, body.length + (properties?.length ?? 0));
       const [delivery, failures] = this.#lifecycle.deliver(queue, next, worker, at);
       deliveries.push([id, body, delivery, failures, properties]);
       messages.push(id, delivery);
@@ -361,7 +362,7 @@ export class Consumers implements JobFeature, Reservations {
     const { mode, visibility_ms } = request;
     if (mode === CONSUME_MODES.prefetch) return;
     const worker = needsAck(request) ? { session, visibility_ms } : undefined;
-    // Runs for every delivered message, so it avoids the generator `toPairs`.
+    // Runs for every delivered message, so it avoids the generator `toReceipts`.
     for (let i = 0; i < messages.length; i += 2) {
       const id = messages[i] as number;
       if (worker === undefined) completeOnArrival(this.#lifecycle, queue, id, at);
@@ -372,13 +373,14 @@ export class Consumers implements JobFeature, Reservations {
   /** Delivers messages to waiting consumers. Call this whenever a queue may have more deliverable messages. */
   serveWaiters(queue: string, at: Position, effects: Effects): void {
     if (this.#unservedQueues?.add(queue)) return;
+    if (this.#deferredQueues.size > 0 && this.#deferredQueues.get(queue) !== undefined) return;
     while (
       this.#waiters.lengthOf(queue) > 0 &&
       this.#lifecycle.expireFirstReady(queue, at) &&
       hasDeliverable(this.#lifecycle, queue) &&
       allowedDeliveries(this.#lifecycle, queue, at) > 0
     ) {
-      const next = this.#takeEligibleWaiter(queue, effects);
+      const next = this.#takeEligibleWaiter(queue, at, effects);
       if (next === undefined) return;
       const [waiter, choice] = next;
       const outcome = this.#deliverMessages(queue, waiter, this.#requestOf(waiter), choice, true, at);
@@ -387,10 +389,15 @@ export class Consumers implements JobFeature, Reservations {
   }
 
   /** Dequeues the first eligible waiter. Rejects waiters whose session cannot hold another unconfirmed response. */
-  #takeEligibleWaiter(queue: string, effects: Effects): readonly [Waiter, DeliveryChoice] | undefined {
+  #takeEligibleWaiter(queue: string, at: Position, effects: Effects): readonly [Waiter, DeliveryChoice] | undefined {
     for (;;) {
       const next = this.#findEligibleWaiter(queue);
       if (next === undefined) return undefined;
+      if (!this.#servingBudget.isAvailable(at)) {
+        this.#deferredQueues.put(queue, 0);
+        return undefined;
+      }
+      this.#servingBudget.spend(1);
       const [waiter] = next;
       this.#waiters.remove(waiter);
       if (effects.hasCapacity(waiter.session)) return next;
@@ -454,8 +461,4 @@ function deliveryResponse({ mode }: ConsumeRequest, deliveries: readonly Deliver
     return { form: 'result', bytes: writeDeliveries(deliveries), isReserved: true };
   const [id, body] = first;
   return { form: 'result', bytes: writeMessage(id, body), isReserved: true };
-}
-
-function* toPairs(numbers: readonly number[]): IterableIterator<readonly [number, number]> {
-  for (let i = 0; i < numbers.length; i += 2) yield [numbers[i] as number, numbers[i + 1] as number];
 }

@@ -4,7 +4,7 @@
  */
 
 import { u53 } from '../../../../protocol/encoding/fields.js';
-import { TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
+import { hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import type { Effects, Instant } from '../../../engine/service.js';
 import { countBySession, firstHoldsOf } from '../../../engine/session-holds.js';
 import { indexBy } from '../../../engine/tables/indexes.js';
@@ -87,8 +87,8 @@ export class GroupHolds implements JobFeature {
     return firstHoldsOf(endedSessions, ENDED_HOLDS_PER_ENTRY_MAX, (session) => this.jobsOfSession(session));
   }
 
-  advance({ time }: Instant, _effects: Effects, serveWaiters: ServeWaiters): void {
-    for (let ended = 0; ended < TIMERS_PER_ENTRY_MAX && this.deadline() <= time; ended++) {
+  advance(at: Instant, _effects: Effects, serveWaiters: ServeWaiters): void {
+    for (let ended = 0; ended < TIMERS_PER_ENTRY_MAX && this.deadline() <= at.time && hasBudget(at, ended); ended++) {
       const [[, queue, id]] = this.#byDeadline.first() as [HoldIndexKey, GroupHold];
       this.#endHold(queue, id);
       serveWaiters(queue);

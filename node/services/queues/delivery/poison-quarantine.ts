@@ -5,6 +5,7 @@
 
 import { flag, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { hasBudget } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import { indexBy, totalsBy } from '../../../engine/tables/indexes.js';
 import { type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
@@ -231,10 +232,9 @@ export class PoisonQuarantine implements JobFeature {
   }
 
   /** Ends the isolations that have expired. */
-  advance({ time }: Instant): void {
-    for (let first = this.#byIsolationEnd.first(); first !== undefined; first = this.#byIsolationEnd.first()) {
-      const [[isolatedUntil, , queue, id]] = first;
-      if (isolatedUntil > time) return;
+  advance(at: Instant): void {
+    for (let ended = 0; this.deadline() <= at.time && hasBudget(at, ended); ended++) {
+      const [[, , queue, id]] = this.#byIsolationEnd.first() as [readonly [number, number, string, number], unknown];
       this.endIsolation(queue, id);
     }
   }

@@ -116,17 +116,21 @@ export class UnconfirmedDeliveries {
     return deliveries;
   }
 
-  removeSessions(sessions: readonly number[]): UnconfirmedDelivery[] {
+  /** Removes each delivery as it yields it. */
+  *removeSessions(sessions: readonly number[]): Iterable<UnconfirmedDelivery> {
     // The index can still have sequence numbers whose rows were deleted, so check both.
-    if (this.#table.size === 0 && this.#nonWaitingLanesBySession.size === 0) return [];
-    const deliveries: UnconfirmedDelivery[] = [];
+    if (this.#table.size === 0 && this.#nonWaitingLanesBySession.size === 0) return;
     for (const session of sessions) {
       for (const [key, delivery] of this.#table.scan([session, 0], [session + 1, 0])) {
         this.#table.delete(key);
-        deliveries.push(delivery);
+        yield delivery;
       }
       this.#nonWaitingLanesBySession.delete(session);
     }
-    return deliveries;
   }
+}
+
+/** Yields the pairs of `UnconfirmedDelivery.messages`. */
+export function* toReceipts(numbers: readonly number[]): Iterable<readonly [id: number, delivery: number]> {
+  for (let i = 0; i < numbers.length; i += 2) yield [numbers[i] as number, numbers[i + 1] as number];
 }

@@ -2,7 +2,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
-import { addCount } from '../../../../protocol/util/maps.js';
+
 import { fillPage } from '../../../engine/paging.js';
 import { type Outcome, result } from '../../../engine/service.js';
 import type { MessageQueue } from '../../messages/message-queue.js';
@@ -12,8 +12,7 @@ export function listWorkers(
   waiters: Iterable<{ readonly session: number }>,
   [after, most]: ArgumentOf<'queue.workers'>,
 ): Outcome {
-  const inFlight = new Map<number, number>();
-  messages?.forEachInFlight((session) => addCount(inFlight, session, 1));
+  const inFlight = messages?.inFlightBySession() ?? new Map<number, number>();
   const waiting = new Set(Array.from(waiters, ({ session }) => session));
   const rows = [...new Set([...inFlight.keys(), ...waiting])]
     .filter((session) => session > after)

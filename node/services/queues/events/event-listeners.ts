@@ -3,6 +3,7 @@
  * Current clients use subscriptions instead, unless the leader runs release 0.2.0.
  */
 import { u32, u53 } from '../../../../protocol/encoding/fields.js';
+import { hasBudget } from '../../../engine/entry-budget.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import { type Effects, type Outcome, type Position, TOO_MANY_UNCONFIRMED } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
@@ -140,7 +141,9 @@ class ResponseBatch {
   get isFull(): boolean {
     return (
       this.#at.rulesVersion >= RULES_V4 &&
-      (this.#listenerCount >= BATCH_LISTENERS_MAX || this.#bytes >= BATCH_BYTES_MAX)
+      (this.#listenerCount >= BATCH_LISTENERS_MAX ||
+        this.#bytes >= BATCH_BYTES_MAX ||
+        !hasBudget(this.#at, this.#listenerCount))
     );
   }
 

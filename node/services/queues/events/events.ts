@@ -12,6 +12,7 @@ import {
 } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { ChangeFeed } from '../../../engine/change-feed.js';
+import { hasBudget } from '../../../engine/entry-budget.js';
 import { fillPage } from '../../../engine/paging.js';
 import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import {
@@ -391,7 +392,7 @@ export class JobEvents implements JobFeature {
   /** Removes expired job events and those over the shard's limits, and responds to listeners that have timed out. */
   advance(at: Position, effects: Effects): void {
     const bytes_min = at.rulesVersion < RULES_V4 ? -1 : this.#storedBytes - REMOVED_BYTES_PER_ENTRY_MAX;
-    for (let i = 0; i < REMOVED_EVENTS_PER_ENTRY_MAX && this.#storedBytes > bytes_min; i++) {
+    for (let i = 0; i < REMOVED_EVENTS_PER_ENTRY_MAX && this.#storedBytes > bytes_min && hasBudget(at, i); i++) {
       const [[expiresAt, oldestQueue]] = this.#queuesByExpiry.first() ?? [[Number.POSITIVE_INFINITY]];
       const queue = expiresAt <= at.date ? oldestQueue : this.#chooseEvictionQueue();
       if (queue === undefined) break;

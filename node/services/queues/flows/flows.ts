@@ -82,7 +82,7 @@ export class Flows implements JobFeature {
     this.#links = lifecycle.jobTables.open('queues.flows.links', LINK_ROW, { since: 5 });
     this.#awaitedChildren = lifecycle.jobTables.open('queues.flows.awaited', JOB_NUMBER_ROW, { since: 6 });
     this.children = new ChildRecords(tables);
-    this.failures = new ParentFailures(tables, lifecycle, (parent, budget) => this.#examineChildren(parent, budget));
+    this.failures = new ParentFailures(tables, lifecycle, (...call) => this.#examineChildren(...call));
   }
 
   childCountOf(queue: string, id: number): number {
@@ -161,7 +161,7 @@ export class Flows implements JobFeature {
     this.#updateChild(queue, id, { status: 'dead', result: null, error }, at);
   }
 
-  onRedriven(queue: string, ids: readonly number[], at: Instant): void {
+  onRedriven(queue: string, ids: readonly number[], at: Instant, isPartial: boolean): void {
     for (const id of ids) {
       if (this.blockReasonOf(queue, id) !== undefined) this.#block(queue, id);
       this.#updateChild(queue, id, LIVE, at);
@@ -172,8 +172,10 @@ export class Flows implements JobFeature {
       if (this.blockReasonOf(queue, id) === undefined) continue;
       if (this.#awaitedChildren.get(queue, id) === undefined)
         this.#awaitedChildren.put(queue, id, UNRECORDED_CHILD, true);
-      this.failures.add([queue, id], UNEXAMINED, at);
+      if (isPartial) this.failures.postpone([queue, id]);
+      else this.failures.add([queue, id], UNEXAMINED, at);
     }
+    if (isPartial) this.failures.onPartialRedrive(queue, at);
   }
 
   /** Takes a child out of its flow. For its parent, that is like the removal of a child with the policy `ignore`. */
@@ -206,11 +208,11 @@ export class Flows implements JobFeature {
 
   /** The work that earlier log entries had to defer is due immediately. */
   deadline(): number {
-    return this.failures.hasQueued || this.children.hasDiscarded ? 0 : Number.POSITIVE_INFINITY;
+    return this.children.hasDiscarded ? 0 : this.failures.deadline();
   }
 
   advance(at: Instant): void {
-    this.failures.run(at);
+    this.failures.advance(at);
     this.children.deleteDiscarded(at);
   }
 
@@ -251,7 +253,7 @@ export class Flows implements JobFeature {
   }
 
   /** Returns why a child other than the awaited one cannot run. If that child is dead, it becomes the awaited one. */
-  #examineChildren(parent: JobKey, budget: EntryBudget): string | undefined {
+  #examineChildren(parent: JobKey, budget: EntryBudget, at: Instant): string | undefined {
     const { childCount, pendingCount } = this.#parents.get(...parent) as ParentRow;
     const removed: ChildRecord[] = [];
     const failed: (readonly [position: number, record: ChildRecord])[] = [];
@@ -260,6 +262,7 @@ export class Flows implements JobFeature {
     for (let position = 0; position < childCount; position++) {
       const record = this.children.get(parent, position) as ChildRecord;
       budget.spend(RECORD_COST + (record.result?.length ?? 0) * RESULT_BYTE_COST);
+      at.work?.spend(1, record.result?.length);
       const onDead = record.status === 'dead' ? this.#links.get(record.queue, record.id)?.onDead : undefined;
       if (record.status === 'removed') removed.push(record);
       else pendingRemovedCount -= countPending(record.status, onDead ?? 'wait');

@@ -7,6 +7,7 @@ import { text, u32 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { QueueSettingValues } from '../../../../protocol/schema/services/queue-settings.js';
 import type { PartitionLimit } from '../../../../protocol/schema/services/queue-throttles.js';
+import { hasBudget } from '../../../engine/entry-budget.js';
 import type { Effects, Instant } from '../../../engine/service.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { plainRow, recordRow } from '../../../engine/tables/stored-table.js';
@@ -192,8 +193,9 @@ export class Partitions implements JobFeature {
   }
 
   /** Fires due timers and continues a sweep. */
-  advance({ date }: Instant, _effects: Effects, serveWaiters: ServeWaiters): void {
-    for (let fired = 0; fired < PARTITIONS_PER_ENTRY_MAX; fired++) {
+  advance(at: Instant, _effects: Effects, serveWaiters: ServeWaiters): void {
+    const { date } = at;
+    for (let fired = 0; fired < PARTITIONS_PER_ENTRY_MAX && hasBudget(at, fired); fired++) {
       const key = this.#throttles.firstDue(date);
       if (key === undefined) break;
       this.#refresh(key, date);
@@ -203,9 +205,11 @@ export class Partitions implements JobFeature {
     const [queue, from] = this.#sweepByQueue.first() ?? [];
     if (queue === undefined || from === undefined) return;
     const names = this.#table.namesFrom(queue, from, PARTITIONS_PER_ENTRY_MAX + 1);
-    if (names.length <= PARTITIONS_PER_ENTRY_MAX) this.#sweepByQueue.delete(queue);
-    else this.#sweepByQueue.put(queue, names.pop() as string);
-    for (const name of names) this.#refresh([queue, name], date);
+    let swept = 0;
+    while (swept < Math.min(names.length, PARTITIONS_PER_ENTRY_MAX) && hasBudget(at, swept))
+      this.#refresh([queue, names[swept++] as string], date);
+    if (swept === names.length) this.#sweepByQueue.delete(queue);
+    else this.#sweepByQueue.put(queue, names[swept] as string);
     serveWaiters(queue);
   }
 

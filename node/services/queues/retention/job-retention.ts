@@ -4,7 +4,7 @@
  * therefore never drop a job that has other options.
  */
 import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
-import { EntryBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
+import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import { maintainIndex } from '../../../engine/tables/indexes.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
@@ -134,6 +134,9 @@ export class JobRetention implements JobFeature {
     const { oldestId, size } = this.lists.summaryOf(retentionClass);
     if (size > this.#limitsOf(retentionClass).count && oldestId !== id) this.dropCompleted(queue, oldestId, at);
     else this.#updateDueTime(retentionClass);
+    // A large acknowledgement leaves `afterCommand` no budget, and a series of them would outrun the shard's limits.
+    if (at.work?.isSpent && end === NEWEST && this.completed.size > 1 && this.#isAtShardLimit())
+      this.dropCompleted(...(this.completed.oldest() as JobKey), at);
   }
 
   /** Returns a retained job, which stops being one. Its rows in job tables stay. */
@@ -154,7 +157,11 @@ export class JobRetention implements JobFeature {
     for (let count = 0, cost = 0; ; count++) {
       const id = this.lists.idAt(queue, 'completed', OLDEST);
       const hasMore = (this.lists.get(queue, id)?.finishedAt ?? Number.POSITIVE_INFINITY) <= until;
-      if (!hasMore || cost >= Math.min(TIMERS_PER_ENTRY_MAX, this.#host.limits.moves_per_command_max))
+      if (
+        !hasMore ||
+        !hasBudget(at, count) ||
+        cost >= Math.min(TIMERS_PER_ENTRY_MAX, this.#host.limits.moves_per_command_max)
+      )
         return { count, hasMore };
       cost += this.dropCompleted(queue, id, at);
     }

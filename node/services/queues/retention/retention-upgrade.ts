@@ -3,6 +3,7 @@
  * completed jobs that release 0.3.0 kept in their events. It works from the newest job backwards, a page per log entry.
  */
 import { u53 } from '../../../../protocol/encoding/fields.js';
+import { hasBudget } from '../../../engine/entry-budget.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
@@ -58,15 +59,16 @@ export class RetentionUpgrade implements JobFeature {
     else this.#remainders.put(queue, { belowId, lastEvent });
   }
 
-  #addDeadLetters(queue: string, belowId: number, { date }: Instant): number {
+  #addDeadLetters(queue: string, belowId: number, at: Instant): number {
     const { messages, retention, deadLetterReasons } = this.#lifecycle;
     const messageQueue = messages.find(queue);
     if (messageQueue === undefined || belowId === 0) return 0;
     const ids = messageQueue.idsBelow(belowId, STATE_MASKS.dead, PAGE_JOBS_MAX);
-    for (const id of ids) {
+    for (const [steps, id] of ids.entries()) {
+      if (!hasBudget(at, steps)) return id + 1;
       if (retention.lists.get(queue, id) !== undefined) continue;
       const priority = messageQueue.priorityOf(messageQueue.find(id) as MessageLocation);
-      retention.addDead(queue, id, priority, deadLetterReasons.failureOf(queue, id)?.failedAt ?? date, OLDEST);
+      retention.addDead(queue, id, priority, deadLetterReasons.failureOf(queue, id)?.failedAt ?? at.date, OLDEST);
     }
     return ids.length < PAGE_JOBS_MAX ? 0 : (ids.at(-1) as number);
   }
@@ -76,7 +78,8 @@ export class RetentionUpgrade implements JobFeature {
     for (let eventNumber = lastEvent, bytes = 0; ; eventNumber--) {
       const event = events.eventAt(queue, eventNumber);
       if (event === undefined) return 0;
-      if (lastEvent - eventNumber === PAGE_JOBS_MAX || bytes > PAGE_BYTES_MAX) return eventNumber;
+      const steps = lastEvent - eventNumber;
+      if (steps === PAGE_JOBS_MAX || bytes > PAGE_BYTES_MAX || !hasBudget(at, steps)) return eventNumber;
       const job = events.completedJobOf(event);
       bytes += (event.value?.length ?? 0) + (job?.body?.length ?? 0);
       if (job !== undefined) retention.addCompleted(queue, event.jobId, job, event.timestamp, at, OLDEST);

@@ -11,6 +11,7 @@
 import { flag, text, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { hasBudget } from '../../../engine/entry-budget.js';
 import type { InternalEntry, PlannedCronRun, PlannedRun } from '../../../engine/log-entries.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import {
@@ -273,7 +274,11 @@ export class Schedules {
         const changes = this.#run(queue, schedule, overdue_ms, at, () => produce(queue, name, schedule));
         this.#table.put([queue, name], { ...schedule, wallPlan: undefined, ...changes });
         bytes += schedule.body.length;
-        if (++runCount === RUNS_PER_ENTRY_MAX || (bytes >= RUN_BYTES_PER_ENTRY_MAX && at.rulesVersion >= RULES_V4))
+        if (
+          ++runCount === RUNS_PER_ENTRY_MAX ||
+          !hasBudget(at, runCount) ||
+          (bytes >= RUN_BYTES_PER_ENTRY_MAX && at.rulesVersion >= RULES_V4)
+        )
           return;
       }
   }

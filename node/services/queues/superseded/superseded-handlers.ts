@@ -16,10 +16,11 @@ import {
 } from '../../../engine/service.js';
 import type { MessageQueue } from '../../messages/message-queue.js';
 import { STATES } from '../../messages/state-bits.js';
-import { DEFAULT_PURGE_MASK, purgeMessages, redrivePage } from '../core/bulk-operations.js';
+import { DEFAULT_PURGE_MASK, redrivePage } from '../core/bulk-operations.js';
 import { encodeResult, type QueueCommandContext, type QueueCommands, withQueueName } from '../core/commands.js';
 import { cancelJob } from '../core/job-commands.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { purgeMessages } from '../core/purge.js';
 import { getJobStatus, peekMessages } from '../core/queries.js';
 import { LEGACY_STATE_MASKS } from '../core/state-names.js';
 import { isLegacyEvent } from '../events/events.js';
@@ -89,8 +90,7 @@ function purge(
   const stateMask = state === '' ? DEFAULT_PURGE_MASK : LEGACY_STATE_MASKS[state] & ~(1 << STATES.reserved);
   const countBefore = lifecycle.countInStates(queue, stateMask);
   const ids = firstMessageIds(lifecycle.messages.find(queue), stateMask, lifecycle.limits.moves_per_command_max);
-  const count = ids.length;
-  purgeMessages(lifecycle, queue, ids, at);
+  const count = purgeMessages(lifecycle, queue, ids, at);
   // Count before serving waiters, which can put other messages in flight. Under `RULES_V4`, also exclude the jobs
   // that this purge has unblocked, or the client would continue and purge their whole message group.
   const remaining = at.rulesVersion >= RULES_V4 ? countBefore - count : lifecycle.countInStates(queue, stateMask);

@@ -6,6 +6,7 @@
 import { text, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
+import { hasBudget } from '../../../engine/entry-budget.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
@@ -52,7 +53,7 @@ interface JobStores {
 export class GroupThrottles implements JobFeature {
   readonly #limits: QueueLimits;
   readonly #table: ThrottleTable;
-  /** Has a row only for a queue with more than `GROUPS_PER_ENTRY_MAX` throttled groups, so it stays small. */
+  /** Has a row only for a queue with more throttled groups than one log entry updates, so it stays small. */
   readonly #sweepByQueue: Table<string, Sweep>;
   readonly #jobs: JobStores;
 
@@ -115,23 +116,24 @@ export class GroupThrottles implements JobFeature {
   }
 
   /** Applies a new rate limit to the groups that are already throttled. Resuming a queue ends its groups' pauses. */
-  onSettingsChanged(queue: string, change: QueueSettingsChange, date: number): void {
+  onSettingsChanged(queue: string, change: QueueSettingsChange, at: Instant): void {
     const isResumed = change.paused === false;
     if (!isResumed && change.group_rate === undefined && change.group_rate_period_ms === undefined) return;
     const earlier = this.#sweepByQueue.get(queue)?.resumesBefore ?? 0;
-    const resumesBefore = isResumed ? Math.max(date, earlier) + 1 : earlier;
-    if (this.#table.size > 0) this.#continueSweep(queue, { nextGroup: '', resumesBefore }, date);
+    const resumesBefore = isResumed ? Math.max(at.date, earlier) + 1 : earlier;
+    if (this.#table.size > 0) this.#continueSweep(queue, { nextGroup: '', resumesBefore }, at);
   }
 
   /** Fires due timers and continues a sweep. The jobs that this releases become ready through their own timers. */
-  advance({ date }: Instant): void {
-    for (let fired = 0; fired < GROUPS_PER_ENTRY_MAX; fired++) {
+  advance(at: Instant): void {
+    const { date } = at;
+    for (let fired = 0; fired < GROUPS_PER_ENTRY_MAX && hasBudget(at, fired); fired++) {
       const key = this.#table.firstDue(date);
       if (key === undefined) break;
       this.#update(key, date);
     }
     const [queue, sweep] = this.#sweepByQueue.first() ?? [];
-    if (queue !== undefined && sweep !== undefined) this.#continueSweep(queue, sweep, date);
+    if (queue !== undefined && sweep !== undefined) this.#continueSweep(queue, sweep, at);
   }
 
   dateDeadline(): number {
@@ -142,14 +144,16 @@ export class GroupThrottles implements JobFeature {
     return throttle !== NO_THROTTLE || this.#table.size < this.#limits.throttled_groups_max;
   }
 
-  #continueSweep(queue: string, { nextGroup, resumesBefore }: Sweep, date: number): void {
+  #continueSweep(queue: string, { nextGroup, resumesBefore }: Sweep, at: Instant): void {
     const groups: string[] = [];
     for (const [rowQueue, group] of this.#table.keys([queue, nextGroup]))
       if (rowQueue !== queue || groups.push(group) > GROUPS_PER_ENTRY_MAX) break;
-    if (groups.length <= GROUPS_PER_ENTRY_MAX) this.#sweepByQueue.delete(queue);
-    else this.#sweepByQueue.put(queue, { nextGroup: groups.pop() as string, resumesBefore });
-    for (const group of groups)
-      this.#update([queue, group], date, (row) => (row.pausedAt < resumesBefore ? withoutPause(row) : row));
+    const change = (row: Throttle) => (row.pausedAt < resumesBefore ? withoutPause(row) : row);
+    let swept = 0;
+    while (swept < Math.min(groups.length, GROUPS_PER_ENTRY_MAX) && hasBudget(at, swept))
+      this.#update([queue, groups[swept++] as string], at.date, change);
+    if (swept === groups.length) this.#sweepByQueue.delete(queue);
+    else this.#sweepByQueue.put(queue, { nextGroup: groups[swept] as string, resumesBefore });
   }
 
   #update(key: ThrottleKey, date: number, change = (throttle: Throttle) => throttle): void {

@@ -4,7 +4,7 @@
  */
 
 import { type QueueSettingsChange, RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
-import { TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
+import { hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import { type Effects, type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
@@ -69,8 +69,9 @@ export class QueueThrottles implements JobFeature {
   }
 
   /** Fires due timers, after which their queues may be able to deliver again. */
-  advance({ date }: Instant, _effects: Effects, serveWaiters: ServeWaiters): void {
-    for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX; fired++) {
+  advance(at: Instant, _effects: Effects, serveWaiters: ServeWaiters): void {
+    const { date } = at;
+    for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX && hasBudget(at, fired); fired++) {
       const key = this.#table.firstDue(date);
       if (key === undefined) return;
       this.#table.update(key, this.#table.get(key), date);
