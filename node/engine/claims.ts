@@ -1,6 +1,6 @@
 /**
  * Claims are a session's waiting commands and holds (such as locks) in a Raft group. A claim needs its permission for
- * as long as it lasts. Services only list their claims; `GroupMachine` ends those whose permission was revoked.
+ * as long as it lasts. Services only list their claims; `Revocations` ends those whose permission was revoked.
  */
 import {
   type AccessRequirement,
@@ -9,12 +9,12 @@ import {
 } from '../../protocol/schema/primitives/permissions.js';
 import type { Revocation } from './log-entries.js';
 import { findMissingPermission } from './permissions.js';
-import { type Effects, type Outcome, type Position, rejection } from './service.js';
+import { type CommandId, type Effects, type Outcome, type Position, rejection } from './service.js';
 
 export interface Claim {
   readonly session: number;
   readonly requirement: AccessRequirement;
-  /** If a log entry already ends this many claims of the service, a later entry ends this claim and the following. */
+  /** Before `RULES_V6`: if an entry already ends this many claims of the service, a later entry ends the rest. */
   readonly perEntry_max?: number;
 }
 
@@ -23,18 +23,32 @@ export interface WaitClaim extends Claim {
   readonly lane: number;
 }
 
+/** Identifies a hold among a session's holds in one service. The service defines its meaning and order. */
+export type ClaimPosition = readonly [number: number, name: string];
+
+export const FIRST_CLAIM: ClaimPosition = [0, ''];
+
+export interface HoldScan {
+  /** The position at which the listing of each session begins. */
+  readonly from: ClaimPosition;
+  /** If holds have no position of their own, a service lists only the first `count_max` that are forbidden. */
+  readonly count_max: number;
+  isForbidden(claim: Claim): boolean;
+}
+
 /** Something that a session holds: a lock, semaphore permits, an in-flight message or a cache line. */
 export interface HoldClaim extends Claim {
+  readonly position: ClaimPosition;
   /** Releases this hold. Other holds may have ended since this hold was listed. */
   end(at: Position, effects: Effects): void;
 }
 
 /** A service whose operations can leave waiting commands or holds, such as locks. They are declared as `lasting`. */
 export interface ClaimSource {
-  /** Lists the sessions' waiting commands. The order must depend only on the stored rows and on `sessions`. */
-  waitClaims?(sessions: ReadonlySet<number>): Iterable<WaitClaim>;
-  /** Lists what the sessions hold in this service. The order must depend only on the stored rows and on `sessions`. */
-  holdClaims?(sessions: ReadonlySet<number>): Iterable<HoldClaim>;
+  /** Returns the permissions that a command needs, or none if the command does not wait in this service. */
+  waitClaims?(command: CommandId): readonly AccessRequirement[];
+  /** Yields the sessions' holds, which can end during the loop. The order must depend only on the stored rows. */
+  holdClaims?(sessions: ReadonlySet<number>, scan: HoldScan): Iterable<HoldClaim>;
 }
 
 /** Finds the waiting commands and holds, such as locks, that are forbidden after users have lost permissions. */
@@ -50,14 +64,14 @@ export class RevocationCheck {
     this.sessions = new Set(this.#permissionsBySession.keys());
   }
 
+  readonly isForbidden = ({ session, requirement }: Claim): boolean =>
+    isForbiddenBy(this.#permissionsBySession.get(session) ?? [], requirement);
+
   /** Lists the claims that lack their permission, in a new array so that the caller can end them while iterating. */
   findForbidden<C extends Claim>(claims: Iterable<C> = []): C[] {
     const found: C[] = [];
     for (const claim of claims)
-      if (
-        findMissingPermission(this.#permissionsBySession.get(claim.session) ?? [], [claim.requirement], () => true) !==
-        undefined
-      ) {
+      if (this.isForbidden(claim)) {
         if (found.length === claim.perEntry_max) {
           this.isIncomplete = true;
           break;
@@ -66,6 +80,10 @@ export class RevocationCheck {
       }
     return found;
   }
+}
+
+export function isForbiddenBy(permissions: readonly Permission[], requirement: AccessRequirement): boolean {
+  return findMissingPermission(permissions, [requirement], () => true) !== undefined;
 }
 
 export function rejectRevokedWait({ requirement }: Claim): Outcome {

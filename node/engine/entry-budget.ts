@@ -12,6 +12,22 @@ export function hasBudget({ work }: Pick<Instant, 'work'>, stepCount: number): b
   return stepCount === 0 || work === undefined || !work.isSpent;
 }
 
+/** Yields the items for which `hasBudget` allows a step. Each step must change a row or spend work. */
+export function* withinBudget<T>(at: Pick<Instant, 'work'>, items: Iterable<T>): Iterable<T> {
+  let steps = 0;
+  for (const item of items) {
+    if (!hasBudget(at, steps++)) return;
+    yield item;
+  }
+}
+
+/** Returns up to `count_max` items (at least 1) without reading the rest. */
+export function firstItems<T>(items: Iterable<T>, count_max: number): T[] {
+  const first: T[] = [];
+  for (const item of items) if (first.push(item) >= count_max) break;
+  return first;
+}
+
 /** Like `hasBudget`, for a kind of work that one log entry can start many times. */
 export class EntryBudget {
   readonly #perEntry: number;

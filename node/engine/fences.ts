@@ -12,7 +12,7 @@ import type { Tables } from './tables/tables.js';
 
 /** Beyond this many tracked locks, commands that are fenced by any other lock fail with `LOCK_LIMIT`. */
 const TRACKED_LOCKS_MAX = 200_000;
-/** Maximum number of stored tokens deleted per increase of the minimum token. The next increase deletes more. */
+/** Before `RULES_V6`: the stored tokens that one increase of the minimum token deletes. The next deletes more. */
 export const PRUNED_TOKENS_MAX = 10_000;
 /** Two stale tokens are deleted per new lock, so the table also shrinks in a group that never calls `raiseFloor`. */
 const TOKENS_PRUNED_PER_NEW_LOCK = 2;
@@ -74,9 +74,9 @@ export class FencingTokens {
   }
 
   /** Raises the minimum token and deletes stored tokens below it. The minimum rejects all that they would reject. */
-  raiseFloor(floor: number): void {
+  raiseFloor(floor: number, pruned_max = PRUNED_TOKENS_MAX): void {
     if (floor > this.floor(0)) this.#tokenFloorTable.put(FLOOR_KEY, floor);
-    this.#prune(this.floor(0), PRUNED_TOKENS_MAX);
+    this.#prune(this.floor(0), pruned_max);
   }
 
   resourceUsage(): GroupResourceUsage {

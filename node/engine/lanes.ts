@@ -17,7 +17,7 @@ import { LANE_SERVICE } from '../../protocol/schema/services/lanes.js';
 import { type LimitValues, toLimitValues } from '../../protocol/schema/services/service.js';
 import { ResponseCache } from './response-cache.js';
 import { RULES_V3, RULES_V4 } from './rules.js';
-import { type GroupResourceUsage, type Outcome, PENDING, rejection, result } from './service.js';
+import { type CommandId, type GroupResourceUsage, type Outcome, PENDING, rejection, result } from './service.js';
 import type { RowCodec } from './tables/stored-table.js';
 import type { Table } from './tables/table.js';
 import { numberKey, pairKey } from './tables/table-keys.js';
@@ -210,15 +210,31 @@ export class Lanes {
     return lane === undefined || this.#isWithinLimits(lane);
   }
 
-  /** Removes a session's lane and all its cached responses. Returns false if the session had no lane. */
+  /** Removes a session's lane, after which `dropOutcomes` must follow. Returns false if the session had no lane. */
   drop(session: number): boolean {
     const lane = this.#lanes.get(session);
     if (lane === undefined) return false;
     this.#totalBytes -= laneBytes(lane);
     this.#excessMessageBytes -= excessMessageBytes(lane);
     this.#lanes.delete(session);
-    for (const [key] of this.#deferredOutcomes.scan([session, 0], [session + 1, 0])) this.#deferredOutcomes.delete(key);
     return true;
+  }
+
+  /** Deletes up to `count_max` outcomes, pending or not, of sessions that have no lane. Returns their commands. */
+  dropOutcomes(sessions: readonly number[], count_max: number): CommandId[] {
+    const commands: CommandId[] = [];
+    for (const session of sessions)
+      for (const [[, lane]] of this.#deferredOutcomes.scan([session, 0], [session + 1, 0])) {
+        this.#deferredOutcomes.delete([session, lane]);
+        if (commands.push({ session, lane }) === count_max) return commands;
+      }
+    return commands;
+  }
+
+  /** Yields the session's commands that wait or have a reserved result, from the sequence number `from` on. */
+  *pendingCommandsOf(session: number, from = 0): Iterable<CommandId> {
+    for (const [[, lane], { form }] of this.#deferredOutcomes.scan([session, from], [session + 1, 0]))
+      if (form === 'pending') yield { session, lane };
   }
 
   #readResponse(lane: LaneState, sequence: number): Outcome {

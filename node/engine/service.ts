@@ -111,6 +111,10 @@ export interface Effects {
   canWait(session: number): boolean;
   /** False if no more outcomes can be cached for the session. Its waiting command must fail with `WAIT_LIMIT`. */
   hasCapacity(session: number): boolean;
+  /** True if a waiting command must not be served now, because a later entry may end it. See `DeferredWaiters`. */
+  isWaitSuspended(command: CommandId): boolean;
+  /** True if later entries must still remove waits or holds that are superseded, revoked or of an ended session. */
+  hasUnfinishedCleanup(): boolean;
 }
 
 export type ProposedCommand = Pick<Command, 'operation' | 'session' | 'name' | 'body'>;
@@ -217,7 +221,10 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
    * them before it serves other waiters, so that none of them is served because another was removed.
    */
   cancelWaits?(commands: readonly CommandId[], at: Position, effects: Effects): void;
+  /** Removes the sessions' waits, and their holds as far as the work budget allows. Repeated while `hasHolds`. */
   onSessionsEnded?(sessions: readonly number[], at: Position, effects: Effects): void;
+  /** True if `onSessionsEnded` has more to remove for the session. */
+  hasHolds?(session: number): boolean;
   /** Counts the places that a session's commands have in wait queues, beyond one place per command. */
   extraWaitCount?(session: number): number;
   /** Sessions whose end the service must learn of even if they have no lane in this Raft group, in any order. */

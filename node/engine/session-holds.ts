@@ -1,6 +1,6 @@
 /**
- * Bounds the holds of one kind that a log entry releases. A service reports the holders as its `watchedSessions`, so
- * the leader sweeps an ended session again until it has no holds.
+ * Bounds the holds of one kind that a log entry releases before `RULES_V6`. A service reports the holders as its
+ * `watchedSessions`, so the leader sweeps an ended session again until it has no holds.
  */
 import { addCount } from '../../protocol/util/maps.js';
 import type { Table } from './tables/table.js';
@@ -23,15 +23,18 @@ export function countBySession<K, V>(
 }
 
 /**
- * Returns the first holds of ended sessions. `count_max` must be at least the shard's unscaled limit of such holds,
+ * Yields the first holds of ended sessions. `count_max` must be at least the shard's unscaled limit of such holds,
  * because the log entries of release 0.3.0 release all of them.
  */
-export function firstHoldsOf<H>(
+export function* firstHoldsOf<H>(
   sessions: readonly number[],
   count_max: number,
   holdsOf: (session: number) => Iterable<H>,
-): H[] {
-  const holds: H[] = [];
-  for (const session of sessions) for (const hold of holdsOf(session)) if (holds.push(hold) === count_max) return holds;
-  return holds;
+): Iterable<H> {
+  let count = 0;
+  for (const session of sessions)
+    for (const hold of holdsOf(session)) {
+      if (count++ === count_max) return;
+      yield hold;
+    }
 }

@@ -70,6 +70,10 @@ export class WaitQueues<W extends Waiter = Waiter> {
     this.#table.delete([name, logIndex]);
   }
 
+  find(session: number, lane: number): W | undefined {
+    return this.#byCommand.get([session, lane]);
+  }
+
   /** Removes and returns a command's waiter. Returns undefined if the command is not waiting. */
   cancel(session: number, lane: number): W | undefined {
     return this.#removeIfPresent(this.#byCommand.get([session, lane]));
@@ -81,11 +85,15 @@ export class WaitQueues<W extends Waiter = Waiter> {
     return waiters;
   }
 
-  /** Removes and returns the waiter with the earliest deadline, if that deadline is at or before `time`. */
-  shiftExpired(time: number): W | undefined {
+  /** Returns the waiter with the earliest deadline, if that deadline is at or before `time`. */
+  firstExpired(time: number): W | undefined {
     if (this.deadline() > time) return undefined;
     const [, waiter] = this.#byDeadline.first() ?? [];
-    return this.#removeIfPresent(waiter);
+    return waiter;
+  }
+
+  shiftExpired(time: number): W | undefined {
+    return this.#removeIfPresent(this.firstExpired(time));
   }
 
   /** Returns the earliest deadline of any waiter, or Infinity. */
@@ -94,8 +102,8 @@ export class WaitQueues<W extends Waiter = Waiter> {
   }
 
   /** Yields the waiters for a name in arrival order. The wait queue can change during the loop. */
-  *waitersFor(name: string): IterableIterator<W> {
-    for (const [[rowName], waiter] of this.#table.scan([name, 0])) {
+  *waitersFor(name: string, fromLogIndex = 0): IterableIterator<W> {
+    for (const [[rowName], waiter] of this.#table.scan([name, fromLogIndex])) {
       if (rowName !== name) return;
       yield waiter;
     }

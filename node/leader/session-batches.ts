@@ -1,19 +1,21 @@
-/** Divides ended sessions among log entries, because one entry must remove all waiting commands of its sessions. */
+/** Divides ended sessions among log entries, because an entry ends all sessions that it lists. */
+import { RULES_V6 } from '../engine/rules.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 
-/** One entry ends sessions until they and their waits reach this number. A session is never divided. */
-const ITEMS_PER_ENTRY_MAX = 2000;
+/** The rows that a session's end changes before its waits and holds are removed. */
+const ROWS_PER_SESSION = 4;
 
-export function batchSessions(sessions: readonly number[], machine: Pick<GroupMachine, 'waitCount'>): number[][] {
+export function batchSessions(sessions: readonly number[], machine: GroupMachine): number[][] {
   const batches: number[][] = [];
-  let items = ITEMS_PER_ENTRY_MAX;
+  let rows = Number.POSITIVE_INFINITY;
   for (const session of sessions) {
-    if (items >= ITEMS_PER_ENTRY_MAX) {
+    if (rows >= machine.work.rows_max) {
       batches.push([]);
-      items = 0;
+      rows = 0;
     }
     batches.at(-1)?.push(session);
-    items += 1 + machine.waitCount(session);
+    // Under earlier rules, the same entry removes all waiting commands of the session.
+    rows += machine.rules.version >= RULES_V6 ? ROWS_PER_SESSION : 1 + machine.waitCount(session);
   }
   return batches;
 }

@@ -52,7 +52,9 @@ export class SessionSweeper {
       if (id <= readableIndex && !this.#sessionsProvider.sessions.isOpen(id)) ended.push(id);
       if (ended.length === ENTRY_SESSIONS_MAX) break;
     }
-    this.#nextCheckAt = ended.length === 0 ? Number.POSITIVE_INFINITY : now + RECHECK_MS;
+    // The cleanup of a cache's session can still orphan cache lines whose backup replica has ended too.
+    const isDone = ended.length === 0 && !this.#shard.machine.hasUnfinishedCleanup;
+    this.#nextCheckAt = isDone ? Number.POSITIVE_INFINITY : now + RECHECK_MS;
     for (const batch of batchSessions(ended, this.#shard.machine))
       this.#shard.propose(toProposal(encodeSweepEntry(readableIndex, batch)), null);
   }

@@ -4,16 +4,10 @@ import { FENCE_RULE, type Fence, parseFence } from '../../protocol/schema/fence.
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { LANE_SERVICE } from '../../protocol/schema/services/lanes.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
-import {
-  type ClaimSource,
-  type HoldClaim,
-  RevocationCheck,
-  rejectRevokedWait,
-  type WaitClaim,
-} from '../engine/claims.js';
+import type { ClaimSource } from '../engine/claims.js';
+import { hasBudget } from '../engine/entry-budget.js';
 import { NULL_VALUE } from '../engine/fast-codec.js';
-import { FencedWaits } from '../engine/fenced-waits.js';
-import { FencingTokens, rejectStaleToken } from '../engine/fences.js';
+import { FencingTokens } from '../engine/fences.js';
 import { CANCELLED, type LaneLimits, Lanes } from '../engine/lanes.js';
 import { decodeEntry, type InternalEntry, type Revocation } from '../engine/log-entries.js';
 import { OperationDispatcher } from '../engine/operation-dispatcher.js';
@@ -22,7 +16,6 @@ import {
   type CacheNotice,
   type CacheNotices,
   type Command,
-  type CommandId,
   type Effects,
   type GroupResourceUsage,
   type GroupService,
@@ -47,7 +40,10 @@ import { WallClockTimeline } from '../engine/timeline.js';
 import { isUnsequenced } from '../engine/unsequenced.js';
 import type { SessionService } from '../services/sessions/sessions.js';
 import { StateDigest } from './digest.js';
+import { Revocations } from './revocations.js';
 import { ServiceDeadlines } from './service-deadlines.js';
+import { SessionCleanup } from './session-cleanup.js';
+import { WaitingCommands } from './waiting-commands.js';
 
 export interface SettledCommand {
   readonly session: number;
@@ -83,12 +79,12 @@ export class GroupMachine {
   readonly group: string;
   /** Number of unknown or malformed entries that were ignored since this process started. */
   ignoredEntries = 0;
-  /** Index of the last entry that left revoked holds to a later entry. Not stored: a new leader checks all holds. */
-  incompleteRevocationIndex = 0;
   /** Fault injection hook. It is called after each operation's handler has run, and can throw. */
   afterOperation: ((operation: number) => void) | undefined;
   readonly fences: FencingTokens;
-  readonly #fencedWaits: FencedWaits;
+  readonly #waits: WaitingCommands;
+  readonly #revocations: Revocations;
+  readonly #sessionCleanup: SessionCleanup;
   readonly #tables: Tables;
   readonly #services: readonly (GroupService & ClaimSource)[];
   readonly #deadlines: ServiceDeadlines;
@@ -138,7 +134,6 @@ export class GroupMachine {
     this.#sessionService = sessionTable;
     this.#lanes = new Lanes(tables, limits, () => this.rules.version);
     this.fences = fences;
-    this.#fencedWaits = new FencedWaits(tables);
     this.#sweptIndexTable = tables.open('marks', stringKey, numberRow);
     this.timeline = new WallClockTimeline(tables);
     this.rules = new StateMachineRules(tables);
@@ -148,7 +143,25 @@ export class GroupMachine {
       notify: (notice) => this.#notices.push(notice),
       canWait: (session) => this.#lanes.canWait(session),
       hasCapacity: (session) => this.#lanes.hasCapacity(session),
+      isWaitSuspended: (command) =>
+        this.#sessionCleanup.has(command.session) ||
+        this.#revocations.isExaminingWaitsOf(command.session) ||
+        this.#waits.fenced.isSuperseded(command),
+      hasUnfinishedCleanup: () => this.hasUnfinishedCleanup,
     };
+    this.#waits = new WaitingCommands(tables, services, this.#effects);
+    this.#revocations = new Revocations(tables, services, this.#lanes, this.#waits);
+    this.#sessionCleanup = new SessionCleanup(tables, services, this.#lanes, this.#waits);
+  }
+
+  /** True if later entries must still remove waits or holds that are superseded, revoked or of an ended session. */
+  get hasUnfinishedCleanup(): boolean {
+    return this.#sessionCleanup.isUnfinished || this.#revocations.isUnfinished || this.#waits.fenced.hasSuperseded;
+  }
+
+  /** Index of the last entry that left revoked holds to a further revocation, which the leader must propose. */
+  get incompleteRevocationIndex(): number {
+    return this.#revocations.incompleteIndex;
   }
 
   service<S extends GroupService>(serviceClass: abstract new (...args: never) => S): S | undefined {
@@ -209,8 +222,7 @@ export class GroupMachine {
     if (rulesVersion !== previousRules)
       for (const service of this.#services) service.onRulesChanged?.(previousRules, at);
     // End waits whose permission was revoked before time advances, so that they get no message or lock that is due.
-    if (entry?.kind === 'revoke' && rulesVersion >= RULES_V4)
-      this.#endForbiddenWaits(new RevocationCheck(entry.revocations), at);
+    if (entry?.kind === 'revoke' && rulesVersion >= RULES_V4) this.#revocations.endWaits(entry.revocations, at);
     const isDeferred = entry?.kind === 'date' && entry.isDeferred === true;
     if (entry?.kind !== 'command' || rulesVersion !== previousRules) this.#deadlines.invalidate();
     if (!isDeferred) this.#deadlines.runDueWork(at, this.#effects);
@@ -227,9 +239,7 @@ export class GroupMachine {
     } else if (entry === undefined || !this.#applyInternalEntry(entry, at)) {
       this.ignoredEntries++;
     }
-    if (this.#endedSessions.length > 0) {
-      for (const service of this.#services) service.onSessionsEnded?.(this.#endedSessions, at, this.#effects);
-    }
+    if (!isDeferred) this.#cleanUp(at);
     return { session, lane, outcome, settled: this.#settled, ended: this.#endedSessions, notices: this.#notices };
   }
 
@@ -287,7 +297,8 @@ export class GroupMachine {
 
   /** Returns an applied command's response, so that a retry needs no log entry. Undefined if it was not applied. */
   cachedResponse(session: number, lane: number): Outcome | undefined {
-    if (lane === 0) return undefined;
+    // The deliveries of an ended session stay reserved until a later entry requeues them.
+    if (lane === 0 || this.#lanes.find(session) === undefined) return undefined;
     return this.#reservations?.reservedResult(session, lane) ?? this.#lanes.cachedResponse(session, lane);
   }
 
@@ -312,17 +323,14 @@ export class GroupMachine {
   *sessions(): IterableIterator<number> {
     yield* this.#lanes.sessions();
     const others = new Set<number>();
-    for (const session of this.#watchedSessions()) if (this.#lanes.find(session) === undefined) others.add(session);
+    for (const session of this.#watchedSessions())
+      if (this.#lanes.find(session) === undefined && !this.#sessionCleanup.has(session)) others.add(session);
     yield* [...others].sort((a, b) => a - b);
   }
 
   /** Returns the permission revocations that would end a waiting command or a hold in this Raft group. */
   effectiveRevocations(revocations: readonly Revocation[]): Revocation[] {
-    const check = new RevocationCheck(revocations);
-    const claims = [...this.#findForbiddenWaits(check), ...this.#findForbiddenHolds(check)];
-    if (check.isIncomplete) return [...revocations];
-    const affected = new Set(claims.map(({ session }) => session));
-    return revocations.filter(({ sessions }) => sessions.some((session) => affected.has(session)));
+    return this.#revocations.findEffective(revocations);
   }
 
   /** The log index of group `c` up to which ended sessions have been removed from this shard. */
@@ -353,6 +361,7 @@ export class GroupMachine {
    * of `read`. A wall-clock deadline is due once the clocks show it, provided that the entry logs their reading.
    */
   deadline(time = this.time, wall = 0, spread = 0): number {
+    if (this.hasUnfinishedCleanup) return 0;
     const next = this.#deadlines.earliest();
     const { date } = next;
     const wallNow = wall || this.timeline.wallAt(time);
@@ -414,6 +423,15 @@ export class GroupMachine {
     return new StateDigest(this.#tables);
   }
 
+  /** Uses the budget that the entry's command has left, so that cleanup and due work cannot starve each other. */
+  #cleanUp(at: Position): void {
+    if (this.#endedSessions.length > 0) this.#sessionCleanup.add(this.#endedSessions, at, this.#effects);
+    if (!this.hasUnfinishedCleanup || !hasBudget(at, this.#endedSessions.length)) return;
+    this.#waits.advance(at);
+    this.#revocations.advance(at, this.#effects);
+    this.#sessionCleanup.advance(at, this.#effects);
+  }
+
   /** Applies a log entry that is not a client's command. Returns false if it is not valid in this Raft group. */
   #applyInternalEntry(entry: InternalEntry, at: Position): boolean {
     switch (entry.kind) {
@@ -427,11 +445,11 @@ export class GroupMachine {
         return true;
       case 'revoke':
         if (at.rulesVersion < RULES_V4) return false;
-        this.#endForbiddenHolds(new RevocationCheck(entry.revocations), at);
+        this.#revocations.endHolds(entry.revocations, at, this.#effects);
         return true;
       case 'fences':
         if (this.#sessionService !== undefined) return false;
-        this.fences.raiseFloor(entry.floor);
+        this.fences.raiseFloor(entry.floor, at.work?.rows_max);
         return true;
       default:
         return this.#services.some((service) => service.applyInternalEntry?.(entry, at, this.#effects));
@@ -491,6 +509,7 @@ export class GroupMachine {
       if (openAtIndex === undefined) return SESSION_EXPIRED;
       if (openAtIndex < this.sessionSweepIndex)
         return rejection('RETRY', 'the shard must check again that the session is still open: retry the command');
+      if (this.#sessionCleanup.has(session)) return SESSION_EXPIRED;
       if (this.#lanes.isFull)
         return rejection('RETRY', 'this Raft group has reached its limit of sessions: retry later');
     }
@@ -511,7 +530,7 @@ export class GroupMachine {
     if (isOutcome(fence)) return fence;
     const outcome = this.#execute(envelope, at, fence !== undefined);
     if (fence !== undefined && outcome.form === 'pending')
-      this.#fencedWaits.add({ ...fence, session: envelope.session, lane: envelope.lane });
+      this.#waits.fenced.add({ ...fence, session: envelope.session, lane: envelope.lane });
     return outcome;
   }
 
@@ -543,45 +562,16 @@ export class GroupMachine {
     if (fence === undefined) return rejection('INVALID', FENCE_RULE);
     const rejected = this.fences.checkAndRecord(fence, at.index);
     if (rejected !== undefined) return rejected;
-    const superseded = this.#fencedWaits.findSuperseded(fence);
-    if (superseded.length > 0) this.#removeWaiters(superseded, at);
-    for (const wait of superseded)
-      this.#settleWaitingCommand(wait.session, wait.lane, rejectStaleToken(wait, fence.token));
+    this.#waits.supersede(fence, at);
     return fence;
   }
 
   /** Cancels a waiting command. Its outcome is cached until confirmed, because the cancellation can be retried too. */
   #cancelWait(session: number, lane: number, at: Position): Outcome {
-    this.#removeWaiters([{ session, lane }], at);
-    this.#fencedWaits.remove(session, lane);
+    this.#waits.remove([{ session, lane }], at);
+    this.#waits.fenced.remove(session, lane);
     this.#lanes.settle(session, lane, CANCELLED);
     return CANCELLED;
-  }
-
-  #removeWaiters(commands: readonly CommandId[], at: Position): void {
-    for (const service of this.#services) service.cancelWaits?.(commands, at, this.#effects);
-  }
-
-  #findForbiddenWaits(check: RevocationCheck): WaitClaim[] {
-    return [...this.#services, this.#fencedWaits].flatMap((source) =>
-      check.findForbidden(source.waitClaims?.(check.sessions)),
-    );
-  }
-
-  #findForbiddenHolds(check: RevocationCheck): HoldClaim[] {
-    return this.#services.flatMap((source) => check.findForbidden(source.holdClaims?.(check.sessions)));
-  }
-
-  #endForbiddenHolds(check: RevocationCheck, at: Position): void {
-    for (const hold of this.#findForbiddenHolds(check)) hold.end(at, this.#effects);
-    if (check.isIncomplete) this.incompleteRevocationIndex = at.index;
-  }
-
-  #endForbiddenWaits(check: RevocationCheck, at: Position): void {
-    const byCommand = new Map(this.#findForbiddenWaits(check).map((wait) => [`${wait.session} ${wait.lane}`, wait]));
-    const waits = [...byCommand.values()].sort((a, b) => a.session - b.session || a.lane - b.lane);
-    if (waits.length > 0) this.#removeWaiters(waits, at);
-    for (const wait of waits) this.#settleWaitingCommand(wait.session, wait.lane, rejectRevokedWait(wait));
   }
 
   #sweepEndedSessions(horizon: number, sessions: readonly number[]): void {
@@ -600,13 +590,12 @@ export class GroupMachine {
   }
 
   #settleWaitingCommand(session: number, lane: number, outcome: Outcome): void {
-    this.#fencedWaits.remove(session, lane);
+    this.#waits.fenced.remove(session, lane);
     if (this.#lanes.settle(session, lane, outcome)) this.#settled.push({ session, lane, outcome });
   }
 
   #endSession(session: number): void {
     this.#lanes.drop(session);
-    this.#fencedWaits.removeSession(session);
     this.#endedSessions.push(session);
   }
 }

@@ -114,7 +114,7 @@ describe('a replica that is rebuilt while it has watches and ephemeral keys', ()
     shard.send('watch.open', '', [1, 'k', true], 2);
     expect(finishDueWork(shard)).to.equal(2);
     const { directory } = (shard.pair.machine.service(CoherenceService) as CoherenceService).arbiter;
-    expect(directory.keysRecalledFrom(1, 3000)).to.have.length(2100);
+    expect([...directory.keysRecalledFrom(1)]).to.have.length(2100);
   });
 
   it("continues to delete an ended session's ephemeral keys, and then the changes of its watch", () => {

@@ -5,10 +5,13 @@
  */
 
 import { encode } from '../../../protocol/encoding/codec.js';
+import { text } from '../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
-import { readAccess, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
+import { type AccessRequirement, readAccess, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { CACHE_SERVICE, HELD_LINE_STATE, KEEP_EXPIRY_MARKER } from '../../../protocol/schema/services/cache.js';
-import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
+import type { HoldClaim, HoldScan } from '../../engine/claims.js';
+import { firstItems, hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import { writeInteger } from '../../engine/fast-codec.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import { RULES_V4 } from '../../engine/rules.js';
@@ -26,7 +29,9 @@ import {
   type ProposedCommand,
   result,
 } from '../../engine/service.js';
+import { plainRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
+import { pairKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import { CoherenceDirectory } from './directory.js';
 import { type KeyStore, ValueStore } from './key-store.js';
@@ -41,7 +46,6 @@ import {
   toLineRequest,
 } from './line-request.js';
 import { holdOf, type LastWrites, type LineRow, NO_WRITERS, RECALL_LEVEL } from './rows.js';
-import type { KeyRequest } from './waiter-index.js';
 
 /** How many versions a key skips if its owning cache and backup replica are lost, as clients may have seen some. */
 const VERSIONS_SKIPPED_ON_LOSS = 2 ** 32;
@@ -67,6 +71,8 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   readonly #keys: KeyStore;
   readonly #lines: Table<string, LineRow>;
   readonly #queries: CacheLineQueries;
+  /** For each recovery whose cache lines have not all been freed: the key at which to continue. */
+  readonly #recoveries: Table<readonly [owner: number, backup: number], string>;
   /** `line.find` has never used its argument, so any body is accepted. */
   readonly readers: ArgumentReaders<typeof CACHE_SERVICE> = { 'line.find': () => [] };
   readonly handlers: Handlers<typeof CACHE_SERVICE> = {
@@ -107,6 +113,10 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     this.#keys = this.#directory.keys;
     this.#lines = this.#directory.lines;
     this.#queries = new CacheLineQueries(this.#directory);
+    this.#recoveries = tables.open('cache.recoveries', pairKey, {
+      ...plainRow(text(LIMITS.name_length_max)),
+      since: 7,
+    });
   }
 
   onRestored(time: number): void {
@@ -141,13 +151,22 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     effects: Effects,
   ): Outcome {
     const written = this.#writeNewerRecords(backup, owner, records, at);
-    if (isLast) {
-      for (const key of this.#directory.keysHeldBy(owner)) {
-        const line = this.#lines.get(key);
-        if (line !== undefined && isBackedUpBy(line, backup, owner)) this.#evictOwner(key, line, at, effects);
-      }
-    }
+    if (isLast) this.#freeRecoveredLines(owner, backup, '', at, effects);
     return result(writeInteger(written.length));
+  }
+
+  #freeRecoveredLines(owner: number, backup: number, from: string, at: Position, effects: Effects): void {
+    this.#recoveries.delete([owner, backup]);
+    // Each key counts as a row, so the budget ends before this list does.
+    for (const [steps, key] of this.#directory.keysHeldBy(owner, at.work && at.work.rows_max + 1, from).entries()) {
+      if (!hasBudget(at, steps)) {
+        this.#recoveries.put([owner, backup], key);
+        return;
+      }
+      at.work?.spend(1);
+      const line = this.#lines.get(key);
+      if (line !== undefined && isBackedUpBy(line, backup, owner)) this.#evictOwner(key, line, at, effects);
+    }
   }
 
   /** Stores a backup replica's copies of writes by an unresponsive cache, which may be alive and change replicas. */
@@ -190,34 +209,31 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     return request === undefined ? [] : this.arbiter.neededRecalls(name, line, session, request);
   }
 
-  *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
-    const requests = [...sessions].flatMap((session) => this.#directory.waiters.ofSession(session));
-    for (const key of new Set(requests.map(([key]) => key)))
-      for (const waiter of this.#lines.get(key)?.waiting ?? []) {
-        const { session, lane } = waiter;
-        // `TransactionService` lists the keys of a transaction.
-        const isListed = sessions.has(session) && waiter.operation !== TRANSACTION_OPERATION;
-        const request = isListed ? decodeLineRequest(waiter) : undefined;
-        if (request === undefined) continue;
-        yield {
-          session,
-          lane,
-          requirement: needsWriteAccess(request) ? writeAccess('key', key) : readAccess('key', key),
-        };
-      }
+  waitClaims(command: CommandId): AccessRequirement[] {
+    return this.#directory.waiters.ofCommand(command).flatMap(([key, waiter]) => {
+      // `TransactionService` lists the keys of a transaction.
+      const request = waiter.operation === TRANSACTION_OPERATION ? undefined : decodeLineRequest(waiter);
+      if (request === undefined) return [];
+      return needsWriteAccess(request) ? writeAccess('key', key) : readAccess('key', key);
+    });
   }
 
   /**
    * A cache line whose permission was revoked is only recalled, because its cache serves hits until it receives the
    * recall. If the cache does not comply, the time limit for recalls ends the hold.
    */
-  *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+  *holdClaims(sessions: ReadonlySet<number>, { from: [, firstKey] }: HoldScan): Iterable<HoldClaim> {
     for (const session of sessions)
-      for (const key of this.#directory.keysHeldBy(session)) {
+      for (const key of this.#directory.unorphanedKeysOf(session, firstKey)) {
         const line = this.#lines.get(key);
-        if (line === undefined || line.isOrphaned || holdOf(line, session)?.recallLevel === RECALL_LEVEL.give) continue;
+        if (line === undefined || holdOf(line, session)?.recallLevel === RECALL_LEVEL.give) continue;
         const requirement = line.owner === session ? writeAccess('key', key) : readAccess('key', key);
-        yield { session, requirement, end: (at, effects) => this.#recallHold(key, session, at, effects) };
+        yield {
+          session,
+          position: [0, key],
+          requirement,
+          end: (at, effects) => this.#recallHold(key, session, at, effects),
+        };
       }
   }
 
@@ -239,7 +255,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   #reclaimLines(session: number, at: Position, effects: Effects): number {
     const count_max = this.#limits.lines_per_command_max;
     const keys = new Set([
-      ...this.#directory.keysRecalledFrom(session, count_max),
+      ...firstItems(this.#directory.keysRecalledFrom(session), count_max),
       ...this.#directory.keysHeldBy(session, count_max),
     ]);
     let count = 0;
@@ -296,33 +312,42 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
     const ended = new Set(sessions);
     const changed = new Set<string>();
-    const requests: KeyRequest[][] = [];
-    for (const session of ended) {
-      const sessionRequests = this.#directory.waiters.ofSession(session);
-      requests.push(sessionRequests);
+    const requests = new Map(sessions.map((session) => [session, this.#directory.waiters.ofSession(session)]));
+    this.#directory.removeWaiters([...requests.values()].flat());
+    for (const [session, sessionRequests] of requests) {
       for (const [key] of sessionRequests) changed.add(key);
-      for (const key of this.#directory.keysHeldBy(session)) {
-        const line = this.#lines.get(key);
-        if (line === undefined) continue;
-        changed.add(key);
-        this.#lines.touch(key);
-        if (line.owner !== session) this.#directory.removeHold(key, line, session);
-        else if (line.backup === 0) {
-          this.#directory.clearOwner(key, line);
-          this.#directory.removeHold(key, line, session);
-        } else if (!line.isOrphaned) {
-          this.#directory.markOrphaned(key, line);
-          if (!ended.has(line.backup)) effects.notify({ session: line.backup, orphan: [session, key] });
-        }
+      for (const key of withinBudget(at, this.#directory.unorphanedKeysOf(session))) {
+        this.#endHold(key, session, ended, effects);
+        // The budget must include the work of serving the key.
+        if (at.work === undefined) changed.add(key);
+        else this.arbiter.serveWaiters(key, at, effects);
       }
     }
-    this.#directory.removeWaiters(requests.flat());
     for (const key of changed) this.arbiter.serveWaiters(key, at, effects);
     for (const session of ended)
-      for (const key of this.#directory.orphanedKeysOf(session)) {
+      for (const key of withinBudget(at, this.#directory.orphanedKeysOf(session, at.work?.rows_max))) {
         const line = this.#lines.get(key);
         if (line !== undefined) this.#resetLostLine(key, line, at, effects);
       }
+  }
+
+  #endHold(key: string, session: number, ended: ReadonlySet<number>, effects: Effects): void {
+    const line = this.#lines.get(key) as LineRow;
+    this.#lines.touch(key);
+    this.#directory.work.spend(1);
+    if (line.owner !== session) this.#directory.removeHold(key, line, session);
+    else if (line.backup === 0) {
+      this.#directory.clearOwner(key, line);
+      this.#directory.removeHold(key, line, session);
+    } else {
+      this.#directory.markOrphaned(key, line);
+      if (!ended.has(line.backup)) effects.notify({ session: line.backup, orphan: [session, key] });
+    }
+  }
+
+  hasHolds(session: number): boolean {
+    const directory = this.#directory;
+    return firstItems(directory.unorphanedKeysOf(session), 1).length + directory.orphanedKeysOf(session, 1).length > 0;
   }
 
   /** Yields the sessions of backup replicas that must recover orphaned cache lines, so that their end is noticed. */
@@ -331,7 +356,10 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   advance(at: Position, effects: Effects): void {
-    for (let i = 0; i < EXPIRED_KEYS_PER_ENTRY_MAX; i++) {
+    this.#directory.deferred.resume(at, (key) => this.arbiter.serveWaiters(key, at, effects));
+    for (const [[owner, backup], from] of withinBudget(at, this.#recoveries.scan()))
+      this.#freeRecoveredLines(owner, backup, from, at, effects);
+    for (let i = 0; i < EXPIRED_KEYS_PER_ENTRY_MAX && hasBudget(at, i); i++) {
       const next = this.#keys.nextToExpire();
       if (next === undefined) return;
       const [date, key] = next;
@@ -339,6 +367,10 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       this.arbiter.expireIfDue(key, at, effects);
       this.#directory.deleteIfUnused(key);
     }
+  }
+
+  deadline(): number {
+    return this.#directory.deferred.size > 0 || this.#recoveries.size > 0 ? 0 : Number.POSITIVE_INFINITY;
   }
 
   dateDeadline(): number {

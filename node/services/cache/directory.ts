@@ -1,11 +1,13 @@
 /** A shard's coherence directory: its cache line rows and their indexes. `LineArbiter` serves the requests. */
 
 import { getOrInsert } from '../../../protocol/util/maps.js';
+import { DeferredWaiters } from '../../engine/deferred-waiters.js';
 import type { CommandId } from '../../engine/service.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
 import { createIndex, type SortedIndex, type Table } from '../../engine/tables/table.js';
-import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
+import { compareStrings, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
+import type { WorkBudget } from '../../engine/tables/work-budget.js';
 import { KeyBindings } from './key-bindings.js';
 import { KeyStore, type KeyUpdate, type ValueStore } from './key-store.js';
 import type { CacheLineLimits } from './limits.js';
@@ -15,6 +17,10 @@ import { WatchTargets } from './watch-targets.js';
 
 /** Identifies the internal requests that expire values. */
 const EXPIRY_COMMAND: CommandId = { session: 0, lane: 0 };
+/** Up to this many requests are removed from a wait queue one by one. */
+const SINGLE_REMOVALS_MAX = 8;
+/** Copying this many of a cache line's holds counts as one row of work. */
+const HOLDS_PER_ROW = 128;
 const compareSessionKeys = tupleKey('number', 'string').compare;
 
 type SessionKeyIndex<V> = SortedIndex<readonly [session: number, key: string], V>;
@@ -29,7 +35,12 @@ export class CoherenceDirectory {
    * dropped the record since, and an older record from the owner can still arrive.
    */
   readonly backupFlushedVersions: Table<string, number>;
+  readonly deferred: DeferredWaiters;
+  /** Cache lines change in place, so their table does not count the work. */
+  readonly work: WorkBudget;
+  /** Excludes orphaned cache lines, so that the cleanup of an ended session reads each key once. */
   readonly #heldKeysBySession: SessionKeyIndex<null> = createIndex(compareSessionKeys);
+  readonly #orphanedKeysByOwner: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   readonly waiters = new WaiterIndex();
   readonly #orphanedKeysByBackup: SessionKeyIndex<null> = createIndex(compareSessionKeys);
   /**
@@ -47,6 +58,8 @@ export class CoherenceDirectory {
     this.keys = new KeyStore(tables, values);
     this.lines = tables.open('cache.lines', stringKey, LINE_ROW);
     this.backupFlushedVersions = tables.open('cache.saved', stringKey, { ...numberRow, since: 4 });
+    this.deferred = new DeferredWaiters(tables, 'cache.deferred');
+    this.work = tables.work;
   }
 
   onRestored(time: number): void {
@@ -56,7 +69,7 @@ export class CoherenceDirectory {
         if (hold.recallLevel !== RECALL_LEVEL.none) this.#indexRecall(key, hold.session, time);
       }
       for (const request of line.waiting) this.#indexRequest(key, request);
-      if (line.isOrphaned) this.#orphanedKeysByBackup.put([line.backup, key], null);
+      if (line.isOrphaned) this.markOrphaned(key, line);
     }
     this.keys.onRestored((key) => this.#isExpirySuspended(key));
   }
@@ -75,19 +88,27 @@ export class CoherenceDirectory {
   }
 
   get holdCount(): number {
-    return this.#heldKeysBySession.size;
+    return this.#heldKeysBySession.size + this.#orphanedKeysByOwner.size;
   }
 
   get orphanedLineCount(): number {
     return this.#orphanedKeysByBackup.size;
   }
 
-  keysHeldBy(session: number, count_max?: number): string[] {
-    return keysOf(this.#heldKeysBySession, session, count_max);
+  keysHeldBy(session: number, count_max?: number, from = ''): string[] {
+    return [this.#heldKeysBySession, this.#orphanedKeysByOwner]
+      .flatMap((index) => keysOf(index, session, count_max, from))
+      .sort(compareStrings)
+      .slice(0, count_max);
   }
 
-  keysRecalledFrom(session: number, count_max: number): string[] {
-    return keysOf(this.#recalledHolds, session, count_max);
+  /** Yields the keys that the session holds, except orphaned ones. The holds can change during the loop. */
+  *unorphanedKeysOf(session: number, from = ''): Iterable<string> {
+    for (const [[, key]] of this.#heldKeysBySession.scan([session, from], [session + 1, ''])) yield key;
+  }
+
+  *keysRecalledFrom(session: number): Iterable<string> {
+    for (const [[, key]] of this.#recalledHolds.scan([session, ''], [session + 1, ''])) yield key;
   }
 
   /** Yields each session that has an outstanding recall, with the cluster time of its oldest recall in ms. */
@@ -131,6 +152,7 @@ export class CoherenceDirectory {
 
   /** Appends the hold, so that a cache line's holds stay in order of grant. */
   addHold(key: string, line: LineRow, hold: LineHold): void {
+    this.work.spend(1 + line.holds.length / HOLDS_PER_ROW);
     const others = holdsExcept(line, hold.session);
     // Growing an array allocates 17 slots, and most cache lines have one hold.
     line.holds = others.length === 0 ? [hold] : [...others, hold];
@@ -142,16 +164,20 @@ export class CoherenceDirectory {
   markRecalled(key: string, hold: LineHold, level: number, time: number): void {
     if (hold.recallLevel === RECALL_LEVEL.none) this.#indexRecall(key, hold.session, time);
     hold.recallLevel = level;
+    this.work.spend(1);
   }
 
   removeHold(key: string, line: LineRow, session: number): void {
+    this.work.spend(1 + line.holds.length / HOLDS_PER_ROW);
     line.holds = holdsExcept(line, session);
-    this.#heldKeysBySession.delete([session, key]);
+    if (!this.#heldKeysBySession.delete([session, key])) this.#orphanedKeysByOwner.delete([session, key]);
     this.#clearRecall(key, session);
   }
 
   markOrphaned(key: string, line: LineRow): void {
     line.isOrphaned = true;
+    this.#heldKeysBySession.delete([line.owner, key]);
+    this.#orphanedKeysByOwner.put([line.owner, key], null);
     this.#orphanedKeysByBackup.put([line.backup, key], null);
   }
 
@@ -224,14 +250,15 @@ export class CoherenceDirectory {
 
   #unindexRequest(key: string, request: WaitingRequest): void {
     this.waiters.delete(key, request);
+    this.work.spend(1);
     this.waitingBytes -= request.body.length;
   }
 }
 
 function removeAll(waiting: WaitingRequest[], removed: readonly WaitingRequest[]): void {
   // Each cancellation is a log entry of its own. `indexOf` is a hundred times faster than a pass with a set.
-  if (removed.length === 1) {
-    waiting.splice(waiting.indexOf(removed[0] as WaitingRequest), 1);
+  if (removed.length <= SINGLE_REMOVALS_MAX) {
+    for (const request of removed) waiting.splice(waiting.indexOf(request), 1);
     return;
   }
   const isRemoved = new Set(removed);
@@ -244,9 +271,14 @@ function holdsExcept({ holds }: LineRow, session: number): readonly LineHold[] {
   return holds.filter((hold) => hold.session !== session);
 }
 
-function keysOf<V>(index: SessionKeyIndex<V>, session: number, count_max = Number.POSITIVE_INFINITY): string[] {
+function keysOf<V>(
+  index: SessionKeyIndex<V>,
+  session: number,
+  count_max = Number.POSITIVE_INFINITY,
+  from = '',
+): string[] {
   const keys: string[] = [];
-  for (const [[, key]] of index.scan([session, ''], [session + 1, ''])) {
+  for (const [[, key]] of index.scan([session, from], [session + 1, ''])) {
     if (keys.length >= count_max) break;
     keys.push(key);
   }

@@ -52,8 +52,8 @@ export class KeyBindings {
     return typeof this.#table.get(key) === 'string';
   }
 
-  *keysOf(session: number): Iterable<string> {
-    for (const [[, key]] of this.#keysBySession.scan([session, ''], [session + 1, ''])) yield key;
+  *keysOf(session: number, from = ''): Iterable<string> {
+    for (const [[, key]] of this.#keysBySession.scan([session, from], [session + 1, ''])) yield key;
   }
 
   firstReleased(): string | undefined {

@@ -2,7 +2,8 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { KEY_SERVICE } from '../../../protocol/schema/services/key-operations.js';
-import type { HoldClaim } from '../../engine/claims.js';
+import type { HoldClaim, HoldScan } from '../../engine/claims.js';
+import { hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import {
   type Effects,
   type GroupResourceUsage,
@@ -39,20 +40,25 @@ export class KeyService implements GroupService<typeof KEY_SERVICE> {
   }
 
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
-    for (const key of firstHoldsOf(sessions, UNBOUND_PER_ENTRY_MAX, (session) => this.#bindings.keysOf(session)))
-      this.#bindings.set(key, 'released');
+    const keys = firstHoldsOf(sessions, UNBOUND_PER_ENTRY_MAX, (session) => this.#bindings.keysOf(session));
+    for (const key of withinBudget(at, keys)) this.#bindings.set(key, 'released');
     this.advance(at, effects);
+  }
+
+  hasHolds(session: number): boolean {
+    return this.#bindings.countBySession.has(session);
   }
 
   watchedSessions(): Iterable<number> {
     return this.#bindings.countBySession.keys();
   }
 
-  *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+  *holdClaims(sessions: ReadonlySet<number>, { from: [, firstKey] }: HoldScan): Iterable<HoldClaim> {
     for (const session of sessions)
-      for (const key of this.#bindings.keysOf(session))
+      for (const key of this.#bindings.keysOf(session, firstKey))
         yield {
           session,
+          position: [0, key],
           requirement: writeAccess('key', key),
           perEntry_max: UNBOUND_PER_ENTRY_MAX,
           end: () => this.#release(key, session),
@@ -64,7 +70,7 @@ export class KeyService implements GroupService<typeof KEY_SERVICE> {
   }
 
   advance(at: Position, effects: Effects): void {
-    for (let count = 0; count < RELEASED_KEYS_PER_ENTRY_MAX; count++) {
+    for (let count = 0; count < RELEASED_KEYS_PER_ENTRY_MAX && hasBudget(at, count); count++) {
       const key = this.#bindings.firstReleased();
       if (key === undefined) return;
       this.#bindings.set(key, 'recalling');

@@ -128,15 +128,24 @@ export class LineArbiter {
   }
 
   /** `fields` must determine the outcome together with the key's value, whose position is never reused. */
-  #shareOutcome(key: string, fields: readonly (string | number)[], create: () => Outcome): Outcome {
-    if (this.#sharedOutcomes === undefined) return create();
-    return getOrInsert(this.#sharedOutcomes, `${this.#keys.find(key)?.position} ${fields} ${key}`, create);
+  #shareOutcome(
+    key: string,
+    value: Buffer | null,
+    fields: readonly (string | number)[],
+    create: () => Outcome,
+  ): Outcome {
+    const copy = () => {
+      this.directory.work.spend(0, value?.length);
+      return create();
+    };
+    if (this.#sharedOutcomes === undefined) return copy();
+    return getOrInsert(this.#sharedOutcomes, `${this.#keys.find(key)?.position} ${fields} ${key}`, copy);
   }
 
   /** The rejection of a write whose condition does not hold. A transaction's rejection names the key in its details. */
   conflictOf(key: string, isTransaction = false): Outcome {
     const { value, version } = this.#keys.stateOf(key);
-    return this.#shareOutcome(key, ['conflict', version, Number(isTransaction)], () => {
+    return this.#shareOutcome(key, value, ['conflict', version, Number(isTransaction)], () => {
       const state = { version: value === null ? 0 : version, value: value === null ? null : Buffer.from(value) };
       const message = `${key} has ${value === null ? 'no value' : 'another value or version'}`;
       return rejection('CONFLICT', message, isTransaction ? { ...state, key } : state);
@@ -156,6 +165,7 @@ export class LineArbiter {
         return [];
       }
       if (request !== undefined && 'transaction' in request) return this.tryTransaction(waiter, at, effects);
+      if (!this.directory.deferred.admit(key, waiter, at, effects)) return [];
       this.directory.dequeue(key, line);
       if (request !== undefined && 'expiry' in request) {
         if (this.directory.bindings.isAbandoned(key)) this.applyChange(key, { value: null, expire_ms: 0 }, at);
@@ -215,7 +225,7 @@ export class LineArbiter {
     if ('write' in request) return this.#applyWrite(key, request.write, request.binds ? session : 0, at);
     const { value, version } = this.#keys.stateOf(key);
     if ('read' in request && request.read === 'ttl') return result(encode(value && this.#keys.ttlOf(key, at.date)));
-    return this.#shareOutcome(key, ['read', version], () => result(encode([value, version])));
+    return this.#shareOutcome(key, value, ['read', version], () => result(encode([value, version])));
   }
 
   #refusesOwnership(key: string, take: ArgumentOf<'line.take'>): boolean {
@@ -254,7 +264,7 @@ export class LineArbiter {
     const { value, version } = this.#keys.stateOf(key, entry);
     const record = [value, version, this.#keys.ttlOf(key, at.date, entry), entry?.writers ?? NO_WRITERS];
     const fields = ['grant', version, grant, state, backup];
-    return this.#shareOutcome(key, fields, () => result(encode([grant, state, record, backup])));
+    return this.#shareOutcome(key, value, fields, () => result(encode([grant, state, record, backup])));
   }
 
   /** `boundSession` is the session to which the write binds the key, or 0. */

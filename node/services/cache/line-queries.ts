@@ -7,11 +7,11 @@ import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import { listInSteps } from '../../engine/listing-steps.js';
+import { NameScan } from '../../engine/name-scan.js';
 import { ResponsePage } from '../../engine/paging.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import { type CacheNotices, type Instant, type Outcome, rejection, result } from '../../engine/service.js';
 import type { CoherenceDirectory } from './directory.js';
-import { KeyScan } from './key-scan.js';
 import { decodeLineRequest, isConflicting, stateAfterRecall } from './line-request.js';
 import { holdOf, type LineRow, RECALL_LEVEL } from './rows.js';
 
@@ -25,20 +25,21 @@ export class CacheLineQueries {
   }
 
   watchRecalls(session: number): Outcome {
-    const { recalls, orphans } = this.noticesOf(session);
-    return result(encode([recalls.slice(0, LIMITS.recalls_max), orphans.slice(0, LIMITS.recalls_max)]));
+    const { recalls, orphans } = this.noticesOf(session, LIMITS.recalls_max);
+    return result(encode([recalls, orphans]));
   }
 
-  noticesOf(session: number): CacheNotices {
+  noticesOf(session: number, count_max = Number.POSITIVE_INFINITY): CacheNotices {
     const recalls: CacheNotices['recalls'][number][] = [];
-    for (const key of this.#directory.keysHeldBy(session)) {
+    for (const key of this.#directory.keysRecalledFrom(session)) {
+      if (recalls.length === count_max) break;
       const line = this.#directory.lines.get(key);
       const hold = line && holdOf(line, session);
       if (hold !== undefined && hold.recallLevel !== RECALL_LEVEL.none && line?.isOrphaned === false)
         recalls.push([key, hold.grantIndex, stateAfterRecall(hold.recallLevel)]);
     }
     const orphans = this.#directory
-      .orphanedKeysOf(session)
+      .orphanedKeysOf(session, count_max)
       .map((key) => [this.#directory.lines.get(key)?.owner ?? 0, key] as const);
     return { recalls, orphans };
   }
@@ -74,7 +75,7 @@ export class CacheLineQueries {
 
   listLines([glob, after, limit]: ArgumentOf<'line.list'>, now: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
-    const scan = new KeyScan(this.#directory.keys, scope, literalPrefixOf(glob), after);
+    const scan = new NameScan((from) => this.#directory.keys.scanAfter('', from), scope, literalPrefixOf(glob), after);
     return listInSteps(now, KEYS_PER_STEP, (keys_max) => {
       for (const [key, { version }] of scan.next(keys_max)) {
         if (page.isFull) break;
@@ -97,7 +98,7 @@ export class CacheLineQueries {
 
   listKeys([prefix, after, limit]: ArgumentOf<'line.keys'>, start: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
-    const scan = new KeyScan(this.#directory.keys, scope, prefix, after);
+    const scan = new NameScan((from) => this.#directory.keys.scanAfter('', from), scope, prefix, after);
     return listInSteps(start, KEYS_PER_STEP, (keys_max, now) => {
       for (const [key, { position, expires }] of scan.next(keys_max)) {
         if (page.isFull) break;

@@ -7,7 +7,8 @@ import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { KEY_NAMING } from '../../../protocol/schema/services/cache.js';
 import { WATCH_SERVICE, watchAccess } from '../../../protocol/schema/services/watches.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
-import type { HoldClaim } from '../../engine/claims.js';
+import type { HoldClaim, HoldScan } from '../../engine/claims.js';
+import { hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { ResponsePage } from '../../engine/paging.js';
 import {
@@ -65,23 +66,28 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     this.#unfinishedScans = tables.open('cache.watches.scans', TARGET_KEY, { ...plainRow(NAME), since: 5 });
   }
 
-  onSessionsEnded(sessions: readonly number[]): void {
-    for (const [watchKey] of firstHoldsOf(sessions, CLOSED_PER_ENTRY_MAX, (session) => this.#watchesOf(session)))
-      this.#close(watchKey);
+  onSessionsEnded(sessions: readonly number[], at: Position): void {
+    const watches = firstHoldsOf(sessions, CLOSED_PER_ENTRY_MAX, (session) => this.#watchesOf(session));
+    for (const [watchKey] of withinBudget(at, watches)) this.#close(watchKey);
+  }
+
+  hasHolds(session: number): boolean {
+    return this.#countBySession.has(session);
   }
 
   watchedSessions(): Iterable<number> {
     return this.#countBySession.keys();
   }
 
-  *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
+  *holdClaims(sessions: ReadonlySet<number>, { from: [firstId] }: HoldScan): Iterable<HoldClaim> {
     for (const session of sessions)
-      for (const [watchKey, [isPrefix, name]] of this.#watchesOf(session))
+      for (const [[, id], [isPrefix, name]] of this.#watchesOf(session, firstId))
         yield {
           session,
+          position: [id, ''],
           requirement: watchAccess(name, isPrefix === 1),
           perEntry_max: CLOSED_PER_ENTRY_MAX,
-          end: () => this.#close(watchKey),
+          end: () => this.#close([session, id]),
         };
   }
 
@@ -90,7 +96,7 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
   }
 
   advance(at: Position, effects: Effects): void {
-    this.#targets.deleteDiscarded();
+    this.#targets.deleteDiscarded(at);
     const scan = this.#unfinishedScans.first();
     if (scan !== undefined) this.#recallOwnedLines(...scan, at, effects);
   }
@@ -135,7 +141,7 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     let scanned = 0;
     for (const [key, line] of this.#arbiter.directory.lines.scan(from)) {
       if (!matchesTarget(targetKey, key)) break;
-      if (scanned++ === SCANNED_LINES_MAX) {
+      if (!hasBudget(at, scanned) || scanned++ === SCANNED_LINES_MAX) {
         this.#unfinishedScans.put(targetKey, key);
         return;
       }
@@ -144,7 +150,7 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     this.#unfinishedScans.delete(targetKey);
   }
 
-  #watchesOf(session: number): Iterable<[WatchKey, TargetKey]> {
-    return this.#watches.scan([session, 0], [session + 1, 0]);
+  #watchesOf(session: number, firstId = 0): Iterable<[WatchKey, TargetKey]> {
+    return this.#watches.scan([session, firstId], [session + 1, 0]);
   }
 }

@@ -6,6 +6,8 @@ import { oneOf, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { addCount } from '../../../protocol/util/maps.js';
 import { ChangeFeed } from '../../engine/change-feed.js';
+import { hasBudget } from '../../engine/entry-budget.js';
+import type { Instant } from '../../engine/service.js';
 import type { PagedIndex } from '../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../engine/tables/paged-v5.js';
 import { plainRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
@@ -131,11 +133,13 @@ export class WatchTargets {
     return this.#discarded.size > 0;
   }
 
-  deleteDiscarded(): void {
-    for (let budget = DISCARDED_PER_ENTRY_MAX; budget > 0 && this.hasDiscarded; ) {
+  deleteDiscarded(at: Instant): void {
+    let count = 0;
+    const canContinue = () => count < DISCARDED_PER_ENTRY_MAX && hasBudget(at, count);
+    while (canContinue() && this.hasDiscarded) {
       const [id, target] = this.#discarded.first() as [number, Target];
       let { droppedChange } = target;
-      for (; budget > 0 && droppedChange < target.lastChange; budget--) this.#changes.delete([id, ++droppedChange]);
+      for (; canContinue() && droppedChange < target.lastChange; count++) this.#changes.delete([id, ++droppedChange]);
       if (droppedChange === target.lastChange) this.#discarded.delete(id);
       else this.#discarded.put(id, { ...target, droppedChange });
     }

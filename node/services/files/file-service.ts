@@ -15,13 +15,17 @@ import {
   type ZoneLookup,
 } from '../../../protocol/schema/primitives/replication.js';
 import { expectedVersion, FILE_SERVICE } from '../../../protocol/schema/services/files.js';
+import { hasBudget } from '../../engine/entry-budget.js';
 import { FALSE_VALUE, TRUE_VALUE } from '../../engine/fast-codec.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
+import { listInSteps } from '../../engine/listing-steps.js';
+import { NameScan } from '../../engine/name-scan.js';
 import { ResponsePage } from '../../engine/paging.js';
 import {
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
+  type Instant,
   type Outcome,
   type Position,
   rejection,
@@ -72,6 +76,7 @@ export const FILE_LIMITS: FileLimits = {
 
 /** Bytes of paths and node IDs at which a `file.list` page ends. Replay of logged reads depends on this value. */
 const LIST_BYTES_MAX = 700_000;
+const LISTED_FILES_PER_STEP = 25_000;
 /** The longest time without a log entry, as a fraction of the time limit for committing an upload. */
 const LOG_IDLE_FRACTION = 1 / 4;
 /** Maximum number of deleted files that are purged per log entry. The rest are purged with the next entry. */
@@ -136,9 +141,9 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
       const [number] = found ?? [];
       return result(encode(number === undefined ? null : [found, this.#descriptionOf(number)]));
     },
-    'file.list': (argument, _request, { date }) => this.#list(argument, date),
-    'file.list_scoped': ([patterns, argument], _request, { date }) =>
-      this.#list(argument, date, new PermittedNames(patterns)),
+    'file.list': (argument, _request, now) => this.#list(argument, now),
+    'file.list_scoped': ([patterns, argument], _request, now) =>
+      this.#list(argument, now, new PermittedNames(patterns)),
     'file.versions': (argument, _request, { date }) => this.#listVersions(argument, date),
   };
 
@@ -334,9 +339,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return result(TRUE_VALUE);
   }
 
-  #purge(upTo: number, { time }: Position): Outcome {
-    this.#changeCounter.put(PURGED_AT_KEY, time);
-    return result(encode(this.#purgeOldest((_, path) => (this.#fileByPath.get(path)?.deletionNumber ?? 0) <= upTo)));
+  #purge(upTo: number, at: Position): Outcome {
+    this.#changeCounter.put(PURGED_AT_KEY, at.time);
+    return result(
+      encode(this.#purgeOldest(at, (_, path) => (this.#fileByPath.get(path)?.deletionNumber ?? 0) <= upTo)),
+    );
   }
 
   #checkWritable(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
@@ -430,22 +437,21 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return [...this.#members()].map(({ id }) => id).filter((id) => !nodes.includes(id));
   }
 
-  #list([prefix, after, limit]: ArgumentOf<'file.list'>, now: number, scope = PermittedNames.ALL): Outcome {
+  #list([prefix, after, limit]: ArgumentOf<'file.list'>, start: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, FILE_SERVICE.limits.files_per_list_max.value));
     let bytes = 0;
-    for (const [path, { versions, deletionNumber }] of scope.rows(
-      (from) => this.#fileByPath.scan(from),
-      prefix,
-      after,
-    )) {
-      if (page.isFull || bytes > LIST_BYTES_MAX) break;
-      const [newest] = versions;
-      if (deletionNumber > 0 || newest === undefined) continue;
-      const nodes = this.nodesWith(newest);
-      page.add([path, newest.number, newest.size, sha256Of(newest), ageOf(newest.createdAt, now), nodes]);
-      bytes += Buffer.byteLength(path) + nodes.join(' ').length;
-    }
-    return result(encode(page.rows));
+    const scan = new NameScan((from) => this.#fileByPath.scan(from), scope, prefix, after);
+    return listInSteps(start, LISTED_FILES_PER_STEP, (files_max, { date }) => {
+      for (const [path, { versions, deletionNumber }] of scan.next(files_max)) {
+        if (page.isFull || bytes > LIST_BYTES_MAX) break;
+        const [newest] = versions;
+        if (deletionNumber > 0 || newest === undefined) continue;
+        const nodes = this.nodesWith(newest);
+        page.add([path, newest.number, newest.size, sha256Of(newest), ageOf(newest.createdAt, date), nodes]);
+        bytes += Buffer.byteLength(path) + nodes.join(' ').length;
+      }
+      return scan.isPaused ? undefined : result(encode(page.rows));
+    });
   }
 
   #listVersions([path]: ArgumentOf<'file.versions'>, now: number): Outcome {
@@ -466,19 +472,20 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   // ---- timed work
 
-  advance({ date }: Position): void {
-    this.#purgeOldest((due) => due <= date);
+  advance(at: Position): void {
+    this.#purgeOldest(at, (due) => due <= at.date);
   }
 
   /** Permanently deletes the oldest deleted files while `isDue` is true. Returns their number. */
-  #purgeOldest(isDue: (due: number, path: string) => boolean): number {
+  #purgeOldest(at: Position, isDue: (due: number, path: string) => boolean): number {
     for (let i = 0; i < PURGES_PER_ENTRY_MAX; i++) {
       const [next] = this.#purgeQueue.first() ?? [];
-      if (next === undefined || !isDue(...next)) return i;
+      if (next === undefined || !isDue(...next) || !hasBudget(at, i)) return i;
       const [, path] = next;
       const versions = this.#fileByPath.get(path)?.versions ?? [];
       this.#fileByPath.delete(path);
       this.#deleteVersions(versions);
+      at.work?.spend(versions.length);
     }
     return PURGES_PER_ENTRY_MAX;
   }

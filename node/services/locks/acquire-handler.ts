@@ -1,5 +1,6 @@
 /** Handles the commands that request locks: `lock.acquire` and `lock.convert`. */
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { withinBudget } from '../../engine/entry-budget.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import { type Command, type Outcome, rejection, result, TOO_MANY_PENDING } from '../../engine/service.js';
 import type { AcquireResult, LockCounts } from './counts.js';
@@ -23,6 +24,8 @@ import { encodeGrant } from './wire.js';
 
 /** Maximum deadlocks that a command resolves one victim at a time. Each costs a search of the wait-for graph. */
 const DEADLOCK_VICTIMS_MAX = 16;
+/** The work of a repeated deadlock search, in rows. Its steps cannot be counted, as they differ between replicas. */
+const DEADLOCK_SEARCH_ROWS = 100;
 
 export class AcquireHandler {
   readonly #tables: LockTables;
@@ -88,6 +91,24 @@ export class AcquireHandler {
     return this.#grantOrWait(request, birthIndex, wait_ms, context);
   }
 
+  /** Breaks the suspected deadlocks that remain after all ending waits and holds have been removed. */
+  recheckDeadlocks(context: ApplyContext): void {
+    const { suspectedDeadlocks } = this.#tables;
+    if (suspectedDeadlocks.size === 0 || this.#hasStaleEdges(context)) return;
+    for (const [key] of withinBudget(context.at, suspectedDeadlocks.scan())) {
+      suspectedDeadlocks.delete(key);
+      context.at.work?.spend(DEADLOCK_SEARCH_ROWS);
+      this.#breakDeadlocks(this.#tables.getOrCreateOwner(...key, 0), context);
+    }
+  }
+
+  /** True if the wait-for graph can have waits or holds that only the work budget has kept from ending. */
+  #hasStaleEdges({ at, effects }: ApplyContext): boolean {
+    if (at.work === undefined) return false;
+    const { revocations, deadlines } = this.#tables;
+    return effects.hasUnfinishedCleanup() || revocations.size > 0 || deadlines.nextTime() <= at.time;
+  }
+
   #grantOrWait(request: LockRequest, birthIndex: number, wait_ms: number, context: ApplyContext): Outcome {
     const limitError = this.#checkHoldLimits(request);
     if (limitError !== undefined) return this.#reject(request, limitError);
@@ -101,7 +122,7 @@ export class AcquireHandler {
       return outcome;
     }
     const conflictingUpgrade = findUpgradeConflict(request);
-    if (conflictingUpgrade !== undefined)
+    if (conflictingUpgrade !== undefined && !this.#hasStaleEdges(context))
       return this.#reject(request, this.#rejections.upgradeDeadlock(...conflictingUpgrade), 'deadlock');
     const { time } = context.at;
     if (wait_ms === 0) return this.#reject(request, this.#rejections.wouldBlock(request, time), 'would_block');
@@ -122,6 +143,10 @@ export class AcquireHandler {
     for (let brokenCount = 0; owner.requests.length > 0; brokenCount++) {
       const cycle = findCycle(owner, () => this.#counts.deadlockSearchSteps++);
       if (cycle === undefined) return;
+      if (this.#hasStaleEdges(context)) {
+        this.#tables.suspectedDeadlocks.put([owner.session, owner.number], 0);
+        return;
+      }
       // Every new deadlock cycle includes this owner, so failing all its requests breaks them without more searches.
       const shouldFailAll = brokenCount === DEADLOCK_VICTIMS_MAX && context.at.rulesVersion >= RULES_V4;
       const victims = shouldFailAll ? [...owner.requests] : [cycle.victim];

@@ -51,6 +51,9 @@ export class GrantRules {
   }
 
   canGrant({ items }: LockRequest): boolean {
+    const { revocations } = this.state;
+    if (revocations.size > 0 && items.some(({ lock, alreadyHeld }) => !alreadyHeld && revocations.get(lock.name)))
+      return false;
     for (const item of items) if (!canGrantItem(item)) return false;
     return true;
   }
@@ -124,6 +127,13 @@ export class GrantRules {
     this.#markForServing(lock);
   }
 
+  /** Serves a lock whose waiters an earlier log entry had to leave waiting. */
+  resumeServing(name: string, context: ApplyContext): void {
+    const lock = this.state.locks.get(name);
+    if (lock !== undefined) this.#markForServing(lock);
+    this.serveWaiters(context);
+  }
+
   /** Grants waiting requests on all locks that lost a hold or a waiter. Must be called after each such change. */
   serveWaiters(context: ApplyContext): void {
     if (this.#locksToServe.length === 0) return;
@@ -147,7 +157,8 @@ export class GrantRules {
     // A grant can unblock the owner's other requests, and a rejection can unblock any request.
     const isAlone = this.#grantable.size === 1 && requests.length === 1 && requests[0] === request;
     if (!isAlone || !context.effects.hasCapacity(request.session)) return false;
-    this.#tryGrant(request, context);
+    const { lock } = request.items.find(({ alreadyHeld }) => !alreadyHeld) as RequestItem;
+    this.#tryGrant(request, lock, context);
     return true;
   }
 
@@ -156,30 +167,42 @@ export class GrantRules {
    * only the holder's other requests. Returns true if any request was served.
    */
   #serveQueueFront(lock: LockRecord, queue: LockWaitQueue<RequestItem>, context: ApplyContext): boolean {
+    const { deferred } = this.state;
+    if (deferred.has(lock.name)) return false;
     const { updateOrExclusiveHold } = lock;
     if (updateOrExclusiveHold?.mode === EXCLUSIVE)
-      return this.#tryGrantEach(updateOrExclusiveHold.owner.requests, context);
+      return this.#tryGrantEach(updateOrExclusiveHold.owner.requests, lock, context);
     const exclusive = queue.firstInMode(EXCLUSIVE);
     let served = false;
-    for (const { request } of queue.grantCandidates()) if (this.#tryGrant(request, context)) served = true;
-    return served || (exclusive !== undefined && this.#tryGrant(exclusive.request, context));
+    for (const { request } of queue.grantCandidates()) {
+      if (this.#tryGrant(request, lock, context)) served = true;
+      else if (deferred.has(lock.name)) return false;
+    }
+    return served || (exclusive !== undefined && this.#tryGrant(exclusive.request, lock, context));
   }
 
-  #tryGrantEach(requests: readonly LockRequest[], context: ApplyContext): boolean {
+  #tryGrantEach(requests: readonly LockRequest[], lock: LockRecord, context: ApplyContext): boolean {
     let served = false;
-    for (const request of requests) if (this.#tryGrant(request, context)) served = true;
+    for (const request of requests) if (this.#tryGrant(request, lock, context)) served = true;
     return served;
   }
 
   /** Grants a request if possible. Grants the owner's earlier requests first, as the first sets the hold's options. */
-  #tryGrant(request: LockRequest, context: ApplyContext): boolean {
+  #tryGrant(request: LockRequest, lock: LockRecord, context: ApplyContext): boolean {
     this.#counts.grantChecks++;
     if (!this.canGrant(request)) return false;
     for (const earlier of request.owner.requests) {
-      if (earlier.logIndex < request.logIndex && this.canGrant(earlier)) this.#grantWaiting(earlier, context);
+      if (earlier.logIndex < request.logIndex && this.canGrant(earlier) && !this.#grantOrDefer(earlier, lock, context))
+        return false;
     }
     // The loop above may have completed this request already, as a side effect of an earlier request.
-    if (request.owner.requests.includes(request)) this.#grantWaiting(request, context);
+    return !request.owner.requests.includes(request) || this.#grantOrDefer(request, lock, context);
+  }
+
+  /** Returns false if a later log entry must continue to serve `lock`. */
+  #grantOrDefer(request: LockRequest, lock: LockRecord, context: ApplyContext): boolean {
+    if (!this.state.deferred.admit(lock.name, request, context.at, context.effects)) return false;
+    this.#grantWaiting(request, context);
     return true;
   }
 

@@ -65,6 +65,12 @@ export function holdOfOwner<H extends Hold>(holds: LockHolds<H>, owner: Owner): 
   return hold?.owner === owner ? hold : undefined;
 }
 
+/** Yields the holds of `owner` and all later owners. The loop can delete the current hold. */
+export function* holdsFrom<H extends Hold>(holds: LockHolds<H>, owner: Owner): Iterable<H> {
+  if (Array.isArray(holds)) yield* holds.slice(positionOf(holds, owner));
+  else for (const [, hold] of holds.byOwner.scan(owner)) yield hold;
+}
+
 /** Binary search for the index of the owner's hold, or for its insertion point. */
 function positionOf(holds: readonly Hold[], owner: Owner): number {
   let low = 0;

@@ -3,9 +3,11 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { text, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { withinBudget } from '../../engine/entry-budget.js';
 import {
   type CommandId,
   type Effects,
+  type Instant,
   type Outcome,
   PENDING,
   result,
@@ -124,9 +126,9 @@ export class LockEvents {
     this.#sessionsToNotify = [];
   }
 
-  expireListeners(time: number, effects: Effects): void {
-    for (const [[deadline, session], { lane }] of this.#listenersByDeadline.scan()) {
-      if (deadline > time) return;
+  expireListeners(at: Instant, effects: Effects): void {
+    for (const [[deadline, session], { lane }] of withinBudget(at, this.#listenersByDeadline.scan())) {
+      if (deadline > at.time) return;
       this.#listenersBySession.delete(session);
       effects.settle(session, lane, NO_EVENTS);
     }
@@ -140,9 +142,15 @@ export class LockEvents {
     return true;
   }
 
-  endSession(session: number): void {
-    for (const [key] of this.#events.scan([session, 0], [session + 1, 0])) this.#events.delete(key);
-    this.#listenersBySession.delete(session);
+  endSessions(sessions: readonly number[], at: Instant): void {
+    for (const session of sessions) {
+      for (const [key] of withinBudget(at, this.#events.scan([session, 0], [session + 1, 0]))) this.#events.delete(key);
+      this.#listenersBySession.delete(session);
+    }
+  }
+
+  hasEvents(session: number): boolean {
+    return this.#countsBySession.has(session);
   }
 
   deadline(): number {

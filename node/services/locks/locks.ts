@@ -1,9 +1,10 @@
 /** The lock service of the coordination group. Routes commands to their handlers and processes deadlines. */
 
-import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
+import { type AccessRequirement, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { LOCK_SERVICE, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
-import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
+import type { HoldClaim, HoldScan } from '../../engine/claims.js';
+import { hasBudget } from '../../engine/entry-budget.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import type {
   ArgumentReaders,
@@ -56,10 +57,12 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     'lock.revoke': this.#wrapHandler((argument, _command, context) => this.#releaseHandler.revoke(argument, context)),
     'lock.news': this.#wrapHandler((argument, command, context) => this.#events.listen(command, argument, context)),
     'lock.find': (argument, _query, { time }) => this.#queries.find(argument, time),
-    'lock.list': (argument) => this.#queries.list(argument),
-    'lock.waits': (argument) => this.#queries.listWaits(argument),
-    'lock.list_scoped': ([patterns, argument]) => this.#queries.list(argument, new PermittedNames(patterns)),
-    'lock.waits_scoped': ([patterns, argument]) => this.#queries.listWaits(argument, new PermittedNames(patterns)),
+    'lock.list': (argument, _query, now) => this.#queries.list(argument, now),
+    'lock.waits': (argument, _query, now) => this.#queries.listWaits(argument, now),
+    'lock.list_scoped': ([patterns, argument], _query, now) =>
+      this.#queries.list(argument, now, new PermittedNames(patterns)),
+    'lock.waits_scoped': ([patterns, argument], _query, now) =>
+      this.#queries.listWaits(argument, now, new PermittedNames(patterns)),
     'lock.fence': (argument) => this.#queries.checkFence(argument),
   };
 
@@ -84,10 +87,8 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   }
 
   holdCountOf(session: number): number {
-    let holds = 0;
-    for (const owner of this.#tables.ownersOf(session))
-      for (let hold = owner.firstHold; hold !== undefined; hold = hold.nextOfOwner) holds++;
-    return holds;
+    const waitCount = this.#tables.requestsOf(session).reduce((count, { items }) => count + items.length, 0);
+    return this.#tables.holdAndWaitCountOf(session) - waitCount;
   }
 
   heldModeOf(session: number, owner: number, name: string): Mode | undefined {
@@ -139,22 +140,23 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     this.#tables.flushRows();
   }
 
-  /** Yields the permissions that waiting lock requests need. Waiting `lock.news` commands need none. */
-  *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
-    for (const session of sessions)
-      for (const { lane, items } of this.#tables.requestsOf(session))
-        for (const { lock } of items) yield { session, lane, requirement: writeAccess('lock', lock.name) };
+  /** Waiting `lock.news` commands need no permission. */
+  waitClaims({ session, lane }: CommandId): AccessRequirement[] {
+    return this.#tables.requests.get([session, lane])?.items.map(({ lock }) => writeAccess('lock', lock.name)) ?? [];
   }
 
-  *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
-    for (const session of sessions)
-      for (const owner of this.#tables.ownersOf(session))
-        for (const hold of this.#tables.holdsOf(owner))
-          yield {
-            session,
-            requirement: writeAccess('lock', hold.lock.name),
-            end: (at, effects) => this.#releaseHandler.revokeUnauthorized(hold, { at, effects }),
-          };
+  *holdClaims(sessions: ReadonlySet<number>, { from }: HoldScan): Iterable<HoldClaim> {
+    for (const hold of this.#tables.holdsOf(sessions, from))
+      yield {
+        session: hold.owner.session,
+        position: [hold.owner.number, hold.lock.name],
+        requirement: writeAccess('lock', hold.lock.name),
+        end: (at, effects) => this.#releaseHandler.revokeUnauthorized(hold, { at, effects }),
+      };
+  }
+
+  hasHolds(session: number): boolean {
+    return this.#tables.holdAndWaitCountOf(session) > 0 || this.#events.hasEvents(session);
   }
 
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
@@ -165,20 +167,25 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
 
   advance(at: Position, effects: Effects): void {
     const context = { at, effects };
-    for (
-      let due = this.#tables.deadlines.firstDue(at.time);
-      due !== undefined;
-      due = this.#tables.deadlines.firstDue(at.time)
-    ) {
+    this.#tables.deferred.resume(at, (name) => this.#grantRules.resumeServing(name, context));
+    this.#releaseHandler.continueRevocations(context);
+    for (let steps = 0; hasBudget(at, steps); steps++) {
+      const due = this.#tables.deadlines.firstDue(at.time);
+      if (due === undefined) break;
+      at.work?.spend(1);
       this.#releaseHandler.handleDeadline(due, context);
       this.#grantRules.serveWaiters(context);
+      this.#tables.flushRows();
     }
+    this.#acquireHandler.recheckDeadlocks(context);
     this.#tables.flushRows();
     this.#events.deliver(effects);
-    this.#events.expireListeners(at.time, effects);
+    this.#events.expireListeners(at, effects);
   }
 
   deadline(): number {
+    const { deferred, revocations, suspectedDeadlocks } = this.#tables;
+    if (deferred.size > 0 || revocations.size > 0 || suspectedDeadlocks.size > 0) return 0;
     return Math.min(this.#tables.deadlines.nextTime(), this.#events.deadline());
   }
 

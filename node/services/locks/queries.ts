@@ -3,11 +3,16 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
+import { FIRST_CLAIM } from '../../engine/claims.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
+import { listInSteps } from '../../engine/listing-steps.js';
+import { NameScan } from '../../engine/name-scan.js';
 import { ResponsePage } from '../../engine/paging.js';
-import { type Outcome, result } from '../../engine/service.js';
+import { type Instant, type Outcome, result } from '../../engine/service.js';
+import { compareStrings } from '../../engine/tables/table-keys.js';
+import { holdsFrom } from './holds.js';
 import {
   conflictingHolds,
   findHold,
@@ -27,6 +32,8 @@ const SESSIONS_PER_ROW_MAX = LOCK_SERVICE.limits.lock_sessions_max.value;
 const RECENT_LOCKS_MAX = 8;
 const SESSIONS_PER_VIEW_MAX = 3;
 const SCANNED_REQUESTS_MAX = 64;
+/** The locks, holds or requests that a listing examines before the node handles other work. */
+const ROWS_PER_STEP = 10_000;
 
 export interface LockView {
   readonly name: string;
@@ -82,35 +89,47 @@ export class LockQueries {
   }
 
   /** Lists locks in name order, starting after the name `after`. An empty glob matches all locks. */
-  list([glob, session, limit, after]: readonly [string, number, number, string?], scope = PermittedNames.ALL): Outcome {
+  list(
+    [glob, session, limit, after = '']: readonly [string, number, number, string?],
+    now: Instant,
+    scope = PermittedNames.ALL,
+  ): Outcome {
     const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
-    for (const lock of session > 0
-      ? this.#locksHeldBy(session, scope)
-      : this.#locksWithPrefix(literalPrefixOf(glob), after, scope)) {
-      if (page.isFull) break;
-      if (after !== undefined && lock.name <= after) continue;
-      if (glob === '' || matchesGlob(lock.name, glob)) page.add(toLockRow(lock));
-    }
-    return result(encode(page.rows));
+    const isMatch = (name: string) => name > after && (glob === '' || matchesGlob(name, glob));
+    if (session > 0) return this.#listHeldBy(session, (name) => scope.has(name) && isMatch(name), page, now);
+    const scan = new NameScan((from) => this.#tables.locks.scan(from), scope, literalPrefixOf(glob), after);
+    return listInSteps(now, ROWS_PER_STEP, (locks_max) => {
+      for (const [name, lock] of scan.next(locks_max)) {
+        if (page.isFull) break;
+        if (isMatch(name)) page.add(toLockRow(lock));
+      }
+      return scan.isPaused ? undefined : result(encode(page.rows));
+    });
   }
 
   /** Lists wait-for edges by session. If no holder conflicts, the blocker is the nearest conflicting waiter ahead. */
-  listWaits([limit, skip = 0]: readonly [number, number?], scope = PermittedNames.ALL): Outcome {
+  listWaits([limit, skip = 0]: readonly [number, number?], now: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
     let toSkip = skip;
-    for (const [, { session, owner, items }] of this.#tables.requests.scan()) {
-      for (const item of items) {
-        if (page.isFull) return result(encode(page.rows));
-        if (item.alreadyHeld || !scope.has(item.lock.name)) continue;
-        // Waiters times holders can be billions of rows, so skipped rows are only counted, never built.
-        const count = countBlockers(item);
-        if (count > toSkip)
-          for (const { blocker, held } of findBlockers(item, toSkip + RESPONSE_ROWS_MAX).slice(toSkip))
-            page.add([session, owner.number, item.mode, blocker.session, blocker.number, item.lock.name, held]);
-        toSkip = Math.max(0, toSkip - count);
+    let from: readonly [number, number] | undefined;
+    return listInSteps(now, ROWS_PER_STEP, (requests_max) => {
+      let examined = 0;
+      for (const [key, { session, owner, items }] of this.#tables.requests.scan(from)) {
+        from = key;
+        if (examined++ === requests_max) return undefined;
+        for (const item of items) {
+          if (page.isFull) return result(encode(page.rows));
+          if (item.alreadyHeld || !scope.has(item.lock.name)) continue;
+          // Waiters times holders can be billions of rows, so skipped rows are only counted, never built.
+          const count = countBlockers(item);
+          if (count > toSkip)
+            for (const { blocker, held } of findBlockers(item, toSkip + RESPONSE_ROWS_MAX).slice(toSkip))
+              page.add([session, owner.number, item.mode, blocker.session, blocker.number, item.lock.name, held]);
+          toSkip = Math.max(0, toSkip - count);
+        }
       }
-    }
-    return result(encode(page.rows));
+      return result(encode(page.rows));
+    });
   }
 
   /** Responds with [whether the lock is held with `token`, the lock's current token]. */
@@ -133,16 +152,22 @@ export class LockQueries {
     return [session, this.#clientOf(session), owner.number, item.mode, waited_ms, left_ms, isConversion(item)];
   }
 
-  *#locksWithPrefix(prefix: string, after: string | undefined, scope: PermittedNames): IterableIterator<LockRecord> {
-    for (const [, lock] of scope.rows((from) => this.#tables.locks.scan(from), prefix, after)) yield lock;
-  }
-
-  #locksHeldBy(session: number, scope: PermittedNames): LockRecord[] {
-    const locks = new Map<string, LockRecord>();
-    for (const owner of this.#tables.ownersOf(session)) {
-      for (const { lock } of this.#tables.holdsOf(owner)) if (scope.has(lock.name)) locks.set(lock.name, lock);
-    }
-    return [...locks.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+  /** Holds are sorted by owner, so all of them are examined. Each step keeps the lowest locks, enough for one page. */
+  #listHeldBy(session: number, isMatch: (name: string) => boolean, page: ResponsePage, now: Instant): Outcome {
+    let locks = new Map<string, LockRecord>();
+    let from = FIRST_CLAIM;
+    return listInSteps(now, ROWS_PER_STEP, (holds_max) => {
+      let examined = 0;
+      for (const { owner, lock } of this.#tables.holdsOf([session], from)) {
+        from = [owner.number, lock.name];
+        if (++examined > holds_max) break;
+        if (isMatch(lock.name)) locks.set(lock.name, lock);
+      }
+      locks = new Map([...locks].sort(([a], [b]) => compareStrings(a, b)).slice(0, RESPONSE_ROWS_MAX));
+      if (examined > holds_max) return undefined;
+      for (const lock of locks.values()) if (!page.add(toLockRow(lock))) break;
+      return result(encode(page.rows));
+    });
   }
 }
 
@@ -163,10 +188,10 @@ function toLockView(lock: LockRecord): LockView {
 function toLockRow(lock: LockRecord): unknown {
   const { name, token, holds, queue } = lock;
   const sessions: number[] = [];
-  // Holds are sorted by session, so the holds of one session are adjacent.
-  for (const { owner } of holds) {
-    if (sessions.length === SESSIONS_PER_ROW_MAX) break;
-    if (sessions.at(-1) !== owner.session) sessions.push(owner.session);
+  while (sessions.length < SESSIONS_PER_ROW_MAX) {
+    const [hold] = holdsFrom(holds, { session: (sessions.at(-1) ?? 0) + 1, number: 0 });
+    if (hold === undefined) break;
+    sessions.push(hold.owner.session);
   }
   return [name, token, strongestModeOf(lock), holds.length, queue?.size ?? 0, sessions];
 }

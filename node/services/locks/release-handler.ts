@@ -1,13 +1,16 @@
 /** Ends lock holds and requests on release, revocation, timeout or the end of their session. */
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
+import { hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import { type Command, type Outcome, rejection, result } from '../../engine/service.js';
 import type { LockCounts } from './counts.js';
 import type { LockDeadline } from './deadlines.js';
 import type { ApplyContext, GrantRules } from './grant-rules.js';
+import { holdsFrom } from './holds.js';
 import type { LockEvents } from './lock-events.js';
 import { findHold, type HoldRecord } from './model.js';
 import type { LockRejections } from './rejections.js';
+import type { LockRevocation } from './row-formats.js';
 import type { LockTables } from './state.js';
 import { encodeIntegers } from './wire.js';
 
@@ -51,13 +54,37 @@ export class ReleaseHandler {
     const lock = this.#tables.locks.get(name);
     if (lock === undefined) return result(encodeIntegers([0, 0]));
     const { token } = lock;
-    const holds = [...lock.holds];
-    for (const hold of holds) {
-      if (after_ms === 0) this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
-      else this.#requestRelease(hold, after_ms, context);
+    const holdCount = lock.holds.length;
+    const earlierEnd = this.#tables.revocations.get(name)?.endsAt ?? Number.POSITIVE_INFINITY;
+    this.#revokeHolds(
+      name,
+      { endsAt: Math.min(context.at.time + after_ms, earlierEnd), session: 0, number: 0 },
+      context,
+    );
+    return result(encodeIntegers([after_ms === 0 && holdCount > 0 ? token : 0, holdCount]));
+  }
+
+  continueRevocations(context: ApplyContext): void {
+    for (const [name, revocation] of withinBudget(context.at, this.#tables.revocations.scan()))
+      this.#revokeHolds(name, revocation, context);
+  }
+
+  #revokeHolds(name: string, { endsAt, ...firstOwner }: LockRevocation, context: ApplyContext): void {
+    const { locks, revocations } = this.#tables;
+    const { at } = context;
+    let steps = 0;
+    for (const hold of holdsFrom(locks.get(name)?.holds ?? [], firstOwner)) {
+      if (!hasBudget(at, steps++)) {
+        revocations.put(name, { endsAt, session: hold.owner.session, number: hold.owner.number });
+        this.#grantRules.serveWaiters(context);
+        return;
+      }
+      at.work?.spend(1);
+      if (endsAt <= at.time) this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
+      else this.#requestRelease(hold, endsAt - at.time, context);
     }
-    this.#grantRules.serveWaiters(context);
-    return result(encodeIntegers([after_ms === 0 && holds.length > 0 ? token : 0, holds.length]));
+    if (revocations.delete(name)) this.#grantRules.resumeServing(name, context);
+    else this.#grantRules.serveWaiters(context);
   }
 
   /** Revokes a hold whose user lost the permission. The lock delay applies because the holder may still be running. */
@@ -90,14 +117,13 @@ export class ReleaseHandler {
   /** Removes all requests of the sessions before their holds, so that no ending session is granted a freed lock. */
   endSessions(sessions: readonly number[], context: ApplyContext): void {
     const { time } = context.at;
+    this.#events.endSessions(sessions, context.at);
     for (const session of sessions) {
-      this.#events.endSession(session);
       for (const request of this.#tables.requestsOf(session)) this.#grantRules.removeRequest(request, time);
     }
-    for (const session of sessions) {
-      for (const owner of this.#tables.ownersOf(session)) {
-        for (const hold of this.#tables.holdsOf(owner)) this.#endHoldOfEndedSession(hold, context);
-      }
+    for (const hold of withinBudget(context.at, this.#tables.holdsOf(sessions))) {
+      this.#endHoldOfEndedSession(hold, context);
+      this.#tables.flushRows();
     }
     this.#grantRules.serveWaiters(context);
   }
@@ -113,7 +139,7 @@ export class ReleaseHandler {
   #requestRelease(hold: HoldRecord, after_ms: number, { at }: ApplyContext): void {
     const { lock, owner } = hold;
     this.#tables.scheduleRevocation(hold, at.time + after_ms);
-    this.#events.add(owner, LOCK_EVENT_KINDS.asked, lock.name, lock.token, hold.expiresAt - at.time);
+    this.#events.add(owner, LOCK_EVENT_KINDS.asked, lock.name, lock.token, Math.max(0, hold.expiresAt - at.time));
   }
 
   #endHoldOfEndedSession(hold: HoldRecord, context: ApplyContext): void {

@@ -2,7 +2,7 @@
 import { FieldError, flag, list, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
-import type { RowCodec } from '../../engine/tables/stored-table.js';
+import { type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
 import {
   type HoldRecord,
   type LockOwner,
@@ -95,6 +95,19 @@ export const REQUEST_ROW: RowCodec<SessionRowKey, LockRequest> = {
       items.push({ request, lock: newLock(name, 0), mode: parseMode(mode), order, alreadyHeld });
     return request;
   },
+};
+
+/** A `lock.revoke` that has not reached all holders. `session` and `number` identify the next owner. */
+export interface LockRevocation {
+  /** Cluster time at which the holds end, in ms. */
+  readonly endsAt: number;
+  readonly session: number;
+  readonly number: number;
+}
+
+export const REVOCATION_ROW: RowCodec<string, LockRevocation> = {
+  ...recordRow({ endsAt: u53, session: u53, number: u53 }),
+  since: 7,
 };
 
 function parseMode(mode: number): Mode {

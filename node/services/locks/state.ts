@@ -1,10 +1,14 @@
 /** The tables of the lock service and their derived indexes. `GrantRules` decides the changes that are made here. */
 import { addCount } from '../../../protocol/util/maps.js';
 import { ChangeFeed } from '../../engine/change-feed.js';
+import { FIRST_CLAIM } from '../../engine/claims.js';
+import { DeferredWaiters } from '../../engine/deferred-waiters.js';
 import { RecentNames } from '../../engine/recent-names.js';
+import { numberRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
-import { compareStrings, pairKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
+import { pairKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import { BadRow, type Tables } from '../../engine/tables/tables.js';
+import type { WorkBudget } from '../../engine/tables/work-budget.js';
 import { LockDeadlines } from './deadlines.js';
 import { deleteHold, withHold } from './holds.js';
 import {
@@ -17,7 +21,15 @@ import {
   newOwner,
 } from './model.js';
 import { EXCLUSIVE, type Mode, SHARED, UPDATE } from './modes.js';
-import { HOLD_ROW, type HoldKey, LOCK_ROW, OWNER_ROW, REQUEST_ROW } from './row-formats.js';
+import {
+  HOLD_ROW,
+  type HoldKey,
+  LOCK_ROW,
+  type LockRevocation,
+  OWNER_ROW,
+  REQUEST_ROW,
+  REVOCATION_ROW,
+} from './row-formats.js';
 import { TokenTracker } from './token-tracker.js';
 import { LockWaitQueue } from './wait-queue.js';
 
@@ -36,6 +48,12 @@ export class LockTables {
   readonly #owners: Table<SessionKey, LockOwner>;
   /** Waiting lock requests by (session, sequence number). */
   readonly requests: Table<SessionKey, LockRequest>;
+  readonly deferred: DeferredWaiters;
+  /** A lock is not granted during its revocation, because a new shared holder would keep the revoked token valid. */
+  readonly revocations: Table<string, LockRevocation>;
+  /** Owners in a cycle of waits that unfinished work can still break, by (session, owner number). */
+  readonly suspectedDeadlocks: Table<SessionKey, number>;
+  readonly #work: WorkBudget;
   /** The lock deadlines. Like all fields below, they are derived from the tables and are not stored. */
   readonly deadlines: LockDeadlines;
   readonly #holdCountsByMode: Record<Mode, number> = { 1: 0, 2: 0, 3: 0 };
@@ -53,6 +71,10 @@ export class LockTables {
     this.#holdRows = tables.open('locks.holds', tupleKey('number', 'number', 'string'), HOLD_ROW);
     this.#owners = tables.open('locks.owners', pairKey, OWNER_ROW);
     this.requests = tables.open('locks.requests', pairKey, REQUEST_ROW);
+    this.deferred = new DeferredWaiters(tables, 'locks.deferred');
+    this.revocations = tables.open('locks.revocations', stringKey, REVOCATION_ROW);
+    this.suspectedDeadlocks = tables.open('locks.cycles', pairKey, { ...numberRow, since: 7 });
+    this.#work = tables.work;
     this.deadlines = new LockDeadlines(this.requests);
   }
 
@@ -114,15 +136,10 @@ export class LockTables {
     return this.#owners.get([session, number]) ?? newOwner(session, number, birthIndex);
   }
 
-  ownersOf(session: number): LockOwner[] {
-    return [...this.#owners.scan([session, 0], [session + 1, 0])].map(([, owner]) => owner);
-  }
-
-  /** Returns the owner's holds, sorted by lock name. */
-  holdsOf(owner: LockOwner): HoldRecord[] {
-    const holds: HoldRecord[] = [];
-    for (let hold = owner.firstHold; hold !== undefined; hold = hold.nextOfOwner) holds.push(hold);
-    return holds.sort((a, b) => compareStrings(a.lock.name, b.lock.name));
+  /** Yields each session's holds by owner number and lock name. The holds can change during the loop. */
+  *holdsOf(sessions: Iterable<number>, from = FIRST_CLAIM): Iterable<HoldRecord> {
+    for (const session of sessions)
+      for (const [, hold] of this.#holdRows.scan([session, ...from], [session + 1, 0, ''])) yield hold;
   }
 
   requestsOf(session: number): LockRequest[] {
@@ -165,6 +182,7 @@ export class LockTables {
     const { lock, owner } = hold;
     this.#holdRows.delete(holdKeyOf(hold));
     deleteHold(lock.holds, hold);
+    this.#work.spend(1);
     this.deadlines.removeExpiry(hold);
     this.#unlinkHold(hold);
     this.#markDirty(lock);
@@ -236,6 +254,7 @@ export class LockTables {
   dequeue(request: LockRequest): void {
     const { session, lane, owner, items } = request;
     this.requests.delete([session, lane]);
+    this.#work.spend(items.length);
     for (const item of items) {
       const { lock } = item;
       if (item.alreadyHeld) continue;

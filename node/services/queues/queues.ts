@@ -2,11 +2,12 @@
 
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
 import { ACK_STATUS, DEFAULT_QUEUE } from '../../../protocol/schema/services/queue-model.js';
 import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
-import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
+import type { HoldClaim, HoldScan } from '../../engine/claims.js';
 import { NULL_VALUE, readBytes, readInteger, TRUE_VALUE, writeInteger } from '../../engine/fast-codec.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import type { InternalEntry } from '../../engine/log-entries.js';
@@ -268,12 +269,12 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     this.consumers.cancelWaits(commands);
   }
 
-  waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
-    return queueWaitClaims(sessions, this.#waiters, this.lifecycle);
+  waitClaims(command: CommandId): AccessRequirement[] {
+    return queueWaitClaims(command, this.#waiters, this.lifecycle);
   }
 
-  holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
-    return queueHoldClaims(sessions, this.#messages, this.lifecycle, (queue, at, effects) => {
+  holdClaims(sessions: ReadonlySet<number>, scan: HoldScan): Iterable<HoldClaim> {
+    return queueHoldClaims(sessions, scan, this.#messages, this.lifecycle, (queue, at, effects) => {
       this.consumers.serveWaiters(queue, at, effects);
       this.consumers.serveUnblockedSessions(at, effects);
     });

@@ -2,11 +2,13 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { u32, u53 } from '../../../protocol/encoding/fields.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
-import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
+import { type AccessRequirement, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { SEMAPHORE_SERVICE } from '../../../protocol/schema/services/semaphores.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
-import type { HoldClaim, WaitClaim } from '../../engine/claims.js';
+import { FIRST_CLAIM, type HoldClaim, type HoldScan } from '../../engine/claims.js';
+import { DeferredWaiters } from '../../engine/deferred-waiters.js';
+import { firstItems, hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { ResponsePage } from '../../engine/paging.js';
 import {
@@ -67,12 +69,15 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   /** The held permits of each semaphore. They can exceed its limit if the limit was lowered. */
   readonly #heldByName: ReadonlyMap<string, number>;
   readonly #waiters: WaitQueues<PermitWaiter>;
+  readonly #deferred: DeferredWaiters;
+  /** For each semaphore whose limit was lowered: the log index of the next waiter to compare with the limit. */
+  readonly #limitChecks: Table<string, number>;
   readonly #clientOf: ClientNameLookup;
   readonly #limits: SemaphoreLimits;
   readonly handlers: Handlers<typeof SEMAPHORE_SERVICE> = {
-    'sem.set': (argument, _command, _at, effects) => this.#setLimit(argument, effects),
+    'sem.set': (argument, _command, at, effects) => this.#setLimit(argument, at, effects),
     'sem.acquire': (argument, command, at, effects) => this.#acquire(command, argument, at, effects),
-    'sem.release': (argument, { session }, _at, effects) => this.#release(session, argument, effects),
+    'sem.release': (argument, { session }, at, effects) => this.#release(session, argument, at, effects),
     'sem.find': ([name]) => this.#find(name),
   };
 
@@ -86,6 +91,8 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
       (permits) => permits,
     );
     this.#waiters = openPermitWaiters(tables);
+    this.#deferred = new DeferredWaiters(tables, 'semaphores.deferred');
+    this.#limitChecks = tables.open('semaphores.checks', stringKey, { ...numberRow, since: 7 });
     this.#clientOf = clientOf;
     this.#limits = limits;
   }
@@ -104,60 +111,68 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     return this.#permits.get([session, owner, name]) ?? 0;
   }
 
-  cancelWaits(commands: readonly CommandId[], _at: Position, effects: Effects): void {
+  cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
     const names = new Set<string>();
     for (const { session, lane } of commands) {
       const waiter = this.#waiters.cancel(session, lane);
       if (waiter !== undefined) names.add(waiter.name);
     }
-    for (const name of [...names].sort(compareStrings)) this.#serveWaiters(name, effects);
+    for (const name of [...names].sort(compareStrings)) this.#serveWaiters(name, at, effects);
   }
 
-  *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
-    for (const session of sessions)
-      for (const { name, lane } of this.#waiters.ofSession(session))
-        yield { session, lane, requirement: writeAccess('sem', name) };
+  waitClaims({ session, lane }: CommandId): AccessRequirement[] {
+    const waiter = this.#waiters.find(session, lane);
+    return waiter === undefined ? [] : [writeAccess('sem', waiter.name)];
   }
 
-  *holdClaims(sessions: ReadonlySet<number>): Iterable<HoldClaim> {
-    for (const session of sessions)
-      for (const [[, owner, name], permits] of this.#permits.scan([session, 0, ''], [session + 1, 0, ''])) {
-        const end = (_at: Position, effects: Effects) => {
-          this.#adjustPermits(name, session, owner, -permits);
-          this.onPermitsRevoked(session, owner, name, effects);
-          this.#serveWaiters(name, effects);
-        };
-        yield { session, requirement: writeAccess('sem', name), end };
-      }
-  }
-
-  onSessionsEnded(sessions: readonly number[], _at: Position, effects: Effects): void {
-    const names = new Set<string>();
-    for (const session of sessions) {
-      for (const { name } of this.#waiters.removeSession(session)) names.add(name);
-      for (const [[, owner, name], permits] of this.#permits.scan([session, 0, ''], [session + 1, 0, ''])) {
+  *holdClaims(sessions: ReadonlySet<number>, { from }: HoldScan): Iterable<HoldClaim> {
+    for (const [[session, owner, name], permits] of this.#permitRowsOf(sessions, from)) {
+      const end = (at: Position, effects: Effects) => {
         this.#adjustPermits(name, session, owner, -permits);
-        names.add(name);
-      }
+        this.onPermitsRevoked(session, owner, name, effects);
+        this.#serveWaiters(name, at, effects);
+      };
+      yield { session, position: [owner, name], requirement: writeAccess('sem', name), end };
     }
-    for (const name of [...names].sort(compareStrings)) this.#serveWaiters(name, effects);
   }
 
-  advance({ time }: Position, effects: Effects): void {
-    for (
-      let waiter = this.#waiters.shiftExpired(time);
-      waiter !== undefined;
-      waiter = this.#waiters.shiftExpired(time)
-    ) {
+  *#permitRowsOf(sessions: Iterable<number>, from = FIRST_CLAIM): Iterable<[PermitKey, number]> {
+    for (const session of sessions) yield* this.#permits.scan([session, ...from], [session + 1, 0, '']);
+  }
+
+  onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
+    const names = new Set<string>();
+    for (const session of sessions) for (const { name } of this.#waiters.removeSession(session)) names.add(name);
+    for (const [[session, owner, name], permits] of withinBudget(at, this.#permitRowsOf(sessions))) {
+      this.#adjustPermits(name, session, owner, -permits);
+      at.work?.spend(1);
+      names.add(name);
+    }
+    for (const name of [...names].sort(compareStrings)) this.#serveWaiters(name, at, effects);
+  }
+
+  hasHolds(session: number): boolean {
+    return firstItems(this.#permitRowsOf([session]), 1).length > 0;
+  }
+
+  advance(at: Position, effects: Effects): void {
+    this.#deferred.resume(at, (name) => this.#serveWaiters(name, at, effects));
+    for (const [name, from] of withinBudget(at, this.#limitChecks.scan())) {
+      this.#rejectWaitersOverLimit(name, from, at, effects);
+      this.#serveWaiters(name, at, effects);
+    }
+    for (let steps = 0; hasBudget(at, steps); steps++) {
+      const waiter = this.#waiters.shiftExpired(at.time);
+      if (waiter === undefined) return;
       const { name, permits, session, lane } = waiter;
       const message = `${this.#describeShortage(name, permits)}; timed out waiting for ${permits}`;
       effects.settle(session, lane, rejection('LOCK_TIMEOUT', message, { name, free: this.#freePermits(name) }));
-      this.#serveWaiters(name, effects);
+      this.#serveWaiters(name, at, effects);
     }
   }
 
   deadline(): number {
-    return this.#waiters.deadline();
+    return this.#deferred.size > 0 || this.#limitChecks.size > 0 ? 0 : this.#waiters.deadline();
   }
 
   resourceUsage(): GroupResourceUsage {
@@ -169,15 +184,16 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     };
   }
 
-  #setLimit([name, limit]: ArgumentOf<'sem.set'>, effects: Effects): Outcome {
+  #setLimit([name, limit]: ArgumentOf<'sem.set'>, at: Position, effects: Effects): Outcome {
     const problem = validateLockName(name);
     if (problem !== undefined) return rejection('INVALID', problem);
     const { semaphores_max } = this.#limits;
     if (this.#semaphores.get(name) === undefined && limit > 0 && this.#semaphores.size >= semaphores_max)
       return rejection('LOCK_LIMIT', `semaphore limit reached (${semaphores_max} per cluster)`);
+    const isLowered = limit < (this.#semaphores.get(name) ?? 0);
     this.#semaphores.put(name, limit);
-    this.#rejectWaitersOverLimit(name, limit, effects);
-    this.#serveWaiters(name, effects);
+    if (isLowered) this.#rejectWaitersOverLimit(name, 0, at, effects);
+    this.#serveWaiters(name, at, effects);
     return this.#permitsResponse(this.#heldByName.get(name) ?? 0, name);
   }
 
@@ -220,7 +236,12 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     return `${summary}: ${holders.join(', ')}`;
   }
 
-  #release(session: number, [owner, name, permits]: ArgumentOf<'sem.release'>, effects: Effects): Outcome {
+  #release(
+    session: number,
+    [owner, name, permits]: ArgumentOf<'sem.release'>,
+    at: Position,
+    effects: Effects,
+  ): Outcome {
     if (this.#semaphores.get(name) === undefined) return noSuchSemaphoreError(name);
     if (permits === 0) return rejection('INVALID', 'the number of permits to release must be at least 1');
     const heldPermits = this.#permits.get([session, owner, name]) ?? 0;
@@ -231,16 +252,17 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
         { name, held: heldPermits },
       );
     this.#adjustPermits(name, session, owner, -permits);
-    this.#serveWaiters(name, effects);
+    this.#serveWaiters(name, at, effects);
     return this.#permitsResponse(heldPermits - permits, name);
   }
 
   /** Grants permits in strict FIFO order. Deletes the semaphore if its limit is 0 and no permits are held. */
-  #serveWaiters(name: string, effects: Effects): void {
+  #serveWaiters(name: string, at: Position, effects: Effects): void {
     const limit = this.#semaphores.get(name);
     if (limit === undefined) return;
     for (const waiter of this.#waiters.waitersFor(name)) {
       if (waiter.permits > this.#freePermits(name)) return;
+      if (!this.#deferred.admit(name, waiter, at, effects)) return;
       this.#waiters.remove(waiter);
       effects.settle(waiter.session, waiter.lane, this.#grantToWaiter(waiter, effects));
     }
@@ -253,8 +275,16 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     return this.#permitsResponse(this.#adjustPermits(name, session, owner, permits), name);
   }
 
-  #rejectWaitersOverLimit(name: string, limit: number, effects: Effects): void {
-    for (const waiter of this.#waiters.waitersFor(name)) {
+  #rejectWaitersOverLimit(name: string, fromLogIndex: number, at: Position, effects: Effects): void {
+    const limit = this.#semaphores.get(name) ?? 0;
+    let steps = 0;
+    this.#limitChecks.delete(name);
+    for (const waiter of this.#waiters.waitersFor(name, fromLogIndex)) {
+      if (!hasBudget(at, steps++)) {
+        this.#limitChecks.put(name, waiter.logIndex);
+        return;
+      }
+      at.work?.spend(1);
       if (waiter.permits <= limit) continue;
       this.#waiters.remove(waiter);
       effects.settle(waiter.session, waiter.lane, tooManyPermitsError(name, waiter.permits, limit));

@@ -7,8 +7,10 @@ import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { isCacheClient, nodeOfCache } from '../../../protocol/schema/services/cache.js';
 import { CACHE_SESSION_MARKER, SESSION_SERVICE } from '../../../protocol/schema/services/sessions.js';
 import { isPrintable } from '../../../protocol/util/printable.js';
+import { firstItems } from '../../engine/entry-budget.js';
 import { FALSE_VALUE, TRUE_VALUE, writeInteger } from '../../engine/fast-codec.js';
 import type { InternalEntry } from '../../engine/log-entries.js';
+import { RULES_V6 } from '../../engine/rules.js';
 import {
   type Command,
   type Effects,
@@ -23,7 +25,7 @@ import {
 import { indexBy } from '../../engine/tables/indexes.js';
 import { numberRow, plainRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
 import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
-import { numberKey, tupleKey } from '../../engine/tables/table-keys.js';
+import { numberKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 
 export interface OpenSession {
@@ -66,13 +68,15 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   /** The user of each authenticated session. Ownership must be checked because session IDs can be guessed. */
   readonly #userBySession: Table<number, string>;
   readonly #sessionsByUser: ReadonlyIndex<readonly [user: string, id: number], unknown>;
+  /** Removed users who still have sessions -> index of the removal. Their earlier sessions cannot be renewed. */
+  readonly #removalByUser: Table<string, number>;
   readonly #sessions_max: number;
   readonly handlers: Handlers<typeof SESSION_SERVICE> = {
     'session.open': (argument, command, at) => this.#open(argument, command, at),
     'session.close': ([id], { session }, at, effects) =>
       result(this.#close(id, session, at, effects) ? TRUE_VALUE : FALSE_VALUE),
     'session.list': () => {
-      const first = [...this.all()].slice(0, limits.session_rows_max.value);
+      const first = firstItems(this.all(), limits.session_rows_max.value);
       return result(encode(first.map(({ id, client, ttl_ms }) => [id, client, ttl_ms, id])));
     },
   };
@@ -83,6 +87,7 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
     this.#cacheLookalikes = tables.open('sessions.namesakes', numberKey, { ...numberRow, since: 4 });
     this.#userBySession = tables.open('sessions.users', numberKey, SESSION_USER_ROW);
     this.#sessionsByUser = indexBy(this.#userBySession, tupleKey('string', 'number'), (id, user) => [user, id]);
+    this.#removalByUser = tables.open('sessions.removals', stringKey, { ...numberRow, since: 7 });
     this.#sessions_max = sessions_max;
   }
 
@@ -109,11 +114,20 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
    * ended here, their clients would not be notified of the revocation.
    */
   stopRenewals(user: string, at: Position): void {
+    if (at.rulesVersion >= RULES_V6) {
+      if (this.#hasSessionBefore(user, at.index)) this.#removalByUser.put(user, at.index);
+      return;
+    }
     for (const id of this.sessionsOf(user)) if (!this.isExpiring(id)) this.#expiringSessions.put(id, at.index);
+  }
+
+  #hasSessionBefore(user: string, index: number): boolean {
+    return firstItems(this.#sessionsByUser.scan([user, 0], [user, index]), 1).length > 0;
   }
 
   /** True if the session can no longer be renewed. */
   isExpiring(id: number): boolean {
+    if (this.#removalByUser.size > 0 && id < (this.#removalByUser.get(this.userOf(id)) ?? 0)) return true;
     return this.#expiringSessions.get(id) !== undefined;
   }
 
@@ -191,7 +205,10 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   #end(id: number, effects: Effects): boolean {
     this.#expiringSessions.delete(id);
     this.#cacheLookalikes.delete(id);
+    const user = this.userOf(id);
     this.#userBySession.delete(id);
+    const removal = this.#removalByUser.get(user);
+    if (removal !== undefined && !this.#hasSessionBefore(user, removal)) this.#removalByUser.delete(user);
     if (!this.#table.delete(id)) return false;
     effects.endSession(id);
     return true;

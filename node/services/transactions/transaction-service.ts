@@ -5,9 +5,9 @@
 import { bytes, list, text } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
 import { TRANSACTION_SERVICE, transactionAccess } from '../../../protocol/schema/services/transactions.js';
 import { findTransactionProblem } from '../../../protocol/schema/transaction-rules.js';
-import type { WaitClaim } from '../../engine/claims.js';
 import { EntryBudget } from '../../engine/entry-budget.js';
 import { readArgument } from '../../engine/fast-codec.js';
 import {
@@ -47,7 +47,7 @@ interface WaitingTransaction {
   readonly body: Buffer;
 }
 
-/** One log entry runs waiting transactions until they have this many keys and jobs. The next entry continues. */
+/** Before `RULES_V6`, one log entry runs waiting transactions until they have this many keys and jobs. */
 const ITEMS_PER_ENTRY_MAX = 2000;
 /** Each started block of this size in a transaction's body counts as one more item. */
 const BYTES_PER_ITEM = 4096;
@@ -67,7 +67,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
   readonly #arbiter: LineArbiter;
   readonly #jobs: JobService;
   readonly #waiting: Table<CommandKey, WaitingTransaction>;
-  /** The waiting transactions that only the budget of a log entry has held back. */
+  /** Before `RULES_V6`: the waiting transactions that only the budget of a log entry has held back. */
   readonly #deferred: Table<CommandKey, number>;
   readonly #budget = new EntryBudget(ITEMS_PER_ENTRY_MAX);
   /** The key that last blocked a transaction. Each of its keys tries the transaction, so that key is checked first. */
@@ -91,10 +91,9 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
     for (const session of sessions) for (const [commandKey] of this.#waitingOf(session)) this.#remove(commandKey);
   }
 
-  *waitClaims(sessions: ReadonlySet<number>): Iterable<WaitClaim> {
-    for (const session of sessions)
-      for (const [[, lane], { body }] of this.#waitingOf(session))
-        for (const requirement of transactionAccess(decodeTransaction(body))) yield { session, lane, requirement };
+  waitClaims({ session, lane }: CommandId): readonly AccessRequirement[] {
+    const waiting = this.#waiting.get([session, lane]);
+    return waiting === undefined ? [] : transactionAccess(decodeTransaction(waiting.body));
   }
 
   deadline(): number {
@@ -173,7 +172,8 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
       this.#blockingKeys.set(waiting, blockingKey);
       return [];
     }
-    if (!this.#budget.isAvailable(at)) {
+    if (!arbiter.directory.deferred.admit(keys[0] as string, { session, lane }, at, effects)) return [];
+    if (at.work === undefined && !this.#budget.isAvailable(at)) {
       this.#deferred.put([session, lane], 0);
       return [];
     }
@@ -181,6 +181,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
     this.#budget.spend(
       transaction.reduce((count, items) => count + items.length, Math.ceil(body.length / BYTES_PER_ITEM)),
     );
+    at.work?.spend(0, body.length);
     this.#remove([session, lane]);
     for (const key of keys) arbiter.directory.dequeue(key, lineOf(key));
     effects.settle(

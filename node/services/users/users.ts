@@ -16,6 +16,7 @@ import {
 } from '../../../protocol/schema/services/users.js';
 import { USER_NAME_PATTERN, USER_NAME_RULE } from '../../../protocol/secrets/secret.js';
 import { isPrintable } from '../../../protocol/util/printable.js';
+import { hasBudget } from '../../engine/entry-budget.js';
 import type { Revocation } from '../../engine/log-entries.js';
 import { rejectMalformed } from '../../engine/operation-dispatcher.js';
 import { ResponsePage } from '../../engine/paging.js';
@@ -178,8 +179,10 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
   advance(at: Position): void {
     const { time } = at;
     if (time < this.deadline()) return;
+    let steps = 0;
     for (const [name, { expiresAt }] of this.#table.scan()) {
       if (expiresAt === 0 || expiresAt > time) continue;
+      if (!hasBudget(at, steps++)) return;
       this.#table.delete(name);
       this.#revokeSessions(name, at);
     }

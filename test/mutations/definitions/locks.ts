@@ -41,10 +41,10 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER_FILE,
-        before: 'for (const hold of this.#tables.holdsOf(owner)) this.#endHoldOfEndedSession(hold, context);',
-        after:
-          'for (const hold of this.#tables.holdsOf(owner)) if (hold.delay_ms > 0) this.#endHoldOfEndedSession(hold, context);',
+        before: 'this.#endHoldOfEndedSession(hold, context);',
+        after: 'if (hold.delay_ms > 0) this.#endHoldOfEndedSession(hold, context);',
       },
+      { file: 'node/services/locks/locks.ts', before: 'this.#tables.holdAndWaitCountOf(session) > 0 || ', after: '' },
     ],
     caughtBy: { workload: 'locks', seed: 10 },
   },
@@ -308,10 +308,10 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SEMAPHORES_FILE,
-        before: 'this.#adjustPermits(name, session, owner, -permits);\n        names.add(name);',
-        after: `if (permits < 0) this.#adjustPermits(name, session, owner, -permits);
-        names.add(name);`,
+        before: 'this.#adjustPermits(name, session, owner, -permits);\n      at.work?.spend(1);',
+        after: 'if (permits < 0) this.#adjustPermits(name, session, owner, -permits);',
       },
+      { file: SEMAPHORES_FILE, before: '([session]), 1).length > 0;', after: '([session]), 1).length > 1;' },
     ],
     caughtBy: {
       file: 'test/unit/node/services/semaphores/semaphores.test.ts',

@@ -3,7 +3,7 @@ import type { Mutation } from '../mutation.js';
 
 const BACKLOG_FILE = 'node/services/messages/backlog.ts';
 const LANES_FILE = 'node/engine/lanes.ts';
-const GROUP_MACHINE_FILE = 'node/state-machine/group-machine.ts';
+const WAITING_COMMANDS_FILE = 'node/state-machine/waiting-commands.ts';
 const CONSUMERS_FILE = 'node/services/queues/delivery/consumers.ts';
 
 export const QUEUE_MUTATIONS: readonly Mutation[] = [
@@ -67,7 +67,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: the log entry that cancels a waiter also removes it from the wait queue",
     edits: [
       {
-        file: GROUP_MACHINE_FILE,
+        file: WAITING_COMMANDS_FILE,
         before: '    for (const service of this.#services) service.cancelWaits?.(commands, at, this.#effects);\n',
         after: '',
       },

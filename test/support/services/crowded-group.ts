@@ -8,34 +8,40 @@ import {
   encodeTickEntry,
   encodeTimestampEntry,
 } from '../../../node/engine/log-entries.js';
+import type { LogPosition } from '../../../node/engine/service.js';
+import { batchSessions } from '../../../node/leader/session-batches.js';
 import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { createCoordinationMachine, createShardMachine } from '../../../node/state-machine/create-machines.js';
 import type { ApplyResult, GroupMachine } from '../../../node/state-machine/group-machine.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
+import type { Permission } from '../../../protocol/schema/primitives/permissions.js';
 import { commandEnvelope, responseOf } from './test-replica.js';
 
 /** An index of group `c` that is above all session IDs. */
 const COORDINATION_INDEX = 2 ** 40;
+export const FIRST_ENTRY = encodeTimestampEntry(Date.UTC(2030, 0, 1), false);
 
 export class CrowdedGroup {
   readonly machine: GroupMachine;
   /** Wraps the application of each log entry, for example to measure it. */
-  aroundEntry = (apply: () => ApplyResult) => apply();
+  aroundEntry = (apply: () => ApplyResult, _entry: Buffer, _position: LogPosition) => apply();
+  readonly #version: number;
   #index = 0;
   #time = 0;
   readonly #lastLaneBySession = new Map<number, number>();
 
-  constructor(name: 'c' | 's0', shardCount?: number) {
+  constructor(name: 'c' | 's0', shardCount?: number, version = NEWEST_ENTRY_VERSION) {
+    this.#version = version;
     this.machine =
       name === 'c'
         ? createCoordinationMachine().machine
         : createShardMachine(name, undefined, {}, undefined, undefined, undefined, shardCount);
-    this.apply(encodeTimestampEntry(Date.UTC(2030, 0, 1), false));
+    this.apply(FIRST_ENTRY);
   }
 
   apply(entry: Buffer): ApplyResult {
-    const position = { index: ++this.#index, term: 1, time: this.#time, version: NEWEST_ENTRY_VERSION };
-    return this.aroundEntry(() => this.machine.applyEntry(entry, position));
+    const position = { index: ++this.#index, term: 1, time: this.#time, version: this.#version };
+    return this.aroundEntry(() => this.machine.applyEntry(entry, position), entry, position);
   }
 
   openSession(): number {
@@ -78,8 +84,18 @@ export class CrowdedGroup {
     return this.apply(isShard ? encodeSweepEntry(COORDINATION_INDEX, sessions) : encodeExpireEntry(sessions));
   }
 
-  revokePermissions(sessions: readonly number[]): void {
-    for (const entry of encodeRevokeEntries([{ rights: [], sessions }])) this.apply(entry);
+  /** Ends the sessions in as many log entries as a leader would. */
+  endSessionsInBatches(sessions: readonly number[]): void {
+    for (const batch of batchSessions(sessions, this.machine)) this.endSessions(batch);
+  }
+
+  revokePermissions(sessions: readonly number[], rights: readonly Permission[] = []): void {
+    for (const entry of encodeRevokeEntries([{ rights, sessions }])) this.apply(entry);
+  }
+
+  /** Advances cluster time without a log entry. */
+  skip(ms: number): void {
+    this.#time += ms;
   }
 
   /** Advances cluster time, and applies ticks until nothing is due. */

@@ -12,6 +12,7 @@ import { encodeEnvelope } from '../../../protocol/wire/envelope.js';
 
 /** Optional envelope fields of a test command. */
 export interface EnvelopeOptions {
+  readonly principal?: string;
   readonly confirmed?: number;
   readonly name?: string;
   readonly fence?: string;
@@ -39,7 +40,7 @@ export function commandEnvelope<N extends OperationName>(
     deadline_ms: 5000,
     name: options.name ?? '',
     fence: options.fence ?? '',
-    principal: '',
+    principal: options.principal ?? '',
     operation: OPERATIONS[name].number,
     body: encodeArgument(name, argument),
   });

@@ -2,7 +2,8 @@
 
 import { u53 } from '../../../../protocol/encoding/fields.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
-import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
+import { DeferredWaiters } from '../../../engine/deferred-waiters.js';
+import { hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import { type DeliveryTuple, NULL_VALUE, writeDeliveries, writeMessage } from '../../../engine/fast-codec.js';
 import { RESPONSE_FORGOTTEN } from '../../../engine/lanes.js';
 import type { RecentNames } from '../../../engine/recent-names.js';
@@ -19,9 +20,7 @@ import {
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../../engine/service.js';
-import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
-import type { Table } from '../../../engine/tables/table.js';
-import { stringKey } from '../../../engine/tables/table-keys.js';
+import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { type Waiter, type WaiterCodec, WaitQueues, waiterKeyFields } from '../../../engine/wait-queues.js';
 import type { MessageStore } from '../../messages/message-store.js';
@@ -80,8 +79,7 @@ export class Consumers implements JobFeature, Reservations {
    * The queues whose waiters the work budget has left unserved. Only `advance` serves them: replicas can differ in calls
    * of `serveWaiters` that follow no change, so such a call must have no effect.
    */
-  readonly #deferredQueues: Table<string, number>;
-  readonly #servingBudget = new EntryBudget();
+  readonly #deferredQueues: DeferredWaiters;
   readonly #unconfirmed: UnconfirmedDeliveries;
   readonly #limits: QueueLimits;
   readonly #recentQueues: RecentNames;
@@ -100,7 +98,7 @@ export class Consumers implements JobFeature, Reservations {
     this.#waiters = waiters;
     this.#unconfirmed = new UnconfirmedDeliveries(tables);
     this.endedSessions = new EndedSessions(tables, lifecycle, this.#unconfirmed);
-    this.#deferredQueues = tables.open('queues.deferred', stringKey, { ...numberRow, since: 7 });
+    this.#deferredQueues = new DeferredWaiters(tables, 'queues.deferred');
     this.#limits = limits;
     this.#recentQueues = recentQueues;
   }
@@ -140,6 +138,8 @@ export class Consumers implements JobFeature, Reservations {
 
   cancelWaits(commands: readonly CommandId[]): void {
     for (const { session, lane } of commands) {
+      // A command of an ended session can have a delivery, which `endedSessions` undoes.
+      if (this.#unconfirmed.get(session, lane)?.messages.length) continue;
       this.#waiters.cancel(session, lane);
       this.#unconfirmed.delete(session, lane);
       this.#lifecycle.events.cancelListener(session, lane);
@@ -159,11 +159,7 @@ export class Consumers implements JobFeature, Reservations {
 
   /** Serves deferred queues, and fires due message timers and wait timeouts in chronological order. */
   advance(at: Position, effects: Effects, serveWaiters: ServeWaiters): void {
-    for (let served = 0; this.#deferredQueues.size > 0 && hasBudget(at, served); served++) {
-      const [queue] = this.#deferredQueues.first() as [string, number];
-      this.#deferredQueues.delete(queue);
-      serveWaiters(queue);
-    }
+    this.#deferredQueues.resume(at, serveWaiters);
     for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX && hasBudget(at, fired); fired++) {
       const due = this.#messages.firstDue(at);
       if (due !== undefined && due.overdue_ms >= at.time - this.#waiters.deadline()) {
@@ -373,7 +369,7 @@ export class Consumers implements JobFeature, Reservations {
   /** Delivers messages to waiting consumers. Call this whenever a queue may have more deliverable messages. */
   serveWaiters(queue: string, at: Position, effects: Effects): void {
     if (this.#unservedQueues?.add(queue)) return;
-    if (this.#deferredQueues.size > 0 && this.#deferredQueues.get(queue) !== undefined) return;
+    if (this.#deferredQueues.has(queue)) return;
     while (
       this.#waiters.lengthOf(queue) > 0 &&
       this.#lifecycle.expireFirstReady(queue, at) &&
@@ -393,12 +389,8 @@ export class Consumers implements JobFeature, Reservations {
     for (;;) {
       const next = this.#findEligibleWaiter(queue);
       if (next === undefined) return undefined;
-      if (!this.#servingBudget.isAvailable(at)) {
-        this.#deferredQueues.put(queue, 0);
-        return undefined;
-      }
-      this.#servingBudget.spend(1);
       const [waiter] = next;
+      if (!this.#deferredQueues.admit(queue, waiter, at, effects)) return undefined;
       this.#waiters.remove(waiter);
       if (effects.hasCapacity(waiter.session)) return next;
       this.#unconfirmed.delete(waiter.session, waiter.lane);

@@ -78,12 +78,12 @@ export class GroupHolds implements JobFeature {
     this.#table.delete([queue, id]);
   }
 
-  *jobsOfSession(session: number): Iterable<JobKey> {
-    for (const [[, ...job]] of this.#bySession.scan([session, '', 0], [session + 1, '', 0])) yield job;
+  *jobsOfSession(session: number, from: JobKey = ['', 0]): Iterable<JobKey> {
+    for (const [[, ...job]] of this.#bySession.scan([session, ...from], [session + 1, '', 0])) yield job;
   }
 
   /** Returns the jobs whose holds one log entry ends. */
-  firstJobsOf(endedSessions: readonly number[]): JobKey[] {
+  firstJobsOf(endedSessions: readonly number[]): Iterable<JobKey> {
     return firstHoldsOf(endedSessions, ENDED_HOLDS_PER_ENTRY_MAX, (session) => this.jobsOfSession(session));
   }
 

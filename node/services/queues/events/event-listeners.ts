@@ -73,7 +73,7 @@ export class EventListeners {
     for (const [queue] of this.#queuesWithUnread.scan()) {
       const last = this.#source.lastEventNumber(queue);
       for (const listener of this.#waiters.waitersFor(queue)) {
-        if (listener.after === last || batch.isFull) break;
+        if (listener.after === last || batch.isFull || effects.isWaitSuspended(listener)) break;
         this.#waiters.remove(listener);
         effects.settle(
           listener.session,
@@ -89,8 +89,9 @@ export class EventListeners {
   respondToExpired(at: Position, effects: Effects): void {
     const batch = new ResponseBatch(this.#source, at);
     while (!batch.isFull) {
-      const listener = this.#waiters.shiftExpired(at.time);
-      if (listener === undefined) return;
+      const listener = this.#waiters.firstExpired(at.time);
+      if (listener === undefined || effects.isWaitSuspended(listener)) return;
+      this.#waiters.remove(listener);
       const { name, session, lane, after } = listener;
       const hasCapacity =
         at.rulesVersion < RULES_V4 || after === this.#source.lastEventNumber(name) || effects.hasCapacity(session);
@@ -99,8 +100,8 @@ export class EventListeners {
     }
   }
 
-  ofSession(session: number): Iterable<JobEventListener> {
-    return this.#waiters.ofSession(session);
+  find(session: number, lane: number): JobEventListener | undefined {
+    return this.#waiters.find(session, lane);
   }
 
   cancelListener(session: number, lane: number): void {

@@ -401,8 +401,8 @@ export class JobEvents implements JobFeature {
     this.#listeners.respondToExpired(at, effects);
   }
 
-  listenersOf(session: number): Iterable<JobEventListener> {
-    return this.#listeners.ofSession(session);
+  findListener(session: number, lane: number): JobEventListener | undefined {
+    return this.#listeners.find(session, lane);
   }
 
   cancelListener(session: number, lane: number): void {

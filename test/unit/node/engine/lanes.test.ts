@@ -213,6 +213,7 @@ describe('lanes (command sequencing and deduplication)', () => {
     expect(lanes.find(SESSION_ID)).to.equal(undefined);
     expect(responseOf(lanes.cachedResponse(SESSION_ID + 1, 1))).to.equal('of another');
     lanes.drop(SESSION_ID + 1);
+    lanes.dropOutcomes([SESSION_ID, SESSION_ID + 1], Number.POSITIVE_INFINITY);
     expect(tables.fingerprint()).to.equal(empty);
   });
 

@@ -1,8 +1,9 @@
 /** Tests that a listing which examines many names does so in steps, and is never silently incomplete. */
 import { expect } from 'chai';
 import { PermittedNames } from '../../../../node/engine/listing-scope.js';
+import { NameScan } from '../../../../node/engine/name-scan.js';
 import { CoherenceService } from '../../../../node/services/cache/coherence-service.js';
-import { KeyScan } from '../../../../node/services/cache/key-scan.js';
+import { EXCLUSIVE } from '../../../../node/services/locks/modes.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import type { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
@@ -10,6 +11,7 @@ import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../pro
 import type { MessageOf } from '../../../../protocol/wire/messages.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 import { CrowdedGroup } from '../../../support/services/crowded-group.js';
+import { responseOf } from '../../../support/services/test-replica.js';
 import { stub } from '../../../support/stub.js';
 
 const DEADLINE_MS = 1000;
@@ -102,11 +104,50 @@ describe('a listing that examines many names', () => {
   it("finds each permitted key once, wherever a step ends in the ranges of the user's patterns", () => {
     const keys = addKeys(createShardMachine('s0'), ['a1', 'a2', 'b', 'b1', 'c1', 'c2', 'd1', 'e']);
     for (let keys_max = 1; keys_max <= 8; keys_max++) {
-      const scan = new KeyScan(keys, new PermittedNames(['a*2', 'b', 'c*', 'd?']), '', '');
+      const scan = new NameScan(
+        (from) => keys.scanAfter('', from),
+        new PermittedNames(['a*2', 'b', 'c*', 'd?']),
+        '',
+        '',
+      );
       const found: string[] = [];
       do for (const [key] of scan.next(keys_max)) found.push(key);
       while (scan.isPaused);
       expect(found).to.deep.equal(['a2', 'b', 'c1', 'c2', 'd1']);
     }
+  });
+});
+
+describe('a listing that examines many locks', () => {
+  const names = numbered(10_100);
+  let group: CrowdedGroup;
+  let holder: number;
+
+  before(() => {
+    group = new CrowdedGroup('c');
+    holder = group.openSession();
+    const acquire = (session: number, i: number) =>
+      group.run(session, 'lock.acquire', [names.length - i, [[names[i] as string, EXCLUSIVE]], 1000, 0, 0, 0, '']);
+    for (const i of names.keys()) acquire(holder, i);
+    group.addWaiters(names.length, acquire);
+  });
+
+  function readInTwoSteps<N extends OperationName>(name: N, argument: ArgumentOf<N>): unknown[][] {
+    const request = [OPERATIONS[name].number, encode(argument), '', 0, 0, 0] as const;
+    const first = group.machine.read(...request);
+    if (first.form !== 'rejection') return expect.fail('the listing took one step');
+    return responseOf(group.machine.read(...request, first.resume)) as unknown[][];
+  }
+
+  it('returns the matching locks of all steps in order, of all sessions or of one', () => {
+    for (const session of [0, holder])
+      expect(readInTwoSteps('lock.list', ['*0099', session, 10]).map(([name]) => name)).to.deep.equal([
+        'k000099',
+        'k010099',
+      ]);
+  });
+
+  it('skips each wait once', () => {
+    expect(readInTwoSteps('lock.waits', [500, 9990])).to.have.length(110);
   });
 });

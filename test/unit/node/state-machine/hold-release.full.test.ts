@@ -1,5 +1,6 @@
 /** Tests that a shard with scaled limits releases no more holds per log entry than an unscaled shard can have. */
 import { expect } from 'chai';
+import { RULES_V5 } from '../../../../node/engine/rules.js';
 import { ShardQueueService } from '../../../../node/services/queues/queues.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { type Permission, parsePermissions } from '../../../../protocol/schema/primitives/permissions.js';
@@ -46,8 +47,8 @@ const HOLD_KINDS: Record<string, HoldKind> = {
 describe('releasing more holds than an unscaled shard can have', () => {
   for (const [name, { perEntry, add, count }] of Object.entries(HOLD_KINDS))
     for (const ending of ['endSessions', 'revokePermissions'] as const)
-      it(`leaves the ${name} beyond ${perEntry} to a second entry of ${ending}`, () => {
-        const shard = new CrowdedGroup('s0', 4);
+      it(`leaves the ${name} beyond ${perEntry} to a second entry of ${ending} under the rules of 0.4.0`, () => {
+        const shard = new CrowdedGroup('s0', 4, RULES_V5);
         const [first, second] = [shard.openSession(), shard.openSession()];
         for (let i = 0; i < perEntry + 5; i++) add(shard, i < perEntry ? first : second, i);
         const revocations = [first, second].map((session) => ({ rights: [], sessions: [session] }));

@@ -198,6 +198,8 @@ describe('queues of a shard under random operations', () => {
           endSession: () => expect.fail('a queue must not end a session'),
           notify: () => expect.fail('a queue must not send a notification'),
           canWait: () => true,
+          isWaitSuspended: () => false,
+          hasUnfinishedCleanup: () => false,
           hasCapacity,
         };
         const delivered: string[] = [];

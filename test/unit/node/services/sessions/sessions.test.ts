@@ -7,9 +7,11 @@ import {
   encodeTimestampEntry,
 } from '../../../../../node/engine/log-entries.js';
 import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { SessionService } from '../../../../../node/services/sessions/sessions.js';
 import { createCoordinationMachine } from '../../../../../node/state-machine/create-machines.js';
 import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { SESSION_SERVICE } from '../../../../../protocol/schema/services/sessions.js';
+import { CrowdedGroup } from '../../../../support/services/crowded-group.js';
 import { commandEnvelope, responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 
 const LISTED_SESSIONS_MAX = SESSION_SERVICE.limits.session_rows_max.value;
@@ -66,6 +68,22 @@ describe('session service', () => {
     expect(sessions.isExpiring(before), 'a client with the same name cannot know that the cache has stopped').to.equal(
       true,
     );
+  });
+
+  it("stops the renewal of a removed user's sessions in constant work, but not of a later user with that name", () => {
+    const c = new CrowdedGroup('c');
+    const operator = c.openSession();
+    const addUser = () => c.run(operator, 'user.set', ['ann', [], 0, Buffer.alloc(32), 0]);
+    const entry = encodeCommandEntry(commandEnvelope('c', 0, 0, 'session.open', ['app', 10_000], { principal: 'ann' }));
+    const logIn = () => responseOf(c.apply(entry).outcome) as number;
+    addUser();
+    const earlier = Array.from({ length: 50 }, logIn);
+    c.run(operator, 'user.remove', ['ann']);
+    expect(c.machine.work.spent).to.be.below(10);
+    addUser();
+    c.endSessions(earlier.splice(0, 1));
+    const expiring = [operator, ...earlier, logIn()].filter((id) => c.machine.service(SessionService)?.isExpiring(id));
+    expect(expiring).to.deep.equal(earlier);
   });
 
   it('lists sessions in ID order', () => {
