@@ -1,6 +1,7 @@
 /** Measures the real process: its memory, CPU time and event loop delay. */
 import { readFileSync, statfsSync } from 'node:fs';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
+import { toDiskSpace } from '../../protocol/platform/disk-space.js';
 import type { Distribution } from '../../protocol/util/histogram.js';
 
 /** Shorter event loop delays than this can go unnoticed, but more frequent sampling would wake an idle node. */
@@ -41,8 +42,7 @@ export function createProcessProbe(): ProcessProbe {
     disk(directory) {
       try {
         // The synchronous call is cheap, because a local file system responds from counters in memory.
-        const { bavail, blocks, bsize } = statfsSync(directory);
-        return { free: bavail * bsize, size: blocks * bsize };
+        return toDiskSpace(directory, statfsSync(directory));
       } catch {
         return null;
       }

@@ -1,5 +1,6 @@
 /** Implements `FileSystem` with the file system of this machine. */
 import fs from 'node:fs';
+import { toDiskSpace } from '../../protocol/platform/disk-space.js';
 import { fileError } from './callbacks.js';
 import { DirectFile } from './direct-file.js';
 import type { Callback, File, FileError, FileSystem, OpenOptions } from './environment.js';
@@ -50,11 +51,15 @@ export const realFileSystem: FileSystem = {
   },
 
   freeBytes(directory, done) {
-    fs.statfs(directory, (error, stats) => (error ? fail(done, error) : done(null, stats.bavail * stats.bsize)));
+    fs.statfs(directory, (error, stats) =>
+      error ? fail(done, error) : done(null, toDiskSpace(directory, stats).free),
+    );
   },
 
   totalBytes(directory, done) {
-    fs.statfs(directory, (error, stats) => (error ? fail(done, error) : done(null, stats.blocks * stats.bsize)));
+    fs.statfs(directory, (error, stats) =>
+      error ? fail(done, error) : done(null, toDiskSpace(directory, stats).size),
+    );
   },
 
   syncDirectory(path, done) {

@@ -13,6 +13,7 @@ import { randomBytes } from 'node:crypto';
 import fs, { statSync } from 'node:fs';
 import os from 'node:os';
 import { open, type RootDatabase } from 'lmdb';
+import { toDiskSpace } from '../../protocol/platform/disk-space.js';
 import { fileError } from '../environment/callbacks.js';
 import type { FileError } from '../environment/environment.js';
 import { StorageError } from './errors.js';
@@ -187,8 +188,7 @@ function errnoName(code: number): string | undefined {
 }
 
 export function freeBytesOf(directory: string): number {
-  const { bavail, bsize } = fs.statfsSync(directory);
-  return bavail * bsize;
+  return toDiskSpace(directory, fs.statfsSync(directory)).free;
 }
 
 const SPACE_PROBE_BYTES = 1 << 20;

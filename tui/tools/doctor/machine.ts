@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { SETTINGS } from '../../../protocol/config/settings.js';
 import { isDirectoryLocked } from '../../../protocol/platform/directory-lock.js';
+import { toDiskSpace } from '../../../protocol/platform/disk-space.js';
 import { readCredentials } from '../../../protocol/tls/certificate-files.js';
 import { readOwnNode } from '../../config/own-node.js';
 import { tryOr } from '../../platform/control-flow.js';
@@ -132,9 +133,11 @@ export function inspectDisk(data: string): DiskFacts | null {
   let directory = data;
   while (!existsSync(directory) && dirname(directory) !== directory) directory = dirname(directory);
   try {
-    const { type, bsize, bavail, blocks } = statfsSync(directory);
+    const stats = statfsSync(directory);
+    const { type } = stats;
+    const { free, size } = toDiskSpace(directory, stats);
     const kind = NETWORK_FS_TYPES.has(type) ? 'network' : MEMORY_FS_TYPES.has(type) ? 'memory' : 'local';
-    return { directory: data, free: bavail * bsize, total: blocks * bsize, kind, syncs_ms: measureSyncs(directory) };
+    return { directory: data, free, total: size, kind, syncs_ms: measureSyncs(directory) };
   } catch {
     return null;
   }
