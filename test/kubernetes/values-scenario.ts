@@ -25,6 +25,10 @@ interface RuleGroups {
   readonly groups: readonly { readonly rules: readonly { readonly alert: string; readonly expr: string }[] }[];
 }
 
+interface PlacedPods {
+  readonly template: { readonly spec: { nodeSelector?: { pool: string }; tolerations?: [{ key: string }] } };
+}
+
 const render = (args: string) => shell(`helm template ${args.replace(/^\S+/, `$& ${CHART_PATH}`)}`);
 
 /** Returns the `spec` of the first resource of a kind, if the chart renders one. */
@@ -55,6 +59,19 @@ export async function testValues(): Promise<void> {
   verify(
     variables.get('CONCORD_NODE_JOIN') === addresses.join() && !variables.has('CONCORD_NODE_PEERS'),
     'joinOnly replaces the initial members with addresses to join',
+  );
+
+  const placed = [
+    'concord --set backup.enabled=true,backup.existingSecret=login,backup.existingClaim=backups',
+    "--set 'nodeSelector.pool=storage,tolerations[0].key=dedicated'",
+  ].join(' ');
+  const nodes = await renderSpec<PlacedPods>('StatefulSet', placed);
+  const backup = await renderSpec<{ jobTemplate: { spec: PlacedPods } }>('CronJob', placed);
+  verify(
+    [nodes?.template.spec, backup?.jobTemplate.spec.template.spec].every(
+      (pod) => pod?.nodeSelector?.pool === 'storage' && pod.tolerations?.[0].key === 'dedicated',
+    ),
+    'the nodes and the backup job have the node selector and the tolerations',
   );
 
   const policy = await renderSpec<object>('NetworkPolicy', 'concord --set networkPolicy.enabled=true');

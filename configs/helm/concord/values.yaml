@@ -48,9 +48,11 @@ podSecurityContext:
 # Additions to the pods of the nodes.
 podLabels: {}
 podAnnotations: {}
+priorityClassName: ""
+
+# The machines on which the pods of the nodes and of the backup job can run.
 nodeSelector: {}
 tolerations: []
-priorityClassName: ""
 
 # If true, each node needs its own machine, so that a machine failure affects only one node.
 oneNodePerMachine: true

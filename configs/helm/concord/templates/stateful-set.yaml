@@ -30,10 +30,8 @@ spec:
     spec:
       {{- include "concord.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 10
-      {{- range $field := list "nodeSelector" "tolerations" "priorityClassName" }}
-      {{- with get $.Values $field }}
-      {{- dict $field . | toYaml | nindent 6 }}
-      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
       {{- end }}
       {{- if .Values.oneNodePerMachine }}
       # Run each node on a different machine, so that one machine failure affects only one node.
