@@ -54,7 +54,13 @@ describe('a replica that is rebuilt while jobs have saved state and logs', () =>
         const changes: JobUpdateField[] = [
           ['body', encode(text)],
           ['priority', random.below(10)],
-          ['state', [['a', random.pick([encode(text), null])]]],
+          [
+            'state',
+            [
+              ['a', random.pick([encode(text), null])],
+              ['stacktrace', encode('["stack"]')],
+            ],
+          ],
           ['steps', [['a', encode(text)]]],
           ['log', [text]],
           ['keep_lines', random.below(3)],
@@ -66,6 +72,7 @@ describe('a replica that is rebuilt while jobs have saved state and logs', () =>
           ...random.pick(ENDINGS),
         ]);
         send('queue.state', [['id', id]]);
+        send('queue.stacks', [[id]]);
         send('queue.logs', [['id', id]]);
         if (random.chance(0.3)) send('queue.discard', [id]);
       }

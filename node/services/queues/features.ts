@@ -1,4 +1,5 @@
 /** The features of the queue service. */
+import { RULES_V6 } from '../../engine/rules.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { JobFeature } from './core/job-feature.js';
 import { JobHeaders } from './core/job-headers.js';
@@ -17,6 +18,8 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
   const flows = new Flows(tables, lifecycle, limits);
   const schedules = new Schedules(tables, lifecycle.messages, limits);
   const records = new JobRecords(tables, lifecycle.jobTables);
+  lifecycle.deadLetterReasons.savedStackOf = (queue, id) =>
+    lifecycle.rules.version >= RULES_V6 ? records.stackOf(queue, id) : undefined;
   // The order is replicated behaviour: it decides which error a command gets, the order of a job's properties, and
   // which due work runs first. Never reorder the list. A new feature can be added anywhere.
   const features: readonly JobFeature[] = [

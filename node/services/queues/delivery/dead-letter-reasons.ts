@@ -32,6 +32,8 @@ type FailureTable = SortedIndex<MessageKey, Required<StoredFailure>>;
 const { reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
 /** The limits of release 0.2.0, which apply to the entries before `RULES_V4`. */
 const LIMITS_V3 = { reasons_max: 10_000, stacks_max: 2000 };
+/** Stored in place of a stack trace that the job's saved state already contains. */
+const IN_SAVED_STATE = '\0saved';
 
 const FAILURE_ROW: PagedRowCodec<MessageKey, Required<StoredFailure>> = {
   ...recordRow({ failedAt: u53, reason: text(reason_length_max.value), stack: text(stack_length_max.value) }),
@@ -44,6 +46,8 @@ function createTextRowCodec(length_max: number, since: number): PagedRowCodec<Me
 }
 
 export class DeadLetterReasons {
+  /** Returns the stack trace in a job's saved state. `createFeatures` sets it, because it creates the saved states. */
+  savedStackOf: (queue: string, id: number) => string | undefined = () => undefined;
   readonly #dead: FailureTable;
   readonly #retried: FailureTable;
   /** These two tables have the failures of jobs that became dead letters before `RULES_V4`. */
@@ -71,7 +75,17 @@ export class DeadLetterReasons {
       return;
     }
     this.remove(queue, id);
-    this.#add(this.#dead, [queue, id], details, at);
+    const isSaved = details.stack !== '' && details.stack === this.savedStackOf(queue, id);
+    this.#add(this.#dead, [queue, id], isSaved ? { ...details, stack: IN_SAVED_STATE } : details, at);
+  }
+
+  /** Runs `changeState`. If the job's saved state then lacks the dead letter's stack trace, stores a copy of it. */
+  preserveStack(queue: string, id: number, changeState: () => void): void {
+    const failure = getRow(this.#dead, queue, id);
+    const stack = failure?.stack === IN_SAVED_STATE ? this.savedStackOf(queue, id) : undefined;
+    changeState();
+    if (failure !== undefined && stack !== undefined && stack !== this.savedStackOf(queue, id))
+      this.#dead.put([queue, id], { ...failure, stack });
   }
 
   /** Stores the failure of a job that will be retried, in place of the job's previous failure. */
@@ -83,6 +97,12 @@ export class DeadLetterReasons {
 
   /** Returns the job's last failure, or undefined if no error was reported or the shard's limit was reached. */
   failureOf(queue: string, id: number): StoredFailure | undefined {
+    const failure = this.#rowOf(queue, id);
+    if (failure?.stack !== IN_SAVED_STATE) return failure;
+    return { ...failure, stack: this.savedStackOf(queue, id) ?? failure.stack };
+  }
+
+  #rowOf(queue: string, id: number): StoredFailure | undefined {
     const failure = getRow(this.#dead, queue, id) ?? getRow(this.#retried, queue, id);
     if (failure !== undefined) return failure;
     const reason = getRow(this.#reasonsV3, queue, id) ?? '';
@@ -91,7 +111,7 @@ export class DeadLetterReasons {
   }
 
   reasonOf(queue: string, id: number): string {
-    return this.failureOf(queue, id)?.reason ?? '';
+    return this.#rowOf(queue, id)?.reason ?? '';
   }
 
   stackOf(queue: string, id: number): string {

@@ -13,6 +13,7 @@ import type { JobFeature, JobProperty } from '../core/job-feature.js';
 import type { JobTables } from '../core/job-table.js';
 import { saturatingAdd } from '../core/message-lifecycle.js';
 import { JobBlobs } from './job-blobs.js';
+import { findSavedStack } from './saved-stack.js';
 
 const { job_state_bytes_max, job_state_entries_max, job_log_lines_max, job_log_bytes_max } = JOB_UPDATE_SERVICE.limits;
 
@@ -38,6 +39,11 @@ export class JobRecords implements JobFeature {
 
   stateOf(queue: string, id: number): SavedStateField[] {
     return decodeList(this.#states.get(queue, id));
+  }
+
+  /** Returns the last stack trace in a job's state. Ignores a large state, because one request can list many jobs. */
+  stackOf(queue: string, id: number): string | undefined {
+    return findSavedStack(decodeList(this.#states.getIfSmall(queue, id) ?? undefined));
   }
 
   linesOf(queue: string, id: number): string[] {

@@ -98,7 +98,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
       return rejectChange(this.#lifecycle, 'change the priority of', queue, id, at);
     else if (update.body !== undefined) this.#lifecycle.retention.completed.setBody(queue, id, update.body);
     // The state comes first, because ending the delivery can delete the job or deliver it again.
-    this.#records.apply(queue, id, change);
+    this.#lifecycle.deadLetterReasons.preserveStack(queue, id, () => this.#records.apply(queue, id, change));
     if (location !== undefined && update.free_unique) this.#lifecycle.uniqueJobs.freeKey(queue, id);
     if (update.detach) this.#flows.detach(queue, id);
     if (location !== undefined) this.#changeMessage(queue, location, update, at);

@@ -1,6 +1,6 @@
 /** Tests how a shard changes stored jobs, and keeps their saved state and their logs. */
 import { expect } from 'chai';
-import { RULES_V5 } from '../../../../../node/engine/rules.js';
+import { RULES_V5, RULES_V6 } from '../../../../../node/engine/rules.js';
 import type { Outcome } from '../../../../../node/engine/service.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
@@ -47,6 +47,58 @@ function createShard(...args: Parameters<typeof createQueueShard>) {
     logs: (fields: Partial<Record<ArgumentOf<'queue.logs'>[number][0], unknown>> = {}) => read('queue.logs', fields),
   };
 }
+
+describe('the stack trace of a dead letter with saved state', () => {
+  const STACK = 'Error: "mailbox" is full\n    at send (mail.js:1:1)';
+  const SAVED = encode(JSON.stringify(['first attempt', STACK]));
+
+  function failJob(rules: number, stacktrace = SAVED, stack = STACK) {
+    const shard = createShard();
+    shard.switchRules(rules);
+    shard.add();
+    shard.work();
+    shard.update({ delivery: 1, reject: ['full', stack], state: [['stacktrace', stacktrace]] });
+    const expectStack = () => {
+      expect(shard.get()[4]?.slice(0, 2)).to.deep.equal(['full', stack]);
+      expect(shard.replica.query('queue.stacks', [[1]], 'jobs')).to.deep.equal([stack]);
+    };
+    expectStack();
+    /** Deletes the state without preserving the stack trace, to reveal where that is stored. */
+    const hasOwnCopy = () => {
+      shard.records.apply('jobs', 1, { state: null });
+      return shard.lifecycle.deadLetterReasons.stackOf('jobs', 1) === stack;
+    };
+    return { ...shard, expectStack, hasOwnCopy };
+  }
+
+  it('is stored only in the state, from the rules of version 6', () => {
+    expect([RULES_V5, RULES_V6].map((rules) => failJob(rules).hasOwnCopy())).to.deep.equal([true, false]);
+  });
+
+  it('is stored only in the state if the BullMQ backend has clipped it', () => {
+    const long = STACK.repeat(50);
+    expect(failJob(RULES_V6, encode(JSON.stringify([long])), long.slice(0, 2000)).hasOwnCopy()).to.equal(false);
+  });
+
+  it('is stored separately if the state has anything else', () => {
+    for (const value of [Buffer.from([0xc1]), ONE, ...['[', 'null', '[1]', '["other"]'].map((json) => encode(json))])
+      expect(failJob(RULES_V6, value).hasOwnCopy()).to.equal(true);
+  });
+
+  it('survives later changes of the state', () => {
+    const changes = [
+      ['progress', ONE, false],
+      ['progress', LARGE, true],
+      ['stacktrace', null, true],
+    ] as const;
+    for (const [name, value, needsCopy] of changes) {
+      const { update, expectStack, hasOwnCopy } = failJob(RULES_V6);
+      update({ state: [[name, value]] });
+      expectStack();
+      expect(hasOwnCopy()).to.equal(needsCopy);
+    }
+  });
+});
 
 describe('updating a job', () => {
   it('changes its body and priority, and keeps its position among the jobs of the new priority', () => {
