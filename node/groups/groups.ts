@@ -29,6 +29,7 @@ import { createRaftGroup, type SharedRaftOptions } from './create-raft-group.js'
 import { DirtyLimit } from './dirty-limit.js';
 import { LeaderTasks, type LeaderTasksHost } from './leader-tasks.js';
 import { LogCache } from './log-cache.js';
+import { NewReplicas } from './new-replicas.js';
 import { ProposalRound } from './proposal-round.js';
 import { StateMachines, type StateMachinesHost } from './state-machines.js';
 
@@ -59,7 +60,10 @@ export interface GroupsHost
       | 'isDiskSlow'
     >,
     StateMachinesHost,
-    LeaderTasksHost {}
+    LeaderTasksHost {
+  /** True if the peer has reported that it could not serve clients as leader. Default: false. */
+  isPeerBehind?(peer: NodeId): boolean;
+}
 
 export interface RoleChange {
   readonly group: GroupId;
@@ -98,6 +102,7 @@ export class Groups {
   readonly serviceCounts = new ServiceCounts();
   readonly commandCounts = new RequestCounts();
   readonly readCounts = new RequestCounts();
+  readonly newReplicas = new NewReplicas();
   readonly #slowestCommands = new SlowestItems<SlowCommandRecord>();
   readonly #host: GroupsHost;
   readonly #replicas = new Map<GroupId, Replica>();
@@ -331,6 +336,7 @@ export class Groups {
       if (!output.hasStateChanged) continue;
       this.changeCount++;
       replica.onRaftStateChange();
+      this.newReplicas.observe(replica);
       replica.counts.elections.observe(raft);
       changes.push(this.#recordRoleChange(raft, output.stepDownReason));
     }
@@ -399,6 +405,7 @@ export class Groups {
         onDirty: markBusy,
         thrift: this.multiRaft.thrift,
         bytesInFlightTo: (to) => this.multiRaft.bytesInFlightTo(to, raft),
+        isPeerBehind: (peer) => this.#host.isPeerBehind?.(peer) ?? false,
       },
       this.#host.now(),
     );

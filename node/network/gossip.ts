@@ -38,7 +38,7 @@ export class Gossip {
     this.#election_ms = election_ms;
   }
 
-  /** True from startup until this node has caught up with its Raft groups, and while its disk is stalled or full. */
+  /** True while this node catches up after starting or joining a Raft group, and while its disk is stalled or full. */
   get isBehind(): boolean {
     return this.#isBehind;
   }

@@ -44,6 +44,8 @@ export interface RaftGroupOptions {
   readonly repairing?: boolean;
   /** Returns the bytes of entries that all groups have in flight to a peer. Default: always 0. */
   readonly bytesInFlightTo?: (to: NodeId) => number;
+  /** True if a peer could not serve clients as leader, although its log may be complete. Default: always false. */
+  readonly isPeerBehind?: (peer: NodeId) => boolean;
   /** The schedule of thrifty replication that all groups of the node share. Default: one for this group alone. */
   readonly thrift?: ThriftSchedule;
   /** Called when the replica has had an event, so its outbox must be checked. */
@@ -56,7 +58,7 @@ const RELOADED_BYTES_FACTOR = 8;
 
 export function createRaftState(options: RaftGroupOptions): RaftState {
   const { group, self, settings, random, hardState, checkpoint = null, repairing = false, now } = options;
-  const { bytesInFlightTo = () => 0, firstCandidate = '', groupNumber = 0 } = options;
+  const { bytesInFlightTo = () => 0, isPeerBehind = () => false, firstCandidate = '', groupNumber = 0 } = options;
   const log = new RaftLog(
     options.batches,
     settings.log_cache_bytes_max,
@@ -78,6 +80,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     firstCandidate,
     groupNumber,
     bytesInFlightTo,
+    isPeerBehind,
     thrift: options.thrift ?? new ThriftSchedule(settings.thrift_ms),
     log,
     term,

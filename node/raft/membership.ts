@@ -17,6 +17,8 @@ import { CONFIGURATION_ENTRY, type Configuration, type Members, type NodeId, typ
 
 /** Election timeouts between a leaving leader's attempts to transfer leadership. Each attempt delays clients. */
 const LEAVE_RETRY_ELECTION_TIMEOUTS = 5;
+/** Election timeouts for which a leaving leader keeps serving clients if all its possible successors are behind. */
+const SUCCESSOR_WAIT_ELECTION_TIMEOUTS = 30;
 
 export function setTargetMembers(s: RaftState, target: Members | null): void {
   if (s.membership === null) return;
@@ -36,7 +38,7 @@ export function advanceMembership(s: RaftState): void {
   // was committed. Without this wait, single-member changes allowed two disjoint majorities (thesis errata).
   if ((membership.target === null && !isJoint) || s.commit < Math.max(index, s.termStartIndex)) return;
   if (isJoint && !configuration.voters.includes(s.self)) {
-    if (s.now >= membership.nextTransferAt && beginTransfer(s, bestTransferTarget(s)))
+    if (s.now >= membership.nextTransferAt && beginTransfer(s, chooseSuccessor(s, membership.roundStartedAt)))
       membership.nextTransferAt = s.now + LEAVE_RETRY_ELECTION_TIMEOUTS * s.settings.election_ms;
     return;
   }
@@ -46,6 +48,16 @@ export function advanceMembership(s: RaftState): void {
     replicateAll(s);
   } else if (membership.target !== null && hasSameIds(configuration.voters, membership.target.voters))
     membership.target = null;
+}
+
+/** Returns the voter that should succeed a leaving leader, or ''. The new voters had the log at `caughtUpAt`. */
+function chooseSuccessor(s: RaftState, caughtUpAt: number): NodeId {
+  const isReady = (id: NodeId) => !s.isPeerBehind(id);
+  // A new voter may still replay the log without having reported that.
+  const wasVoter = (id: NodeId) => configurationOf(s).outgoing.includes(id);
+  const ready = bestTransferTarget(s, (id) => isReady(id) && wasVoter(id)) || bestTransferTarget(s, isReady);
+  if (ready !== '' || s.now < caughtUpAt + SUCCESSOR_WAIT_ELECTION_TIMEOUTS * s.settings.election_ms) return ready;
+  return bestTransferTarget(s, wasVoter) || bestTransferTarget(s);
 }
 
 /**

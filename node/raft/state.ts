@@ -128,6 +128,8 @@ export interface RaftState {
   readonly groupNumber: number;
   /** Returns the bytes of entries that all groups of this node have in flight to a peer. */
   readonly bytesInFlightTo: (to: NodeId) => number;
+  /** True if a peer could not serve clients as leader, although its log may be complete. */
+  readonly isPeerBehind: (peer: NodeId) => boolean;
   readonly thrift: ThriftSchedule;
   readonly log: RaftLog;
 

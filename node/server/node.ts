@@ -358,7 +358,8 @@ export class Node {
   #maintainAfterApplying(now: number): void {
     const { network, placement, admin } = this.#subsystems;
     const { clocks, gossip } = network.members;
-    if (describeDiskProblem(this.#subsystems) !== null) gossip.setBehind(true);
+    if (this.groups.newReplicas.isAnyReplaying() || describeDiskProblem(this.#subsystems) !== null)
+      gossip.setBehind(true);
     else if (gossip.isBehind && this.notReadyReason() === null) gossip.setBehind(false);
     admin.checkTransfers(now);
     this.#maintainedChangeCount = this.groups.changeCount;

@@ -256,6 +256,7 @@ export class Subsystems {
       wake: () => this.loop.wakeForReplication(),
       majorityWallTime: ({ configuration }) => this.network.members.clocks.majorityWallTime(configuration),
       isDiskSlow: () => this.groupCommit.isDiskSlow,
+      isPeerBehind: (peer) => this.#members.gossip.isPeerBehind(peer),
       uncertainty_ms: ({ configuration }) => this.network.members.clocks.uncertainty_ms(configuration),
       findOutdatedMember: (raft, version) =>
         this.network.members.features.findOutdatedMember(version, (id) => raft.hasVoter(id)),

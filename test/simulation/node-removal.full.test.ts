@@ -1,6 +1,7 @@
 /** Tests calls that depend on one node, such as cache writes with `memory` durability, while that node goes away. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
+import { shardGroupNames } from '../../protocol/schema/shards.js';
 import type { SimulatedCluster } from './cluster.js';
 import { findPlacementProblem } from './placement-checks.js';
 import { expectFailure, membersOf, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
@@ -70,6 +71,41 @@ describe('the planned removal of a node', () => {
     expect(Object.fromEntries(await cluster.result(cache.getMany(Object.keys(counts))))).to.deep.equal(counts);
     // Waiting for the session of the removed node's cache to expire would take 2.5 s.
     expect(longest_ms).to.be.below(2000);
+  });
+});
+
+describe('a new replica that has not applied its log yet', () => {
+  const REPLAY_MS = 8000;
+
+  /** Adds a node whose shards store their logs at once, but apply them only after `REPLAY_MS`, as if they were long. */
+  async function joinWithSlowReplay(cluster: SimulatedCluster, id: string, shards: readonly string[]) {
+    cluster.join(id);
+    await cluster.until(() => cluster.replica(id, 'c') !== undefined, STEP_TIMEOUT_MS);
+    for (const shard of shards) cluster.replica(id, shard)?.pause(cluster.machine(id).now + REPLAY_MS);
+  }
+
+  /** Waits until the node leads a shard, and returns its applied index in that shard. */
+  async function appliedAtTakeover(cluster: SimulatedCluster, id: string, shards: readonly string[]) {
+    const findLed = () => shards.map((shard) => cluster.replica(id, shard)).find((replica) => replica?.raft.isLeader);
+    await cluster.until(() => findLed() !== undefined, REPLAY_MS + STEP_TIMEOUT_MS);
+    return findLed()?.applied;
+  }
+
+  it('gets its share of the leaderships only after the replay', async () => {
+    const shards = shardGroupNames(4);
+    const cluster = await startCluster({ nodeIds: ['n1'], shards: shards.length });
+    await joinWithSlowReplay(cluster, 'n2', shards);
+    expect(await appliedAtTakeover(cluster, 'n2', shards)).to.be.above(0);
+  });
+
+  it('succeeds a leaving leader only after the replay, even if no other replica remains', async () => {
+    const cluster = await startCluster({ nodeIds: ['n1'] });
+    await joinWithSlowReplay(cluster, 'n2', ['s0']);
+    const client = await cluster.result(cluster.client('a'));
+    await cluster.result(client.command('member.leave', ['n1']));
+    await cluster.advance(REPLAY_MS / 2);
+    await cluster.result(client.queue('jobs').produce('job', { timeout_ms: REPLAY_MS / 4 }));
+    expect(await appliedAtTakeover(cluster, 'n2', ['s0'])).to.be.above(0);
   });
 });
 

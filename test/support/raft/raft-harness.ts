@@ -59,6 +59,7 @@ export class RaftHarness {
   stateChangeCount = 0;
   /** Writes that have started but are not yet durable. */
   readonly pendingWrites: LogWrite[] = [];
+  readonly peersBehind = new Set<NodeId>();
   #round = 0;
 
   constructor(options: RaftHarnessOptions = {}) {
@@ -76,6 +77,7 @@ export class RaftHarness {
       batches: runs.map((entryBatch) => ({ ...entryBatch, bytes: null, location: entryBatch.bytes })),
       configurations: options.configurations ?? [],
       checkpoint: options.checkpoint ?? null,
+      isPeerBehind: (peer) => this.peersBehind.has(peer),
       repairing: options.repairing ?? false,
       now: this.now,
     });

@@ -232,6 +232,23 @@ describe('removal of the Raft leader (thesis 4.2.2)', () => {
     expect(core.propose('a')).to.equal('handing over');
   });
 
+  it('skips a remaining voter that is behind', () => {
+    const core = leavingLeader();
+    core.peersBehind.add('n2');
+    expect(replicateTo(core, 'n2', 'n3').take('timeout_now', 'n3')).to.have.length(1);
+  });
+
+  it('keeps leading for 30 election timeouts if all remaining voters are behind', () => {
+    const core = leavingLeader();
+    core.peersBehind.add('n2').add('n3');
+    replicateTo(core, 'n2', 'n3');
+    const transfersWithin = (ms: number) => {
+      for (let i = 0; i < ms / 100; i++) exchangeHeartbeat(core, 'n2', 'n3').advance(100);
+      return core.take('timeout_now').length;
+    };
+    expect([transfersWithin(28_000), transfersWithin(3000)]).to.deep.equal([0, 1]);
+  });
+
   it('retries a failed transfer, and accepts proposals most of the time in between', () => {
     const core = replicateTo(leavingLeader(), 'n2', 'n3');
     core.take('timeout_now');
