@@ -33,6 +33,7 @@ export function addQueueMetrics(metrics: MetricsRegistry, groups: Groups): void 
   metrics.add('queue_acknowledged_total', {}, () => counts.acknowledged);
   for (const cause of FAILURE_CAUSES) metrics.add('queue_failures_total', { cause }, () => counts.failures[cause]);
   metrics.add('queue_dead_total', {}, () => counts.deadLettered);
+  metrics.add('queue_log_lines_dropped_total', {}, () => counts.droppedLogLines);
   metrics.add('queue_redriven_total', {}, () => counts.redriven);
   metrics.add('queue_expired_total', {}, () => counts.expired);
   metrics.add('queue_stale_receipts_total', {}, () => counts.staleReceipts);

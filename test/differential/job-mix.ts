@@ -4,7 +4,7 @@
  */
 
 import { ENTRY_KINDS, encodeTickEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
-import { RULES_V3, RULES_V4, RULES_V5 } from '../../node/engine/rules.js';
+import { RULES_V3, RULES_V4, RULES_V5, RULES_V6 } from '../../node/engine/rules.js';
 import { WORK_ROWS_MAX } from '../../node/engine/tables/work-budget.js';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
@@ -175,6 +175,8 @@ class JobMix {
         group_rate: random.pick([0, 1, 2]),
         group_rate_period_ms: random.pick([200, 1000]),
       }),
+      ...(this.#pair.rulesVersion >= RULES_V6 &&
+        random.chance(0.2) && { max_messages: random.pick([4, 30]), max_bytes: random.pick([400, 20_000]) }),
       ...(this.#usesKeys(1) && {
         ...{ keep_completed: random.pick([0, 3]), keep_completed_ms: random.pick([0, 700]) },
         ...{ keep_dead: random.pick([1, 100]), keep_dead_ms: random.pick([0, 700]) },

@@ -94,7 +94,10 @@ describe('client batching of queue commands', () => {
     }
     const [accepted, rejected] = [produce(1), lateCaller()];
     const error = await expectFailure(cluster, rejected);
-    expect(error).to.deep.include({ code: 'QUEUE_FULL', message: 'queue jobs is full (maximum: 1 messages)' });
+    expect(error).to.deep.include({
+      code: 'QUEUE_FULL',
+      message: 'queue jobs is full (maximum: 1 messages): process or purge jobs, or raise its setting max_messages',
+    });
     expect(error.stack).to.contain('lateCaller');
     expect(await accepted).to.equal(1);
   });

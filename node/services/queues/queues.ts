@@ -221,7 +221,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     this.limits = limits;
     this.#messages = messages;
     this.#waiters = openQueueWaiters(tables);
-    this.#capacity = new QueueCapacity(messages, this.#waiters, limits);
+    this.#capacity = new QueueCapacity(messages, this.#waiters, limits, () => this.lifecycle);
     this.lifecycle = new MessageLifecycle(tables, messages, this.#capacity, limits, counts);
     this.commands = new QueueCommands(this.lifecycle, limits);
     this.consumers = new Consumers(tables, this.lifecycle, this.#waiters, limits, this.#recentQueues);

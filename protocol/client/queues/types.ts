@@ -466,7 +466,7 @@ export interface QueueSettings extends RetryPolicy {
   readonly keep_completed: number;
   /** How long completed jobs are retained, in milliseconds. Default: 0 (no retention by age). */
   readonly keep_completed_ms: number;
-  /** How many of the most recent dead letters are kept. 0 keeps none. Default: 1,000,000 (all that a queue can have). */
+  /** How many of the most recent dead letters are kept. 0 keeps none. Default: 1,000,000 (keeps all, even if more). */
   readonly keep_dead: number;
   /** How long dead letters are kept, in milliseconds. Default: 0 (no limit). */
   readonly keep_dead_ms: number;
@@ -505,6 +505,16 @@ export interface QueueSettings extends RetryPolicy {
   readonly partition_rate: number;
   /** The period of `partition_rate`, in milliseconds, from 100 to 31 days. Default: 1,000. */
   readonly partition_rate_period_ms: number;
+  /**
+   * The maximum number of unfinished jobs, up to the limit of a shard. Including dead letters, the queue holds twice as
+   * many. Further jobs fail with `QUEUE_FULL`. Default: 1,000,000.
+   */
+  readonly max_messages: number;
+  /**
+   * The maximum total size of the bodies of unfinished jobs, in bytes, up to the limit of a shard. Including dead
+   * letters, the queue holds twice as much. Further jobs fail with `QUEUE_FULL`. Default: 1,073,741,824 (1 GiB).
+   */
+  readonly max_bytes: number;
 }
 
 /** A message as `queue.peek()` returns it, without delivering it. */

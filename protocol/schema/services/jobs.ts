@@ -34,7 +34,7 @@ export const JOB_SERVICE = {
     ...HEADER_LIMITS,
     job_data_bytes_max: scaledLimit(
       1 << 30,
-      'Total size of the data that a shard stores next to the bodies of its jobs, such as options. At the limit, adding a job that needs such data fails with `QUEUE_FULL`.',
+      'Total size of the data that a shard stores next to the bodies of its jobs, such as options. At the limit, adding a job that needs such data fails with `QUEUE_FULL`, and job logs stop growing. Running jobs can exceed the limit.',
     ),
   },
   metrics: {

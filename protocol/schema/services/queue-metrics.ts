@@ -4,11 +4,7 @@ import { counter, gauge, histogram, limitedGauge } from '../primitives/metric.js
 
 export const QUEUE_METRICS = {
   queues: limitedGauge('queues', ['group'], 'Queues in the shard that have messages or waiting consumers.'),
-  queue_messages: limitedGauge(
-    'messages',
-    ['group'],
-    'Messages in all queues of the shard, excluding dead letters. One queue can have up to 1,000,000.',
-  ),
+  queue_messages: limitedGauge('messages', ['group'], 'Messages in all queues of the shard, excluding dead letters.'),
   queue_bytes: limitedGauge('bytes', ['group'], 'Total size of message bodies in the shard, excluding dead letters.'),
   queue_waiters: limitedGauge('commands', ['group'], 'Commands that wait for messages in the shard.'),
   queue_dedup_ids: limitedGauge(
@@ -90,6 +86,11 @@ export const QUEUE_METRICS = {
     'messages',
     [],
     'Messages moved to a dead-letter queue after too many failures or a rejection. Counted by every replica of a shard.',
+  ),
+  queue_log_lines_dropped_total: counter(
+    'lines',
+    [],
+    'Lines that job logs lost because their shard was at its limit of per-job data. Counted by every replica of a shard.',
   ),
   queue_redriven_total: counter(
     'messages',

@@ -22,12 +22,12 @@ export const JOB_KEY_BYTES_MAX = 1024;
 export const QUEUE_LIMIT_DECLARATIONS = {
   job_key_bytes_max: limit(JOB_KEY_BYTES_MAX, 'Size of the key of a job, in UTF-8.'),
   queue_messages_max: limit(
-    1_000_000,
-    'Messages in one queue. Dead letters have a separate limit of the same size. The limit for a whole shard is four times as high, multiplied by the capacity factor.',
+    QUEUE_SETTINGS.max_messages.default,
+    'Messages in one queue. This is the default of the setting `max_messages`. Dead letters do not count, but a queue rejects new jobs at twice its limit including them. The limit for a whole shard is four times the default, multiplied by the capacity factor.',
   ),
   queue_bytes_max: limit(
-    1 << 30,
-    'Total size of the message bodies in one queue. Dead letters have a separate limit of the same size. The limit for a whole shard is four times as high, multiplied by the capacity factor.',
+    QUEUE_SETTINGS.max_bytes.default,
+    'Total size of the message bodies in one queue. This is the default of the setting `max_bytes`. Dead letters do not count, but a queue rejects new jobs at twice its limit including them. The limit for a whole shard is four times the default, multiplied by the capacity factor.',
   ),
   queue_waiters_max: limit(
     100_000,

@@ -22,9 +22,9 @@ export type QueueSettingDeclaration = {
 } & (
   | { readonly type: 'flag'; readonly default: boolean }
   | { readonly type: 'choice'; readonly default: string; readonly choices: readonly string[] }
-  /** Durations are in ms. The state machine checks the bounds, so changing them needs a new log entry version. */
+  /** In ms or bytes. The state machine checks the bounds, so changing them needs a new log entry version. */
   | {
-      readonly type: 'count' | 'duration' | 'percent';
+      readonly type: 'count' | 'duration' | 'percent' | 'size';
       readonly default: number;
       readonly min: number;
       readonly max: number;
@@ -32,10 +32,16 @@ export type QueueSettingDeclaration = {
 );
 
 const U32_MAX = 2 ** 32 - 1;
-/** No queue holds more messages than this, so this concurrency or a higher one means unlimited. */
+/** This concurrency or a higher one means unlimited. */
 const UNLIMITED_CONCURRENCY = 1_000_000;
 
-/** A queue has at most this many dead letters, and a shard at most this many completed jobs. */
+/** The capacity of the only shard of a cluster, in queues of the default size. Each shard checks its own capacity. */
+const FULL_QUEUES_MAX = 128;
+
+/** Each unit is 1,024 times the previous one. */
+export const SIZE_UNITS = ['B', 'KiB', 'MiB', 'GiB'];
+
+/** The highest retention count. For dead letters, it means all of them. */
 export const FINISHED_JOBS_MAX = 1_000_000;
 
 /** The periods of rate limits. The minimum also rejects most periods that were meant as seconds. */
@@ -189,7 +195,7 @@ export const QUEUE_SETTINGS = {
     default: FINISHED_JOBS_MAX,
     min: 0,
     max: FINISHED_JOBS_MAX,
-    help: 'the number of most recent dead letters that are kept',
+    help: 'the number of most recent dead letters that are kept; 1000000 keeps all',
     example: '5000',
   },
   keep_dead_ms: {
@@ -244,6 +250,24 @@ export const QUEUE_SETTINGS = {
     help: 'whether the jobs of a dead worker are retried one at a time on idle workers; if not, each counts a failure',
     example: 'false',
   },
+  max_messages: {
+    since: 6,
+    type: 'count',
+    default: 1_000_000,
+    min: 1,
+    max: FULL_QUEUES_MAX * 1_000_000,
+    help: 'the maximum number of unfinished jobs; twice as many including dead letters',
+    example: '2000000',
+  },
+  max_bytes: {
+    since: 6,
+    type: 'size',
+    default: 2 ** 30,
+    min: 1,
+    max: FULL_QUEUES_MAX * 2 ** 30,
+    help: 'the maximum total size of the bodies of unfinished jobs; twice as much including dead letters',
+    example: '2GiB',
+  },
 } as const satisfies Record<string, QueueSettingDeclaration>;
 
 export type QueueSettingName = keyof typeof QUEUE_SETTINGS;
@@ -281,6 +305,10 @@ export function cliNameOf(name: string): string {
 }
 
 export function formatSetting({ type }: QueueSettingDeclaration, value: QueueSettingValue): string {
+  if (type === 'size') {
+    const exponent = SIZE_UNITS.findLastIndex((_, i) => Number(value) % 1024 ** i === 0);
+    return `${Number(value) / 1024 ** exponent}${SIZE_UNITS[exponent]}`;
+  }
   if (type === 'percent') return `${value}%`;
   return type === 'duration' ? formatExactMs(Number(value)) : String(value);
 }

@@ -12,6 +12,7 @@ import {
   type QueueSettingValue,
   type QueueSettingValues,
   SETTING_ENTRIES,
+  SIZE_UNITS,
 } from '../../../protocol/schema/services/queue-settings.js';
 import { type CommandCall, type CommandOutcome, runAsOutcome } from '../../connection/command-call.js';
 import { formatDuration } from '../../format/format.js';
@@ -79,7 +80,7 @@ export function toScreenText({ queue, settings, ...fields }: QueueRow): { readon
     // The fields `rate` and `groupRate` show each rate limit together with its period.
     const isHidden =
       /^(group_)?rate/.test(name) ||
-      (value === setting.default && /^(keep_dead|lifecycle_events|quarantine)$/.test(name));
+      (value === setting.default && /^(keep_dead|lifecycle_events|quarantine|max_messages|max_bytes)$/.test(name));
     return value === null || isHidden ? [] : [`${cliNameOf(name)}=${formatSetting(setting, value)}`];
   });
   const lines = [
@@ -190,7 +191,7 @@ function parseSettings(args: readonly string[]): Partial<QueueSettings> {
         `invalid queue setting ${arg}; valid examples: ${/^(group-|partition-)?rate=/.test(arg) ? RATE_EXAMPLES : SETTINGS_EXAMPLES}`,
       );
     // A rate period gets the range error below, which has its lower maximum. Finished jobs can be kept for years.
-    if (Number(value) > DURATION_MS_MAX && !/(period|completed|dead)_ms$/.test(name))
+    if (setting.type === 'duration' && Number(value) > DURATION_MS_MAX && !/(period|completed|dead)_ms$/.test(name))
       throw new ConcordError('USAGE', `the duration in ${arg} is too long (maximum: 49d)`);
     if ('min' in setting && (Number(value) < setting.min || Number(value) > setting.max)) {
       const range = `from ${formatLimit(setting, setting.min)} to ${formatLimit(setting, setting.max)}`;
@@ -212,6 +213,11 @@ function parseSetting({ type }: QueueSettingDeclaration, text: string): QueueSet
   if (type === 'choice') return text;
   if (type === 'percent') return /^\d{1,3}%$/.test(text) ? Number.parseInt(text, 10) : undefined;
   if (type === 'duration') return parseDuration(text);
+  if (type === 'size') {
+    const [, digits, unit] = /^(\d{1,12})(\D*)$/.exec(text) ?? [];
+    const exponent = SIZE_UNITS.indexOf(unit || 'B');
+    return digits === undefined || exponent < 0 ? undefined : Number(digits) * 1024 ** exponent;
+  }
   if (type === 'count') return /^\d{1,9}$/.test(text) ? Number(text) : undefined;
   return /^(true|false)$/.test(text) ? text === 'true' : undefined;
 }

@@ -1,9 +1,11 @@
 /** Checks the capacity limits of a shard's queues. Each check returns an error response, or undefined if it passes. */
+
+import { RULES_V6 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { WaitQueues } from '../../../engine/wait-queues.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import type { MessageStore } from '../../messages/message-store.js';
-import type { QueueLimits } from './limits.js';
+import { type QueueLimits, shardCapacityOf } from './limits.js';
 
 export const ZERO_VOLUME: MessageVolume = { messages: 0, bytes: 0 };
 
@@ -11,13 +13,33 @@ export function addVolumes(a: MessageVolume, b: MessageVolume): MessageVolume {
   return { messages: a.messages + b.messages, bytes: a.bytes + b.bytes };
 }
 
+/**
+ * A queue or shard admits a job only while its jobs and dead letters together are within this multiple of its limit.
+ * Each accepted job therefore already has its place as a dead letter.
+ */
+export const STORED_FACTOR = 2;
+
+/** `redrive`: the jobs are dead letters, so they are already stored. */
+type Admission = 'add' | 'redrive';
+
+/** A queue, or all queues of a shard. */
+type Contents = Pick<MessageStore, 'size' | 'bytes' | 'deadLetters'>;
+export const NO_CONTENTS: Contents = { size: 0, bytes: 0, deadLetters: ZERO_VOLUME };
+
+interface CapacityHost {
+  readonly settings: { capacityOf(queue: string): MessageVolume };
+  readonly jobTables: { readonly bytes_max: number; isOverdrawnBy(queue: string): boolean };
+}
+
 export class QueueCapacity {
   readonly #messages: MessageStore;
   readonly #waiters: WaitQueues;
   readonly #limits: QueueLimits;
+  readonly #host: () => CapacityHost;
   readonly #emptyQueuesWithWaiters = new Set<string>();
 
-  constructor(messages: MessageStore, waiters: WaitQueues, limits: QueueLimits) {
+  constructor(messages: MessageStore, waiters: WaitQueues, limits: QueueLimits, host: () => CapacityHost) {
+    this.#host = host;
     this.#messages = messages;
     this.#waiters = waiters;
     this.#limits = limits;
@@ -41,11 +63,15 @@ export class QueueCapacity {
     return this.#messages.nonEmptyQueueCount + this.#emptyQueuesWithWaiters.size;
   }
 
-  checkAddAll(volumes: ReadonlyMap<string, MessageVolume>, at: Instant): Outcome | undefined {
+  checkAddAll(
+    volumes: ReadonlyMap<string, MessageVolume>,
+    at: Instant,
+    admission: Admission = 'add',
+  ): Outcome | undefined {
     let pending = ZERO_VOLUME;
     let newQueues = 0;
     for (const [queue, volume] of volumes) {
-      const rejection = this.checkAdd(queue, volume, at, pending, newQueues);
+      const rejection = this.checkAdd(queue, volume, at, admission, pending, newQueues);
       if (rejection !== undefined) return rejection;
       pending = addVolumes(pending, volume);
       if (!this.#queueExists(queue)) newQueues++;
@@ -53,16 +79,44 @@ export class QueueCapacity {
     return undefined;
   }
 
-  /**
-   * `pending` is what the same command adds to other queues, of which `newQueues` do not exist yet. Dead letters do not
-   * count against the limits once the shard has switched to wall-clock time.
-   */
+  /** `pending` is what the same command adds to other queues, of which `newQueues` do not exist yet. */
   checkAdd(
     queue: string,
     volume: MessageVolume,
-    { hasTimestamp }: Instant,
+    at: Instant,
+    admission: Admission = 'add',
     pending = ZERO_VOLUME,
     newQueues = 0,
+  ): Outcome | undefined {
+    const full =
+      at.rulesVersion >= RULES_V6
+        ? this.#checkVolume(queue, volume, pending, admission)
+        : this.#checkVolumeV5(queue, volume, pending, at);
+    return full ?? (this.#queueExists(queue) ? undefined : this.checkNewQueue(newQueues));
+  }
+
+  #checkVolume(
+    queue: string,
+    volume: MessageVolume,
+    pending: MessageVolume,
+    admission: Admission,
+  ): Outcome | undefined {
+    const { settings, jobTables } = this.#host();
+    const own = findExcess(this.#messages.find(queue) ?? NO_CONTENTS, volume, settings.capacityOf(queue), admission);
+    if (own !== undefined)
+      return queueFullError(queue, `queue ${queue} is full ${own.explanation}, or raise its setting max_${own.unit}`);
+    const shared = findExcess(this.#messages, addVolumes(pending, volume), shardCapacityOf(this.#limits), admission);
+    if (shared !== undefined) return queueFullError(queue, `the shard of queue ${queue} is full ${shared.explanation}`);
+    const isOverdrawn = admission === 'add' && volume.messages > 0 && jobTables.isOverdrawnBy(queue);
+    return isOverdrawn ? jobDataFullError(queue, jobTables.bytes_max) : undefined;
+  }
+
+  /** Dead letters do not count against the limits once the shard has switched to wall-clock time. */
+  #checkVolumeV5(
+    queue: string,
+    volume: MessageVolume,
+    pending: MessageVolume,
+    { hasTimestamp }: Instant,
   ): Outcome | undefined {
     const { messages_max, bytes_max, full_queues_max } = this.#limits;
     const messageQueue = this.#messages.find(queue);
@@ -77,10 +131,25 @@ export class QueueCapacity {
       this.#messages.bytes - allDead.bytes + pending.bytes + volume.bytes > full_queues_max * bytes_max
     )
       return queueFullError(queue, 'the queues of this shard have reached their combined limit of messages or bytes');
-    return this.#queueExists(queue) ? undefined : this.checkNewQueue(newQueues);
+    return undefined;
   }
 
-  canAddDeadLetter(queue: string, bytes: number): boolean {
+  /** True if a job whose body has this size can become a dead letter. */
+  canDeadLetter(queue: string, bytes: number, { rulesVersion }: Instant): boolean {
+    return rulesVersion >= RULES_V6 || this.#hasDeadLetterSpaceV5(queue, bytes);
+  }
+
+  /** True if the body of a dead letter can grow by `bytes`. */
+  canGrowDeadLetter(queue: string, bytes: number, { rulesVersion }: Instant): boolean {
+    if (rulesVersion < RULES_V6) return this.#hasDeadLetterSpaceV5(queue, bytes);
+    const fits = (contents: Contents, limit: MessageVolume) => contents.bytes + bytes <= STORED_FACTOR * limit.bytes;
+    return (
+      fits(this.#messages.find(queue) ?? NO_CONTENTS, this.#host().settings.capacityOf(queue)) &&
+      fits(this.#messages, shardCapacityOf(this.#limits))
+    );
+  }
+
+  #hasDeadLetterSpaceV5(queue: string, bytes: number): boolean {
     const { messages_max, bytes_max, full_queues_max } = this.#limits;
     const { deadLetters } = this.#messages.find(queue) ?? { deadLetters: ZERO_VOLUME };
     const allDead = this.#messages.deadLetters;
@@ -106,6 +175,44 @@ export class QueueCapacity {
     if (this.queueCount + newQueues < queues_max) return undefined;
     return rejection('QUEUE_LIMIT', `queue limit reached (${queues_max} per shard)`);
   }
+}
+
+function findExcess(
+  { size, bytes, deadLetters }: Contents,
+  growth: MessageVolume,
+  limit: MessageVolume,
+  admission: Admission,
+) {
+  return (
+    findExcessIn('messages', size, deadLetters.messages, growth.messages, limit.messages, admission) ??
+    findExcessIn('bytes', bytes, deadLetters.bytes, growth.bytes, limit.bytes, admission)
+  );
+}
+
+/** Only growth is rejected, because a queue can be above a limit that was lowered. */
+function findExcessIn(
+  unit: keyof MessageVolume,
+  stored: number,
+  dead: number,
+  growth: number,
+  limit: number,
+  admission: Admission,
+) {
+  if (growth <= 0) return undefined;
+  if (stored - dead + growth > limit)
+    return { unit, explanation: `(maximum: ${limit} ${unit}): process or purge jobs` };
+  if (admission === 'redrive' || stored + growth <= STORED_FACTOR * limit) return undefined;
+  return {
+    unit,
+    explanation: `(maximum: ${STORED_FACTOR * limit} ${unit} including dead letters): redrive or purge dead letters`,
+  };
+}
+
+export function jobDataFullError(queue: string, bytes_max: number): Outcome {
+  return queueFullError(
+    queue,
+    `the shard of queue ${queue} has reached its limit of per-job data (${bytes_max} bytes): process or purge jobs first`,
+  );
 }
 
 export function queueFullError(queue: string, message: string): Outcome {

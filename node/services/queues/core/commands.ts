@@ -6,7 +6,7 @@ import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/sc
 import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { NULL_VALUE, writeInteger } from '../../../engine/fast-codec.js';
-import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V5, RULES_V6 } from '../../../engine/rules.js';
 import { type Command, type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
@@ -93,7 +93,9 @@ export class QueueCommands {
   ): Outcome {
     if (followUps.length > 0) {
       const acks = receipts.map(([id, delivery]) => [queue, id, delivery] as const);
-      const rejection = checkAckedJobsExist(this.#lifecycle, acks, at) ?? this.#checkFollowUps(followUps, at);
+      const rejection =
+        checkAckedJobsExist(this.#lifecycle, acks, at) ??
+        this.#checkFollowUps(followUps, volumesFreedBy(this.#lifecycle, acks, at), at);
       if (rejection !== undefined) return rejection;
     }
     const results = receipts.map(([id, delivery]): [number, number] => {
@@ -201,7 +203,7 @@ export class QueueCommands {
     if (
       at.hasTimestamp &&
       page.stateAt(slot) !== STATES.dead &&
-      !this.#lifecycle.capacity.canAddDeadLetter(queue, page.lengthAt(slot))
+      !this.#lifecycle.capacity.canDeadLetter(queue, page.lengthAt(slot), at)
     )
       return queueFullError(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
     rejectJob(this.#lifecycle, queue, receipt.location, reason, at);
@@ -253,8 +255,12 @@ export class QueueCommands {
       : { ...status, location };
   }
 
-  #checkFollowUps(followUps: readonly (readonly [string, Buffer, number, number])[], at: Instant): Outcome | undefined {
-    const volumes = new Map<string, MessageVolume>();
+  #checkFollowUps(
+    followUps: readonly (readonly [string, Buffer, number, number])[],
+    freed: ReadonlyMap<string, MessageVolume>,
+    at: Instant,
+  ): Outcome | undefined {
+    const volumes = new Map(freed);
     for (const [target, body, , priority] of followUps) {
       const invalid = QUEUE_NAMING.isValid(target)
         ? this.#produceHandler.validateMessage(body, priority)
@@ -265,6 +271,25 @@ export class QueueCommands {
     }
     return this.#lifecycle.capacity.checkAddAll(volumes, at);
   }
+}
+
+/** The negative growth of each queue from valid acknowledgements, so that a follow-up job can take its predecessor's place. */
+export function volumesFreedBy(
+  lifecycle: MessageLifecycle,
+  acks: readonly (readonly [queue: string, id: number, ...unknown[]])[],
+  { rulesVersion }: Instant,
+): Map<string, MessageVolume> {
+  const volumes = new Map<string, MessageVolume>();
+  if (rulesVersion < RULES_V6) return volumes;
+  const counted = new Set<string>();
+  for (const [queue, id] of acks) {
+    const location = lifecycle.locate(queue, id);
+    if (location?.page.stateAt(location.slot) !== STATES.taken || counted.has(`${id} ${queue}`)) continue;
+    counted.add(`${id} ${queue}`);
+    const freed = { messages: -1, bytes: -location.page.lengthAt(location.slot) };
+    volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, freed));
+  }
+  return volumes;
 }
 
 /**

@@ -14,6 +14,8 @@ export class ShardQueueCounts {
   acknowledged = 0;
   readonly failures: Record<DeliveryFailureCause, number> = { nack: 0, timeout: 0, lost: 0 };
   deadLettered = 0;
+  /** Lines that job logs lost because their shard was at its limit of job data. */
+  droppedLogLines = 0;
   redriven = 0;
   expired = 0;
   /** Uses of a receipt whose message had already been redelivered. */

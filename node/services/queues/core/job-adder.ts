@@ -8,7 +8,7 @@ import type { MessageVolume } from '../../messages/counts.js';
 import { selectNewJobs } from '../deduplication/taken-keys.js';
 import { type AckedJobs, chooseAction, UniqueGrowth } from '../deduplication/unique-growth.js';
 import type { KeyHolder } from '../deduplication/unique-jobs.js';
-import { addVolumes, queueFullError, ZERO_VOLUME } from './capacity.js';
+import { addVolumes, jobDataFullError, ZERO_VOLUME } from './capacity.js';
 import type { JobKey, NewJob } from './job-feature.js';
 import type { QueueLimits } from './limits.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
@@ -51,8 +51,16 @@ export class JobAdder {
     this.#limits = limits;
   }
 
-  /** Returns an error response unless all jobs can be added. `acked`: the jobs that will be completed before `add`. */
-  check(jobs: readonly NewJob[], at: Instant, acked?: AckedJobs): Outcome | undefined {
+  /**
+   * Returns an error response unless all jobs can be added. `acked`: the jobs that will be completed before `add`.
+   * `freed`: the result of `volumesFreedBy` for those jobs.
+   */
+  check(
+    jobs: readonly NewJob[],
+    at: Instant,
+    acked?: AckedJobs,
+    freed?: ReadonlyMap<string, MessageVolume>,
+  ): Outcome | undefined {
     const { capacity, features } = this.#lifecycle;
     for (const { body, options } of jobs) {
       const invalid = options.group && options.delay_ms ? GROUP_WITH_DELAY : capacity.checkBodySize(body);
@@ -61,7 +69,7 @@ export class JobAdder {
     const invalid = features.check(jobs, at);
     if (invalid !== undefined) return invalid;
     const newJobs = selectNewJobs(this.#lifecycle.identities, jobs, acked);
-    return 'form' in newJobs ? newJobs : this.#checkCapacity(newJobs, at, acked);
+    return 'form' in newJobs ? newJobs : this.#checkCapacity(newJobs, at, acked, new Map(freed));
   }
 
   /** Adds jobs that have passed `check`, and wakes their queues. */
@@ -123,10 +131,14 @@ export class JobAdder {
     return id;
   }
 
-  #checkCapacity(jobs: readonly NewJob[], at: Instant, acked: AckedJobs | undefined): Outcome | undefined {
+  #checkCapacity(
+    jobs: readonly NewJob[],
+    at: Instant,
+    acked: AckedJobs | undefined,
+    volumes: Map<string, MessageVolume>,
+  ): Outcome | undefined {
     const { capacity, features, jobTables, uniqueJobs } = this.#lifecycle;
     let uniqueGrowth: UniqueGrowth | undefined;
-    const volumes = new Map<string, MessageVolume>();
     const dedupIdsByQueue = new Map<string, Set<string>>();
     let rowBytes = 0;
     for (const job of jobs) {
@@ -139,11 +151,7 @@ export class JobAdder {
       if (dedupId !== '') dedupIdsByQueue.set(queue, (dedupIdsByQueue.get(queue) ?? new Set<string>()).add(dedupId));
       volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, growth));
       rowBytes += features.rowBytesOf(job);
-      if (rowBytes > 0 && !jobTables.hasCapacity(rowBytes))
-        return queueFullError(
-          queue,
-          `the shard of queue ${queue} has reached its limit of per-job data (${jobTables.bytes_max} bytes): process or purge jobs first`,
-        );
+      if (rowBytes > 0 && !jobTables.hasCapacity(rowBytes)) return jobDataFullError(queue, jobTables.bytes_max);
     }
     let full = capacity.checkAddAll(volumes, at);
     for (const [queue, ids] of dedupIdsByQueue)

@@ -65,7 +65,7 @@ export function retryJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[], 
     const volume = { messages: 1, bytes: location.page.lengthAt(location.slot) };
     volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, volume));
   }
-  const full = lifecycle.capacity.checkAddAll(volumes, at);
+  const full = lifecycle.capacity.checkAddAll(volumes, at, 'redrive');
   if (full !== undefined) return full;
   for (const [queue, id] of dead.values()) lifecycle.redrive(queue, [id], at);
   for (const queue of volumes.keys()) lifecycle.wake(queue);

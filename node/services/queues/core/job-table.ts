@@ -1,6 +1,7 @@
 /** Side tables with a row for some jobs. They share one byte limit, and a queue without rows never reads them. */
 import { u53 } from '../../../../protocol/encoding/fields.js';
 import { addCount } from '../../../../protocol/util/maps.js';
+import { StateMachineRules } from '../../../engine/rules.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, type RowCodec, recordRow } from '../../../engine/tables/stored-table.js';
@@ -8,13 +9,15 @@ import type { RowObserver, Table } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { JobRowBlocks } from './job-row-blocks.js';
-import { NEAR_LIMIT_RATIO, type QueueLimits } from './limits.js';
+import { historyShareOf, type QueueLimits } from './limits.js';
 
 const JOB_KEY = tupleKey('string', 'number');
 type JobKey = TupleKey<readonly ['string', 'number']>;
 
 /** What each row counts towards the byte limit, in addition to its queue's name and its own data. */
 const ROW_OVERHEAD_BYTES = 40;
+/** Running jobs can exceed the byte limit. This multiple of it also stops new jobs that have no row yet. */
+const OVERDRAFT_FACTOR = 1.25;
 type Usage = { readonly rows: number; readonly bytes: number };
 const NO_USAGE: Usage = { rows: 0, bytes: 0 };
 const USAGE_ROW = recordRow({ rows: u53, bytes: u53 });
@@ -52,10 +55,12 @@ export class JobTables {
   bytes = 0;
   readonly #tables: Tables;
   readonly #deletedWithJob: JobRowOwner[] = [];
-  readonly #rowCountByQueue = new Map<string, number>();
+  readonly #rules: StateMachineRules;
+  readonly #bytesByQueue = new Map<string, number>();
 
   constructor(tables: Tables, limits: Pick<QueueLimits, 'job_data_bytes_max'>) {
     this.#tables = tables;
+    this.#rules = new StateMachineRules(tables);
     this.#limits = limits;
   }
 
@@ -69,9 +74,9 @@ export class JobTables {
    */
   open<V>(name: string, codec: JobRowCodec<V>, { since, outlivesJob = false }: JobTableOptions): JobTable<V> {
     const usageByQueue = this.#tables.open(`${name}.usage`, stringKey, { ...USAGE_ROW, since });
-    usageByQueue.observe((queue, { rows: oldRows, bytes: oldBytes } = NO_USAGE, { rows, bytes } = NO_USAGE) => {
+    usageByQueue.observe((queue, { bytes: oldBytes } = NO_USAGE, { bytes } = NO_USAGE) => {
       this.bytes += bytes - oldBytes;
-      addCount(this.#rowCountByQueue, queue, rows - oldRows);
+      addCount(this.#bytesByQueue, queue, bytes - oldBytes);
     });
     const table = new JobTable(this.#tables, name, codec, usageByQueue, since);
     if (!outlivesJob) this.#deletedWithJob.push(table);
@@ -84,16 +89,31 @@ export class JobTables {
   }
 
   hasRowsOf(queue: string): boolean {
-    return this.#rowCountByQueue.size > 0 && this.#rowCountByQueue.has(queue);
+    return this.#bytesByQueue.size > 0 && this.#bytesByQueue.has(queue);
   }
 
   hasCapacity(bytes: number): boolean {
     return this.bytes + bytes <= this.bytes_max;
   }
 
+  /** True if the rows are far above their limit, and the queue has some of them. */
+  isOverdrawnBy(queue: string): boolean {
+    return this.bytes > OVERDRAFT_FACTOR * this.bytes_max && this.hasRowsOf(queue);
+  }
+
+  /** Visits each queue that has rows. Replicas can break a tie differently. */
+  findLargestQueue(): string | undefined {
+    let largest: readonly [queue: string | undefined, bytes: number] = [undefined, 0];
+    for (const entry of this.#bytesByQueue) if (entry[1] > largest[1]) largest = entry;
+    return largest[0];
+  }
+
   /** False while rows wait for their deletion, because those must not cause further retained jobs to be dropped. */
   isNearLimit(): boolean {
-    return this.bytes > NEAR_LIMIT_RATIO * this.bytes_max && !this.#deletedWithJob.some((store) => store.hasDiscarded);
+    return (
+      this.bytes > historyShareOf(this.#rules.version) * this.bytes_max &&
+      !this.#deletedWithJob.some((store) => store.hasDiscarded)
+    );
   }
 
   deleteJob(queue: string, id: number): void {

@@ -16,7 +16,7 @@ import {
 } from '../../../engine/service.js';
 import { checkReceipt } from '../delivery/settlement.js';
 import type { ShardQueueService } from '../queues.js';
-import { checkAckedJobsExist, type QueueCommandContext } from './commands.js';
+import { checkAckedJobsExist, type QueueCommandContext, volumesFreedBy } from './commands.js';
 import { JobAdder, parseJobs } from './job-adder.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import { decodeAdd } from './wire.js';
@@ -92,6 +92,7 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
       jobs,
       at,
       acks.length === 0 ? undefined : (queue, id) => acked.has(`${id} ${queue}`),
+      jobs.length === 0 ? undefined : volumesFreedBy(lifecycle, acks, at),
     );
     if (rejection !== undefined) return rejection;
     const statuses = acks.map(([queue, id, delivery, jobResult]) => {

@@ -6,13 +6,15 @@ import { JOB_SERVICE } from '../../../../protocol/schema/services/jobs.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queue-throttles.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { type LimitValues, toLimitValues } from '../../../../protocol/schema/services/service.js';
+import { RULES_V6 } from '../../../engine/rules.js';
+import type { MessageVolume } from '../../messages/counts.js';
 
 export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
   /** Maximum size of one message body. Error: `TOO_BIG`. */
   readonly body_bytes_max: number;
-  /** Maximum number of messages per queue. Error: `QUEUE_FULL`. */
+  /** Maximum number of messages per queue with the default `max_messages`. Error: `QUEUE_FULL`. */
   readonly messages_max: number;
-  /** Maximum total size of message bodies per queue. Error: `QUEUE_FULL`. */
+  /** Maximum total size of message bodies per queue with the default `max_bytes`. Error: `QUEUE_FULL`. */
   readonly bytes_max: number;
   /** Maximum number of waiting commands per queue. Error: `WAIT_LIMIT`. */
   readonly waiters_max: number;
@@ -46,12 +48,22 @@ export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
   readonly throttled_groups_max: number;
   /** Maximum number of rate-limited partitions. Further partitions are not rate-limited. */
   readonly throttled_partitions_max: number;
-  /** Maximum total size of the rows of all job tables. Error: `QUEUE_FULL`. */
+  /** Total size of the rows of all job tables, beyond which only running jobs can add to them. Error: `QUEUE_FULL`. */
   readonly job_data_bytes_max: number;
 }
 
-/** Above this share of a limit that their rows count towards, the oldest completed jobs are dropped. */
-export const NEAR_LIMIT_RATIO = 0.9;
+/**
+ * Above this share of a limit that their rows count towards, the oldest completed jobs are dropped. It is below the
+ * share at which monitoring warns, so that completed jobs never cause a warning.
+ */
+export function historyShareOf(rulesVersion: number): number {
+  return rulesVersion >= RULES_V6 ? 0.75 : 0.9;
+}
+
+/** The limit on the jobs in all queues of a shard, excluding dead letters. */
+export function shardCapacityOf({ full_queues_max, messages_max, bytes_max }: QueueLimits): MessageVolume {
+  return { messages: full_queues_max * messages_max, bytes: full_queues_max * bytes_max };
+}
 
 const { limits } = QUEUE_SERVICE;
 

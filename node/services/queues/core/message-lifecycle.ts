@@ -168,7 +168,7 @@ export class MessageLifecycle extends QueueStores {
       const location = this.locate(queue, id);
       if (location === undefined) continue;
       const volume = { messages: 1, bytes: location.page.lengthAt(location.slot) };
-      if (at.hasTimestamp && this.capacity.checkAdd(queue, volume, at) !== undefined) break;
+      if (at.hasTimestamp && this.capacity.checkAdd(queue, volume, at, 'redrive') !== undefined) break;
       ids.push(id);
       this.deadLetterReasons.remove(queue, id);
       this.retention.remove(queue, id);

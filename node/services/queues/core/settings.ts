@@ -19,6 +19,7 @@ import type { RowCodec } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { compareStrings, stringKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import type { MessageVolume } from '../../messages/counts.js';
 import type { JobEvents } from '../events/events.js';
 import type { LifecycleEvents } from '../events/lifecycle-events.js';
 import type { Partitions } from '../partitions/partitions.js';
@@ -26,7 +27,7 @@ import type { JobRetention } from '../retention/job-retention.js';
 import type { GroupThrottles } from '../throttling/group-throttles.js';
 import type { QueueThrottles } from '../throttling/queue-throttles.js';
 import type { RateLimiter } from '../throttling/rate-limiter.js';
-import type { QueueLimits } from './limits.js';
+import { type QueueLimits, shardCapacityOf } from './limits.js';
 
 type RowSettings = Omit<QueueSettingValues, 'keep_ms' | 'rate'>;
 
@@ -75,6 +76,15 @@ export class QueueSettingsStore {
     return this.#table.size === 0 ? QUEUE_DEFAULTS : (this.#table.get(queue) ?? QUEUE_DEFAULTS);
   }
 
+  /** The limit on the queue's jobs, excluding dead letters. */
+  capacityOf(queue: string): MessageVolume {
+    const { max_messages, max_bytes } = this.get(queue);
+    return {
+      messages: max_messages === QUEUE_DEFAULTS.max_messages ? this.#limits.messages_max : max_messages,
+      bytes: max_bytes === QUEUE_DEFAULTS.max_bytes ? this.#limits.bytes_max : max_bytes,
+    };
+  }
+
   /** Returns [name, value] pairs of only the settings that all replicas know, because responses are replicated. */
   list(queue: string, { rulesVersion }: Instant): unknown[] {
     const { events, rates } = this.#dependents;
@@ -93,7 +103,7 @@ export class QueueSettingsStore {
     const previous = this.get(queue);
     const row = { ...previous, ...rowChanges };
     const isCustom = nonDefaultEntries(row).length > 0;
-    const invalid = checkBounds(change);
+    const invalid = checkBounds(change) ?? this.#checkShardCapacity(change);
     if (invalid !== undefined) return invalid;
     if (change.lifecycle_events && (keep_ms ?? events.retentionOf(queue)) === 0)
       return rejection('INVALID', 'lifecycle events need a retention period for events: set keep_ms as well');
@@ -115,6 +125,17 @@ export class QueueSettingsStore {
     if (row.paused !== previous.paused)
       this.#dependents.lifecycleEvents.record(queue, 0, row.paused ? 'paused' : 'resumed', at);
     this.#dependents.partitions.onSettingsChanged(queue, previous);
+    return undefined;
+  }
+
+  #checkShardCapacity(change: QueueSettingsChange): Outcome | undefined {
+    for (const unit of ['messages', 'bytes'] as const) {
+      const name = `max_${unit}` as const;
+      const value = change[name] ?? 0;
+      const limit = shardCapacityOf(this.#limits)[unit];
+      if (value > limit && value !== QUEUE_DEFAULTS[name])
+        return rejection('INVALID', `${name} must be at most ${limit}, which is the limit of a shard, got ${value}`);
+    }
     return undefined;
   }
 

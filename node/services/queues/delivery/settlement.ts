@@ -87,9 +87,9 @@ export function failJob(
   if (cause === 'nack') lifecycle.quarantine.remove(queue, location.id);
   const policy = lifecycle.retryPolicies.policyOf(queue, location.id);
   const failures = Math.min(failuresOf(location.page.recordAt(location.slot).bits) + 1, FAILURES_MAX);
-  // While the dead-letter queue is full, the message is retried instead.
+  // Before `RULES_V6`, the dead-letter queue can be full. The message is then retried instead.
   const canDeadLetter =
-    !at.hasTimestamp || lifecycle.capacity.canAddDeadLetter(queue, location.page.lengthAt(location.slot));
+    !at.hasTimestamp || lifecycle.capacity.canDeadLetter(queue, location.page.lengthAt(location.slot), at);
   if (policy.max_deliver > 0 && failures >= policy.max_deliver && canDeadLetter) {
     lifecycle.deadLetter(queue, location, details, true, at);
     return;

@@ -14,7 +14,7 @@ import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { AddOptions, BlockReason, JobFeature, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
 import { JOB_NUMBER_ROW, type JobRowCodec, type JobTable, jobRowBytes } from '../core/job-table.js';
-import { NEAR_LIMIT_RATIO, type QueueLimits } from '../core/limits.js';
+import { historyShareOf, type QueueLimits } from '../core/limits.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { stateNameAt } from '../core/state-names.js';
 import { type ChildRecord, ChildRecords } from './child-records.js';
@@ -152,7 +152,11 @@ export class Flows implements JobFeature {
     const { flow_children_max, flow_result_bytes_max } = this.#limits;
     const { size, resultBytes, hasDiscarded } = this.children;
     // Records that only wait for their deletion must not cause further jobs to be dropped.
-    return !hasDiscarded && Math.max(size / flow_children_max, resultBytes / flow_result_bytes_max) > NEAR_LIMIT_RATIO;
+    return (
+      !hasDiscarded &&
+      Math.max(size / flow_children_max, resultBytes / flow_result_bytes_max) >
+        historyShareOf(this.#lifecycle.rules.version)
+    );
   }
 
   onDead(queue: string, id: number, at: Instant): void {

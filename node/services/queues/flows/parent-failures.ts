@@ -107,12 +107,12 @@ export class ParentFailures {
     this.#isRunning = false;
   }
 
-  /** If the dead-letter queue is full, the parent stays blocked. */
+  /** Before `RULES_V6`, the dead-letter queue can be full. The parent then stays blocked. */
   #fail([queue, id]: JobKey, queuedReason: string, at: Instant): void {
     const lifecycle = this.#lifecycle;
     const location = lifecycle.messages.find(queue)?.find(id);
     if (location === undefined || stateNameAt(location) !== 'blocked') return;
-    if (!lifecycle.capacity.canAddDeadLetter(queue, location.page.lengthAt(location.slot))) return;
+    if (!lifecycle.capacity.canDeadLetter(queue, location.page.lengthAt(location.slot), at)) return;
     const reason = queuedReason === UNEXAMINED ? this.#examineChildren([queue, id], this.#budget, at) : queuedReason;
     if (reason === undefined) return;
     rejectJob(lifecycle, queue, location, clipText(reason, REASON_LENGTH_MAX), at);

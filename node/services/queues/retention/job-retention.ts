@@ -3,7 +3,7 @@
  * the same retention options form a class, and those without options follow the queue's settings. A job's options
  * therefore never drop a job that has other options.
  */
-import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
+import { FINISHED_JOBS_MAX, type QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
 import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import { maintainIndex } from '../../../engine/tables/indexes.js';
@@ -258,7 +258,9 @@ export class JobRetention implements JobFeature {
     const { oldestId, size } = this.lists.summaryOf(retentionClass);
     const { count, age_ms } = this.#limitsOf(retentionClass);
     let due: number | undefined;
-    if (size > count) due = 0;
+    // The highest count keeps all dead letters. Before `RULES_V6`, no queue could have more.
+    const keepsAll = count === FINISHED_JOBS_MAX && retentionClass[1] === 'dead';
+    if (size > count && !keepsAll) due = 0;
     else if (size > 0 && age_ms > 0) {
       const { finishedAt } = this.lists.get(retentionClass[0], oldestId) as FinishedJob;
       due = Math.min(finishedAt + age_ms, Number.MAX_SAFE_INTEGER);

@@ -6,6 +6,7 @@ import {
   type JobUpdate,
   type SavedStateField,
 } from '../../../../protocol/schema/services/job-updates.js';
+import { RULES_V6 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { queueFullError } from '../core/capacity.js';
@@ -22,6 +23,8 @@ export interface RecordChange {
   readonly state?: Buffer | null | undefined;
   readonly log?: Buffer | null | undefined;
   readonly lineCount?: number | undefined;
+  /** The lines that the log loses because the shard is at its limit of job data. */
+  readonly droppedLineCount?: number;
 }
 
 export class JobRecords implements JobFeature {
@@ -50,8 +53,11 @@ export class JobRecords implements JobFeature {
     return decodeList(this.#logs.get(queue, id));
   }
 
-  /** Computes what `update` changes in the state and the log, or returns an error response if it exceeds a limit. */
-  prepare(queue: string, id: number, update: JobUpdate, at: Instant): RecordChange | Outcome {
+  /**
+   * Computes what `update` changes in the state and the log, or returns an error response if it exceeds a limit. With
+   * `canOverdraw`, the state can exceed the shard's limit of job data.
+   */
+  prepare(queue: string, id: number, update: JobUpdate, canOverdraw: boolean, at: Instant): RecordChange | Outcome {
     const changesState = (update.state ?? update.steps ?? update.sleeps) !== undefined;
     const fields = changesState ? changeState(this.stateOf(queue, id), update, at) : undefined;
     const state = fields && encodeList(fields);
@@ -61,14 +67,22 @@ export class JobRecords implements JobFeature {
     const changesLog = (update.log ?? update.keep_lines) !== undefined;
     const lines = changesLog ? changeLog(this.linesOf(queue, id), update) : undefined;
     const log = lines && encodeList(lines);
-    const growth =
-      (state === undefined ? 0 : this.#states.growthOf(queue, id, state)) +
-      (log === undefined ? 0 : this.#logs.growthOf(queue, id, log));
+    const stateGrowth = state === undefined ? 0 : this.#states.growthOf(queue, id, state);
+    const growth = stateGrowth + (log === undefined ? 0 : this.#logs.growthOf(queue, id, log));
     if (growth <= 0 || this.#jobTables.hasCapacity(growth)) return { state, log, lineCount: lines?.length };
+    if (at.rulesVersion >= RULES_V6 && (canOverdraw || stateGrowth <= 0 || this.#jobTables.hasCapacity(stateGrowth)))
+      return { state, ...(lines && this.#rotateLog(queue, id, lines)) };
     return queueFullError(
       queue,
       `cannot update job ${id} of queue ${queue}: the shard's job data has reached its limit of ${this.#jobTables.bytes_max} bytes; complete or remove jobs`,
     );
+  }
+
+  /** Keeps the newest of `lines` that fit into the log's present size, and at least one. */
+  #rotateLog(queue: string, id: number, lines: string[]): RecordChange {
+    const size = this.linesOf(queue, id).reduce((sum, line) => sum + Buffer.byteLength(line), 0);
+    const kept = changeLog(lines, {}, Math.max(size, Buffer.byteLength(lines.at(-1) ?? '')));
+    return { log: encodeList(kept), lineCount: kept.length, droppedLineCount: lines.length - kept.length };
   }
 
   apply(queue: string, id: number, { state, log }: RecordChange): void {
@@ -133,13 +147,17 @@ function describeExcess(fields: readonly SavedStateField[], size: number): strin
 }
 
 /** Appends lines, and drops the oldest lines that exceed `keep_lines` or a limit. */
-function changeLog(current: string[], { log = [], keep_lines = job_log_lines_max.value }: JobUpdate): string[] {
+function changeLog(
+  current: string[],
+  { log = [], keep_lines = job_log_lines_max.value }: JobUpdate,
+  bytes_max = job_log_bytes_max.value,
+): string[] {
   const lines = current.concat(log);
   const firstAllowed = Math.max(0, lines.length - Math.min(keep_lines, job_log_lines_max.value));
   let first = lines.length;
   for (let size = 0; first > firstAllowed; first--) {
     size += Buffer.byteLength(lines[first - 1] as string);
-    if (size > job_log_bytes_max.value) break;
+    if (size > bytes_max) break;
   }
   return lines.slice(first);
 }

@@ -3,6 +3,7 @@ import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../../protocol/schema/services/job-updates.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { RULES_V6 } from '../../../engine/rules.js';
 import {
   type GroupResourceUsage,
   type GroupService,
@@ -87,9 +88,12 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     if (endsDelivery(update) && this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery)) serveWaiters(queue);
     const invalid = this.#checkJobExists('update', queue, id, at) ?? this.#checkReceipt(queue, id, update);
     if (invalid !== undefined) return invalid;
-    const change = this.#records.prepare(queue, id, update, at);
-    if ('form' in change) return change;
     const location = this.#lifecycle.locate(queue, id);
+    // BullMQ saves the counters of a dead letter in order to retry it.
+    const canOverdraw =
+      isExemptFromCapacity(location, update, at) || location?.page.stateAt(location.slot) === STATES.dead;
+    const change = this.#records.prepare(queue, id, update, canOverdraw, at);
+    if ('form' in change) return change;
     if (location !== undefined) {
       const full =
         this.#checkCapacity(queue, location, update, at) ?? this.#checkDeliverySize(queue, location, update, change);
@@ -99,6 +103,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     else if (update.body !== undefined) this.#lifecycle.retention.completed.setBody(queue, id, update.body);
     // The state comes first, because ending the delivery can delete the job or deliver it again.
     this.#lifecycle.deadLetterReasons.preserveStack(queue, id, () => this.#records.apply(queue, id, change));
+    this.#lifecycle.counts.droppedLogLines += change.droppedLineCount ?? 0;
     if (location !== undefined && update.free_unique) this.#lifecycle.uniqueJobs.freeKey(queue, id);
     if (update.detach) this.#flows.detach(queue, id);
     if (location !== undefined) this.#changeMessage(queue, location, update, at);
@@ -118,17 +123,20 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     return rejection('STALE_RECEIPT', message, { queue, id, delivery });
   }
 
-  #checkCapacity(queue: string, { page, slot }: MessageLocation, update: JobUpdate, at: Instant): Outcome | undefined {
+  #checkCapacity(queue: string, location: MessageLocation, update: JobUpdate, at: Instant): Outcome | undefined {
+    const { page, slot } = location;
     const { capacity } = this.#lifecycle;
     const { body, reject } = update;
     const tooBig = body && capacity.checkBodySize(body);
-    if (tooBig !== undefined) return tooBig;
+    if (tooBig !== undefined || isExemptFromCapacity(location, update, at)) return tooBig;
     const length = body?.length ?? page.lengthAt(slot);
     const growth = length - page.lengthAt(slot);
     if (reject === undefined && growth <= 0) return undefined;
     if (reject === undefined && page.stateAt(slot) !== STATES.dead)
       return capacity.checkAdd(queue, { messages: 0, bytes: growth }, at);
-    if (capacity.canAddDeadLetter(queue, reject === undefined ? growth : length)) return undefined;
+    const fits =
+      reject === undefined ? capacity.canGrowDeadLetter(queue, growth, at) : capacity.canDeadLetter(queue, length, at);
+    if (fits) return undefined;
     return queueFullError(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
   }
 
@@ -164,6 +172,16 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     else if (delivery === undefined && stateOf(bits) === STATES.ready && isUnconfirmed(bits))
       lifecycle.requeue(queue, location, 'unstarted', 0, at);
   }
+}
+
+/**
+ * No limit of a queue or shard stops a running job: the limits per job bound its data, and new jobs are rejected
+ * instead. The job's state also counts, because BullMQ's handlers write without a receipt.
+ */
+function isExemptFromCapacity(location: MessageLocation | undefined, { delivery }: JobUpdate, at: Instant): boolean {
+  return (
+    at.rulesVersion >= RULES_V6 && (delivery !== undefined || location?.page.stateAt(location.slot) === STATES.taken)
+  );
 }
 
 function endsDelivery({ release_ms, reject }: JobUpdate): boolean {

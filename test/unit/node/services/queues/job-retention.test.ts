@@ -66,7 +66,7 @@ describe('the retention of completed jobs', () => {
     });
 
   it('drops only as many jobs with a large saved state as the limit of job data requires', () => {
-    const shard = createKeyedShard({ keep_completed: 100 }, { job_data_bytes_max: 100_000 });
+    const shard = createKeyedShard({ keep_completed: 100 }, { job_data_bytes_max: 120_000 });
     const ids = repeat(9, () => {
       const [id] = shard.add();
       shard.send('queue.update', toPairs({ id, state: [['a', encode('x'.repeat(10_000))]] }));

@@ -123,6 +123,7 @@ describe('client: queue administration', () => {
       ...{ keep_completed: 0, keep_completed_ms: 0, keep_dead: 1_000_000, keep_dead_ms: 0, lifecycle_events: false },
       quarantine: true,
       ...{ partition_concurrency: 0, partition_rate: 0, partition_rate_period_ms: 1000 },
+      ...{ max_messages: 1_000_000, max_bytes: 2 ** 30 },
     });
     await queue.resume();
     expect(consume(WORKER_A)).to.have.length(1);

@@ -27,6 +27,7 @@ describe('CLI rate limits and timed pauses', () => {
     const requestByLine = {
       'queue jobs set rate=30/1m': configure({ rate: 30, rate_period_ms: 60_000 }),
       'queue jobs set group-rate=5/h': configure({ group_rate: 5, group_rate_period_ms: 3_600_000 }),
+      'queue jobs set max-messages=5000000 max-bytes=8GiB': configure({ max_messages: 5_000_000, max_bytes: 2 ** 33 }),
       'queue jobs set partition-rate=5/h': configure({ partition_rate: 5, partition_rate_period_ms: 3_600_000 }),
       'queue jobs set rate=30': configure({ rate: 30, rate_period_ms: 1000 }),
       'queue jobs set group-rate=5': configure({ group_rate: 5, group_rate_period_ms: 1000 }),
