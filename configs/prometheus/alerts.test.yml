@@ -23,6 +23,23 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS)', eval_time: 20m, exp_samples: [] }
 
+  - name: a nearly full queue raises one alert, with its name if that is public, and full history raises none
+    interval: 1m
+    input_series:
+      - { series: 'concord_queue_fullest_bytes{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "90x20" }
+      - { series: 'concord_queue_fullest_bytes_limit{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "100x20" }
+      - { series: 'concord_queue_fullest_bytes{job="concord", cluster="b", node="n1", instance="b1", group="s0"}', values: "90x20" }
+      - { series: 'concord_queue_fullest_bytes_limit{job="concord", cluster="b", node="n1", instance="b1", group="s0"}', values: "100x20" }
+      - { series: 'concord_queue_usage_ratio{job="concord", cluster="a", node="n1", instance="a1", queue="mail", of="queue_fullest_bytes"}', values: "0.9x20" }
+      - { series: 'concord_queue_completed_jobs{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "100x20" }
+      - { series: 'concord_queue_completed_jobs_limit{job="concord", cluster="a", node="n1", instance="a1", group="s0"}', values: "100x20" }
+    promql_expr_test:
+      - expr: 'count by (cluster, of, queue) (ALERTS{alertname="ConcordNearLimit", alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{cluster="a", of="queue_fullest_bytes", queue="mail"}', value: 1 }
+          - { labels: '{cluster="b", of="queue_fullest_bytes"}', value: 1 }
+
   - name: an unscraped leader raises one warning, and nothing else is pending
     interval: 1m
     input_series:

@@ -185,22 +185,25 @@ groups:
             queues and concord dead to see the reasons. After fixing the workers, use concord redrive to retry the
             messages, or concord purge to delete them.
 
-      # Excludes limits that are reached in normal operation: logs, caches and checkpoints free space automatically, and
-      # senders apply backpressure.
+      # Excludes limits that are reached in normal operation: logs, caches and checkpoints free space automatically,
+      # senders apply backpressure, and history is dropped. Queues are named if the nodes publish per-queue metrics.
       - alert: ConcordNearLimit
         expr: >-
-          max by (cluster, of) (label_replace({job="concord", __name__=~"concord_.+", __name__!~"concord_(disk_log_bytes|log_runs|log_cache_bytes|dirty_bytes|message_memory_bytes|appends_in_flight|messages_held|snapshots_sending|snapshots_receiving|snapshot_chunks|client_requests|client_request_bytes)|.+_(limit|bucket|sum|count|total)"}, "of", "$1", "__name__", "concord_(.+)")
+          max by (cluster, of, queue) (concord_queue_usage_ratio{job="concord"})
+          or on (cluster, of)
+          max by (cluster, of) (label_replace({job="concord", __name__=~"concord_.+", __name__!~"concord_(disk_log_bytes|log_runs|log_cache_bytes|dirty_bytes|message_memory_bytes|appends_in_flight|messages_held|snapshots_sending|snapshots_receiving|snapshot_chunks|client_requests|client_request_bytes|queue_completed_jobs|queue_completed_bytes|queue_events|queue_event_bytes|queue_job_time_rows|queue_errors|queue_error_stacks|cache_watch_changes)|.+_(limit|bucket|sum|count|total)"}, "of", "$1", "__name__", "concord_(.+)")
           / on (cluster, node, instance, group, peer, of)
           label_replace({job="concord", __name__=~"concord_.+_limit"}, "of", "$1", "__name__", "concord_(.+)_limit"))
-          > 0.8
+          >= 0.8
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.of }} in {{ $labels.cluster }} is at {{ $value | humanizePercentage }} of its limit"
+          summary: "{{ $labels.of }}{{ with $labels.queue }} of queue {{ . }}{{ end }} in {{ $labels.cluster }} is at {{ $value | humanizePercentage }} of its limit"
           description: >-
-            At the limit, further requests are rejected or delayed. Run concord metrics {{ $labels.of }} to see the
-            values; node/docs/metrics.md describes the metric. Find the client that causes the load, and reduce or
-            spread that load.
+            At the limit, further requests are rejected or delayed. For stored data, concord health names the queue or
+            Raft group, and the remedy. For a full queue, add workers, redrive or purge its dead letters, or raise its
+            max-messages or max-bytes. For other limits, run concord metrics {{ $labels.of }}, find the client that
+            causes the load, and reduce or spread that load.
 
       - alert: ConcordLoginsFailed
         expr: max by (cluster) (increase(concord_logins_failed_total{job="concord"}[10m])) > 5

@@ -136,6 +136,12 @@ export interface CacheNotices {
 export interface ResourceLevel {
   readonly held: number;
   readonly limit: number;
+  /** For a limit that each queue has: the fullest queues, of which `held` and `limit` describe the first. */
+  readonly queues?: readonly QueueLevel[];
+}
+
+export interface QueueLevel extends ResourceLevel {
+  readonly queue: string;
 }
 
 export type ResourceName = {
@@ -245,7 +251,8 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
   readonly idle_ms_max?: number;
   /** The leader computes cron runs, because time zone data can differ between nodes and must not affect a replica. */
   unplannedSchedules?(): Iterable<UnplannedSchedule>;
-  resourceUsage(): GroupResourceUsage;
+  /** `time` is the current cluster time, for data that expires without a log entry. */
+  resourceUsage(time: number): GroupResourceUsage;
 }
 
 export const PENDING: Outcome = { form: 'pending' };

@@ -12,6 +12,7 @@ import {
   type MetricPage,
   type MetricRow,
 } from '../../protocol/schema/metrics.js';
+import { USAGE_METRICS } from '../../protocol/schema/usage-metrics.js';
 import type { Distribution, Histogram } from '../../protocol/util/histogram.js';
 import { matchesGlob } from '../engine/glob.js';
 import type { RequestCounts } from '../stats/request-counts.js';
@@ -165,9 +166,11 @@ export class MetricsRegistry {
     }));
     const matching = parts.flatMap(({ rows }) => rows);
     if (weightedRowCount(matching) <= RESPONSE_ROWS_MAX) return matching;
-    // A large number of queues must not break a client that cannot paginate.
-    const withoutQueues = parts.flatMap(({ series, rows }) => (series.isPerQueue ? [] : rows));
-    if (withoutQueues.length > 0 && withoutQueues.length <= RESPONSE_ROWS_MAX) return withoutQueues;
+    // A large number of queues or shards must not break a client that cannot paginate.
+    const essential = parts.flatMap(({ series, rows }) =>
+      series.isPerQueue || series.name in USAGE_METRICS ? [] : rows,
+    );
+    if (essential.length > 0 && essential.length <= RESPONSE_ROWS_MAX) return essential;
     const message = `${matching.length} metric values do not fit in one response (maximum: ${RESPONSE_ROWS_MAX}): select fewer with a pattern`;
     throw new ConcordError('INVALID', message);
   }

@@ -22,6 +22,7 @@ import { type CommandHandler, PARKED_BYTES_MAX, PARKED_MAX } from '../requests/c
 import type { ReadHandler } from '../requests/reads.js';
 import { LastBackup } from '../services/backups/last-backup.js';
 import { CONCURRENT_SNAPSHOTS_MAX, UNACKED_CHUNKS_MAX } from '../snapshots/sender.js';
+import { usageOf } from './limit-usage.js';
 import { addLockMetrics } from './lock-metrics.js';
 import { MetricsRegistry } from './metrics.js';
 import type { StatusSources } from './node-status.js';
@@ -201,7 +202,7 @@ function addResourceUsageMetrics(metrics: MetricsRegistry, replica: Replica): vo
   const labels = { group: replica.raft.id };
   for (const key of Object.keys(replica.machine.resourceUsage())) {
     const name = key as ResourceName;
-    const usage = () => replica.machine.resourceUsage()[name];
+    const usage = () => usageOf(replica)[name];
     metrics.addWithLimit(
       name,
       labels,

@@ -8,6 +8,7 @@ import type { MessageQueue } from '../services/messages/message-queue.js';
 import type { MessageStore } from '../services/messages/message-store.js';
 import { FAILURE_CAUSES } from '../services/queues/core/counts.js';
 import { STATE_MASKS } from '../services/queues/core/state-names.js';
+import { findLimitWarnings } from './limit-usage.js';
 import type { MetricsRegistry } from './metrics.js';
 import { QueueSelection } from './queue-selection.js';
 
@@ -34,6 +35,7 @@ export function addQueueMetrics(metrics: MetricsRegistry, groups: Groups): void 
   for (const cause of FAILURE_CAUSES) metrics.add('queue_failures_total', { cause }, () => counts.failures[cause]);
   metrics.add('queue_dead_total', {}, () => counts.deadLettered);
   metrics.add('queue_log_lines_dropped_total', {}, () => counts.droppedLogLines);
+  metrics.add('queue_completed_dropped_total', {}, () => counts.droppedCompletedJobs);
   metrics.add('queue_redriven_total', {}, () => counts.redriven);
   metrics.add('queue_expired_total', {}, () => counts.expired);
   metrics.add('queue_stale_receipts_total', {}, () => counts.staleReceipts);
@@ -75,6 +77,14 @@ export function addPerQueueMetrics(
   metrics.addDynamic(
     'queue_dead_letters',
     perQueue({}, (queue) => queue.countInStates(STATE_MASKS.dead)),
+    traits,
+  );
+  metrics.addDynamic(
+    'queue_usage_ratio',
+    () =>
+      findLimitWarnings(groups).flatMap(({ queue, metric, held, limit }) =>
+        queue === undefined ? [] : [[{ queue, of: metric }, held / limit] as const],
+      ),
     traits,
   );
   metrics.add('queues_omitted', {}, () => select().omitted);

@@ -385,13 +385,13 @@ export class GroupMachine {
     return this.time + this.#idle_ms_max;
   }
 
-  resourceUsage(): GroupResourceUsage {
+  resourceUsage(time = this.time): GroupResourceUsage {
     const { fences } = this;
     return Object.assign(
       {},
       this.#lanes.resourceUsage(),
       fences.resourceUsage(),
-      ...this.#services.map((service) => service.resourceUsage()),
+      ...this.#services.map((service) => service.resourceUsage(time)),
     );
   }
 

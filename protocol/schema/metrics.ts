@@ -12,6 +12,8 @@ import { mergeDeclarations } from './services/services.js';
 
 export type { MetricKind } from './primitives/metric.js';
 
+import { USAGE_METRICS } from './usage-metrics.js';
+
 export const METRIC_PREFIX = 'concord_';
 
 /** All metrics, in display order. */
@@ -341,6 +343,7 @@ export const METRICS = {
   ),
 
   ...mergeDeclarations('metrics'),
+  ...USAGE_METRICS,
 
   // Network metrics.
   client_connections: limitedGauge('connections', [], 'Open client connections on this node.'),

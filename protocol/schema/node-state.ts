@@ -280,6 +280,24 @@ export interface RecentFile {
   readonly missing: readonly string[];
 }
 
+/** A limit on stored data of which at least 80 % is used. */
+export interface LimitWarning {
+  /** The metric that reports the usage, without the prefix `concord_`. It ends in `bytes` if the limit is a size. */
+  readonly metric: string;
+  /** The Raft group that stores the data. */
+  readonly group: string;
+  /** The queue that has the limit. Absent if the limit applies to the whole Raft group. */
+  readonly queue?: string;
+  /** What the limit counts, such as `unfinished jobs`. */
+  readonly subject: string;
+  /** The current usage. */
+  readonly held: number;
+  /** The value of the limit. */
+  readonly limit: number;
+  /** How to reduce the usage or raise the limit. */
+  readonly remedy: string;
+}
+
 /** The state of one node, as `cluster.observe()` and the admin request `status` report it. */
 export interface NodeState {
   /** The node's id. */
@@ -342,6 +360,8 @@ export interface NodeState {
   readonly clocks?: ClockSkew | null;
   /** When the node's certificate expires, in Unix ms, if within a week; otherwise null. Absent in older releases. */
   readonly certificate_ends?: number | null;
+  /** Up to 16 nearly reached limits of the Raft groups that the node leads, fullest first. Absent up to 0.4.0. */
+  readonly near_limits?: readonly LimitWarning[];
   /** The 20 slowest commands served as leader in the last hour, slowest first. Absent in older releases. */
   readonly slowest?: readonly SlowCommand[];
   /** The injected faults that are active on the node. Absent if fault injection is disabled. */

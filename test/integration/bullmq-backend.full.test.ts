@@ -174,6 +174,17 @@ describe('the BullMQ backend', () => {
     await app.reach('a', 'completed');
   });
 
+  it('fails each accepted job of a queue that is full of failed jobs, and rejects new jobs instead', async () => {
+    const app = createApp();
+    await cluster.queue(`{bull}${app.name}`).settings({ max_messages: 1 });
+    app.worker(() => Promise.reject(new Error('the upstream service is down')));
+    for (const name of ['a', 'b']) {
+      await app.add(name);
+      await app.reach(name, 'failed');
+    }
+    expect(await app.add('c').catch(String)).to.contain('redrive or purge dead letters');
+  });
+
   it('restores a limiter that an operator has turned off when the next worker starts', async () => {
     const app = createApp();
     const native = cluster.queue(`{bull}${app.name}`);

@@ -5,6 +5,7 @@ import { formatNames } from '../syntax/names.js';
 import { type ClusterStatus, isUp, type MemberStatus, replicasOf } from './cluster-status.js';
 import { describeFaults, describeRepair } from './fault-text.js';
 import { type HealthProblem, integrityProblems } from './integrity-problems.js';
+import { limitProblems } from './limit-problems.js';
 import {
   absentMemberProblem,
   linkProblems,
@@ -36,6 +37,7 @@ export function findProblems(status: ClusterStatus): HealthProblem[] {
     ),
     ...clockProblems(status),
     ...certificateProblems(status),
+    ...limitProblems(status.members.map(({ state }) => state)),
     ...status.groups.flatMap((group) => integrityProblems(group, replicasOf(status, group))),
     ...unchecked,
     ...groupIssues,

@@ -102,7 +102,10 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
   }
 
   resourceUsage(): GroupResourceUsage {
-    return { cache_watches: { held: this.#watches.size, limit: this.#arbiter.limits.watches_max } };
+    return {
+      cache_watches: { held: this.#watches.size, limit: this.#arbiter.limits.watches_max },
+      ...this.#targets.resourceUsage(),
+    };
   }
 
   #open(session: number, [id, name, isPrefix]: ArgumentOf<'watch.open'>, at: Position, effects: Effects): Outcome {

@@ -7,7 +7,7 @@ import { LIMITS } from '../../../protocol/limits.js';
 import { addCount } from '../../../protocol/util/maps.js';
 import { ChangeFeed } from '../../engine/change-feed.js';
 import { hasBudget } from '../../engine/entry-budget.js';
-import type { Instant } from '../../engine/service.js';
+import type { GroupResourceUsage, Instant } from '../../engine/service.js';
 import type { PagedIndex } from '../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../engine/tables/paged-v5.js';
 import { plainRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
@@ -65,6 +65,13 @@ export class WatchTargets {
       since: 5,
       bytesOf: (_, [key]) => 2 * key.length,
     });
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    return {
+      cache_watch_changes: { held: this.#changes.size, limit: this.#limits.watch_changes_max },
+      cache_watch_prefix_lengths: { held: this.#prefixLengths.length, limit: this.#limits.watch_prefix_lengths_max },
+    };
   }
 
   find(targetKey: TargetKey): Target | undefined {

@@ -500,7 +500,10 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   resourceUsage(): GroupResourceUsage {
-    return { files: { held: this.#fileByPath.size, limit: this.#limits.files_max } };
+    return {
+      files: { held: this.#fileByPath.size, limit: this.#limits.files_max },
+      file_descriptions: { held: this.#descriptionByVersion.size, limit: this.#limits.described_max },
+    };
   }
 }
 

@@ -194,6 +194,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     return {
       locks: { held: this.#tables.locks.size, limit: locks_max },
       lock_holds: { held: this.#tables.holdCount, limit: lock_holds_max },
+      lock_session_holds: { held: this.#tables.highestHoldAndWaitCount(), limit: this.#limits.session_holds_max },
       lock_waiters: { held: this.#tables.requests.size, limit: lock_waiters_max },
       lock_news: { held: this.#events.size, limit: lock_news_max },
     };

@@ -122,6 +122,12 @@ export class LockTables {
     return this.#holdsAndWaitsBySession.get(session) ?? 0;
   }
 
+  highestHoldAndWaitCount(): number {
+    let highest = 0;
+    for (const count of this.#holdsAndWaitsBySession.values()) highest = Math.max(highest, count);
+    return highest;
+  }
+
   lowestHeldToken(): number {
     return this.#tokenTracker.lowestHeldToken();
   }

@@ -167,6 +167,11 @@ export class MessageStore implements RowStore {
     this.#context.onEmptinessChanged = listener;
   }
 
+  /** `listener` is called after a message of a queue was added, loaded or removed, or has changed its state. */
+  set onQueueChanged(listener: (queue: string) => void) {
+    this.#context.onQueueChanged = listener;
+  }
+
   countWorkIn(work: WorkBudget): void {
     this.#context.work = work;
   }

@@ -53,6 +53,7 @@ import {
   queueStatsRow,
   toQueueView,
 } from './core/queries.js';
+import { QueueUsage } from './core/queue-usage.js';
 import { STATE_MASKS } from './core/state-names.js';
 import { decodeAck, decodeConsume, decodeEnqueueMany, decodeProduce } from './core/wire.js';
 import { queueHoldClaims, queueWaitClaims } from './delivery/claims.js';
@@ -84,6 +85,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   readonly #messages: MessageStore;
   readonly lifecycle: MessageLifecycle;
   readonly #capacity: QueueCapacity;
+  readonly #usage: QueueUsage;
   readonly commands: QueueCommands;
   readonly schedules: Schedules;
   readonly flows: Flows;
@@ -223,6 +225,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     this.#waiters = openQueueWaiters(tables);
     this.#capacity = new QueueCapacity(messages, this.#waiters, limits, () => this.lifecycle);
     this.lifecycle = new MessageLifecycle(tables, messages, this.#capacity, limits, counts);
+    this.#usage = new QueueUsage(this.lifecycle);
     this.commands = new QueueCommands(this.lifecycle, limits);
     this.consumers = new Consumers(tables, this.lifecycle, this.#waiters, limits, this.#recentQueues);
     this.reservations = this.consumers;
@@ -309,28 +312,11 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     return this.schedules.wallDeadline();
   }
 
-  resourceUsage(): GroupResourceUsage {
-    const { recurringDedupIds, dedupWindow } = this.lifecycle;
-    const { messages_max, bytes_max, waiters_max, queues_max, full_queues_max, dedup_ids_max, dedup_bytes_max } =
-      this.limits;
+  resourceUsage(time: number): GroupResourceUsage {
+    const { waiters_max, full_queues_max } = this.limits;
     return {
-      queues: { held: this.#capacity.queueCount, limit: queues_max },
-      queue_messages: {
-        held: this.#messages.size - this.#messages.deadLetters.messages,
-        limit: full_queues_max * messages_max,
-      },
-      queue_bytes: {
-        held: this.#messages.bytes - this.#messages.deadLetters.bytes,
-        limit: full_queues_max * bytes_max,
-      },
+      ...this.#usage.measure(time),
       queue_waiters: { held: this.#waiters.size, limit: full_queues_max * waiters_max },
-      queue_dedup_ids:
-        dedupWindow.size === 0
-          ? { held: recurringDedupIds.size, limit: dedup_ids_max }
-          : {
-              held: dedupWindow.size,
-              limit: Math.floor((full_queues_max * dedup_bytes_max * dedupWindow.size) / dedupWindow.bytesOf()),
-            },
     };
   }
 

@@ -37,6 +37,11 @@ export const QUEUE_METRICS = {
     ['queue'],
     "Dead letters of a queue. Reported only by the leader of the queue's shard.",
   ),
+  queue_usage_ratio: gauge(
+    '',
+    ['queue', 'of'],
+    "Used share of a limit that a queue has filled to at least 80 %. The label `of` is the metric of that limit. Reported only by the leader of the queue's shard, for at most 16 limits.",
+  ),
   queues_omitted: gauge(
     'queues',
     [],
@@ -91,6 +96,11 @@ export const QUEUE_METRICS = {
     'lines',
     [],
     'Lines that job logs lost because their shard was at its limit of per-job data. Counted by every replica of a shard.',
+  ),
+  queue_completed_dropped_total: counter(
+    'jobs',
+    [],
+    'Completed jobs that a limit of their shard dropped before their retention ended. Counted by every replica of a shard.',
   ),
   queue_redriven_total: counter(
     'messages',

@@ -30,7 +30,9 @@ export class BatchWorkload implements ClientWorkload {
 
   runRandomAction(client: Cluster): Promise<unknown> {
     const { dice } = this.#context;
-    if (dice.happens(0.1)) return this.#headers.runRandomAction(client);
+    const roll = dice.fraction();
+    if (roll < 0.1) return this.#headers.runRandomAction(client);
+    if (roll < 0.11) return this.#changeLimits(client);
     return dice.happens(0.4)
       ? this.#enqueueBurst(client)
       : this.#consumeMessages(client, 1 + dice.below(BURST_CALLS_MAX / 2));
@@ -64,6 +66,18 @@ export class BatchWorkload implements ClientWorkload {
         for (const [i, [body]] of argument[0].entries()) stored.push([Number(decode(body)), result[i]?.[0] ?? 0]);
     }
     checkEnqueues(this.#enqueues, stored);
+  }
+
+  #changeLimits(client: Cluster): Promise<unknown> {
+    const { dice } = this.#context;
+    const limits = { max_messages: dice.pick([10, 40]), max_bytes: dice.pick([60, 10_000]) };
+    // A shard rejects these settings until its rules switch.
+    return this.#context.call(
+      client,
+      `set ${JSON.stringify(limits)}`,
+      (options) => client.queue(QUEUE_NAME).settings(limits, options),
+      { allowed: ['INVALID'] },
+    );
   }
 
   async #enqueueBurst(client: Cluster): Promise<void> {

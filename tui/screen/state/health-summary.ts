@@ -3,6 +3,7 @@
 import type { GroupState } from '../../../protocol/schema/node-state.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import { areAllReplicasStopped } from '../../health/integrity-problems.js';
+import { collectLimitWarnings, summarizeLimit } from '../../health/limit-problems.js';
 import { confirmsPeerUp, diskFailureOf } from '../../health/quorum-health.js';
 import { formatList, formatNames } from '../../syntax/names.js';
 import {
@@ -121,7 +122,10 @@ function availableSummary(state: ScreenState, safety: ClusterSafety, missing: re
   const faulty = nodes.filter((node) => activeFaults(state, node).length > 0);
   const remedyCommand = firstRemedy(state, [...missing, ...faulty]);
   const base = { level: 'warn', label: 'AVAILABLE', remedyCommand } as const;
-  if (safety.level === 'edge')
+  const [limit] = collectLimitWarnings(nodes.filter((node) => isLive(state, node)).map(({ told }) => told));
+  // A cluster of one or two nodes is always at risk, which must not hide a limit.
+  const isSmallAndComplete = nodes.length < 3 && missing.length === 0;
+  if (safety.level === 'edge' && !(isSmallAndComplete && limit !== undefined))
     return { ...base, texts: atRiskTexts(state, safety, missing, base.remedyCommand !== '') };
   const disks = describeDiskFailures(state);
   const low = nodes.filter((node) => isLive(state, node) && node.told.space === 'low');
@@ -132,6 +136,15 @@ function availableSummary(state: ScreenState, safety: ClusterSafety, missing: re
     ...(faulty.length > 0 ? [`faults are injected on ${formatNodeIds(faulty)}`] : []),
     ...describeCertificateExpiry(nodes.filter((node) => isLive(state, node))),
   ].join(', ');
+  if (limit !== undefined) {
+    const text = `, but ${warnings && `${warnings}, `}${summarizeLimit(limit)}`;
+    const brief = warnings === '' ? ', near a limit' : `, but ${warnings}`;
+    return {
+      ...base,
+      texts: [`${text} of ${limit.subject}`, text, brief, ''],
+      remedyCommand: remedyCommand || 'health',
+    };
+  }
   if (warnings !== '') return { ...base, texts: [`, but ${warnings}`, faulty.length > 0 ? ', with faults' : '', ''] };
   return {
     level: 'good',

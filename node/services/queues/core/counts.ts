@@ -16,6 +16,8 @@ export class ShardQueueCounts {
   deadLettered = 0;
   /** Lines that job logs lost because their shard was at its limit of job data. */
   droppedLogLines = 0;
+  /** Completed jobs that a limit of their shard dropped before their retention ended. */
+  droppedCompletedJobs = 0;
   redriven = 0;
   expired = 0;
   /** Uses of a receipt whose message had already been redelivered. */

@@ -71,6 +71,14 @@ export class QueueSettingsStore {
     this.#dependents = dependents;
   }
 
+  get size(): number {
+    return this.#table.size;
+  }
+
+  observe(listener: (queue: string) => void): void {
+    this.#table.observe(listener);
+  }
+
   /** Returns the queue's settings, except for `keep_ms` and `rate`, without allocating memory. */
   get(queue: string): RowSettings {
     return this.#table.size === 0 ? QUEUE_DEFAULTS : (this.#table.get(queue) ?? QUEUE_DEFAULTS);

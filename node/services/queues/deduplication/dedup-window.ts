@@ -68,6 +68,28 @@ export class DedupWindow implements JobFeature {
     return bytes + size * (DEDUP_ID_OVERHEAD_BYTES - TIMESTAMP_BYTES);
   }
 
+  /** The part of `bytesOf` that has expired. IDs expire in order, so this reads only one page in full. */
+  expiredBytesOf(queue: string, time: number): number {
+    const pages = this.#ids.find(queue)?.backlogs()[0]?.pages ?? [];
+    const overhead = DEDUP_ID_OVERHEAD_BYTES - TIMESTAMP_BYTES;
+    let bytes = 0;
+    let lastPage: (typeof pages)[number] | undefined;
+    for (const page of pages) {
+      if (page.liveCount === 0) continue;
+      const slot = page.firstReadySlot();
+      if (this.#expiryOf(queue, page.idAt(slot), page.bodyAt(slot)) > time) break;
+      bytes += page.bytes + page.liveCount * overhead;
+      lastPage = page;
+    }
+    for (const [id, body] of lastPage?.messages() ?? [])
+      if (this.#expiryOf(queue, id, body) > time) bytes -= body.length + overhead;
+    return bytes;
+  }
+
+  set onQueueChanged(listener: (queue: string) => void) {
+    this.#ids.onQueueChanged = listener;
+  }
+
   /** Returns the ID of the message that was produced with this deduplication ID within the window, if any. */
   find(queue: string, dedupId: string, time: number): number | undefined {
     const hashIndex = this.#hashIndexByQueue.get(queue);

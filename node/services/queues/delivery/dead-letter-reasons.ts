@@ -118,6 +118,11 @@ export class DeadLetterReasons {
     return this.failureOf(queue, id)?.stack ?? '';
   }
 
+  /** The number of stored failures of the kind that is closer to its limit. */
+  get size(): number {
+    return Math.max(this.#dead.size, this.#retried.size);
+  }
+
   /** Call when a job's failure count is reset, or `onJobDeleted` would leave its failure behind. */
   remove(queue: string, id: number): void {
     deleteRow(this.#retried, queue, id);

@@ -52,6 +52,10 @@ export class GroupHolds implements JobFeature {
     this.#limits = limits;
   }
 
+  get size(): number {
+    return this.#table.size;
+  }
+
   /** Returns false if the shard already has the maximum number of message group holds. */
   add(queue: string, id: number, hold: GroupHold): boolean {
     if (this.#table.size >= this.#limits.group_holds_max) return false;

@@ -18,6 +18,7 @@ import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import {
   type Command,
   type Effects,
+  type GroupResourceUsage,
   type Instant,
   type Outcome,
   PENDING,
@@ -152,6 +153,18 @@ export class JobEvents implements JobFeature {
   /** The queue's retention period for job events, in ms. 0 if the queue records none. */
   retentionOf(queue: string): number {
     return this.#retentionByQueue.size === 0 ? 0 : (this.#retentionByQueue.get(queue)?.keep_ms ?? 0);
+  }
+
+  get retainingQueueCount(): number {
+    return this.#retentionByQueue.size - this.#formerQueues.size;
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    return {
+      queue_events: { held: this.#log.size, limit: this.#limits.job_events_max },
+      queue_event_bytes: { held: this.#log.totalValueBytes, limit: this.#limits.job_events_bytes_max },
+      queue_job_time_rows: { held: this.#times.size, limit: this.#limits.job_time_rows_max },
+    };
   }
 
   *retainingQueues(): IterableIterator<string> {

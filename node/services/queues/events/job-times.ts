@@ -50,6 +50,10 @@ export class JobTimes {
     this.#limits = limits;
   }
 
+  get size(): number {
+    return this.#rows.size;
+  }
+
   get(queue: string, id: number): JobTimeline {
     if (!this.#mayHaveRows(queue)) return EMPTY_TIMELINE;
     return readTimeline(this.#rows.get(keyOf(queue, id)) ?? EMPTY_ROW, offsetOf(id));

@@ -34,6 +34,7 @@ import { hasRetentionOptions, OPTIONS_ROW, pickRetentionOptions, type RetentionO
 /** The part of `MessageLifecycle` that retention uses. */
 interface RetentionHost {
   readonly limits: QueueLimits;
+  readonly counts: { droppedCompletedJobs: number };
   readonly jobTables: JobTables;
   readonly features: JobFeatures;
   readonly events: { retentionOf(queue: string): number };
@@ -135,8 +136,10 @@ export class JobRetention implements JobFeature {
     if (size > this.#limitsOf(retentionClass).count && oldestId !== id) this.dropCompleted(queue, oldestId, at);
     else this.#updateDueTime(retentionClass);
     // A large acknowledgement leaves `afterCommand` no budget, and a series of them would outrun the shard's limits.
-    if (at.work?.isSpent && end === NEWEST && this.completed.size > 1 && this.#isAtShardLimit())
+    if (at.work?.isSpent && end === NEWEST && this.completed.size > 1 && this.#isAtShardLimit()) {
+      this.#host.counts.droppedCompletedJobs++;
       this.dropCompleted(...(this.completed.oldest() as JobKey), at);
+    }
   }
 
   /** Returns a retained job, which stops being one. Its rows in job tables stay. */
@@ -195,6 +198,7 @@ export class JobRetention implements JobFeature {
   advance(at: Instant): void {
     for (let job = this.#findDue(at); job !== undefined && this.#budget.isAvailable(at); job = this.#findDue(at)) {
       const [queue, id] = job;
+      if (this.dateDeadline() > at.date) this.#host.counts.droppedCompletedJobs++;
       const deadLetter = this.#host.locate(queue, id);
       if (deadLetter !== undefined) this.#host.cancel(queue, deadLetter, at);
       this.#budget.spend(deadLetter === undefined ? this.dropCompleted(queue, id, at) : 1);

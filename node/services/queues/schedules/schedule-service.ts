@@ -23,6 +23,7 @@ export class ScheduleService implements GroupService<typeof SCHEDULE_SERVICE> {
   }
 
   resourceUsage(): GroupResourceUsage {
-    return {};
+    const { schedules, limits } = this.#queues;
+    return { queue_schedules: { held: schedules.size, limit: limits.schedules_max } };
   }
 }

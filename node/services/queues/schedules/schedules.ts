@@ -142,6 +142,10 @@ export class Schedules {
     this.#limits = limits;
   }
 
+  get size(): number {
+    return this.#table.size;
+  }
+
   /** Creates or updates a schedule. It keeps its previous job, and its next run if its times are unchanged. */
   set(queue: string, argument: ArgumentOf<'schedule.set'>, at: Position): Outcome | undefined {
     const [[name, body, priority, cron, timezone, every_ms, skipsMissed], skipsOverlap, startAt, endAt] = argument;

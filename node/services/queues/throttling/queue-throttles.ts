@@ -27,6 +27,10 @@ export class QueueThrottles implements JobFeature {
     this.#table = new ThrottleTable((name, key, row) => tables.open(name, key, row), 'queues.throttles', this.#limitOf);
   }
 
+  get size(): number {
+    return this.#table.size;
+  }
+
   *queueNames(): IterableIterator<string> {
     for (const [queue] of this.#table.keys()) yield queue;
   }

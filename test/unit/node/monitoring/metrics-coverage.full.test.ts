@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { toProposal } from '../../../../node/replicas/replica.js';
 import { hashToString } from '../../../../node/services/files/rows.js';
+import { QUEUE_LIMITS } from '../../../../node/services/queues/core/limits.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { METRIC_PREFIX, METRICS, type MetricName } from '../../../../protocol/schema/metrics.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
@@ -197,6 +198,56 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'queue_process_seconds',
     ],
   },
+  'clients store data that counts towards limits': {
+    options: { limits: { queue: { ...QUEUE_LIMITS, dedup_bytes_max: 1000, job_data_bytes_max: 100 } } },
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      const queue = client.queue();
+      await cluster.result(queue.settings({ max_messages: 3, max_bytes: 10, keep_ms: 60_000 }));
+      await cluster.result(queue.produce(1, { dedup: 'once' }));
+      await cluster.result(queue.produce(2, { group: 'tenant' }));
+      await cluster.result(queue.produce(3, { dedup: 'recurring', every_ms: 60_000 }));
+      await cluster.result(queue.schedule('hourly', 4, { every_ms: 3_600_000 }));
+      await cluster.result(queue.consume({ n: 2 }));
+      await cluster.result(
+        client.command('queue.update', [
+          ['id', 1],
+          ['log', ['x'.repeat(40), 'y'.repeat(40)]],
+        ]),
+      );
+      await cluster.result(client.command('queue.reject', [1, 1, 'failed']));
+      await cluster.result(queue.cancel(2));
+      await cluster.result(queue.produce(5));
+      for (const job of await cluster.result(queue.consume())) await cluster.result(job.ack());
+      await cluster.result(client.cache().watchPrefix('a').ready);
+      await cluster.result(client.cache().set('a1', 1));
+      await cluster.result(client.files.put('notes', Buffer.from('x'), { contentType: 'text/plain' }));
+    },
+    increasedMetrics: [
+      'queue_fullest_messages',
+      'queue_fullest_bytes',
+      'queue_fullest_stored_messages',
+      'queue_fullest_stored_bytes',
+      'queue_fullest_dedup_bytes',
+      'queue_stored_messages',
+      'queue_stored_bytes',
+      'queues_configured',
+      'queue_recurring_dedup_ids',
+      'queue_schedules',
+      'queue_group_holds',
+      'queue_events',
+      'queue_event_bytes',
+      'queue_job_time_rows',
+      'queue_errors',
+      'queue_error_stacks',
+      'cache_watch_changes',
+      'cache_watch_prefix_lengths',
+      'file_descriptions',
+      'queue_usage_ratio',
+      'queue_log_lines_dropped_total',
+      'queue_completed_dropped_total',
+    ],
+  },
   'there are more queues than the limit for per-queue metrics': {
     run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
@@ -244,6 +295,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
     increasedMetrics: [
       'locks',
       'lock_holds',
+      'lock_session_holds',
       'lock_held',
       'lock_waiters',
       'lock_news',

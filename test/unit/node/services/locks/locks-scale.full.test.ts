@@ -35,7 +35,7 @@ describe('lock service with thousands of waiters', () => {
     sessionAt(0).acquire('hot');
     for (let i = 0; i < 10_000; i++) sessionAt(i).acquire('hot:s', { owner: 10 + i, wait: 100_000 });
     sessionAt(0).release('hot');
-    expect(group.resourceUsage()).to.deep.equal({ locks: 1, lock_holds: 10_000 });
+    expect(group.resourceUsage()).to.deep.equal({ locks: 1, lock_holds: 10_000, lock_session_holds: 500 });
     expect(workStepCount(group)).to.equal(10_000);
     // Queue an exclusive waiter behind the sharers, and more shared waiters behind it.
     sessionAt(0).acquire('hot', { owner: 1, wait: 100_000 });
@@ -51,7 +51,7 @@ describe('lock service with thousands of waiters', () => {
     sessionAt(1).acquire('hot', { wait: 2000 });
     for (let i = 0; i < 10_000; i++) sessionAt(i).acquire(i % 2 === 0 ? 'hot:u' : 'hot', { owner: 10 + i, wait: 1000 });
     group.wait(1000);
-    expect(group.resourceUsage()).to.deep.equal({ locks: 1, lock_holds: 1, lock_waiters: 1 });
+    expect(group.resourceUsage()).to.deep.equal({ locks: 1, lock_holds: 1, lock_session_holds: 1, lock_waiters: 1 });
     expect(workStepCount(group)).to.be.at.most(30_000);
   });
 
@@ -64,7 +64,7 @@ describe('lock service with thousands of waiters', () => {
     holder.acquire('other', { wait: 100_000 });
     for (let i = 0; i < 5000; i++) sessionAt(i).acquire('hot:s', { owner: 10 + i, wait: 1000 });
     group.wait(1000);
-    expect(group.resourceUsage()).to.deep.equal({ locks: 2, lock_holds: 2, lock_waiters: 1 });
+    expect(group.resourceUsage()).to.deep.equal({ locks: 2, lock_holds: 2, lock_session_holds: 2, lock_waiters: 1 });
     expect(workStepCount(group)).to.be.at.most(20_000);
   });
 

@@ -275,7 +275,7 @@ describe('queues of a shard under random operations', () => {
           }
           expect(real).to.deep.equal(expected);
           for (const waiter of real) recordDelivery((waiter as unknown[])[1]);
-          const { queues, queue_messages, queue_bytes, queue_waiters } = shard.service.resourceUsage();
+          const { queues, queue_messages, queue_bytes, queue_waiters } = shard.service.resourceUsage(0);
           expect(queues?.held).to.equal(models.usedQueueCount);
           expect(queue_messages?.held).to.equal(models.sumOverQueues(({ messages }) => messages.length));
           expect(queue_bytes?.held).to.equal(models.sumOverQueues(({ bytes }) => bytes));

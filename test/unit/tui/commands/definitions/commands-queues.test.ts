@@ -336,7 +336,7 @@ describe('CLI queue commands', () => {
       ...counts,
       completed: 0,
       group: 's0',
-      settings,
+      settings: { ...settings, maxMessages: 1_000_000, maxBytes: 2 ** 30 },
       ...{ rate: '10/1s', groupRate: null, pausedFor: 4000, limitedFor: null },
     });
   });

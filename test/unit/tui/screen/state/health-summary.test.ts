@@ -64,6 +64,34 @@ describe('cluster health summary', () => {
     expect(formatSummary(screen)).to.equal('AVAILABLE, but faults are injected on n2: heal');
   });
 
+  it('reports the fullest limit until its node withdraws the warning', () => {
+    const warning = {
+      metric: 'queue_fullest_messages',
+      group: 's0',
+      subject: 'unfinished jobs',
+      limit: 10,
+      remedy: '',
+    };
+    const report = (...sizes: number[]) => {
+      const near_limits = sizes.map((held) => ({ ...warning, queue: `q${held}`, held }));
+      return { kind: 'status', node: 'n1', whole: false, state: { near_limits } } as const;
+    };
+    const screen = localClusterScreen().observe(report(8, 9));
+    expect(formatSummary(screen)).to.equal('AVAILABLE, but queue q9 is at 90% of its limit of unfinished jobs: health');
+    expect(formatSummary(screen.observe(report()))).not.to.contain('limit');
+  });
+
+  it('reports a limit of a single node, although that cluster is always at risk', () => {
+    const near_limits = [{ metric: 'files', group: 'c', subject: 'files', held: 8, limit: 10, remedy: '' }];
+    const members = [{ id: 'n1', address: '', connected: true, leaving: false }];
+    const group = leaderState('n1', { voters: ['n1'] });
+    const screen = new HeadlessScreen().observe(
+      upEvent('n1'),
+      statusEvent('n1', { c: group, s0: group }, { members, near_limits }),
+    );
+    expect(formatSummary(screen)).to.equal('AVAILABLE, but Raft group c is at 80% of its limit of files: health');
+  });
+
   it('reports the certificate that expires first', () => {
     const certificateExpiry = (node: string, day: number) =>
       ({ kind: 'status', node, whole: false, state: { certificate_ends: Date.UTC(2027, 0, day) } }) as const;

@@ -1,0 +1,52 @@
+/** Reads how much of their limits the replicas use, and finds the limits that are nearly reached. */
+import type { LimitWarning } from '../../protocol/schema/node-state.js';
+import type { GroupResourceUsage, ResourceName } from '../engine/service.js';
+import type { Groups } from '../groups/groups.js';
+import type { Replica } from '../replicas/replica.js';
+import { ShardQueueService } from '../services/queues/queues.js';
+import { LIMIT_REMEDIES } from './limit-remedies.js';
+
+const WARNING_SHARE = 0.8;
+const WARNINGS_MAX = 16;
+/** Without a new log entry, usage changes only by expiry. */
+const MEASUREMENT_AGE_MS_MAX = 1000;
+
+const measurementByMachine = new WeakMap<object, { applied: number; time: number; usage: GroupResourceUsage }>();
+
+/** Measures a replica once for all its metrics and the node's status. */
+export function usageOf({ machine, applied, time, suspended, raft }: Replica): GroupResourceUsage {
+  const last = measurementByMachine.get(machine);
+  if (last?.applied === applied && time - last.time < MEASUREMENT_AGE_MS_MAX) return last.usage;
+  // The cluster time of an idle follower stands still, so only the leader reports data that expires.
+  const usage = machine.resourceUsage(raft.isLeader ? time : Number.POSITIVE_INFINITY);
+  // A suspended replica can be loading rows.
+  if (!suspended) measurementByMachine.set(machine, { applied, time, usage });
+  return usage;
+}
+
+/** Covers the Raft groups that the node leads, so that the cluster reports each limit once. */
+export function findLimitWarnings(groups: Groups): LimitWarning[] {
+  return [...groups.replicas()]
+    .flatMap((replica) => (replica.raft.isLeader && !replica.suspended ? warningsOf(replica) : []))
+    .sort((a, b) => b.held / b.limit - a.held / a.limit)
+    .slice(0, WARNINGS_MAX);
+}
+
+function warningsOf(replica: Replica): LimitWarning[] {
+  const usage = usageOf(replica);
+  const warnings: LimitWarning[] = [];
+  for (const [metric, [subject, remedy]] of Object.entries(LIMIT_REMEDIES)) {
+    const total = usage[metric as ResourceName];
+    if (total === undefined) continue;
+    for (const level of total.queues ?? [total])
+      if (level.held / level.limit >= WARNING_SHARE)
+        warnings.push({ metric, group: replica.raft.id, subject, ...level, remedy: remedy + hintFor(metric, replica) });
+  }
+  return warnings;
+}
+
+/** No listing shows which queue has the per-job data of a shard. */
+function hintFor(metric: string, { machine }: Replica): string {
+  if (metric !== 'queue_job_data_bytes') return '';
+  return `, starting with queue ${machine.service(ShardQueueService)?.lifecycle.jobTables.findLargestQueue()}`;
+}
