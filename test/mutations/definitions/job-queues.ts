@@ -95,8 +95,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COMMANDS_FILE,
-        before: 'checkAckedJobsExist(this.#lifecycle, acks, at) ?? this.#checkFollowUps(followUps, at)',
-        after: 'this.#checkFollowUps(followUps, at)',
+        before: 'checkAckedJobsExist(this.#lifecycle, acks, at) ??',
+        after: '',
       },
     ],
     caughtBy: {
