@@ -33,6 +33,7 @@ import {
   type PowerFailureConfig,
   runPowerFailures,
 } from './power-failures.js';
+import { type RaisedLimitConfig, runRaisedLimitSoak } from './raised-limit.js';
 import { ROLLING_RESTART_DEFAULTS, type RollingRestartConfig, runRollingRestart } from './rolling-restart.js';
 import { runScheduleSoak, SCHEDULE_SOAK_DEFAULTS, type ScheduleSoakConfig } from './schedules.js';
 import {
@@ -79,6 +80,13 @@ program
     const config = { ...CATCH_UP_DEFAULTS, ...rest, ...budgets, commands_per_s: rate };
     return runAndReport(async (report) => evaluateCatchUp(config, await runCatchUp(config, report)));
   });
+
+program
+  .command('capacity')
+  .description('fill a queue with a raised limit on one node, restart the node, and drain the queue')
+  .option('--messages <n>', 'number of queued jobs', parsePositiveInteger, 5_000_000)
+  .option('--named', 'give each job a name and times, as BullMQ does', false)
+  .action((config: RaisedLimitConfig) => runAndReport((report) => runRaisedLimitSoak(config, report)));
 
 program
   .command('million')
