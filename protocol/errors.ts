@@ -132,7 +132,7 @@ export const CODES = {
   NO_SPACE: defineCode(
     true,
     'Too many disks are nearly full, so the cluster refuses new data.',
-    'Consume or purge messages, delete keys, ask an operator to delete removed files permanently, or enlarge the disks. Writes then resume automatically.',
+    'Purge finished or waiting jobs, delete keys, ask an operator to delete removed files permanently, or enlarge the disks. Writes then resume automatically.',
   ),
   RETRY: defineCode(
     true,

@@ -166,7 +166,7 @@ export class Checkpoints {
   /** True if a group's rows do not fit on the disk. The block cannot begin while a checkpoint may still free space. */
   get isBlocked(): boolean {
     if (this.#running.size > 0 && !this.#host.reserve.isRefusing) return false;
-    return [...this.#host.replicas()].some((replica) => !this.#hasSpaceFor(replica));
+    return [...this.#host.replicas()].some((replica) => !this.hasSpaceFor(replica));
   }
 
   /**
@@ -363,14 +363,14 @@ export class Checkpoints {
   #canBegin(replica: Replica): boolean {
     const group = replica.raft.id;
     const isAvailable = !this.isChanging(group) && !replica.suspended;
-    return isAvailable && replica.applied > this.indexOf(group) && this.#hasSpaceFor(replica);
+    return isAvailable && replica.applied > this.indexOf(group) && this.hasSpaceFor(replica);
   }
 
   /**
    * Rows that do not fit stay in memory, where a later command can still delete them. Deleted rows count as dirty too,
    * so the size of the applied entries is the better estimate if it is lower.
    */
-  #hasSpaceFor({ raft, appliedBytes, machine }: Replica): boolean {
+  hasSpaceFor({ raft, appliedBytes, machine }: Replica): boolean {
     const { reserve } = this.#host;
     const { applied } = this.#lastBegun.get(raft.id) ?? this.#startupBaseline;
     return reserve.canStore(appliedBytes - applied) || reserve.canStore(machine.dirtyBytes);

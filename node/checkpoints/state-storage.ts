@@ -15,13 +15,14 @@ import { REBUILD_TERM, SnapshotSender } from '../snapshots/sender.js';
 import { StalledFollowers } from '../snapshots/stalled-followers.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
-import { type Admission, DiskReserve } from '../storage/disk-reserve.js';
+import { type Admission, DiskReserve, PRESSURE } from '../storage/disk-reserve.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
 import { BackupExporter } from './backup-exporter.js';
 import { Checkpoints, type StorageBudgets } from './checkpoints.js';
 import { NodeRepair } from './node-repair.js';
 import { restoreCheckpoint } from './restore.js';
 import { StateLoader } from './state-loader.js';
+import { UnfinishedJobs } from './unfinished-jobs.js';
 
 /** Minimum interval between checks of memory and log size. A node runs thousands of loop iterations per second. */
 const CHECK_INTERVAL_MS = 25;
@@ -71,6 +72,7 @@ export class StateStorage {
   readonly budgets: StorageBudgets;
   readonly corruptions: readonly Damage[];
   readonly reserve: DiskReserve;
+  readonly #unfinishedJobs = new UnfinishedJobs();
   readonly checkpoints: Checkpoints;
   readonly snapshotSender: SnapshotSender;
   readonly snapshotReceiver: SnapshotReceiver;
@@ -189,8 +191,18 @@ export class StateStorage {
 
   /** True if this node must take no new data, because of its reserve or because a write did not fit. */
   get isLowOnSpace(): boolean {
-    const isWriteBlocked = this.#log.spaceStatus() !== 'ok' || this.store.isDiskFull;
-    return this.reserve.isRefusing || isWriteBlocked || this.snapshotReceiver.isOutOfSpace;
+    return this.reserve.isRefusing || this.#isWriteBlocked || this.snapshotReceiver.isOutOfSpace;
+  }
+
+  /** A value of `PRESSURE`. */
+  get pressure(): number {
+    if (!this.isLowOnSpace) return PRESSURE.none;
+    if (this.#isWriteBlocked || this.reserve.isExhausted) return PRESSURE.exhausted;
+    return this.reserve.isOverdrawn ? PRESSURE.overdrawn : PRESSURE.low;
+  }
+
+  get #isWriteBlocked(): boolean {
+    return this.#log.spaceStatus() !== 'ok' || this.store.isDiskFull;
   }
 
   /** The status of this node's repair; null if no repair is in progress. */
@@ -203,6 +215,20 @@ export class StateStorage {
   /** Accounts for the disk space of a command that adds data, unless the command must wait. */
   admitCommand(bytes: number): Admission {
     return this.checkpoints.isWaitingForFollower ? 'backlog' : this.reserve.admitCommand(bytes);
+  }
+
+  /**
+   * True if a shard must wait for a checkpoint before it applies more entries. Even a deletion copies the pages that it
+   * changes, so a purge that outran the checkpoints would end in a transaction that never fits.
+   */
+  isAheadOfDisk(replica: Replica): boolean {
+    const { checkpointBytesMax } = this.reserve;
+    if (checkpointBytesMax > this.budgets.memory_budget || replica === this.#groups.coordination) return false;
+    if (replica.machine.dirtyBytes <= checkpointBytesMax) return false;
+    // If no checkpoint can run, only further entries can help, by deleting the rows that do not fit.
+    if (this.#isWriteBlocked || !this.checkpoints.hasSpaceFor(replica)) return false;
+    if (!this.reserve.hasBacklog) this.reserve.measureSoon();
+    return true;
   }
 
   /** Returns how long a member has been under repair, judging by its queries for terms; 0 if it is not. */
@@ -309,6 +335,8 @@ export class StateStorage {
     const writtenBytes = this.#log.writtenBytes + this.snapshotReceiver.receivedBytes;
     this.reserve.onWritten(writtenBytes - this.#reportedBytes);
     this.#reportedBytes = writtenBytes;
+    if (this.#unfinishedJobs.isOutdated && Number.isFinite(this.reserve.space.availableBytes))
+      this.reserve.measureSoon();
     const nextCheckAt = this.checkpoints.hasRequests
       ? this.#lastCheckAt + URGENT_CHECK_INTERVAL_MS
       : Number.POSITIVE_INFINITY;
@@ -332,10 +360,12 @@ export class StateStorage {
 
   #createReserve(): DiskReserve {
     const { wake, onStatusChanged, event, peers } = this.#host;
+    let hasSeenFreeSpace = false;
     return new DiskReserve(this.#env.files, this.#log.directory, this.budgets.log_budget, {
       now: () => this.#env.scheduler.now(),
       usage: () => ({
-        unusedBytes: this.store.usage().unusedBytes,
+        ...this.store.usage(),
+        unfinished: this.#unfinishedJobs.count(this.#groups, this.checkpoints, this.reserve.isRefusing),
         dirtyBytes: this.checkpoints.unflushedBytes,
         isCheckpointBlocked: this.checkpoints.isBlocked,
         unappliedBytes: [...this.#groups.replicas()].reduce((sum, replica) => sum + unappliedBytesOf(replica), 0),
@@ -345,7 +375,9 @@ export class StateStorage {
       onMeasured: () => {
         if (this.#isClosed) return;
         this.#log.setFreeBytes(this.reserve.logLimits.freeBytes);
-        if (this.store.isDiskFull || this.checkpoints.isBlocked) this.#log.yieldSpace();
+        // After a start without a free byte, do not wait for a checkpoint to fail: LMDB can crash on a failed write.
+        hasSeenFreeSpace ||= this.reserve.logLimits.freeBytes > 0;
+        if (!hasSeenFreeSpace || this.store.isDiskFull || this.checkpoints.isBlocked) this.#log.yieldSpace();
         wake();
       },
       onRefusalChanged: ({ isRefusing, reserveBytes }) => {

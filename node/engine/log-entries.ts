@@ -1,6 +1,6 @@
 /** Encodes and decodes the log entries that a state machine applies: one kind byte, followed by a payload. */
 import { decode, encode } from '../../protocol/encoding/codec.js';
-import { bytes as bytesField, flag, list, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
+import { bytes as bytesField, flag, list, orNull, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Permission } from '../../protocol/schema/primitives/permissions.js';
 import { PERMISSION_LIST, packPermissions, unpackPermissions } from '../../protocol/schema/services/users.js';
@@ -37,6 +37,8 @@ export const ENTRY_KINDS = {
   deferredDate: 27,
   /** A `command` that follows unsequenced commands of its session: [envelope...], with the command last. Version 4. */
   combinedCommand: 28,
+  /** Adapts a shard's queues to a lack of disk space: [`jobs_max`, `dropTarget`] of `PressureDecision`. Version 6. */
+  pressure: 29,
   /** Bootstraps the cluster: [full name, shard count, replication factor, initial members]. Only in group `c`. */
   found: 32,
   /** Changes the target replicas of shards: [`ShardMove`...]. Only in group `c`. */
@@ -82,6 +84,13 @@ export interface Revocation {
   readonly sessions: readonly number[];
 }
 
+export interface PressureDecision {
+  /** Maximum number of jobs in flight per queue that retains jobs. Null while the shard accepts new data. */
+  readonly jobs_max: number | null;
+  /** The shard drops history until the bytes that it has ever dropped reach this total, or no history is left. */
+  readonly dropTarget: number;
+}
+
 /** A decoded log entry. The body of an envelope shares memory with the entry's bytes. */
 export type DecodedEntry =
   | { readonly kind: 'command'; readonly envelope: Envelope; readonly preceding?: readonly Envelope[] }
@@ -90,6 +99,7 @@ export type DecodedEntry =
   | { readonly kind: 'expire'; readonly sessions: readonly number[] }
   | { readonly kind: 'revoke'; readonly revocations: readonly Revocation[] }
   | { readonly kind: 'tick' | 'digest' }
+  | ({ readonly kind: 'pressure' } & PressureDecision)
   | { readonly kind: 'fences'; readonly floor: number }
   | {
       readonly kind: 'date';
@@ -119,6 +129,7 @@ const SWEEP_PAYLOAD = tuple(u53, list(u53, ENTRY_SESSIONS_MAX));
 const EXPIRE_PAYLOAD = list(u53, ENTRY_SESSIONS_MAX);
 const REVOKE_PAYLOAD = list(tuple(PERMISSION_LIST, list(u53, ENTRY_SESSIONS_MAX)), REVOCATIONS_MAX);
 const FENCES_PAYLOAD = tuple(u53);
+const PRESSURE_PAYLOAD = tuple(orNull(u32), u53);
 const TIMESTAMP = tuple(u53, flag);
 const TIMESTAMP_WITH_SPREAD = tuple(u53, flag, u53);
 const PLAN_PAYLOAD = tuple(
@@ -197,6 +208,10 @@ export function encodeDigestEntry(): Buffer {
 /** After this entry, a shard rejects fencing tokens below `floor` and deletes its records of them. */
 export function encodeTokenFloorEntry(floor: number): Buffer {
   return withHeader(ENTRY_KINDS.fences, 1, encode([floor]));
+}
+
+export function encodePressureEntry({ jobs_max, dropTarget }: PressureDecision): Buffer {
+  return withHeader(ENTRY_KINDS.pressure, 1, encode([jobs_max, dropTarget]));
 }
 
 /** `wall` is the Unix time in ms on the clocks of a majority, or 0 if unknown. See `WallClockTimeline`. */
@@ -278,6 +293,10 @@ export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
       case ENTRY_KINDS.fences: {
         const [floor] = FENCES_PAYLOAD.check(decode(bytes.subarray(1)));
         return { kind: 'fences', floor };
+      }
+      case ENTRY_KINDS.pressure: {
+        const [jobs_max, dropTarget] = PRESSURE_PAYLOAD.check(decode(bytes.subarray(1)));
+        return { kind: 'pressure', jobs_max, dropTarget };
       }
       case ENTRY_KINDS.date: {
         const payload = decode(bytes.subarray(1));

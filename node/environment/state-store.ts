@@ -36,6 +36,8 @@ export interface StoreUsage {
    * pages, so a write can grow a fragmented file. It is 0 on a copy-on-write file system, where overwrites need space.
    */
   readonly unusedBytes: number;
+  /** The size of the further pages that hold no rows, but cannot be reused yet. Default: 0. */
+  readonly pinnedBytes?: number;
 }
 
 /** An open state store. Reads are synchronous, and return only flushed rows. */

@@ -114,7 +114,9 @@ export class DiskSpaceGuard {
     if (isQuorum(this.#gossip().peersWithSpace())) return true;
     const isFarBehind =
       commit > raft.log.last && batches.reduce((sum, { length }) => sum + length, 0) > CATCH_UP_BYTES_MAX;
-    return isOverdrawn && isFarBehind && isQuorum(this.#connectedPeers());
+    // A follower that finishing jobs have overdrawn must continue, because the next entries drop history.
+    const cannotCatchUp = this.#pausedShards.has(group) ? isOverdrawn : this.#reserve.isExhausted;
+    return cannotCatchUp && isFarBehind && isQuorum(this.#connectedPeers());
   }
 
   /** Called after each loop iteration. Transfers leaderships, or resigns them if the disk is full and that fails. */

@@ -63,6 +63,8 @@ export interface GroupsHost
     LeaderTasksHost {
   /** True if the peer has reported that it could not serve clients as leader. Default: false. */
   isPeerBehind?(peer: NodeId): boolean;
+  /** True if the replica's next checkpoint must not grow, because it would not fit on the disk. */
+  isAheadOfDisk?(replica: Replica): boolean;
 }
 
 export interface RoleChange {
@@ -276,7 +278,9 @@ export class Groups {
       const { applied: appliedBefore, suspended: wasSuspended } = replica;
       // No checkpoint can begin while a replica replays, so waiting for one would never end.
       const mustDefer =
-        appliedBefore < replica.raft.commit && !replica.suspended && this.#dirtyLimit.isExceededBy(replica);
+        appliedBefore < replica.raft.commit &&
+        !replica.suspended &&
+        (this.#dirtyLimit.isExceededBy(replica) || this.#host.isAheadOfDisk?.(replica));
       if (mustDefer) replica.deferApply();
       const hasBacklog = !mustDefer && replica.apply(deadline);
       const hasApplied = replica.applied !== appliedBefore;

@@ -15,6 +15,7 @@ import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
 import { lockModeName } from '../../protocol/schema/services/locks.js';
 import { SESSION_SERVICE } from '../../protocol/schema/services/sessions.js';
 import type { NodeCache } from '../cache/node-cache.js';
+import type { PressureController } from '../checkpoints/pressure-controller.js';
 import type { StateStorage } from '../checkpoints/state-storage.js';
 import type { NodeOptions } from '../config/node-options.js';
 import type { Environment } from '../environment/environment.js';
@@ -48,6 +49,7 @@ export interface StatusSources {
   readonly redirects: Redirects;
   readonly log: WriteAheadLog;
   readonly diskGuard: DiskSpaceGuard;
+  readonly pressure: PressureController;
   readonly diskWatchdog: DiskWatchdog;
   readonly stateStorage: StateStorage;
   readonly integrity: IntegrityManager;
@@ -112,6 +114,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     };
   }
   const queues = busiestQueues(ledReplicas, groups.sessions);
+  const pressure = sources.pressure.status;
   const leadsCoordination = groups.coordination.raft.isLeader;
   const isResponsive = (id: string) =>
     (groups.coordination.raft.lastContactAt(id) ?? Number.NEGATIVE_INFINITY) > now - options.raft.election_ms;
@@ -138,6 +141,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     sessions: groups.sessions.size,
     clients: network.clients.applicationCount,
     space: sources.diskGuard.spaceStatus,
+    ...(pressure && { pressure }),
     stall: sources.diskWatchdog.stall,
     bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },
     repair: stateStorage.repair,

@@ -6,7 +6,7 @@ import type { NodeOptions } from '../config/node-options.js';
 import type { Groups } from '../groups/groups.js';
 import type { MessageQueue } from '../services/messages/message-queue.js';
 import type { MessageStore } from '../services/messages/message-store.js';
-import { FAILURE_CAUSES } from '../services/queues/core/counts.js';
+import { FAILURE_CAUSES, HISTORY_KINDS } from '../services/queues/core/counts.js';
 import { STATE_MASKS } from '../services/queues/core/state-names.js';
 import { findLimitWarnings } from './limit-usage.js';
 import type { MetricsRegistry } from './metrics.js';
@@ -38,6 +38,8 @@ export function addQueueMetrics(metrics: MetricsRegistry, groups: Groups): void 
   metrics.add('queue_completed_dropped_total', {}, () => counts.droppedCompletedJobs);
   metrics.add('queue_redriven_total', {}, () => counts.redriven);
   metrics.add('queue_expired_total', {}, () => counts.expired);
+  for (const kind of HISTORY_KINDS)
+    metrics.add('disk_history_dropped_total', { kind }, () => counts.droppedHistory[kind]);
   metrics.add('queue_stale_receipts_total', {}, () => counts.staleReceipts);
 }
 

@@ -1,12 +1,13 @@
 /** Exchanges status with the connected members: free disk space, durable progress, clocks and addresses. */
-import type { WireMessage } from '../../protocol/wire/messages.js';
+import { isDeepStrictEqual } from 'node:util';
+import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import type { Environment } from '../environment/environment.js';
 import type { MemberFeatures } from './features.js';
 import type { MemberClocks } from './member-clocks.js';
 import type { PeerLinks } from './peer-links.js';
 
 /** The log entry version that introduced each gossip message. From version 4, nodes also send pongs during a frame. */
-const MESSAGE_VERSIONS = { room: 2, behind: 3, clock_ask: 3, addresses: 4 } as const;
+const MESSAGE_VERSIONS = { room: 2, behind: 3, clock_ask: 3, addresses: 4, pressure: 6 } as const;
 
 /** Time that a link's idle timeout allows for a ping and its pong, in addition to the election timeout. */
 const PING_ALLOWANCE_MS = 1000;
@@ -14,6 +15,9 @@ const PING_ALLOWANCE_MS = 1000;
 export const ELECTION_MS_MIN = 1000;
 /** While a member of release 0.2.0 receives a large frame, it may send only a `clock_ask` at this interval. */
 const LEGACY_EXTRA_IDLE_MS = 5000;
+
+export type PressureReport = MessageOf<'pressure'>;
+const NO_PRESSURE: PressureReport = { kind: 'pressure', level: 0, reserve_bytes: 0, targets: [] };
 
 export class Gossip {
   readonly #env: Environment;
@@ -23,6 +27,8 @@ export class Gossip {
   readonly #election_ms: number;
   readonly #peersLowOnSpace = new Set<string>();
   readonly #peersBehind = new Set<string>();
+  readonly #pressureByPeer = new Map<string, PressureReport>();
+  #pressure = NO_PRESSURE;
   #isLowOnSpace = false;
   #isBehind = true;
 
@@ -62,6 +68,16 @@ export class Gossip {
     for (const peer of this.#peers.connected()) this.#send(peer, { kind: 'room', lacking: isLow });
   }
 
+  pressureOf(peer: string): PressureReport {
+    return this.#pressureByPeer.get(peer) ?? NO_PRESSURE;
+  }
+
+  setPressure(report: PressureReport): void {
+    if (isDeepStrictEqual(report, this.#pressure)) return;
+    this.#pressure = report;
+    for (const peer of this.#peers.connected()) this.#send(peer, report);
+  }
+
   isPeerBehind(peer: string): boolean {
     return this.#peersBehind.has(peer);
   }
@@ -85,6 +101,7 @@ export class Gossip {
 
   onLinkUp(peer: string, isBootstrapped: boolean): void {
     if (this.#isLowOnSpace) this.#send(peer, { kind: 'room', lacking: true });
+    if (this.#pressure.level > 0) this.#send(peer, this.#pressure);
     if (this.#isBehind) this.#send(peer, { kind: 'behind', is: true });
     // The clock request precedes all Raft messages, so a member that votes for this node has reported its clock.
     if (this.#features.supports(peer, MESSAGE_VERSIONS.clock_ask)) this.#clocks.onLinkUp(peer);
@@ -96,6 +113,7 @@ export class Gossip {
   onLinkDown(peer: string): void {
     this.#peersLowOnSpace.delete(peer);
     this.#peersBehind.delete(peer);
+    this.#pressureByPeer.delete(peer);
     this.#clocks.onLinkDown(peer);
   }
 
@@ -114,6 +132,9 @@ export class Gossip {
         return true;
       case 'clock':
         this.#clocks.onTimeResponse(peer, message.sent, message.wall);
+        return true;
+      case 'pressure':
+        this.#pressureByPeer.set(peer, message);
         return true;
       case 'room':
         if (message.lacking) this.#peersLowOnSpace.add(peer);

@@ -33,8 +33,8 @@ export interface BatchChecks {
   checkRouting(command: BatchedCommand & { readonly group: string }): ConcordError | undefined;
   /** Undefined if the user has the permissions for the whole batch. */
   readonly checkPermissions: ((envelope: Buffer) => ConcordError | null) | undefined;
-  /** The error for commands that add data, or undefined if the Raft group has disk space. */
-  readonly noSpaceError: ConcordError | undefined;
+  /** Undefined if the Raft group has disk space. */
+  readonly checkSpace: ((command: BatchedCommand) => ConcordError | undefined) | undefined;
 }
 
 /**
@@ -50,8 +50,7 @@ export function screenBatch(
   let routed: BatchedCommand | undefined;
   const check = (command: BatchedCommand): ConcordError | undefined => {
     const { operation, name, body } = command;
-    const declared = findBatchable(operation, body);
-    if (declared === undefined) return NOT_BATCHABLE_ERROR;
+    if (findBatchable(operation, body) === undefined) return NOT_BATCHABLE_ERROR;
     const denial = checks.checkPermissions && findDenial({ ...batch, ...command }, checks);
     if (denial !== undefined) return denial;
     if (routed?.operation !== operation || routed.name !== name) {
@@ -60,7 +59,7 @@ export function screenBatch(
       routed = command;
     }
     const invalid = validateArgument(operation, body) ?? checkArgumentVersion(checks.replica, operation, body);
-    return invalid ?? (declared.grows(body) ? checks.noSpaceError : undefined);
+    return invalid ?? checks.checkSpace?.(command);
   };
   const errorByPosition = new Map<number, ConcordError>();
   const screened = commands.map(([queue, operation, body], position) => {

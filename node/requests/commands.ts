@@ -4,6 +4,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
+import type { PressureController } from '../checkpoints/pressure-controller.js';
 import { NULL_VALUE, readArgument } from '../engine/fast-codec.js';
 import { ENTRY_KINDS, encodeCombinedCommandEntry, encodeFirstCommandEntry } from '../engine/log-entries.js';
 import type { LogPosition } from '../engine/service.js';
@@ -21,6 +22,7 @@ import { HeldCommands } from './held-commands.js';
 import { canReleaseHold, isReleasingOwnHold } from './hold-release.js';
 import { withLeaderHint } from './redirects.js';
 import { encodeLaneVoid, encodeUnfencedLaneVoid, replaceVoidError } from './rejection.js';
+import { canUseSpace, type SpaceUse, spaceUseOf } from './space-use.js';
 import { checkArgumentVersion, outdatedMemberError } from './version-check.js';
 import { WorkBudget } from './work-budget.js';
 
@@ -48,6 +50,7 @@ export interface CommandHost {
   lacksSpace(replica: Replica): boolean;
   /** Accounts for the disk space of a command that adds data and is about to be proposed. */
   admitCommand(bytes: number): Admission;
+  readonly pressure: Pick<PressureController, 'isExhausted' | 'admitFinishing'>;
   notLeaderError(replica: Replica): ConcordError;
   /** Checks preconditions outside the log, such as file chunks. If there are none, returns false and skips `done`. */
   verifyPreconditions(command: Envelope, done: (error: ConcordError | null) => void): boolean;
@@ -206,7 +209,10 @@ export class CommandHandler {
       checkRouting: (command) => this.#groups.checkRouting(command),
       checkPermissions:
         denial && ((command) => (host.checkPermissions ? host.checkPermissions(batch.principal, command) : denial)),
-      noSpaceError: replica.raft.isLeader && host.lacksSpace(replica) ? noSpaceError(replica) : undefined,
+      checkSpace:
+        replica.raft.isLeader && host.lacksSpace(replica)
+          ? (command) => this.#checkReserve(spaceUseOf(command, replica), replica)
+          : undefined,
     });
     if (screened === undefined) this.#accept(client, correlation, batch, bytes, replica);
     else
@@ -229,7 +235,7 @@ export class CommandHandler {
     replica: Replica,
     replacedOperation = 0,
   ): void {
-    const { session, operation, body, deadline_ms } = envelope;
+    const { session, operation, deadline_ms } = envelope;
     const arrivedAt = this.#host.now();
     const deadline = arrivedAt + deadline_ms;
     const closedSession = closedSessionOf(envelope);
@@ -239,7 +245,7 @@ export class CommandHandler {
       // Only the user who opened a session can use it, so this node must know the session to check its owner.
       client.user === undefined ? 0 : session,
     );
-    const needsSpace = findOperation(operation)?.operation.grows(body) ?? false;
+    const needsSpace = canUseSpace(envelope);
     const command = {
       client,
       correlation,
@@ -405,7 +411,6 @@ export class CommandHandler {
     const version = this.#requiredEntryVersion(command);
     const outdated = replica.findOutdatedMember(version);
     if (!raft.isLeader) return rejectCommand(command, notLeader());
-    if (needsSpace && this.#host.lacksSpace(replica)) return rejectCommand(command, noSpaceError(replica));
     if (outdated !== '') return rejectCommand(command, outdatedMemberError(outdated));
     if (remaining_ms < 0 || (remaining_ms === 0 && requiredIndex > knownIndex)) {
       const message = `timed out waiting for this node to learn of session ${Math.max(session, requiredSession)}`;
@@ -414,9 +419,8 @@ export class CommandHandler {
     if (requiredIndex > knownIndex) return requiredIndex;
     if (client.user !== undefined && session > 0 && this.#groups.sessions.userOf(session) !== client.user)
       return rejectCommand(command, this.#ownershipError(session, client.user));
-    const admission = needsSpace ? this.#host.admitCommand(bytes.length) : 'admitted';
-    if (admission !== 'admitted')
-      return rejectCommand(command, admission === 'backlog' ? backlogError() : noSpaceError(replica));
+    const spaceError = needsSpace ? this.#admit(command) : undefined;
+    if (spaceError !== undefined) return rejectCommand(command, spaceError);
     const held = hasLane ? this.#held.takeAll(command) : undefined;
     if (held !== undefined) proposeCombined(held, command, waiter, version);
     else if (hasLane) replica.propose({ kind: ENTRY_KINDS.command, payload: bytes, version }, waiter);
@@ -424,6 +428,23 @@ export class CommandHandler {
       replica.propose(toProposal(encodeFirstCommandEntry(knownIndex, bytes), version), waiter);
     else return rejectCommand(command, new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
     return 0;
+  }
+
+  /** Accounts for the command's disk space, or returns an error. Its effect matters only if new data would not fit. */
+  #admit({ replica, bytes }: PendingCommand): ConcordError | undefined {
+    const host = this.#host;
+    const admission = host.lacksSpace(replica) ? undefined : host.admitCommand(bytes.length);
+    if (admission === 'admitted') return undefined;
+    const use = spaceUseOf(decodeEnvelope(bytes), replica);
+    if (use === 'none') return undefined;
+    if (use === 'new' && admission === 'backlog') return backlogError();
+    const refusal = this.#checkReserve(use, replica);
+    return refusal ?? (host.pressure.admitFinishing(replica, bytes.length) === 'admitted' ? undefined : backlogError());
+  }
+
+  #checkReserve(use: SpaceUse, replica: Replica): ConcordError | undefined {
+    const isRefused = use === 'new' || (use === 'finishing' && this.#host.pressure.isExhausted(replica));
+    return isRefused ? noSpaceError(replica) : undefined;
   }
 
   #ownershipError(session: number, user: string): ConcordError {

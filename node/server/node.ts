@@ -292,12 +292,14 @@ export class Node {
   }
 
   #endIteration(now: number, scope: IterationScope): number {
-    const { status, diskGuard } = this.#subsystems;
+    const { status, diskGuard, pressure } = this.#subsystems;
     this.#isEndingIteration = true;
     if (this.cache.serveReads(now)) status.markChanged();
     if (this.#isBootstrapped && !(scope === 'responses' && now < this.#raftDeadline)) {
       diskGuard.poll(now);
+      pressure.poll(now);
       this.#raftDeadline = this.#advanceGroups(now, scope === 'all' || now >= this.#maintenanceDeadline());
+      this.#raftDeadline = Math.min(this.#raftDeadline, pressure.deadline());
     }
     status.onIterationEnd(now);
     this.#isEndingIteration = false;

@@ -7,6 +7,7 @@ import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
 import { DEFAULT_CACHE_SETTINGS, NodeCache } from '../cache/node-cache.js';
 import { RecallLimit } from '../cache/recall-limit.js';
 import { RenewalGate } from '../cache/renewal-gate.js';
+import { PressureController } from '../checkpoints/pressure-controller.js';
 import { StateStorage } from '../checkpoints/state-storage.js';
 import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
 import { RULES_V4 } from '../engine/rules.js';
@@ -98,6 +99,7 @@ export class Subsystems {
   readonly stateStorage: StateStorage;
   readonly integrity: IntegrityManager;
   readonly diskGuard: DiskSpaceGuard;
+  readonly pressure: PressureController;
   readonly diskWatchdog: DiskWatchdog;
   readonly groupCommit: GroupCommit;
   readonly audit: AuditLog;
@@ -146,6 +148,12 @@ export class Subsystems {
       store: syncs.trackStore(store, `${options.data}/base`),
     });
     this.integrity = this.#createIntegrity(skipped);
+    this.pressure = new PressureController(this.groups, this.stateStorage, {
+      gossip: () => this.network.members.gossip,
+      connectedPeers: () => this.network.peers.connected(),
+      lacksSpace: ({ raft }) => this.diskGuard.mustRejectCommands(raft, this.now()),
+      event: (name, fields) => this.handlers.event(name, fields),
+    });
     this.diskGuard = new DiskSpaceGuard(
       log,
       this.stateStorage.reserve,
@@ -265,6 +273,7 @@ export class Subsystems {
       readRow: (group, key) => store.get(spaceOf(group), key),
       rowsAfter: (group, key) => rowsAfter(store, spaceOf(group), key),
       onUsersChanged: (users) => recheckConnections(this, users),
+      isAheadOfDisk: (replica) => this.stateStorage.isAheadOfDisk(replica),
       onScheduleProblem: (fields) => this.handlers.event('schedule problem', fields),
       integrity: {
         reportException: this.reportException,
@@ -321,6 +330,7 @@ export class Subsystems {
       notLeaderError,
       lacksSpace: ({ raft }) => this.diskGuard.mustRejectCommands(raft, now()),
       admitCommand: (bytes) => this.stateStorage.admitCommand(bytes),
+      pressure: this.pressure,
       checkPermissions: (user, envelope) =>
         checkPermissions(accessStateOf(groups), user, requiredAccessOf({ kind: 'command', correlation: 0, envelope })),
       verifyPreconditions: (command, done) => this.files.verifyChunksExist(command, done),

@@ -53,6 +53,10 @@ export function explainEntry(bytes: Buffer): EntryDescription {
       return explain('digest', 0, 'compare replicas');
     case 'fences':
       return explain('fences', 0, `fencing tokens below ${entry.floor} are no longer held`);
+    case 'pressure': {
+      const limit = entry.jobs_max === null ? 'no job limit' : `${entry.jobs_max} jobs per queue`;
+      return explain('pressure', 0, `disk pressure: ${limit}${entry.dropTarget > 0 ? ', drop history' : ''}`);
+    }
     case 'date':
       return explain('date', 0, `date ${entry.wall === 0 ? 'unknown' : formatTime(entry.wall)}`);
     case 'wallPlan': {

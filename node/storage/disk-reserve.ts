@@ -20,6 +20,17 @@ const SEGMENTS_PER_RESERVE = 16;
 /** Transactions up to this size are attempted even if they may not fit, because they can be those that free space. */
 const SMALL_TRANSACTION_BYTES = 16 << 10;
 
+/** The space that is set aside for each unfinished job. It suffices if one job in ten fails with 5 KB of errors. */
+const HEADROOM_BYTES_PER_JOB = 512;
+const HEADROOM_DISK_FRACTION_MAX = 1 / 2;
+/** Finishing jobs can use this fraction of the reserve before history is dropped. */
+const HISTORY_RESERVE_FRACTION = 1 / 16;
+/** The data of finishing jobs that awaits a checkpoint can use this fraction of the reserve. */
+const FINISHING_RESERVE_FRACTION = 1 / 8;
+
+/** `low`: new work is refused. `overdrawn`: deliveries stop too. `exhausted`: jobs in flight can store little more. */
+export const PRESSURE = { none: 0, low: 1, overdrawn: 2, exhausted: 3 } as const;
+
 const MEASURE_INTERVAL_MS = 1000;
 /** Interval between measurements while the node writes nothing and has plenty of space. */
 const IDLE_MEASURE_INTERVAL_MS = 10_000;
@@ -29,7 +40,9 @@ const BACKLOG_MEASURE_INTERVAL_MS = 20;
 const MEASURE_AFTER_FREE_FRACTION = 1 / 64;
 
 /** What a node stores, or is about to store, on its disk. */
-export interface NodeUsage extends Pick<StoreUsage, 'unusedBytes'> {
+export interface NodeUsage extends Pick<StoreUsage, 'unusedBytes' | 'pinnedBytes'> {
+  /** The messages that are not dead letters. */
+  readonly unfinished: { readonly messages: number; readonly bytes: number };
   /** Size of the rows that were changed since their last flushed checkpoint. */
   readonly dirtyBytes: number;
   /** Size of the log entries that are not applied yet. */
@@ -73,6 +86,12 @@ function reserveBytesOf(totalBytes: number): number {
   return Math.min(Math.floor(totalBytes * RESERVE_DISK_FRACTION), RESERVE_BYTES_MAX);
 }
 
+/** Completing a job copies its body before a checkpoint frees the original, so a few large jobs need headroom too. */
+function headroomBytesOf(totalBytes: number, { messages, bytes }: NodeUsage['unfinished']): number {
+  const copiedBytes = Math.min(bytes, reserveBytesOf(totalBytes) * FINISHING_RESERVE_FRACTION);
+  return Math.min(messages * HEADROOM_BYTES_PER_JOB + copiedBytes, totalBytes * HEADROOM_DISK_FRACTION_MAX);
+}
+
 /** Lowers the `segment_bytes` setting on a small disk. `totalBytes` is 0 if the file system reports no size. */
 export function segmentBytesFor(totalBytes: number, segment_bytes: number): number {
   const allowed = Math.max(SEGMENT_BYTES_MIN, Math.floor(reserveBytesOf(totalBytes) / SEGMENTS_PER_RESERVE));
@@ -87,6 +106,9 @@ export class DiskReserve {
   #reserveBytes = 0;
   #freeBytes = Number.POSITIVE_INFINITY;
   #logFileBytes = 0;
+  #pinnedBytes = 0;
+  /** The space outside the reserve that new data must leave, because jobs grow when they finish. */
+  #headroomBytes = 0;
   #leaderCount = 1;
   /** Unlike the other figures, `unappliedBytes` also grows between measurements, with each admitted command. */
   #usage = { unusedBytes: 0, dirtyBytes: 0, unappliedBytes: 0, isCheckpointBlocked: false };
@@ -129,6 +151,21 @@ export class DiskReserve {
     return this.#storedMarginBytes < -this.#reserveBytes / 4 || this.#usage.isCheckpointBlocked;
   }
 
+  get isExhausted(): boolean {
+    return this.#storedMarginBytes < -this.#reserveBytes / 2 || this.#usage.isCheckpointBlocked;
+  }
+
+  /**
+   * Returns how much job history to drop. Pages that are free but cannot be reused yet count as space, because dropping
+   * more would only add to them. If all history would not help, as when another program has filled the disk, it stays.
+   */
+  bytesToFree(historyBytes: number): number {
+    const usedBytes = this.#reserveBytes - this.#logSpaceBytes - this.#usage.unusedBytes - this.#pinnedBytes;
+    // A row can take twice its size in the state store.
+    if (usedBytes - 2 * historyBytes > this.#reserveBytes / 2) return 0;
+    return Math.max(0, Math.min(usedBytes - this.#reserveBytes * HISTORY_RESERVE_FRACTION, this.#reserveBytes / 4));
+  }
+
   /** True if entries arrive so much faster than they are checkpointed that their checkpoints would soon not fit. */
   get isOverrun(): boolean {
     return this.#pendingBytes > Math.max(SMALL_TRANSACTION_BYTES, this.#checkpointSpaceBytes / 3);
@@ -140,8 +177,13 @@ export class DiskReserve {
    */
   get hasBacklog(): boolean {
     const { dirtyBytes, unappliedBytes } = this.#usage;
-    const bytes_max = Math.min(this.#freeBytes / 4, this.#storedMarginBytes);
+    const bytes_max = Math.min(this.#freeBytes / 4, this.#newDataMarginBytes);
     return dirtyBytes + unappliedBytes * this.#leaderCount > Math.max(SMALL_TRANSACTION_BYTES, bytes_max);
+  }
+
+  /** The most changed rows that one checkpoint should have. More than this implies `hasBacklog`, once it is measured. */
+  get checkpointBytesMax(): number {
+    return Math.max(SMALL_TRANSACTION_BYTES, this.#checkpointSpaceBytes / 4);
   }
 
   get logLimits(): LogLimits {
@@ -162,6 +204,17 @@ export class DiskReserve {
     if (this.hasBacklog) return 'backlog';
     const bytes_max = Math.min(this.#freeBytes, this.#checkpointSpaceBytes / 4);
     if (bytes > Math.max(SMALL_TRANSACTION_BYTES, bytes_max)) return 'too large';
+    return this.#admit(bytes);
+  }
+
+  /** Like `admitCommand`, for the data of an accepted job, which can use the headroom and part of the reserve. */
+  admitFinishing(bytes: number): Admission {
+    const marginBytes = Math.max(0, this.#storedMarginBytes) + this.#reserveBytes * FINISHING_RESERVE_FRACTION;
+    const mustWait = this.hasBacklog && this.#pendingBytes > Math.min(this.#freeBytes / 4, marginBytes);
+    return mustWait ? 'backlog' : this.#admit(bytes);
+  }
+
+  #admit(bytes: number): Admission {
     this.#usage.unappliedBytes += bytes;
     this.#totals.commandBytes += bytes;
     this.onWritten(bytes);
@@ -229,7 +282,10 @@ export class DiskReserve {
 
   /** Unused pages of the state store can replace the part of the reserve that the log does not need. */
   get #chunkSpaceBytes(): number {
-    const spareBytes = Math.min(this.#usage.unusedBytes - this.#pendingBytes, (this.#reserveBytes * 3) / 4);
+    const spareBytes = Math.min(
+      this.#usage.unusedBytes - this.#pendingBytes - this.#headroomBytes,
+      (this.#reserveBytes * 3) / 4,
+    );
     return this.#freeBytes + spareBytes - this.#writingChunkBytes - this.#reserveBytes;
   }
 
@@ -243,7 +299,11 @@ export class DiskReserve {
   }
 
   get #availableBytes(): number {
-    return this.#storedMarginBytes - this.#pendingBytes;
+    return this.#newDataMarginBytes - this.#pendingBytes;
+  }
+
+  get #newDataMarginBytes(): number {
+    return this.#storedMarginBytes - this.#headroomBytes;
   }
 
   /** The space that the stored data leaves outside the reserve. Negative if it uses part of the reserve. */
@@ -258,7 +318,7 @@ export class DiskReserve {
     this.#isMeasuring = true;
     this.#measuredAt = this.#host.now();
     this.#writtenBytes = 0;
-    const usage = this.#host.usage();
+    const { unfinished, pinnedBytes = 0, ...usage } = this.#host.usage();
     const before = { ...this.#totals };
     this.#files.totalBytes(this.#directory, (totalError, totalBytes) =>
       this.#files.freeBytes(this.#directory, (freeError, freeBytes) => {
@@ -271,6 +331,8 @@ export class DiskReserve {
           ? Math.max(0, freeBytes - (chunkBytes - before.chunkBytes))
           : Number.POSITIVE_INFINITY;
         this.#logFileBytes = this.#host.logFileBytes();
+        this.#pinnedBytes = pinnedBytes;
+        this.#headroomBytes = isKnown ? headroomBytesOf(totalBytes, unfinished) : 0;
         this.#leaderCount = this.#host.leaderCount();
         this.#usage = { ...usage, unappliedBytes: usage.unappliedBytes + commandBytes - before.commandBytes };
         if (this.#refusedChunkBytes <= this.#chunkSpaceBytes) this.#refusedChunkBytes = 0;
@@ -285,7 +347,7 @@ export class DiskReserve {
     const resumeBytes = this.#reserveBytes * RESUME_RESERVE_FRACTION;
     const lacksSpace =
       this.#usage.isCheckpointBlocked ||
-      (this.#isRefusing ? this.#availableBytes < resumeBytes : this.#storedMarginBytes < 0);
+      (this.#isRefusing ? this.#availableBytes < resumeBytes : this.#newDataMarginBytes < 0);
     const now = this.#host.now();
     this.#resumeAt = lacksSpace ? Number.POSITIVE_INFINITY : Math.min(this.#resumeAt, now + RESUME_DELAY_MS);
     const isRefusing = lacksSpace || (this.#isRefusing && now < this.#resumeAt);

@@ -175,7 +175,8 @@ class LmdbStore implements StateStore {
     let unusedBytes = this.#pinnedTransaction === null ? fileBytes - this.#writer.usedBytes : 0;
     // No page that is freed while a reader is open can be reused before that reader is closed.
     for (const limit of this.#readers.values()) unusedBytes = Math.min(unusedBytes, limit - this.#writtenBytes);
-    return { fileBytes, unusedBytes: Math.max(0, unusedBytes) };
+    unusedBytes = Math.max(0, unusedBytes);
+    return { fileBytes, unusedBytes, pinnedBytes: Math.max(0, fileBytes - this.#writer.usedBytes - unusedBytes) };
   }
 
   get(space: number, key: Buffer): Buffer | undefined {

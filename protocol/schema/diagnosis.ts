@@ -9,6 +9,7 @@ export type Cause =
   | 'paused'
   | 'rate'
   | 'concurrency'
+  | 'disk-full'
   | 'no-workers'
   | 'busy'
   | 'delayed'
@@ -67,7 +68,7 @@ function delayCause({ quarantine, sleeping, failures }: QueueFacts): Cause {
 
 function sharedCauses(facts: QueueFacts): Finding[] {
   return [
-    ...findings('queue', { concurrency: facts.concurrency, rate: facts.rate }),
+    ...findings('queue', { 'disk-full': facts.disk_full, concurrency: facts.concurrency, rate: facts.rate }),
     ...findings('partition', { concurrency: facts.partition_concurrency, rate: facts.partition_rate }),
     ...findings('queue', { quarantined: facts.isolating }),
     ...(facts.waiters ? [] : [{ cause: facts.taken ? 'busy' : 'no-workers', scope: 'queue' } as const]),

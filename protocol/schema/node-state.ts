@@ -333,6 +333,8 @@ export interface NodeState {
    * either.
    */
   readonly space: 'ok' | 'low' | 'full';
+  /** Absent while all disks have space, and in releases up to 0.4.0. */
+  readonly pressure?: PressureStatus;
   /** The overdue write if the node's disk is stalled; otherwise null. Absent in releases up to 0.3.0. */
   readonly stall?: DiskStall | null;
   /** The node's disk usage. */
@@ -420,3 +422,11 @@ export type SlowState = SlowCommand;
 
 /** @deprecated Use `ClockSkew`. */
 export type WrongClocks = ClockSkew;
+
+/** What a lack of disk space does to the queues of a node's shards. */
+export interface PressureStatus {
+  /** The shards that the node leads, and that have stopped delivering their ready jobs. */
+  readonly stopped: readonly string[];
+  /** The number of job events, completed jobs and job logs that the node has dropped since the disks filled up. */
+  readonly dropped: number;
+}

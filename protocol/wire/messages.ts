@@ -372,6 +372,16 @@ export const MESSAGES = {
   overdue: message(70, 'peer', { sessions: list(u53, OVERDUE_SESSIONS_MAX) }),
   /** The addresses of the sender's peers. Sent on connect, so moved members find each other without a quorum. */
   addresses: message(71, 'peer', { members }),
+
+  /**
+   * How far the sender has drawn on its disk reserve (`level`: 0 to 3), and for each shard the total bytes of job history
+   * that it should have dropped. Sent on change and on connect. Needs entries of version 6.
+   */
+  pressure: message(72, 'peer', {
+    level: u32,
+    reserve_bytes: u53,
+    targets: list(tuple(group, u53), LIMITS.shards_max),
+  }),
 } as const;
 
 /** A snapshot's state at its receiver. `declined`: it is useless or cannot continue, so the leader offers another. */

@@ -7,6 +7,7 @@ import {
   encodeExpireEntry,
   encodePlaceEntry,
   encodePlanEntry,
+  encodePressureEntry,
   encodeRemovalEntry,
   encodeRevokeEntries,
   encodeShardsSettledEntry,
@@ -49,6 +50,13 @@ export class HousekeepingGenerator {
       return encodeRevokeEntries([{ rights, sessions: this.#pickSessions() }])[0] ?? encodeTickEntry();
     },
     fences: () => encodeTokenFloorEntry(this.#random.below(this.#pair.index + 1)),
+    pressure: () => {
+      const { droppedBytes = 0 } = this.#pair.machine.service(ShardQueueService)?.lifecycle.pressure.state ?? {};
+      return encodePressureEntry({
+        jobs_max: this.#random.pick([null, null, null, null, 0, 2]),
+        dropTarget: droppedBytes + this.#random.pick([0, 1, 2000, 2 ** 30]),
+      });
+    },
     date: () => {
       this.#wallClockOffset = Math.max(1, this.#wallClockOffset + this.#random.pick(CLOCK_STEPS_MS));
       return encodeTimestampEntry(this.#random.chance(0.1) ? 0 : this.#wallClock, this.#random.chance(0.1));

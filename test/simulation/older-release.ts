@@ -18,6 +18,7 @@ const MIN_VERSION_BY_MESSAGE: Readonly<Record<string, number>> = {
   room: 2,
   record: 2,
   clock_ask: 3,
+  pressure: 6,
   behind: 3,
   stopping: 3,
   replica_stopped: 4,

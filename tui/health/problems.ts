@@ -100,7 +100,7 @@ function nodeProblems(
 ): HealthProblem[] {
   const { id, state } = member;
   if (state === null) return [];
-  const { repair, groups, space, stall } = state;
+  const { repair, groups, space, stall, pressure } = state;
   // A snapshot is the normal way to fill a new replica, which has no vote yet.
   const installing = rows
     .filter(({ group, replicas }) => groups[group]?.installing === true && replicas.includes(id))
@@ -131,7 +131,17 @@ function nodeProblems(
   if (space !== 'ok')
     add(
       `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full'}`,
-      'consume or purge messages, delete keys or files and run `compact`, or add disk space, but do not delete anything inside the data directory',
+      'purge completed jobs, dead letters or other messages, delete keys or files and run `compact`, or add disk space, but do not delete anything inside the data directory',
+    );
+  if (pressure?.dropped)
+    add(
+      `${id} has dropped job history so that jobs can finish (completed jobs, events and logs: ${pressure.dropped})`,
+      'retain fewer finished jobs with the queue settings `keep-completed` and `keep-dead`, or add disk space',
+    );
+  if (pressure?.stopped.length)
+    add(
+      `${formatNames(pressure.stopped)}: deliveries have stopped, because the disks have no space for more jobs to finish`,
+      'purge dead letters or other messages, delete keys or files, or add disk space: deliveries then resume automatically',
     );
   for (const fault of describeFaults(state.faults ?? []))
     add(`injected fault: ${id} ${fault}`, 'run `heal` to end all injected faults');

@@ -8,6 +8,7 @@ import type { MessageLifecycle } from './core/message-lifecycle.js';
 import { TaskProperties } from './core/task-properties.js';
 import type { Consumers } from './delivery/consumers.js';
 import { Flows } from './flows/flows.js';
+import { JobHistory } from './retention/job-history.js';
 import { RetentionUpgrade } from './retention/retention-upgrade.js';
 import { ScheduleRunner } from './schedules/schedule-runner.js';
 import { Schedules } from './schedules/schedules.js';
@@ -20,6 +21,7 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
   const records = new JobRecords(tables, lifecycle.jobTables);
   lifecycle.deadLetterReasons.savedStackOf = (queue, id) =>
     lifecycle.rules.version >= RULES_V6 ? records.stackOf(queue, id) : undefined;
+  const history = new JobHistory(lifecycle, records);
   // The order is replicated behaviour: it decides which error a command gets, the order of a job's properties, and
   // which due work runs first. Never reorder the list. A new feature can be added anywhere.
   const features: readonly JobFeature[] = [
@@ -33,6 +35,8 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
     lifecycle.quarantine,
     lifecycle.groupThrottles,
     lifecycle.partitions,
+    history,
+    lifecycle.pressure,
     consumers.endedSessions,
     consumers,
     lifecycle.groupHolds,
@@ -47,5 +51,5 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
     lifecycle.lifecycleEvents,
   ];
   lifecycle.features.register(features);
-  return { flows, schedules, records };
+  return { flows, schedules, records, history };
 }

@@ -13,7 +13,7 @@ import { PermittedNames } from '../../engine/listing-scope.js';
 import type { InternalEntry } from '../../engine/log-entries.js';
 import { rejectMalformed } from '../../engine/operation-dispatcher.js';
 import { RecentNames } from '../../engine/recent-names.js';
-import { RULES_V4 } from '../../engine/rules.js';
+import { RULES_V4, RULES_V6 } from '../../engine/rules.js';
 import {
   type ArgumentReaders,
   type Command,
@@ -65,6 +65,7 @@ import { listWorkers } from './delivery/worker-listing.js';
 import { emitEvent, followEvents } from './events/event-pages.js';
 import { createFeatures } from './features.js';
 import type { Flows } from './flows/flows.js';
+import type { JobHistory } from './retention/job-history.js';
 import type { Schedules } from './schedules/schedules.js';
 import type { JobRecords } from './state/job-records.js';
 import { repairPriorities } from './superseded/priority-repair.js';
@@ -90,6 +91,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   readonly schedules: Schedules;
   readonly flows: Flows;
   readonly records: JobRecords;
+  readonly history: JobHistory;
   readonly #waiters: WaitQueues;
   readonly #recentQueues = new RecentNames();
   readonly #configure = this.wrapHandler((argument: ArgumentOf<'queue.configure'>, context) =>
@@ -224,17 +226,24 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     this.#messages = messages;
     this.#waiters = openQueueWaiters(tables);
     this.#capacity = new QueueCapacity(messages, this.#waiters, limits, () => this.lifecycle);
-    this.lifecycle = new MessageLifecycle(tables, messages, this.#capacity, limits, counts);
+    this.lifecycle = new MessageLifecycle(tables, messages, this.#capacity, limits, counts, () =>
+      this.#waiters.names(),
+    );
     this.#usage = new QueueUsage(this.lifecycle);
     this.commands = new QueueCommands(this.lifecycle, limits);
     this.consumers = new Consumers(tables, this.lifecycle, this.#waiters, limits, this.#recentQueues);
     this.reservations = this.consumers;
     const features = createFeatures(tables, this.lifecycle, this.consumers, limits);
-    ({ flows: this.flows, schedules: this.schedules, records: this.records } = features);
+    ({ flows: this.flows, schedules: this.schedules, records: this.records, history: this.history } = features);
   }
 
   get changes(): ChangeFeed {
     return this.lifecycle.events.changes;
+  }
+
+  /** True if jobs are ready, but the shard has stopped its deliveries for lack of disk space. */
+  get isWithholdingJobs(): boolean {
+    return this.lifecycle.pressure.isStopped && this.#messages.countInStates(STATE_MASKS.ready) > 0;
   }
 
   onRestored(time: number): void {
@@ -309,7 +318,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   }
 
   wallDeadline(): number {
-    return this.schedules.wallDeadline();
+    return this.lifecycle.pressure.isRefusing ? Number.POSITIVE_INFINITY : this.schedules.wallDeadline();
   }
 
   resourceUsage(time: number): GroupResourceUsage {
@@ -354,7 +363,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   }
 
   applyInternalEntry(entry: InternalEntry, at: Position): boolean {
-    return this.schedules.applyPlanEntry(entry, at);
+    if (entry.kind !== 'pressure' || at.rulesVersion < RULES_V6) return this.schedules.applyPlanEntry(entry, at);
+    this.lifecycle.pressure.apply(entry);
+    return true;
   }
 
   setSchedule(queue: string, argument: ArgumentOf<'schedule.set'>, at: Position): Outcome {

@@ -54,6 +54,9 @@ const WORDINGS: Record<Cause, (context: Context) => Wording> = {
       command: `queue ${context.queue} set ${setting.replace('_', '-')}=0`,
     };
   },
+  'disk-full': ({ queue }) => ({
+    message: `the disks have no space for more jobs of queue ${queue} to finish: purge dead letters or other jobs, delete keys or files, or enlarge the disks; deliveries then resume automatically`,
+  }),
   'no-workers': ({ queue }) => ({
     message: `no worker is requesting or running jobs of queue ${queue}: start a worker, or check that it uses this queue name and is not paused`,
   }),

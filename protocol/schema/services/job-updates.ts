@@ -70,8 +70,6 @@ export const JOB_UPDATE_SERVICE = {
       since: 5,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
-      // As with `queue.finish`, a small change is accepted even if disks are nearly full, so that jobs can finish.
-      grows: (argument) => argument.length > 1024,
       argument: UPDATE,
       result: namedFields({ log_lines: u32 }),
       description:

@@ -68,8 +68,6 @@ export const DELIVERY_OPERATIONS = {
     since: 4,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    // As with `queue.finish`, a few acks and short results are accepted even if disks are nearly full.
-    grows: (argument) => argument.length > 1024,
     argument: tuple(list(tuple(id, delivery, jobValue), batchLimit.value), maxCount, wait_ms, visibility_ms, flag),
     result: JOB_DELIVERIES,
     description:
@@ -113,8 +111,6 @@ export const DELIVERY_OPERATIONS = {
     since: 3,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    // A short result is accepted even if disks are nearly full, so a worker can record why a larger one was rejected.
-    grows: (argument) => argument.length > 1024,
     argument: tuple(id, delivery, jobValue),
     result: tuple(u32, delivery),
     description:

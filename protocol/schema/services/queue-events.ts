@@ -25,7 +25,6 @@ export const EVENT_OPERATIONS = {
     since: 3,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    grows: true,
     argument: tuple(id, delivery, progress),
     result: flag,
     description:
@@ -71,7 +70,6 @@ export const EVENT_OPERATIONS = {
     since: 5,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    grows: true,
     argument: namedFields({ value: opaqueBytes('value', limits.job_value_bytes_max.value) }),
     result: namedFields({ number: u53 }),
     description:

@@ -112,6 +112,11 @@ export const QUEUE_METRICS = {
     [],
     'Messages that expired before a consumer took them. Counted by every replica of a shard.',
   ),
+  disk_history_dropped_total: counter(
+    'items',
+    ['kind'],
+    'Job history dropped so that jobs can finish on a full disk, by kind: event, completed (a completed job with its progress and log), log (the log of another job). Counted by every replica of a shard.',
+  ),
   queue_stale_receipts_total: counter(
     'receipts',
     [],

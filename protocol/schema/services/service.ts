@@ -71,7 +71,10 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
   readonly lasting?: readonly LastingEffect[];
   /** True if the command is idempotent and can be sent with sequence number 0, outside its session's order. */
   readonly unsequenced?: true;
-  /** True if this argument adds data. Such a command is rejected while too few members have free disk space. */
+  /**
+   * True if this argument adds new data. Such a command is rejected while too few members have free disk space. For
+   * the commands that help a job to finish, the leader decides by their effect instead (node/requests/space-use.ts).
+   */
   readonly grows: (argument: Buffer) => boolean;
   /** The file whose chunks the argument names. The leader checks that they exist, as the state machine cannot. */
   staged?(argument: A): StagedFileRef;

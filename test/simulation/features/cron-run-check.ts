@@ -26,6 +26,8 @@ interface TrackedSchedule {
 export class CronRunChecker {
   /** The number of runs that produced a job. */
   runCount = 0;
+  /** True if the shard lacks disk space, so that the next log entry must run no schedule. */
+  isPostponed = false;
   readonly #queue: string;
   #schedules = new Map<string, TrackedSchedule>();
   /** False while any schedule is not timed by the wall clock, because the number of jobs is then unpredictable. */
@@ -46,7 +48,7 @@ export class CronRunChecker {
     let expected = 0;
     for (const [name, tracked] of this.#schedules) {
       if (tracked.runsAccountedUntil - wall > SMALL_CLOCK_CORRECTION_MS) tracked.runsAccountedUntil = 0;
-      if (tracked.nextRunAt === 0 || tracked.nextRunAt > wall) continue;
+      if (this.isPostponed || tracked.nextRunAt === 0 || tracked.nextRunAt > wall) continue;
       const successor = (Math.floor(tracked.runsAccountedUntil / tracked.period_ms) + 1) * tracked.period_ms;
       if (tracked.runsAccountedUntil !== 0 && tracked.nextRunAt !== successor)
         throw violation(
@@ -61,6 +63,7 @@ export class CronRunChecker {
       throw violation(`produced ${jobs} jobs, expected ${expected}`);
     this.runCount += expected;
     this.#refreshSchedules(machine);
+    this.isPostponed = machine.service(ShardQueueService)?.lifecycle.pressure.isRefusing === true;
   }
 
   #refreshSchedules(machine: GroupMachine): void {

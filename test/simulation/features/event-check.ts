@@ -61,7 +61,8 @@ export class ExpectedJobEvents {
       const { operation, argument, result, at } = command;
       if (operation === 'queue.consume')
         for (const [id, , delivery] of result) this.#lastDeliveryByJob.set(id, delivery);
-      if (operation === 'queue.progress')
+      // A shard that lacks disk space responds that it has discarded the progress.
+      if (operation === 'queue.progress' && result)
         this.#addEvent(eventKey(argument[0], 'progress', decodeValue(argument[2])), at);
       if (operation === 'queue.fail') this.#addEvent(eventKey(argument[0], 'failed', argument[3]), at, true);
       if (operation === 'queue.reject' && !deadEventKeys.has(argument[0]))

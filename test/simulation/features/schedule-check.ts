@@ -54,8 +54,8 @@ export class ScheduleChecker {
    * Checks that the log entry `at` was right to produce `runs` jobs. Call this before `set` for the same entry.
    * @throws InvariantViolation
    */
-  checkEntry(runs: number, at: LogPoint, hasRulesV4 = false): void {
-    const timing = this.#timing;
+  checkEntry(runs: number, at: LogPoint, hasRulesV4 = false, isPostponed = false): void {
+    const timing = isPostponed ? undefined : this.#timing;
     const { index, createdAt } = at;
     const violation = (problem: string) =>
       new InvariantViolation(`Schedules: ${this.#name} ${problem} (entry ${index})`);

@@ -121,9 +121,10 @@ export class ScheduleWorkload implements ClientWorkload {
         const outcome = machine.read(OPERATIONS['queue.size'].number, NO_ARGUMENT, queue);
         const before = size;
         size = outcome.form === 'result' ? Number(decode(outcome.bytes)) : Number.NaN;
+        const { isPostponed } = cronRuns;
         cronRuns.checkEntry(size - before, at.index, machine);
         if (queue === MANY_SCHEDULES_QUEUE) return;
-        check.checkEntry(size - before, at, machine.rules.version >= RULES_V4);
+        check.checkEntry(size - before, at, machine.rules.version >= RULES_V4, isPostponed);
         for (const { operation, name, argument } of commands) {
           if (name === queue && operation === 'queue.schedule') check.setTiming(parseTiming(argument), at);
           if (name === queue && operation === 'schedule.set') check.setTiming(parseTiming(argument[0]), at);

@@ -170,7 +170,7 @@ const CLI_HINTS: Partial<Record<ErrorCode, string>> = {
   QUEUE_FULL:
     'Consume or purge messages first. If the queue has reached its limit of deduplication IDs, lower its dedup-window setting.',
   NO_SPACE:
-    'Consume or purge messages, delete keys, remove files and run `compact --purge`, or enlarge the disks. Writes then resume automatically.',
+    'Purge finished or waiting jobs, delete keys, remove files and run `compact --purge`, or enlarge the disks. Writes then resume automatically.',
   NOT_FOUND: 'Run `peek QUEUE` to list the remaining messages.',
   WOULD_BLOCK: 'Use --wait to wait for it. To see its holders, run `lock NAME`, or `sem NAME` for a semaphore.',
   LOCK_TIMEOUT:

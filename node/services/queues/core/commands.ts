@@ -129,7 +129,7 @@ export class QueueCommands {
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     events.record(queue, id, 'progress', value, at);
-    return encodeResult(events.retentionOf(queue) > 0);
+    return encodeResult(events.retentionOf(queue) > 0 && !this.#lifecycle.pressure.isStopped);
   }
 
   configure([changes]: ArgumentOf<'queue.configure'>, context: QueueCommandContext): Outcome {

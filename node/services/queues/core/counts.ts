@@ -6,6 +6,9 @@ import { MessageLatencies } from './latencies.js';
 export const FAILURE_CAUSES = ['nack', 'timeout', 'lost'] as const;
 export type DeliveryFailureCause = (typeof FAILURE_CAUSES)[number];
 
+export const HISTORY_KINDS = ['event', 'completed', 'log'] as const;
+export type HistoryKind = (typeof HISTORY_KINDS)[number];
+
 export class ShardQueueCounts {
   produced = 0;
   duplicates = 0;
@@ -20,6 +23,8 @@ export class ShardQueueCounts {
   droppedCompletedJobs = 0;
   redriven = 0;
   expired = 0;
+  /** What was dropped for lack of disk space. */
+  readonly droppedHistory: Record<HistoryKind, number> = { event: 0, completed: 0, log: 0 };
   /** Uses of a receipt whose message had already been redelivered. */
   staleReceipts = 0;
   readonly latencies = new MessageLatencies();

@@ -123,6 +123,8 @@ export class JobTables {
 
 /** A paged table keyed by queue and job ID. Rows must never change in place. `put` does not check the byte limit. */
 export class JobTable<V> {
+  /** The total size of this table's rows. */
+  bytes = 0;
   readonly #rows: PagedIndex<JobKey, V> | JobRowBlocks<V>;
   readonly #usageByQueue: Table<string, Usage>;
   readonly #codec: JobRowCodec<V>;
@@ -137,6 +139,14 @@ export class JobTable<V> {
     this.#rows = codec.isDense ? new JobRowBlocks(open, rowCodec) : open(rowCodec);
     this.#usageByQueue = usageByQueue;
     this.#codec = codec;
+    usageByQueue.observe((_, previous = NO_USAGE, usage = NO_USAGE) => {
+      this.bytes += usage.bytes - previous.bytes;
+    });
+  }
+
+  /** Returns the lowest job that has a row. The table must not be dense. */
+  firstJob(): JobKey | undefined {
+    return (this.#rows as PagedIndex<JobKey, V>).first()?.[0];
   }
 
   /** Reports each change, for an index in a derived table (see `maintainIndex`). */

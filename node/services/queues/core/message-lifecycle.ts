@@ -139,6 +139,7 @@ export class MessageLifecycle extends QueueStores {
     const bits = cause === 'failed' || cause === 'interrupted' ? withExpiryFlag(counted, false) : counted;
     const expiry = hasExpiry(bits) ? record.expiry : 0;
     const { latencies } = this.counts;
+    if (cause === 'failed' || cause === 'interrupted') this.pressure.onJobKept(queue);
     this.quarantine.endIsolation(queue, id);
     latencies.stopTiming(queue, id, at.time);
     if (delay_ms > 0) {
@@ -281,6 +282,7 @@ export class MessageLifecycle extends QueueStores {
     this.quarantine.remove(queue, id);
     this.#setState(queue, location, { ...NEW_RECORD, bits: withState(bits, STATES.dead) });
     this.counts.deadLettered++;
+    this.pressure.onJobKept(queue);
     this.counts.latencies.stopTiming(queue, id, this.messages.time);
     this.#advanceGroup(queue, this.groups.leave(queue, id, false));
     if (at.hasTimestamp || !hasFailed) this.deadLetterReasons.record(queue, id, details, at);

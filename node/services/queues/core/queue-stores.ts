@@ -22,6 +22,7 @@ import { RetryPolicies } from '../delivery/retry-policies.js';
 import { JobEvents } from '../events/events.js';
 import { LifecycleEvents } from '../events/lifecycle-events.js';
 import { Partitions } from '../partitions/partitions.js';
+import { DiskPressure } from '../retention/disk-pressure.js';
 import { JobRetention } from '../retention/job-retention.js';
 import { GroupThrottles } from '../throttling/group-throttles.js';
 import { QueueThrottles } from '../throttling/queue-throttles.js';
@@ -63,6 +64,7 @@ export abstract class QueueStores {
   readonly retryPolicies: RetryPolicies;
   readonly identities: JobIdentities;
   readonly retention: JobRetention;
+  readonly pressure: DiskPressure;
   readonly lifecycleEvents: LifecycleEvents;
   /** For the few reads that have no `Instant`. */
   readonly rules: StateMachineRules;
@@ -75,6 +77,7 @@ export abstract class QueueStores {
     capacity: QueueCapacity,
     limits: QueueLimits,
     counts: ShardQueueCounts,
+    waitingQueues: () => Iterable<string>,
   ) {
     this.messages = messages;
     this.limits = limits;
@@ -107,6 +110,7 @@ export abstract class QueueStores {
     this.uniqueJobs = new UniqueJobs(tables, this);
     this.identities = new JobIdentities(tables, this.jobTables);
     this.retention = new JobRetention(tables, this);
+    this.pressure = new DiskPressure(tables, this, waitingQueues);
     this.lifecycleEvents = new LifecycleEvents(tables, this);
     this.rules = new StateMachineRules(tables);
     this.partitions = new Partitions(tables, limits, this);

@@ -11,12 +11,13 @@ export function hasDeliverable({ partitions, quarantine }: MessageLifecycle, que
   return partitions.hasNextReady(queue) || quarantine.waitingCountOf(queue) > 0;
 }
 
-/** Returns how many deliveries the queue's concurrency limit, rate limit and pauses currently allow. */
+/** Returns how many deliveries the queue's concurrency limit, rate limit and pauses, and the disks, currently allow. */
 export function allowedDeliveries(lifecycle: MessageLifecycle, queue: string, at: Instant): number {
   const { settings, rates, queueThrottles } = lifecycle;
   if (queueThrottles.isClosed(queue)) return 0;
   return Math.min(
     availableConcurrency(lifecycle, queue),
+    lifecycle.pressure.allowedDeliveries(queue),
     settings.get(queue).rate_period_ms === RATE_PERIOD_MS.default
       ? rates.allowedDeliveries(queue, lifecycle.rateLimiterTime(at))
       : queueThrottles.allowedDeliveries(queue, at.date),

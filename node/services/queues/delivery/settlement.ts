@@ -183,7 +183,7 @@ export function fireTimer(lifecycle: MessageLifecycle, { queue, id, overdue_ms }
   }
 }
 
-/** Adds a copy of a recurring message, unless the queue is full, and reschedules it. Missed runs are skipped. */
+/** Adds a copy of a recurring message, unless the queue or disk is full, and reschedules it. Missed runs are skipped. */
 function produceRecurrence(
   lifecycle: MessageLifecycle,
   messageQueue: MessageQueue,
@@ -194,6 +194,7 @@ function produceRecurrence(
 ): void {
   const every_ms = record.holder;
   lifecycle.reschedule(messageQueue.name, location, dueTimeAfter(at, every_ms - (overdue_ms % every_ms)));
+  if (lifecycle.pressure.isRefusing) return;
   const body = location.backlog.bodyOf(location.page, location.slot);
   if (lifecycle.capacity.checkAdd(messageQueue.name, { messages: 1, bytes: body.length }, at) !== undefined) return;
   lifecycle.add(messageQueue.name, body, { priority: messageQueue.priorityOf(location), expire_ms: record.expiry }, at);

@@ -50,6 +50,7 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
       paused_ms: paused_ms || undefined,
       rate: reachedRate(rates.rateOf(queue), rate_period_ms, Math.max(rate_limited_ms, rates.delayOf(queue, time))),
       concurrency: taken >= concurrency ? concurrency : undefined,
+      disk_full: this.#lifecycle.pressure.allowedDeliveries(queue) <= 0 || undefined,
       ready: messages.find(queue)?.readyCount ?? 0,
       taken,
       waiters: this.#queues.consumers.waiterCountOf(queue),

@@ -59,6 +59,8 @@ const REMOVED_EVENTS_PER_ENTRY_MAX = 1000;
 const REMOVED_BYTES_PER_ENTRY_MAX = 4 << 20;
 /** Under `RULES_V4`, a new job event evicts at most this many old events. `advance` evicts the rest. */
 const EVICTIONS_PER_EVENT_MAX = 8;
+/** What the row of a job event takes in the state store, without its value. */
+const EVENT_ROW_BYTES = 120;
 /** The stored kind of a marker event that responses omit. It makes waiting listeners return and poll again. */
 const WAKE_UP_KIND = 255;
 const COMPLETED_KIND = JOB_EVENTS.indexOf('completed');
@@ -91,6 +93,8 @@ const compareExpiryKeys = tupleKey('number', 'string').compare;
 interface EventHost {
   readonly identities: { get(queue: string, id: number): JobIdentity | undefined };
   readonly retention: { needsTimes(queue: string): boolean };
+  readonly pressure: { readonly isStopped: boolean };
+  readonly counts: { readonly droppedHistory: { event: number } };
   readonly lifecycleEvents: { flush(queue: string, id: number, at: Instant): void };
 }
 
@@ -214,6 +218,11 @@ export class JobEvents implements JobFeature {
     identity?: JobIdentity,
   ): void {
     if (this.retentionOf(queue) === 0) return;
+    // Stopping the deliveries bounds all other events.
+    if (this.#host.pressure.isStopped && (event === 'progress' || event === 'custom')) {
+      this.#host.counts.droppedHistory.event++;
+      return;
+    }
     // A redrive is recorded after it has changed the job's state.
     if (event !== 'added' && event !== 'redriven') this.#host.lifecycleEvents.flush(queue, id, at);
     const jobIdentity = hasIdBitmap(event, value) ? undefined : (identity ?? this.#host.identities.get(queue, id));
@@ -416,6 +425,19 @@ export class JobEvents implements JobFeature {
 
   findListener(session: number, lane: number): JobEventListener | undefined {
     return this.#listeners.find(session, lane);
+  }
+
+  /** Estimates the disk space of all job events. */
+  get diskBytes(): number {
+    return this.#storedBytes + this.#log.size * EVENT_ROW_BYTES;
+  }
+
+  /** Removes the oldest event of one queue, preferably the largest. Returns false if it finds none before `date`. */
+  dropOneBefore(date: number): boolean {
+    const [[, nextToExpire]] = this.#queuesByExpiry.first() ?? [[]];
+    return [this.#queuesByEventBytes.largest(), this.#queuesByEventCount.largest(), nextToExpire].some(
+      (queue) => queue !== undefined && (this.#log.oldestTimestamp(queue) ?? date) < date && this.#removeOldest(queue),
+    );
   }
 
   cancelListener(session: number, lane: number): void {

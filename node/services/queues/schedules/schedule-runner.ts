@@ -15,11 +15,13 @@ export class ScheduleRunner implements JobFeature {
     this.#lifecycle = lifecycle;
   }
 
+  /** While the disks are full, runs are postponed as they are while the cluster is down. */
   dateDeadline(): number {
-    return this.#schedules.deadline();
+    return this.#lifecycle.pressure.isRefusing ? Number.POSITIVE_INFINITY : this.#schedules.deadline();
   }
 
   advance(at: Position, _effects: Effects, serveWaiters: ServeWaiters): void {
+    if (this.#lifecycle.pressure.isRefusing) return;
     this.#schedules.runDue(at, (queue, name, schedule) => {
       const { body } = schedule;
       // Release 0.2.0 stored schedules without validating their priority.

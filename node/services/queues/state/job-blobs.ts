@@ -49,6 +49,14 @@ export class JobBlobs {
     return this.#discarded.size > 0;
   }
 
+  get bytes(): number {
+    return this.#heads.bytes + this.#large.bytes;
+  }
+
+  firstJob(): JobKey | undefined {
+    return this.#heads.firstJob();
+  }
+
   get(queue: string, id: number): Buffer | undefined {
     const small = this.getIfSmall(queue, id);
     return small === null ? this.#large.get(queue, id) : small;

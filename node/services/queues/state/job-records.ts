@@ -90,6 +90,17 @@ export class JobRecords implements JobFeature {
     if (log !== undefined) this.#logs.set(queue, id, log);
   }
 
+  get logBytes(): number {
+    return this.#logs.bytes;
+  }
+
+  /** Returns false if no job has a log. */
+  dropFirstLog(): boolean {
+    const job = this.#logs.firstJob();
+    if (job !== undefined) this.#logs.set(...job, null);
+    return job !== undefined;
+  }
+
   /** A completed job that runs again must run all its steps. Its state entries stay. */
   onRerun(queue: string, id: number): void {
     this.#states.set(queue, id, encodeList(this.stateOf(queue, id).filter(([name]) => name === 'state')));

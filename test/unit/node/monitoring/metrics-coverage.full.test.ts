@@ -1,5 +1,7 @@
 /** Tests that every node metric increases when its event occurs, using scenarios in a small simulated cluster. */
 import { expect } from 'chai';
+import { encodePressureEntry } from '../../../../node/engine/log-entries.js';
+import { RULES_V6 } from '../../../../node/engine/rules.js';
 import { toProposal } from '../../../../node/replicas/replica.js';
 import { hashToString } from '../../../../node/services/files/rows.js';
 import { QUEUE_LIMITS } from '../../../../node/services/queues/core/limits.js';
@@ -536,6 +538,19 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       await cluster.until(() => cluster.increasedMetrics.has(`${METRIC_PREFIX}base_full`), STEP_TIMEOUT_MS);
     },
     increasedMetrics: ['base_full', 'client_request_bytes', 'request_bytes'],
+  },
+  'a leader drops job history': {
+    run: async (cluster) => {
+      const queue = (await cluster.result(cluster.client('a'))).queue();
+      await cluster.result(queue.settings({ keep_completed: 1 }));
+      await cluster.result(queue.enqueue(1));
+      await cluster.result(queue.dequeue());
+      await cluster.advance(500);
+      const entry = encodePressureEntry({ jobs_max: null, dropTarget: 1 });
+      cluster.replica('n1', 's0')?.propose(toProposal(entry, RULES_V6), null);
+      await cluster.advance(500);
+    },
+    increasedMetrics: ['disk_history_dropped_total'],
   },
   'a node has lost its log': {
     run: async (cluster) => {

@@ -34,6 +34,7 @@ describe('command submission', () => {
         notLeaderError: (replica) => fixture.notLeaderError(replica),
         lacksSpace: () => isDiskFull,
         admitCommand: () => 'admitted',
+        pressure: { isExhausted: () => false, admitFinishing: () => 'admitted' },
         verifyPreconditions: () => false,
       },
       groups,

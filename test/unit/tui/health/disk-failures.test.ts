@@ -39,6 +39,13 @@ describe('cluster status with a disk that completes no writes', () => {
     expect(computeTolerance(statusWith({ n3: { space: 'low' } })).node_failures_left).to.equal(1);
   });
 
+  it('reports dropped history and stopped deliveries', () => {
+    expect(describeProblems(statusWith({ n1: { pressure: { stopped: ['s0'], dropped: 7 } } }))).to.deep.equal([
+      'n1 has dropped job history so that jobs can finish (completed jobs, events and logs: 7)',
+      's0: deliveries have stopped, because the disks have no space for more jobs to finish',
+    ]);
+  });
+
   it('has no failure to spare while a voter is receiving a snapshot', () => {
     const groups = { c: groupState(), s0: groupState({ installing: true }) };
     expect(computeTolerance(statusWith({ n3: { groups } })).node_failures_left).to.equal(0);

@@ -1,0 +1,155 @@
+/** Decides by its effect on the leader's state whether a command can use the reserve of a full disk. */
+import { type ArgumentOf, findOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
+import type { JobUpdate } from '../../protocol/schema/services/job-updates.js';
+import type { BatchedCommand } from '../../protocol/schema/services/queue-batches.js';
+import { DEFAULT_QUEUE } from '../../protocol/schema/services/queue-model.js';
+import { QUEUE_DEFAULTS } from '../../protocol/schema/services/queue-settings.js';
+import { readArgument } from '../engine/fast-codec.js';
+import type { Replica } from '../replicas/replica.js';
+import { stateNameAt } from '../services/queues/core/state-names.js';
+import { ShardQueueService } from '../services/queues/queues.js';
+
+/**
+ * `none`: the command adds no data. `essential`: it adds the least that lets a job end, so it can be delayed but is
+ * never refused. `finishing`: it adds more for an accepted job, and can use half of the reserve. `new`: it is new work.
+ */
+const SPACE_USES = ['none', 'essential', 'finishing', 'new'] as const;
+export type SpaceUse = (typeof SPACE_USES)[number];
+
+/** A job in flight can always store this much, for example the reason why a larger result was refused. */
+const ESSENTIAL_BYTES_MAX = 1024;
+/** BullMQ saves a changed delay or priority in the state of a waiting job. */
+const WAITING_STATE_BYTES_MAX = 64;
+/** The cache keys that a BullMQ worker must write to start, and to run jobs. They are in the shard of their queue. */
+const WORKER_KEY = /^(\{.+?\}[^:]+):(meta|client|metrics|scheduler):/;
+
+type Rule<A> = (argument: A, name: string, queues: ShardQueueService) => SpaceUse;
+type Ack = readonly [id: number, delivery: number, result?: Buffer | null];
+type NamedValues = readonly (readonly [name: string, value: Buffer | null])[];
+
+/** The operations whose use of space depends on the state. The declaration's `grows` decides for all others. */
+const RULES: { readonly [N in OperationName]?: Rule<ArgumentOf<N>> } = {
+  'queue.dequeue': (_, queue, queues) => classifyAcks([], 0, queue, queues),
+  'queue.take': (_, queue, queues) => classifyAcks([], 0, queue, queues),
+  'queue.consume': (_, queue, queues) => classifyAcks([], 0, queue, queues),
+  'queue.work': ([acks], queue, queues) => classifyAcks(acks, 0, queue, queues),
+  'queue.finish': (ack, queue, queues) => classifyAcks([ack], 0, queue, queues),
+  'queue.ack': ([acks, jobs], queue, queues) => classifyAcks(acks, jobs.length, queue, queues),
+  'queue.commit': ([acks, jobs], queue, queues) => classifyAcks(acks, jobs.length, queue, queues),
+  'queue.fail': () => 'essential',
+  'queue.reject': () => 'essential',
+  'queue.progress': classifyEvent,
+  'queue.emit': classifyEvent,
+  'queue.update': (fields, queue, queues) => classifyUpdate(fromPairs(fields), queue, queues),
+  'line.write': classifyKey,
+  'line.update': classifyKey,
+  'line.bind': classifyKey,
+  'transaction.commit': classifyTransaction,
+  'queue.batch': ([names, commands], _, queues) =>
+    largestOf(
+      commands.map(([queue, operation, body]) => classify({ operation, name: names[queue] ?? '', body }, queues)),
+    ),
+};
+const OPERATIONS_WITH_RULES = new Set(Object.keys(RULES).map((name) => OPERATIONS[name as OperationName].number));
+
+/** False if the command adds no data in any state. Unlike `spaceUseOf`, this is cheap enough for every command. */
+export function canUseSpace({ operation, body }: BatchedCommand): boolean {
+  return OPERATIONS_WITH_RULES.has(operation) || (findOperation(operation)?.operation.grows(body) ?? false);
+}
+
+export function spaceUseOf(command: BatchedCommand, { machine, suspended }: Pick<Replica, 'machine' | 'suspended'>) {
+  return classify(command, suspended ? undefined : machine.service(ShardQueueService));
+}
+
+function classify({ operation, name, body }: BatchedCommand, queues: ShardQueueService | undefined): SpaceUse {
+  const declared = findOperation(operation);
+  if (declared === undefined) return 'none';
+  const rule = RULES[declared.name] as Rule<unknown> | undefined;
+  const argument = rule && readArgument(declared.name, body);
+  if (rule && argument && queues) return rule(argument, name || DEFAULT_QUEUE, queues);
+  return declared.operation.grows(body) ? 'new' : 'none';
+}
+
+/** A job can hand over to one follow-up job. More would make the backlog grow. */
+function classifyAcks(acks: readonly Ack[], jobCount: number, queue: string, queues: ShardQueueService): SpaceUse {
+  if (jobCount > 0)
+    return jobCount <= acks.filter(([id]) => isInFlight(queues, queue, id)).length ? 'finishing' : 'new';
+  const { retention, jobTables } = queues.lifecycle;
+  if (!retention.isEnabled(queue) && !jobTables.hasRowsOf(queue)) return 'none';
+  return classifyJobData(Math.max(0, ...acks.map(([, , result]) => result?.length ?? 0)));
+}
+
+/** A shard that has stopped its deliveries discards these events. */
+function classifyEvent(_: unknown, queue: string, { lifecycle }: ShardQueueService): SpaceUse {
+  return lifecycle.events.retentionOf(queue) === 0 || lifecycle.pressure.isStopped ? 'none' : 'finishing';
+}
+
+function classifyUpdate(update: JobUpdate, queue: string, { lifecycle, records }: ShardQueueService): SpaceUse {
+  const { id = 0, delivery, body, log = [], release_ms, reject } = update;
+  if (!lifecycle.hasJob(queue, id)) return id > lifecycle.ids.last(queue) ? 'new' : 'none';
+  const location = lifecycle.locate(queue, id);
+  const state = location === undefined ? 'completed' : stateNameAt(location);
+  const saved = fromPairs(records.stateOf(queue, id));
+  const stateBytes = bytesAfter(saved.state, update.state) + bytesAfter(saved.steps, update.steps);
+  const stateGrowth = Math.max(0, stateBytes - bytesAfter(saved.state) - bytesAfter(saved.steps));
+  const bodyGrowth = Math.max(0, (body?.length ?? 0) - (location?.page.lengthAt(location.slot) ?? 0));
+  const logBytes = log.reduce((sum, line) => sum + 1 + line.length, 0);
+  const growth = stateGrowth + bodyGrowth + logBytes;
+  if ((release_ms ?? reject) !== undefined) return classifyJobData(growth);
+  if (growth === 0) return 'none';
+  // The whole state counts, because a handler can repeat a small update.
+  if (state === 'taken' || delivery !== undefined)
+    return bodyGrowth > 0 ? 'finishing' : classifyJobData(logBytes + (stateGrowth > 0 ? stateBytes : 0));
+  if (bodyGrowth > 0) return 'new';
+  // A handler need not await its last log line or progress, so those can arrive after the job has finished.
+  if (state === 'completed' || (state === 'dead' && stateGrowth <= WAITING_STATE_BYTES_MAX)) return 'finishing';
+  return logBytes === 0 && stateBytes <= WAITING_STATE_BYTES_MAX ? 'finishing' : 'new';
+}
+
+function classifyKey(
+  [value]: readonly [Buffer | null, ...unknown[]],
+  key: string,
+  queues: ShardQueueService,
+): SpaceUse {
+  if (value === null) return 'none';
+  const [prefix, queue] = WORKER_KEY.exec(key) ?? [];
+  const { messages, settings } = queues.lifecycle;
+  if (queue === undefined || (!messages.find(queue)?.size && settings.get(queue) === QUEUE_DEFAULTS)) return 'new';
+  return key === prefix ? classifyJobData(value.length) : 'finishing';
+}
+
+function classifyTransaction(
+  [checks, writes, acks, jobs]: ArgumentOf<'transaction.commit'>,
+  _: string,
+  queues: ShardQueueService,
+): SpaceUse {
+  if (jobs.length === 0 && writes.every(([, value]) => value === null))
+    return largestOf(acks.map(([queue, ...ack]) => classifyAcks([ack], 0, queue || DEFAULT_QUEUE, queues)));
+  // A BullMQ worker runs the job of an existing scheduler only after it has added that scheduler's next job.
+  const advancesScheduler = checks.some(
+    ([key, [, version]]) => version !== 0 && key.includes(':scheduler:') && WORKER_KEY.test(key),
+  );
+  const endingCount = acks.filter(([queue, id]) => isInFlight(queues, queue || DEFAULT_QUEUE, id)).length;
+  return Math.max(1, jobs.length) <= endingCount + Number(advancesScheduler) ? 'finishing' : 'new';
+}
+
+function classifyJobData(bytes: number): SpaceUse {
+  return bytes <= ESSENTIAL_BYTES_MAX ? 'essential' : 'finishing';
+}
+
+function isInFlight({ lifecycle }: ShardQueueService, queue: string, id: number): boolean {
+  const location = lifecycle.locate(queue, id);
+  return location !== undefined && stateNameAt(location) === 'taken';
+}
+
+function bytesAfter(current: NamedValues = [], changes: NamedValues = []): number {
+  let bytes = 0;
+  for (const [name, value] of new Map([...current, ...changes]))
+    if (value !== null) bytes += name.length + value.length;
+  return bytes;
+}
+
+function largestOf(uses: readonly SpaceUse[]): SpaceUse {
+  return SPACE_USES.findLast((use) => uses.includes(use)) ?? 'none';
+}
