@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
 import type { ConcordError } from '../../protocol/errors.js';
+import { runFullDisk } from '../soak/full-disk.js';
 import { itIf } from '../support/conditional-tests.js';
 import { type TestCluster, useClusters } from '../support/processes/cluster.js';
 import { CAN_MOUNT_SMALL_DISK, SmallDisk } from '../support/processes/small-disk.js';
@@ -119,6 +120,15 @@ describe('full disks', function () {
       await fillWithKeysAndDelete();
       await fillWithFilesAndRemove();
     });
+
+  itIf(
+    CAN_MOUNT_SMALL_DISK,
+    'lets a first BullMQ worker finish all jobs, whose results exceed the reserve',
+    async () => {
+      const results = await runFullDisk({ nodes: 1, disk: DISK_BYTES, bytes: 40_000, result: 40_000 }, () => {});
+      expect(results.filter(({ passed }) => !passed)).to.deep.equal([]);
+    },
+  );
 
   itIf(CAN_MOUNT_SMALL_DISK, 'recovers after a restart on a disk without any free byte', async () => {
     await start(1);

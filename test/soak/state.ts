@@ -12,6 +12,7 @@ import { COSTS_DEFAULTS, type CostsConfig, RESOURCE_KINDS, runCosts } from './co
 import { DISK_SOAK_DEFAULTS, type DiskSoakConfig, runDiskSoak } from './disk.js';
 import { evaluateFilesJoin, FILES_JOIN_DEFAULTS, type FilesJoinConfig, runFilesJoin } from './files-join.js';
 import { CATCH_UP_DEFAULTS, type CatchUpConfig, evaluateCatchUp, runCatchUp } from './follower-catch-up.js';
+import { FULL_DISK_DEFAULTS, type FullDiskConfig, runFullDisk } from './full-disk.js';
 import {
   evaluateInterruptedPuts,
   INTERRUPTED_PUTS_DEFAULTS,
@@ -140,6 +141,15 @@ program
       runDiskSoak({ ...DISK_SOAK_DEFAULTS, ...rest, log_budget: logBudget, segment_bytes: segmentBytes }, report),
     ),
   );
+
+program
+  .command('full-disk')
+  .description('fill small disks with BullMQ jobs, and drain them with workers that log, report progress and fail')
+  .option('--nodes <n>', 'number of nodes', parsePositiveInteger, FULL_DISK_DEFAULTS.nodes)
+  .addOption(mebibyteOption('--disk <MiB>', 'size of the disk of each node', FULL_DISK_DEFAULTS.disk))
+  .option('--bytes <n>', 'size of the data of a job', parsePositiveInteger, FULL_DISK_DEFAULTS.bytes)
+  .option('--result <n>', 'size of the result of a job', parsePositiveInteger, FULL_DISK_DEFAULTS.result)
+  .action((config: FullDiskConfig) => runAndReport((report) => runFullDisk(config, report)));
 
 program
   .command('power')
