@@ -1,5 +1,4 @@
 /** The retry policy as applications give it: in the settings of a queue, or in the options of one job. */
-import type { KeysOf } from '../session/option-names.js';
 
 /**
  * How often and when a failed job is retried. The fields are both queue settings and job options. A job uses the
@@ -33,7 +32,8 @@ export interface RetryPolicy {
   readonly jitter_percent: number;
 }
 
-export const RETRY_KEYS: KeysOf<RetryPolicy> = {
+// `KeysOf` would add a class with private fields to the public types, which TypeScript 5's default target rejects.
+export const RETRY_KEYS: Readonly<Record<keyof RetryPolicy, true>> = {
   max_deliver: true,
   backoff: true,
   backoff_ms: true,
