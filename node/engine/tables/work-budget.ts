@@ -7,7 +7,7 @@
  */
 
 /** The default budget, in rows. A row that must be read from the state store takes about 10 µs. */
-export const WORK_ROWS_MAX = 2000;
+export const WORK_ROWS_MAX = 1000;
 
 /** Copying this many bytes counts as one row. */
 export const BYTES_PER_ROW = 4096;

@@ -141,7 +141,7 @@ describe('concurrency limit per partition', () => {
     expect(replica.query('queue.find', [], 'jobs')).to.have.property('4', 400);
     ack(WORKER_A, 1, 1);
     stop(100);
-    expect(Array.from({ length: 10 }, () => workAll()).flat()).to.deep.equal(['a']);
+    expect(Array.from({ length: 20 }, () => workAll()).flat()).to.deep.equal(['a']);
     expect(states()).to.deep.equal([0, 0, 0, 0]);
   });
 });
@@ -192,7 +192,7 @@ describe('a change of the limits per partition', () => {
       expect(take(1000)).to.deep.equal([]);
       runTimers();
       configure({ [limit]: 0 });
-      expect(runTimers()).to.equal(limit === 'partition_rate' ? 9 : 6);
+      expect(runTimers()).to.equal(limit === 'partition_rate' ? 18 : 12);
       expect([1000, 1000, 1000].flatMap((count) => take(count))).to.have.length(2500);
     });
 
