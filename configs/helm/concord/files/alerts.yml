@@ -116,7 +116,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} can store only {{ $value | humanize1024 }}B more"
           description: >-
-            The node will then refuse new data with NO_SPACE. Consume or purge messages, delete keys or files, or add
+            The node will then refuse new data with NO_SPACE. Purge finished jobs, delete keys or files, or add
             disk space.
 
       - alert: ConcordDiskLow
