@@ -103,8 +103,8 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.node }} is full or nearly full"
           description: >-
-            The node refuses new data. Other nodes take over leadership as long as they have free space. Consume or
-            purge messages, delete keys or files, or add disk space, but do not delete anything inside the data
+            The node refuses new data. Other nodes take over leadership as long as they have free space. Purge
+            finished jobs, delete keys or files, or add disk space, but do not delete anything inside the data
             directory. The node resumes automatically.
 
       - alert: ConcordDiskNearReserve

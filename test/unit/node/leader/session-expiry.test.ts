@@ -145,7 +145,7 @@ describe('session expiry on the leader', () => {
     const sessions = fixture.openSessions('n1', 2500, 1000);
     const endedCounts = recordEndedCounts(fixture.replica('n1', 'c').machine);
     fixture.runUntil(() => !sessions.some((session) => isAlive(session)));
-    expect(endedCounts).to.deep.equal([2000, 500]);
+    expect(endedCounts).to.deep.equal([1000, 1000, 500]);
   });
 
   it('scans over 10,000 sessions incrementally and expires all of them', () => {

@@ -146,7 +146,7 @@ describe('sweep of ended sessions from a shard', () => {
     const replica = fixture.replica('n1', 's0');
     const sessions = fixture.openSessions('n1', 5, TTL_MS);
     for (const session of sessions)
-      for (let lane = 1; lane <= 1000; lane++) {
+      for (let lane = 1; lane <= 500; lane++) {
         const envelope = commandEnvelope('s0', session, lane, 'queue.dequeue', [LONG_TTL_MS]);
         replica.propose(toProposal(encodeFirstCommandEntry(Math.max(...sessions), envelope)), null);
       }

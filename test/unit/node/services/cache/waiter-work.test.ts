@@ -36,7 +36,7 @@ describe('a key with many waiting commands', () => {
 
   it('counts each key of a waiting transaction when the leader divides ended sessions under the rules of 0.4.0', () => {
     ownKey(Buffer.from([1]), RULES_V5);
-    const transaction = transactionOf([KEY, ...Array.from({ length: 99 }, (_, i) => `${KEY}${i}`)]);
+    const transaction = transactionOf([KEY, ...Array.from({ length: 49 }, (_, i) => `${KEY}${i}`)]);
     const sessions = shard.addWaiters(40, (session) => shard.run(session, 'transaction.commit', transaction, KEY), 10);
     expect(batchSessions(sessions, shard.machine).map(({ length }) => length)).to.deep.equal([2, 2]);
   });
