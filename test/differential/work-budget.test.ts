@@ -237,6 +237,18 @@ describe('the work budget of queues', () => {
     expect(shard.counts).to.include({ taken: JOBS });
   });
 
+  it('divides the confirmation of many deliveries, which the end of their session does not undo', () => {
+    const shard = new Shard().configure({ paused: true, keep_completed: JOBS }).add();
+    const lanes = Array.from({ length: JOBS / 5 }, (_, i) => i + 1);
+    for (const _ of lanes) shard.run('queue.consume', [5, 60_000, 0, true], WORKER);
+    shard.configure({ paused: false }).pass(0);
+    shard.expectDivided(() => {
+      shard.run('lane.confirm', [lanes], WORKER);
+      shard.apply(encodeSweepEntry(1000, [WORKER]));
+    }, 4 * BUDGET);
+    expect(shard.counts).to.include({ ready: 0, completed: JOBS });
+  });
+
   it('divides a change of the limit of all partitions', () => {
     const shard = new Shard().configure({ partition_concurrency: 1 }).add((i) => ({ partition: `p${i >> 1}` }));
     expect(shard.take()).to.have.lengthOf(JOBS / 2);

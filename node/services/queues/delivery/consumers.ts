@@ -3,7 +3,7 @@
 import { u53 } from '../../../../protocol/encoding/fields.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { DeferredWaiters } from '../../../engine/deferred-waiters.js';
-import { hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
+import { hasBudget, TIMERS_PER_ENTRY_MAX, withinBudget } from '../../../engine/entry-budget.js';
 import { type DeliveryTuple, NULL_VALUE, writeDeliveries, writeMessage } from '../../../engine/fast-codec.js';
 import { RESPONSE_FORGOTTEN } from '../../../engine/lanes.js';
 import type { RecentNames } from '../../../engine/recent-names.js';
@@ -157,8 +157,13 @@ export class Consumers implements JobFeature, Reservations {
     this.serveUnblockedSessions(at, effects);
   }
 
-  /** Serves deferred queues, and fires due message timers and wait timeouts in chronological order. */
+  /** Runs deferred work, and fires due message timers and wait timeouts in chronological order. */
   advance(at: Position, effects: Effects, serveWaiters: ServeWaiters): void {
+    const { arrivals } = this.#unconfirmed;
+    for (const [[session, lane], delivery] of withinBudget(at, arrivals.scan())) {
+      arrivals.delete([session, lane]);
+      this.#confirmArrival(session, delivery, at);
+    }
     this.#deferredQueues.resume(at, serveWaiters);
     for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX && hasBudget(at, fired); fired++) {
       const due = this.#messages.firstDue(at);
@@ -176,7 +181,7 @@ export class Consumers implements JobFeature, Reservations {
   }
 
   deadline(): number {
-    if (this.#deferredQueues.size > 0) return 0;
+    if (this.#deferredQueues.size > 0 || this.#unconfirmed.arrivals.size > 0) return 0;
     return Math.min(this.#waiters.deadline(), this.#messages.nextTimerTime(TIMER_CLOCKS.cluster));
   }
 
@@ -211,13 +216,14 @@ export class Consumers implements JobFeature, Reservations {
   }
 
   confirmUpTo(session: number, lane: number, at: Position): void {
-    for (const pending of this.#unconfirmed.removeUpTo(session, lane)) this.#confirmArrival(session, pending, at);
+    for (const [sequence, pending] of this.#unconfirmed.removeUpTo(session, lane))
+      this.#confirmOrDefer(session, sequence, pending, at);
   }
 
   confirm(session: number, lane: number, at: Position): boolean {
     const pending = this.#unconfirmed.get(session, lane);
     if (pending === undefined || pending.messages.length === 0) return false;
-    this.#confirmArrival(session, pending, at);
+    this.#confirmOrDefer(session, lane, pending, at);
     if (!pending.didCommandWait) this.#unconfirmed.markConfirmed(session, lane);
     else this.#unconfirmed.delete(session, lane);
     return pending.didCommandWait;
@@ -352,6 +358,12 @@ export class Consumers implements JobFeature, Reservations {
 
   #propertiesOf(queue: string, id: number, request: ConsumeRequest): Buffer | undefined {
     return includesProperties(request) ? this.#lifecycle.features.encodeDeliveryProperties(queue, id) : undefined;
+  }
+
+  #confirmOrDefer(session: number, lane: number, delivery: UnconfirmedDelivery, at: Position): void {
+    // Deferring a single message would cost as much as confirming it.
+    if (at.work?.isSpent && delivery.messages.length > 2) this.#unconfirmed.arrivals.put([session, lane], delivery);
+    else this.#confirmArrival(session, delivery, at);
   }
 
   #confirmArrival(session: number, { queue, request, messages }: UnconfirmedDelivery, at: Position): void {

@@ -41,7 +41,8 @@ export interface UnconfirmedDelivery {
 }
 
 const NO_MESSAGES: readonly number[] = [];
-const NO_DELIVERIES: readonly UnconfirmedDelivery[] = [];
+type NumberedDelivery = readonly [lane: number, delivery: UnconfirmedDelivery];
+const NO_DELIVERIES: readonly NumberedDelivery[] = [];
 const CONFIRMED_PLACEHOLDER: UnconfirmedDelivery = {
   queue: '',
   request: { mode: CONSUME_MODES.take, messages_max: 0, visibility_ms: 0 },
@@ -68,6 +69,8 @@ const DELIVERY_ROW: RowCodec<unknown, UnconfirmedDelivery> = {
 
 /** Unconfirmed deliveries by (session, sequence number). Bounded by each session's limit on such responses. */
 export class UnconfirmedDeliveries {
+  /** Confirmed deliveries whose messages the work budget has left to a later log entry. They outlive their session. */
+  readonly arrivals: Table<readonly [session: number, lane: number], UnconfirmedDelivery>;
   readonly #table: Table<readonly [number, number], UnconfirmedDelivery>;
   /**
    * For each session, the ascending sequence numbers of its commands that did not wait. Every command reads it, and
@@ -76,6 +79,7 @@ export class UnconfirmedDeliveries {
   readonly #nonWaitingLanesBySession = new Map<number, number[]>();
 
   constructor(tables: Tables) {
+    this.arrivals = tables.open('queues.arrivals', pairKey, { ...DELIVERY_ROW, since: 7 });
     this.#table = tables.open('queues.loans', pairKey, DELIVERY_ROW);
     this.#table.observe(([session, lane], previous, delivery) => {
       if (delivery?.didCommandWait === false && previous?.didCommandWait !== false)
@@ -102,15 +106,15 @@ export class UnconfirmedDeliveries {
   }
 
   /** Removes and returns the deliveries to commands that did not wait, up to the given sequence number. */
-  removeUpTo(session: number, lane: number): readonly UnconfirmedDelivery[] {
+  removeUpTo(session: number, lane: number): readonly NumberedDelivery[] {
     const sequenceNumbers = this.#nonWaitingLanesBySession.get(session);
     if (sequenceNumbers === undefined) return NO_DELIVERIES;
-    const deliveries: UnconfirmedDelivery[] = [];
+    const deliveries: NumberedDelivery[] = [];
     const count = sequenceNumbers.findIndex((sequence) => sequence > lane);
     for (const sequence of sequenceNumbers.splice(0, count === -1 ? sequenceNumbers.length : count)) {
       const delivery = this.#table.get([session, sequence]);
       this.#table.delete([session, sequence]);
-      if (delivery !== undefined) deliveries.push(delivery);
+      if (delivery !== undefined) deliveries.push([sequence, delivery]);
     }
     if (sequenceNumbers.length === 0) this.#nonWaitingLanesBySession.delete(session);
     return deliveries;
