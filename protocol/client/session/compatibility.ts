@@ -107,7 +107,8 @@ export class Compatibility {
     const remainingOptions = this.startDeadline(options);
     return send().catch((error: unknown) => {
       if (!isUnknownCommand(error)) throw error;
-      if (FREQUENT_OPERATIONS.has(name)) this.onRejected(name);
+      // The deletion of a queue asks whether its fallback has run.
+      if (FREQUENT_OPERATIONS.has(name) || name === 'queue.empty') this.onRejected(name);
       return this.translate(destination, name, argument, remainingOptions(), toResult, policy);
     });
   };
