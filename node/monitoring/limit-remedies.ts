@@ -15,11 +15,11 @@ export const LIMIT_REMEDIES: { readonly [N in ResourceName]?: readonly [subject:
   ],
   queue_fullest_stored_messages: [
     'jobs including dead letters',
-    '`redrive` or `purge` dead letters, or raise the limit with `queue <name> set max-messages=<n>`',
+    '`purge` dead letters or let workers complete them after a `redrive`, or raise the limit with `queue <name> set max-messages=<n>`',
   ],
   queue_fullest_stored_bytes: [
     'job bodies including dead letters',
-    '`redrive` or `purge` dead letters, or raise the limit with `queue <name> set max-bytes=<n>`',
+    '`purge` dead letters or let workers complete them after a `redrive`, or raise the limit with `queue <name> set max-bytes=<n>`',
   ],
   queue_fullest_dedup_bytes: [
     'deduplication IDs',
@@ -29,11 +29,11 @@ export const LIMIT_REMEDIES: { readonly [N in ResourceName]?: readonly [subject:
   queue_bytes: ['job bodies', 'find the largest queues with `queues`, and add workers or `purge` jobs'],
   queue_stored_messages: [
     'jobs including dead letters',
-    'find the largest queues with `queues`, and `redrive` or `purge` dead letters',
+    'find the largest queues with `queues`, and `purge` dead letters or let workers complete them after a `redrive`',
   ],
   queue_stored_bytes: [
     'job bodies including dead letters',
-    'find the largest queues with `queues`, and `redrive` or `purge` dead letters',
+    'find the largest queues with `queues`, and `purge` dead letters or let workers complete them after a `redrive`',
   ],
   queue_job_data_bytes: ['per-job data', 'process or `purge` jobs and dead letters'],
   queue_dedup_ids: ['deduplication IDs', 'shorten the window with `queue <name> set dedup-window=<duration>`'],

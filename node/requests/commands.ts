@@ -504,7 +504,10 @@ function proposeCombined(
 }
 
 function noSpaceError({ raft }: Replica): ConcordError {
-  return new ConcordError('NO_SPACE', `too few replicas of Raft group ${raft.id} have free disk space`);
+  return new ConcordError(
+    'NO_SPACE',
+    `too few replicas of Raft group ${raft.id} have free disk space beyond their reserve`,
+  );
 }
 
 function backlogError(): ConcordError {

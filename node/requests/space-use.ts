@@ -9,6 +9,7 @@ import { readArgument } from '../engine/fast-codec.js';
 import type { Replica } from '../replicas/replica.js';
 import { stateNameAt } from '../services/queues/core/state-names.js';
 import { ShardQueueService } from '../services/queues/queues.js';
+import { advancesScheduler } from '../services/transactions/run-transaction.js';
 
 /**
  * `none`: the command adds no data. `essential`: it adds the least that lets a job end, so it can be delayed but is
@@ -120,18 +121,15 @@ function classifyKey(
 }
 
 function classifyTransaction(
-  [checks, writes, acks, jobs]: ArgumentOf<'transaction.commit'>,
+  transaction: ArgumentOf<'transaction.commit'>,
   _: string,
   queues: ShardQueueService,
 ): SpaceUse {
+  const [, writes, acks, jobs] = transaction;
   if (jobs.length === 0 && writes.every(([, value]) => value === null))
     return largestOf(acks.map(([queue, ...ack]) => classifyAcks([ack], 0, queue || DEFAULT_QUEUE, queues)));
-  // A BullMQ worker runs the job of an existing scheduler only after it has added that scheduler's next job.
-  const advancesScheduler = checks.some(
-    ([key, [, version]]) => version !== 0 && key.includes(':scheduler:') && WORKER_KEY.test(key),
-  );
   const endingCount = acks.filter(([queue, id]) => isInFlight(queues, queue || DEFAULT_QUEUE, id)).length;
-  return Math.max(1, jobs.length) <= endingCount + Number(advancesScheduler) ? 'finishing' : 'new';
+  return Math.max(1, jobs.length) <= endingCount + Number(advancesScheduler(transaction)) ? 'finishing' : 'new';
 }
 
 function classifyJobData(bytes: number): SpaceUse {

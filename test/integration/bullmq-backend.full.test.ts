@@ -185,6 +185,29 @@ describe('the BullMQ backend', () => {
     expect(await app.add('c').catch(String)).to.contain('redrive or purge dead letters');
   });
 
+  it("runs a scheduler's jobs in a full queue", async () => {
+    const app = createApp();
+    await cluster.queue(`{bull}${app.name}`).settings({ max_messages: 1 });
+    await app.queue.upsertJobScheduler('tick', { every: 50 });
+    let runs = 0;
+    app.worker(async () => runs++);
+    await until('three runs or an error', () => runs >= 3 || app.errors.length > 0);
+    expect(app.errors).to.deep.equal([]);
+  });
+
+  it('reports how many failed jobs a redrive has moved before it filled the queue', async () => {
+    const app = createApp();
+    const native = cluster.queue(`{bull}${app.name}`);
+    await native.settings({ max_messages: 1 });
+    for (const name of ['a', 'b']) {
+      await app.add(name);
+      await app.failNext();
+    }
+    const error = await native.redrive().catch((rejection) => rejection);
+    expect(error).to.include({ code: 'QUEUE_FULL', definite: false });
+    expect(error.details).to.include({ count: 1 });
+  });
+
   it('restores a limiter that an operator has turned off when the next worker starts', async () => {
     const app = createApp();
     const native = cluster.queue(`{bull}${app.name}`);

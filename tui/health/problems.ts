@@ -130,7 +130,7 @@ function nodeProblems(
     );
   if (space !== 'ok')
     add(
-      `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full'}`,
+      `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full, so the node refuses new data'}`,
       'purge completed jobs, dead letters or other messages, delete keys or files and run `compact`, or add disk space, but do not delete anything inside the data directory',
     );
   if (pressure?.dropped)

@@ -17,6 +17,14 @@ export function keyAccessOf([checks, writes]: Transaction): KeyAccess {
   ]);
 }
 
+/** True if a transaction adds the next job of an existing BullMQ scheduler. A worker does so before it runs the last one. */
+export function advancesScheduler([checks, , , jobs]: Transaction): boolean {
+  const [queue] = jobs[0] ?? [];
+  return (
+    jobs.length === 1 && checks.some(([key, [, version]]) => version !== 0 && key.startsWith(`${queue}:scheduler:`))
+  );
+}
+
 export function runTransaction(
   arbiter: LineArbiter,
   jobService: JobService,
@@ -39,7 +47,7 @@ export function runTransaction(
   const newKeyCount = writes.filter(([key, value]) => value !== null && keys.find(key) === undefined).length;
   if (newKeyCount > 0 && keys.size + newKeyCount > arbiter.limits.cache_keys_max) return TOO_MANY_KEYS;
   // The queues come first, because their checks can still reject the transaction, and a write cannot.
-  const added = jobService.commitAcrossQueues(acks, jobs, at, effects);
+  const added = jobService.commitAcrossQueues(acks, jobs, at, effects, advancesScheduler(transaction));
   if ('form' in added) return added;
   const versions = writes.map(([key, value, expire_ms]) => {
     const isUnchanged = value === null && !hasValue(key);

@@ -1,6 +1,7 @@
 /** The methods that inspect and administer a queue: counts, peeking, dead letters, purging, settings, deletion. */
 
 import { decodeBody } from '../../encoding/body-value.js';
+import { ConcordError } from '../../errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
@@ -14,7 +15,6 @@ import {
   type QueueSettingValues,
   SETTING_ENTRIES,
 } from '../../schema/services/queue-settings.js';
-
 import { checkDuration, checkName, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
@@ -93,7 +93,7 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
         'queue.redrive_page',
         [pageLimit, cursor],
         options,
-      );
+      ).catch((error) => rethrowWithCount(error, count));
       count += moved;
       cursor = next;
     } while (cursor !== null && count < limit);
@@ -112,7 +112,9 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
       return await removeInPages((cursor) => this.#request('queue.clear', [state ?? '', cursor], options));
     for (let total = 0, cursor: number[] | undefined; ; ) {
       const argument = toPairs<ArgumentOf<'queue.clean'>[number]>({ state, older_than_ms, cursor });
-      const page = fromPairs(await this.#request('queue.clean', argument, options));
+      const page = fromPairs(
+        await this.#request('queue.clean', argument, options).catch((error) => rethrowWithCount(error, total)),
+      );
       total += page.count ?? 0;
       if (page.cursor === undefined) return total;
       ({ cursor } = page);
@@ -200,10 +202,17 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
   }
 }
 
+/** The error of a later page must not claim that the whole call had no effect. */
+function rethrowWithCount(error: unknown, count: number): never {
+  if (count === 0 || !(error instanceof ConcordError)) throw error;
+  const message = `the call stopped after it had changed ${count} of the jobs: ${error.message}`;
+  throw new ConcordError(error.code, message, { definite: false, details: { ...error.details, count } });
+}
+
 /** Follows the cursor of a bulk removal, and returns the number of removed jobs. */
 async function removeInPages(removePage: (cursor: number) => Promise<ResultOf<'queue.clear'>>): Promise<number> {
   for (let count = 0, cursor = 0; ; ) {
-    const [removed, next] = await removePage(cursor);
+    const [removed, next] = await removePage(cursor).catch((error) => rethrowWithCount(error, count));
     count += removed;
     if (next === 0) return count;
     cursor = next;

@@ -178,18 +178,21 @@ function parseMessageId(args: readonly string[]): number {
   throw new ConcordError('USAGE', 'expected one message ID as listed by `peek`, as in `queue jobs remove 17`');
 }
 
+function examplesFor(arg: string, setting: QueueSettingDeclaration | undefined): string {
+  if (setting?.type === 'size') return `${setting.example}, or any whole number of ${SIZE_UNITS.join(', ')}`;
+  return /^(group-|partition-)?rate=/.test(arg) ? RATE_EXAMPLES : SETTINGS_EXAMPLES;
+}
+
 function parseSettings(args: readonly string[]): Partial<QueueSettings> {
   const settings: Record<string, QueueSettingValue> = {};
   const assignments = args.flatMap((arg) => expandRateSetting(arg, args).map((assignment) => ({ arg, assignment })));
   for (const { arg, assignment } of assignments) {
-    const [, cliName, text = ''] = /^([a-z-]+)=(.*)$/.exec(assignment) ?? [];
-    const [name, setting] = CLI_QUEUE_SETTINGS.find(([name]) => cliNameOf(name) === cliName) ?? [];
+    const [, cliName, text = ''] = /^([a-z_-]+)=(.*)$/.exec(assignment) ?? [];
+    const [name, setting] =
+      CLI_QUEUE_SETTINGS.find(([name]) => cliNameOf(name) === cliName?.replaceAll('_', '-')) ?? [];
     const value = setting && parseSetting(setting, text);
     if (name === undefined || setting === undefined || value === undefined)
-      throw new ConcordError(
-        'USAGE',
-        `invalid queue setting ${arg}; valid examples: ${/^(group-|partition-)?rate=/.test(arg) ? RATE_EXAMPLES : SETTINGS_EXAMPLES}`,
-      );
+      throw new ConcordError('USAGE', `invalid queue setting ${arg}; valid examples: ${examplesFor(arg, setting)}`);
     // A rate period gets the range error below, which has its lower maximum. Finished jobs can be kept for years.
     if (setting.type === 'duration' && Number(value) > DURATION_MS_MAX && !/(period|completed|dead)_ms$/.test(name))
       throw new ConcordError('USAGE', `the duration in ${arg} is too long (maximum: 49d)`);

@@ -167,8 +167,7 @@ const CLI_HINTS: Partial<Record<ErrorCode, string>> = {
   NO_SUCH_GROUP: 'Run `groups` to list the Raft groups.',
   DEADLINE: 'Increase --timeout, or run `health` to check the cluster.',
   INVALID: 'Run `help COMMAND` for the valid arguments.',
-  QUEUE_FULL:
-    'Consume or purge messages first. If the queue has reached its limit of deduplication IDs, lower its dedup-window setting.',
+  QUEUE_FULL: 'Run `health` to see the limit and the command that changes it.',
   NO_SPACE:
     'Purge finished or waiting jobs, delete keys, remove files and run `compact --purge`, or enlarge the disks. Writes then resume automatically.',
   NOT_FOUND: 'Run `peek QUEUE` to list the remaining messages.',

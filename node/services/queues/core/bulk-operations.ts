@@ -67,7 +67,10 @@ export function redrivePage(
   const ids = page.map(([, id]) => id);
   const count = ids.length === 0 ? 0 : lifecycle.redrive(queue, ids, at);
   if (count === 0 && ids.length > 0)
-    return queueFullError(queue, `cannot redrive dead letters: queue ${queue} is full`);
+    return queueFullError(
+      queue,
+      `cannot redrive dead letters: queue ${queue} is full; redrive again when workers have processed its jobs, or raise its max_messages or max_bytes`,
+    );
   serveWaiters(queue);
   const last = page[count - 1];
   const isComplete = last === undefined || (count === page.length && count < page_max);

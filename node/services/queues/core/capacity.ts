@@ -19,8 +19,11 @@ export function addVolumes(a: MessageVolume, b: MessageVolume): MessageVolume {
  */
 export const STORED_FACTOR = 2;
 
-/** `redrive`: the jobs are dead letters, so they are already stored. */
-type Admission = 'add' | 'redrive';
+/**
+ * `redrive`: the jobs are dead letters, so they are already stored. `handover`: a job in flight cannot run before this
+ * job is added, so this job can use the space of dead letters.
+ */
+export type Admission = 'add' | 'redrive' | 'handover';
 
 /** A queue, or all queues of a shard. */
 type Contents = Pick<MessageStore, 'size' | 'bytes' | 'deadLetters'>;
@@ -102,12 +105,18 @@ export class QueueCapacity {
     admission: Admission,
   ): Outcome | undefined {
     const { settings, jobTables } = this.#host();
-    const own = findExcess(this.#messages.find(queue) ?? NO_CONTENTS, volume, settings.capacityOf(queue), admission);
+    const limit = settings.capacityOf(queue);
+    if (volume.bytes > limit.bytes)
+      return queueFullError(
+        queue,
+        `${volume.bytes} bytes of jobs exceed the limit of queue ${queue} (maximum: ${limit.bytes} bytes): raise its setting max_bytes`,
+      );
+    const own = findExcess(this.#messages.find(queue) ?? NO_CONTENTS, volume, limit, admission);
     if (own !== undefined)
       return queueFullError(queue, `queue ${queue} is full ${own.explanation}, or raise its setting max_${own.unit}`);
     const shared = findExcess(this.#messages, addVolumes(pending, volume), shardCapacityOf(this.#limits), admission);
     if (shared !== undefined) return queueFullError(queue, `the shard of queue ${queue} is full ${shared.explanation}`);
-    const isOverdrawn = admission === 'add' && volume.messages > 0 && jobTables.isOverdrawnBy(queue);
+    const isOverdrawn = admission !== 'redrive' && volume.messages > 0 && jobTables.isOverdrawnBy(queue);
     return isOverdrawn ? jobDataFullError(queue, jobTables.bytes_max) : undefined;
   }
 
@@ -199,7 +208,7 @@ function findExcessIn(
   admission: Admission,
 ) {
   if (growth <= 0) return undefined;
-  if (stored - dead + growth > limit)
+  if (admission !== 'handover' && stored - dead + growth > limit)
     return { unit, explanation: `(maximum: ${limit} ${unit}): process or purge jobs` };
   if (admission === 'redrive' || stored + growth <= STORED_FACTOR * limit) return undefined;
   return {

@@ -8,7 +8,7 @@ import type { MessageVolume } from '../../messages/counts.js';
 import { selectNewJobs } from '../deduplication/taken-keys.js';
 import { type AckedJobs, chooseAction, UniqueGrowth } from '../deduplication/unique-growth.js';
 import type { KeyHolder } from '../deduplication/unique-jobs.js';
-import { addVolumes, jobDataFullError, ZERO_VOLUME } from './capacity.js';
+import { type Admission, addVolumes, jobDataFullError, ZERO_VOLUME } from './capacity.js';
 import type { JobKey, NewJob } from './job-feature.js';
 import type { QueueLimits } from './limits.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
@@ -60,6 +60,7 @@ export class JobAdder {
     at: Instant,
     acked?: AckedJobs,
     freed?: ReadonlyMap<string, MessageVolume>,
+    admission: Admission = 'add',
   ): Outcome | undefined {
     const { capacity, features } = this.#lifecycle;
     for (const { body, options } of jobs) {
@@ -69,7 +70,7 @@ export class JobAdder {
     const invalid = features.check(jobs, at);
     if (invalid !== undefined) return invalid;
     const newJobs = selectNewJobs(this.#lifecycle.identities, jobs, acked);
-    return 'form' in newJobs ? newJobs : this.#checkCapacity(newJobs, at, acked, new Map(freed));
+    return 'form' in newJobs ? newJobs : this.#checkCapacity(newJobs, at, acked, new Map(freed), admission);
   }
 
   /** Adds jobs that have passed `check`, and wakes their queues. */
@@ -136,6 +137,7 @@ export class JobAdder {
     at: Instant,
     acked: AckedJobs | undefined,
     volumes: Map<string, MessageVolume>,
+    admission: Admission,
   ): Outcome | undefined {
     const { capacity, features, jobTables, uniqueJobs } = this.#lifecycle;
     let uniqueGrowth: UniqueGrowth | undefined;
@@ -151,9 +153,10 @@ export class JobAdder {
       if (dedupId !== '') dedupIdsByQueue.set(queue, (dedupIdsByQueue.get(queue) ?? new Set<string>()).add(dedupId));
       volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, growth));
       rowBytes += features.rowBytesOf(job);
-      if (rowBytes > 0 && !jobTables.hasCapacity(rowBytes)) return jobDataFullError(queue, jobTables.bytes_max);
+      if (admission === 'add' && rowBytes > 0 && !jobTables.hasCapacity(rowBytes))
+        return jobDataFullError(queue, jobTables.bytes_max);
     }
-    let full = capacity.checkAddAll(volumes, at);
+    let full = capacity.checkAddAll(volumes, at, admission);
     for (const [queue, ids] of dedupIdsByQueue)
       full ??= checkDedupCapacity(this.#lifecycle, this.#limits, queue, [...ids], 0, at);
     return full;

@@ -3,6 +3,7 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { type AddResult, type AddressedJob, JOB_SERVICE } from '../../../../protocol/schema/services/jobs.js';
 import { ACK_STATUS, queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
+import { RULES_V6 } from '../../../engine/rules.js';
 import {
   type ArgumentReaders,
   type Effects,
@@ -16,9 +17,11 @@ import {
 } from '../../../engine/service.js';
 import { checkReceipt } from '../delivery/settlement.js';
 import type { ShardQueueService } from '../queues.js';
+import type { Admission } from './capacity.js';
 import { checkAckedJobsExist, type QueueCommandContext, volumesFreedBy } from './commands.js';
 import { JobAdder, parseJobs } from './job-adder.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
+import { STATE_MASKS } from './state-names.js';
 import { decodeAdd } from './wire.js';
 
 type AddressedAck = readonly [queue: string, id: number, delivery: number, jobResult: Buffer | null];
@@ -72,16 +75,26 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     newJobs: readonly AddressedJob[],
     at: Position,
     effects: Effects,
+    advancesScheduler: boolean,
   ): AddResult[] | Outcome {
     const [queue] = acks[0] ?? newJobs[0] ?? [];
     if (queue === undefined) return [];
     const named = acks.map(([name, ...ack]): AddressedAck => [queueOrDefault(name), ...ack]);
-    const committed = this.#queues.runOnQueue(queue, at, effects, () => this.#ackAndAdd(named, newJobs, at));
+    const isHandover =
+      advancesScheduler && at.rulesVersion >= RULES_V6 && this.#lifecycle.countInStates(queue, STATE_MASKS.taken) > 0;
+    const committed = this.#queues.runOnQueue(queue, at, effects, () =>
+      this.#ackAndAdd(named, newJobs, at, isHandover ? 'handover' : 'add'),
+    );
     return 'form' in committed ? committed : committed.added;
   }
 
   /** Acknowledges first, so that a job can be followed by one with its own unique key. */
-  #ackAndAdd(acks: readonly AddressedAck[], newJobs: readonly AddressedJob[], at: Instant): Committed | Outcome {
+  #ackAndAdd(
+    acks: readonly AddressedAck[],
+    newJobs: readonly AddressedJob[],
+    at: Instant,
+    admission?: Admission,
+  ): Committed | Outcome {
     const lifecycle = this.#lifecycle;
     const jobs = parseJobs(newJobs);
     if ('form' in jobs) return jobs;
@@ -93,6 +106,7 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
       at,
       acks.length === 0 ? undefined : (queue, id) => acked.has(`${id} ${queue}`),
       jobs.length === 0 ? undefined : volumesFreedBy(lifecycle, acks, at),
+      admission,
     );
     if (rejection !== undefined) return rejection;
     const statuses = acks.map(([queue, id, delivery, jobResult]) => {
