@@ -3,6 +3,7 @@
  * loss.
  */
 import { expect } from 'chai';
+import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import {
@@ -177,9 +178,12 @@ describe('an exception while a checkpoint is encoded', () => {
     const queue = client.queue(faults.queueIn('s0'));
     await cluster.result(queue.enqueue('kept'));
     // Put a value that cannot be encoded into the state of n3, so that its next checkpoint throws.
-    cluster
-      .replica('n3', 's0')
-      ?.machine.rules.advance({ index: 1, term: 1, time: 0, version: { valueOf: () => 5 } as never });
+    cluster.replica('n3', 's0')?.machine.rules.advance({
+      index: 1,
+      term: 1,
+      time: 0,
+      version: { valueOf: () => NEWEST_ENTRY_VERSION } as never,
+    });
     await faults.compareReplicas('s0');
     await cluster.until(() => cluster.node('n3').metrics.rows('replica_rebuilds_total')[0]?.[2] === 1, STEP_TIMEOUT_MS);
     expect(await waitForConvergence(cluster)).to.equal(true);
