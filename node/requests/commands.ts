@@ -504,10 +504,7 @@ function proposeCombined(
 }
 
 function noSpaceError({ raft }: Replica): ConcordError {
-  return new ConcordError(
-    'NO_SPACE',
-    `too few replicas of Raft group ${raft.id} have free disk space beyond their reserve`,
-  );
+  return new ConcordError('NO_SPACE', `too few replicas of Raft group ${raft.id} have free disk space`);
 }
 
 function backlogError(): ConcordError {
