@@ -69,9 +69,10 @@ function openNode(
   let hasFailed = false;
   let node: Node | null = null;
   let openAttempt: StoreOpenAttempt | null = null;
-  const fatal = (error: Error) => {
+  const fatal = (cause: Error) => {
     if (hasFailed) return;
     hasFailed = true;
+    const error = node === null || dataFiles === null ? cause : dataFiles.explain(cause);
     const quarantineAndReport = () =>
       identityWriter.close(() => prepareRepair(env, data, error, event, (damaged) => handlers.fatal(error, damaged)));
     // Close the data before quarantining it. Also finish the open attempt, because it ended in an error, not a crash.

@@ -52,6 +52,18 @@ export class DataFileGuard {
       });
   }
 
+  /**
+   * Returns the loss that a fatal error reveals, or else the error itself. The node can miss a file before `check`
+   * does, for example while it creates its next log segment.
+   */
+  explain(error: FileError & { readonly path?: string }): Error {
+    const { code, path = '' } = error;
+    if (code !== 'ENOENT' || !path.startsWith(this.#directory)) return error;
+    const identityFile = identityPath(this.#directory);
+    if (!fs.existsSync(identityFile)) return new DataLostError('identity', identityFile);
+    return new DataLostError(path.startsWith(`${this.#directory}/log`) ? 'log' : 'base', path);
+  }
+
   async #findLoss(identity: Identity): Promise<DataLostError | null> {
     const identityFile = identityPath(this.#directory);
     if (!(await this.#hasIdentity(identityFile, identity))) return new DataLostError('identity', identityFile);

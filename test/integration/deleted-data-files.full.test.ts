@@ -24,8 +24,8 @@ describe('data files that change under a running node', function () {
   this.timeout(60_000);
   const makeCluster = useClusters();
 
-  async function startCluster(nodes: number): Promise<TestCluster> {
-    const cluster = await makeCluster({ nodes });
+  async function startCluster(nodes: number, flags: readonly string[] = []): Promise<TestCluster> {
+    const cluster = await makeCluster({ nodes, flags });
     await cluster.start();
     await (await cluster.client()).queue('jobs').enqueue('kept');
     // The node would recreate a deleted identity when it records the first cluster map.
@@ -56,9 +56,21 @@ describe('data files that change under a running node', function () {
   for (const [loss, [file, damage]] of Object.entries(losses))
     it(`exits if ${loss}`, async () => {
       const cluster = await startCluster(1);
+      // Otherwise, the node could see the damage half done, and report another file.
+      cluster.pause('n1');
       damage(cluster.node('n1').plan.data);
+      cluster.resume('n1');
       await expectExit(cluster, file);
     });
+
+  it('reports the loss if it misses the log directory while it creates a segment', async () => {
+    const cluster = await startCluster(1, ['--segment-bytes', '65536']);
+    const { data } = cluster.node('n1').plan;
+    const queue = (await cluster.client()).queue('jobs');
+    renameSync(join(data, 'log'), `${data}.log`);
+    for (let n = 0; n < 4; n++) queue.enqueue(Buffer.alloc(100_000)).catch(() => {});
+    await expectExit(cluster, 'n1/log');
+  });
 
   it('exits if its identity is replaced by that of an earlier start', async () => {
     const cluster = await startCluster(1);
