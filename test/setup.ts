@@ -14,6 +14,8 @@ fc.configureGlobal({ seed: Number(process.env['PROPERTY_SEED'] ?? 1) });
 process.setSourceMapsEnabled(true);
 // Keep the tests from connecting to the developer's own cluster.
 delete process.env['CONCORD_CONNECT'];
+// With this variable, each process that the tests start would spend 0.2 s on parsing certificates.
+delete process.env['NODE_EXTRA_CA_CERTS'];
 
 // Fail the test if the library, the CLI or a test passes an option that a call ignores.
 process.on('warning', (warning: NodeJS.ErrnoException) => {

@@ -20,7 +20,7 @@ jobs:
           - name: Rolling upgrade
             run: npm run upgrade -- b0681a1 bb9b011 1c86feaa 9ab543ee ba19ee70
           - name: Fixed simulator seeds
-            run: npm run simulate -- --first 1 --seeds 198
+            run: npm run simulate -- --first 1 --seeds 198 && npm run simulate -- --failed
           - name: Packages
             run: npm run test:packages && npm run test:install
           - name: Minimum Node.js versions

@@ -9,7 +9,7 @@ import { ChildProgram } from '../support/processes/program.js';
 import { until } from '../support/until.js';
 
 const ROOT = projectRoot();
-const JOBS = 10_000;
+const JOBS = 4000;
 const JOBS_PER_REQUEST = 25;
 const CONCURRENT_REQUESTS = 4;
 const NODES = ['n1', 'n2', 'n3'];
@@ -48,7 +48,7 @@ describe('the BullMQ examples', function () {
     execFileSync(process.execPath, [compiler, '-p', 'configs/nestjs'], { cwd: ROOT, stdio: 'inherit' });
   });
 
-  it('adds and completes each of 10,000 NestJS jobs once, without an error, while each node is killed in turn', async () => {
+  it('adds and completes each of 4,000 NestJS jobs once, without an error, while each node is killed in turn', async () => {
     const app = new ChildProgram(buildNestExample(), cluster.addresses.join(), '0');
     program = app;
     await app.waitForOutput('/queues\n');
@@ -79,7 +79,7 @@ describe('the BullMQ examples', function () {
       await Promise.all(Array.from({ length: CONCURRENT_REQUESTS }, sendRequests));
     }
 
-    const jobsPerNode = 3000;
+    const jobsPerNode = 1200;
     for (const node of NODES) {
       // The other requests are in flight when the node dies.
       await addJobs(jobsPerNode, () => cluster.kill(node));

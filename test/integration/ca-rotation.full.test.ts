@@ -78,7 +78,7 @@ class MixedLoad {
       } catch (error) {
         this.failures.push(`${kind}: ${(error as Error).message}`);
       }
-      await sleep(kind === 'connect' ? 200 : 20);
+      await sleep(kind === 'connect' ? 400 : 100);
     }
   }
 }

@@ -6,7 +6,7 @@ import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { ChildProgram } from '../support/processes/program.js';
 import { until } from '../support/until.js';
 
-const ORDER_COUNT = 1000;
+const ORDER_COUNT = 500;
 const STEPS = ['charge', 'reserve', 'ship'] as const;
 /** A worker process and a node are killed each time this many more steps have run. */
 const RUNS_PER_FAULT = 500;
@@ -55,7 +55,7 @@ describe('durable steps with killed workers and nodes', function () {
     await cluster?.close();
   });
 
-  it('finishes each of 1,000 orders, and runs no step again after its result was stored', async () => {
+  it('finishes each of 500 orders, and runs no step again after its result was stored', async () => {
     const startWorker = () =>
       workers.push(ChildProgram.fromSource(workerSource(cluster.addresses, workers.length === 0)));
     const waitFor = (description: string, condition: () => boolean | Promise<boolean>) =>

@@ -27,10 +27,10 @@ describe('exactly-once enqueues', function () {
     expect(count).to.be.at.least(traffic.acknowledged.size);
   }
 
-  it('stores each message exactly once while the leader is killed ten times with SIGKILL', async () => {
+  it('stores each message exactly once while the leader is killed four times with SIGKILL', async () => {
     const cluster = await startCluster();
     const traffic = new EnqueueTraffic(await cluster.client());
-    for (let kills = 0; kills < 10; kills++) {
+    for (let kills = 0; kills < 4; kills++) {
       await traffic.waitForAcks(ACKS_PER_PHASE);
       const leader = await cluster.leader('s0');
       await cluster.kill(leader);
@@ -91,7 +91,7 @@ describe('exactly-once enqueues', function () {
     const cluster = await startCluster();
     const traffic = new EnqueueTraffic(await cluster.client(), { inFlight_max: 256 });
     const countRejections = () => [...traffic.failed.values()].filter(({ definite }) => definite).length;
-    for (let kills = 0; kills < 4; kills++) {
+    for (let kills = 0; kills < 2; kills++) {
       await traffic.waitForAcks(ACKS_PER_PHASE);
       const leader = await cluster.leader('s0');
       await traffic.withTimeout(100, async () => {

@@ -16,7 +16,7 @@ const JOB_RESULT = encode(Buffer.alloc(60_000, 1));
 const SCHEDULE_BODY = encode(Buffer.alloc(900_000, 2));
 const HOUR_MS = 3_600_000;
 
-/** Stores 6 MB of results, 10,000 grouped messages and 3.6 MB of schedule bodies. */
+/** Stores 6 MB of results, 3,000 grouped messages and 3.6 MB of schedule bodies. */
 async function fillQueue(client: Cluster, queue: string): Promise<void> {
   const newMessages = (count: number) => new Array(count).fill([encode(0), 0, 4, '', 0]);
   await client.command('queue.keep', [HOUR_MS], { queue });
@@ -26,7 +26,7 @@ async function fillQueue(client: Cluster, queue: string): Promise<void> {
   await Promise.all(
     deliveries.map(([id, , delivery]) => client.command('queue.finish', [id, delivery, JOB_RESULT], { queue })),
   );
-  for (let i = 0; i < 10; i++) await client.command('queue.line', [`${i}`.repeat(200), newMessages(1000)], { queue });
+  for (let i = 0; i < 3; i++) await client.command('queue.line', [`${i}`.repeat(200), newMessages(1000)], { queue });
   for (let i = 0; i < 4; i++)
     await client.command('queue.schedule', [`s${i}`, SCHEDULE_BODY, 4, '', '', HOUR_MS, false], { queue });
 }

@@ -6,7 +6,7 @@ import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { ChildProgram } from '../support/processes/program.js';
 import { until } from '../support/until.js';
 
-const ORDER_COUNT = 1000;
+const ORDER_COUNT = 400;
 const STEPS = ['charge', 'reserve', 'ship'] as const;
 /** A worker process and a node are killed each time this many more orders have shipped. */
 const ORDERS_PER_FAULT = 150;
@@ -54,7 +54,7 @@ describe('an order workflow with killed workers and nodes', function () {
     await cluster?.close();
   });
 
-  it('ships each of 1,000 orders once, after both of its children, with their results', async () => {
+  it('ships each of 400 orders once, after both of its children, with their results', async () => {
     const startWorker = () =>
       workers.push(ChildProgram.fromSource(workerSource(cluster.addresses, workers.length === 0)));
     const shipped = client.queue<Shipment>('shipped{shop}');

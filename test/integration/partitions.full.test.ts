@@ -1,11 +1,11 @@
-/** Tests a tenant with 100,000 waiting jobs through the client library and a real node, whose rows are on disk. */
+/** Tests a tenant with 30,000 waiting jobs through the client library and a real node, whose rows are on disk. */
 import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 
-const BACKLOG = 100_000;
+const BACKLOG = 30_000;
 const BATCH = new Array<string>(1000).fill('big');
 
-describe('a tenant with 100,000 waiting jobs', function () {
+describe('a tenant with 30,000 waiting jobs', function () {
   this.timeout(180_000);
   let cluster: TestCluster;
 

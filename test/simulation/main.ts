@@ -4,6 +4,7 @@
  */
 import { availableParallelism } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { FAILED_SEEDS } from './failed-seeds.js';
 import { readRecordedTotals, recordRun } from './run-history.js';
 import { WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
 import { runSeeds } from './seed-pool.js';
@@ -18,6 +19,7 @@ interface SimulateOptions {
   readonly seed?: number;
   readonly work?: WorkloadName;
   readonly eachWork?: true;
+  readonly failed?: true;
   readonly short?: true;
   readonly trace?: true;
   readonly screen?: true;
@@ -46,6 +48,9 @@ const program = new Command('simulate')
       'work',
       'seed',
     ]),
+  )
+  .addOption(
+    new Option('--failed', 'run the seeds that have ever failed').conflicts(['work', 'eachWork', 'seed', 'ledger']),
   )
   .addOption(new Option('--short', 'with --seed: shorten the run as `npm test` does').conflicts('screen'))
   .option('--trace', 'with --seed: print the trace of the run')
@@ -90,9 +95,9 @@ async function runSeedRange(): Promise<void> {
   const tallyByWorkload = new Map(workloads.map((work) => [work, new SeedTally()]));
   // A seed also decides the cluster and its faults, so each workload gets its own range of seeds.
   const firstOf = (work: WorkloadName | undefined) => first + workloads.indexOf(work) * options.seeds;
-  const seeds = workloads.flatMap((work) =>
-    Array.from({ length: options.seeds }, (_, i) => ({ seed: firstOf(work) + i, work })),
-  );
+  const seeds = options.failed
+    ? FAILED_SEEDS
+    : workloads.flatMap((work) => Array.from({ length: options.seeds }, (_, i) => ({ seed: firstOf(work) + i, work })));
   const cpuAtStart = process.cpuUsage();
   let completed = 0;
   await runSeeds({
@@ -101,7 +106,7 @@ async function runSeedRange(): Promise<void> {
     stop: options.stop ?? false,
     onOutcome: (outcome) => {
       const { seed, work, broken } = outcome;
-      tallyByWorkload.get(work)?.add(outcome);
+      tallyByWorkload.get(options.failed ? undefined : work)?.add(outcome);
       if (broken !== null) {
         console.log(broken.story);
         console.log(`to reproduce: npm run simulate -- --seed ${seed}${work ? ` --work ${work}` : ''} --trace\n`);

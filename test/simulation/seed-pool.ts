@@ -23,7 +23,8 @@ export interface SeedOutcome extends SeedRequest {
 }
 
 export interface SeedPoolOptions {
-  readonly seeds: readonly SeedRequest[];
+  /** A thread takes its next seed only after it has reported the outcome of its previous seed. */
+  readonly seeds: Iterable<SeedRequest>;
   /** Number of threads, at least 1. */
   readonly jobs: number;
   /** If true, no more seeds are started after one has failed. */
@@ -47,7 +48,7 @@ export async function runSeeds({
   isBackground = false,
   onOutcome,
 }: SeedPoolOptions): Promise<void> {
-  let next = 0;
+  const remaining = seeds[Symbol.iterator]();
   let isStopped = false;
   const runThread = (): Promise<void> =>
     new Promise((resolve, reject) => {
@@ -56,7 +57,7 @@ export async function runSeeds({
         resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MB },
       });
       const sendNextSeed = () => {
-        const seed = isStopped ? undefined : seeds[next++];
+        const seed: SeedRequest | undefined = isStopped ? undefined : remaining.next().value;
         if (seed === undefined) worker.terminate().then(() => resolve(), reject);
         else worker.postMessage(seed);
       };
@@ -68,5 +69,5 @@ export async function runSeeds({
       worker.on('error', reject);
       sendNextSeed();
     });
-  await Promise.all(Array.from({ length: Math.min(jobs, seeds.length) }, runThread));
+  await Promise.all(Array.from({ length: jobs }, runThread));
 }

@@ -1,9 +1,9 @@
 /** Runs simulator seeds: real nodes and real clients under all the faults that they must survive. */
-import { availableParallelism } from 'node:os';
 import { expect } from 'chai';
 import { CLUSTER_FAULTS } from './cluster-faults.js';
 import { FAILED_SEEDS } from './failed-seeds.js';
 import { runSeeds, type SeedOutcome, type SeedRequest } from './seed-pool.js';
+import { generateSeedConfig } from './seed-run.js';
 
 /** Timeout for all seeds on a busy machine, in ms. */
 const TEST_TIMEOUT_MS = 3_600_000;
@@ -11,36 +11,43 @@ const TEST_TIMEOUT_MS = 3_600_000;
 /** Seeds with many of the faults that `FAILED_SEEDS` rarely or never inject: zone faults, corruption and clock skew. */
 const RARE_FAULT_SEEDS = [30, 99, 187].map((seed) => ({ seed }));
 
+const findMissingFaults = (outcomes: readonly SeedOutcome[]) =>
+  Object.keys(CLUSTER_FAULTS).filter((name) => !outcomes.some((outcome) => !outcome.void && outcome.faults.has(name)));
+
+/** Yields the seed that injects the missing faults most often, until `outcomes` lacks no kind of fault. */
+function* coverAllFaults(outcomes: readonly SeedOutcome[]): Generator<SeedRequest> {
+  const candidates: SeedRequest[] = [...RARE_FAULT_SEEDS, ...FAILED_SEEDS];
+  for (;;) {
+    const missing = findMissingFaults(outcomes);
+    const rates = candidates.map(({ seed, work }) => {
+      const { faults, faultInterval_ms } = generateSeedConfig(seed, work);
+      return faults.filter((name) => missing.includes(name)).length / (faults.length || 1) / faultInterval_ms;
+    });
+    const best = Math.max(0, ...rates);
+    if (best === 0) return;
+    yield* candidates.splice(rates.indexOf(best), 1);
+  }
+}
+
 describe('simulator seeds', function () {
   this.timeout(TEST_TIMEOUT_MS);
-  const allOutcomes: SeedOutcome[] = [];
-  const findOutcome = ({ seed, work }: SeedRequest) =>
-    allOutcomes.find((outcome) => outcome.seed === seed && outcome.work === work);
+  const outcomes: SeedOutcome[] = [];
 
-  // One pool runs both lists, because the first seeds of a new thread are slow until V8 has optimized the code.
+  // With several threads, the choice of seeds would depend on which thread finishes first.
   before(() =>
     runSeeds({
-      seeds: [...RARE_FAULT_SEEDS, ...FAILED_SEEDS],
-      jobs: availableParallelism(),
+      seeds: coverAllFaults(outcomes),
+      jobs: 1,
       isBackground: true,
-      onOutcome: (outcome) => allOutcomes.push(outcome),
+      onOutcome: (outcome) => outcomes.push(outcome),
     }),
   );
 
-  for (const { title, seeds } of [
-    { title: 'the seeds with rare faults', seeds: RARE_FAULT_SEEDS },
-    { title: 'all seeds that have ever failed', seeds: FAILED_SEEDS },
-  ])
-    it(`holds all invariants in ${title}`, () => {
-      const outcomes = seeds.flatMap((seed) => findOutcome(seed) ?? []);
-      expect(outcomes.map(({ broken }) => broken?.story).filter((story) => story !== undefined)).to.deep.equal([]);
-      expect(outcomes).to.have.length(seeds.length);
-      const inconclusiveCount = outcomes.filter((outcome) => outcome.void).length;
-      expect(inconclusiveCount, 'seeds with too few client calls').to.be.below(seeds.length / 10);
-    });
+  it('hold all invariants', () => {
+    expect(outcomes.flatMap(({ broken }) => broken?.story ?? [])).to.deep.equal([]);
+  });
 
-  it('injects every kind of fault in at least one seed', () => {
-    const missing = Object.keys(CLUSTER_FAULTS).filter((name) => !allOutcomes.some(({ faults }) => faults.has(name)));
-    expect(missing, 'add a seed with these faults to RARE_FAULT_SEEDS').to.deep.equal([]);
+  it('inject every kind of fault in a run with enough client calls', () => {
+    expect(findMissingFaults(outcomes), 'add a seed with these faults to RARE_FAULT_SEEDS').to.deep.equal([]);
   });
 });

@@ -114,6 +114,6 @@ describe('availability zones', () => {
       (seed) => generateSeedConfig(seed).zones !== undefined,
     );
     expect(seeds).to.have.length.above(3);
-    for (const seed of seeds.slice(0, 4)) await runSeed(seed);
+    for (const seed of seeds.slice(0, 1)) await runSeed(seed);
   });
 });

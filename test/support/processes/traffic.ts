@@ -9,7 +9,7 @@ import { until } from '../until.js';
  * Interval between bursts of enqueues, in ms. It allows thousands of messages per second, and leaves CPU time for
  * starting nodes.
  */
-const SEND_INTERVAL_MS = 10;
+const SEND_INTERVAL_MS = 30;
 /** Number of concurrent dequeues while the queue is drained. */
 const DRAIN_CONCURRENCY = 256;
 /** Timeout of each enqueue, in ms. Longer than any fault lasts. */

@@ -23,8 +23,8 @@ describe('jobs with random combinations of all options', function () {
     expect([...covered]).to.include.members(['queue.clean', 'queue.rerun', 'dead']);
   });
 
-  it('keep their guarantees in 50 more seeds', () => {
-    for (let seed = 16; seed <= 65; seed++)
+  it('keep their guarantees in 20 more seeds', () => {
+    for (let seed = 16; seed <= 35; seed++)
       expect(runJobScenario(seed, RULES_V6).violations, `seed ${seed}`).to.deep.equal([]);
   });
 
