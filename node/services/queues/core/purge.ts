@@ -4,6 +4,7 @@ import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { WorkBudget } from '../../../engine/tables/work-budget.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
+import { STATE_MASKS } from './state-names.js';
 
 /** The budget can divide a flow only after this many of its jobs, so that a small flow is removed atomically. */
 const FLOW_JOBS_PER_STEP = 32;
@@ -68,11 +69,13 @@ function purgeWithinBudget(
 }
 
 /** Returns the job at position `from` of the descending `ids` with the rest of its flow, and the flow's lowest ID. */
-function flowAt({ features }: MessageLifecycle, queue: string, ids: readonly number[], from: number) {
+function flowAt(lifecycle: MessageLifecycle, queue: string, ids: readonly number[], from: number) {
   let lowestId = ids[from] as number;
+  // The order only matters to a blocked parent, and each link can cost a read of the state store.
+  if (lifecycle.countInStates(queue, STATE_MASKS.blocked) === 0) return { flow: [lowestId], lowestId };
   let to = from;
   while ((ids[to] ?? -1) >= lowestId)
-    lowestId = Math.min(lowestId, features.lowestDependentId(queue, ids[to++] as number));
+    lowestId = Math.min(lowestId, lifecycle.features.lowestDependentId(queue, ids[to++] as number));
   return { flow: ids.slice(from, to), lowestId };
 }
 
