@@ -1,7 +1,8 @@
 /** Tests durable steps, saved state and job logs from the client library through simulated nodes. */
 import { expect } from 'chai';
 import { RULES_V4 } from '../../node/engine/rules.js';
-import type { Cluster, Handler, Message, Queue, WorkFailure, WorkOptions } from '../../protocol/client/types.js';
+import type { Cluster, Handler, Message, Queue, Task, WorkFailure, WorkOptions } from '../../protocol/client/types.js';
+import { encodeValue } from '../../protocol/encoding/user-value.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { SimulatedCluster } from './cluster.js';
 import { expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
@@ -113,6 +114,120 @@ describe('durable steps', () => {
   });
 });
 
+describe('failures of durable steps', () => {
+  useQueue(startCluster);
+  const failing =
+    (name: string, times = Number.POSITIVE_INFINITY) =>
+    () => {
+      if (trace.push(name) && trace.filter((other) => other === name).length <= times)
+        throw Object.assign(new RangeError(`${name} failed`), { code: 'E1', response: { status: 402 } });
+    };
+
+  it('are replayed with their class and fields after a sleep, and are not listed as results', async () => {
+    const { id } = await runJob(async (_, task) => {
+      const error = await task.step('card', failing('card')).catch((thrown) => thrown);
+      await task.sleep('wait', task.deliveries === 1 ? 10 : Number.NaN);
+      await task.sleep('past', -5);
+      trace.push([error instanceof RangeError, error.message, error.code, error.response, task.deliveries]);
+      await task.sleep('end', HOUR_MS);
+    });
+    expect(trace).to.deep.equal(['card', [true, 'card failed', 'E1', { status: 402 }, 2]]);
+    expect((await getJob(id))?.attributes['steps']).to.deep.equal({});
+  });
+
+  const endings: Record<string, (task: Task, error: unknown) => unknown> = {
+    rethrows: (_, error) => Promise.reject(error),
+    'throws another error': () => Promise.reject(new Error('other')),
+    nacks: (task) => task.nack(),
+    throttles: (task) => task.throttle({ pause_ms: 10 }),
+  };
+  for (const [ending, end] of Object.entries(endings))
+    it(`are retried if the handler runs another step and then ${ending}`, async () => {
+      await runJob((_, task) =>
+        task.step('a', failing('a', 1)).catch((error) => task.step('b', traced('b')).then(() => end(task, error))),
+      );
+      expect(trace).to.deep.equal(['a', 'b', 'a']);
+    });
+
+  it('cost one attempt together if the handler throws them one at a time', async () => {
+    const { worker } = await runJob(async (_, task) => {
+      const steps = [task.step('a', failing('a', 1)), task.step('b', failing('b', 1))];
+      await Promise.allSettled(steps);
+      await Promise.all(steps.reverse());
+    });
+    expect([trace.join(''), worker.progress.done]).to.deep.equal(['abba', 1]);
+  });
+
+  it('run again without a failed attempt if the handler rethrows one whose class is unknown', async () => {
+    const { id } = await cluster.result(jobs.produce(0, { max_deliver: 1 }));
+    const failure = encodeValue({ step: 'a', sleeps: 0, attempts: 0, error: { type: 'Declined', value: {} } });
+    await cluster.result(
+      client.command(
+        'queue.update',
+        [
+          ['id', id],
+          ['steps', [['\0failure 1', failure]]],
+        ],
+        { queue: `jobs${queueCount}` },
+      ),
+    );
+    const worker = jobs.work((_, task) => task.step('a', traced('a')), { signals: false, onFailure() {} });
+    await cluster.advance(1000);
+    expect([trace, worker.progress.done]).to.deep.equal([['a'], 1]);
+  });
+
+  for (const count of [400, 1100])
+    it(`make room for results if ${count} of them exceed the job's state`, async () => {
+      const { worker } = await runJob(async (_, task) => {
+        for (let i = 0; i < count; i++)
+          await task.step(`s${i}`, () => Promise.reject(new Error('ü'.repeat(500)))).catch(() => {});
+        await task.step('a', traced('a'));
+      });
+      expect([trace, worker.progress.done]).to.deep.equal([['a'], 1]);
+    });
+
+  it('do not count against the job if the step has its own limit, and free the worker for the backoff', async () => {
+    const { id, worker } = await runJob(
+      async (_, task) => {
+        for (const name of 'abc')
+          await task.step(name, failing(name, 1), { max_deliver: 2, backoff_ms: 1500, jitter_percent: 0 });
+      },
+      {},
+      { max_deliver: 1 },
+    );
+    expect([trace, (await getJob(id))?.state]).to.deep.equal([['a'], 'delayed']);
+    expect((await cluster.result(jobs.logs(id))).lines).to.deep.equal(['attempt 1 of step a failed: a failed']);
+    await cluster.advance(5000);
+    expect([trace.join(''), worker.progress]).to.deep.equal(['aabbcc', { running: 0, done: 1, failed: 0 }]);
+  });
+
+  it('make a dead letter after the last attempt of a nested step, which a redrive retries', async () => {
+    const { id } = await runJob((_, task) =>
+      task.step('outer', () => task.step('a', failing('a'), { max_deliver: 3, backoff_ms: 10 })),
+    );
+    expect([trace.length, (await getJob(id))?.state]).to.deep.equal([3, 'dead']);
+    await cluster.result(jobs.retry(id));
+    await cluster.advance(1000);
+    expect(trace).to.have.length(6);
+  });
+
+  it('end the attempt at the job timeout if a parallel step hangs, and start no further step', async () => {
+    const { id } = await runJob(
+      (_, task) =>
+        Promise.all([
+          task.step('hangs', traced('hangs', HOUR_MS)),
+          task.step('a', traced('a', 100)).then(() => task.step('late', traced('late'))),
+          task.step('b', failing('b')),
+        ]),
+      { limit_ms: 2000 },
+      { max_deliver: 1 },
+    );
+    expect((await getJob(id))?.state).to.equal('taken');
+    await cluster.advance(1500);
+    expect([trace, (await getJob(id))?.error?.reason]).to.deep.equal([['hangs', 'a', 'b'], 'b failed']);
+  });
+});
+
 describe('durable sleeps', () => {
   useQueue(startCluster);
 
@@ -136,6 +251,19 @@ describe('durable sleeps', () => {
       await cluster.advance(1000);
       expect([trace.slice(2), worker.progress.done, failures]).to.deep.equal([[['woke', 2, 0]], 1, []]);
     });
+
+  it('keep the winner of a race whose branch awaits other work, and pass a renamed step', async () => {
+    await runJob(async (_, task) => {
+      const late = task.log('asking').then(() => task.step('b', () => 'b'));
+      trace.push(await Promise.race([task.step('a', () => wait(200).then(() => 'a')), late]));
+      await task.step(`version ${task.deliveries}`, () => {});
+      await task.step('c', () => {});
+      await task.sleep('wait', 10);
+      trace.push('end');
+    });
+    await cluster.advance(1000);
+    expect(trace).to.deep.equal(['b', 'b', 'end']);
+  });
 
   it('cannot be swallowed by a catch, and end early if the job is promoted', async () => {
     const { id, worker } = await runJob(async (_, task) => {

@@ -6,7 +6,7 @@ import { decode } from '../../encoding/codec.js';
 import { clipText, type FieldValue } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError, type ErrorDetails } from '../../errors.js';
-import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import { formatReceipt } from '../../schema/receipt.js';
 import type { RequestDestination } from '../../schema/routing.js';
@@ -48,6 +48,8 @@ const OPTION_NAMES = {
 };
 /** Unlike an ack, a release with changes is not idempotent, so it is not resent in the next session. */
 const RELEASE_POLICY: CommandPolicy = { mustRun: true };
+
+const RETURNING_OPERATIONS: readonly OperationName[] = ['queue.nack', 'queue.fail', 'queue.reject', 'queue.throttle'];
 
 /** A delivered message in wire format: [id, body, delivery, failures, properties if it has any]. */
 export type DeliveryFields = FieldValue<QueueOperations['queue.work']['result']>[number];
@@ -299,6 +301,9 @@ export class Delivery<Job> implements Message<Job> {
 
   protected beforeSettling(): void {}
 
+  /** Called before a command that returns or rejects the job. */
+  protected beforeReturning(): void {}
+
   /** Returns the state that was delivered with the job, or reads it if it was too large for that. */
   protected loadState(options: CallOptions | undefined): Promise<SavedState> {
     if (this.#savedState !== undefined) return this.#savedState;
@@ -519,6 +524,7 @@ export class Delivery<Job> implements Message<Job> {
   ): Promise<T> {
     const { connection, target } = this.#context;
     if (name !== 'queue.extend') this.beforeSettling();
+    if (RETURNING_OPERATIONS.includes(name)) this.beforeReturning();
     const reply = connection.compatibility.call(
       target,
       name,

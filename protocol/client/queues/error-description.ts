@@ -39,6 +39,11 @@ export function describeError(error: unknown): [reason: string, stack: string] {
   return [joinWithin(reasons, reason_length_max.value), hasStack ? joinWithin(stacks, stack_length_max.value) : ''];
 }
 
+/** Returns an error and its causes, including the members of an `AggregateError`. */
+export function listCauses(error: unknown): unknown[] {
+  return listChain(error).map(({ value }) => value);
+}
+
 /** Lists an error and its causes, depth first. Of a long chain, keeps the first errors and the root cause. */
 function listChain(error: unknown): ChainedError[] {
   const chain: ChainedError[] = [];

@@ -11,6 +11,8 @@ import { checkJobValueSize } from './results.js';
 const { job_state_entries_max, job_log_line_length_max } = JOB_UPDATE_SERVICE.limits;
 /** The stored result of a step that returned undefined. No value encodes to 0 bytes. */
 const NO_RESULT = Buffer.alloc(0);
+/** Starts the names under which failures are stored among the step results. */
+export const FAILURE_PREFIX = '\0failure ';
 
 /** Values stay encoded, so that a handler cannot change a stored value by changing the object that it received. */
 export interface SavedState {
@@ -61,7 +63,9 @@ export function decodeSavedAttribute(name: string, value: unknown): unknown {
   // JSON output would omit a step whose result is undefined.
   if (name === 'steps')
     return Object.fromEntries(
-      (value as [string, Buffer][]).map(([step, bytes]) => [step, decodeSavedValue(bytes) ?? null]),
+      (value as [string, Buffer][])
+        .filter(([step]) => !step.startsWith(FAILURE_PREFIX))
+        .map(([step, bytes]) => [step, decodeSavedValue(bytes) ?? null]),
     );
   if (name !== 'sleeps') return value;
   // A sleep can end after the last time that a Date can represent.

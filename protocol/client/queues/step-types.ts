@@ -26,21 +26,39 @@ export interface JobRecorder {
   state<State extends object = Record<string, unknown>>(options?: CallOptions): Promise<Partial<State>>;
 }
 
+/** The retry policy of one step. With `max_deliver`, the step's failures do not count against its job. */
+export interface StepOptions {
+  /**
+   * The maximum number of attempts of the step, up to 255 (0: no limit). The last failure is stored and thrown to the
+   * handler. Default: each failure is thrown to the handler.
+   */
+  readonly max_deliver?: number;
+  /** `exponential` doubles the retry delay with each failure, and `fixed` does not. Default: `exponential`. */
+  readonly backoff?: 'exponential' | 'fixed';
+  /** The delay before the step's first retry, in milliseconds. Default: 1,000. */
+  readonly backoff_ms?: number;
+  /** The retry delay at which exponential backoff stops growing, in milliseconds. Default: 300,000. */
+  readonly backoff_max_ms?: number;
+  /** Shortens each retry delay by a random amount of up to this percentage. Default: 50. */
+  readonly jitter_percent?: number;
+}
+
 /** The methods with which a handler divides a job into durable steps. */
 export interface DurableSteps {
   /**
    * Calls `run`, stores its result with the job, and resolves with the stored result. Later deliveries of the job get
-   * that result without calling `run`. If `run` throws, nothing is stored. A step can run twice if its worker dies or
-   * loses the job before the result is stored. `name` must differ from the job's other step and sleep names.
+   * that result without calling `run`. A failure that the handler catches before a sleep is thrown again after
+   * that sleep. A step can run twice if its worker dies or loses the job before the result is stored. `name` must
+   * differ from the job's other step and sleep names.
    * @throws ConcordError INVALID if the name was already used; INVALID or TOO_BIG if the result cannot be stored, which
    * moves the job to the dead-letter queue unless the handler catches the error; STALE_RECEIPT; or the error of `run`
    */
-  step<T>(name: string, run: () => T | PromiseLike<T>): Promise<T>;
+  step<T>(name: string, run: () => T | PromiseLike<T>, options?: StepOptions): Promise<T>;
   /**
    * Frees the worker, and delays the job by `ms` milliseconds without counting a failure. The handler then starts again
    * from its beginning, and this call resolves immediately. In the delivery that starts the sleep, the promise never
    * settles, so no `catch` or `finally` block runs, and `task.signal` is aborted. Running steps finish first.
-   * If the sleep cannot be stored, or is inside a step, the attempt fails.
+   * If the sleep cannot be stored, or is inside a step, the attempt fails. A negative `ms` returns immediately.
    * @throws ConcordError INVALID if the name was already used
    */
   sleep(name: string, ms: number): Promise<void>;

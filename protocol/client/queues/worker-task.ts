@@ -7,6 +7,7 @@ import type { ArgumentOf } from '../../schema/operations.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { throwInvalid, tryAsync } from '../session/arguments.js';
 import { ACK_POLICY } from '../session/call.js';
+import { emitErrorWarning } from '../session/callbacks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import type { AckBatcher } from './ack-batcher.js';
@@ -17,6 +18,7 @@ import { QUEUE_OPTION_NAMES } from './options.js';
 import { ProgressReporter } from './progress-reporter.js';
 import { checkJobValueSize, encodeResultError } from './results.js';
 import { StepRunner } from './step-runner.js';
+import type { StepOptions } from './step-types.js';
 import type { Task } from './types.js';
 
 /** The visibility timeout of a job without `limit_ms`. The job is still released when its handler or session ends. */
@@ -60,6 +62,8 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   #reservedUntil_ms = Number.NEGATIVE_INFINITY;
   #resolveAttempt: ((result: undefined) => void) | undefined;
   #rejectAttempt: ((error: unknown) => void) | undefined;
+  /** True once the job timeout or a sleep has ended the attempt without the handler. */
+  #isAttemptOver = false;
   /** Created lazily, because most handlers have no steps. */
   #steps: StepRunner | undefined;
   /** Created lazily, because most handlers report no progress. */
@@ -107,23 +111,38 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     });
   }
 
-  step<T>(name: string, run: () => T | PromiseLike<T>): Promise<T> {
-    return this.#ensureSteps().step(name, run);
+  step<T>(name: string, run: () => T | PromiseLike<T>, options?: StepOptions): Promise<T> {
+    return this.#ensureSteps().step(name, run, options);
   }
 
   sleep(name: string, ms: number): Promise<void> {
     return this.#ensureSteps().sleep(name, ms);
   }
 
-  /** Settles when every `sleep()` of the handler is skipped or stored. Undefined if there was none. */
-  get pendingSleeps(): Promise<unknown> | undefined {
-    return this.#steps?.pendingSleeps;
+  get hasSteps(): boolean {
+    return this.#steps !== undefined;
   }
 
-  /** Reports the handler's error. If a step result cannot be stored, a retry would only repeat the step. */
+  /**
+   * Call when the handler has ended. Waits for its running steps until the job timeout, which does not change the
+   * handler's outcome. Rejects if the handler has returned with a sleep that cannot be stored.
+   */
+  async drainSteps(hasFailed: boolean): Promise<void> {
+    if (this.#steps === undefined || this.#isAttemptOver) return;
+    try {
+      await this.untilAttemptEnds(this.#steps.drain(hasFailed));
+    } catch (error) {
+      if (!hasFailed && (this.#steps.hasNewSleeps || !this.isAborted)) throw error;
+    }
+  }
+
+  /** Reports the handler's error. */
   fail(error: unknown): Promise<unknown> {
-    if (!this.#steps?.isResultError(error)) return this.nack({ error });
-    return this.reject(error as Error).catch(() => (this.isUndecided ? this.nack({ error }) : undefined));
+    const verdict = this.#steps?.onAttemptFailed(error, this.failures + 1 === this.max_deliver);
+    if (verdict !== 'reject') return this.nack(verdict === 'release' ? { release: true } : { error });
+    return this.reject(error instanceof Error ? error : describeError(error)[0]).catch(() =>
+      this.isUndecided ? this.nack({ error }) : undefined,
+    );
   }
 
   #ensureSteps(): StepRunner {
@@ -142,17 +161,30 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
         await this.sendUpdate({}, NO_TIMEOUT, ACK_POLICY);
         clientsWithSteps.add(connection);
       },
-      storeResult: (name, result) => this.sendUpdate({ steps: [[name, result]] }, NO_TIMEOUT, ACK_POLICY),
+      isAborted: () => this.isAborted,
+      store: (change) => this.sendUpdate(change, NO_TIMEOUT, ACK_POLICY),
       release: async (sleeps, release_ms) => {
         await this.returnWithUpdate({ sleeps, release_ms }, NO_TIMEOUT);
         this.isSleeping = true;
       },
       endAttempt: (outcome) =>
-        void outcome.then(
-          () => this.#resolveAttempt?.(undefined),
-          (error: unknown) => this.#rejectAttempt?.(error),
-        ),
+        void outcome
+          .finally(() => {
+            this.#isAttemptOver = true;
+          })
+          .then(
+            () => this.#resolveAttempt?.(undefined),
+            (error: unknown) => this.#rejectAttempt?.(error),
+          ),
       nextIteration: () => new Promise((resolve) => connection.timers.defer(resolve)),
+      setTimer: (ms, onDue) => {
+        const timer = new CallbackTimer(onDue);
+        connection.timers.set(timer, ms);
+        return () => connection.timers.clear(timer);
+      },
+      now: () => connection.timers.now(),
+      random: () => connection.env.random.uint32() / 2 ** 32,
+      warn: (text, cause) => emitErrorWarning(`queue ${this.queue}: job ${this.id}: ${text}`, cause),
     });
     return this.#steps;
   }
@@ -193,6 +225,10 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
 
   protected override beforeSettling(): void {
     void this.#progressReporter?.flush();
+  }
+
+  protected override beforeReturning(): void {
+    this.#steps?.beforeReturning();
   }
 
   async #sendProgress(value: Buffer, options: CallOptions | undefined): Promise<void> {
@@ -289,6 +325,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
         `the handler of message ${this.id} did not finish within ${this.#jobTimeout_ms} ms (\`limit_ms\`)`,
       );
       this.abort(error);
+      this.#isAttemptOver = true;
       this.#rejectAttempt?.(error);
       return;
     }

@@ -385,12 +385,12 @@ export class QueueWorker<Job> implements ControlledWorker {
     this.#running.add(task);
     try {
       const result = await this.#callHandler(task);
-      // The handler may have called `sleep()` without awaiting it.
-      if (task.pendingSleeps !== undefined) await task.untilAttemptEnds(task.pendingSleeps);
+      const { mayHaveSeenAbort } = task;
+      if (task.hasSteps) await task.drainSteps(false);
       // The client has closed and requeued the message, which may be why the handler returned.
       if (!this.#running.has(task)) return;
       // A handler that saw its signal aborted may have returned without finishing the job.
-      if (task.finalState === undefined && task.mayHaveSeenAbort) throw task.signal.reason;
+      if (task.finalState === undefined && mayHaveSeenAbort) throw task.signal.reason;
       // The handler may have called `nack()` or `reject()` without awaiting it. An ack now would remove the message.
       if (task.pendingSettlement !== undefined) await task.pendingSettlement;
       const storesResult =
@@ -401,6 +401,8 @@ export class QueueWorker<Job> implements ControlledWorker {
       else if (storesResult) this.#ackWithResult(task, result);
       else this.#fetcher.acknowledge({ task, result: null });
     } catch (error) {
+      // The retry must not start beside a step that is still running.
+      if (task.hasSteps) await task.drainSteps(true);
       if (!this.#running.has(task)) return;
       void this.#fail(task, error).then(() => this.#removeTask(task));
     }

@@ -49,6 +49,14 @@ export class OptionNames {
       this.#suggestionByAlias.set(normalizeKey(alias), intended);
   }
 
+  /** For a call that changes many things: rejects the `filters` that it does not apply, instead of ignoring them. */
+  refusing(filters: readonly string[], advice: string): this {
+    const own = new Set(Array.from(this.#keys, normalizeKey));
+    for (const filter of filters.map(normalizeKey))
+      if (!own.has(filter) && !this.#suggestionByAlias.has(filter)) this.#suggestionByAlias.set(filter, advice);
+    return this;
+  }
+
   /** Returns `input` unchanged. @throws ConcordError INVALID if a key is a misspelt option or an alias of one */
   check<T extends object | null | undefined>(input: T): T {
     if (input === undefined || input === null) return input;

@@ -2,6 +2,8 @@
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../../../protocol/client/index.js';
+import { JOB_OPTION_KEYS } from '../../../../protocol/client/queues/job-options.js';
+import { QUEUE_OPTION_NAMES } from '../../../../protocol/client/queues/options.js';
 import { tryAsync } from '../../../../protocol/client/session/arguments.js';
 import { CALL_KEYS, OptionNames } from '../../../../protocol/client/session/option-names.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
@@ -33,6 +35,28 @@ describe('option name validation', () => {
         .to.throw(`call has no option "${key}": use ${suggestion}`)
         .that.includes({ code: 'INVALID', definite: true });
     });
+
+  const appliedByBulkCall = {
+    purge: ['state'],
+    redrive: ['n'],
+    delete: [],
+    retryFlow: [],
+    cancelFlow: [],
+    pause: ['group'],
+    resume: ['group'],
+  };
+  for (const [call, applied] of Object.entries<string[]>(appliedByBulkCall))
+    it(`rejects each job option and filter that queue.${call} does not apply`, () => {
+      const names = QUEUE_OPTION_NAMES[call as keyof typeof appliedByBulkCall];
+      for (const key of [...Object.keys(JOB_OPTION_KEYS), 'state', 'n', 'after', 'name', 'jobId'])
+        if (!applied.includes(key)) expect(() => names.check({ [key]: 'a' }), key).to.throw(`has no option "${key}"`);
+    });
+
+  it('rejects a part of the queue as the scope of its settings', () => {
+    for (const names of [QUEUE_OPTION_NAMES.settingsChange, QUEUE_OPTION_NAMES.settings])
+      for (const key of ['partition', 'group', 'jobName', 'priority'])
+        expect(() => names.check({ [key]: 'a' }), key).to.throw('a setting applies to all jobs');
+  });
 
   it('warns once about an unrelated key, however often it is passed', async () => {
     const call = createOptionNames();
