@@ -46,7 +46,9 @@ export async function findUsableHolder(directory: string): Promise<SupervisorRec
 }
 
 export async function hasDeadSupervisor(directory: string): Promise<boolean> {
-  return newestLockNumber(directory) > 0 && (await findLiveLockHolder(directory)) === null;
+  if (newestLockNumber(directory) === 0 || (await findLiveLockHolder(directory)) !== null) return false;
+  // A starting supervisor holds the directory lock before its record is complete.
+  return !(await isDirectoryLocked(directory, DIRECTORY_LOCK_NAME));
 }
 
 /** Locks the directory until this process exits. Resolves to false if another supervisor holds the lock. */
