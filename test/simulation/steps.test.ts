@@ -149,6 +149,42 @@ describe('failures of durable steps', () => {
       expect(trace).to.deep.equal(['a', 'b', 'a']);
     });
 
+  it('are retried with an outer step that throws another error', async () => {
+    await runJob((_, task) =>
+      task.step('outer', () => task.step('a', failing('a', 1)).catch(() => Promise.reject(new Error('other')))),
+    );
+    expect(trace).to.deep.equal(['a', 'a']);
+  });
+
+  it('include a step that throttles its job, but not a parallel step', async () => {
+    await runJob((_, task) =>
+      Promise.all([
+        task.step('a', async () => {
+          if (trace.push('a') === 1) await wait(5).then(() => task.throttle({ pause_ms: 300 }));
+        }),
+        task.step('b', traced('b', 100)),
+      ]),
+    );
+    expect(trace).to.deep.equal(['a', 'b', 'a']);
+  });
+
+  it('keep the values of their getters, and get new attempts from the redrive of a rejected job', async () => {
+    class HttpError extends Error {
+      readonly #status = 402;
+      get status() {
+        return this.#status;
+      }
+    }
+    const { id } = await runJob(async (_, task) => {
+      const error = await task.step('a', () => Promise.reject(new HttpError())).catch((thrown) => thrown);
+      await task.sleep('wait', 10);
+      await task.step('b', failing(`${error.status}`), { max_deliver: 1 }).catch(() => task.reject('declined'));
+    });
+    await cluster.result(jobs.retry(id));
+    await cluster.advance(1000);
+    expect(trace).to.deep.equal(['402', '402']);
+  });
+
   it('cost one attempt together if the handler throws them one at a time', async () => {
     const { worker } = await runJob(async (_, task) => {
       const steps = [task.step('a', failing('a', 1)), task.step('b', failing('b', 1))];

@@ -48,7 +48,10 @@ export const CACHE_OPTIONS = {
   register: new OptionNames('cache.register', REGISTER_KEYS, REGISTER_ALIASES),
   registration: callOptionNames('a key registration', { ...REGISTER_ALIASES, ifVersion: 'register() with ifVersion' }),
   watch: new OptionNames('cache.watch', WATCH_KEYS, { prefix: 'watchPrefix()', recursive: 'watchPrefix()' }),
-  delete: new OptionNames('cache.delete', DELETE_KEYS, CONDITION_ALIASES),
+  delete: new OptionNames('cache.delete', DELETE_KEYS, CONDITION_ALIASES).refusing(
+    Object.keys(LIST_KEYS),
+    'keys() to select the keys',
+  ),
   keys: new OptionNames('cache.keys', LIST_KEYS, {
     match: 'the prefix, which is the first argument',
     prefix: 'the first argument',

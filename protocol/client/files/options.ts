@@ -27,7 +27,10 @@ export const FILE_OPTIONS = {
   get: new OptionNames('files.get', { version: true, ...TRANSFER_KEYS }),
   stat: new OptionNames('files.stat', { version: true, ...CALL_KEYS }),
   list: callOptionNames('files.list'),
-  remove: new OptionNames('files.remove', CONDITIONAL_KEYS, CONDITION_ALIASES),
+  remove: new OptionNames('files.remove', CONDITIONAL_KEYS, CONDITION_ALIASES).refusing(
+    [],
+    'list() to select the files',
+  ),
   move: new OptionNames('files.move', CONDITIONAL_KEYS, CREATE_ALIASES),
   versions: callOptionNames('files.versions'),
   revert: callOptionNames('files.revert'),

@@ -302,7 +302,7 @@ export class Delivery<Job> implements Message<Job> {
   protected beforeSettling(): void {}
 
   /** Called before a command that returns or rejects the job. */
-  protected beforeReturning(): void {}
+  protected beforeReturning(_isRejection: boolean): void {}
 
   /** Returns the state that was delivered with the job, or reads it if it was too large for that. */
   protected loadState(options: CallOptions | undefined): Promise<SavedState> {
@@ -524,7 +524,7 @@ export class Delivery<Job> implements Message<Job> {
   ): Promise<T> {
     const { connection, target } = this.#context;
     if (name !== 'queue.extend') this.beforeSettling();
-    if (RETURNING_OPERATIONS.includes(name)) this.beforeReturning();
+    if (RETURNING_OPERATIONS.includes(name)) this.beforeReturning(name === 'queue.reject');
     const reply = connection.compatibility.call(
       target,
       name,

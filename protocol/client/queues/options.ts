@@ -225,7 +225,6 @@ const JOB_FILTERS = [
     REDRIVE_ALIASES,
     QUEUES_ALIASES,
   ].flatMap(Object.keys),
-  ...['match', 'filter', 'where'],
 ];
 /** Settings often come from a larger configuration, in which a name or a duration selects no jobs. */
 const SETTING_SCOPES = [...SELECTORS.filter((key) => !key.endsWith('_ms')), ...Object.keys(GROUP_ALIASES)];

@@ -28,7 +28,7 @@ export function toStoredError(error: unknown): StoredError {
   const type = String(error.constructor?.name || 'Object');
   if (prototypeByType.size < CLASSES_MAX) prototypeByType.set(type, Object.getPrototypeOf(error));
   const value: Record<string, unknown> = {};
-  for (const key of new Set(['name', 'message', 'code', ...Object.keys(error), 'cause']))
+  for (const key of new Set(['name', 'message', 'code', ...Object.keys(error), ...gettersOf(error), 'cause', 'errors']))
     try {
       const field = simplify(Reflect.get(error, key), 1);
       if (field !== undefined && encodeValue({ ...value, [key]: field }).length <= FIELDS_BYTES_MAX) value[key] = field;
@@ -48,11 +48,20 @@ export function restoreError({ type, value }: StoredError): unknown {
   return Object.setPrototypeOf(error, prototypeByType.get(type) ?? Error.prototype);
 }
 
+/** A getter can read private fields, which a restored error lacks, so its value is stored as a field. */
+function gettersOf(value: object): string[] {
+  const prototype = Object.getPrototypeOf(value);
+  if (prototype === null || prototype === Object.prototype) return [];
+  const own = Object.entries(Object.getOwnPropertyDescriptors(prototype)).flatMap(([key, { get }]) => (get ? key : []));
+  return [...own, ...gettersOf(prototype)];
+}
+
 function simplify(value: unknown, depth: number): unknown {
   if (typeof value === 'string') return clipText(value, MESSAGE_LENGTH_MAX);
-  if (value === null || typeof value === 'number' || typeof value === 'boolean') return value;
+  if (value === null || value instanceof Date || typeof value === 'number' || typeof value === 'boolean') return value;
   if (typeof value !== 'object' || depth >= DEPTH_MAX || ArrayBuffer.isView(value)) return undefined;
-  if (Array.isArray(value)) return value.map((item) => simplify(item, depth + 1) ?? null);
+  if (Array.isArray(value))
+    return value.map((item) => simplify(item, item instanceof Error ? depth : depth + 1) ?? null);
   const fields = [...Object.keys(value), 'message']
     .filter((key) => !key.startsWith('_'))
     .map((key) => [key, simplify(Reflect.get(value, key), depth + 1)]);

@@ -31,6 +31,8 @@ export type StoredOutcome = { readonly rank: number } & ({ readonly result: Buff
 
 export class StepJournal {
   readonly storedCount: number;
+  /** The steps that were called inside another step. A retry of that step retries them too. */
+  readonly nestedSteps = new Set<string>();
   #thrownCount = 0;
   readonly #sleepCount: number;
   readonly #outcomesByStep = new Map<string, StoredOutcome[]>();
@@ -88,7 +90,7 @@ export class StepJournal {
 
   /** Records a failure that the handler receives. */
   onFailure(step: string, error: unknown, attempts: number): void {
-    if (attempts === 0 && !this.#isRecording) return;
+    if (attempts === 0 && (!this.#isRecording || this.nestedSteps.has(step))) return;
     const failure = this.#add({ step, attempts, error: toStoredError(error) }, error);
     failure.thrown = { error, count: ++this.#thrownCount };
   }
@@ -123,8 +125,8 @@ export class StepJournal {
   onAttemptFailed(error: unknown, isLast: boolean): void {
     const causes = this.#causesOf(error);
     const handledCount = causes.length === 0 ? 0 : Math.min(...causes.map(({ thrown }) => (thrown?.count ?? 0) - 1));
-    const isHandled = ({ sleeps, thrown }: Failure) =>
-      sleeps < this.#sleepCount || (thrown?.count ?? 0) <= handledCount;
+    const isHandled = ({ step, sleeps, thrown }: Failure) =>
+      !this.nestedSteps.has(step) && (sleeps < this.#sleepCount || (thrown?.count ?? 0) <= handledCount);
     this.#forget((failure) => (isLast || failure.attempts === 0) && (causes.includes(failure) || !isHandled(failure)));
 
     this.#isRecording = false;

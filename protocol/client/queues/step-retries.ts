@@ -6,7 +6,12 @@ import { RETRY_ALIASES, RETRY_KEYS, type RetryPolicy } from './retry-policy.js';
 import { encodeSetting } from './setting-values.js';
 import type { StepOptions } from './step-types.js';
 
-const OPTION_NAMES = new OptionNames('task.step', RETRY_KEYS, { ...RETRY_ALIASES, retries: 'max_deliver' });
+const OPTION_NAMES = new OptionNames('task.step', RETRY_KEYS, {
+  ...RETRY_ALIASES,
+  retries: 'max_deliver',
+  timeout: 'the limit_ms of work()',
+  limit: 'the limit_ms of work()',
+});
 const FIELDS = Object.keys(RETRY_KEYS) as (keyof RetryPolicy)[];
 
 /** Returns undefined if the step's failures count against its job. @throws ConcordError INVALID */

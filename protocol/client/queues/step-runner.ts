@@ -45,6 +45,8 @@ export class StepRunner implements DurableSteps {
   readonly #newSleeps = new Map<string, number>();
   readonly #backoffs = new Set<{ readonly end_ms: number; readonly cancel: () => void }>();
   readonly #idleWaiters: (() => void)[] = [];
+  /** The calls of `run` in progress, except those that have returned the job. */
+  readonly #runs = new Set<() => Promise<unknown>>();
   #replay: Replay | undefined;
 
   /** The calls that are running, or waiting for their stored outcome. A backoff and a new sleep do not count. */
@@ -70,6 +72,8 @@ export class StepRunner implements DurableSteps {
     try {
       const replay = await this.#load();
       const { journal, order } = replay;
+      const isNested = this.#runs.size > 0 && isAwaitedBy(this.#runStep);
+      if (isNested) journal.nestedSteps.add(name);
       const stored = journal.takeOutcome(name);
       if (stored !== undefined) {
         await order.stored(stored.rank);
@@ -78,8 +82,7 @@ export class StepRunner implements DurableSteps {
       }
       checkFunction('the second argument of step(name, run)', run);
       // A running step needs its nested steps in order to settle.
-      if (isLate && !isAwaitedBy(this.#runStep))
-        throwInvalid(`cannot run step ${describeValue(name)}: the handler has ended`);
+      if (isLate && !isNested) throwInvalid(`cannot run step ${describeValue(name)}: the handler has ended`);
       // Even the first run gets the stored value, so that every delivery continues with the same one.
       return decodeSavedValue(await this.#runStep(name, run, parseStepPolicy(options), replay)) as T;
     } catch (error) {
@@ -153,8 +156,9 @@ export class StepRunner implements DurableSteps {
   }
 
   /** A handler that returns its job itself ends the attempt as an error does. */
-  beforeReturning(): void {
-    if (this.#handlerState === 'running' && !this.#host.isAborted()) this.onAttemptFailed(undefined, false);
+  beforeReturning(isLastAttempt: boolean): void {
+    for (const call of this.#runs) if (isAwaitedBy(call)) this.#runs.delete(call);
+    if (this.#handlerState === 'running' && !this.#host.isAborted()) this.onAttemptFailed(undefined, isLastAttempt);
   }
 
   async #load(): Promise<Replay> {
@@ -194,9 +198,12 @@ export class StepRunner implements DurableSteps {
     for (;;) {
       this.#host.checkActive();
       let value: unknown;
+      const call = async () => await run();
+      this.#runs.add(call);
       try {
-        value = await run();
+        value = await call();
       } catch (error) {
+        this.#runs.delete(call);
         // A timeout or a shutdown is no failure of the step.
         if (this.#host.isAborted()) throw error;
         if (policy !== undefined) {
@@ -207,6 +214,8 @@ export class StepRunner implements DurableSteps {
         await order.fresh();
         throw error;
       }
+      // A step that has returned its job, for example with `throttle()`, has not done its work.
+      if (!this.#runs.delete(call)) return encodeStepResult(undefined);
       return await this.#storeResult(name, value, replay);
     }
   };

@@ -227,8 +227,8 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     void this.#progressReporter?.flush();
   }
 
-  protected override beforeReturning(): void {
-    this.#steps?.beforeReturning();
+  protected override beforeReturning(isRejection: boolean): void {
+    this.#steps?.beforeReturning(isRejection);
   }
 
   async #sendProgress(value: Buffer, options: CallOptions | undefined): Promise<void> {

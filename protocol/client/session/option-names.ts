@@ -22,6 +22,8 @@ export const CALL_KEYS: KeysOf<CallOptions> = {
 /** Names that other libraries use for the options in `CALL_KEYS`. */
 const CALL_ALIASES = { abortSignal: 'signal', commandTimeout: 'timeout_ms' };
 
+/** The options with which other libraries narrow a change. */
+const COMMON_FILTERS = ['filter', 'where', 'match', 'ids', 'states', 'tenant', 'olderThan', 'dryRun'];
 /** Limits the unknown option keys that cause a warning, to bound memory if an application keeps passing new keys. */
 const WARNED_KEYS_MAX = 100;
 /** An unknown key that is longer than this is not checked for being a misspelt option. */
@@ -52,7 +54,7 @@ export class OptionNames {
   /** For a call that changes many things: rejects the `filters` that it does not apply, instead of ignoring them. */
   refusing(filters: readonly string[], advice: string): this {
     const own = new Set(Array.from(this.#keys, normalizeKey));
-    for (const filter of filters.map(normalizeKey))
+    for (const filter of [...filters, ...COMMON_FILTERS].map(normalizeKey))
       if (!own.has(filter) && !this.#suggestionByAlias.has(filter)) this.#suggestionByAlias.set(filter, advice);
     return this;
   }
