@@ -12,6 +12,8 @@ export function outageEvents(before: ScreenState, after: ScreenState): NewEvent[
     const [old, node] = [ownValue(before.outages, id), ownValue(after.nodes, id)];
     if (old === outage || node === undefined) return [];
     const { at, why, taken, back } = outage;
+    // No event has reported such a node as absent, so none reports its return.
+    if (why === 'connecting' || why === 'starting') return [];
     const outageText = old?.taken === taken && old.why === why ? '' : describeOutage(after, node, outage);
     const downEvent = {
       ...createEvent(why === 'stopped' ? 'process' : 'down', outageText),

@@ -64,6 +64,14 @@ describe('TUI event log', () => {
     expect(newEvents()).to.deep.equal(['n3 was killed', 'n3 is back and caught up within 1.3s']);
   });
 
+  it('logs no recovery of a node that only reconnects while it starts', () => {
+    const { screen, newEvents } = createEventLogFixture();
+    screen.setProcesses(['n1'], ['n2', 'starting'], ['n3']).observe(downEvent('n2', 'closed')).advance(100);
+    screen.observe(upEvent('n2'), statusEvent('n2', { c: groupState({ term: 3 }), s0: groupState() }));
+    screen.setProcesses(['n1'], ['n2'], ['n3']).advance(1000);
+    expect(newEvents()).to.deep.equal([]);
+  });
+
   it('logs that the Raft groups have no quorum when too few nodes are left', () => {
     const { screen, newEvents } = createEventLogFixture();
     screen.setProcesses(['n1', 'paused'], ['n2', 'paused'], ['n3']);
