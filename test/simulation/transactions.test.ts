@@ -159,6 +159,33 @@ describe('transactions', () => {
     expect([await run(sum), attempts]).to.deep.equal([1, 2]);
   });
 
+  /** Reads keys in a function, while a writer changes `a` and `b` between the reads of the first four attempts. */
+  async function readDuringWrites(keysOf: (attempt: number) => string[]): Promise<unknown> {
+    let attempts = 0;
+    const reading = client.transaction(async (transaction) => {
+      const a = await transaction.get(name('a'));
+      if (++attempts <= 4)
+        await client.transaction({ set: ['a', 'b'].map((key) => ({ key: name(key), value: attempts })) });
+      const [b] = await Promise.all(keysOf(attempts).map((key) => transaction.get(name(key))));
+      return { a, b, attempts };
+    });
+    return await run(reading);
+  }
+
+  it('completes a read-only function on a snapshot, although writers keep changing its keys', async () => {
+    expect(await readDuringWrites(() => ['b', 'missing'])).to.deep.equal({ a: 1, b: 1, attempts: 2 });
+  });
+
+  it('checks the reads of a function again if it reads a key outside the snapshot', async () => {
+    const keysOf = (attempt: number) => [attempt === 1 ? 'missing' : 'b'];
+    expect(await readDuringWrites(keysOf)).to.deep.equal({ a: 3, b: 3, attempts: 4 });
+  });
+
+  it('reads the keys again if their values are too large for a snapshot', async () => {
+    await run(cache.set(name('large'), 'x'.repeat(20_000)));
+    expect(await readDuringWrites(() => ['b', 'large'])).to.deep.equal({ a: 4, b: 4, attempts: 5 });
+  });
+
   const sleep = (ms: number) => new Promise<void>((resolve) => cluster.testProcess.after(ms, resolve));
 
   it('does not commit after its timeout, which includes the time of the function', async () => {

@@ -2,9 +2,13 @@
 import { isConditionMet } from '../../../protocol/coherence/cache-write.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { type KeySnapshot, TRANSACTION_SERVICE } from '../../../protocol/schema/services/transactions.js';
+import { RULES_V6 } from '../../engine/rules.js';
 import { type Effects, type Outcome, type Position, result } from '../../engine/service.js';
 import { type LineArbiter, TOO_MANY_KEYS } from '../cache/line-arbiter.js';
 import type { JobService } from '../queues/core/jobs.js';
+
+const SNAPSHOT_BYTES_MAX = TRANSACTION_SERVICE.limits.transaction_snapshot_bytes_max.value;
 
 export type Transaction = ArgumentOf<'transaction.commit'>;
 export type KeyAccess = ReadonlyMap<string, 'check' | 'write'>;
@@ -42,7 +46,9 @@ export function runTransaction(
       condition[0] === 'version'
         ? condition[1] === (hasValue(key) ? keys.versionOf(key) : 0)
         : isConditionMet(condition, keys.stateOf(key));
-    if (!isMet) return arbiter.conflictOf(key, true);
+    if (isMet) continue;
+    const conflict = arbiter.conflictOf(key, true);
+    return at.rulesVersion >= RULES_V6 ? withSnapshot(conflict, arbiter, transaction) : conflict;
   }
   const newKeyCount = writes.filter(([key, value]) => value !== null && keys.find(key) === undefined).length;
   if (newKeyCount > 0 && keys.size + newKeyCount > arbiter.limits.cache_keys_max) return TOO_MANY_KEYS;
@@ -54,4 +60,18 @@ export function runTransaction(
     return isUnchanged ? keys.versionOf(key) : arbiter.applyChange(key, { value, expire_ms }, at);
   });
   return result(encode([versions, added]));
+}
+
+/** Adds the checked keys to the conflict of a read-only transaction, so that frequent writers cannot starve it. */
+function withSnapshot(conflict: Outcome, arbiter: LineArbiter, [checks, ...changes]: Transaction): Outcome {
+  if (conflict.form !== 'rejection' || checks.length === 1 || changes.some(({ length }) => length > 0)) return conflict;
+  const snapshot: KeySnapshot = [];
+  let bytes = 0;
+  for (const [key] of checks) {
+    const { value, version } = arbiter.directory.keys.stateOf(key);
+    bytes += Buffer.byteLength(key) + (value?.length ?? 0);
+    if (bytes > SNAPSHOT_BYTES_MAX) return conflict;
+    snapshot.push([key, value, value === null ? 0 : version]);
+  }
+  return { ...conflict, details: { ...conflict.details, snapshot } };
 }

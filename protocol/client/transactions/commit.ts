@@ -2,11 +2,12 @@
 import type { WriteCondition } from '../../coherence/cache-write.js';
 import { encodeCacheValue, withDecodedValue } from '../../coherence/wire.js';
 import { encodeValue } from '../../encoding/user-value.js';
+import { ConcordError } from '../../errors.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import type { AddressedJob } from '../../schema/services/jobs.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { TRANSACTION_SERVICE } from '../../schema/services/transactions.js';
+import { type KeySnapshot, TRANSACTION_SERVICE } from '../../schema/services/transactions.js';
 import { findTransactionProblem } from '../../schema/transaction-rules.js';
 import { Delivery } from '../queues/delivery.js';
 import { encodeJob, toProduceResult } from '../queues/job-options.js';
@@ -108,6 +109,7 @@ export async function commitTransaction(
   connection: ClusterConnection,
   { checks, writes, acks, jobs }: EncodedTransaction,
   options: CallOptions | undefined,
+  onSnapshot?: (snapshot: KeySnapshot) => void,
 ): Promise<TransactionResult> {
   checkPartSizes({ checks, writes, acks, jobs });
   const receipts = acks.map(({ delivery, result }) => delivery.toTransactionAck(connection, result));
@@ -127,6 +129,9 @@ export async function commitTransaction(
     const [versions, added] = await committing;
     return { versions: versions.filter((_, i) => writes[i]?.[1] !== null), jobs: added.map(toProduceResult) };
   } catch (error) {
-    throw withDecodedValue(error);
+    if (!(error instanceof ConcordError && 'snapshot' in error.details)) throw withDecodedValue(error);
+    const { snapshot, ...details } = error.details;
+    onSnapshot?.(snapshot as KeySnapshot);
+    throw withDecodedValue(new ConcordError(error.code, error.message, { definite: error.definite, details }));
   }
 }

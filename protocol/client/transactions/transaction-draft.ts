@@ -3,6 +3,7 @@ import { decodeCacheValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
+import type { KeySnapshot } from '../../schema/services/transactions.js';
 import type { FollowUpMessage, Message } from '../queues/types.js';
 import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -26,11 +27,20 @@ export class TransactionDraft implements Transaction {
   readonly #readByKey = new Map<string, Promise<Buffer | null>>();
   readonly #writeByKey = new Map<string, EncodedWrite>();
   readonly #parts: Omit<EncodedTransaction, 'writes'> = { checks: [], acks: [], jobs: [] };
+  readonly #snapshot: KeySnapshot;
+  #snapshotReadCount = 0;
   #isFinished = false;
 
-  constructor(connection: ClusterConnection, call: TransactionCall) {
+  constructor(connection: ClusterConnection, call: TransactionCall, snapshot: KeySnapshot) {
     this.#connection = connection;
     this.#call = call;
+    this.#snapshot = snapshot;
+  }
+
+  /** True if all values that the function has read are known to have existed together during the call. */
+  get hasConsistentReads(): boolean {
+    const { length } = this.#parts.checks;
+    return length === 1 || (length > 1 && length === this.#snapshotReadCount);
   }
 
   async get<T>(key: string, ...unused: unknown[]): Promise<T | undefined> {
@@ -97,6 +107,12 @@ export class TransactionDraft implements Transaction {
 
   /** Reads through the log, which leaves no cached copy that the commit would have to recall. */
   async #read(key: string): Promise<Buffer | null> {
+    for (const [snapshotKey, value, version] of this.#snapshot) {
+      if (snapshotKey !== key) continue;
+      this.#snapshotReadCount++;
+      this.#parts.checks.push([key, ['version', version]]);
+      return value;
+    }
     const connection = this.#connection;
     if (this.#call.isContended(key)) await this.#call.waitForTurn(key);
     const destination = routeOperation('line.read', key, connection.links.shards);

@@ -3,6 +3,7 @@
  * condition of the commit, and after a conflict the function runs again.
  */
 import { ConcordError } from '../../errors.js';
+import type { KeySnapshot } from '../../schema/services/transactions.js';
 import { tryAsync } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
@@ -70,11 +71,24 @@ export class TransactionRunner implements ClientService {
     }
   }
 
-  /** Returns the conflict that prevented the commit. A CONFLICT that `run` throws itself is not retried. */
-  async #attempt(run: TransactionFunction, call: TransactionCall): Promise<{ value: unknown } | ConcordError> {
-    const draft = new TransactionDraft(this.#connection, call);
+  /**
+   * Returns the conflict that prevented the commit. A CONFLICT that `run` throws itself is not retried. If a
+   * conflict has a snapshot, the function first runs once more on that snapshot.
+   */
+  async #attempt(
+    run: TransactionFunction,
+    call: TransactionCall,
+    snapshot?: KeySnapshot,
+  ): Promise<{ value: unknown } | ConcordError> {
+    const draft = new TransactionDraft(this.#connection, call, snapshot ?? []);
+    let received: KeySnapshot | undefined;
+    const onSnapshot = (keys: KeySnapshot) => {
+      received = keys;
+    };
+    const afterConflict = (conflict: ConcordError) =>
+      snapshot === undefined && received !== undefined ? this.#attempt(run, call, received) : conflict;
     const commit = (transaction: EncodedTransaction) =>
-      tryAsync(() => commitTransaction(this.#connection, transaction, call.remainingOptions())).then(
+      tryAsync(() => commitTransaction(this.#connection, transaction, call.remainingOptions(), onSnapshot)).then(
         () => undefined,
         (error: unknown) =>
           error instanceof ConcordError && error.code === 'CONFLICT' ? error : Promise.reject(error),
@@ -92,11 +106,14 @@ export class TransactionRunner implements ClientService {
     const { checks, writes, acks, jobs } = transaction;
     if ('error' in outcome) {
       // The reads are no snapshot, so the function may have failed on values that never existed together.
-      const checking = checks.length > 1 ? commit({ checks, writes: [], acks: [], jobs: [] }) : undefined;
-      return (await checking?.catch(() => undefined)) ?? Promise.reject(outcome.error);
+      const checking =
+        checks.length > 0 && !draft.hasConsistentReads ? commit({ checks, writes: [], acks: [], jobs: [] }) : undefined;
+      const conflict = await checking?.catch(() => undefined);
+      return conflict === undefined ? Promise.reject(outcome.error) : afterConflict(conflict);
     }
     draft.checkNoReadInFlight();
-    const isSingleRead = checks.length === 1 && writes.length + acks.length + jobs.length === 0;
-    return (isSingleRead ? undefined : await commit(transaction)) ?? outcome;
+    if (draft.hasConsistentReads && writes.length + acks.length + jobs.length === 0) return outcome;
+    const conflict = await commit(transaction);
+    return conflict === undefined ? outcome : afterConflict(conflict);
   }
 }

@@ -15,6 +15,10 @@ import { command, limit } from './service.js';
 
 const limits = {
   transaction_keys_max: limit(128, 'Conditions in one transaction, and separately the keys that it writes or deletes.'),
+  transaction_snapshot_bytes_max: limit(
+    16 << 10,
+    'Total size of the keys and values in the `snapshot` of a `CONFLICT`. A larger snapshot is omitted.',
+  ),
   transaction_waiting_bytes_max: limit(
     64 << 20,
     'Total size of the transactions that wait for keys of a shard, plus 256 bytes for each of their keys. At the limit: `WAIT_LIMIT`.',
@@ -33,6 +37,9 @@ const TRANSACTION = tuple(
   list(tuple(name, identifier('id', u53), identifier('delivery', u32), jobResult), messages_per_command_max.value),
   ADDRESSED_JOBS,
 );
+
+/** The state of all checked keys in the log entry that rejected a read-only transaction. */
+export type KeySnapshot = (readonly [key: string, value: Buffer | null, version: number])[];
 
 type NamedItems = readonly (readonly [name: string, ...unknown[]])[];
 
@@ -85,7 +92,7 @@ export const TRANSACTION_SERVICE = {
       argumentSince: ([, , , jobs]) => jobOptionsSince(jobs),
       result: tuple(list(u53, KEYS_MAX), ADD_RESULTS),
       description:
-        'Checks conditions on cache keys, and then writes keys, acknowledges messages and adds jobs, all or nothing. Argument: `[[[key, condition]...], [[key, value or nil to delete it, TTL in ms or 0]...], [[queue, id, delivery number, job result or nil]...], [[queue, body, options]...]]`, with the conditions of `line.write` and the options of `queue.add`. All keys and queues must have the same hashed part as the name in the envelope, which is normally a shared `{tag}`. Result: `[[version of each written key...], [[id, status] of each job...]]`. Fails with `CONFLICT` and the details `key`, `version` and `value` if a condition does not hold, and with the errors of `queue.commit`. If caches must first relinquish keys, the leader responds with `pending` and sends the result later.',
+        'Checks conditions on cache keys, and then writes keys, acknowledges messages and adds jobs, all or nothing. Argument: `[[[key, condition]...], [[key, value or nil to delete it, TTL in ms or 0]...], [[queue, id, delivery number, job result or nil]...], [[queue, body, options]...]]`, with the conditions of `line.write` and the options of `queue.add`. All keys and queues must have the same hashed part as the name in the envelope, which is normally a shared `{tag}`. Result: `[[version of each written key...], [[id, status] of each job...]]`. Fails with `CONFLICT` and the details `key`, `version` and `value` if a condition does not hold, and with the errors of `queue.commit`. If the transaction has several conditions and no changes, the detail `snapshot` can list `[key, value or nil, version or 0]` for all of them. If caches must first relinquish keys, the leader responds with `pending` and sends the result later.',
       text: ([checks, writes, acks, jobs], firstName) => {
         const sets = writes.filter(([, newValue]) => newValue !== null);
         const deletions = writes.filter(([, newValue]) => newValue === null);
