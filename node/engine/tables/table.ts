@@ -41,7 +41,7 @@ export function createIndex<K, V>(compare: Compare<K>): SortedIndex<K, V> {
   return new MemoryIndex(compare);
 }
 
-class MemoryIndex<K, V> implements SortedIndex<K, V> {
+export class MemoryIndex<K, V> implements SortedIndex<K, V> {
   readonly #rows: SortedBlocks<K, V>;
 
   constructor(compare: Compare<K>) {
@@ -73,6 +73,18 @@ class MemoryIndex<K, V> implements SortedIndex<K, V> {
 
   scan(from?: K, to?: K): IterableIterator<[K, V]> {
     return this.#rows.scan(from, to);
+  }
+
+  /** Returns the values at the positions from `start` (inclusive) to `end` (exclusive), without reading earlier rows. */
+  slice(start: number, end: number): V[] {
+    const found: V[] = [];
+    let position = 0;
+    for (const { values } of this.#rows.list) {
+      if (position >= end) break;
+      found.push(...values.slice(Math.max(0, start - position), end - position));
+      position += values.length;
+    }
+    return found;
   }
 }
 

@@ -2,7 +2,7 @@
  * The holds of one lock, sorted by session and owner number. Nearly all locks have a few holds, which take the least
  * memory in an array. Thousands of shared holds need an index, because each change would shift the rest of an array.
  */
-import { createIndex, type SortedIndex } from '../../engine/tables/table.js';
+import { MemoryIndex } from '../../engine/tables/table.js';
 
 const ARRAY_HOLDS_MAX = 512;
 
@@ -19,7 +19,7 @@ export type LockHolds<H extends Hold> = H[] | HoldIndex<H>;
 
 /** Can be read like an array of holds. */
 class HoldIndex<H extends Hold> {
-  readonly byOwner: SortedIndex<Owner, H> = createIndex(compareOwners);
+  readonly byOwner = new MemoryIndex<Owner, H>(compareOwners);
 
   constructor(holds: readonly H[]) {
     for (const hold of holds) this.byOwner.put(hold.owner, hold);
@@ -34,13 +34,7 @@ class HoldIndex<H extends Hold> {
   }
 
   slice(start: number, end: number): H[] {
-    const holds: H[] = [];
-    let position = 0;
-    for (const hold of this) {
-      if (position >= end) break;
-      if (position++ >= start) holds.push(hold);
-    }
-    return holds;
+    return this.byOwner.slice(start, end);
   }
 }
 
