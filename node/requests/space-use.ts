@@ -1,12 +1,14 @@
 /** Decides by its effect on the leader's state whether a command can use the reserve of a full disk. */
 import { type ArgumentOf, findOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
+import type { BullMQSettlement } from '../../protocol/schema/services/bullmq.js';
 import type { JobUpdate } from '../../protocol/schema/services/job-updates.js';
 import type { BatchedCommand } from '../../protocol/schema/services/queue-batches.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queue-model.js';
 import { QUEUE_DEFAULTS } from '../../protocol/schema/services/queue-settings.js';
 import { readArgument } from '../engine/fast-codec.js';
 import type { Replica } from '../replicas/replica.js';
+import { toCount } from '../services/queues/bullmq/stored-jobs.js';
 import { stateNameAt } from '../services/queues/core/state-names.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import { advancesScheduler } from '../services/transactions/run-transaction.js';
@@ -43,6 +45,11 @@ const RULES: { readonly [N in OperationName]?: Rule<ArgumentOf<N>> } = {
   'queue.progress': classifyEvent,
   'queue.emit': classifyEvent,
   'queue.update': (fields, queue, queues) => classifyUpdate(fromPairs(fields), queue, queues),
+  'bullmq.work': ([, settlements]) => largestOf(['essential', ...settlements.map(classifySettlement)]),
+  'bullmq.change': classifyChange,
+  'bullmq.stage': ([, jobs]) => (jobs?.length ? 'new' : 'none'),
+  'bullmq.manage': ([action]) => (action === 'retry' || action === 'promote' ? 'finishing' : 'none'),
+  'bullmq.schedule': ([, action]) => (action === 'remove' ? 'none' : action === 'advance' ? 'finishing' : 'new'),
   'line.write': classifyKey,
   'line.update': classifyKey,
   'line.bind': classifyKey,
@@ -106,6 +113,28 @@ function classifyUpdate(update: JobUpdate, queue: string, { lifecycle, records }
   // A handler need not await its last log line or progress, so those can arrive after the job has finished.
   if (state === 'completed' || (state === 'dead' && stateGrowth <= WAITING_STATE_BYTES_MAX)) return 'finishing';
   return logBytes === 0 && stateBytes <= WAITING_STATE_BYTES_MAX ? 'finishing' : 'new';
+}
+
+function classifySettlement([, , fields]: BullMQSettlement): SpaceUse {
+  const { result, state, error } = fromPairs(fields);
+  return classifyJobData(Math.max((result?.length ?? 0) + bytesAfter(state), error?.[0].length ?? 0));
+}
+
+function classifyChange(
+  [job, action, fields]: ArgumentOf<'bullmq.change'>,
+  queue: string,
+  queues: ShardQueueService,
+): SpaceUse {
+  const { text = '' } = fromPairs(fields);
+  const id = queues.lifecycle.identities.findId(queue, String(job)) ?? toCount(Number(job));
+  if (action === 'log') return classifyUpdate({ id, log: [text] }, queue, queues);
+  if (action === 'progress')
+    return largestOf([
+      classifyUpdate({ id, state: [['progress', Buffer.from(text)]] }, queue, queues),
+      classifyEvent(null, queue, queues),
+    ]);
+  if (action === 'data') return classifyUpdate({ id, body: Buffer.from(text) }, queue, queues);
+  return action === 'delay' || action === 'priority' || action === 'retry' ? 'finishing' : 'none';
 }
 
 function classifyKey(

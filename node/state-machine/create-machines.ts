@@ -18,6 +18,7 @@ import { ElectionService } from '../services/locks/elections.js';
 import { ClusterLockService } from '../services/locks/locks.js';
 import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
+import { BullMQService } from '../services/queues/bullmq/bullmq-service.js';
 import { QueueBatchService } from '../services/queues/core/batches.js';
 import { ShardQueueCounts } from '../services/queues/core/counts.js';
 import { JobAdminService } from '../services/queues/core/job-admin.js';
@@ -109,6 +110,9 @@ export function createShardMachine(
   const queues = new ShardQueueService(tables, messages, limits.queue ?? scaled.queue, counts.queues);
   const jobs = new JobService(queues);
   const lines = new CoherenceService(tables, values, limits.cacheLines ?? scaled.cacheLines, counts.cacheLines);
+  const updates = new JobUpdateService(queues);
+  const watches = new WatchService(tables, lines.arbiter);
+  const transactions = new TransactionService(tables, lines.arbiter, jobs);
   const machine = new GroupMachine(
     group,
     tables,
@@ -120,12 +124,13 @@ export function createShardMachine(
       new QueueBatchService(queues, jobs),
       new ScheduleService(queues),
       new QueueThrottleService(queues),
-      new JobUpdateService(queues),
+      updates,
       new QueueDiagnosisService(queues),
       lines,
       new KeyService(lines.arbiter),
-      new WatchService(tables, lines.arbiter),
-      new TransactionService(tables, lines.arbiter, jobs),
+      watches,
+      transactions,
+      new BullMQService(tables, queues, updates, transactions),
     ],
     undefined,
     limits.lanes,

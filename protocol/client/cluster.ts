@@ -133,7 +133,7 @@ export class Client implements Cluster {
       CLUSTER_OPTIONS.command.check(options);
       const destination = this.#destinationOf(name, options?.key ?? options?.queue);
       // The caller can crash in the handler of a job, which counts as a failure only if the job's arrival is confirmed.
-      const policy = { isUnbatched: true, confirmsEagerly: name === 'queue.work' };
+      const policy = { isUnbatched: true, confirmsEagerly: name === 'queue.work' || name === 'bullmq.work' };
       const run = () =>
         name === 'queue.dequeue'
           ? this.#connection.compatibility.call(destination, 'queue.take', argument as [number], options, fullResponse)

@@ -140,7 +140,7 @@ export class Backlog {
     this.#firstReadyPageIndex = Math.min(this.#firstReadyPageIndex, pageIndex);
   }
 
-  /** Hides a message from `firstReady`, because its partition decides when it is delivered. */
+  /** Hides a message from `firstReady`, because its partition or position decides when it is delivered. */
   markPartitioned(location: MessageLocation): void {
     const record = location.page.recordAt(location.slot);
     const bits = markPartitioned(record.bits);
@@ -178,6 +178,23 @@ export class Backlog {
       if (!page.hasStateIn(stateMask)) continue;
       for (let slot = page.index.slotCount - 1; slot >= 0; slot--)
         if (((stateMask >>> page.effectiveStateAt(slot)) & 1) === 1 && page.idAt(slot) < id) yield page.idAt(slot);
+    }
+  }
+
+  /**
+   * Yields the IDs that match `stateMask`, or without it those that `firstReady` can return. Starts with the page of `id`,
+   * and ascends if `step` is 1. Do not add or remove messages while iterating.
+   */
+  *idsFrom(id: number, step: 1 | -1, stateMask?: number): IterableIterator<number> {
+    for (let i = this.#pageIndexOf(id); i >= 0 && i < this.pages.length; i += step) {
+      const page = this.pages[i] as MessagePage;
+      if (stateMask === undefined ? page.inLineCount === 0 : !page.hasStateIn(stateMask)) continue;
+      const { slotCount } = page.index;
+      for (let slot = step === 1 ? 0 : slotCount - 1; slot >= 0 && slot < slotCount; slot += step)
+        if (
+          stateMask === undefined ? isInLine(page.recordAt(slot).bits) : (stateMask >>> page.effectiveStateAt(slot)) & 1
+        )
+          yield page.idAt(slot);
     }
   }
 

@@ -80,6 +80,10 @@ export class MessageQueue {
     this.getOrCreateBacklog(priority).insert(id, body, record);
   }
 
+  backlogOf(priority: number): Backlog | undefined {
+    return this.#backlogsByPriority[priority];
+  }
+
   getOrCreateBacklog(priority: number): Backlog {
     const isValid = priority <= PRIORITY.highest;
     const existing = isValid ? this.#backlogsByPriority[priority] : this.#invalidPriorityBacklogs?.get(priority);

@@ -1,6 +1,7 @@
 /** The features of the queue service. */
 import { RULES_V6 } from '../../engine/rules.js';
 import type { Tables } from '../../engine/tables/tables.js';
+import { Successors } from './bullmq/successors.js';
 import type { JobFeature } from './core/job-feature.js';
 import { JobHeaders } from './core/job-headers.js';
 import type { QueueLimits } from './core/limits.js';
@@ -8,11 +9,13 @@ import type { MessageLifecycle } from './core/message-lifecycle.js';
 import { TaskProperties } from './core/task-properties.js';
 import type { Consumers } from './delivery/consumers.js';
 import { Flows } from './flows/flows.js';
+import { FinishedTrims } from './retention/finished-trims.js';
 import { JobHistory } from './retention/job-history.js';
 import { RetentionUpgrade } from './retention/retention-upgrade.js';
 import { ScheduleRunner } from './schedules/schedule-runner.js';
 import { Schedules } from './schedules/schedules.js';
 import { JobRecords } from './state/job-records.js';
+import { LimiterWindows } from './throttling/limiter-windows.js';
 
 /** Creates the features, and returns those that other services use. */
 export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, consumers: Consumers, limits: QueueLimits) {
@@ -22,6 +25,9 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
   lifecycle.deadLetterReasons.savedStackOf = (queue, id) =>
     lifecycle.rules.version >= RULES_V6 ? records.stackOf(queue, id) : undefined;
   const history = new JobHistory(lifecycle, records);
+  const trims = new FinishedTrims(tables, lifecycle);
+  const windows = new LimiterWindows(tables);
+  const successors = new Successors(tables, lifecycle);
   // The order is replicated behaviour: it decides which error a command gets, the order of a job's properties, and
   // which due work runs first. Never reorder the list. A new feature can be added anywhere.
   const features: readonly JobFeature[] = [
@@ -35,6 +41,10 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
     lifecycle.quarantine,
     lifecycle.groupThrottles,
     lifecycle.partitions,
+    lifecycle.positions,
+    successors,
+    trims,
+    windows,
     history,
     lifecycle.pressure,
     consumers.endedSessions,
@@ -51,5 +61,5 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
     lifecycle.lifecycleEvents,
   ];
   lifecycle.features.register(features);
-  return { flows, schedules, records, history };
+  return { flows, schedules, records, history, trims, windows, successors };
 }

@@ -33,6 +33,7 @@ import {
 import type { Tables } from '../../engine/tables/tables.js';
 import type { WaitQueues } from '../../engine/wait-queues.js';
 import { MESSAGES_TABLE, MessageStore } from '../messages/message-store.js';
+import type { Successors } from './bullmq/successors.js';
 import { DEFAULT_PURGE_MASK, emptyPage, purgePage, redrivePage } from './core/bulk-operations.js';
 import { QueueCapacity } from './core/capacity.js';
 import { INVALID_VISIBILITY_TIMEOUT, type QueueCommandContext, QueueCommands, withQueueName } from './core/commands.js';
@@ -65,11 +66,13 @@ import { listWorkers } from './delivery/worker-listing.js';
 import { emitEvent, followEvents } from './events/event-pages.js';
 import { createFeatures } from './features.js';
 import type { Flows } from './flows/flows.js';
+import type { FinishedTrims } from './retention/finished-trims.js';
 import type { JobHistory } from './retention/job-history.js';
 import type { Schedules } from './schedules/schedules.js';
 import type { JobRecords } from './state/job-records.js';
 import { repairPriorities } from './superseded/priority-repair.js';
 import { createSupersededHandlers } from './superseded/superseded-handlers.js';
+import type { LimiterWindows } from './throttling/limiter-windows.js';
 
 const { limits: declaredLimits } = QUEUE_SERVICE;
 
@@ -92,6 +95,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   readonly flows: Flows;
   readonly records: JobRecords;
   readonly history: JobHistory;
+  readonly trims: FinishedTrims;
+  readonly windows: LimiterWindows;
+  readonly successors: Successors;
   readonly #waiters: WaitQueues;
   readonly #recentQueues = new RecentNames();
   readonly #configure = this.wrapHandler((argument: ArgumentOf<'queue.configure'>, context) =>
@@ -235,6 +241,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     this.reservations = this.consumers;
     const features = createFeatures(tables, this.lifecycle, this.consumers, limits);
     ({ flows: this.flows, schedules: this.schedules, records: this.records, history: this.history } = features);
+    ({ trims: this.trims, windows: this.windows, successors: this.successors } = features);
   }
 
   get changes(): ChangeFeed {

@@ -2,9 +2,10 @@
  * Schedules transactions. A transaction joins the wait queues of all its keys in one log entry, so all wait queues have
  * their transactions in the same order, and the oldest transaction never waits for another one.
  */
-import { bytes, list, text } from '../../../protocol/encoding/fields.js';
+import { bytes, list, text, u32 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { findOperation } from '../../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
 import { TRANSACTION_SERVICE, transactionAccess } from '../../../protocol/schema/services/transactions.js';
 import { findTransactionProblem } from '../../../protocol/schema/transaction-rules.js';
@@ -38,9 +39,12 @@ import {
 } from '../cache/line-request.js';
 import type { LineRow } from '../cache/rows.js';
 import type { JobService } from '../queues/core/jobs.js';
+import { DirectKeys } from './direct-keys.js';
 import { type KeyAccess, keyAccessOf, runTransaction, type Transaction } from './run-transaction.js';
 
 type CommandKey = readonly [session: number, lane: number];
+
+type KeyedHandler = (command: Command, at: Position, effects: Effects) => Outcome;
 
 interface WaitingTransaction {
   readonly keys: readonly string[];
@@ -54,7 +58,7 @@ const BYTES_PER_ITEM = 4096;
 /** The approximate memory for a transaction's place in the wait queue of one key. */
 const WAITER_BYTES = 256;
 const WAITING_ROW: RowCodec<unknown, WaitingTransaction> = {
-  ...recordRow({ keys: list(text(LIMITS.name_length_max), LIMITS.items_max), body: bytes(LIMITS.body_bytes_max) }),
+  ...recordRow({ keys: list(text(LIMITS.name_length_max), LIMITS.items_max), body: bytes(LIMITS.frame_bytes_max) }),
   since: 5,
 };
 
@@ -64,7 +68,11 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
   readonly handlers: Handlers<typeof TRANSACTION_SERVICE> = {
     'transaction.commit': (transaction, command, at, effects) => this.#commit(transaction, command, at, effects),
   };
+  readonly keys: DirectKeys;
   readonly #arbiter: LineArbiter;
+  /** The waiting commands of other services. Each also has a row in `#waiting`. */
+  readonly #foreign: Table<CommandKey, Pick<Command, 'operation' | 'name'>>;
+  readonly #handlerByOperation = new Map<number, KeyedHandler>();
   readonly #jobs: JobService;
   readonly #waiting: Table<CommandKey, WaitingTransaction>;
   /** Before `RULES_V6`: the waiting transactions that only the budget of a log entry has held back. */
@@ -77,10 +85,28 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
   constructor(tables: Tables, arbiter: LineArbiter, jobs: JobService) {
     this.#arbiter = arbiter;
     this.#jobs = jobs;
+    this.keys = new DirectKeys(arbiter);
+    this.#foreign = tables.open('transactions.foreign', pairKey, {
+      ...recordRow({ operation: u32, name: text(LIMITS.name_length_max) }),
+      since: 7,
+    });
     this.#waiting = tables.open('transactions', pairKey, WAITING_ROW);
     this.#waitingBytes = totalOf(this.#waiting, chargedBytesOf);
     this.#deferred = tables.open('transactions.deferred', pairKey, { ...numberRow, since: 5 });
     arbiter.tryTransaction = (waiter, at, effects) => this.#tryRun(waiter, at, effects);
+  }
+
+  /** Sets the function that runs a command of another service after `waitForKey`. */
+  onKeyAvailable(operation: number, handler: KeyedHandler): void {
+    this.#handlerByOperation.set(operation, handler);
+  }
+
+  waitForKey(key: string, command: Command, at: Position, effects: Effects): Outcome {
+    const { session, lane, operation, name } = command;
+    this.#foreign.put([session, lane], { operation, name });
+    const outcome = this.#wait(new Map([[key, 'write']]), command, at, effects);
+    if (outcome !== PENDING) this.#foreign.delete([session, lane]);
+    return outcome;
   }
 
   cancelWaits(commands: readonly CommandId[]): void {
@@ -93,6 +119,8 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
 
   waitClaims({ session, lane }: CommandId): readonly AccessRequirement[] {
     const waiting = this.#waiting.get([session, lane]);
+    const foreign = this.#foreign.get([session, lane]);
+    if (waiting && foreign) return findOperation(foreign.operation)?.operation.needs(waiting.body, foreign.name) ?? [];
     return waiting === undefined ? [] : transactionAccess(decodeTransaction(waiting.body));
   }
 
@@ -177,21 +205,27 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
       this.#deferred.put([session, lane], 0);
       return [];
     }
-    const transaction = decodeTransaction(body);
+    const foreign = this.#foreign.get([session, lane]);
+    const transaction: Transaction = foreign === undefined ? decodeTransaction(body) : [[], [], [], []];
     this.#budget.spend(
       transaction.reduce((count, items) => count + items.length, Math.ceil(body.length / BYTES_PER_ITEM)),
     );
     at.work?.spend(0, body.length);
     this.#remove([session, lane]);
     for (const key of keys) arbiter.directory.dequeue(key, lineOf(key));
-    effects.settle(
-      session,
-      lane,
-      effects.hasCapacity(session)
+    const run = () =>
+      foreign === undefined
         ? runTransaction(arbiter, this.#jobs, transaction, at, effects)
-        : TOO_MANY_UNCONFIRMED,
-    );
+        : this.#runForeign({ ...foreign, session, lane, body }, keys[0], at, effects);
+    effects.settle(session, lane, effects.hasCapacity(session) ? run() : TOO_MANY_UNCONFIRMED);
     return keys;
+  }
+
+  #runForeign(command: Command, key: string | undefined, at: Position, effects: Effects): Outcome {
+    this.keys.heldKey = key;
+    const outcome = (this.#handlerByOperation.get(command.operation) as KeyedHandler)(command, at, effects);
+    this.keys.heldKey = undefined;
+    return outcome;
   }
 
   /** True if the transaction is first in the key's wait queue, and no cached copy conflicts with it. */
@@ -202,6 +236,7 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
   }
 
   #remove(commandKey: CommandKey): void {
+    if (this.#foreign.size > 0) this.#foreign.delete(commandKey);
     if (this.#waiting.delete(commandKey)) this.#deferred.delete(commandKey);
   }
 

@@ -10,8 +10,8 @@ checkLibraryVersion('bullmq', { majors: [6] });
 /** Options of `createBullMQBackend()`. */
 export interface BullMQBackendOptions {
   /**
-   * Maps a BullMQ priority above 0 to one from 1 to 9, for applications that use higher values. As in BullMQ, lower
-   * values run first. Default: none, so a priority above 9 is rejected.
+   * Maps a BullMQ priority above 0 to another one. Keep it only while queues have jobs whose priorities release 0.4.0
+   * has mapped to 1 to 9. Default: none, so each priority applies as it is.
    */
   readonly priority?: (priority: number) => number;
   /**

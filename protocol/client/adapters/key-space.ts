@@ -1,4 +1,6 @@
 /** The cache keys of one store. The CommonJS build shares this module between the adapters. */
+
+import { escapeText, hashIfLonger, isHash, unescapeText } from '../../encoding/key-encoding.js';
 import type { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { isPrintable } from '../../util/printable.js';
@@ -6,7 +8,6 @@ import type { Cache, Durability } from '../cache/types.js';
 import { checkDuration, checkOptions, checkTimeout, describeValue, throwInvalid } from '../session/arguments.js';
 import { type KeysOf, OptionNames } from '../session/option-names.js';
 import type { Cluster } from '../types.js';
-import { escapeText, hashIfLonger, isHash, unescapeText } from './key-encoding.js';
 import type { StoreOptions } from './types.js';
 
 export { checkDuration, describeValue, OptionNames, throwInvalid };

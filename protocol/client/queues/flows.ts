@@ -1,6 +1,7 @@
 /** Creates flows, and reads the children of a job. */
 
 import { describeTagMismatch, findForbiddenOption } from '../../schema/flow-rules.js';
+import { decodeResult } from '../../schema/job-results.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../schema/routing.js';
 import { DEAD_CHILD_POLICIES, FLOW_SERVICE } from '../../schema/services/flows.js';
@@ -15,7 +16,6 @@ import type { FlowChild, FlowJob, FlowResult } from './flow-types.js';
 import { encodeJob } from './job-options.js';
 import { traceSend } from './job-spans.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
-import { decodeResult } from './results.js';
 
 const { flow_jobs_max, flow_depth_max } = FLOW_SERVICE.limits;
 

@@ -1,6 +1,7 @@
 /** The methods that read and change the jobs of a queue by their ids or keys. */
 
 import { decodeBody } from '../../encoding/body-value.js';
+import { decodeResult } from '../../schema/job-results.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
@@ -26,7 +27,6 @@ import type {
 import { RemoteJobUpdates } from './job-updates.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { type JobRow, QueueInspector } from './queue-inspector.js';
-import { decodeResult } from './results.js';
 import { decodeSavedAttribute } from './saved-state.js';
 import { readDiagnosis } from './why.js';
 

@@ -1,5 +1,6 @@
 /** Reads a queue's job events page by page, and continues after the last page across reconnects and failovers. */
 
+import { decodeBody } from '../../encoding/body-value.js';
 import { isUnknownCommand } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { decodeIdBitmap, hasIdBitmap } from '../../schema/job-ids.js';
@@ -174,7 +175,12 @@ export function* decodeEventPage({ start, missed, events }: EventPage): Generato
     for (const id of ids) {
       const event = decodeJobEvent(id, kind, ago_ms, isRange ? null : value);
       // A listener that resumes within a range must get the rest of it, even if that repeats the range's start.
-      const fields = { number: id === ids.at(-1) ? number : number - 1, ...(name && { name }), ...(key && { key }) };
+      const fields = {
+        number: id === ids.at(-1) ? number : number - 1,
+        ...(name && { name }),
+        ...(key && { key }),
+        ...(value && (kind === 'ready' || kind === 'removed') && { previous: decodeBody(value) }),
+      };
       // Lifecycle events arrive only if the application has asked for them, and so has the wider type.
       if (event !== undefined) yield { ...event, ...fields } as QueueEvent;
     }

@@ -1,8 +1,8 @@
 /** Converts job events from their wire format to the `JobStatus` that applications receive. */
 import { decodeBody } from '../../encoding/body-value.js';
+import { decodeResult } from '../../schema/job-results.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { type JobEventKind, STATUS_EVENTS, type StatusEventKind } from '../../schema/services/queue-model.js';
-import { decodeResult } from './results.js';
 import type { JobStatus, LifecycleEvent } from './types.js';
 
 /** Fixed `reason` texts, for applications that log the reason of every job that did not complete. */

@@ -3,6 +3,7 @@
 import { decodeBody } from '../../encoding/body-value.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
+import { checkJobValueSize } from '../../schema/job-results.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../schema/operations.js';
 import { fromPairs } from '../../schema/primitives/named-values.js';
 import { type RequestDestination, routeQueue } from '../../schema/routing.js';
@@ -39,7 +40,6 @@ import { QUEUE_OPTION_NAMES } from './options.js';
 import { produceJobs } from './produce.js';
 import { RemoteQueueAdmin } from './queue-admin.js';
 import { toHandler } from './queue-definition.js';
-import { checkJobValueSize } from './results.js';
 import { RetentionCheck } from './retention-check.js';
 import { listSchedules, setSchedule } from './schedules.js';
 import type {

@@ -3,10 +3,10 @@ import { decodeBody } from '../../encoding/body-value.js';
 import { clipText } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
+import { checkJobValueSize } from '../../schema/job-results.js';
 import { fromPairs } from '../../schema/primitives/named-values.js';
 import { JOB_UPDATE_SERVICE, type SavedStateField } from '../../schema/services/job-updates.js';
 import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
-import { checkJobValueSize } from './results.js';
 
 const { job_state_entries_max, job_log_line_length_max } = JOB_UPDATE_SERVICE.limits;
 /** The stored result of a step that returned undefined. No value encodes to 0 bytes. */

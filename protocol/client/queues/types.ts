@@ -515,6 +515,11 @@ export interface QueueSettings extends RetryPolicy {
    * letters, the queue holds twice as much. Further jobs fail with `QUEUE_FULL`. Default: 1,073,741,824 (1 GiB).
    */
   readonly max_bytes: number;
+  /**
+   * If true, a job goes to the back of its priority when its delay or retry backoff ends, and to the front if it fails
+   * without a backoff. Jobs with a partition keep their position. Default: false (jobs are ordered by id).
+   */
+  readonly reposition: boolean;
 }
 
 /** A message as `queue.peek()` returns it, without delivering it. */
@@ -729,6 +734,8 @@ export type LifecycleEvent = EventFields & {
          * ended, and no other is ready or in flight. `paused` and `resumed`: the queue's setting `paused` has changed.
          */
         readonly kind: 'added' | 'ready' | 'taken' | 'drained' | 'paused' | 'resumed';
+        /** For `ready` in a queue with the setting `reposition`: the state that the job has left, unless it is new. */
+        readonly previous?: string;
       }
     | {
         /** The job waits for a delay or a retry. */
@@ -779,6 +786,8 @@ export type JobStatus<Result = unknown> = EventFields &
     | {
         /** The job ended without a result: by `cancel()`, by `purge()` or deletion of its queue, or by `expire_ms`. */
         readonly kind: 'removed' | 'purged' | 'expired';
+        /** The state that the job had, if the BullMQ backend has removed it. */
+        readonly previous?: string;
         /** A fixed description of the event, such as `the job was removed`. */
         readonly reason: string;
       }

@@ -3,6 +3,7 @@
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
+import { checkJobValueSize, encodeResultError } from '../../schema/job-results.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { throwInvalid, tryAsync } from '../session/arguments.js';
@@ -16,7 +17,6 @@ import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js'
 import { describeError } from './error-description.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { ProgressReporter } from './progress-reporter.js';
-import { checkJobValueSize, encodeResultError } from './results.js';
 import { StepRunner } from './step-runner.js';
 import type { StepOptions } from './step-types.js';
 import type { Task } from './types.js';

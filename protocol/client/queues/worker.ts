@@ -3,6 +3,7 @@
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
+import { checkJobValueSize } from '../../schema/job-results.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { checkDuration, checkFunction, describeValue, resolveOptions, throwInvalid } from '../session/arguments.js';
@@ -18,7 +19,6 @@ import { traceProcess } from './job-spans.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { PrefetchedJobs } from './prefetched-jobs.js';
 import { RemovalPoller } from './removal-poller.js';
-import { checkJobValueSize } from './results.js';
 import { shutdownSignals } from './shutdown-signals.js';
 import type { Handler, WorkerCloseOptions, WorkerState, WorkFailure, WorkOptions, WorkProgress } from './types.js';
 import { warnOfFailure } from './work-failures.js';

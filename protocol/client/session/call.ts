@@ -75,6 +75,7 @@ const MESSAGE_RESERVING_OPERATIONS: ReadonlySet<number> = new Set([
   OPERATIONS['queue.take'].number,
   OPERATIONS['queue.consume'].number,
   OPERATIONS['queue.work'].number,
+  OPERATIONS['bullmq.work'].number,
 ]);
 
 /** The state of one command. Only the call's lane modifies its fields. */

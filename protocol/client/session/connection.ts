@@ -39,6 +39,7 @@ const ACQUIRING_OPERATIONS: ReadonlySet<OperationName> = new Set([
   'queue.dequeue',
   'queue.consume',
   'queue.work',
+  'bullmq.work',
   'lock.acquire',
   'sem.acquire',
   'line.bind',

@@ -31,7 +31,7 @@ import { UnsequencedCommands, type UnsequencedSpec } from './unsequenced-command
 const PENDING_COMMANDS_MAX = 16_384;
 /** A call with more than this time left, which is the default timeout, counts as waiting. */
 const LONG_WAIT_MS = 5000;
-const WORK_OPERATION = OPERATIONS['queue.work'].number;
+const WORK_OPERATIONS = [OPERATIONS['queue.work'].number, OPERATIONS['bullmq.work'].number];
 
 /** A lane lives as long as the client. Its sequence numbers restart with each session. */
 export class Lane implements BatchingLane {
@@ -455,7 +455,7 @@ export class Lane implements BatchingLane {
     // Any command confirms the responses up to `confirmedUpTo`, except those of commands that had to wait.
     const sequences = hasWaited || sequence > this.#pipeline.window.confirmedUpTo ? [sequence] : [];
     // A Raft group that has run `queue.work` also supports unsequenced commands.
-    if (operation === WORK_OPERATION) this.sendUnsequenced(buildConfirmation(sequences));
+    if (WORK_OPERATIONS.includes(operation)) this.sendUnsequenced(buildConfirmation(sequences));
     else {
       this.#unconfirmed.confirmNow(sequences);
       this.flush();

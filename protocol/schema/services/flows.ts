@@ -5,14 +5,15 @@
 
 import { list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { clamped, identifier, opaqueBytes } from '../primitives/bounds.js';
+import { clamped, identifier } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { readAccess } from '../primitives/permissions.js';
+import { storedValue } from './queue-fields.js';
 import { DEFAULT_QUEUE, MESSAGE_STATES, QUEUE_NAMING } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
 import { limit, read, scaledLimit } from './service.js';
 
-const { messages_per_command_max, job_value_bytes_max, reason_length_max } = QUEUE_SERVICE.limits;
+const { messages_per_command_max, reason_length_max } = QUEUE_SERVICE.limits;
 
 const limits = {
   flow_jobs_max: limit(messages_per_command_max.value, 'Jobs in one flow, including its root.'),
@@ -35,6 +36,14 @@ const limits = {
 export const DEAD_CHILD_POLICIES = ['fail', 'ignore', 'wait'] as const;
 export type DeadChildPolicy = (typeof DEAD_CHILD_POLICIES)[number];
 
+/** In an open flow, a dead child can also release its parent at once (`continue`), or stop counting (`remove`). */
+export const OPEN_CHILD_POLICIES = [...DEAD_CHILD_POLICIES, 'continue', 'remove'] as const;
+export type OpenChildPolicy = (typeof OPEN_CHILD_POLICIES)[number];
+
+/** How a child counts for its parent in an open flow. */
+export const CHILD_STANDINGS = ['unprocessed', 'processed', 'ignored', 'failed', 'none'] as const;
+export type ChildStanding = (typeof CHILD_STANDINGS)[number];
+
 /** The value of the job option `parent`: [position of the parent among the command's jobs, policy]. */
 export const PARENT_OPTION = tuple(identifier('parent', u32), oneOf(...DEAD_CHILD_POLICIES));
 
@@ -47,7 +56,7 @@ const CHILD_ROW = tuple(
   text(LIMITS.name_length_max),
   id,
   named('state', oneOf(...CHILD_STATES)),
-  orNull(opaqueBytes('result', job_value_bytes_max.value)),
+  storedValue,
   text(reason_length_max.value),
 );
 

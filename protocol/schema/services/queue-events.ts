@@ -4,7 +4,7 @@ import { flag, list, named, oneOf, orNull, text, tuple, u53 } from '../../encodi
 import { identifier, opaqueBytes } from '../primitives/bounds.js';
 import { fromPairs, namedFields, toPairs } from '../primitives/named-values.js';
 import { formatMsgpack } from './command-format.js';
-import { anyEvent, batchLimit, delivery, id, JOB_STATUS, jobValue, limits, name, progress } from './queue-fields.js';
+import { anyEvent, batchLimit, delivery, id, JOB_STATUS, limits, name, progress, storedValue } from './queue-fields.js';
 import {
   isFinalEvent,
   JOB_EVENTS,
@@ -18,7 +18,7 @@ import {
 } from './queue-model.js';
 import { command, read } from './service.js';
 
-const EVENT = tuple(u53, id, named('event', oneOf(...JOB_EVENTS)), u53, jobValue, name, text(JOB_KEY_BYTES_MAX));
+const EVENT = tuple(u53, id, named('event', oneOf(...JOB_EVENTS)), u53, storedValue, name, text(JOB_KEY_BYTES_MAX));
 
 export const EVENT_OPERATIONS = {
   'queue.progress': command(101, {
@@ -38,7 +38,7 @@ export const EVENT_OPERATIONS = {
     needs: QUEUE_READ_ACCESS,
     supersededBy: 'queue.follow',
     argument: tuple(orNull(identifier('number', u53))),
-    result: tuple(u53, u53, list(tuple(id, anyEvent, u53, jobValue), batchLimit.value)),
+    result: tuple(u53, u53, list(tuple(id, anyEvent, u53, storedValue), batchLimit.value)),
     subscription: {
       topic: (_, queue) => ({ name: queueOrDefault(queue) }),
       next: (_, [last]): [number] => [last],

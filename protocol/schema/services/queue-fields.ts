@@ -46,11 +46,13 @@ export const body = opaqueBytes('body', LIMITS.body_bytes_max);
 export const reason = text(reason_length_max.value);
 export const stackTrace = text(stack_length_max.value);
 export const jobValue = orNull(opaqueBytes('result', limits.job_value_bytes_max.value));
+/** A result as a response has it. That of a BullMQ job can be as large as a body. */
+export const storedValue = orNull(opaqueBytes('result', LIMITS.body_bytes_max));
 // A node decodes a progress value that is short enough to be a number, to report it as a percentage in its status.
 export const progress = orNull(decodableBytes('progress', limits.job_value_bytes_max.value, 9));
 export const legacyEvent = named('event', oneOf(...LEGACY_EVENTS));
 export const anyEvent: Field<StatusEventKind> = named('event', oneOf(...STATUS_EVENTS));
-export const JOB_STATUS = tuple(flag, orNull(tuple(anyEvent, u53, jobValue)));
+export const JOB_STATUS = tuple(flag, orNull(tuple(anyEvent, u53, storedValue)));
 export const id = named('id', identifier('id', u53));
 export const delivery = named('delivery', identifier('delivery', u32));
 export const priority = ranged('priority', u32, PRIORITY.lowest, PRIORITY.highest);

@@ -268,6 +268,13 @@ export const QUEUE_SETTINGS = {
     help: 'the maximum total size of the bodies of unfinished jobs; twice as much including dead letters',
     example: '2GiB',
   },
+  reposition: {
+    since: 6,
+    type: 'flag',
+    default: false,
+    help: 'whether a job goes to the back when its delay ends, and to the front if it fails without one',
+    example: 'true',
+  },
 } as const satisfies Record<string, QueueSettingDeclaration>;
 
 export type QueueSettingName = keyof typeof QUEUE_SETTINGS;

@@ -10,7 +10,6 @@ import {
   bulkResult,
   formatSettings,
   id,
-  jobValue,
   legacyEvent,
   legacyState,
   legacyStateOrAll,
@@ -20,6 +19,7 @@ import {
   reason,
   SCHEDULE_ARGUMENT,
   SCHEDULE_ROW,
+  storedValue,
   wait_ms,
 } from './queue-fields.js';
 import { PRIORITY, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
@@ -116,7 +116,7 @@ export const SUPERSEDED_OPERATIONS = {
     nameRule: QUEUE_NAMING,
     needs: QUEUE_READ_ACCESS,
     argument: tuple(orNull(identifier('number', u53)), maxCount, wait_ms),
-    result: tuple(u53, u53, list(tuple(id, legacyEvent, u53, jobValue), batchLimit.value)),
+    result: tuple(u53, u53, list(tuple(id, legacyEvent, u53, storedValue), batchLimit.value)),
     description:
       'Returns the job events of a queue in order, and can wait for the next one. Argument: `[number, most, wait_ms]`, which selects up to `most` events after the event with that number. Result: `[last event number, count of missed events, [[job ID, event, ms ago, value]...]]`. The events are `progress` with its value, `completed` with the job result, and `failed` and `dead` with the reason. Missed events are those that were discarded before the request. If there are no events, the leader can respond with `pending` and send the result later. A nil `number` returns only the current event number.',
     text: (_, queue) => `${queuePrefix(queue)}listen`,
@@ -127,7 +127,7 @@ export const SUPERSEDED_OPERATIONS = {
     nameRule: QUEUE_NAMING,
     needs: QUEUE_READ_ACCESS,
     argument: tuple(id),
-    result: orNull(tuple(legacyEvent, u53, jobValue)),
+    result: orNull(tuple(legacyEvent, u53, storedValue)),
     description:
       'Returns the last retained `progress`, `completed`, `failed` or `dead` event of a job. Argument: `[job ID]`. Result: `[event, ms ago, value]` as in `queue.listen`, or nil if there is no such event.',
     text: ([messageId], queue) => `${queuePrefix(queue)}recall ${messageId}`,

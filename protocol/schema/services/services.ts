@@ -1,5 +1,6 @@
 /** The list of all services. The registries and the generated reference tables include any service added here. */
 import { BACKUP_SERVICE } from './backups.js';
+import { BULLMQ_SERVICE } from './bullmq.js';
 import { CACHE_SERVICE } from './cache.js';
 import { CLUSTER_SERVICE } from './cluster.js';
 import { ELECTION_SERVICE } from './elections.js';
@@ -34,6 +35,7 @@ export const SERVICES = [
   SCHEDULE_SERVICE,
   JOB_ADMIN_SERVICE,
   JOB_UPDATE_SERVICE,
+  BULLMQ_SERVICE,
   LOCK_SERVICE,
   ELECTION_SERVICE,
   SEMAPHORE_SERVICE,

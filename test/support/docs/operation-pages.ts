@@ -1,4 +1,6 @@
 /** Assigns each operation of the wire protocol to a page of the reference. */
+
+import { BULLMQ_SERVICE } from '../../../protocol/schema/services/bullmq.js';
 import { FLOW_SERVICE } from '../../../protocol/schema/services/flows.js';
 import { JOB_ADMIN_SERVICE } from '../../../protocol/schema/services/job-admin.js';
 import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/job-updates.js';
@@ -11,6 +13,7 @@ import { SERVICES } from '../../../protocol/schema/services/services.js';
 const CONTENTS_BY_PAGE: Readonly<Record<string, readonly (ServiceDeclaration | string)[]>> = {
   Sessions: ['session', 'lane'],
   Jobs: [JOB_SERVICE, JOB_ADMIN_SERVICE, JOB_UPDATE_SERVICE],
+  BullMQ: [BULLMQ_SERVICE],
   'Flows and schedules': [FLOW_SERVICE, SCHEDULE_SERVICE],
   Queues: ['queue'],
   'Locks and elections': ['lock', 'sem', 'election'],

@@ -2,10 +2,10 @@
 
 import { collectChildren } from '../../../protocol/client/queues/child-pages.js';
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
-import { decodeResult } from '../../../protocol/client/queues/results.js';
 import type { FlowJob, FlowResult } from '../../../protocol/client/types.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { decodeResult } from '../../../protocol/schema/job-results.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { pluralize } from '../../format/format.js';
 import { readJsonFile } from './body-file.js';

@@ -80,7 +80,8 @@ export function toScreenText({ queue, settings, ...fields }: QueueRow): { readon
     // The fields `rate` and `groupRate` show each rate limit together with its period.
     const isHidden =
       /^(group_)?rate/.test(name) ||
-      (value === setting.default && /^(keep_dead|lifecycle_events|quarantine|max_messages|max_bytes)$/.test(name));
+      (value === setting.default &&
+        /^(keep_dead|lifecycle_events|quarantine|max_messages|max_bytes|reposition)$/.test(name));
     return value === null || isHidden ? [] : [`${cliNameOf(name)}=${formatSetting(setting, value)}`];
   });
   const lines = [

@@ -1,6 +1,5 @@
 /** The `transaction` command. */
 import { toProduceResult } from '../../../protocol/client/queues/job-options.js';
-import { checkJobValueSize } from '../../../protocol/client/queues/results.js';
 import { describeValue, throwInvalid } from '../../../protocol/client/session/arguments.js';
 import { OptionNames } from '../../../protocol/client/session/option-names.js';
 import { checkPartSizes, encodeTransaction } from '../../../protocol/client/transactions/commit.js';
@@ -9,6 +8,7 @@ import { withDecodedValue } from '../../../protocol/coherence/wire.js';
 import { isPlainObject } from '../../../protocol/encoding/codec.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { checkJobValueSize } from '../../../protocol/schema/job-results.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt, parseReceipt } from '../../../protocol/schema/receipt.js';
 import type { AddResult } from '../../../protocol/schema/services/jobs.js';

@@ -25,7 +25,7 @@ export function rerunJob(lifecycle: MessageLifecycle, id: number, context: Queue
   return retry(lifecycle, queue, id, at) ?? result(encode([['state', serveRetriedJob(lifecycle, id, context)]]));
 }
 
-function redriveJob(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): Outcome | undefined {
+export function redriveJob(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): Outcome | undefined {
   const location = lifecycle.locate(queue, id);
   if (location === undefined || stateNameAt(location) !== 'dead')
     return rejectChange(lifecycle, 'retry', queue, id, at);
@@ -33,7 +33,12 @@ function redriveJob(lifecycle: MessageLifecycle, queue: string, id: number, at: 
   return queueFullError(queue, `cannot retry job ${id}: queue ${queue} is full; retry when it has fewer jobs`);
 }
 
-function rerunCompleted(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): Outcome | undefined {
+export function rerunCompleted(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  id: number,
+  at: Instant,
+): Outcome | undefined {
   const body = lifecycle.retention.completed.get(queue, id)?.body;
   if (!body) {
     const message = `cannot retry job ${id} of queue ${queue}: release 0.3.0 did not retain its body; produce a new job`;

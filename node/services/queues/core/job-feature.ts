@@ -1,5 +1,6 @@
 /** The interface of the modules that make up the queue service. `features.ts` lists them in their order. */
 import { encode } from '../../../../protocol/encoding/codec.js';
+import { isLargeResult } from '../../../../protocol/schema/job-results.js';
 import type { JobOptionValues } from '../../../../protocol/schema/services/job-options.js';
 import type { Effects, Instant, Outcome, Position } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
@@ -59,7 +60,7 @@ export interface JobFeature {
   onDeleted?(queue: string, id: number, at: Instant): void;
   /** The job's rows in job tables are deleted after this call, because the queue neither has nor retains the job. */
   onDiscarded?(queue: string, id: number, at: Instant): void;
-  onDead?(queue: string, id: number, at: Instant): void;
+  onDead?(queue: string, id: number, at: Instant, reason: string): void;
   /** The job is ready or delayed again, or its delay has ended. */
   onRequeued?(queue: string, id: number, cause: RequeueCause, at: Instant): void;
   /** A retained completed job is in its queue again. `onRedriven` follows. */
@@ -142,7 +143,7 @@ export class JobFeatures {
   }
 
   onCompleted(queue: string, id: number, result: Buffer | null, at: Instant, isRetained: boolean): void {
-    if (!this.#tables.hasRowsOf(queue)) return;
+    if (!this.#tables.hasRowsOf(queue) && !(result && isLargeResult(result))) return;
     for (const feature of this.#with.onCompleted) feature.onCompleted(queue, id, result, at, isRetained);
     if (!isRetained) this.discard(queue, id, at);
   }
@@ -160,8 +161,8 @@ export class JobFeatures {
     this.#tables.deleteJob(queue, id);
   }
 
-  onDead(queue: string, id: number, at: Instant): void {
-    if (this.#tables.hasRowsOf(queue)) for (const feature of this.#with.onDead) feature.onDead(queue, id, at);
+  onDead(queue: string, id: number, at: Instant, reason: string): void {
+    if (this.#tables.hasRowsOf(queue)) for (const feature of this.#with.onDead) feature.onDead(queue, id, at, reason);
   }
 
   onRequeued(queue: string, id: number, cause: RequeueCause, at: Instant): void {

@@ -5,6 +5,7 @@
  */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
+import { encodeResultError, isLargeResult } from '../../../../protocol/schema/job-results.js';
 import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
 import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
@@ -29,8 +30,9 @@ import {
   withState,
 } from '../../messages/state-bits.js';
 import { TIMER_CLOCKS } from '../../messages/store-context.js';
-import type { FailureDetails } from '../delivery/dead-letter-reasons.js';
+import type { FinalFailure } from '../delivery/dead-letter-reasons.js';
 import { RETAINED_BODY_BYTES_MAX } from '../events/completed-jobs.js';
+import { COMPLETED_STATE } from '../events/lifecycle-events.js';
 import { hasRetentionOptions } from '../retention/retention-options.js';
 import {
   type AddOptions,
@@ -53,6 +55,9 @@ const CONFIRMATION_TIMEOUT_MS = 30_000;
 
 /** Reading this much of a body counts as much as firing one timer. */
 const BODY_BYTES_PER_TIMER = 4096;
+
+/** Takes the place of a result that `JobRecords` stores, because it does not fit into one response with its job. */
+const LARGE_RESULT = encodeResultError('only BullMQ can read a result of more than 64 KiB');
 
 export class MessageLifecycle extends QueueStores {
   readonly #expiryBudget = new EntryBudget(TIMERS_PER_ENTRY_MAX);
@@ -142,6 +147,7 @@ export class MessageLifecycle extends QueueStores {
     if (cause === 'failed' || cause === 'interrupted') this.pressure.onJobKept(queue);
     this.quarantine.endIsolation(queue, id);
     latencies.stopTiming(queue, id, at.time);
+    if (this.settings.get(queue).reposition) this.positions.track(queue, id);
     if (delay_ms > 0) {
       const due = dueTimeAfter(at, delay_ms);
       this.#setState(queue, location, { bits: withState(bits, STATES.delayed), due, holder: 0, expiry });
@@ -189,6 +195,7 @@ export class MessageLifecycle extends QueueStores {
     this.completingDeliveries.put(queue, id, deliveries);
     messageQueue.insert(id, body as Buffer, priority, { ...NEW_RECORD, bits });
     this.events.restoreCreation(queue, id, created);
+    this.lifecycleEvents.onWaiting(queue, id, COMPLETED_STATE);
     this.#restart(queue, messageQueue.find(id) as MessageLocation, group, at);
     this.features.onRerun(queue, id, at);
     this.#reportRedriven(queue, [id], at);
@@ -209,6 +216,11 @@ export class MessageLifecycle extends QueueStores {
   #reportRedriven(queue: string, ids: readonly number[], at: Instant, isPartial = false): void {
     this.events.recordMany(queue, ids, 'redriven', at);
     this.features.onRedriven(queue, ids, at, isPartial);
+  }
+
+  /** Makes the receipt of a job's delivery stale, so that no late acknowledgement can complete the job. */
+  spendReceipt(queue: string, { id, page, slot }: MessageLocation): void {
+    this.completingDeliveries.put(queue, id, this.deliveryNumbers.lastNumber(queue, id, page.recordAt(slot).bits));
   }
 
   /** Blocks a ready or delayed message. The calling feature must report its reason until it calls `unblock`. */
@@ -269,11 +281,12 @@ export class MessageLifecycle extends QueueStores {
   }
 
   /** Moves a message to the dead-letter queue. `hasFailed`: its delivery has failed, and was not rejected. */
-  deadLetter(queue: string, location: MessageLocation, details: FailureDetails, hasFailed: boolean, at: Instant): void {
+  deadLetter(queue: string, location: MessageLocation, details: FinalFailure, hasFailed: boolean, at: Instant): void {
     const { id } = location;
     const record = location.page.recordAt(location.slot);
     const bits = withExpiryFlag(hasFailed ? incrementFailures(record.bits) : record.bits, false);
-    if (this.events.retentionOf(queue) > 0) this.events.record(queue, id, 'dead', encode(details.reason), at);
+    if (this.events.retentionOf(queue) > 0)
+      this.events.record(queue, id, 'dead', encode(details.fullReason ?? details.reason), at);
     this.events.recordTime(queue, id, 'finished', at);
     if (at.rulesVersion >= RULES_V5)
       this.retention.addDead(queue, id, this.messages.getOrCreate(queue).priorityOf(location), at.date);
@@ -286,16 +299,23 @@ export class MessageLifecycle extends QueueStores {
     this.counts.latencies.stopTiming(queue, id, this.messages.time);
     this.#advanceGroup(queue, this.groups.leave(queue, id, false));
     if (at.hasTimestamp || !hasFailed) this.deadLetterReasons.record(queue, id, details, at);
-    this.features.onDead(queue, id, at);
+    this.features.onDead(queue, id, at, details.fullReason ?? details.reason);
   }
 
   /** Deletes a job that has succeeded. `isAcked` is false for a message that needs no acknowledgement. */
-  complete(queue: string, location: MessageLocation, jobResult: Buffer | null, at: Instant, isAcked = true): void {
+  complete(
+    queue: string,
+    location: MessageLocation,
+    jobResult: Buffer | null,
+    at: Instant,
+    isAcked = true,
+    canRetain = true,
+  ): void {
     const { id } = location;
     const { latencies } = this.counts;
     // A late acknowledgement can complete a dead letter, and a job must be in only one list of finished jobs.
     if (location.page.stateAt(location.slot) === STATES.dead) this.retention.remove(queue, id);
-    const isRetained = this.#recordCompletion(queue, location, jobResult, isAcked, at);
+    const isRetained = this.#recordCompletion(queue, location, jobResult, isAcked, canRetain, at);
     this.lifecycleEvents.onFinished(queue);
     if (location.page.stateAt(location.slot) === STATES.taken)
       latencies.stopTiming(queue, id, this.messages.time, latencies.processingTimes);
@@ -375,10 +395,12 @@ export class MessageLifecycle extends QueueStores {
   }
 
   #setState(queue: string, location: MessageLocation, record: StateRecord): void {
+    const previous = location.page.effectiveStateAt(location.slot);
     location.backlog.setState(location, record);
     this.features.onStateChanged(queue, location);
     const state = stateOf(record.bits);
-    if (state === STATES.ready || state === STATES.delayed) this.lifecycleEvents.onWaiting(queue, location.id);
+    if (state === STATES.ready || state === STATES.delayed)
+      this.lifecycleEvents.onWaiting(queue, location.id, previous);
   }
 
   /** Counts a delivery, also against the rate limits of its queue and message group. `time` is for the limit per second. */
@@ -405,19 +427,20 @@ export class MessageLifecycle extends QueueStores {
     location: MessageLocation,
     jobResult: Buffer | null,
     isAcked: boolean,
+    canRetain: boolean,
     at: Instant,
   ): boolean {
     const { events, retention } = this;
     const { id, page, slot, backlog } = location;
     const isCurrent = at.rulesVersion >= RULES_V5;
     if (isCurrent || (isAcked && !events.retainsJobs(queue, at))) events.record(queue, id, 'completed', jobResult, at);
-    if (!(isCurrent ? retention.willRetain(queue, id) : events.retainsJobs(queue, at))) return false;
+    if (!(isCurrent ? canRetain && retention.willRetain(queue, id) : events.retainsJobs(queue, at))) return false;
     const { bits } = page.recordAt(slot);
     const { created, started, progressEvent } = events.timelineOf(queue, id);
     const hasBody = isCurrent || page.lengthAt(slot) <= RETAINED_BODY_BYTES_MAX;
     const job = {
       body: hasBody ? Buffer.from(backlog.bodyOf(page, slot)) : null,
-      result: jobResult && Buffer.from(jobResult),
+      result: jobResult && (isLargeResult(jobResult) ? LARGE_RESULT : Buffer.from(jobResult)),
       priority: this.messages.getOrCreate(queue).priorityOf(location),
       group: this.groups.groupOf(queue, id),
       deliveries: this.deliveryNumbers.lastNumber(queue, id, bits),

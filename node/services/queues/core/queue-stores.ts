@@ -21,6 +21,7 @@ import { PoisonQuarantine } from '../delivery/poison-quarantine.js';
 import { RetryPolicies } from '../delivery/retry-policies.js';
 import { JobEvents } from '../events/events.js';
 import { LifecycleEvents } from '../events/lifecycle-events.js';
+import { JobPositions } from '../order/job-positions.js';
 import { Partitions } from '../partitions/partitions.js';
 import { DiskPressure } from '../retention/disk-pressure.js';
 import { JobRetention } from '../retention/job-retention.js';
@@ -55,6 +56,7 @@ export abstract class QueueStores {
   readonly groupHolds: GroupHolds;
   readonly uniqueJobs: UniqueJobs;
   readonly partitions: Partitions;
+  readonly positions: JobPositions;
   readonly ids: MessageIds;
   readonly deliveryNumbers: DeliveryNumbers;
   /** The delivery that completed each job that was retried afterwards. Its receipt is used up. */
@@ -114,6 +116,7 @@ export abstract class QueueStores {
     this.lifecycleEvents = new LifecycleEvents(tables, this);
     this.rules = new StateMachineRules(tables);
     this.partitions = new Partitions(tables, limits, this);
+    this.positions = new JobPositions(tables, this);
     this.wokenQueues = tables.open('queues.woken', stringKey, { ...numberRow, since: 5 });
   }
 

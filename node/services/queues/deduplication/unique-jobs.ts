@@ -236,6 +236,11 @@ export class UniqueJobs implements JobFeature {
     this.#jobs.delete(queue, id);
   }
 
+  /** Gives a key to an unfinished job that has none, unless another job has that key. */
+  takeKey(queue: string, id: number, key: string): void {
+    if (this.#lastIds.get([queue, '', key]) === undefined) this.#join(queue, id, '', key, true);
+  }
+
   /** Makes a job that still exists an ordinary job. */
   freeKey(queue: string, id: number): void {
     const { due } = this.#jobs.get(queue, id) ?? {};

@@ -114,6 +114,11 @@ export class Consumers implements JobFeature, Reservations {
     return outcomes;
   }
 
+  /** The jobs that a command has just received. */
+  receiptsOf({ session, lane }: CommandId): Iterable<readonly [id: number, delivery: number]> {
+    return toReceipts(this.#unconfirmed.get(session, lane)?.messages ?? []);
+  }
+
   waiterCountOf(queue: string): number {
     return this.#waiters.lengthOf(queue);
   }
@@ -329,6 +334,10 @@ export class Consumers implements JobFeature, Reservations {
     if (queue === undefined || next === undefined) return undefined;
     const limit = Math.min(choice === 'next' ? request.messages_max : 1, allowedDeliveries(this.#lifecycle, name, at));
     if (limit <= 0) return undefined;
+    if (request.mode === CONSUME_MODES.notify) {
+      this.#unconfirmed.delete(session, lane);
+      return emptyResponse(request);
+    }
     if (request.mode === CONSUME_MODES.dequeue) {
       at.work?.spend(0, next.body.length);
       this.#lifecycle.deliverAndComplete(name, next, at);

@@ -20,6 +20,9 @@ export interface FailureDetails {
   readonly stack: string;
 }
 
+/** `fullReason` is for the job's event and its parent, if the reason is too long to be stored with the dead letter. */
+export type FinalFailure = FailureDetails & { readonly fullReason?: string };
+
 export interface StoredFailure extends FailureDetails {
   /** The `Instant.date` of the failure. Absent if the job became a dead letter before `RULES_V4`. */
   readonly failedAt?: number;

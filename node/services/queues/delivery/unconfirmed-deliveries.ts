@@ -11,9 +11,9 @@ import type { Tables } from '../../../engine/tables/tables.js';
  * How a command consumes messages. `dequeue`: one message, deleted immediately. `take` (one message) and `takeAll`
  * (several): deleted once the session confirms the response. `consume`: several, which the worker must acknowledge.
  * `work`: like `consume`, with the jobs' properties. `prefetch`: like `work`, but the worker confirms each message
- * separately, when it starts the message's handler.
+ * separately, when it starts the message's handler. `notify`: none; the wait only ends once a message is deliverable.
  */
-export const CONSUME_MODES = { dequeue: 0, take: 1, takeAll: 2, consume: 3, prefetch: 4, work: 5 } as const;
+export const CONSUME_MODES = { dequeue: 0, take: 1, takeAll: 2, consume: 3, prefetch: 4, work: 5, notify: 6 } as const;
 
 /** True if the messages of a request stay in flight until the worker acknowledges them. */
 export function needsAck(request: ConsumeRequest): boolean {
@@ -22,7 +22,7 @@ export function needsAck(request: ConsumeRequest): boolean {
 
 /** True if the response has the properties of its jobs, such as headers. Released operations cannot have them. */
 export function includesProperties({ mode }: ConsumeRequest): boolean {
-  return mode === CONSUME_MODES.work || mode === CONSUME_MODES.prefetch;
+  return mode === CONSUME_MODES.work || mode === CONSUME_MODES.prefetch || mode === CONSUME_MODES.notify;
 }
 
 export interface ConsumeRequest {

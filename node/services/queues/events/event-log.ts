@@ -4,7 +4,6 @@ import { any, bytes, type Field, list, orNull, text, tuple, u32, u53 } from '../
 import { LIMITS } from '../../../../protocol/limits.js';
 import { bitmapHasId, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
 import { JOB_EVENTS, JOB_KEY_BYTES_MAX, STATUS_EVENTS } from '../../../../protocol/schema/services/queue-model.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, plainRow, recordRow } from '../../../engine/tables/stored-table.js';
@@ -62,7 +61,7 @@ type RangeKey = TupleKey<readonly ['string', 'number', 'number', 'number']>;
 const RANGE_EVENT_ROW: PagedRowCodec<RangeKey, number> = { ...numberRow, bytesOf: ([queue]) => 50 + queue.length };
 
 type PackedEvent = readonly [number, number, number, Buffer | null, jobOrName?: unknown, key?: string];
-const EVENT_VALUE = orNull(bytes(QUEUE_SERVICE.limits.job_value_bytes_max.value));
+const EVENT_VALUE = orNull(bytes(LIMITS.body_bytes_max));
 const PLAIN_EVENT = tuple(u53, u32, u53, EVENT_VALUE);
 /** A stored event is told apart by its length, because `either` would throw and catch an error for most rows. */
 const EVENT_FIELDS_BY_LENGTH: Readonly<Record<number, Field<PackedEvent>>> = {

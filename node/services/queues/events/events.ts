@@ -440,6 +440,15 @@ export class JobEvents implements JobFeature {
     );
   }
 
+  /** Removes a queue's oldest events down to `kept`, as far as the work budget allows. */
+  trim(queue: string, kept: number, at: Instant): readonly [count: number, hasMore: boolean] {
+    const { firstEventNumber, lastEventNumber } = this.eventRangeOf(queue);
+    const excess = lastEventNumber + 1 - firstEventNumber - kept;
+    let count = 0;
+    while (count < excess && hasBudget(at, count) && this.#removeOldest(queue)) count++;
+    return [count, count < excess];
+  }
+
   cancelListener(session: number, lane: number): void {
     this.#listeners.cancelListener(session, lane);
   }

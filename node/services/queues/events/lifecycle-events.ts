@@ -12,12 +12,13 @@ import type { Table } from '../../../engine/tables/table.js';
 import { tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
+import { BLOCKED_STATE, STATES } from '../../messages/state-bits.js';
 import type { JobFeature, JobKey } from '../core/job-feature.js';
 import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
 
 /** The part of `MessageLifecycle` that these events use. */
 interface LifecycleEventHost {
-  readonly settings: { get(queue: string): { readonly lifecycle_events: boolean } };
+  readonly settings: { get(queue: string): { readonly lifecycle_events: boolean; readonly reposition: boolean } };
   readonly events: { record(queue: string, id: number, event: JobEventKind, value: Buffer | null, at: Instant): void };
   locate(queue: string, id: number): MessageLocation | undefined;
   countInStates(queue: string, stateMask: number): number;
@@ -25,6 +26,16 @@ interface LifecycleEventHost {
 
 /** Takes the place of a job ID for a queue that may be drained. It sorts after all jobs. */
 const WHOLE_QUEUE = Number.MAX_SAFE_INTEGER;
+
+/** Stands for a retained completed job, which has no stored state. */
+export const COMPLETED_STATE = BLOCKED_STATE + 1;
+const STATE_NAMES: Readonly<Record<number, string>> = {
+  [STATES.taken]: 'taken',
+  [STATES.delayed]: 'delayed',
+  [STATES.dead]: 'dead',
+  [BLOCKED_STATE]: 'blocked',
+  [COMPLETED_STATE]: 'completed',
+};
 
 export class LifecycleEvents implements JobFeature {
   readonly #host: LifecycleEventHost;
@@ -45,9 +56,11 @@ export class LifecycleEvents implements JobFeature {
     if (this.#isEnabled(queue)) this.#host.events.record(queue, id, event, null, at);
   }
 
-  /** Call when a job has become ready or delayed. */
-  onWaiting(queue: string, id: number): void {
-    if (this.#isEnabled(queue)) this.#unreported.put([queue, id], 0);
+  /** Call when a job has become ready or delayed. With the setting `reposition`, the event names its `previous` state. */
+  onWaiting(queue: string, id: number, previous = 0): void {
+    if (!this.#isEnabled(queue)) return;
+    const state = previous in STATE_NAMES ? previous : (this.#unreported.get([queue, id]) ?? 0);
+    this.#unreported.put([queue, id], this.#host.settings.get(queue).reposition ? state : 0);
   }
 
   /** Call when a job has completed or has become a dead letter. */
@@ -55,9 +68,16 @@ export class LifecycleEvents implements JobFeature {
     this.onWaiting(queue, WHOLE_QUEUE);
   }
 
+  /** Call before a job is deleted whose last state needs no event. */
+  forget(queue: string, id: number): void {
+    if (this.#unreported.size > 0) this.#unreported.delete([queue, id]);
+  }
+
   /** Records the job's state now, if it has no event yet. */
   flush(queue: string, id: number, at: Instant): void {
-    if (this.#unreported.size === 0 || !this.#unreported.delete([queue, id])) return;
+    const previous = this.#unreported.size === 0 ? undefined : this.#unreported.get([queue, id]);
+    if (previous === undefined) return;
+    this.#unreported.delete([queue, id]);
     const host = this.#host;
     if (id === WHOLE_QUEUE) {
       if (host.countInStates(queue, STATE_MASKS.ready | STATE_MASKS.taken) === 0)
@@ -66,7 +86,8 @@ export class LifecycleEvents implements JobFeature {
     }
     const location = host.locate(queue, id);
     const state = location && stateNameAt(location);
-    if (state === 'ready') host.events.record(queue, id, 'ready', null, at);
+    if (state === 'ready')
+      host.events.record(queue, id, 'ready', previous === 0 ? null : encode(STATE_NAMES[previous]), at);
     else if (state === 'delayed' && location !== undefined)
       host.events.record(queue, id, 'delayed', encode(Math.max(0, location.page.dueAt(location.slot) - at.date)), at);
   }

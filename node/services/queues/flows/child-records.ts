@@ -2,6 +2,9 @@
 
 import { bytes, oneOf, orNull, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
+import type { ChildStanding } from '../../../../protocol/schema/services/flows.js';
+import { CHILD_STANDINGS } from '../../../../protocol/schema/services/flows.js';
+import { JOB_KEY_BYTES_MAX } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { EntryBudget } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
@@ -21,26 +24,46 @@ export interface ChildRecord {
   readonly result: Buffer | null;
   /** The reason of a dead child, or why the result of a completed child was not stored. */
   readonly error: string;
+  /** Only in an open flow: the child's job id, and how it counts. The `result` of a dead child is then its whole reason. */
+  readonly key?: string;
+  readonly standing?: ChildStanding;
 }
 
 type ChildKey = TupleKey<readonly ['string', 'number', 'number']>;
 
-const { job_value_bytes_max, reason_length_max } = QUEUE_SERVICE.limits;
+const { reason_length_max } = QUEUE_SERVICE.limits;
 const CHILD_FIELDS = tuple(
   text(LIMITS.name_length_max),
   u53,
   oneOf('live', 'completed', 'dead', 'removed'),
-  orNull(bytes(job_value_bytes_max.value)),
+  orNull(bytes(LIMITS.body_bytes_max)),
   text(reason_length_max.value),
 );
+const OPEN_FIELDS = tuple(CHILD_FIELDS, text(JOB_KEY_BYTES_MAX), oneOf(...CHILD_STANDINGS));
 const CHILD_ROW: PagedRowCodec<ChildKey, ChildRecord> = {
   since: 5,
-  bytesOf: ([parentQueue], { queue, result, error }) =>
-    100 + parentQueue.length + queue.length + 2 * error.length + (result === null ? 0 : 100 + result.length),
-  pack: ({ queue, id, status, result, error }) => [queue, id, status, result, error],
+  bytesOf: ([parentQueue], { queue, result, error, key = '' }) =>
+    100 +
+    key.length +
+    parentQueue.length +
+    queue.length +
+    2 * error.length +
+    (result === null ? 0 : 100 + result.length),
+  pack({ queue, id, status, result, error, key, standing }) {
+    const fields = [queue, id, status, result, error];
+    return standing === undefined ? fields : [fields, key, standing];
+  },
   unpack(packed) {
-    const [queue, id, status, result, error] = CHILD_FIELDS.check(packed);
-    return { queue, id, status, result: result && Buffer.from(result), error };
+    const open = Array.isArray(packed) && packed.length === 3 ? OPEN_FIELDS.check(packed) : undefined;
+    const [queue, id, status, result, error] = open?.[0] ?? CHILD_FIELDS.check(packed);
+    return {
+      queue,
+      id,
+      status,
+      result: result && Buffer.from(result),
+      error,
+      ...(open && { key: open[1], standing: open[2] }),
+    };
   },
 };
 const RESULT_BYTES_KEY = 0;
@@ -88,6 +111,14 @@ export class ChildRecords {
   put(parent: JobKey, position: number, record: ChildRecord, isNew = false): void {
     this.#records.put([...parent, position], record, isNew);
     this.#addResultBytes(record.result?.length ?? 0);
+  }
+
+  /** Like `put`, for any record. Returns the record that it replaces. */
+  replace(parent: JobKey, position: number, record: ChildRecord): ChildRecord | undefined {
+    const previous = this.get(parent, position);
+    this.put(parent, position, record, previous === undefined);
+    this.#addResultBytes(-(previous?.result?.length ?? 0));
+    return previous;
   }
 
   /** Deletes a parent's records, if necessary in later log entries: one purge can remove the parents of all records. */

@@ -55,7 +55,7 @@ export class FlowService implements GroupService<typeof FLOW_SERVICE> {
     for (let position = from; position < childCount; position++) {
       const { queue, id, status, result, error } = this.#flows.children.get(parent, position) as ChildRecord;
       const state = status === 'live' ? stateNameAt(messages.find(queue)?.find(id) as MessageLocation) : status;
-      yield [queue, id, state, result, error];
+      yield [queue, id, state, status === 'dead' ? null : result, error];
     }
   }
 }

@@ -1,56 +1,32 @@
 /**
  * Flows: a parent job is blocked while it has pending children. Only its failure, redrive or diagnosis reads all of
  * its children. Once no child is pending, the parent never blocks again and its child records no longer change.
+ * `OpenFlows` has the rules of the parents that BullMQ adds.
  */
-import { clipText, oneOf, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
+
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { clipText } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import { DEAD_CHILD_POLICIES, type DeadChildPolicy } from '../../../../protocol/schema/services/flows.js';
+import type { OpenChildPolicy } from '../../../../protocol/schema/services/flows.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import type { EntryBudget } from '../../../engine/entry-budget.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import type { Instant, Outcome } from '../../../engine/service.js';
-import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { AddOptions, BlockReason, JobFeature, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
-import { JOB_NUMBER_ROW, type JobRowCodec, type JobTable, jobRowBytes } from '../core/job-table.js';
+import { JOB_NUMBER_ROW, type JobTable, jobRowBytes } from '../core/job-table.js';
 import { historyShareOf, type QueueLimits } from '../core/limits.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { stateNameAt } from '../core/state-names.js';
 import { type ChildRecord, ChildRecords } from './child-records.js';
+import { ChildSweeps } from './child-sweeps.js';
 import { checkFlow } from './flow-check.js';
+import type { ChildLink, ChildStatus, FlowTables, ParentRow } from './flow-tables.js';
+import { LINK_ROW, PARENT_ROW, ROW_NUMBERS_BYTES } from './flow-tables.js';
+import { OpenFlows } from './open-flows.js';
 import { ParentFailures, UNEXAMINED } from './parent-failures.js';
-
-interface ParentRow {
-  readonly childCount: number;
-  /** The children that the parent still waits for. A dead or removed child counts, unless its policy is `ignore`. */
-  readonly pendingCount: number;
-  readonly resultBytes: number;
-}
-
-interface ChildLink {
-  readonly parent: JobKey;
-  /** The child's position among the children of its parent. */
-  readonly position: number;
-  readonly onDead: DeadChildPolicy;
-}
-
-type ChildStatus = Pick<ChildRecord, 'status' | 'result' | 'error'>;
-
-const ROW_NUMBERS_BYTES = 24;
-const PARENT_ROW: JobRowCodec<ParentRow> = {
-  ...recordRow({ childCount: u53, pendingCount: u53, resultBytes: u53 }),
-  sizeOf: () => ROW_NUMBERS_BYTES,
-};
-const LINK_FIELDS = tuple(text(LIMITS.name_length_max), u53, u53, oneOf(...DEAD_CHILD_POLICIES));
-const LINK_ROW: JobRowCodec<ChildLink> = {
-  sizeOf: ({ parent: [queue] }) => ROW_NUMBERS_BYTES + queue.length,
-  pack: ({ parent, position, onDead }) => [...parent, position, onDead],
-  unpack(packed) {
-    const [queue, id, position, onDead] = LINK_FIELDS.check(packed);
-    return { parent: [queue, id], position, onDead };
-  },
-};
 
 /** Values of `Flows.#awaitedChildren` that are no position. The second stands for the first dead child. */
 const NO_CHILD = 2 ** 32;
@@ -62,13 +38,15 @@ const RESULT_BYTE_COST = 1 / 4096;
 const LIVE: ChildStatus = { status: 'live', result: null, error: '' };
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
 
-export class Flows implements JobFeature {
+export class Flows implements JobFeature, FlowTables {
+  readonly open: OpenFlows;
+  readonly sweeps: ChildSweeps;
   readonly children: ChildRecords;
   readonly failures: ParentFailures;
   readonly #lifecycle: MessageLifecycle;
   readonly #limits: QueueLimits;
-  readonly #parents: JobTable<ParentRow>;
-  readonly #links: JobTable<ChildLink>;
+  readonly parents: JobTable<ParentRow>;
+  readonly links: JobTable<ChildLink>;
   /**
    * For a parent that has failed: the position of the dead child that failed it, until that child is redriven. If the
    * parent is redriven first, it waits for that child.
@@ -78,31 +56,36 @@ export class Flows implements JobFeature {
   constructor(tables: Tables, lifecycle: MessageLifecycle, limits: QueueLimits) {
     this.#lifecycle = lifecycle;
     this.#limits = limits;
-    this.#parents = lifecycle.jobTables.open('queues.flows.parents', PARENT_ROW, { since: 5 });
-    this.#links = lifecycle.jobTables.open('queues.flows.links', LINK_ROW, { since: 5 });
+    this.parents = lifecycle.jobTables.open('queues.flows.parents', PARENT_ROW, { since: 5 });
+    this.links = lifecycle.jobTables.open('queues.flows.links', LINK_ROW, { since: 5 });
     this.#awaitedChildren = lifecycle.jobTables.open('queues.flows.awaited', JOB_NUMBER_ROW, { since: 6 });
     this.children = new ChildRecords(tables);
     this.failures = new ParentFailures(tables, lifecycle, (...call) => this.#examineChildren(...call));
+    this.open = new OpenFlows(lifecycle, this);
+    this.sweeps = new ChildSweeps(tables, lifecycle, this, (job, at) => this.remove(job, 'removed', at));
   }
 
   childCountOf(queue: string, id: number): number {
-    return this.#parents.get(queue, id)?.childCount ?? 0;
+    return this.parents.get(queue, id)?.childCount ?? 0;
   }
 
   /** Finds the child that most needs attention among those that a parent waits for: dead, else waiting, else running. */
   findPendingChild(queue: string, id: number): { child: ChildRecord | undefined; hasRemovedChild: boolean } {
-    const { childCount, pendingCount } = this.#parents.get(queue, id) as ParentRow;
+    const { childCount, pendingCount } = this.parents.get(queue, id) as ParentRow;
     const pending: ChildRecord[] = [];
-    for (let position = 0; position < childCount && pending.length < pendingCount; position++) {
+    // An open flow can be too large to read whole, and its last children are the most likely to be pending.
+    const first = Math.max(0, childCount - this.#limits.flow_jobs_max);
+    for (let position = first; position < childCount && pending.length < pendingCount; position++) {
       const child = this.children.get([queue, id], position) as ChildRecord;
-      const isAwaitedDead = child.status === 'dead' && this.#links.get(child.queue, child.id)?.onDead !== 'ignore';
-      if (child.status === 'live' || isAwaitedDead) pending.push(child);
+      const isAwaitedDead = child.status === 'dead' && this.links.get(child.queue, child.id)?.onDead !== 'ignore';
+      if (child.standing ? child.standing === 'unprocessed' : child.status === 'live' || isAwaitedDead)
+        pending.push(child);
     }
     const isWaiting = (child: ChildRecord) =>
       stateNameAt(this.#lifecycle.locate(child.queue, child.id) as MessageLocation) !== 'taken';
     return {
       child: pending.find(({ status }) => status === 'dead') ?? pending.find(isWaiting) ?? pending[0],
-      hasRemovedChild: pending.length < pendingCount,
+      hasRemovedChild: first === 0 && pending.length < pendingCount,
     };
   }
 
@@ -120,9 +103,9 @@ export class Flows implements JobFeature {
     const [index, onDead] = options.parent;
     const parent = earlierJobs[index] as JobKey;
     const position = this.childCountOf(...parent);
-    this.#links.put(queue, id, { parent, position, onDead }, true);
+    this.links.put(queue, id, { parent, position, onDead }, true);
     this.children.put(parent, position, { queue, id, ...LIVE }, true);
-    this.#parents.put(
+    this.parents.put(
       ...parent,
       { childCount: position + 1, pendingCount: position + 1, resultBytes: 0 },
       position === 0,
@@ -144,8 +127,8 @@ export class Flows implements JobFeature {
   onDiscarded(queue: string, id: number, at: Instant): void {
     const childCount = this.childCountOf(queue, id);
     if (childCount === 0) return;
-    this.#parents.delete(queue, id);
-    this.children.discard([queue, id], childCount, at);
+    this.parents.delete(queue, id);
+    if (!this.sweeps.adoptRecords([queue, id], childCount)) this.children.discard([queue, id], childCount, at);
   }
 
   isNearLimit(): boolean {
@@ -159,10 +142,11 @@ export class Flows implements JobFeature {
     );
   }
 
-  onDead(queue: string, id: number, at: Instant): void {
-    if (!this.#links.hasRowsOf(queue)) return;
+  onDead(queue: string, id: number, at: Instant, reason: string): void {
+    this.open.onParentDead([queue, id]);
+    if (!this.links.hasRowsOf(queue)) return;
     const error = clipText(this.#lifecycle.deadLetterReasons.reasonOf(queue, id), REASON_LENGTH_MAX);
-    this.#updateChild(queue, id, { status: 'dead', result: null, error }, at);
+    this.#updateChild(queue, id, { status: 'dead', result: null, error }, at, reason);
   }
 
   onRedriven(queue: string, ids: readonly number[], at: Instant, isPartial: boolean): void {
@@ -183,62 +167,100 @@ export class Flows implements JobFeature {
   }
 
   /** Takes a child out of its flow. For its parent, that is like the removal of a child with the policy `ignore`. */
-  detach(queue: string, id: number): void {
-    const link = this.#links.get(queue, id);
+  detach(queue: string, id: number, at: Instant): void {
+    const link = this.links.get(queue, id);
     if (link === undefined) return;
-    this.#links.delete(queue, id);
+    this.links.delete(queue, id);
     const { parent, position, onDead } = link;
-    const row = this.#parents.get(...parent);
+    const row = this.parents.get(...parent);
+    if (row !== undefined && this.open.get(...parent) !== undefined) {
+      this.open.onChildChanged(link, { status: 'removed', result: null, error: '' }, at);
+      return;
+    }
     if (row === undefined || row.pendingCount === 0) return;
     const { status } = this.children.get(parent, position) as ChildRecord;
     if (status === 'completed') return;
     this.children.put(parent, position, { queue, id, status: 'removed', result: null, error: '' });
     const pendingCount = row.pendingCount - countPending(status, onDead);
-    this.#parents.put(...parent, { ...row, pendingCount });
+    this.parents.put(...parent, { ...row, pendingCount });
     if (this.#awaitedChildren.get(...parent) === position) this.#awaitedChildren.put(...parent, NO_CHILD);
     if (pendingCount === 0) this.#release(...parent);
   }
 
+  /** Removes a job in any state, including a retained one. Its parent stops waiting for it instead of failing. */
+  remove([queue, id]: JobKey, event: 'removed' | 'purged', at: Instant): void {
+    const lifecycle = this.#lifecycle;
+    this.detach(queue, id, at);
+    lifecycle.uniqueJobs.freeKey(queue, id);
+    const location = lifecycle.locate(queue, id);
+    const state = location === undefined ? 'completed' : stateNameAt(location);
+    const isPrioritized =
+      state === 'ready' && location?.backlog !== lifecycle.messages.find(queue)?.backlogOf(PRIORITY.highest);
+    if (event === 'purged') lifecycle.lifecycleEvents.forget(queue, id);
+    lifecycle.events.record(
+      queue,
+      id,
+      event,
+      event === 'purged' ? null : encode(isPrioritized ? 'prioritized' : state),
+      at,
+    );
+    if (location === undefined) lifecycle.retention.dropCompleted(queue, id, at);
+    else lifecycle.cancel(queue, location, at);
+    lifecycle.wake(queue);
+  }
+
   lowestDependentId(queue: string, id: number): number {
     let lowest = id;
-    for (let link = this.#links.get(queue, id); link !== undefined; link = this.#links.get(...link.parent))
+    for (
+      let link = this.links.get(queue, id);
+      link !== undefined && !this.open.get(...link.parent);
+      link = this.links.get(...link.parent)
+    )
       if (link.parent[0] === queue) lowest = link.parent[1];
     return lowest;
   }
 
   blockReasonOf(queue: string, id: number): BlockReason | undefined {
-    return (this.#parents.get(queue, id)?.pendingCount ?? 0) > 0 ? 'children' : undefined;
+    const isWaiting = this.open.get(queue, id)?.isWaiting ?? (this.parents.get(queue, id)?.pendingCount ?? 0) > 0;
+    return isWaiting ? 'children' : undefined;
   }
 
   /** The work that earlier log entries had to defer is due immediately. */
   deadline(): number {
-    return this.children.hasDiscarded ? 0 : this.failures.deadline();
+    return this.children.hasDiscarded || this.sweeps.isActive ? 0 : this.failures.deadline();
   }
 
   advance(at: Instant): void {
     this.failures.advance(at);
+    this.sweeps.advance(at);
     this.children.deleteDiscarded(at);
   }
 
   describe(queue: string, id: number): JobProperty[] {
     const properties: JobProperty[] = [];
-    const link = this.#links.get(queue, id);
+    const link = this.links.get(queue, id);
     if (link !== undefined) {
       const [parentQueue, parentId] = link.parent;
       properties.push(['parent', { queue: parentQueue, id: parentId, onDead: link.onDead }]);
     }
-    const parent = this.#parents.get(queue, id);
+    const parent = this.parents.get(queue, id);
     if (parent !== undefined) properties.push(['children', { total: parent.childCount, pending: parent.pendingCount }]);
     return properties;
   }
 
   deliveryPropertiesOf(queue: string, id: number): JobProperty[] {
-    return this.#links.get(queue, id) === undefined ? [] : [['needs_result', true]];
+    const properties: JobProperty[] = this.links.get(queue, id) === undefined ? [] : [['needs_result', true]];
+    const failedChild = this.open.failedChildOf([queue, id]);
+    return failedChild === undefined ? properties : [...properties, ['failed_child', failedChild]];
   }
 
-  #updateChild(queue: string, id: number, change: ChildStatus, at: Instant): void {
-    const link = this.#links.get(queue, id);
-    const row = link && this.#parents.get(...link.parent);
+  #updateChild(queue: string, id: number, change: ChildStatus, at: Instant, reason?: string): void {
+    const link = this.links.get(queue, id);
+    const row = link && this.parents.get(...link.parent);
+    if (link !== undefined && row !== undefined && this.open.get(...link.parent) !== undefined) {
+      this.open.onChildChanged(link, reason === undefined ? change : { ...change, result: encode(reason) }, at);
+      return;
+    }
     if (link === undefined || row === undefined || row.pendingCount === 0) return;
     const { parent, position, onDead } = link;
     const { status: previous } = this.children.get(parent, position) as ChildRecord;
@@ -247,7 +269,7 @@ export class Flows implements JobFeature {
     const record = { queue, id, ...this.#limitResult(change, row) };
     this.children.put(parent, position, record);
     const pendingCount = row.pendingCount - countPending(previous, onDead) + countPending(record.status, onDead);
-    this.#parents.put(...parent, { ...row, pendingCount, resultBytes: row.resultBytes + (record.result?.length ?? 0) });
+    this.parents.put(...parent, { ...row, pendingCount, resultBytes: row.resultBytes + (record.result?.length ?? 0) });
     if (previous === 'dead' && this.#awaitedChildren.get(...parent) === position)
       this.#awaitedChildren.put(...parent, NO_CHILD);
     if (pendingCount === 0) this.#release(...parent);
@@ -258,7 +280,8 @@ export class Flows implements JobFeature {
 
   /** Returns why a child other than the awaited one cannot run. If that child is dead, it becomes the awaited one. */
   #examineChildren(parent: JobKey, budget: EntryBudget, at: Instant): string | undefined {
-    const { childCount, pendingCount } = this.#parents.get(...parent) as ParentRow;
+    const { childCount, pendingCount } = this.parents.get(...parent) as ParentRow;
+    if (this.open.get(...parent) !== undefined) return undefined;
     const removed: ChildRecord[] = [];
     const failed: (readonly [position: number, record: ChildRecord])[] = [];
     // The policy of a removed child is gone with its link, so count those that the parent still waits for.
@@ -267,7 +290,7 @@ export class Flows implements JobFeature {
       const record = this.children.get(parent, position) as ChildRecord;
       budget.spend(RECORD_COST + (record.result?.length ?? 0) * RESULT_BYTE_COST);
       at.work?.spend(1, record.result?.length);
-      const onDead = record.status === 'dead' ? this.#links.get(record.queue, record.id)?.onDead : undefined;
+      const onDead = record.status === 'dead' ? this.links.get(record.queue, record.id)?.onDead : undefined;
       if (record.status === 'removed') removed.push(record);
       else pendingRemovedCount -= countPending(record.status, onDead ?? 'wait');
       if (onDead === 'fail') failed.push([position, record]);
@@ -307,7 +330,7 @@ export class Flows implements JobFeature {
 }
 
 /** Returns 1 if a parent must wait for a child with this status, and otherwise 0. */
-function countPending(status: ChildRecord['status'], onDead: DeadChildPolicy): number {
+function countPending(status: ChildRecord['status'], onDead: OpenChildPolicy): number {
   return status === 'live' || (status !== 'completed' && onDead !== 'ignore') ? 1 : 0;
 }
 

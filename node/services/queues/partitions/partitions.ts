@@ -15,6 +15,7 @@ import type { Table } from '../../../engine/tables/table.js';
 import { stringKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { LocatedMessage, MessageLocation } from '../../messages/backlog.js';
+import type { MessageQueue } from '../../messages/message-queue.js';
 import type { MessageStore } from '../../messages/message-store.js';
 import { STATES } from '../../messages/state-bits.js';
 import type { AddOptions, JobFeature, JobProperty, NewJob, ServeWaiters } from '../core/job-feature.js';
@@ -32,6 +33,7 @@ type PartitionSettings = Pick<QueueSettingValues, (typeof SETTING_NAMES)[number]
 interface PartitionHost {
   readonly messages: MessageStore;
   readonly jobTables: JobTables;
+  readonly positions: { firstReady(messages: MessageQueue): LocatedMessage | undefined };
   readonly settings: { get(queue: string): PartitionSettings };
   locate(queue: string, id: number): MessageLocation | undefined;
   wake(queue: string): void;
@@ -90,7 +92,7 @@ export class Partitions implements JobFeature {
 
   /** Returns the ready job that the queue delivers next, with or without a partition, if the limits allow any. */
   nextReady(queue: string, messages = this.#host.messages.find(queue)): LocatedMessage | undefined {
-    const unpartitioned = messages?.firstReady();
+    const unpartitioned = messages && this.#host.positions.firstReady(messages);
     const turn = this.#rings.firstTurn(queue);
     if (messages === undefined || turn === undefined) return unpartitioned;
     const priority_min = turn.partition === NO_PARTITION ? turn.priority : turn.priority + 1;

@@ -24,7 +24,6 @@ const HEAD_ROW: JobRowCodec<Buffer | number> = {
   sizeOf: (head) => (typeof head === 'number' ? NUMBER_ROW_BYTES : head.length),
 };
 const LARGE_ROW: JobRowCodec<Buffer> = { ...plainRow(BLOB), sizeOf: ({ length }) => length };
-const TABLE_OPTIONS = { outlivesJob: true, since: 6 };
 
 export class JobBlobs {
   /** A small value, or the size of a large one. */
@@ -34,12 +33,13 @@ export class JobBlobs {
   readonly #discarded: PagedIndex<JobKey, number>;
   readonly #deletionBudget = new EntryBudget(DELETED_BYTES_PER_ENTRY_MAX);
 
-  constructor(tables: Tables, jobTables: JobTables, name: string) {
-    this.#heads = jobTables.open(name, HEAD_ROW, TABLE_OPTIONS);
-    this.#large = jobTables.open(`${name}.large`, LARGE_ROW, TABLE_OPTIONS);
+  constructor(tables: Tables, jobTables: JobTables, name: string, since = 6) {
+    const options = { outlivesJob: true, since };
+    this.#heads = jobTables.open(name, HEAD_ROW, options);
+    this.#large = jobTables.open(`${name}.large`, LARGE_ROW, options);
     this.#discarded = openPagedV5(tables, `${name}.discarded`, tupleKey('string', 'number'), {
       ...numberRow,
-      since: TABLE_OPTIONS.since,
+      since,
       bytesOf: ([queue]) => queue.length,
     });
     jobTables.deleteWithJob(this);

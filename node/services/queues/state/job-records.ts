@@ -1,5 +1,6 @@
 /** Stores the saved state and the log of jobs. Both stay until the job is deleted, so redrives need no code. */
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
+import { isLargeResult } from '../../../../protocol/schema/job-results.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import {
   JOB_UPDATE_SERVICE,
@@ -33,11 +34,14 @@ export class JobRecords implements JobFeature {
   readonly #states: JobBlobs;
   /** Each value is an encoded list of lines. */
   readonly #logs: JobBlobs;
+  /** The large results of retained jobs. */
+  readonly #results: JobBlobs;
 
   constructor(tables: Tables, jobTables: JobTables) {
     this.#jobTables = jobTables;
     this.#states = new JobBlobs(tables, jobTables, 'queues.states');
     this.#logs = new JobBlobs(tables, jobTables, 'queues.logs');
+    this.#results = new JobBlobs(tables, jobTables, 'queues.results', 7);
   }
 
   stateOf(queue: string, id: number): SavedStateField[] {
@@ -101,8 +105,17 @@ export class JobRecords implements JobFeature {
     return job !== undefined;
   }
 
+  largeResultOf(queue: string, id: number): Buffer | undefined {
+    return this.#results.get(queue, id);
+  }
+
+  onCompleted(queue: string, id: number, result: Buffer | null, _at: Instant, isRetained: boolean): void {
+    if (isRetained && result !== null && isLargeResult(result)) this.#results.set(queue, id, Buffer.from(result));
+  }
+
   /** A completed job that runs again must run all its steps. Its state entries stay. */
   onRerun(queue: string, id: number): void {
+    this.#results.set(queue, id, null);
     this.#states.set(queue, id, encodeList(this.stateOf(queue, id).filter(([name]) => name === 'state')));
   }
 
@@ -117,12 +130,15 @@ export class JobRecords implements JobFeature {
   }
 
   deadline(): number {
-    return this.#states.hasDiscarded || this.#logs.hasDiscarded ? 0 : Number.POSITIVE_INFINITY;
+    return this.#states.hasDiscarded || this.#logs.hasDiscarded || this.#results.hasDiscarded
+      ? 0
+      : Number.POSITIVE_INFINITY;
   }
 
   advance(at: Instant): void {
     this.#states.deleteDiscarded(at);
     this.#logs.deleteDiscarded(at);
+    this.#results.deleteDiscarded(at);
   }
 }
 

@@ -1,6 +1,6 @@
 /** Handles `queue.update`, and the reads of a job's saved state and log. */
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../../protocol/schema/services/job-updates.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { RULES_V6 } from '../../../engine/rules.js';
@@ -81,7 +81,13 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     ]);
   }
 
-  #update(update: JobUpdate, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+  #update(update: JobUpdate, context: QueueCommandContext): Outcome {
+    const applied = this.apply(update, context);
+    return typeof applied === 'object' ? applied : encodeResult(toPairs({ log_lines: applied }));
+  }
+
+  /** Returns an error response, or the number of log lines if the log has changed. */
+  apply(update: JobUpdate, { queue, at, serveWaiters }: QueueCommandContext): Outcome | number | undefined {
     const { id = 0, delivery = 0 } = update;
     const problem = describeConflict(update);
     if (problem !== undefined) return rejection('INVALID', `cannot update job ${id} of queue ${queue}: ${problem}`);
@@ -105,10 +111,10 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     this.#lifecycle.deadLetterReasons.preserveStack(queue, id, () => this.#records.apply(queue, id, change));
     this.#lifecycle.counts.droppedLogLines += change.droppedLineCount ?? 0;
     if (location !== undefined && update.free_unique) this.#lifecycle.uniqueJobs.freeKey(queue, id);
-    if (update.detach) this.#flows.detach(queue, id);
+    if (update.detach) this.#flows.detach(queue, id, at);
     if (location !== undefined) this.#changeMessage(queue, location, update, at);
     serveWaiters(queue);
-    return encodeResult(change.lineCount === undefined ? [] : [['log_lines', change.lineCount]]);
+    return change.lineCount;
   }
 
   /** A worker can write until the job is redelivered, so that a step that ends after its attempt is still stored. */

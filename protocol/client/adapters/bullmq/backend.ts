@@ -4,31 +4,28 @@ import { EventEmitter } from 'node:events';
 import type { IQueueBackend, QueueEventsOptions, WorkerOptions } from 'bullmq';
 import type { KeyRegistration } from '../../types.js';
 import { createChildMethods } from './children.js';
-import { createDeduplicationAdmin } from './deduplication.js';
 import { EventStream, enableEvents } from './events.js';
-import { toBullMQError, unsupported } from './failures.js';
-import { createJobMethods, getJobData } from './jobs.js';
-import { createListingMethods } from './listings.js';
+import { ignoring, toBullMQError, unsupported } from './failures.js';
+import { parseNodeKey } from './job-format.js';
+import { createJobMethods } from './jobs.js';
+import { createBulkMethods, createListingMethods } from './listings.js';
 import { JobMetrics } from './metrics.js';
-import { NativeQueue, type SharedState } from './native-queue.js';
+import type { SharedState } from './native-queue.js';
+import { NativeQueue } from './native-queue.js';
 import { createProducer } from './producer.js';
-import { createRemovalMethods } from './removals.js';
 import { createSchedulerMethods } from './schedulers.js';
-import { configureForWorker, createSettingsMethods, settingsOf } from './settings.js';
+import type { RegisteredClient } from './settings.js';
+import { createSettingsMethods, dropOldWorkerSettings } from './settings.js';
 import { createWorkerMethods } from './worker.js';
 
 type Options = Partial<WorkerOptions & Pick<QueueEventsOptions, 'lastEventId'>>;
 type AsyncMethod = (...args: never[]) => Promise<unknown>;
 
-/** A worker or a `QueueEvents`, as `getWorkers()` reports it. */
-interface Client {
-  readonly name: string;
-  readonly id: string;
-  readonly since: number;
-}
-
-const DYNAMIC_FLOWS =
-  'declare all children with the flow, or let the job add a new flow whose parent does the remaining work';
+/** How often a worker looks for the settings that workers of 0.4.0 have left behind. */
+const UPGRADE_CHECK_MS = 5000;
+/** The methods that can need several requests. */
+const LONG_METHODS =
+  /^(setQueueMeta|removeQueueMetaFields|retryFinishedJobs|promoteJobs|cleanJobsByState|drain|obliterate)$/;
 
 export function createBackend(shared: SharedState, name: string, options: Options, isWorker: boolean): IQueueBackend {
   const { prefix = 'bull' } = options;
@@ -42,12 +39,16 @@ export function createBackend(shared: SharedState, name: string, options: Option
   let registration: Promise<KeyRegistration | undefined> | undefined;
   let starting: Promise<void> | undefined;
   let closing: Promise<void> | undefined;
-  // An unsupported option fails the worker's constructor, like an option that BullMQ itself rejects.
-  if (isWorker) settingsOf(options);
+  let checkedAt_ms = performance.now();
 
   /** The registration ends with the client's session. Only `getWorkers()` depends on it, so a failure is no error. */
   function register(clientName: string): Promise<unknown> {
-    const client: Client = { name: clientName, id: shared.cluster.clientId, since: Date.now() };
+    const client: RegisteredClient = {
+      sendsOptions: true,
+      name: clientName,
+      id: shared.cluster.clientId,
+      since: Date.now(),
+    };
     const warn = (error: Error) =>
       void process.emitWarning(`queue ${queue.name} does not list this client: ${error.message}`, {
         type: 'ConcordWarning',
@@ -61,8 +62,13 @@ export function createBackend(shared: SharedState, name: string, options: Option
 
   function waitUntilReady(): Promise<void> {
     if (!isWorker) return stream?.open() ?? Promise.resolve();
+    if (performance.now() - checkedAt_ms > UPGRADE_CHECK_MS) {
+      checkedAt_ms = performance.now();
+      // The next check repeats a failed one, and the worker's fetch reports an outage.
+      dropOldWorkerSettings(queue).catch(() => {});
+    }
     const workerName = clientName(options.name ? `:w:${options.name}` : '');
-    starting ??= Promise.all([configureForWorker(queue, options), register(workerName)]).then(
+    starting ??= Promise.all([dropOldWorkerSettings(queue), register(workerName)]).then(
       () => {},
       (error: unknown) => {
         starting = undefined;
@@ -77,22 +83,24 @@ export function createBackend(shared: SharedState, name: string, options: Option
 
   async function close(): Promise<void> {
     await interrupt();
-    await metrics.flush();
+    await Promise.allSettled([queue.inOrder(async () => {}), metrics.flush()]);
     // If the cluster is unreachable, the key expires with the session.
     await (await registration)?.close().catch(() => {});
     emitter.emit('close');
   }
 
-  const methods = {
-    ...createProducer(queue),
-    ...createDeduplicationAdmin(queue),
-    ...worker,
+  const ordered = {
     ...createJobMethods(queue),
-    ...createChildMethods(queue, getJobData),
+    ...createChildMethods(queue),
     ...createListingMethods(queue),
-    ...createRemovalMethods(queue),
+    ...createBulkMethods(queue),
     ...createSchedulerMethods(queue),
     ...createSettingsMethods(queue),
+  };
+  const methods = {
+    ...createProducer(queue),
+    ...worker,
+    ...wrapMethods(ordered, (call, name) => queue.inOrder(call, LONG_METHODS.test(name))),
     getMetrics: metrics.getMetrics,
     async waitUntilReady() {
       await Promise.all([waitUntilReady(), registration]);
@@ -111,13 +119,13 @@ export function createBackend(shared: SharedState, name: string, options: Option
     },
     async publishEvent(fields) {
       const strings = Object.fromEntries(Object.entries(fields).map(([field, value]) => [field, String(value)]));
-      const number = await queue.announce(strings);
-      if (number === 0) await enableEvents(queue);
+      const number = await queue.handle.emit(strings, queue.options).catch(ignoring('INVALID'));
+      if (number === undefined) await enableEvents(queue);
       return `${number || (await queue.handle.emit(strings, queue.options))}-0`;
     },
     async getClientList() {
-      const clients = await queue.valuesOf<Client>('client');
-      const describe = ({ name, id, since }: Client) =>
+      const clients = await queue.valuesOf<RegisteredClient>('client');
+      const describe = ({ name, id, since }: RegisteredClient) =>
         `id=${id} addr=${id} name=${name} age=${Math.max(0, Math.round((Date.now() - since) / 1000))}`;
       return [
         clients
@@ -129,8 +137,6 @@ export function createBackend(shared: SharedState, name: string, options: Option
     // Concord has neither orphaned jobs nor this key.
     removeOrphanedJobs: async () => 0,
     removeDeprecatedPriorityKey: async () => 0,
-    trimEvents: async () => unsupported('trimEvents()', "set the queue's keep_ms, for which it retains events"),
-    moveToWaitingChildren: async () => unsupported('moveToWaitingChildren()', DYNAMIC_FLOWS),
   } satisfies Partial<IQueueBackend>;
 
   const identity = {
@@ -147,27 +153,26 @@ export function createBackend(shared: SharedState, name: string, options: Option
       return closing;
     },
   };
-  const backend = Object.assign(emitter, withBullMQErrors(methods), identity);
+  const backend = Object.assign(emitter, wrapMethods(methods, withBullMQErrors), identity);
   return Object.defineProperty(backend, 'closing', { get: () => closing }) as typeof backend &
     Pick<IQueueBackend, 'closing'>;
 }
 
-/** A prefix and a job id can contain colons, but a queue name cannot. */
-function parseNodeKey(key: string, ownPrefix: string): ReturnType<IQueueBackend['parseNodeKey']> {
-  const prefix = key.startsWith(`${ownPrefix}:`) ? ownPrefix : key.split(':').slice(0, -2).join(':');
-  const [queueName = '', ...id] = key.slice(prefix.length + 1).split(':');
-  return { prefix, queueName, id: id.join(':') };
+async function withBullMQErrors(call: () => Promise<unknown>): Promise<unknown> {
+  try {
+    return await call();
+  } catch (error) {
+    throw toBullMQError(error);
+  }
 }
 
-function withBullMQErrors<Methods extends Record<string, AsyncMethod>>(methods: Methods): Methods {
-  const wrap =
-    (method: AsyncMethod): AsyncMethod =>
-    async (...args) => {
-      try {
-        return await method(...args);
-      } catch (error) {
-        throw toBullMQError(error);
-      }
-    };
-  return Object.fromEntries(Object.entries(methods).map(([name, method]) => [name, wrap(method)])) as Methods;
+function wrapMethods<Methods extends Record<string, AsyncMethod>>(
+  methods: Methods,
+  wrap: (call: () => Promise<unknown>, name: string) => Promise<unknown>,
+): Methods {
+  const entries = Object.entries(methods).map(([name, method]) => [
+    name,
+    (...args: never[]) => wrap(() => method(...args), name),
+  ]);
+  return Object.fromEntries(entries) as Methods;
 }

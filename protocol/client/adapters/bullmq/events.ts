@@ -1,11 +1,11 @@
 /** Converts the queue's native events to the stream that BullMQ's `QueueEvents` reads. */
 import type { StreamReadRaw } from 'bullmq';
 import { ConcordError } from '../../../errors.js';
+import { fromPairs } from '../../../schema/primitives/named-values.js';
 import type { JobEvent, LifecycleEvent } from '../../types.js';
-import { failedReasonOf } from './children.js';
 import { hasCode } from './failures.js';
-import { jobIdOf, NATIVE_REASON_LENGTH_MAX } from './job-format.js';
-import { toReturnValue } from './jobs.js';
+import { toReturnValue } from './job-format.js';
+import { getJobData } from './jobs.js';
 import type { NativeQueue } from './native-queue.js';
 
 type NativeEvent = Exclude<JobEvent | LifecycleEvent, { kind: 'over' | 'missed' }>;
@@ -13,21 +13,23 @@ type Fields = Readonly<Record<string, unknown>>;
 
 /** How long a listener can resume with `lastEventId`, unless the queue has its own `keep_ms`. */
 const RETENTION_MS = 3_600_000;
-/** Bounds the memory for the field `prev`, which names the state that a job has left. */
-const REMEMBERED_JOBS_MAX = 50_000;
-const STATE_AFTER: Readonly<Record<string, string>> = {
+/** The length to which workers of 0.4.0 clip the reason in an event. */
+const CLIPPED_REASON_LENGTH = 255;
+const BULLMQ_STATE_NAMES: Readonly<Record<string, string>> = {
   ready: 'wait',
-  delayed: 'delayed',
+  blocked: 'waiting-children',
   taken: 'active',
-  completed: 'completed',
+
   dead: 'failed',
 };
 
-/** A queue records events from its first `QueueEvents` on, because they cost more than the rest of a job. */
-export async function enableEvents({ handle, options }: NativeQueue): Promise<void> {
-  const { keep_ms, lifecycle_events } = await handle.settings({}, options);
-  if (keep_ms === 0 || !lifecycle_events)
-    await handle.settings({ keep_ms: keep_ms || RETENTION_MS, lifecycle_events: true }, options);
+/** A queue records events from its first `QueueEvents` on, because they cost more than the rest of a job. Returns true if it already did. */
+export async function enableEvents({ handle, options }: NativeQueue): Promise<boolean> {
+  const { keep_ms, lifecycle_events, reposition } = await handle.settings({}, options);
+  const wasEnabled = keep_ms > 0 && lifecycle_events;
+  if (!wasEnabled || !reposition)
+    await handle.settings({ keep_ms: keep_ms || RETENTION_MS, lifecycle_events: true, reposition: true }, options);
+  return wasEnabled;
 }
 
 export class EventStream {
@@ -38,7 +40,6 @@ export class EventStream {
   #events: NativeEvent[] = [];
   #wake = () => {};
   #isClosed = false;
-  readonly #stateById = new Map<string, string>();
 
   constructor(queue: NativeQueue, lastEventId: string | undefined, onError: (error: unknown) => void) {
     this.#queue = queue;
@@ -78,9 +79,20 @@ export class EventStream {
   }
 
   async #subscribe(): Promise<() => void> {
-    await enableEvents(this.#queue);
+    const wasEnabled = await enableEvents(this.#queue);
+    if (this.#after !== undefined) await this.#checkCursor(this.#after, wasEnabled);
     const options = { after: this.#after, lifecycle: true, onError: () => {} };
     return await this.#queue.handle.listen((event) => this.#receive(event), options);
+  }
+
+  /** Reports once if the listener asks for events that were not recorded, such as those after an id from Redis. */
+  async #checkCursor(after: number, wasEnabled: boolean): Promise<void> {
+    const [page, { counts = [] }] = await Promise.all([this.#queue.read('queue.follow', []), this.#queue.status()]);
+    const { last = 0 } = fromPairs(page);
+    if (after >= 0 && after <= last && (wasEnabled || !counts.some(Boolean))) return;
+    this.#after = last;
+    const message = `queue ${this.#queue.name} has not recorded the events after ${after}, so this QueueEvents gets only new events: check the states of the jobs that it waits for`;
+    this.#onError(new ConcordError('TOO_SLOW', message));
   }
 
   #receive(event: JobEvent | LifecycleEvent): void {
@@ -100,18 +112,14 @@ export class EventStream {
   }
 
   async #translate(event: NativeEvent): Promise<Fields | undefined> {
-    const jobId = jobIdOf(event);
-    const previous = this.#stateById.get(jobId);
-    const prev = previous && { prev: previous };
-    const state = STATE_AFTER[event.kind];
-    if (this.#stateById.size >= REMEMBERED_JOBS_MAX) this.#stateById.clear();
-    if (state !== undefined) this.#stateById.set(jobId, state);
+    const jobId = event.key ?? String(event.id);
+    const previous = 'previous' in event && event.previous;
+    const prev = previous && { prev: BULLMQ_STATE_NAMES[previous] ?? previous };
     switch (event.kind) {
       case 'added':
         return { event: 'added', jobId, name: event.name ?? '' };
       case 'ready':
-        // A change of the priority leaves the job waiting.
-        return previous === 'wait' ? undefined : { event: 'waiting', jobId, ...prev };
+        return { event: 'waiting', jobId, ...prev };
       case 'delayed':
         return { event: 'delayed', jobId, delay: Date.now() - event.ago_ms + event.delay_ms };
       case 'taken':
@@ -119,7 +127,7 @@ export class EventStream {
       case 'completed':
         return { event: 'completed', jobId, returnvalue: toReturnValue(event.value), prev: 'active' };
       case 'dead':
-        return { event: 'failed', jobId, failedReason: await this.#reasonOf(event), prev: 'active' };
+        return { event: 'failed', jobId, failedReason: await this.#reasonOf(jobId, event.reason), prev: 'active' };
       // The backend releases a failed attempt, so only a lost lock is a native failure.
       case 'failed':
         return { event: 'stalled', jobId };
@@ -132,7 +140,7 @@ export class EventStream {
         return { event: event.kind };
       case 'custom': {
         const fields = (event.value ?? {}) as Fields;
-        if (fields['event'] === 'waiting-children') this.#stateById.set(String(fields['jobId']), fields['event']);
+
         return typeof fields['event'] === 'string' ? fields : undefined;
       }
       default:
@@ -141,12 +149,8 @@ export class EventStream {
   }
 
   /** The event's own reason must do if the job is gone, or cannot be read now. */
-  async #reasonOf({ id, reason }: { readonly id: number; readonly reason: string }): Promise<string> {
-    if (reason.length < NATIVE_REASON_LENGTH_MAX && !reason.startsWith('child ')) return reason;
-    const read = async () => {
-      const job = await this.#queue.handle.get(id, this.#queue.options);
-      return job?.state === 'dead' ? await failedReasonOf(this.#queue, job) : reason;
-    };
-    return await read().catch(() => reason);
+  async #reasonOf(jobId: string, reason: string): Promise<string> {
+    if (reason.length !== CLIPPED_REASON_LENGTH && !/^child \d+ of queue /.test(reason)) return reason;
+    return (await getJobData(this.#queue, jobId).catch(() => undefined))?.failedReason ?? reason;
   }
 }

@@ -2,6 +2,7 @@
 // With an older BullMQ, a named import would fail before the version check runs.
 import * as bullmq from 'bullmq';
 import { ConcordError, type ErrorCode } from '../../../errors.js';
+import { REFUSALS } from '../../../schema/services/bullmq.js';
 
 const UNAVAILABLE: readonly ErrorCode[] = [
   ...(['TIMEOUT', 'DEADLINE', 'UNREACHABLE', 'NO_LEADER', 'STOPPING', 'OVERLOADED', 'RETRY'] as const),
@@ -13,13 +14,15 @@ export function toBullMQError(error: unknown): unknown {
   if (hasCode(error, 'UNKNOWN_COMMAND'))
     return new ConcordError(
       'UNKNOWN_COMMAND',
-      'the BullMQ backend needs Concord 0.4.0 on all nodes: upgrade the cluster',
+      'the BullMQ backend needs Concord 0.5.0 on all nodes: upgrade the cluster before the application',
     );
-  if (!hasCode(error, ...UNAVAILABLE)) return error;
+  if (!isUnavailable(error)) return error;
   const outcome = error.definite ? 'had no effect' : 'may have taken effect';
   const message = `the Concord cluster is unavailable, and the call ${outcome}: ${error.message}`;
   return Object.assign(new bullmq.ConnectionClosedError(message, error), { code: 'ECONNREFUSED' });
 }
+
+export const isUnavailable = (error: unknown): error is ConcordError => hasCode(error, ...UNAVAILABLE);
 
 export function hasCode(error: unknown, ...codes: ErrorCode[]): error is ConcordError {
   return error instanceof ConcordError && codes.includes(error.code);
@@ -37,19 +40,45 @@ export function unsupported(feature: string, alternative: string): never {
   throw new ConcordError('INVALID', `the Concord backend does not support ${feature}: ${alternative}`);
 }
 
-const coded = (code: number, message: string) => Object.assign(new Error(message), { code });
+export interface RefusedCall {
+  readonly command: string;
+  readonly jobId?: string | undefined;
+  readonly parentKey?: string | undefined;
+  /** The state that the call needs. */
+  readonly state?: string;
+}
 
-export const missingJob = (jobId: string, command: string) => coded(-1, `Missing key for job ${jobId}. ${command}`);
-export const missingLock = (jobId: string, command: string) => coded(-2, `Missing lock for job ${jobId}. ${command}`);
-export const wrongState = (jobId: string, state: string, command: string) =>
-  coded(-3, `Job ${jobId} is not in the ${state} state. ${command}`);
-export const missingParent = (parentKey: string, command: string) =>
-  coded(-5, `Missing key for parent job ${parentKey}. ${command}`);
-export const lockMismatch = (jobId: string, command: string) =>
-  coded(-6, `Lock mismatch for job ${jobId}. Cmd ${command} from active`);
-export const ownedByScheduler = (jobId: string) =>
-  coded(-8, `Job ${jobId} belongs to a job scheduler and cannot be removed directly. removeJob`);
-export const schedulerCollision = () =>
-  coded(-10, 'Cannot create job scheduler iteration - job ID already exists. addJobScheduler');
-export const schedulerSlotsBusy = () =>
-  coded(-11, 'Cannot create job scheduler iteration - current and next time slots already have jobs. addJobScheduler');
+export function isRefusal(error: unknown, ...refusals: number[]): boolean {
+  return hasCode(error, 'WRONG_STATE') && refusals.includes(Number(error.details['refusal']));
+}
+
+/** Returns a rejection handler that converts a refusal of the state machine. */
+export const rethrowRefusal =
+  (call: RefusedCall) =>
+  (error: unknown): never => {
+    const refusal = hasCode(error, 'WRONG_STATE') && error.details['refusal'];
+    throw typeof refusal === 'number' ? toRefusalError(refusal, call) : error;
+  };
+
+export function toRefusalError(refusal: number, { jobId, command, parentKey, state }: RefusedCall): Error {
+  const messages: Readonly<Record<number, string>> = {
+    [REFUSALS.missingJob]: `Missing key for job ${jobId}. ${command}`,
+    [REFUSALS.missingLock]: `Missing lock for job ${jobId}. ${command}`,
+    [REFUSALS.wrongState]: `Job ${jobId} is not in the ${state} state. ${command}`,
+    [REFUSALS.pendingChildren]: `Job ${jobId} has pending dependencies. ${command}`,
+    [REFUSALS.missingParent]: `Missing key for parent job ${parentKey}. ${command}`,
+    [REFUSALS.lockMismatch]: `Lock mismatch for job ${jobId}. Cmd ${command} from ${state}`,
+    [REFUSALS.otherParent]: `The parent job ${parentKey} cannot be replaced. ${command}`,
+    [REFUSALS.ownedByScheduler]: `Job ${jobId} belongs to a job scheduler and cannot be removed directly. ${command}`,
+    [REFUSALS.failedChildren]: `Cannot complete job ${jobId} because it has at least one failed child. ${command}`,
+    [REFUSALS.schedulerCollision]: `Cannot create job scheduler iteration - job ID already exists. ${command}`,
+    [REFUSALS.schedulerSlotsBusy]: `Cannot create job scheduler iteration - current and next time slots already have jobs. ${command}`,
+    [REFUSALS.activeJobs]: 'Cannot obliterate queue with active jobs',
+    [REFUSALS.resultTooBig]: `the return value of job ${jobId} exceeds 980000 bytes: store it elsewhere, and return a reference`,
+  };
+  // A retry would repeat the job's work, and be refused again.
+  const isFinal = refusal === REFUSALS.failedChildren || refusal === REFUSALS.resultTooBig;
+  return Object.assign(new (isFinal ? bullmq.UnrecoverableError : Error)(messages[refusal]), {
+    code: refusal === REFUSALS.resultTooBig ? 'TOO_BIG' : -refusal,
+  });
+}

@@ -1,63 +1,92 @@
 /**
- * Sends a worker's completions and its requests for jobs. BullMQ makes one call per job, and the calls that arrive
- * while a command is in flight share the next `queue.work`.
+ * Sends a worker's settlements and its requests for jobs. BullMQ makes one call per job, and the calls that arrive
+ * while a command is in flight share the next `bullmq.work`.
  */
-import { ConcordError } from '../../../errors.js';
+
+import { encodeValue } from '../../../encoding/user-value.js';
 import type { ArgumentOf, ResultOf } from '../../../schema/operations.js';
-import { ACK_STATUS } from '../../../schema/services/queue-model.js';
+import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
+import type { BullMQSettlement, FetchFields } from '../../../schema/services/bullmq.js';
 import { hasCode } from './failures.js';
 import type { NativeQueue } from './native-queue.js';
+import { nextChunk } from './native-queue.js';
 
 export type Delivered = ResultOf<'queue.work'>[number];
-type Ack = ArgumentOf<'queue.work'>[0][number];
+/** A job, or the ms until the rate limiter's window ends. */
+export type Fetched = Delivered | number;
 
 interface Request {
-  readonly ack: Ack | undefined;
-  readonly wantsJob: boolean;
-  resolve(job: Delivered | undefined): void;
+  readonly settlement: BullMQSettlement | undefined;
+  /** The token with which the caller wants the next job. */
+  readonly token: string | undefined;
+  resolve(fetched: Fetched): void;
   reject(error: unknown): void;
 }
 
-const REQUESTS_PER_COMMAND_MAX = 1000;
-/** No more results are added to a command once they have this total size, which keeps it below the request limit. */
-const RESULT_BYTES_MAX = 256 << 10;
+/** The tokens that BullMQ's worker generates for itself. They never leave its process, so the cluster need not store them. */
+const OWN_TOKEN = /^[0-9a-f-]{36}:\d+$/;
+
+export const isManual = (token: string | undefined) => token !== undefined && !OWN_TOKEN.test(token);
+
+function bytesOf({ settlement, token }: Request): number {
+  // A stored token is for one job, and a release must return the time of the limiter's window.
+  if (isManual(token) || settlement?.[1] === 'release') return Number.POSITIVE_INFINITY;
+  const { result, state = [] } = fromPairs(settlement?.[2] ?? []);
+  return state.reduce((sum, [, value]) => sum + 2 * (value?.length ?? 0), result?.length ?? 0);
+}
 
 export class Fetcher {
   readonly #queue: NativeQueue;
-  readonly #visibility_ms: number;
+  readonly #options: () => FetchFields;
   readonly #unsent: Request[] = [];
   #isSending = false;
+  #isManual = false;
   #wait = new AbortController();
   /** The job that ended a wait. BullMQ asks for it with its next call. */
   readonly #received: Delivered[] = [];
 
-  constructor(queue: NativeQueue, visibility_ms: number) {
+  constructor(queue: NativeQueue, options: () => FetchFields) {
     this.#queue = queue;
-    this.#visibility_ms = visibility_ms;
+    this.#options = options;
   }
 
-  /** Resolves with the next job, if one is wanted and ready. @throws ConcordError STALE_RECEIPT */
-  request(ack: Ack | undefined, wantsJob: boolean): Promise<Delivered | undefined> {
-    if (ack === undefined && this.#received.length > 0) return Promise.resolve(this.#received.shift());
+  request(settlement: BullMQSettlement | undefined, token: string | undefined): Promise<Fetched> {
+    this.#isManual ||= isManual(token);
+    if (settlement === undefined && this.#received.length > 0 && !isManual(token))
+      return Promise.resolve(this.#received.shift() ?? 0);
     return new Promise((resolve, reject) => {
-      this.#unsent.push({ ack, wantsJob, resolve, reject });
+      this.#unsent.push({ settlement, token, resolve, reject });
       if (!this.#isSending) void this.#sendAll();
     });
   }
 
-  /** Returns true if a job has arrived. */
-  async wait(wait_ms: number): Promise<boolean> {
+  /** Resolves when a job may be ready. */
+  async wait(wait_ms: number): Promise<void> {
+    if (this.#received.length > 0) return;
     const { signal } = this.#wait;
     const options = { timeout_ms: this.#queue.options.timeout_ms + wait_ms, signal };
     try {
-      if (this.#received.length === 0)
-        this.#received.push(
-          ...(await this.#queue.command('queue.work', [[], 1, wait_ms, this.#visibility_ms, false], options)),
-        );
+      const jobs = await this.#queue.command(
+        'bullmq.work',
+        this.#toArgument([], { most: 1, wait_ms, token: this.#isManual ? '' : undefined }),
+        options,
+      );
+      const { worker } = this.#options();
+      for (const job of typeof jobs === 'number' ? [] : jobs) {
+        this.#received.push(job);
+        // A waiting command does not store its worker's name. The job need not wait for this write.
+        if (worker)
+          this.#queue
+            .command('queue.update', [
+              ['id', job[0]],
+              ['delivery', job[2]],
+              ['state', [['processedBy', encodeValue(worker)]]],
+            ])
+            .catch(() => {});
+      }
     } catch (error) {
       if (!signal.aborted) throw error;
     }
-    return this.#received.length > 0;
   }
 
   /** Ends the wait, and requeues a job that BullMQ has not asked for yet. */
@@ -73,36 +102,32 @@ export class Fetcher {
     while (this.#unsent.length > 0) {
       // The handlers of one response finish after different numbers of microtasks.
       await new Promise(process.nextTick);
-      let bytes = 0;
-      const count = this.#unsent.findIndex(({ ack }, i) => {
-        bytes += ack?.[2]?.length ?? 0;
-        return i === REQUESTS_PER_COMMAND_MAX || (i > 0 && bytes > RESULT_BYTES_MAX);
-      });
-      await this.#send(this.#unsent.splice(0, count < 0 ? this.#unsent.length : count));
+      await this.#send(this.#unsent.splice(0, nextChunk(this.#unsent, 0, bytesOf).length));
     }
     this.#isSending = false;
   }
 
   async #send(requests: readonly Request[]): Promise<void> {
-    const acks = requests.flatMap(({ ack }) => (ack ? [ack] : []));
-    const wanted = requests.filter(({ wantsJob }) => wantsJob).length;
+    const settlements = requests.flatMap(({ settlement }) => (settlement ? [settlement] : []));
+    const tokens = requests.flatMap(({ token }) => token ?? []);
     try {
-      const jobs = await this.#queue.command('queue.work', [acks, wanted, 0, this.#visibility_ms, false]);
+      const jobs = await this.#queue.command(
+        'bullmq.work',
+        this.#toArgument(settlements, { most: tokens.length, token: tokens.find(isManual) }),
+      );
       let next = 0;
-      for (const { wantsJob, resolve } of requests) resolve(wantsJob ? jobs[next++] : undefined);
+      for (const { token, resolve } of requests)
+        resolve(typeof jobs === 'number' ? jobs : (token !== undefined && jobs[next++]) || 0);
     } catch (error) {
-      // One receipt or result can fail the whole command, so each job gets a command of its own.
-      const isOneJobsFault = acks.length > 0 && hasCode(error, 'STALE_RECEIPT', 'NO_SPACE');
+      // One lock or result can fail the whole command, so each job gets a command of its own.
+      const isOneJobsFault = requests.length > 1 && hasCode(error, 'WRONG_STATE', 'NO_SPACE', 'INVALID');
       for (const request of requests)
-        if (isOneJobsFault) this.#sendAlone(request).then(request.resolve, request.reject);
+        if (isOneJobsFault) void this.#send([request]);
         else request.reject(error);
     }
   }
 
-  /** A completion counts until the job is redelivered, so that finished work is not repeated. */
-  async #sendAlone({ ack, wantsJob }: Request): Promise<Delivered | undefined> {
-    const [status] = ack === undefined ? [ACK_STATUS.done] : await this.#queue.command('queue.finish', ack);
-    if (status !== ACK_STATUS.done && status !== ACK_STATUS.late) throw new ConcordError('STALE_RECEIPT');
-    return wantsJob ? await this.request(undefined, true) : undefined;
+  #toArgument(settlements: BullMQSettlement[], fields: FetchFields): ArgumentOf<'bullmq.work'> {
+    return [Date.now(), settlements, toPairs<ArgumentOf<'bullmq.work'>[2][number]>({ ...this.#options(), ...fields })];
   }
 }

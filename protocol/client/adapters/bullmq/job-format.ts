@@ -1,138 +1,114 @@
-/** Converts between BullMQ's jobs and native jobs. */
-import type { JobJson, JobState, JobsOptions, KeepJobs } from 'bullmq';
-import type { JobInfo, JobOptions } from '../../types.js';
+/** Converts between BullMQ's jobs and those of the protocol. */
+import type { JobJson, JobsOptions, KeepJobs } from 'bullmq';
+import { decodeBody } from '../../../encoding/body-value.js';
+import { clipText } from '../../../encoding/fields.js';
+import type { BullMQState, JobBody } from '../../../schema/bullmq-format.js';
+import { countersOf } from '../../../schema/bullmq-format.js';
+import { fromPairs } from '../../../schema/primitives/named-values.js';
+import type { BullMQJobState, SettlementFields } from '../../../schema/services/bullmq.js';
+import { BULLMQ_PRIORITY_MAX, BULLMQ_STATES } from '../../../schema/services/bullmq.js';
+import type { SavedStateField } from '../../../schema/services/job-updates.js';
+import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queue-model.js';
 import { unsupported } from './failures.js';
-import type { SavedState, SharedState } from './native-queue.js';
+import type { SharedState } from './native-queue.js';
 
-/** What a child's failure means for its parent. */
-export type ChildPolicy = 'wait' | 'fail' | 'ignore' | 'remove';
-
-/** The body of a native job. Data and options stay JSON text, so that values behave as they do on Redis. */
-export interface JobBody {
-  readonly name: string;
-  readonly data: string;
-  readonly opts: string;
-  readonly timestamp: number;
-  readonly repeatJobKey?: string;
-  /** The job id of each child, in the order of the native flow, which forgets the keys of children that have ended. */
-  readonly children?: readonly (readonly [jobId: string, policy: ChildPolicy])[];
-}
-
-export type NewJob = Pick<JobJson, 'name' | 'data' | 'opts' | 'timestamp' | 'repeatJobKey'>;
-
-/** The native priority of jobs without a BullMQ priority, which run first. */
-export const UNPRIORITIZED = 9;
-/** The highest native count of finished jobs. */
-export const KEEP_ALL = 1_000_000;
-/** Leaves room for the options within a native body. */
-const DATA_BYTES_MAX = 980_000;
-/** A longer reason of a failure is whole only in the job's saved state. */
-export const NATIVE_REASON_LENGTH_MAX = 255;
+/** The limit on a job's data, and on its return value. It leaves room for the options within a native body. */
+export const DATA_BYTES_MAX = 980_000;
 /** Native job names are not empty, and have no control characters. */
 const NATIVE_NAME = /^[^\p{C}\p{Zl}\p{Zp}]{1,255}$/u;
 
-export function toBody({ name, data, opts, timestamp, repeatJobKey }: NewJob): JobBody {
-  const body = { name, data, opts: JSON.stringify(opts), timestamp };
-  return repeatJobKey === undefined ? body : { ...body, repeatJobKey };
-}
+export const toNativeName = (name: unknown) =>
+  typeof name === 'string' && name.length <= 255 && NATIVE_NAME.test(name) ? name : '';
+
+/** No job has an id that the protocol cannot carry, and none has the empty id. */
+export const toReference = (jobId: unknown) =>
+  clipText(String(jobId), JOB_KEY_BYTES_MAX) === String(jobId) ? String(jobId) : '';
 
 /** Also accepts a job that was produced with the native API or the CLI, whose body becomes its data. */
-export function parseBody(body: unknown, nativeName?: string | null): JobBody {
+export function parseBody(body: unknown, nativeName?: string): JobBody {
   const { data, opts } = (body ?? {}) as Partial<JobBody>;
   if (typeof data === 'string' && typeof opts === 'string') return body as JobBody;
   const text = JSON.stringify(body, (_, value) => (typeof value === 'bigint' ? String(value) : value));
   return { name: nativeName ?? '', data: text, opts: '{}', timestamp: 0 };
 }
 
-/** @throws ConcordError INVALID for an option that Concord does not support */
-export function toNativeOptions(shared: SharedState, job: NewJob, jobId?: string): JobOptions {
-  const { name, data, opts, timestamp } = job;
-  // A character has at most 3 bytes, so only long data needs measuring.
-  if (data.length > DATA_BYTES_MAX / 3 && Buffer.byteLength(data) > DATA_BYTES_MAX)
-    unsupported(
-      `the ${Buffer.byteLength(data)} bytes of data of the job ${name} (maximum: ${DATA_BYTES_MAX})`,
-      'store the data elsewhere, such as in cluster.files, and pass a reference',
-    );
-  if (opts.lifo) unsupported('the option lifo', 'give the other jobs a priority, so that this job runs before them');
-  if (opts.continueParentOnFailure)
-    unsupported('the option continueParentOnFailure', 'use ignoreDependencyOnFailure or failParentOnFailure');
-  const options: { -readonly [Name in keyof JobOptions]: JobOptions[Name] } = {
-    priority: toNativePriority(shared, opts.priority),
-  };
-  if (typeof name === 'string' && name.length <= 255 && NATIVE_NAME.test(name)) options.jobName = name;
-  if (jobId) options.jobKey = jobId;
-  if (opts.delay)
-    options.delay_ms = toMs(Math.min(timestamp - Date.now(), Number.MAX_SAFE_INTEGER) + Number(opts.delay));
-  const [completed, dead] = [toRetention(opts.removeOnComplete), toRetention(opts.removeOnFail)];
-  if (completed !== undefined) [options.keep_completed, options.keep_completed_ms] = completed;
-  if (dead !== undefined) [options.keep_dead, options.keep_dead_ms] = dead;
-  return options;
+/** Returns JSON text, also for a result that a native worker has stored. */
+export function toReturnValue(result: unknown): string {
+  if (typeof result !== 'string') return parseBody(result ?? null).data;
+  try {
+    JSON.parse(result);
+    return result;
+  } catch {
+    return JSON.stringify(result);
+  }
 }
 
+export function decodeSavedState(bytes: Buffer | null | undefined): BullMQState {
+  const { state = [] } = fromPairs(bytes ? (decodeBody(bytes) as SavedStateField[]) : []);
+  return Object.fromEntries(state.map(([name, value]) => [name, decodeBody(value)]));
+}
+
+/** @throws ConcordError INVALID */
+export function checkSize(text: string, bytes_max: number, subject: string): string {
+  // A character has at most 3 bytes, so only a long text needs measuring.
+  if (text.length > bytes_max / 3 && Buffer.byteLength(text) > bytes_max)
+    unsupported(
+      `the ${Buffer.byteLength(text)} bytes of ${subject} (maximum: ${bytes_max})`,
+      'store large values elsewhere, such as in cluster.files, and pass a reference',
+    );
+  return text;
+}
+
+/** Rounds up to an integer that the protocol can carry. */
 export function toMs(duration_ms: number): number {
   return Math.min(Math.max(0, Math.ceil(duration_ms) || 0), Number.MAX_SAFE_INTEGER);
 }
 
 /** @throws ConcordError INVALID */
-export function toNativePriority({ mapPriority }: SharedState, priority = 0): number {
-  if (!priority) return UNPRIORITIZED;
-  const mapped = mapPriority === undefined ? priority : mapPriority(priority);
-  if (Number.isInteger(mapped) && mapped >= 1 && mapped <= UNPRIORITIZED) return UNPRIORITIZED - mapped;
+export function toLevel({ mapPriority }: SharedState, priority = 0): number {
+  if (!priority) return 0;
+  const mapped = Number(mapPriority === undefined ? priority : mapPriority(priority));
+  if (Number.isInteger(mapped) && mapped >= 1 && mapped <= BULLMQ_PRIORITY_MAX) return mapped;
   return unsupported(
     `the priority ${priority}${mapPriority ? `, which the priority function maps to ${mapped}` : ''}`,
-    'use priorities from 1 to 9, or map yours to those with createBullMQBackend(cluster, { priority })',
+    'use an integer from 1 to 2097151',
   );
 }
 
-/** An `age_ms` of 0 means no limit. */
-export function toRetention(
-  keep: boolean | number | KeepJobs | undefined,
-): [count: number, age_ms: number] | undefined {
-  if (keep === undefined || keep === null) return undefined;
-  if (typeof keep === 'boolean') return [keep ? 0 : KEEP_ALL, 0];
-  const { count = KEEP_ALL, age }: { count?: number; age?: number } = typeof keep === 'number' ? { count: keep } : keep;
-  const age_ms = age === undefined ? 0 : Math.max(1, toMs(age * 1000));
-  return [count < 0 ? KEEP_ALL : Math.min(Math.floor(count), KEEP_ALL), age_ms];
-}
-
-export function jobIdOf({ id, key }: { readonly id: number; readonly key?: string | null }): string {
-  return key ?? String(id);
-}
-
-export function stateOf({ state, priority, attributes }: JobInfo): JobState {
-  if (state === 'blocked' && attributes['children'] !== undefined) return 'waiting-children';
-  if (state === 'blocked' || state === 'ready') return priority === UNPRIORITIZED ? 'waiting' : 'prioritized';
-  return state === 'taken' ? 'active' : state === 'dead' ? 'failed' : state;
-}
-
-export function savedStateOf({ attributes }: JobInfo): SavedState {
-  return attributes['saved_state'] ?? {};
-}
-
-/**
- * Returns the job's counters. Only a failed attempt writes them, so that a job that succeeds needs no further write.
- * A failed job has saved its final values.
- */
-export function countersOf(state: JobInfo['state'], failures: number, saved: SavedState) {
-  const { attemptsMade = 0, starts = 0, stalls = 0 } = saved;
-  const newStalls = state === 'dead' ? 0 : failures;
+export function toRetention(option: boolean | number | KeepJobs | undefined): SettlementFields {
+  if (option === true) return { keep: 0 };
+  const {
+    count = -1,
+    age,
+    limit,
+  }: { count?: number; age?: number; limit?: number } = typeof option === 'number' ? { count: option } : option || {};
   return {
-    attemptsMade: attemptsMade + Number(state === 'completed'),
-    attemptsStarted: starts + newStalls + Number(state === 'taken' || state === 'completed'),
-    stalledCounter: stalls + newStalls,
+    keep: count >= 0 ? toMs(count) : undefined,
+    keep_ms: age === undefined ? age : toMs(age * 1000),
+    keep_limit: limit && toMs(limit),
+  };
+}
+
+export function toPlacement(shared: SharedState, { priority, lifo, removeOnComplete, removeOnFail }: JobsOptions) {
+  return {
+    priority: toLevel(shared, priority) || undefined,
+    front: lifo ? true : undefined,
+    drop_completed: toRetention(removeOnComplete).keep === 0 || undefined,
+    drop_failed: toRetention(removeOnFail).keep === 0 || undefined,
   };
 }
 
 export function toJobJson(
   jobId: string,
   body: JobBody,
-  state: JobInfo['state'],
+  state: BullMQJobState,
   failures: number,
-  saved: SavedState,
+  saved: BullMQState,
 ): JobJson {
   const opts = JSON.parse(body.opts) as JobsOptions;
   if (saved.telemetry !== undefined) opts.telemetry = { ...opts.telemetry, metadata: saved.telemetry };
   const { attemptsMade, attemptsStarted, stalledCounter } = countersOf(state, failures, saved);
+  const hasDelay = state === 'delayed' || (state === 'waiting-children' && attemptsStarted === 0);
   // The declaration requires two fields that BullMQ's own backends omit.
   const json = {
     id: jobId,
@@ -141,7 +117,7 @@ export function toJobJson(
     opts,
     timestamp: body.timestamp,
     progress: saved.progress === undefined ? 0 : JSON.parse(saved.progress),
-    delay: state === 'delayed' ? (saved.delay ?? opts.delay ?? 0) : 0,
+    delay: hasDelay ? (saved.delay ?? opts.delay ?? 0) : 0,
     priority: saved.priority ?? opts.priority ?? 0,
     attemptsMade,
     attemptsStarted,
@@ -151,15 +127,33 @@ export function toJobJson(
     processedBy: saved.processedBy,
     repeatJobKey: body.repeatJobKey,
   } as JobJson;
-  if (opts.parent) {
-    json.parentKey = `${opts.parent.queue}:${opts.parent.id}`;
-    json.parent = {
+  const parent: JobJson['parent'] | null = saved.parent === undefined ? parentOf(opts) : JSON.parse(saved.parent);
+  if (parent) Object.assign(json, { parent, parentKey: `${parent.queueKey}:${parent.id}` });
+  else if (parent === null) Reflect.deleteProperty(opts, 'parent');
+  return json;
+}
+
+function parentOf(opts: JobsOptions): JobJson['parent'] {
+  return (
+    opts.parent && {
       id: opts.parent.id,
       queueKey: opts.parent.queue,
       ...(opts.failParentOnFailure && { fpof: true }),
       ...(opts.removeDependencyOnFailure && { rdof: true }),
       ...(opts.ignoreDependencyOnFailure && { idof: true }),
-    };
-  }
-  return json;
+      ...(opts.continueParentOnFailure && { cpof: true }),
+    }
+  );
+}
+
+/** Returns undefined for a type that never has jobs, such as `paused`. */
+export function toJobState(type: string): BullMQJobState | undefined {
+  return type === 'wait' ? 'waiting' : BULLMQ_STATES.find((state) => state === type);
+}
+
+/** A prefix and a job id can contain colons, but a queue name cannot. */
+export function parseNodeKey(key: string, ownPrefix: string) {
+  const prefix = key.startsWith(`${ownPrefix}:`) ? ownPrefix : key.split(':').slice(0, -2).join(':');
+  const [queueName = '', ...id] = key.slice(prefix.length + 1).split(':');
+  return { prefix, queueName, id: id.join(':') };
 }

@@ -1,145 +1,143 @@
 /** Reads and changes one job. */
-import type { IQueueBackend, JobJson, RetryOptions } from 'bullmq';
+import type { IQueueBackend, JobJson } from 'bullmq';
+import { decodeBody } from '../../../encoding/body-value.js';
 import { clipText } from '../../../encoding/fields.js';
-import { encodeValue } from '../../../encoding/user-value.js';
-import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
-import type { JobUpdate } from '../../../schema/services/job-updates.js';
-import type { JobInfo } from '../../types.js';
-import { failedReasonOf } from './children.js';
-import { hasCode, ignoring, missingJob, unsupported, wrongState } from './failures.js';
-import { countersOf, parseBody, savedStateOf, stateOf, toJobJson, toMs, toNativePriority } from './job-format.js';
-import { type NativeQueue, resolveRange, type SavedState } from './native-queue.js';
+import { decodeResult } from '../../../schema/job-results.js';
+import type { ArgumentOf } from '../../../schema/operations.js';
+import { fromPairs } from '../../../schema/primitives/named-values.js';
+import type { ChangeFields } from '../../../schema/services/bullmq.js';
+import { REFUSALS } from '../../../schema/services/bullmq.js';
+import { JOB_UPDATE_SERVICE } from '../../../schema/services/job-updates.js';
+import type { RefusedCall } from './failures.js';
+import { rethrowRefusal, toRefusalError } from './failures.js';
+import {
+  checkSize,
+  DATA_BYTES_MAX,
+  decodeSavedState,
+  parseBody,
+  parseNodeKey,
+  toJobJson,
+  toJobState,
+  toLevel,
+  toMs,
+  toReference,
+  toReturnValue,
+} from './job-format.js';
+import type { NativeQueue } from './native-queue.js';
+import { sliceRange } from './native-queue.js';
 
-const LOG_LINE_LENGTH_MAX = 16_384;
+type Part = ArgumentOf<'bullmq.job'>[1][number];
 
-export async function getJobData(queue: NativeQueue, jobId: string): Promise<JobJson | undefined> {
-  const job = await queue.get(jobId);
+const LOG_LINE_LENGTH_MAX = JOB_UPDATE_SERVICE.limits.job_log_line_length_max.value;
+
+/** A job with large data and a large result takes two requests. */
+export async function readJob(queue: NativeQueue, jobId: string, names: Part[], nativeName?: string) {
+  for (const parts: (Buffer | null)[] = []; ; ) {
+    const { state, ...job } = fromPairs(
+      await queue.read('bullmq.job', [toReference(jobId), names.slice(parts.length)], nativeName),
+    );
+    if (state === undefined) return undefined;
+    if (parts.push(...(job.parts ?? [])) === names.length) return { ...job, state, parts };
+  }
+}
+
+export const describeFailedChild = (queue: NativeQueue, child: readonly [string, string]) =>
+  `child ${queue.jobKeyOf(...child)} failed`;
+
+export async function getJobData(queue: NativeQueue, jobId: string, nativeName?: string): Promise<JobJson | undefined> {
+  const job = await readJob(queue, jobId, ['body', 'saved', 'result'], nativeName);
   if (job === undefined) return undefined;
-  const saved = savedStateOf(job);
-  const json = toJobJson(jobId, parseBody(job.body, job.name), job.state, job.failures, saved);
-  if (job.started_at !== null && job.deliveries > (saved.retriedAfter ?? 0))
-    json.processedOn = job.started_at.getTime();
-  if (job.finished_at !== null) json.finishedOn = job.finished_at.getTime();
-  if (job.state === 'completed') json.returnvalue = toReturnValue(job.result);
-  if (job.state === 'dead') json.failedReason = await failedReasonOf(queue, job);
+  const {
+    state,
+    parts: [body, savedBytes, result = null],
+    failures = 0,
+    deliveries = 0,
+    started,
+    finished,
+    reason = '',
+    failed_child,
+  } = job;
+  const saved = decodeSavedState(savedBytes);
+  const json = toJobJson(jobId, parseBody(body && decodeBody(body), job.name), state, failures, saved);
+  if (started && deliveries > (saved.retriedAfter ?? 0)) json.processedOn = started;
+  if (finished) json.finishedOn = Math.max(finished, started ?? 0);
+  if (state === 'completed') json.returnvalue = toReturnValue(decodeResult(result).value);
+  // The native API or the rules of a native flow can have failed the job.
+  if (state === 'failed' && !json.failedReason?.startsWith(reason.slice(0, -1))) json.failedReason = reason;
+  if (failed_child)
+    json[state === 'failed' ? 'failedReason' : 'deferredFailure'] = describeFailedChild(queue, failed_child);
   return json;
 }
 
-/** Returns JSON text, also for a result that a native worker has stored. */
-export function toReturnValue(result: unknown): string {
-  if (typeof result !== 'string') return parseBody(result ?? null).data;
-  try {
-    JSON.parse(result);
-    return result;
-  } catch {
-    return JSON.stringify(result);
-  }
-}
-
-export async function retryFinished(queue: NativeQueue, job: JobInfo, reset: RetryOptions = {}): Promise<void> {
-  const { attemptsMade, attemptsStarted, stalledCounter } = countersOf(job.state, job.failures, savedStateOf(job));
-  // The job counts from these values once it runs again. If the retry fails, they would count its last attempt twice.
-  const saved = {
-    attemptsMade: reset.resetAttemptsMade ? 0 : attemptsMade,
-    starts: reset.resetAttemptsStarted ? 0 : attemptsStarted,
-    stalls: stalledCounter,
-    failuresSeen: 0,
-    retriedAfter: job.deliveries,
-    failedReason: undefined,
-  };
-  await Promise.all([queue.update({ id: job.id }, saved), queue.command('queue.rerun', [['id', job.id]])]);
-}
-
 export function createJobMethods(queue: NativeQueue) {
-  const { handle, options } = queue;
-  const getState = async (jobId: string) => {
-    const job = await queue.get(jobId);
-    return job === undefined ? 'unknown' : stateOf(job);
-  };
-
-  /** Runs `call` with the job's native id. `state` is the state that the call needs. */
-  async function withId<T>(jobId: string, command: string, call: (id: number) => Promise<T>, state = ''): Promise<T> {
-    const id = await queue.idOf(jobId);
-    if (id === undefined) throw missingJob(jobId, command);
-    return await call(id).catch((error: unknown) => {
-      if (hasCode(error, 'NOT_FOUND')) throw missingJob(jobId, command);
-      throw state !== '' && hasCode(error, 'WRONG_STATE') ? wrongState(jobId, state, command) : error;
-    });
-  }
-  const update = (jobId: string, command: string, change: JobUpdate, saved?: SavedState) =>
-    withId(jobId, command, (id) => queue.update({ id, ...change }, saved));
+  const getState = async (jobId: string) => (await readJob(queue, jobId, []))?.state ?? 'unknown';
+  const change = (call: RefusedCall, action: ArgumentOf<'bullmq.change'>[1], fields?: ChangeFields) =>
+    queue.change(toReference(call.jobId), action, fields).catch(rethrowRefusal(call));
+  const update = async (...args: Parameters<typeof change>) => void (await change(...args));
 
   return {
     getJobData: (jobId) => getJobData(queue, jobId),
     getState,
-    async isJobInState(state, jobId) {
-      return (await getState(jobId)) === (state === 'wait' || state === 'paused' ? 'waiting' : state);
-    },
+    isJobInState: async (state, jobId) => (await getState(jobId)) === toJobState(state),
     async isFinished(jobId, withValue) {
-      const job = await queue.get(jobId);
+      const job = await getJobData(queue, jobId);
       let status: [number, string] = [0, ''];
-      if (job === undefined) status = [-1, missingJob(`${queue.qualifiedName}:${jobId}`, 'isFinished').message];
-      else if (job.state === 'completed') status = [1, toReturnValue(job.result)];
-      else if (job.state === 'dead') status = [2, await failedReasonOf(queue, job)];
+      if (job === undefined)
+        status = [
+          -1,
+          toRefusalError(REFUSALS.missingJob, { jobId: `${queue.qualifiedName}:${jobId}`, command: 'isFinished' })
+            .message,
+        ];
+      else if (job.returnvalue !== undefined) status = [1, job.returnvalue];
+      else if (job.finishedOn !== undefined) status = [2, job.failedReason];
       return withValue ? status : status[0];
     },
+    async getJobLogs(jobId, start, end, isAscending) {
+      const [bytes] = (await readJob(queue, jobId, ['log']))?.parts ?? [];
+      const lines = bytes ? (decodeBody(bytes) as string[]) : [];
+      return { logs: sliceRange(isAscending ? lines : lines.reverse(), start, end), count: lines.length };
+    },
+    getDeduplicationJobId: async (id) => (await queue.status({ dedup: String(id) })).holder ?? null,
 
-    async updateData({ id: jobId = '' }, data) {
-      const job = await queue.get(jobId);
-      if (job === undefined) throw missingJob(jobId, 'updateData');
-      const body = encodeValue({ ...parseBody(job.body, job.name), data: JSON.stringify(data) ?? '{}' });
-      await update(jobId, 'updateData', { body });
-    },
-    async updateProgress(jobId, progress) {
-      const data = JSON.stringify(progress) ?? '0';
-      const announce = () => queue.announce({ event: 'progress', jobId, data });
-      const lock = queue.shared.locks.get(`${queue.qualifiedName}:${jobId}`);
-      const saving = update(jobId, 'updateProgress', {}, { progress: data });
-      // A handler need not await this call, and the job's completion must not overtake the event.
-      await Promise.all([saving, lock === undefined ? saving.then(announce) : announce()]);
-    },
-    async changePriority(jobId, priority = 0, lifo = false) {
-      if (lifo) unsupported('the option lifo', 'give the other jobs a priority, so that this job runs before them');
-      const native = toNativePriority(queue.shared, priority);
-      await withId(jobId, 'changePriority', (id) =>
-        // A completed job has no position that could change.
-        queue.update({ id, priority: native }, { priority }).catch(ignoring('WRONG_STATE')),
+    updateData: ({ id: jobId }, data) =>
+      update({ jobId, command: 'updateData' }, 'data', {
+        text: checkSize(JSON.stringify(data) ?? '{}', DATA_BYTES_MAX, `data of job ${jobId}`),
+      }),
+    updateProgress: (jobId, progress) =>
+      update({ jobId, command: 'updateProgress' }, 'progress', { text: JSON.stringify(progress) ?? '0' }),
+    changePriority: (jobId, priority = 0, lifo = false) =>
+      update({ jobId, command: 'changePriority' }, 'priority', {
+        priority: toLevel(queue.shared, priority),
+        value: toMs(priority),
+        front: Boolean(lifo),
+      }),
+    changeDelay: (jobId, delay) =>
+      update({ jobId, command: 'changeDelay', state: 'delayed' }, 'delay', { value: toMs(delay) }),
+    promote: (jobId) => update({ jobId, command: 'promote', state: 'delayed' }, 'promote'),
+    retryFinishedJob: ({ id: jobId, opts }, state, reset) =>
+      update({ jobId, command: 'reprocessJob', state }, 'retry', {
+        state: state === 'completed' || state === 'failed' ? state : undefined,
+        front: Boolean(opts.lifo),
+        reset_made: Boolean(reset?.resetAttemptsMade),
+        reset_started: Boolean(reset?.resetAttemptsStarted),
+      }),
+    addLog: (jobId, line, keepLogs = 0) =>
+      change({ jobId, command: 'addLog' }, 'log', {
+        text: clipText(String(line), LOG_LINE_LENGTH_MAX),
+        value: toMs(keepLogs),
+      }),
+    clearLogs: (jobId, keepLogs = 0) => update({ jobId, command: 'clearLogs' }, 'trim_log', { value: toMs(keepLogs) }),
+    remove: (jobId, children) => change({ jobId, command: 'removeJob' }, 'remove', { children: Boolean(children) }),
+    removeUnprocessedChildren: (jobId) => update({ jobId, command: 'removeUnprocessedChildren' }, 'remove_children'),
+    async removeChildDependency(jobId, parentKey) {
+      const { prefix, queueName, id } = parseNodeKey(parentKey ?? '', queue.prefix);
+      return (
+        (await change({ jobId, parentKey, command: 'removeChildDependency' }, 'detach', {
+          parent: [`{${prefix}}${queueName}`, id],
+        })) === 1
       );
     },
-    changeDelay: (jobId, delay) =>
-      withId(
-        jobId,
-        'changeDelay',
-        async (id) => {
-          await handle.reschedule(id, { delay_ms: toMs(delay), ...options });
-          await queue.update({ id }, { delay }).catch(ignoring('NOT_FOUND'));
-        },
-        'delayed',
-      ),
-    promote: (jobId) => withId(jobId, 'promote', (id) => handle.promote(id, options), 'delayed'),
-
-    async retryFinishedJob({ id: jobId = '' }, state, reset) {
-      const job = await queue.get(jobId);
-      if (job !== undefined && stateOf(job) !== state) throw wrongState(jobId, state, 'reprocessJob');
-      if (job === undefined) throw missingJob(jobId, 'reprocessJob');
-      await withId(jobId, 'reprocessJob', () => retryFinished(queue, job, reset), state);
-    },
-
-    addLog(jobId, line, keepLogs) {
-      const log = [clipText(String(line), LOG_LINE_LENGTH_MAX)];
-      return update(jobId, 'addLog', keepLogs ? { log, keep_lines: keepLogs } : { log });
-    },
-    async clearLogs(jobId, keepLogs = 0) {
-      const id = await queue.idOf(jobId);
-      if (id !== undefined) await queue.update({ id, keep_lines: keepLogs }).catch(ignoring('NOT_FOUND'));
-    },
-    async getJobLogs(jobId, start, end, isAscending) {
-      const id = await queue.idOf(jobId);
-      const argument = toPairs<['id', number] | ['reverse', boolean]>({ id, reverse: !isAscending });
-      const page = id === undefined ? [] : await queue.read('queue.logs', argument).catch(ignoring('NOT_FOUND'));
-      const { lines = [] } = fromPairs(page ?? []);
-      const [offset, count] = resolveRange(start, end, lines.length);
-      return { logs: lines.slice(offset, offset + count), count: lines.length };
-    },
+    removeDeduplicationKey: (id, jobId) => queue.change(jobId, 'free_dedup', { text: String(id) }),
+    deleteDeduplicationKey: (id) => queue.change('', 'free_dedup', { text: String(id) }),
   } satisfies Partial<IQueueBackend>;
 }

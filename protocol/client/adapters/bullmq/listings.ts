@@ -1,109 +1,102 @@
-/** Counts, lists, retries and promotes the jobs of a state. */
+/** Counts and lists the jobs of a state, and changes them in bulk. */
 import type { IQueueBackend } from 'bullmq';
-import { ignoring } from './failures.js';
-import { toNativePriority, UNPRIORITIZED } from './job-format.js';
-import { retryFinished } from './jobs.js';
-import {
-  type ListedJob,
-  mapInBatches,
-  type NativeQueue,
-  resolveRange,
-  type Selection,
-  sliceRange,
-} from './native-queue.js';
+import type { ArgumentOf } from '../../../schema/operations.js';
+import { toPairs } from '../../../schema/primitives/named-values.js';
+import type { BullMQJobState } from '../../../schema/services/bullmq.js';
+import { BULLMQ_STATES, REFUSALS } from '../../../schema/services/bullmq.js';
+import { rethrowRefusal, toRefusalError } from './failures.js';
+import { toJobState, toLevel, toMs } from './job-format.js';
+import type { NativeQueue } from './native-queue.js';
+import { nextChunk, resolveRange } from './native-queue.js';
 
-/** Each selection lists in BullMQ's ascending order. That of `prioritized` also has the waiting jobs, at its start. */
-export const SELECTIONS: Readonly<Record<string, Selection>> = {
-  wait: { state: 'ready', priority: UNPRIORITIZED },
-  waiting: { state: 'ready', priority: UNPRIORITIZED },
-  prioritized: { state: 'ready' },
-  delayed: { state: 'delayed' },
-  active: { state: 'taken' },
-  'waiting-children': { state: 'blocked' },
-  completed: { state: 'completed', reverse: true },
-  failed: { state: 'dead', by_finish: true, reverse: true },
-};
-/** BullMQ expects these ranges newest first, even if it has asked for the ascending order. */
-const LIST_TYPES = ['wait', 'waiting', 'active'];
-/** The cluster lists delayed jobs by priority and id, so sorting them by due time reads all of them. */
-const SORTED_DELAYED_JOBS_MAX = 10_000;
+const PAGE_MAX = 1000;
 
 export function createListingMethods(queue: NativeQueue) {
-  const { handle, options } = queue;
-
-  async function countAll(): Promise<Readonly<Record<string, number>>> {
-    const [all, { ready: waiting }] = await Promise.all([
-      handle.counts(options),
-      handle.counts({ priority: UNPRIORITIZED, ...options }),
-    ]);
-    const { ready, delayed, taken: active, blocked, completed, dead: failed } = all;
-    const prioritized = Math.max(0, ready - waiting);
-    return { wait: waiting, waiting, prioritized, delayed, active, 'waiting-children': blocked, completed, failed };
+  async function getCounts(types: readonly string[], delayedBefore?: number): Promise<number[]> {
+    const { counts = [] } = await queue.status({
+      due_in_ms: delayedBefore === undefined ? undefined : toMs(delayedBefore - Date.now()),
+    });
+    return types.map((type) => counts[BULLMQ_STATES.indexOf(toJobState(type) as BullMQJobState)] ?? 0);
   }
 
-  async function listRange(
-    type: string,
-    counts: Readonly<Record<string, number>>,
-    start: number,
-    end: number,
-    isAscending: boolean,
-  ): Promise<ListedJob[]> {
-    const [selection, total = 0] = [SELECTIONS[type], counts[type]];
-    if (selection === undefined || total === 0) return [];
-    if (type === 'delayed' && total <= SORTED_DELAYED_JOBS_MAX) {
-      const sorted = (await listByDueTime()).map(([, job]) => job);
-      return sliceRange(isAscending ? sorted : sorted.reverse(), start, end);
+  async function listRange(state: BullMQJobState, start: number, end: number, isAscending: boolean): Promise<string[]> {
+    const [total = Number.MAX_SAFE_INTEGER] = start === 0 && end >= -1 ? [] : await getCounts([state]);
+    const [first, count] = resolveRange(start, end, total);
+    // A range is read from the nearer end.
+    const isMirrored = first > total - first - count;
+    const reverse = isAscending === isMirrored;
+    const jobIds: string[] = [];
+    for (let offset = isMirrored ? total - first - count : first, cursor: number[] = []; jobIds.length < count; ) {
+      const fields = toPairs<ArgumentOf<'bullmq.list'>[1][number]>({
+        offset,
+        cursor,
+        reverse,
+        most: Math.min(count - jobIds.length, PAGE_MAX),
+      });
+      const page = await queue.read('bullmq.list', [state, fields]);
+      jobIds.push(...page[0]);
+      [, offset, cursor] = page;
+      if (cursor.length === 0) break;
     }
-    const [offset, count] = resolveRange(start, end, total);
-    const skipped = type === 'prioritized' && isAscending ? (counts['waiting'] ?? 0) : 0;
-    const reverse = isAscending === Boolean(selection.reverse);
-    const jobs = await queue.list({ ...selection, reverse, offset: skipped + offset }, count);
-    if (type === 'prioritized') return jobs.filter(({ priority }) => priority !== UNPRIORITIZED);
-    return isAscending && LIST_TYPES.includes(type) ? jobs.reverse() : jobs;
-  }
-
-  async function listByDueTime(): Promise<[dueAt: number, job: ListedJob][]> {
-    const jobs: [number, ListedJob][] = [];
-    for await (const job of queue.scan({ state: 'delayed' })) jobs.push([Date.now() + job.until_ms, job]);
-    return jobs.sort(([a, first], [b, second]) => a - b || first.id - second.id);
+    // BullMQ expects these two states newest first, even if it has asked for the ascending order.
+    return isMirrored === (isAscending && (state === 'waiting' || state === 'active')) ? jobIds : jobIds.reverse();
   }
 
   return {
-    async getCounts(types, delayedBefore?: number) {
-      const counts = { ...(await countAll()) };
-      if (delayedBefore !== undefined)
-        counts['delayed'] = (await listByDueTime()).filter(([dueAt]) => dueAt < delayedBefore).length;
-      return types.map((type) => counts[type] ?? 0);
+    getCounts,
+    async getCountsPerPriority(priorities) {
+      const levels = priorities.map((priority) => toLevel(queue.shared, priority));
+      const counts: number[] = [];
+      while (counts.length < levels.length)
+        counts.push(
+          ...((await queue.status({ priorities: nextChunk(levels, counts.length, () => 0) })).priorities ?? []),
+        );
+      return counts;
     },
-    getCountsPerPriority: (priorities) =>
-      mapInBatches(priorities, async (priority) => {
-        if (priority > UNPRIORITIZED && queue.shared.mapPriority === undefined) return 0;
-        return (await handle.counts({ priority: toNativePriority(queue.shared, priority), ...options })).ready;
-      }),
-    async getRanges(types, start = 0, end = 1, isAscending = false) {
-      const counts = await countAll();
-      const ranges = await Promise.all(types.map((type) => listRange(type, counts, start, end, isAscending)));
-      return ranges.map((jobs) => jobs.map(({ jobId }) => jobId) as [string]);
-    },
+    getRanges: (types, start = 0, end = 1, isAscending = false) =>
+      Promise.all(
+        types
+          .map(toJobState)
+          .map((state) => (state ? listRange(state, Number(start), Number(end), Boolean(isAscending)) : [])),
+      ) as Promise<[string][]>,
+  } satisfies Partial<IQueueBackend>;
+}
 
-    /** Finishes in one call, so that a job that fails again at once is not retried twice. */
-    async retryFinishedJobs(state = 'failed', _, before = Number.POSITIVE_INFINITY) {
-      const ids: number[] = [];
-      for await (const { id, finishedAt } of queue.scan(SELECTIONS[state] ?? {}))
-        if ((finishedAt ?? 0) <= before) ids.push(id);
-      await mapInBatches(ids, async (id) => {
-        const job = await handle.get(id, options);
-        if (job?.state === 'completed' || job?.state === 'dead')
-          await retryFinished(queue, job).catch(ignoring('NOT_FOUND', 'WRONG_STATE'));
-      });
+/** Each method finishes in one call, so that a job that fails again at once is not retried twice. */
+export function createBulkMethods(queue: NativeQueue) {
+  return {
+    async retryFinishedJobs(state = 'failed', _, before = Date.now()) {
+      await queue.manage('retry', { state, age_ms: toMs(Date.now() - before) });
       return 0;
     },
-
     async promoteJobs() {
-      await mapInBatches(await listByDueTime(), ([, { id }]) =>
-        handle.promote(id, options).catch(ignoring('NOT_FOUND', 'WRONG_STATE')),
-      );
+      await queue.manage('promote', {});
       return 0;
     },
+    async cleanJobsByState(type, before, limit = 0) {
+      // No active job can be cleaned, which is also right for a type without jobs.
+      const fields = {
+        state: toJobState(type) ?? 'active',
+        before: toMs(before),
+        age_ms: toMs(Date.now() - before),
+        value: toMs(limit),
+      };
+      return (await queue.manage('clean', fields)).jobIds;
+    },
+    async drain(includesDelayed) {
+      for (const state of ['waiting', 'delayed', 'prioritized'] as const)
+        if (includesDelayed || state !== 'delayed') await queue.manage('drain', { state });
+    },
+    async obliterate({ force }) {
+      const { counts = [] } = await queue.status();
+      if (!force && counts[BULLMQ_STATES.indexOf('active')])
+        throw toRefusalError(REFUSALS.activeJobs, { command: 'obliterate' });
+      // The schedulers go first, so that none adds a job to the deleted queue. Connected clients stay registered.
+      const keys = (await queue.keysFrom(`${queue.name}:`)).filter((key) => !key.startsWith(queue.keyOf('client')));
+      await queue.cache.deleteMany(keys, queue.writeOptions);
+      await queue.manage('obliterate', { force: Boolean(force) }).catch(rethrowRefusal({ command: 'obliterate' }));
+      return 0;
+    },
+    trimEvents: async (kept) => (await queue.manage('trim_events', { value: toMs(kept) })).count,
   } satisfies Partial<IQueueBackend>;
 }

@@ -1,41 +1,21 @@
-/** The native queue and the cache keys behind one BullMQ queue. */
-import { encodeValue } from '../../../encoding/user-value.js';
+/** The native queue and the cache keys behind one BullMQ queue. Its calls take effect in their order. */
+
+import { ConcordError } from '../../../errors.js';
+import type { BullMQKeyKind } from '../../../schema/bullmq-format.js';
+import { bullMQKeyOf } from '../../../schema/bullmq-format.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../schema/operations.js';
-import { fromPairs, toPairs, type ValuesByName } from '../../../schema/primitives/named-values.js';
-import type { JobUpdate, JobUpdateField } from '../../../schema/services/job-updates.js';
-import type { Cache, Cluster, JobInfo, Queue } from '../../types.js';
-import { escapeText, hashIfLonger } from '../key-encoding.js';
-import { hasCode, ignoring } from './failures.js';
+import type { ValuesByName } from '../../../schema/primitives/named-values.js';
+import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
+import type { ChangeFields } from '../../../schema/services/bullmq.js';
+import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
+import type { Cache, Cluster, Queue } from '../../types.js';
+import { isUnavailable, unsupported } from './failures.js';
 
 /** A job that a worker of this process has received. */
 export interface JobLock {
   readonly token: string;
   readonly id: number;
   readonly delivery: number;
-  readonly failures: number;
-  readonly saved: SavedState;
-}
-
-/** The entries that the backend keeps in a job's saved state. */
-export interface SavedState {
-  readonly attemptsMade?: number;
-  /** The starts that the native failure count does not cover. That count has the stalls since the last retry. */
-  readonly starts?: number;
-  /** The stalls before the last retry of the finished job. */
-  readonly stalls?: number;
-  /** The native failure count at the end of the last attempt. */
-  readonly failuresSeen?: number;
-  /** The number of deliveries before the last retry of the finished job. */
-  readonly retriedAfter?: number;
-  readonly failedReason?: string | undefined;
-  /** A JSON array. */
-  readonly stacktrace?: string;
-  /** JSON text. */
-  readonly progress?: string;
-  readonly delay?: number;
-  readonly priority?: number;
-  readonly processedBy?: string;
-  readonly telemetry?: string | undefined;
 }
 
 /** What all backends of one factory share. */
@@ -47,23 +27,7 @@ export interface SharedState {
   readonly locks: Map<string, JobLock>;
 }
 
-export type Selection = ValuesByName<ArgumentOf<'queue.jobs'>[number]>;
-
-export interface ListedJob {
-  readonly id: number;
-  readonly jobId: string;
-  readonly body: Buffer | null;
-  readonly priority: number;
-  readonly until_ms: number;
-  readonly startedAt: number | null;
-  readonly finishedAt: number | null;
-}
-
-const KEY_LENGTH_MAX = 255;
-/** BullMQ rejects custom ids of this form. */
-const GENERATED_ID = /^[1-9]\d{0,14}$/;
-/** Bounds the requests in flight, so that a request's timeout does not include the wait for thousands of others. */
-const BATCH_SIZE = 1000;
+type Options = { readonly timeout_ms: number; readonly signal?: AbortSignal };
 
 export class NativeQueue {
   readonly shared: SharedState;
@@ -74,8 +38,12 @@ export class NativeQueue {
   readonly name: string;
   readonly handle: Queue;
   readonly cache: Cache;
-  readonly options: { readonly timeout_ms: number };
-  readonly writeOptions: { readonly timeout_ms: number; readonly durability: 'quorum' };
+  readonly options: Options;
+  readonly writeOptions: Options & { readonly durability: 'quorum' };
+  /** Counts the calls of `inOrder`, so that a batch can tell whether it is still the last call. */
+  callCount = 0;
+  /** Resolves when the calls that later ones must wait for have ended. */
+  #barrier: Promise<unknown> | undefined;
 
   constructor(shared: SharedState, prefix: string, name: string) {
     this.shared = shared;
@@ -88,18 +56,27 @@ export class NativeQueue {
     this.writeOptions = { ...this.options, durability: 'quorum' };
   }
 
-  /** Returns the queue of the same prefix that has this native name. */
-  sibling(nativeName: string): NativeQueue {
-    return new NativeQueue(this.shared, this.prefix, nativeName.slice(this.prefix.length + 2));
+  /** Converts the qualified name of a queue of the same flow. @throws ConcordError INVALID */
+  nativeNameOf(qualifiedName: string): string {
+    const name = qualifiedName.slice(this.prefix.length + 1);
+    if (!qualifiedName.startsWith(`${this.prefix}:`) || name.includes(':'))
+      unsupported(
+        `a flow with the prefix ${this.prefix} and the queue ${qualifiedName}`,
+        'give all its queues the same prefix',
+      );
+    return `{${this.prefix}}${name}`;
   }
 
-  /** Returns a cache key of this queue. Without `id`, the result is the start of all keys of that kind. */
-  keyOf(kind: string, id = ''): string {
-    const start = `${this.name}:${kind}:`;
-    return start + hashIfLonger(escapeText(id), KEY_LENGTH_MAX - start.length);
+  /** Returns BullMQ's key of a job, such as `bull:mail:17`. */
+  jobKeyOf(nativeName: string, jobId: string): string {
+    return `${this.prefix}:${nativeName.slice(this.prefix.length + 2)}:${jobId}`;
   }
 
-  async valuesOf<T>(kind: string): Promise<T[]> {
+  keyOf(kind: BullMQKeyKind, id?: string): string {
+    return bullMQKeyOf(this.name, kind, id);
+  }
+
+  async valuesOf<T>(kind: BullMQKeyKind): Promise<T[]> {
     const values = await this.cache.getMany<T>(await this.keysFrom(this.keyOf(kind)), this.options);
     return [...values.values()];
   }
@@ -110,100 +87,87 @@ export class NativeQueue {
     return keys;
   }
 
+  /**
+   * Starts `call` after the earlier calls. Commands keep their order anyway, so later calls wait for the end of this one
+   * only if it `isLong`, that is, if it can need further requests. An outage fails the waiting calls too.
+   */
+  inOrder<T>(call: () => Promise<T>, isLong = false): Promise<T> {
+    this.callCount++;
+    const run = (error: unknown) => {
+      if (!isUnavailable(error)) return call();
+      throw new ConcordError(error.code, error.message, { definite: true });
+    };
+    const result = this.#barrier?.then(run) ?? call();
+    if (!isLong) return result;
+    const barrier = result.then(
+      () => {},
+      (error: unknown) => error,
+    );
+    this.#barrier = barrier;
+    void barrier.then(() => {
+      if (this.#barrier === barrier) this.#barrier = undefined;
+    });
+    return result;
+  }
+
   async command<N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
-    options: { readonly timeout_ms: number; readonly signal?: AbortSignal } = this.options,
+    options = this.options,
   ): Promise<ResultOf<N>> {
     return (await this.shared.cluster.command(name, argument, { ...options, queue: this.name })).value as ResultOf<N>;
   }
 
-  async read<N extends OperationName>(name: N, argument: ArgumentOf<N>): Promise<ResultOf<N>> {
-    return (await this.shared.cluster.read(name, argument, { ...this.options, queue: this.name })).value as ResultOf<N>;
+  async read<N extends OperationName>(name: N, argument: ArgumentOf<N>, queue = this.name): Promise<ResultOf<N>> {
+    return (await this.shared.cluster.read(name, argument, { ...this.options, queue })).value as ResultOf<N>;
   }
 
-  async get(jobId: string): Promise<JobInfo | undefined> {
-    const isGenerated = GENERATED_ID.test(jobId);
-    if (!isGenerated && !jobId) return undefined;
-    const job = await this.handle.get(isGenerated ? Number(jobId) : { key: jobId }, this.options);
-    // A job with a custom id also has a native id, which BullMQ must not see.
-    return isGenerated && job?.key !== null ? undefined : job;
+  async status(fields: ValuesByName<ArgumentOf<'bullmq.status'>[number]> = {}) {
+    return fromPairs(await this.read('bullmq.status', toPairs<ArgumentOf<'bullmq.status'>[number]>(fields)));
   }
 
-  /** Returns a native id. That of a generated job id is returned even if the job is gone. */
-  async idOf(jobId: string): Promise<number | undefined> {
-    const lock = this.shared.locks.get(`${this.qualifiedName}:${jobId}`);
-    if (lock !== undefined) return lock.id;
-    if (GENERATED_ID.test(jobId)) return Number(jobId);
-    return jobId ? fromPairs(await this.read('queue.lookup', [['key', jobId]])).id : undefined;
-  }
-
-  /** Returns false, and keeps the job, if it has left `state` since it was read, as when a worker has taken it. */
-  async remove({
-    id,
-    state,
-  }: {
-    readonly id: number;
-    readonly state?: JobInfo['state'] | undefined;
-  }): Promise<boolean> {
-    try {
-      await this.command('queue.clean', toPairs<ArgumentOf<'queue.clean'>[number]>({ id, state }));
-    } catch (error) {
-      if (hasCode(error, 'WRONG_STATE')) return false;
-      if (!hasCode(error, 'NOT_FOUND')) throw error;
-    }
-    return true;
-  }
-
-  /** An undefined entry of `saved` is deleted. Returns the number of log lines if the log has changed. */
-  async update(change: JobUpdate, saved: SavedState = {}): Promise<number> {
-    const state = Object.entries(saved).map(([name, value]): [string, Buffer | null] => [
-      name,
-      value === undefined ? null : encodeValue(value),
-    ]);
-    const argument = toPairs<JobUpdateField>({ ...change, state: state.length > 0 ? state : undefined });
-    return fromPairs(await this.command('queue.update', argument)).log_lines ?? 0;
-  }
-
-  /** Returns up to `count` jobs. */
-  async list(selection: Selection, count = Number.POSITIVE_INFINITY): Promise<ListedJob[]> {
-    const jobs: ListedJob[] = [];
-    for await (const job of count > 0 ? this.scan(selection, count) : []) if (jobs.push(job) >= count) break;
-    return jobs;
-  }
-
-  async *scan(selection: Selection, pageSize = BATCH_SIZE): AsyncGenerator<ListedJob> {
-    for (let position = {}; ; ) {
-      const most = Math.min(pageSize, BATCH_SIZE);
-      const argument = toPairs<ArgumentOf<'queue.jobs'>[number]>({ ...selection, ...position, most, brief: true });
-      // A queue that no worker has configured yet rejects a listing of its completed jobs.
-      const page = await this.read('queue.jobs', argument).catch(
-        ignoring(...(selection.state === 'completed' ? (['INVALID'] as const) : [])),
-      );
-      const { jobs = [], cursor, offset = 0 } = fromPairs(page ?? []);
-      for (const [id, , body, [priority, , , , until_ms], , , , [, startedAt, finishedAt], attributes] of jobs) {
-        const jobId = String(attributes.find(([name]) => name === 'key')?.[1] ?? id);
-        yield { id, jobId, body, priority, until_ms, startedAt, finishedAt };
-      }
-      if (cursor === undefined) return;
-      position = { cursor, offset };
+  /** Changes one job. Only the removal of a large flow needs more than one command. */
+  async change(
+    job: string | number,
+    action: ArgumentOf<'bullmq.change'>[1],
+    fields: ChangeFields = {},
+  ): Promise<number> {
+    for (let cursor: number[] | undefined; ; ) {
+      const [value, next] = await this.command('bullmq.change', [
+        job,
+        action,
+        toPairs<ArgumentOf<'bullmq.change'>[2][number]>({ ...fields, cursor }),
+      ]);
+      if (next.length === 0) return value;
+      cursor = next;
     }
   }
 
-  /** Records an event that has no native counterpart. It is dropped if the queue has never had a `QueueEvents`. */
-  async announce(fields: Readonly<Record<string, string | number>>): Promise<number> {
-    return (await this.handle.emit(fields, this.options).catch(ignoring('INVALID'))) ?? 0;
+  /** Runs all pages of a bulk call. */
+  async manage(action: ArgumentOf<'bullmq.manage'>[0], fields: ValuesByName<ArgumentOf<'bullmq.manage'>[1][number]>) {
+    const jobIds: string[] = [];
+    for (let cursor: number[] | undefined; ; ) {
+      const [count, next, ids] = await this.command('bullmq.manage', [
+        action,
+        toPairs<ArgumentOf<'bullmq.manage'>[1][number]>({ ...fields, cursor }),
+      ]);
+      jobIds.push(...ids);
+      if (next.length === 0) return { count, jobIds };
+      cursor = next;
+    }
   }
 }
 
-export async function mapInBatches<T, R>(
-  items: readonly T[],
-  map: (item: T, index: number) => Promise<R>,
-): Promise<R[]> {
-  const results: R[] = [];
-  for (let start = 0; start < items.length; start += BATCH_SIZE)
-    results.push(...(await Promise.all(items.slice(start, start + BATCH_SIZE).map((item, i) => map(item, start + i)))));
-  return results;
+const JOBS_PER_COMMAND_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
+const COMMAND_BYTES_MAX = 256 << 10;
+
+/** Returns the items from `start` that fit into one command, and at least one. */
+export function nextChunk<T>(items: readonly T[], start: number, bytesOf: (item: T) => number): T[] {
+  let bytes = 0;
+  return items.slice(start, start + JOBS_PER_COMMAND_MAX).filter((item, i) => {
+    bytes += bytesOf(item);
+    return i === 0 || bytes <= COMMAND_BYTES_MAX;
+  });
 }
 
 /** Converts an inclusive range, whose negative positions count from the end, to an offset and a count. */

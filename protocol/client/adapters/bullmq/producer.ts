@@ -1,97 +1,197 @@
-/** Adds jobs and flows. */
+/** Adds jobs and flows. The jobs that are added while a command is in flight share the next one. */
+import { randomInt } from 'node:crypto';
 import type { IQueueBackend, JobJson, JobsOptions } from 'bullmq';
+import { clipText } from '../../../encoding/fields.js';
 import { encodeValue } from '../../../encoding/user-value.js';
-import type { JobOptionEntry } from '../../../schema/services/job-options.js';
-import type { AddressedJob } from '../../../schema/services/jobs.js';
-import type { JobOptions } from '../../types.js';
-import { addDeduplicated } from './deduplication.js';
-import { unsupported } from './failures.js';
-import { type ChildPolicy, toBody, toNativeOptions, toRetention } from './job-format.js';
-import { mapInBatches, NativeQueue } from './native-queue.js';
+import type { JobBody } from '../../../schema/bullmq-format.js';
+import { toPairs } from '../../../schema/primitives/named-values.js';
+import type { BullMQJob, BullMQJobFields } from '../../../schema/services/bullmq.js';
+import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
+import type { OpenChildPolicy } from '../../../schema/services/flows.js';
+import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queue-model.js';
+import { hasCode, isUnavailable, toRefusalError } from './failures.js';
+import { checkSize, DATA_BYTES_MAX, toMs, toNativeName, toPlacement, toReference } from './job-format.js';
+import type { SharedState } from './native-queue.js';
+import { NativeQueue, nextChunk } from './native-queue.js';
 
 type FlowEntry = Parameters<IQueueBackend['addFlow']>[0][number];
+/** A job id, or the number of a refusal. */
+type Verdict = string | number;
+interface Addition {
+  readonly job: BullMQJob;
+  resolve(verdict: Verdict): void;
+  reject(error: unknown): void;
+}
 
-const WIRE_NAMES: Readonly<Record<string, string>> = { jobName: 'name', jobKey: 'key' };
+const TEXT_BYTES_MAX = BULLMQ_SERVICE.limits.bullmq_text_length_max.value;
+/** The backend of 0.4.0 reads the ids of children from their parent's body, and its flows had up to this many jobs. */
+const LISTED_CHILDREN_MAX = 1000;
+
+/** A job's other fields repeat parts of its body, and stay within the room that a command has to spare. */
+const bytesOf = ([body]: BullMQJob) => body.length + 256;
 
 export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob' | 'addJobs' | 'addFlow'> {
-  const prepare = (job: JobJson, jobId: string) => {
-    if (job.parentKey) rejectLateChild();
-    return toNativeOptions(queue.shared, job, jobId);
-  };
+  let open: { readonly additions: Addition[]; readonly call: number } | undefined;
+
+  function add(job: BullMQJob): Promise<Verdict> {
+    if (open?.call !== queue.callCount) {
+      const additions: Addition[] = [];
+      const seal = () => {
+        if (open?.additions === additions) open = undefined;
+      };
+      const send = async () => {
+        await new Promise(process.nextTick);
+        seal();
+        await sendAll(queue, additions);
+      };
+      queue.inOrder(send, true).catch((error: unknown) => {
+        seal();
+        for (const { reject } of additions) reject(error);
+      });
+      open = { additions, call: queue.callCount };
+    }
+    return new Promise((resolve, reject) => open?.additions.push({ job, resolve, reject }));
+  }
+
+  function toJobId(verdict: Verdict, { parentKey }: JobJson): string {
+    if (typeof verdict === 'number') throw toRefusalError(verdict, { parentKey, command: 'addJob' });
+    return verdict;
+  }
+
   return {
-    addJob: (job, jobId) => add(queue, job, prepare(job, jobId)),
+    addJob: async (job, jobId) => toJobId(await add(toWire(queue, job, jobId)), job),
     async addJobs(entries, onJobAdded) {
-      // An unsupported option rejects all of the jobs, before any of them is added.
-      const prepared = entries.map(({ job, jobId }) => [job, prepare(job, jobId)] as const);
-      let previous: Promise<unknown> | undefined;
-      return await mapInBatches(prepared, async ([job, options], index) => {
-        // A deduplicated job takes several requests, which the following jobs must not overtake.
-        const adding = previous ? previous.then(() => add(queue, job, options)) : add(queue, job, options);
-        if (previous || job.opts.deduplication) previous = adding;
-        const jobId = await adding;
+      // A job beyond a limit rejects all of the jobs, before any of them is added.
+      const jobs = entries.map(({ job, jobId }) => toWire(queue, job, jobId));
+      const adding = jobs.map(async (job, index) => {
+        const jobId = toJobId(await add(job), entries[index]?.job as JobJson);
         onJobAdded?.(index, jobId);
         return jobId;
       });
+      await Promise.allSettled(adding);
+      return await Promise.all(adding);
     },
-    addFlow: async (entries) => (await addFlows(queue, entries)).map((jobId) => [null, jobId]),
+    async addFlow(entries) {
+      const verdicts = entries.length === 0 ? [] : await queue.inOrder(() => addFlows(queue.shared, entries), true);
+      return verdicts.map((verdict) => [null, typeof verdict === 'number' ? -verdict : verdict]);
+    },
   };
 }
 
-async function add(queue: NativeQueue, job: JobJson, options: JobOptions): Promise<string> {
-  if (job.opts.deduplication) return await addDeduplicated(queue, job, options);
-  // Spreading both objects into a new one would take a fifth of this call's time.
-  const { id, duplicate } = await queue.handle.produce(toBody(job), Object.assign(options, queue.options));
-  const jobId = options.jobKey ?? String(id);
-  if (duplicate) await queue.announce({ event: 'duplicated', jobId });
-  return jobId;
+async function sendAll(queue: NativeQueue, additions: readonly Addition[]): Promise<void> {
+  for (let start = 0; start < additions.length; ) {
+    const jobs = nextChunk(additions, start, ({ job }) => bytesOf(job)).map(({ job }) => job);
+    try {
+      for (const verdict of await queue.command('bullmq.add', [Date.now(), jobs, []]))
+        additions[start++]?.resolve(verdict);
+    } catch (error) {
+      if (isUnavailable(error)) throw error;
+      // A command ends before a job that it cannot add, so an error is that of its first job.
+      const count = hasCode(error, 'NO_SPACE', 'UNKNOWN_COMMAND', 'QUEUE_FULL') ? jobs.length : 1;
+      for (const { reject } of additions.slice(start, start + count)) reject(error);
+      start += count;
+    }
+  }
 }
 
-/** Adds all flows in one command. Each entry follows that of its parent. */
-async function addFlows({ shared }: NativeQueue, entries: readonly FlowEntry[]): Promise<string[]> {
-  const nodes = entries.map(({ jobData: job, jobId, prefix, queueName }) => ({
-    job,
-    jobId,
-    queue: new NativeQueue(shared, prefix, queueName),
-    options: toNativeOptions(shared, job, jobId),
-    children: [] as [string, ChildPolicy][],
-  }));
-  // BullMQ allows deduplication only for a flow of one job.
-  const members = nodes.filter(({ job }) => !job.opts.deduplication);
-  const positions = new Map(members.map(({ queue, jobId }, i) => [`${queue.qualifiedName}:${jobId}`, i]));
-  const entryLists = members.map(({ job, jobId, queue, options }) => {
-    if (queue.prefix !== members[0]?.queue.prefix)
-      unsupported('flows with several prefixes in one call', 'give all their queues the same prefix');
-    const list = Object.entries(options).map(([name, value]) => [WIRE_NAMES[name] ?? name, value] as JobOptionEntry);
-    if (!job.parentKey) return list;
-    const position = positions.get(job.parentKey) ?? rejectLateChild();
-    const parent = members[position];
-    if (parent?.job.opts.delay) unsupported('the option delay for a parent job', 'add a child with that delay');
-    const policy = policyOf(job.opts);
-    parent?.children.push([jobId, policy]);
-    return [...list, ['parent', [position, policy === 'remove' ? 'ignore' : policy]] as JobOptionEntry];
+/** Adds all flows or none. Each entry follows that of its parent. */
+async function addFlows(shared: SharedState, entries: readonly FlowEntry[]): Promise<Verdict[]> {
+  const { prefix, queueName } = entries[0] as FlowEntry;
+  const queue = new NativeQueue(shared, prefix, queueName);
+  const childrenByKey = new Map<string | undefined, [string, string][]>();
+  const nodes = entries.map(({ jobData: job, jobId, prefix, queueName }) => {
+    const expected = childrenByKey.get(job.parentKey)?.push([jobId, policyOf(job.opts).replace('continue', 'ignore')])
+      ? true
+      : undefined;
+    const children: [string, string][] = [];
+    childrenByKey.set(`${prefix}:${queueName}:${jobId}`, children);
+    return { job, jobId, children, fields: { expected, queue: queue.nativeNameOf(`${prefix}:${queueName}`) } };
   });
-  const jobs = members.map(({ job, queue, children }, i): AddressedJob => {
-    const body = children.length === 0 ? toBody(job) : { ...toBody(job), children };
-    return [queue.name, encodeValue(body), entryLists[i] ?? []];
-  });
-  const [, results = []] = (await members[0]?.queue.command('queue.commit', [[], jobs])) ?? [];
-  await mapInBatches(members, async ({ job, jobId, queue, children }, i) => {
-    if (results[i]?.[1] === 'duplicate') return job.parentKey ? 0 : queue.announce({ event: 'duplicated', jobId });
-    return children.length === 0 ? 0 : queue.announce({ event: 'waiting-children', jobId });
-  });
-  const jobIds: string[] = [];
-  for (const { job, jobId, queue, options } of nodes)
-    jobIds.push(job.opts.deduplication ? await add(queue, job, options) : jobId);
-  return jobIds;
+  const jobs = nodes.map(({ job, jobId, fields, children }) => toWire(queue, job, jobId, fields, children));
+  const first = nextChunk(jobs, 0, bytesOf);
+  // A staged job has no result, so a later job that can be deduplicated starts another command. It has no parent.
+  const end = [...entries, undefined].findIndex(
+    (entry, i) => i >= first.length && (entry?.jobData.opts.deduplication ?? !entry),
+  );
+  const verdicts = await commitFlows(queue, first, jobs.slice(first.length, end));
+  const rest = end < entries.length ? await addFlows(shared, entries.slice(end)) : [];
+  return entries.map(({ jobId }, i) => verdicts[i] ?? rest[i - end] ?? jobId);
 }
 
-function policyOf(opts: JobsOptions): ChildPolicy {
+async function commitFlows(queue: NativeQueue, first: BullMQJob[], staged: readonly BullMQJob[]): Promise<Verdict[]> {
+  if (staged.length === 0) return await queue.command('bullmq.add', [Date.now(), first, [['atomic', true]]]);
+  const upload = randomInt(2 ** 47);
+  let verdicts: Verdict[];
+  try {
+    for (let start = 0; start < staged.length; ) {
+      const chunk = nextChunk(staged, start, bytesOf);
+      await queue.command('bullmq.stage', [upload, chunk]);
+      start += chunk.length;
+    }
+    verdicts = await queue.command('bullmq.add', [Date.now(), first, [['staged', [upload, staged.length]]]]);
+  } catch (error) {
+    queue.command('bullmq.stage', [upload, null]).catch(() => {});
+    throw error;
+  }
+  // The cluster adds the committed jobs by itself, so an error here is no failure of the call.
+  while ((await queue.command('bullmq.stage', [upload, []]).catch(() => 0)) > 0);
+  return verdicts;
+}
+
+/** @throws ConcordError INVALID or TOO_BIG for a job beyond a limit */
+function toWire(
+  queue: NativeQueue,
+  job: JobJson,
+  jobId: string | undefined,
+  flow?: BullMQJobFields,
+  children: JobBody['children'] = [],
+): BullMQJob {
+  const { name, opts, timestamp, repeatJobKey, parent } = job;
+  const { delay, deduplication: mode } = opts;
+  const body = {
+    name,
+    data: checkSize(job.data ?? '{}', DATA_BYTES_MAX, `data of the job ${name}`),
+    opts: JSON.stringify(opts),
+    timestamp,
+  };
+  if (repeatJobKey !== undefined) Object.assign(body, { repeatJobKey });
+  if (
+    children.length > 0 &&
+    children.length <= LISTED_CHILDREN_MAX &&
+    JSON.stringify([body, children]).length < DATA_BYTES_MAX / 3
+  )
+    Object.assign(body, { children });
+  const fields: BullMQJobFields = Object.assign(
+    toPlacement(queue.shared, opts),
+    flow && { ...flow, children: children.length || undefined },
+    delay && delay > 0 && { due: toMs(timestamp + Number(delay)), delay_ms: toMs(delay) },
+    parent && {
+      parent: [queue.nativeNameOf(parent.queueKey), toReference(parent.id), policyOf(opts), JSON.stringify(parent)],
+    },
+    mode && {
+      dedup: checkId(mode.id, TEXT_BYTES_MAX, 'a deduplication id'),
+      ttl_ms: toMs(mode.ttl ?? 0),
+      extend: Boolean(mode.extend),
+      replace: Boolean(mode.replace),
+      reschedule: Boolean(mode.reschedule),
+      keep_last: Boolean(mode.keepLastIfActive),
+    },
+  );
+  return [
+    encodeValue(body),
+    toNativeName(name),
+    checkId(jobId || '', JOB_KEY_BYTES_MAX, 'a jobId'),
+    toPairs<BullMQJob[3][number]>(fields),
+  ];
+}
+
+/** An unpaired surrogate would fail the whole command. It becomes a replacement character, as on Redis. */
+function checkId(id: unknown, bytes_max: number, subject: string): string {
+  return clipText(checkSize(String(id), bytes_max, subject), bytes_max);
+}
+
+function policyOf(opts: JobsOptions): OpenChildPolicy {
   if (opts.failParentOnFailure) return 'fail';
-  if (opts.ignoreDependencyOnFailure) return 'ignore';
-  // A parent does not wait for a child that is gone.
-  return opts.removeDependencyOnFailure || toRetention(opts.removeOnFail)?.[0] === 0 ? 'remove' : 'wait';
-}
-
-function rejectLateChild(): never {
-  return unsupported('the option parent', 'add a parent together with all its children, with a FlowProducer');
+  if (opts.continueParentOnFailure) return 'continue';
+  return opts.ignoreDependencyOnFailure ? 'ignore' : opts.removeDependencyOnFailure ? 'remove' : 'wait';
 }

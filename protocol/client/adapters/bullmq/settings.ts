@@ -1,109 +1,77 @@
-/** Maps BullMQ's queue metadata and worker options to native settings. The other metadata is one cache key. */
-import { isDeepStrictEqual } from 'node:util';
-import type { IQueueBackend, WorkerOptions } from 'bullmq';
+/** BullMQ's queue metadata. The pause and the global concurrency are native settings, and the rest is one cache key. */
+import type { IQueueBackend } from 'bullmq';
+import { FINISHED_JOBS_MAX } from '../../../schema/services/queue-settings.js';
 import type { QueueSettings } from '../../types.js';
 import { unsupported } from './failures.js';
-import { KEEP_ALL, toMs, toRetention } from './job-format.js';
+import { toMs } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';
-
-type RateLimit = Pick<QueueSettings, 'rate' | 'rate_period_ms'>;
 
 interface Metadata {
   readonly fields?: Readonly<Record<string, string>>;
-  /** The settings that the last worker has asked for. An operator's change stays until a worker asks for others. */
-  readonly worker?: ReturnType<typeof settingsOf>;
+  /** The options that a worker of 0.4.0 has stored as settings of the queue. */
+  readonly worker?: { readonly rateLimit: Partial<QueueSettings> } | undefined;
 }
 
-const NO_RATE_LIMIT: RateLimit = { rate: 0, rate_period_ms: 1000 };
+/** A worker or a `QueueEvents`, as `getWorkers()` reports it. */
+export interface RegisteredClient {
+  readonly name: string;
+  readonly id: string;
+  readonly since: number;
+  /** Absent in 0.4.0. */
+  readonly sendsOptions?: true;
+}
+
+const NO_RATE_LIMIT = { rate: 0, rate_period_ms: 1000 };
+const KEEP_ALL = {
+  keep_completed: FINISHED_JOBS_MAX,
+  keep_completed_ms: 0,
+  keep_dead: FINISHED_JOBS_MAX,
+  keep_dead_ms: 0,
+};
 
 const readMetadata = async (queue: NativeQueue) =>
   (await queue.cache.get<Metadata>(queue.keyOf('meta'), queue.options)) ?? {};
 const changeMetadata = (queue: NativeQueue, change: (metadata: Metadata) => Metadata) =>
   queue.cache.update<Metadata>(queue.keyOf('meta'), (metadata) => change(metadata ?? {}), queue.writeOptions);
 
-/** @throws ConcordError INVALID for an option that Concord does not support */
-export function settingsOf({ limiter, removeOnComplete, removeOnFail }: Partial<WorkerOptions>) {
-  const [completed, completed_ms] = toRetention(removeOnComplete) ?? [KEEP_ALL, 0];
-  const [keep_dead, keep_dead_ms] = toRetention(removeOnFail) ?? [KEEP_ALL, 0];
-  return {
-    // With neither a count nor an age, the queue would retain completed jobs for as long as its events.
-    retention: {
-      keep_completed: completed,
-      keep_completed_ms: completed === 0 ? 1 : completed_ms,
-      keep_dead,
-      keep_dead_ms,
-    },
-    rateLimit: limiter ? toRateLimit(limiter.max, limiter.duration) : NO_RATE_LIMIT,
-  };
-}
-
-export async function configureForWorker(queue: NativeQueue, options: Partial<WorkerOptions>): Promise<void> {
-  const worker = settingsOf(options);
-  const [metadata, { max_deliver, rate, rate_period_ms }] = await Promise.all([
-    readMetadata(queue),
-    queue.handle.settings({}, queue.options),
-  ]);
-  const rateLimit = globalRateLimitOf(metadata) ?? worker.rateLimit;
-  const isConfigured = max_deliver === 0 && isDeepStrictEqual(metadata.worker, worker);
-  // The application relies on its rate limit, so an operator's change of it lasts only until a worker starts.
-  if (isConfigured && (rateLimit.rate === 0 || isDeepStrictEqual(rateLimit, { rate, rate_period_ms }))) return;
-  // The native failure count then counts only stalls, after which a job is ready at once.
-  const stalls = { max_deliver: 0, quarantine: false };
-  await queue.handle.settings({ ...stalls, ...(!isConfigured && worker.retention), ...rateLimit }, queue.options);
-  const latest =
-    globalRateLimitOf(await changeMetadata(queue, (current) => ({ ...current, worker }))) ?? worker.rateLimit;
-  // A global limit is written to the metadata first, so this finds a change that the settings above have overwritten.
-  if (!isDeepStrictEqual(latest, rateLimit)) await queue.handle.settings(latest, queue.options);
-}
-
-function globalRateLimitOf({ fields: { max, duration } = {} }: Metadata): RateLimit | undefined {
-  return max === undefined ? undefined : toRateLimit(Number(max), Number(duration));
-}
-
-function toRateLimit(max: number, duration_ms: number): RateLimit {
-  if (!(Number.isInteger(max) && max >= 1 && max <= 100_000 && duration_ms >= 100))
-    unsupported(
-      `the rate limit of ${max} jobs in ${duration_ms} ms`,
-      'use a max from 1 to 100000, and a duration of at least 100 ms',
-    );
-  // With a period of exactly 1 s, the queue would spread the deliveries evenly, whereas BullMQ allows a burst.
-  return { rate: max, rate_period_ms: duration_ms === 1000 ? 1001 : toMs(duration_ms) };
-}
-
-export async function rateLimitTtlOf(queue: NativeQueue): Promise<number> {
-  const [paused_ms, limited_ms] = await queue.read('queue.throttling', ['']);
-  if (limited_ms <= paused_ms) return paused_ms;
-  // The native window rounds up, and BullMQ promises at most the limiter's duration.
-  return Math.min(limited_ms, (await queue.handle.settings({}, queue.options)).rate_period_ms);
+/** Resets the rate limit and the retention that workers of 0.4.0 have stored, once the last of those workers is gone. */
+export async function dropOldWorkerSettings(queue: NativeQueue): Promise<void> {
+  if ((await readMetadata(queue)).worker === undefined) return;
+  const clients = await queue.valuesOf<RegisteredClient>('client');
+  if (clients.some(({ name, sendsOptions }) => !sendsOptions && !name.endsWith(':qe'))) return;
+  await queue.handle.settings({ ...NO_RATE_LIMIT, ...KEEP_ALL }, queue.options);
+  await changeMetadata(queue, ({ worker: _, ...metadata }) => metadata);
 }
 
 export function createSettingsMethods(queue: NativeQueue) {
   const { handle, options } = queue;
-  /** BullMQ does not await the write of a new `Queue`, and expects later reads to include it. */
-  let lastWrite: Promise<unknown> = Promise.resolve();
 
-  async function writeFields(values: Readonly<Record<string, string>>): Promise<number> {
-    const { fields: known = {} } = await readMetadata(queue);
+  /** An undefined value removes the field. Returns the number of changed fields. */
+  async function writeFields(values: Readonly<Record<string, string | undefined>>): Promise<number> {
+    const { fields: known = {}, worker } = await readMetadata(queue);
     // Each new `Queue` sets the same values again.
     const count = Object.keys(values).filter((name) => known[name] !== values[name]).length;
-    if (count > 0) await changeMetadata(queue, (current) => ({ ...current, fields: { ...current.fields, ...values } }));
+    if (count === 0) return 0;
+    await changeMetadata(queue, (current) => ({
+      ...current,
+      fields: JSON.parse(JSON.stringify({ ...current.fields, ...values })),
+    }));
+    // Release 0.4.0 has also stored the global rate limit as a setting, and its workers obey only that.
+    if ('max' in values && (worker ?? known['max'])) {
+      const limit = { rate: Number(values['max']), rate_period_ms: Math.max(100, Number(values['duration'])) };
+      await handle.settings(worker && limit.rate <= 100_000 ? limit : (worker?.rateLimit ?? NO_RATE_LIMIT), options);
+    }
     return count;
   }
 
   async function getQueueMeta(): Promise<Record<string, string>> {
-    await lastWrite;
-    const [metadata, { paused, concurrency, rate, rate_period_ms }] = await Promise.all([
+    const [{ fields }, { paused, concurrency }] = await Promise.all([
       readMetadata(queue),
       handle.settings({}, options),
     ]);
-    const { max, duration = '', ...fields } = metadata.fields ?? {};
-    // An operator can have changed the global rate limit in the native settings.
-    if (max !== undefined && rate > 0) {
-      const hasSamePeriod = globalRateLimitOf(metadata)?.rate_period_ms === rate_period_ms;
-      Object.assign(fields, { max: String(rate), duration: hasSamePeriod ? duration : String(rate_period_ms) });
-    }
     return { ...fields, ...(paused && { paused: '1' }), ...(concurrency > 0 && { concurrency: String(concurrency) }) };
   }
+
   return {
     getQueueMeta,
     getQueueMetaField: async (field) => (await getQueueMeta())[field] ?? null,
@@ -113,43 +81,31 @@ export function createSettingsMethods(queue: NativeQueue) {
       return fields.map((field) => meta[field] ?? null);
     },
     async setQueueMeta({ concurrency, ...values }) {
-      if (concurrency !== undefined && !(Number(concurrency) >= 1))
+      if (concurrency === undefined)
+        return await writeFields(
+          Object.fromEntries(Object.entries(values).map(([name, value]) => [name, String(value)])),
+        );
+      if (!(Number(concurrency) >= 1))
         unsupported(`the global concurrency ${concurrency}`, 'call pause() or removeGlobalConcurrency()');
-      if (concurrency !== undefined) await handle.settings({ concurrency: Number(concurrency) }, options);
-      const fields = Object.fromEntries(Object.entries(values).map(([name, value]) => [name, String(value)]));
-      const rateLimit = globalRateLimitOf({ fields });
-      const writing = lastWrite.then(() => writeFields(fields));
-      lastWrite = writing.catch(() => {});
-      const count = await writing;
-      if (rateLimit !== undefined) await handle.settings(rateLimit, options);
-      return count + Number(concurrency !== undefined);
+      await handle.settings({ concurrency: Number(concurrency) }, options);
+      return 1;
     },
     async removeQueueMetaFields(names) {
-      const meta = await getQueueMeta();
-      const { worker } = await changeMetadata(queue, (current) => ({
-        ...current,
-        fields: Object.fromEntries(Object.entries(current.fields ?? {}).filter(([name]) => !names.includes(name))),
-      }));
-      if (names.includes('concurrency')) await handle.settings({ concurrency: 0 }, options);
-      if (names.includes('max')) await handle.settings(worker?.rateLimit ?? NO_RATE_LIMIT, options);
-      return names.filter((name) => name in meta).length;
+      if (!names.includes('concurrency'))
+        return await writeFields(Object.fromEntries(names.map((name) => [name, undefined])));
+      const { concurrency } = await handle.settings({}, options);
+      await handle.settings({ concurrency: 0 }, options);
+      return Number(concurrency > 0);
     },
-    pause: async (paused) => void (await handle.settings({ paused }, options)),
-    async isMaxed() {
-      const [{ concurrency }, { taken }] = await Promise.all([handle.settings({}, options), handle.counts(options)]);
-      return concurrency > 0 && taken >= concurrency;
-    },
-    setRateLimit: (duration_ms) => handle.pause({ for_ms: Math.max(1, toMs(duration_ms)), ...options }),
-    // Without a limit to compare with, BullMQ returns Redis's value for a key that does not exist.
-    getRateLimitTtl: async (maxJobs) => (await rateLimitTtlOf(queue)) || (maxJobs ? 0 : -2),
-    async removeRateLimitKey() {
-      const [paused_ms, limited_ms] = await queue.read('queue.throttling', ['']);
-      const { paused, rate } = await handle.settings({}, options);
-      // Resuming ends a timed pause, and turning the rate limit off forgets its deliveries.
-      if (paused_ms > 0 && !paused) await handle.resume(options);
-      if (limited_ms > 0)
-        await Promise.all([handle.settings({ rate: 0 }, options), handle.settings({ rate }, options)]);
-      return Number(paused_ms + limited_ms > 0);
+    pause: async (paused) => void (await queue.command('queue.configure', [[['paused', paused]]])),
+    isMaxed: async () => (await queue.status()).maxed === true,
+    setRateLimit: async (duration_ms) => void (await queue.manage('limit', { value: Math.max(1, toMs(duration_ms)) })),
+    removeRateLimitKey: async () => (await queue.manage('limit', {})).count,
+    async getRateLimitTtl(maxJobs) {
+      const { window: [count, left_ms, globalMax] = [0, 0, 0] } = await queue.status();
+      const max = maxJobs || globalMax;
+      // Without a limit to compare with, BullMQ returns Redis's value for a key that does not exist.
+      return max ? (count >= max ? left_ms : 0) : left_ms || -2;
     },
   } satisfies Partial<IQueueBackend>;
 }

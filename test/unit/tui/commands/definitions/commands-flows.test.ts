@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { encodeResultError } from '../../../../../protocol/client/queues/results.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
+import { encodeResultError } from '../../../../../protocol/schema/job-results.js';
 import {
   createCommandContext,
   FakeCluster,

@@ -1,8 +1,12 @@
 /** Converts arbitrary strings, such as session ids and rate limit keys from HTTP requests, to parts of cache keys. */
 import { createHash } from 'node:crypto';
 
-/** Characters that a key cannot contain, the braces of a `{tag}`, and the escape character. */
-const RESERVED = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}{}%]/gu;
+/**
+ * Characters that a key cannot contain, the braces of a `{tag}`, and the escape character. The format characters (Cf) are
+ * listed, because replicas with different versions of Unicode must derive the same keys.
+ */
+const RESERVED =
+  /[\p{Cc}\u{ad}\u{600}-\u{605}\u{61c}\u{6dd}\u{70f}\u{890}-\u{891}\u{8e2}\u{180e}\u{200b}-\u{200f}\u{202a}-\u{202e}\u{2060}-\u{2064}\u{2066}-\u{206f}\u{feff}\u{fff9}-\u{fffb}\u{110bd}\u{110cd}\u{13430}-\u{1343f}\u{1bca0}-\u{1bca3}\u{1d173}-\u{1d17a}\u{e0001}\u{e0020}-\u{e007f}\p{Cs}\p{Zl}\p{Zp}{}%]/gu;
 const ESCAPED = /%([0-9A-F]{2})|%u([0-9A-F]{4})/g;
 /** Starts a hash. Escaped text cannot start with it, so no short string collides with a long one. */
 const HASH_MARK = '%#';

@@ -2,10 +2,10 @@
  * The stored format of job results. If a result cannot be stored, a worker stores the reason instead, as a MessagePack
  * extension that no application value encodes to. Nodes treat both as opaque bytes.
  */
-import { decodeBody } from '../../encoding/body-value.js';
-import { clipText } from '../../encoding/fields.js';
-import { ConcordError } from '../../errors.js';
-import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { decodeBody } from '../encoding/body-value.js';
+import { clipText } from '../encoding/fields.js';
+import { ConcordError } from '../errors.js';
+import { QUEUE_SERVICE } from './services/queues.js';
 
 const VALUE_BYTES_MAX = QUEUE_SERVICE.limits.job_value_bytes_max.value;
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
@@ -22,6 +22,10 @@ export function checkJobValueSize(kind: string, bytes: Buffer): Buffer {
     'TOO_BIG',
     `the job's ${kind} has ${bytes.length} bytes, and the limit is ${VALUE_BYTES_MAX}: ${advice}`,
   );
+}
+
+export function isLargeResult({ length }: Buffer): boolean {
+  return length > VALUE_BYTES_MAX;
 }
 
 /** Encodes the reason why a job's result could not be stored. The bytes are stored in place of the result. */

@@ -1,0 +1,217 @@
+/** Handles `bullmq.work`, which ends attempts and starts the next ones. BullMQ decides on retries, so the queue never does. */
+import { clipText, text, u53 } from '../../../../protocol/encoding/fields.js';
+import { countersOf } from '../../../../protocol/schema/bullmq-format.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { BullMQSettlement, FetchFields, SettlementFields } from '../../../../protocol/schema/services/bullmq.js';
+import { BULLMQ_SERVICE, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import type { Command, Effects, Instant, Outcome, Position } from '../../../engine/service.js';
+import { recordRow } from '../../../engine/tables/stored-table.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import { STATES } from '../../messages/state-bits.js';
+import { encodeResult } from '../core/commands.js';
+import type { JobKey } from '../core/job-feature.js';
+import type { JobRowCodec } from '../core/job-table.js';
+import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { releaseJob } from '../delivery/settlement.js';
+import { CONSUME_MODES } from '../delivery/unconfirmed-deliveries.js';
+import { isSameJob } from '../flows/open-flows.js';
+import type { FinishedState } from '../retention/finished-lists.js';
+import { delayUntil } from './new-jobs.js';
+import type { BullMQContext, StoredJobs } from './stored-jobs.js';
+import { refuse } from './stored-jobs.js';
+
+type Action = BullMQSettlement[1];
+type Refusal = keyof typeof REFUSALS;
+
+const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
+const { bullmq_text_length_max, bullmq_jobs_per_command_max } = BULLMQ_SERVICE.limits;
+/** How many old jobs one finished job removes, unless its option `limit` differs. */
+const TRIMMED_BY_AGE_DEFAULT = 1000;
+const TOKEN_ROW: JobRowCodec<{ readonly delivery: number; readonly token: string }> = {
+  ...recordRow({ delivery: u53, token: text(bullmq_text_length_max.value) }),
+  sizeOf: ({ token }) => 8 + token.length,
+};
+
+export class Attempts {
+  readonly #jobs: StoredJobs;
+  readonly #lifecycle: MessageLifecycle;
+  /** The tokens of manually fetched jobs. */
+  readonly #tokens;
+
+  constructor(jobs: StoredJobs) {
+    this.#jobs = jobs;
+    this.#lifecycle = jobs.lifecycle;
+    this.#tokens = jobs.lifecycle.jobTables.open('bullmq.tokens', TOKEN_ROW, { since: 7 });
+  }
+
+  /** Without a delivery and a token, the caller need not hold the lock. */
+  checkLock(
+    queue: string,
+    id: number,
+    { delivery, token }: Pick<SettlementFields, 'delivery' | 'token'>,
+  ): Refusal | undefined {
+    const location = this.#lifecycle.locate(queue, id);
+    const isProven = (delivery ?? token) !== undefined;
+    if (location?.page.stateAt(location.slot) !== STATES.taken) return isProven ? 'missingLock' : 'wrongState';
+    const current = this.#lifecycle.deliveryNumbers.lastNumber(queue, id, location.page.recordAt(location.slot).bits);
+    if (!isProven || delivery === current) return undefined;
+    const stored = this.#tokens.get(queue, id);
+    return stored?.delivery === current && stored.token === token ? undefined : 'lockMismatch';
+  }
+
+  /** Settles all jobs, or none and returns why. */
+  settle(
+    [now, settlements]: ArgumentOf<'bullmq.work'>,
+    { queue, at, serveWaiters }: BullMQContext,
+  ): Outcome | undefined {
+    const accepted = new Map<number, readonly [Action, SettlementFields]>();
+    for (const [job, action, pairs] of settlements) {
+      const id = this.#jobs.find(queue, job);
+      if (id === undefined) return refuse('missingJob');
+      const fields = fromPairs(pairs);
+      const refusal =
+        this.#checkOutcome([queue, id], action, fields) ??
+        (accepted.has(id) ? 'missingLock' : this.checkLock(queue, id, fields));
+      if (refusal !== undefined) return refuse(refusal);
+      accepted.set(id, [action, fields]);
+    }
+    for (const [id, [action, fields]] of accepted) {
+      this.#tokens.delete(queue, id);
+      if (action === 'complete') this.#complete(queue, id, fields, at);
+      else if (action === 'fail') this.#fail(queue, id, fields, at);
+      else this.#requeue(queue, id, action, fields, now, at);
+    }
+    serveWaiters(queue);
+    return undefined;
+  }
+
+  fetch(queue: string, options: FetchFields, command: Command, at: Position, effects: Effects): Outcome {
+    const { consumers, windows, flows } = this.#jobs.queues;
+    const { most = 0, wait_ms = 0, lock_ms = 0, token, worker } = options;
+    const [count, left_ms] = windows.get(queue, at);
+    const limiter = this.#jobs.globalLimitOf(queue, at) ?? options.limiter;
+    const allowed = limiter === undefined ? most : Math.max(1, limiter[0]) - count;
+    if (most === 0 || allowed <= 0) return encodeResult(left_ms);
+    // A waiter stores neither a limiter nor a token, so its worker fetches the job with its next command.
+    const mode = wait_ms > 0 && (limiter ?? token) !== undefined ? CONSUME_MODES.notify : CONSUME_MODES.work;
+    const messages_max = Math.min(most, allowed, bullmq_jobs_per_command_max.value);
+    const visibility_ms = Math.min(lock_ms, QUEUE_SERVICE.limits.visibility_ms_max.value);
+    const outcome = consumers.consume(queue, { mode, messages_max, visibility_ms }, wait_ms, command, at, effects);
+    if ((limiter ?? token ?? worker) === undefined) return outcome;
+    let started = 0;
+    for (const [id, delivery] of consumers.receiptsOf(command)) {
+      if (token !== undefined) this.#tokens.put(queue, id, { delivery, token });
+      if (worker !== undefined) this.#jobs.save(queue, id, { processedBy: worker }, at);
+      if (flows.open.failedChildOf([queue, id]) === undefined) started++;
+    }
+    if (limiter !== undefined && started > 0) windows.set(queue, count + started, left_ms || limiter[1], at);
+    return outcome;
+  }
+
+  #checkOutcome(job: JobKey, action: Action, { child, oversized, keep }: SettlementFields): Refusal | undefined {
+    const { open, links, children } = this.#jobs.queues.flows;
+    if (action !== 'complete' && action !== 'await') return undefined;
+    const hasPending = open.countOf(job, 'unprocessed') + (open.get(...job)?.expectedCount ?? 0) > 0;
+    if (action === 'complete' && hasPending) return 'pendingChildren';
+    if (open.countOf(job, 'failed') > 0) return 'failedChildren';
+    if (action === 'complete')
+      return oversized && (keep !== 0 || links.get(...job) || this.#lifecycle.events.retentionOf(job[0]) > 0)
+        ? 'resultTooBig'
+        : undefined;
+    const link = child && links.get(child[0], this.#jobs.find(...child) ?? 0);
+    const isAwaited =
+      child === undefined ||
+      (link && isSameJob(link.parent, job) && children.get(job, link.position)?.standing === 'unprocessed');
+    return hasPending && isAwaited ? undefined : 'noPendingChildren';
+  }
+
+  #complete(queue: string, id: number, fields: SettlementFields, at: Instant): void {
+    this.#lifecycle.complete(queue, this.#locate(queue, id), fields.result ?? null, at, true, fields.keep !== 0);
+    this.#trim(queue, 'completed', fields, at);
+  }
+
+  #fail(queue: string, id: number, fields: SettlementFields, at: Instant): void {
+    const jobs = this.#jobs;
+    const { error: [fullReason, stack] = ['', ''], attempts = 0 } = fields;
+    const counters = countersOf('active', jobs.historyOf(queue, id).failures, jobs.savedCountersOf(queue, id));
+    const attemptsMade = counters.attemptsMade + 1;
+    jobs.save(
+      queue,
+      id,
+      { attemptsMade, starts: counters.attemptsStarted, stalls: counters.stalledCounter, failuresSeen: 0 },
+      at,
+      fields.state,
+    );
+    this.#lifecycle.uniqueJobs.freeKey(queue, id);
+    this.#lifecycle.deadLetter(
+      queue,
+      this.#locate(queue, id),
+      { reason: clipText(fullReason, REASON_LENGTH_MAX), fullReason, stack },
+      false,
+      at,
+    );
+    if (attemptsMade >= attempts)
+      jobs.announce(queue, { event: 'retries-exhausted', jobId: jobs.jobIdOf(queue, id), attemptsMade }, at);
+    if (fields.keep === 0) this.#lifecycle.cancel(queue, this.#locate(queue, id), at);
+    this.#trim(queue, 'dead', fields, at);
+  }
+
+  #requeue(
+    queue: string,
+    id: number,
+    action: Action,
+    { counted, state, due = 0, front }: SettlementFields,
+    now: number,
+    at: Instant,
+  ): void {
+    const jobs = this.#jobs;
+    const { attemptsMade = 0, starts = 0 } = jobs.savedCountersOf(queue, id);
+    const failuresSeen = jobs.historyOf(queue, id).failures;
+    jobs.save(
+      queue,
+      id,
+      { starts: starts + 1, failuresSeen, ...(counted && { attemptsMade: attemptsMade + 1 }) },
+      at,
+      state,
+    );
+    const jobId = jobs.jobIdOf(queue, id);
+    if (action === 'await') this.#lifecycle.spendReceipt(queue, this.#locate(queue, id));
+    releaseJob(
+      this.#lifecycle,
+      queue,
+      this.#locate(queue, id),
+      action === 'delay' ? delayUntil(due, now, at) : 0,
+      at,
+      true,
+    );
+    if (action === 'await') {
+      jobs.queues.flows.open.wait([queue, id], 0);
+      jobs.announce(queue, { event: 'waiting-children', jobId, prev: 'active' }, at);
+      // The same command can have ended the last child.
+      jobs.queues.flows.open.releaseIfDone([queue, id], at);
+    } else if (action !== 'delay')
+      this.#lifecycle.positions.move(
+        queue,
+        id,
+        action === 'release' || (front && !jobs.isPrioritized(queue, id)) ? 'front' : 'back',
+      );
+  }
+
+  #trim(
+    queue: string,
+    state: FinishedState,
+    { keep, keep_ms, keep_limit = TRIMMED_BY_AGE_DEFAULT }: SettlementFields,
+    at: Instant,
+  ): void {
+    const { trims } = this.#jobs.queues;
+    if (keep === 0) return;
+    if (keep_ms !== undefined) trims.trimByAge(queue, state, keep_ms, keep_limit, at);
+    if (keep !== undefined) trims.trimToCount(queue, state, keep, at);
+  }
+
+  #locate(queue: string, id: number): MessageLocation {
+    return this.#lifecycle.locate(queue, id) as MessageLocation;
+  }
+}

@@ -1,0 +1,153 @@
+/** Handles `bullmq.manage`: each command runs one page of a bulk call, within the work budget. */
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { ValuesByName } from '../../../../protocol/schema/primitives/named-values.js';
+import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
+import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
+import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queue-settings.js';
+import { firstItems, hasBudget } from '../../../engine/entry-budget.js';
+import type { Instant, Outcome, Position } from '../../../engine/service.js';
+import type { BlockedKey } from '../../transactions/direct-keys.js';
+import { encodeResult } from '../core/commands.js';
+import type { JobKey } from '../core/job-feature.js';
+import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { saturatingAdd } from '../core/message-lifecycle.js';
+import { OPEN_FLOW_DEPTH_MAX } from '../flows/open-flows.js';
+import { freeDedupIdOf } from './dedup-ids.js';
+import type { JobChanges } from './job-changes.js';
+import { adoptQueue } from './new-jobs.js';
+import { countInState, listState } from './state-lists.js';
+import type { BullMQContext, StoredJobs } from './stored-jobs.js';
+import { refuse } from './stored-jobs.js';
+
+type Fields = ValuesByName<ArgumentOf<'bullmq.manage'>[1][number]>;
+type BulkAction = 'clean' | 'drain' | 'retry' | 'promote' | 'obliterate';
+
+const PAGE_JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
+/** A parent stays if its remaining children are in other queues. */
+const OBLITERATED_STATES = ['active', 'delayed', 'completed', 'waiting', 'prioritized', 'failed'] as const;
+
+export class BulkCalls {
+  readonly #jobs: StoredJobs;
+  readonly #lifecycle: MessageLifecycle;
+  readonly #changes: JobChanges;
+
+  constructor(jobs: StoredJobs, changes: JobChanges) {
+    this.#jobs = jobs;
+    this.#lifecycle = jobs.lifecycle;
+    this.#changes = changes;
+  }
+
+  manage(
+    [action, pairs]: ArgumentOf<'bullmq.manage'>,
+    { queue, at, serveWaiters }: BullMQContext,
+  ): Outcome | BlockedKey {
+    const fields = fromPairs(pairs);
+    const { value = 0, cursor: [total = 0] = [] } = fields;
+    if (action === 'limit') return this.#exhaustLimiter(queue, value, at);
+    if (action === 'trim_events') {
+      const [count, hasMore] = this.#lifecycle.events.trim(queue, value, at);
+      return encodeResult([saturatingAdd(total, count), hasMore ? [saturatingAdd(total, count)] : [], []]);
+    }
+    const outcome =
+      action === 'obliterate' ? this.#obliterate(queue, fields, at) : this.#runPage(queue, action, fields, at);
+    serveWaiters(queue);
+    return outcome;
+  }
+
+  #exhaustLimiter(queue: string, ms: number, at: Instant): Outcome {
+    const { windows } = this.#jobs.queues;
+    const [, left_ms] = windows.get(queue, at);
+    // The limit on queues with settings then bounds the windows.
+    const full = ms > 0 ? adoptQueue(this.#lifecycle, queue, at) : undefined;
+    if (full === undefined) windows.set(queue, Number.MAX_SAFE_INTEGER, ms, at);
+    return full ?? encodeResult([Number(left_ms > 0), [], []]);
+  }
+
+  #obliterate(queue: string, { force, cursor }: Fields, at: Position): Outcome | BlockedKey {
+    const state = OBLITERATED_STATES.find((name) => !listState(this.#lifecycle, queue, name, [], false).next().done);
+    if (state === 'active' && !force && !cursor?.length) return refuse('activeJobs');
+    if (state !== undefined) return this.#runPage(queue, 'obliterate', { state }, at);
+    this.#jobs.queues.windows.set(queue, 0, 0, at);
+    return this.#lifecycle.settings.update(queue, QUEUE_DEFAULTS, at) ?? encodeResult([0, [], []]);
+  }
+
+  /**
+   * The cursor is [the changed jobs, how many more to examine, the latest finish as an `Instant.date`, ...the last
+   * position]. Counting down from the jobs at the start makes the call end even if others keep arriving.
+   */
+  #runPage(queue: string, action: BulkAction, fields: Fields, at: Position): Outcome | BlockedKey {
+    const { state = 'delayed', age_ms = 0, value, before = 0, cursor = [] } = fields;
+    let [
+      total = 0,
+      left = countInState(this.#lifecycle, queue, state),
+      until = Math.max(0, at.date - age_ms),
+      ...last
+    ] = cursor;
+    const page = firstItems(listState(this.#lifecycle, queue, state, last, false), PAGE_JOBS_MAX);
+    const cleaned: string[] = [];
+    let steps = 0;
+    for (const position of page) {
+      const [, , , id] = position;
+      if ((this.#lifecycle.retention.lists.get(queue, id)?.finishedAt ?? 0) > until || (value && total >= value))
+        left = 0;
+      if (left === 0 || !hasBudget(at, steps)) break;
+      const jobId = this.#jobs.jobIdOf(queue, id);
+      const isChanged = this.#apply(queue, id, action, state, before, at);
+      if (typeof isChanged === 'object' && steps === 0) return isChanged;
+      if (typeof isChanged === 'object') break;
+      if (isChanged) cleaned.push(jobId);
+      [total, left, last, steps] = [saturatingAdd(total, Number(isChanged)), left - 1, [...position], steps + 1];
+    }
+    const isDone = action !== 'obliterate' && (left === 0 || page.length === 0);
+    if (isDone && action === 'clean') this.#jobs.announce(queue, { event: 'cleaned', count: total }, at);
+    return encodeResult([total, isDone ? [] : [total, left, until, ...last], action === 'clean' ? cleaned : []]);
+  }
+
+  /** Returns whether the job has changed, or why the page must end. */
+  #apply(
+    queue: string,
+    id: number,
+    action: BulkAction,
+    state: BullMQJobState,
+    before: number,
+    at: Position,
+  ): boolean | Outcome | BlockedKey {
+    const jobs = this.#jobs;
+    const isFinished = state === 'completed' || state === 'failed';
+    // An earlier job of the page can have changed this one.
+    if (jobs.find(queue, id) === undefined || jobs.stateOf(queue, id) !== state) return false;
+    if (action === 'retry') return isFinished && (this.#changes.retry(queue, id, {}, at) ?? true);
+    if (action === 'promote') {
+      if (state === 'delayed') this.#changes.promote(queue, id, at);
+      return state === 'delayed';
+    }
+    if (action !== 'obliterate' && !isFinished) {
+      if (state === 'active' || jobs.isNextJobOfScheduler(queue, id, at)) return false;
+      if (action === 'clean' && this.#lastChangeOf(queue, id, state, at) > before) return false;
+    }
+    return this.#purge([queue, id], at) ?? true;
+  }
+
+  #lastChangeOf(queue: string, id: number, state: BullMQJobState, at: Instant): number {
+    const { started, deliveries } = this.#jobs.historyOf(queue, id);
+    const hasStarted =
+      state !== 'prioritized' && deliveries > (this.#jobs.savedCountersOf(queue, id).retriedAfter ?? 0);
+    return hasStarted ? started : (this.#jobs.bodyOf(queue, id, at)?.timestamp ?? 0);
+  }
+
+  /** Emptying a queue must not make a parent in that queue run, so a parent goes with its last unprocessed child. */
+  #purge(first: JobKey, at: Position): BlockedKey | undefined {
+    const { flows } = this.#jobs.queues;
+    const blocked = freeDedupIdOf(this.#jobs, ...first, at);
+    if (blocked !== undefined) return blocked;
+    for (let job: JobKey | undefined = first, depth = 0; job !== undefined && depth < OPEN_FLOW_DEPTH_MAX; depth++) {
+      const parent: JobKey | undefined = flows.links.get(...job)?.parent;
+      const isWaiting = (): boolean => parent?.[0] === first[0] && this.#jobs.stateOf(...parent) === 'waiting-children';
+      const wasWaiting = isWaiting();
+      flows.remove(job, 'purged', at);
+      job = wasWaiting && !isWaiting() ? parent : undefined;
+    }
+    return undefined;
+  }
+}

@@ -1,0 +1,130 @@
+/** The service of the BullMQ backend: it applies BullMQ's rules to native jobs and cache keys, one call per command. */
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { OPERATIONS } from '../../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
+import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
+import { readArgument } from '../../../engine/fast-codec.js';
+import type {
+  Command,
+  Effects,
+  GroupResourceUsage,
+  GroupService,
+  Handlers,
+  Outcome,
+  Position,
+} from '../../../engine/service.js';
+import { rejection, result } from '../../../engine/service.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+import type { BlockedKey } from '../../transactions/direct-keys.js';
+import type { TransactionService } from '../../transactions/transaction-service.js';
+import { withQueueName } from '../core/commands.js';
+import { ENCODED_NO_MESSAGES } from '../delivery/consumers.js';
+import type { ShardQueueService } from '../queues.js';
+import type { JobUpdateService } from '../state/job-update-service.js';
+import { Attempts } from './attempts.js';
+import { BulkCalls } from './bulk-calls.js';
+import { JobChanges } from './job-changes.js';
+import { readChildren, readJob, readList, readStatus } from './job-reads.js';
+import { JobSchedulers } from './job-schedulers.js';
+import { JobUploads } from './job-uploads.js';
+import { adoptQueue } from './new-jobs.js';
+import type { BullMQContext } from './stored-jobs.js';
+import { StoredJobs } from './stored-jobs.js';
+
+type KeyedOperation = 'bullmq.add' | 'bullmq.change' | 'bullmq.manage' | 'bullmq.schedule';
+
+const KEY_STILL_BLOCKED = rejection('CONFLICT', 'a cache holds another key that the command must write: send it again');
+
+export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
+  readonly declaration = BULLMQ_SERVICE;
+  readonly handlers: Handlers<typeof BULLMQ_SERVICE>;
+  readonly jobs: StoredJobs;
+  readonly #transactions: TransactionService;
+  readonly #uploads: JobUploads;
+  readonly #attempts: Attempts;
+
+  constructor(tables: Tables, queues: ShardQueueService, updates: JobUpdateService, transactions: TransactionService) {
+    const jobs = new StoredJobs(queues, transactions.keys);
+    this.jobs = jobs;
+    this.#transactions = transactions;
+    this.#uploads = new JobUploads(tables, jobs);
+    this.#attempts = new Attempts(jobs);
+    const changes = new JobChanges(jobs, this.#attempts, updates);
+    const bulkCalls = new BulkCalls(jobs, changes);
+    const schedulers = new JobSchedulers(jobs);
+    queues.flows.open.hasOldWorker = (queue, at) => jobs.readKey(queue, 'meta', '', at)?.['worker'] !== undefined;
+    this.handlers = {
+      'bullmq.add': this.#withKeys('bullmq.add', (argument, context) => this.#uploads.add(argument, context)),
+      'bullmq.stage': (argument, command, at, effects) =>
+        this.#run(command, at, effects, (context) => this.#uploads.stage(argument, context)),
+      'bullmq.work': (argument, command, at, effects) => this.#work(argument, command, at, effects),
+      'bullmq.change': this.#withKeys('bullmq.change', (argument, context) => changes.change(argument, context)),
+      'bullmq.manage': this.#withKeys('bullmq.manage', (argument, context) => bulkCalls.manage(argument, context)),
+      'bullmq.schedule': this.#withKeys('bullmq.schedule', (argument, context) =>
+        schedulers.schedule(argument, context),
+      ),
+      'bullmq.job': withQueueName((argument, queue, now) => readJob(jobs, queue, argument, now)),
+      'bullmq.list': withQueueName((argument, queue) => readList(jobs, queue, argument)),
+      'bullmq.status': withQueueName((argument, queue, now) => readStatus(jobs, queue, argument, now)),
+      'bullmq.children': withQueueName((argument, queue, now) => readChildren(jobs, queue, argument, now)),
+    };
+  }
+
+  watchedSessions(): Iterable<number> {
+    return this.#uploads.sessions();
+  }
+
+  onSessionsEnded(sessions: readonly number[]): void {
+    for (const session of sessions) this.#uploads.onSessionEnded(session);
+  }
+
+  deadline(): number {
+    return this.#uploads.hasWork ? 0 : Number.POSITIVE_INFINITY;
+  }
+
+  advance(at: Position, effects: Effects): void {
+    if (this.#uploads.hasWork) this.jobs.queues.runOnQueue('', at, effects, () => this.#uploads.advance(at));
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    return {};
+  }
+
+  #work(argument: ArgumentOf<'bullmq.work'>, command: Command, at: Position, effects: Effects): Outcome {
+    const [, settlements, options] = argument;
+    const queue = queueOrDefault(command.name);
+    const refused = this.#run(command, at, effects, (context) => {
+      // At the limit of queues with settings, accepted jobs must still run.
+      adoptQueue(this.jobs.lifecycle, queue, at);
+      return this.#attempts.settle(argument, context);
+    });
+    if (refused !== undefined) return refused;
+    const outcome = this.#attempts.fetch(queue, fromPairs(options), command, at, effects);
+    // A rejection would claim that the settlements had no effect. The worker gets it from its next command instead.
+    return outcome.form === 'rejection' && settlements.length > 0 ? result(ENCODED_NO_MESSAGES) : outcome;
+  }
+
+  #run<T>({ name, session }: Command, at: Position, effects: Effects, run: (context: BullMQContext) => T): T {
+    const { queues } = this.jobs;
+    const serveWaiters = (queue: string) => queues.consumers.serveWaiters(queue, at, effects);
+    return queues.runOnQueue(name, at, effects, () => run({ queue: queueOrDefault(name), session, at, serveWaiters }));
+  }
+
+  /** Returns the handler of a command that waits like a transaction if it finds a blocked key, and then runs again. */
+  #withKeys<N extends KeyedOperation>(
+    name: N,
+    handle: (argument: ArgumentOf<N>, context: BullMQContext) => Outcome | BlockedKey,
+  ) {
+    this.#transactions.onKeyAvailable(OPERATIONS[name].number, (command, at, effects) => {
+      const outcome = this.#run(command, at, effects, (context) =>
+        handle(readArgument(name, command.body) as ArgumentOf<N>, context),
+      );
+      return outcome.form === 'blocked' ? KEY_STILL_BLOCKED : outcome;
+    });
+    return (argument: ArgumentOf<N>, command: Command, at: Position, effects: Effects): Outcome => {
+      const outcome = this.#run(command, at, effects, (context) => handle(argument, context));
+      return outcome.form === 'blocked' ? this.#transactions.waitForKey(outcome.key, command, at, effects) : outcome;
+    };
+  }
+}

@@ -1,0 +1,255 @@
+/** Handles `bullmq.change`. */
+
+import { clipText } from '../../../../protocol/encoding/fields.js';
+import { countersOf } from '../../../../protocol/schema/bullmq-format.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { ChangeFields } from '../../../../protocol/schema/services/bullmq.js';
+import { JOB_UPDATE_SERVICE } from '../../../../protocol/schema/services/job-updates.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { hasBudget } from '../../../engine/entry-budget.js';
+import type { Instant, Outcome, Position } from '../../../engine/service.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import type { BlockedKey } from '../../transactions/direct-keys.js';
+import { encodeResult } from '../core/commands.js';
+import { redriveJob, rerunCompleted } from '../core/job-commands.js';
+import type { JobKey } from '../core/job-feature.js';
+import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { dueTimeAfter } from '../core/message-lifecycle.js';
+import type { ChildRecord } from '../flows/child-records.js';
+import { OPEN_FLOW_DEPTH_MAX, standingOf } from '../flows/open-flows.js';
+import { priorityOfLevel } from '../order/job-positions.js';
+import type { JobUpdateService } from '../state/job-update-service.js';
+import type { Attempts } from './attempts.js';
+import { freeDedupId, freeDedupIdOf } from './dedup-ids.js';
+import type { BullMQContext, JobReference, StoredJobs } from './stored-jobs.js';
+import { refuse, tryEncode } from './stored-jobs.js';
+
+/** The number that BullMQ's call returns, or the cursor with which the client repeats the command. */
+type Verdict = number | readonly number[] | Outcome | BlockedKey;
+type Action = ArgumentOf<'bullmq.change'>[1];
+
+const LOG_LINE_LENGTH_MAX = JOB_UPDATE_SERVICE.limits.job_log_line_length_max.value;
+const { job_value_bytes_max, visibility_ms_max } = QUEUE_SERVICE.limits;
+/** The results of the actions that accept a missing job. */
+const WITHOUT_JOB: Partial<Record<Action, number>> = { remove: 1, remove_children: 0, trim_log: 0, extend: 0 };
+/** The cursor of a removal whose remaining children the following log entries remove. */
+const SWEEPING = Number.MAX_SAFE_INTEGER;
+
+export class JobChanges {
+  readonly #jobs: StoredJobs;
+  readonly #lifecycle: MessageLifecycle;
+  readonly #attempts: Attempts;
+  readonly #updates: JobUpdateService;
+
+  constructor(jobs: StoredJobs, attempts: Attempts, updates: JobUpdateService) {
+    this.#jobs = jobs;
+    this.#lifecycle = jobs.lifecycle;
+    this.#attempts = attempts;
+    this.#updates = updates;
+  }
+
+  change([job, action, pairs]: ArgumentOf<'bullmq.change'>, context: BullMQContext): Outcome | BlockedKey {
+    const verdict = this.#decide(job, action, fromPairs(pairs), context);
+    context.serveWaiters(context.queue);
+    if (typeof verdict === 'number') return encodeResult([verdict, []]);
+    return 'form' in verdict ? verdict : encodeResult([0, verdict]);
+  }
+
+  /** Returns a finished job to the queue, or returns an error response. */
+  retry(
+    queue: string,
+    id: number,
+    { reset_made, reset_started, front }: ChangeFields,
+    at: Instant,
+  ): Outcome | undefined {
+    const jobs = this.#jobs;
+    const state = jobs.stateOf(queue, id);
+    const { failures, deliveries } = jobs.historyOf(queue, id);
+    const saved = jobs.savedCountersOf(queue, id);
+    const { attemptsMade, attemptsStarted, stalledCounter } = countersOf(state, failures, saved);
+    this.#lifecycle.uniqueJobs.freeKey(queue, id);
+    const full = (state === 'failed' ? redriveJob : rerunCompleted)(this.#lifecycle, queue, id, at);
+    if (full !== undefined || this.#lifecycle.locate(queue, id) === undefined) return full;
+    const counters = {
+      attemptsMade: reset_made ? 0 : attemptsMade,
+      starts: reset_started ? 0 : attemptsStarted,
+      stalls: stalledCounter,
+    };
+    jobs.save(
+      queue,
+      id,
+      {
+        ...counters,
+        failuresSeen: 0,
+        retriedAfter: deliveries,
+        ...(state === 'failed' && { failedReason: undefined }),
+      },
+      at,
+    );
+    if (state === 'completed' && saved.priority !== undefined) this.#setPriority(queue, id, saved.priority);
+    this.#lifecycle.positions.move(queue, id, front && !jobs.isPrioritized(queue, id) ? 'front' : 'back');
+    return undefined;
+  }
+
+  promote(queue: string, id: number, at: Instant): void {
+    this.#lifecycle.requeue(queue, this.#lifecycle.locate(queue, id) as MessageLocation, 'unstarted', 0, at);
+    this.#lifecycle.positions.move(queue, id, 'back');
+  }
+
+  #decide(job: JobReference, action: Action, fields: ChangeFields, context: BullMQContext): Verdict {
+    const { queue, at } = context;
+    const { text = '', value = 0 } = fields;
+    if (action === 'free_dedup') return freeDedupId(this.#jobs, queue, text, String(job), at);
+    if (fields.cursor?.[0] === SWEEPING) return this.#sweep(at);
+    const id = this.#jobs.find(queue, job);
+    if (id === undefined) return WITHOUT_JOB[action] ?? refuse('missingJob');
+    switch (action) {
+      case 'data':
+        return this.#setData(id, text, context);
+      case 'progress':
+        return this.#setProgress(id, text, context);
+      case 'log':
+        return (
+          this.#updates.apply(
+            { id, log: [clipText(text, LOG_LINE_LENGTH_MAX)], keep_lines: value || undefined },
+            context,
+          ) ?? 0
+        );
+      case 'trim_log':
+        return this.#updates.apply({ id, keep_lines: value }, context) ?? 0;
+      case 'delay':
+      case 'promote':
+        return this.#setDelay(queue, id, action === 'delay' ? value : undefined, at);
+      case 'priority':
+        this.#jobs.save(queue, id, { priority: value }, at);
+        this.#setPriority(queue, id, fields.priority ?? 0);
+        this.#lifecycle.positions.move(queue, id, fields.front ? 'front' : 'back');
+        return 0;
+      case 'retry':
+        return this.#jobs.stateOf(queue, id) === fields.state
+          ? (this.retry(queue, id, fields, at) ?? 0)
+          : refuse('wrongState');
+      case 'extend':
+        return this.#extendLock(id, fields, context);
+      case 'remove':
+        return this.#remove([queue, id], fields, at);
+      case 'remove_children':
+        this.#jobs.queues.flows.sweeps.start([queue, id], false);
+        return this.#sweep(at);
+      case 'detach':
+        return this.#detach([queue, id], fields, at);
+    }
+  }
+
+  #setData(id: number, data: string, context: BullMQContext): Verdict {
+    const { queue, at } = context;
+    const fields = this.#jobs.bodyOf(queue, id, at) ?? {
+      name: this.#lifecycle.identities.get(queue, id)?.name ?? '',
+      opts: '{}',
+      timestamp: 0,
+    };
+    const body = tryEncode({ ...fields, data });
+    return 'form' in body ? body : (this.#updates.apply({ id, body }, context) ?? 0);
+  }
+
+  #setProgress(id: number, data: string, context: BullMQContext): Verdict {
+    const value = tryEncode(data, job_value_bytes_max.value);
+    const failed = 'form' in value ? value : this.#updates.apply({ id, state: [['progress', value]] }, context);
+    if (failed === undefined)
+      this.#jobs.announce(
+        context.queue,
+        { event: 'progress', jobId: this.#jobs.jobIdOf(context.queue, id), data },
+        context.at,
+      );
+    return failed ?? 0;
+  }
+
+  #setDelay(queue: string, id: number, delay: number | undefined, at: Instant): Verdict {
+    if (this.#jobs.stateOf(queue, id) !== 'delayed') return refuse('wrongState');
+    if (delay === undefined) this.promote(queue, id, at);
+    else {
+      this.#jobs.save(queue, id, { delay }, at);
+      this.#lifecycle.reschedule(
+        queue,
+        this.#lifecycle.locate(queue, id) as MessageLocation,
+        dueTimeAfter(at, Math.max(1, delay)),
+      );
+    }
+    return 0;
+  }
+
+  #setPriority(queue: string, id: number, level: number): void {
+    const location = this.#lifecycle.locate(queue, id);
+    if (location === undefined) return;
+    const priority = priorityOfLevel(level);
+    if (priority !== this.#lifecycle.messages.find(queue)?.priorityOf(location))
+      this.#lifecycle.rewrite(queue, location, { priority });
+    this.#lifecycle.positions.setLevel(queue, id, level);
+  }
+
+  #extendLock(id: number, fields: ChangeFields, { queue, session, at }: BullMQContext): number {
+    if (this.#attempts.checkLock(queue, id, fields) !== undefined) return 0;
+    const until = at.time + Math.min(fields.value || 1, visibility_ms_max.value);
+    this.#lifecycle.extendDelivery(queue, this.#lifecycle.locate(queue, id) as MessageLocation, session, until);
+    return 1;
+  }
+
+  #detach(job: JobKey, { parent: [queue, jobId] = ['', ''] }: ChangeFields, at: Instant): Verdict {
+    const { flows } = this.#jobs.queues;
+    const link = flows.links.get(...job);
+    if (link === undefined) return 0;
+    if (link.parent[0] !== queue || this.#jobs.find(queue, jobId) === undefined) return refuse('missingParent');
+    if (
+      flows.childCountOf(...link.parent) === 0 ||
+      this.#jobs.childReaderOf(link.parent, at)(link.position).standing !== 'unprocessed'
+    )
+      return 0;
+    flows.detach(...job, at);
+    this.#jobs.save(...job, { parent: 'null' }, at);
+    return 1;
+  }
+
+  #remove(job: JobKey, { children, cursor = [] }: ChangeFields, at: Position): Verdict {
+    const { flows } = this.#jobs.queues;
+    if (this.#jobs.isNextJobOfScheduler(...job, at)) return refuse('ownedByScheduler');
+    const active =
+      this.#jobs.stateOf(...job) === 'active' || (children === true && this.#findActiveDescendant(job, cursor, at));
+    if (active !== false) return active === true ? 0 : active;
+    const blocked = freeDedupIdOf(this.#jobs, ...job, at);
+    if (blocked !== undefined) return blocked;
+    const hasChildren = children && flows.childCountOf(...job) > 0;
+    if (hasChildren) flows.sweeps.start(job, true);
+    flows.remove(job, 'removed', at);
+    return hasChildren ? this.#sweep(at) : 1;
+  }
+
+  #sweep(at: Instant): Verdict {
+    const { sweeps } = this.#jobs.queues.flows;
+    sweeps.advance(at);
+    return sweeps.isActive ? [SWEEPING] : 1;
+  }
+
+  /** Searches depth first. If the work budget ends, returns the path of child positions at which to continue. */
+  #findActiveDescendant(root: JobKey, resumed: readonly number[], at: Instant): boolean | number[] {
+    const { flows } = this.#jobs.queues;
+    const remaining = [...resumed];
+    const path = [{ parent: root, position: remaining.shift() ?? 0 }];
+    for (let steps = -resumed.length; path.length > 0; steps++) {
+      const top = path.at(-1) as (typeof path)[number];
+      if (top.position >= flows.childCountOf(...top.parent)) {
+        path.pop();
+        remaining.length = 0;
+        continue;
+      }
+      // The position of each ancestor is already past the child that is being searched.
+      if (!hasBudget(at, Math.max(0, steps))) return path.map((level) => level.position - Number(level !== top));
+      const { queue, id, status, standing, result } = flows.children.get(top.parent, top.position++) as ChildRecord;
+      at.work?.spend(1, result?.length);
+      if ((standing ?? standingOf(status, 'wait')) !== 'unprocessed') remaining.length = 0;
+      else if (this.#jobs.stateOf(queue, id) === 'active') return true;
+      else if (path.length < OPEN_FLOW_DEPTH_MAX) path.push({ parent: [queue, id], position: remaining.shift() ?? 0 });
+    }
+    return false;
+  }
+}

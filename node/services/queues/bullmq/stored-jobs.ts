@@ -1,0 +1,215 @@
+/** Reads and changes native jobs in BullMQ's terms. Any client can have written the bytes, so every read checks them. */
+
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { clipText } from '../../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../../protocol/limits.js';
+import type { BullMQKeyKind, BullMQState, JobBody } from '../../../../protocol/schema/bullmq-format.js';
+import { bullMQKeyOf } from '../../../../protocol/schema/bullmq-format.js';
+import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
+import { REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
+import { OPEN_CHILD_POLICIES } from '../../../../protocol/schema/services/flows.js';
+import type { JobUpdate } from '../../../../protocol/schema/services/job-updates.js';
+import { JOB_KEY_BYTES_MAX, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import type { Instant, Outcome, Position } from '../../../engine/service.js';
+import { rejection } from '../../../engine/service.js';
+import { failuresOf, STATES, stateOf } from '../../messages/state-bits.js';
+import type { DirectKeys } from '../../transactions/direct-keys.js';
+import { tryDecode } from '../../transactions/direct-keys.js';
+import type { QueueCommandContext } from '../core/commands.js';
+import type { JobKey } from '../core/job-feature.js';
+import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { stateNameAt } from '../core/state-names.js';
+import type { ChildRecord } from '../flows/child-records.js';
+import { standingOf } from '../flows/open-flows.js';
+import type { ShardQueueService } from '../queues.js';
+import type { RetainedJob } from '../retention/retained-jobs.js';
+
+export type JobReference = number | string;
+type StateChanges = NonNullable<JobUpdate['state']>;
+
+/** BullMQ rejects custom ids of this form. */
+const GENERATED_ID = /^[1-9]\d{0,14}$/;
+const SCHEDULER_JOB_ID = /^repeat:(.*):(\d+)$/s;
+const COUNTER_NAMES = ['attemptsMade', 'starts', 'stalls', 'retriedAfter', 'priority'];
+
+export function refuse(refusal: keyof typeof REFUSALS): Outcome {
+  return rejection('WRONG_STATE', `BullMQ's rules refuse the call: ${refusal}`, { refusal: REFUSALS[refusal] });
+}
+
+export class StoredJobs {
+  readonly queues: ShardQueueService;
+  readonly lifecycle: MessageLifecycle;
+  readonly keys: DirectKeys;
+
+  constructor(queues: ShardQueueService, keys: DirectKeys) {
+    this.queues = queues;
+    this.lifecycle = queues.lifecycle;
+    this.keys = keys;
+  }
+
+  /** Returns the native ID of a job that the queue has or retains. */
+  find(queue: string, job: JobReference): number | undefined {
+    const { identities } = this.lifecycle;
+    const isKey = typeof job === 'string' && !GENERATED_ID.test(job);
+    const id = isKey ? identities.findId(queue, job) : Number(job);
+    // A job with a custom id also has a native ID, which BullMQ must not see.
+    if (id === undefined || (!isKey && job !== id && identities.get(queue, id)?.key)) return undefined;
+    const location = this.lifecycle.locate(queue, id);
+    const exists =
+      location === undefined
+        ? this.lifecycle.retention.isCompleted(queue, id)
+        : location.page.stateAt(location.slot) !== STATES.reserved;
+    return exists ? id : undefined;
+  }
+
+  jobIdOf(queue: string, id: number): string {
+    return this.lifecycle.identities.get(queue, id)?.key || String(id);
+  }
+
+  /** The job must exist. */
+  stateOf(queue: string, id: number): BullMQJobState {
+    const location = this.lifecycle.locate(queue, id);
+    if (location === undefined) return 'completed';
+    const state = stateNameAt(location);
+    if (state === 'ready') return this.isPrioritized(queue, id) ? 'prioritized' : 'waiting';
+    return state === 'blocked'
+      ? 'waiting-children'
+      : state === 'taken'
+        ? 'active'
+        : state === 'dead'
+          ? 'failed'
+          : state;
+  }
+
+  isPrioritized(queue: string, id: number): boolean {
+    return this.lifecycle.messages.find(queue)?.backlogOf(PRIORITY.highest)?.find(id) === undefined;
+  }
+
+  historyOf(queue: string, id: number): Pick<RetainedJob, 'failures' | 'deliveries' | 'started' | 'finished'> {
+    const { retention, events, deliveryNumbers } = this.lifecycle;
+    const location = this.lifecycle.locate(queue, id);
+    if (location === undefined) return retention.completed.get(queue, id) as RetainedJob;
+    const { bits } = location.page.recordAt(location.slot);
+    const { started, finished } = events.timelineOf(queue, id);
+    return {
+      failures: failuresOf(bits),
+      deliveries: deliveryNumbers.lastNumber(queue, id, bits),
+      started,
+      finished: stateOf(bits) === STATES.dead ? finished : 0,
+    };
+  }
+
+  rawBodyOf(queue: string, id: number): Buffer | null {
+    const { messages, retention } = this.lifecycle;
+    return messages.find(queue)?.findBody(id) ?? retention.completed.get(queue, id)?.body ?? null;
+  }
+
+  /** Returns undefined for a job that was produced with the native API. */
+  bodyOf(queue: string, id: number, at: Instant): JobBody | undefined {
+    const bytes = this.rawBodyOf(queue, id);
+    at.work?.spend(1, bytes?.length);
+    const body = Object(tryDecode(bytes));
+    return typeof body.data === 'string' && typeof body.opts === 'string' && typeof body.timestamp === 'number'
+      ? body
+      : undefined;
+  }
+
+  resultOf(queue: string, id: number): Buffer | null {
+    return (
+      this.queues.records.largeResultOf(queue, id) ?? this.lifecycle.retention.completed.get(queue, id)?.result ?? null
+    );
+  }
+
+  savedCountersOf(queue: string, id: number): BullMQState {
+    const { state = [] } = fromPairs(this.queues.records.stateOf(queue, id));
+    return Object.fromEntries(
+      state.flatMap(([name, value]) =>
+        COUNTER_NAMES.includes(name) ? [[name, toCount(tryDecode(value)) % 2 ** 32]] : [],
+      ),
+    );
+  }
+
+  /** Saves entries beyond the shard's limit of job data too. Those of the backend alone cannot exceed a job's limit. */
+  save(queue: string, id: number, entries: BullMQState, at: Instant, encoded: StateChanges = []): void {
+    const { records } = this.queues;
+    const state: StateChanges = Object.entries(entries).map(([name, value]) => [
+      name,
+      value === undefined ? null : encode(value),
+    ]);
+    const change = records.prepare(queue, id, { state: [...encoded, ...state] }, true, at);
+    if (!('form' in change)) records.apply(queue, id, change);
+  }
+
+  /** Records an event that has no native counterpart. */
+  announce(queue: string, fields: Readonly<Record<string, string | number>>, at: Instant): void {
+    const { settings, events } = this.lifecycle;
+    if (settings.get(queue).lifecycle_events) events.record(queue, 0, 'custom', encode(fields), at);
+  }
+
+  /** Returns the fields of a cache key of the queue, or undefined if it has no value. */
+  readKey(queue: string, kind: BullMQKeyKind, id: string, at: Instant): Readonly<Record<string, unknown>> | undefined {
+    const value = this.keys.read(bullMQKeyOf(queue, kind, id), at);
+    return value === undefined ? undefined : Object(value);
+  }
+
+  globalLimitOf(queue: string, at: Instant): readonly [max: number, period_ms: number] | undefined {
+    const { max, duration } = Object(this.readKey(queue, 'meta', '', at)?.['fields']);
+    return typeof max === 'string' && typeof duration === 'string'
+      ? [toCount(Number(max)), toCount(Number(duration))]
+      : undefined;
+  }
+
+  isNextJobOfScheduler(queue: string, id: number, at: Instant): boolean {
+    const [, schedulerId, time] = SCHEDULER_JOB_ID.exec(this.jobIdOf(queue, id)) ?? [];
+    return schedulerId !== undefined && this.readKey(queue, 'scheduler', schedulerId, at)?.['next'] === Number(time);
+  }
+
+  /** Returns a reader of a job's children. A flow that is not open has their job ids and policies in the parent's body. */
+  childReaderOf(parent: JobKey, at: Instant): (position: number) => Required<ChildRecord> {
+    const { flows } = this.queues;
+    const declared = flows.open.get(...parent) ? undefined : this.bodyOf(...parent, at)?.children;
+    return (position) => {
+      const record = flows.children.get(parent, position) as ChildRecord;
+      at.work?.spend(1, record.result?.length);
+      const { 0: jobId, 1: policy } = Object(declared?.[position]);
+      const key = typeof jobId === 'string' ? clipText(jobId, JOB_KEY_BYTES_MAX) : String(record.id);
+      return {
+        key,
+        standing: standingOf(record.status, OPEN_CHILD_POLICIES.find((name) => name === policy) ?? 'ignore'),
+        ...record,
+      };
+    };
+  }
+
+  /** Lets a job get further children. */
+  openFlow(parent: JobKey, at: Instant): void {
+    const { flows } = this.queues;
+    if (flows.open.get(...parent) !== undefined) return;
+    const length = flows.childCountOf(...parent);
+    const readChild = length === 0 ? undefined : this.childReaderOf(parent, at);
+    flows.open.open(parent, readChild ? Array.from({ length }, (_, position) => readChild(position)) : []);
+  }
+}
+
+export function toCount(value: unknown): number {
+  return typeof value === 'number' && value > 0 ? Math.min(Math.floor(value), Number.MAX_SAFE_INTEGER) : 0;
+}
+
+export interface BullMQContext extends QueueCommandContext {
+  readonly at: Position;
+}
+
+/** Encodes a value that has parts from a command and from storage, or returns an error response. */
+export function tryEncode(value: unknown, bytes_max: number = LIMITS.body_bytes_max): Buffer | Outcome {
+  try {
+    const bytes = encode(value);
+    if (bytes.length <= bytes_max) return bytes;
+  } catch {
+    // The codec has its own limits.
+  }
+  return rejection(
+    'TOO_BIG',
+    `the value would exceed ${bytes_max} bytes: store large data elsewhere, and pass a reference`,
+  );
+}

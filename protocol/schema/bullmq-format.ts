@@ -1,0 +1,77 @@
+/** How BullMQ's jobs, schedulers and metadata are stored. Release 0.4.0 wrote the same format, and shares it. */
+
+import { escapeText, hashIfLonger } from '../encoding/key-encoding.js';
+import { LIMITS } from '../limits.js';
+import type { BullMQJobState } from './services/bullmq.js';
+
+/** The body of a native job. Data and options stay JSON text, so that values behave as they do on Redis. */
+export interface JobBody {
+  readonly name: string;
+  readonly data: string;
+  readonly opts: string;
+  readonly timestamp: number;
+  readonly repeatJobKey?: string;
+  /** The job id and policy of each child, which the backend of 0.4.0 needs to read the children. */
+  readonly children?: readonly (readonly [jobId: string, policy: string])[];
+}
+
+/** The entries of a job's saved state. */
+export interface BullMQState {
+  readonly attemptsMade?: number;
+  /** The starts that the native failure count does not cover. That count has the stalls since the last retry. */
+  readonly starts?: number;
+  /** The stalls before the last retry of the finished job. */
+  readonly stalls?: number;
+  /** The native failure count at the end of the last attempt. */
+  readonly failuresSeen?: number;
+  /** The number of deliveries before the last retry of the finished job. */
+  readonly retriedAfter?: number;
+  readonly failedReason?: string | undefined;
+  /** A JSON array. */
+  readonly stacktrace?: string;
+  /** JSON text. */
+  readonly progress?: string;
+  readonly delay?: number;
+  readonly priority?: number;
+  readonly processedBy?: string;
+  readonly telemetry?: string | undefined;
+  /** Replaces the parent in the job's options: JSON text, which is `null` for a detached job. */
+  readonly parent?: string;
+}
+
+/** The value of a scheduler's cache key. It also has the other repeat options. */
+export interface StoredScheduler {
+  readonly id: string;
+  readonly name: string;
+  /** The time of the next job, which is part of its id. */
+  readonly next: number;
+  /** The iteration count. BullMQ reads the fields by their names. */
+  readonly ic: number;
+  readonly data: string;
+  readonly opts: string;
+  readonly every?: number | undefined;
+  readonly offset?: number | undefined;
+  readonly pattern?: string | undefined;
+}
+
+export type BullMQKeyKind = 'scheduler' | 'deduplication' | 'meta' | 'metrics' | 'client';
+
+/** Returns a cache key of a queue. Without `id`, the result is the start of all keys of that kind. */
+export function bullMQKeyOf(queue: string, kind: BullMQKeyKind, id = ''): string {
+  const start = `${queue}:${kind}:`;
+  return start + hashIfLonger(escapeText(id), LIMITS.name_length_max - start.length);
+}
+
+/**
+ * Returns the job's counters. Only a failed attempt writes them, so that a job that succeeds needs no further write.
+ * A failed job has saved its final values.
+ */
+export function countersOf(state: BullMQJobState, failures: number, saved: BullMQState) {
+  const { attemptsMade = 0, starts = 0, stalls = 0 } = saved;
+  const newStalls = state === 'failed' ? 0 : failures;
+  return {
+    attemptsMade: attemptsMade + Number(state === 'completed'),
+    attemptsStarted: starts + newStalls + Number(state === 'active' || state === 'completed'),
+    stalledCounter: stalls + newStalls,
+  };
+}

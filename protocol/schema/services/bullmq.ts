@@ -1,0 +1,340 @@
+/** Declares the operations of the BullMQ backend. Each is one call of BullMQ, applied to native jobs. */
+import { either, type FieldValue, flag, list, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { bullMQKeyOf } from '../bullmq-format.js';
+import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
+import type { ValuesByName } from '../primitives/named-values.js';
+import { fromPairs, namedFields } from '../primitives/named-values.js';
+import type { AccessRequirement } from '../primitives/permissions.js';
+import { writeAccess } from '../primitives/permissions.js';
+import { CHILD_STANDINGS, OPEN_CHILD_POLICIES } from './flows.js';
+import {
+  body,
+  delay_ms,
+  delivery,
+  id,
+  JOB_DELIVERIES,
+  name,
+  stackTrace,
+  storedValue,
+  visibility_ms,
+  wait_ms,
+} from './queue-fields.js';
+import {
+  JOB_KEY_BYTES_MAX,
+  QUEUE_LIMIT_DECLARATIONS,
+  QUEUE_NAMING,
+  QUEUE_READ_ACCESS,
+  QUEUE_WRITE_ACCESS,
+  queueOrDefault,
+  queuePrefix,
+} from './queue-model.js';
+import { command, limit, read } from './service.js';
+
+const limits = {
+  bullmq_jobs_per_command_max: limit(250, 'Jobs that one command of the BullMQ backend adds, settles or fetches.'),
+  bullmq_text_length_max: limit(16_384, 'Length of a BullMQ deduplication id, scheduler id or lock token.'),
+};
+
+export const BULLMQ_PRIORITY_MAX = 2 ** 21;
+export const BULLMQ_STATES = [
+  'waiting',
+  'prioritized',
+  'delayed',
+  'active',
+  'waiting-children',
+  'completed',
+  'failed',
+] as const;
+export type BullMQJobState = (typeof BULLMQ_STATES)[number];
+
+/** Why BullMQ's rules refuse a call. Below 100, the negated number is BullMQ's error code. */
+export const REFUSALS = {
+  missingJob: 1,
+  missingLock: 2,
+  wrongState: 3,
+  pendingChildren: 4,
+  missingParent: 5,
+  lockMismatch: 6,
+  otherParent: 7,
+  ownedByScheduler: 8,
+  failedChildren: 9,
+  schedulerCollision: 10,
+  schedulerSlotsBusy: 11,
+  noPendingChildren: 100,
+  resultTooBig: 101,
+  activeJobs: 102,
+} as const;
+
+const JOBS_MAX = limits.bullmq_jobs_per_command_max.value;
+const PAGE_MAX = QUEUE_LIMIT_DECLARATIONS.messages_per_command_max.value;
+const longText = text(limits.bullmq_text_length_max.value);
+const json = text(LIMITS.body_bytes_max);
+const jobId = text(JOB_KEY_BYTES_MAX);
+const time = quantity('time', u53);
+const count = quantity('count', u53);
+const state = oneOf(...BULLMQ_STATES);
+const priority = ranged('priority', u32, 0, BULLMQ_PRIORITY_MAX);
+const cursor = list(identifier('cursor', u53), PAGE_MAX);
+const upload = identifier('upload', u53);
+/** A native job ID, or BullMQ's job id. */
+const job = either(id, jobId);
+const savedEntries = list(
+  tuple(
+    ranged('name', name, 1, LIMITS.name_length_max),
+    orNull(opaqueBytes('value', QUEUE_LIMIT_DECLARATIONS.job_value_bytes_max.value)),
+  ),
+  8,
+);
+
+const PLACEMENT = { priority, front: flag, drop_completed: flag, drop_failed: flag };
+const JOB_FIELDS = namedFields({
+  ...PLACEMENT,
+  queue: name,
+  due: time,
+  delay_ms,
+  children: quantity('children', u32),
+  parent: tuple(name, jobId, oneOf(...OPEN_CHILD_POLICIES), longText),
+  expected: flag,
+  dedup: longText,
+  ttl_ms: quantity('ttl_ms', u53),
+  extend: flag,
+  replace: flag,
+  reschedule: flag,
+  keep_last: flag,
+});
+export const BULLMQ_JOB = tuple(body, name, jobId, JOB_FIELDS);
+const JOBS = list(BULLMQ_JOB, JOBS_MAX);
+
+const SETTLEMENT = tuple(
+  job,
+  oneOf('complete', 'fail', 'delay', 'retry', 'release', 'await'),
+  namedFields({
+    delivery,
+    token: longText,
+    result: opaqueBytes('result', LIMITS.body_bytes_max),
+    oversized: flag,
+    keep: count,
+    keep_ms: quantity('keep_ms', u53),
+    keep_limit: count,
+    error: tuple(text(20_000), stackTrace),
+    attempts: count,
+    counted: flag,
+    state: savedEntries,
+    due: time,
+    front: flag,
+    child: tuple(name, jobId),
+  }),
+);
+const FETCH = namedFields({
+  most: clamped('most', u32, JOBS_MAX),
+  wait_ms,
+  lock_ms: visibility_ms,
+  token: longText,
+  worker: name,
+  limiter: tuple(count, quantity('period_ms', u53)),
+});
+const CHANGE_FIELDS = namedFields({
+  text: json,
+  value: count,
+  priority,
+  front: flag,
+  state: oneOf('completed', 'failed'),
+  reset_made: flag,
+  reset_started: flag,
+  children: flag,
+  parent: tuple(name, jobId),
+  delivery,
+  token: longText,
+  cursor,
+});
+const SCHEDULER_FIELDS = namedFields({
+  ...PLACEMENT,
+  now: time,
+  next: time,
+  job_options: json,
+
+  producer: jobId,
+  immediately: flag,
+  name: longText,
+  data: json,
+  opts: json,
+  every: count,
+  offset: count,
+  pattern: longText,
+  tz: name,
+  limit: count,
+  startDate: time,
+  endDate: time,
+});
+
+export type BullMQJob = FieldValue<typeof BULLMQ_JOB>;
+export type BullMQJobFields = ValuesByName<BullMQJob[3][number]>;
+export type BullMQSettlement = FieldValue<typeof SETTLEMENT>;
+export type SettlementFields = ValuesByName<BullMQSettlement[2][number]>;
+export type FetchFields = ValuesByName<FieldValue<typeof FETCH>[number]>;
+export type ChangeFields = ValuesByName<FieldValue<typeof CHANGE_FIELDS>[number]>;
+export type SchedulerFields = ValuesByName<FieldValue<typeof SCHEDULER_FIELDS>[number]>;
+
+/** Returns the permissions for adding jobs: to their queues and their parents' queues, and to their expiring ids. */
+function accessToAdd(jobs: readonly BullMQJob[], name: string): AccessRequirement[] {
+  const queues = new Set([queueOrDefault(name)]);
+  const keys: string[] = [];
+  for (const [, , , fields] of jobs) {
+    const { queue = name, parent, dedup, ttl_ms } = fromPairs(fields);
+    queues.add(queueOrDefault(queue)).add(queueOrDefault(parent?.[0] ?? queue));
+    if (dedup !== undefined && ttl_ms) keys.push(bullMQKeyOf(queue, 'deduplication', dedup));
+  }
+  return [...Array.from(queues, (queue) => writeAccess('queue', queue)), ...keys.map((key) => writeAccess('key', key))];
+}
+
+const WRITE = { since: 6, nameRule: QUEUE_NAMING, needs: QUEUE_WRITE_ACCESS } as const;
+const READ = { since: 6, nameRule: QUEUE_NAMING, needs: QUEUE_READ_ACCESS } as const;
+const REFUSED =
+  "If BullMQ's rules refuse the call, it fails with `WRONG_STATE` and the detail `refusal`, which is BullMQ's error code without its sign.";
+const WAITS =
+  'If caches must first relinquish one of the keys of the queue, the leader responds with `pending` and sends the result later.';
+
+export const BULLMQ_SERVICE = {
+  home: 'shard',
+  limits,
+  metrics: {},
+  operations: {
+    'bullmq.add': command(41, {
+      ...WRITE,
+      lasting: ['wait'],
+      grows: true,
+      needs: ([, jobs], queue) => accessToAdd(jobs, queue),
+      argument: tuple(time, JOBS, namedFields({ atomic: flag, staged: tuple(upload, count) })),
+      result: list(either(jobId, u32), JOBS_MAX),
+      description: `Adds BullMQ jobs. Argument: \`[the client's Unix time in ms, [[body, job name, custom job id or "", fields]...], options]\`. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. \`parent\` is \`[queue, job id, policy, JSON text for the saved state of an existing job]\`. \`dedup\` and the fields after it are BullMQ's deduplication options. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
+      text: ([, jobs], queue) => `${queuePrefix(queue)}bullmq add ${jobs.length}`,
+    }),
+    'bullmq.stage': command(42, {
+      ...WRITE,
+      grows: true,
+      needs: ([, jobs], queue) => accessToAdd(jobs ?? [], queue),
+      argument: tuple(upload, orNull(JOBS)),
+      result: u53,
+      description:
+        'Stores a part of a flow that is too large for one `bullmq.add`. Argument: `[upload, jobs]`, where the client chooses the number `upload`. The end of the session, or nil in place of the jobs, discards an upload that was not committed. Result: the number of its jobs that have not been added yet.',
+      text: ([, jobs], queue) => `${queuePrefix(queue)}bullmq stage ${jobs?.length ?? 0}`,
+    }),
+    'bullmq.work': command(43, {
+      ...WRITE,
+      lasting: ['wait', 'hold'],
+      argument: tuple(time, list(SETTLEMENT, JOBS_MAX), FETCH),
+      result: either(JOB_DELIVERIES, u53),
+      description: `Ends the attempts of BullMQ jobs, all or none, and then delivers up to \`most\` jobs as \`queue.work\` does. Argument: \`[the client's Unix time in ms, [[job, action, fields]...], fetch options]\`. A job is a native ID or BullMQ's job id, and its lock is a \`delivery\` or the \`token\` of its fetch. \`keep\`, \`keep_ms\` and \`keep_limit\` trim the finished jobs. \`limiter\` is \`[jobs, period in ms]\`. With a token or a rate limit, a wait ends without a job as soon as one is ready. Result: the jobs; or, at the rate limit or without \`most\`, the ms until the limiter's window ends. ${REFUSED} `,
+      text: ([, settlements, fetch], queue) =>
+        `${queuePrefix(queue)}bullmq settle ${settlements.length}, fetch ${fromPairs(fetch).most ?? 0}`,
+    }),
+    'bullmq.change': command(44, {
+      ...WRITE,
+      lasting: ['wait'],
+      argument: tuple(
+        job,
+        oneOf(
+          'data',
+          'progress',
+          'log',
+          'trim_log',
+          'delay',
+          'promote',
+          'priority',
+          'retry',
+          'extend',
+          'remove',
+          'remove_children',
+          'detach',
+          'free_dedup',
+        ),
+        CHANGE_FIELDS,
+      ),
+      result: tuple(u53, cursor),
+      description: `Changes one BullMQ job. Argument: \`[job, action, fields]\`, where \`text\` and \`value\` are the arguments of BullMQ's call. Result: \`[the number that BullMQ's call returns, cursor]\`. The removal of a large flow returns a cursor that is not empty, with which the client repeats the command. ${REFUSED} ${WAITS}`,
+      text: ([reference, action], queue) => `${queuePrefix(queue)}bullmq ${action} ${JSON.stringify(reference)}`,
+    }),
+    'bullmq.manage': command(45, {
+      ...WRITE,
+      lasting: ['wait'],
+      argument: tuple(
+        oneOf('clean', 'drain', 'retry', 'promote', 'obliterate', 'trim_events', 'limit'),
+        namedFields({ state, before: time, age_ms: quantity('age_ms', u53), value: count, force: flag, cursor }),
+      ),
+      result: tuple(u53, cursor, list(jobId, JOBS_MAX)),
+      description: `Runs one page of a bulk call of BullMQ. Argument: \`[action, fields]\`. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. Result: \`[count so far, cursor, the ids of the cleaned jobs]\`. The client repeats the command with the cursor until that is empty. ${WAITS}`,
+      text: ([action], queue) => `${queuePrefix(queue)}bullmq ${action}`,
+    }),
+    'bullmq.schedule': command(46, {
+      ...WRITE,
+      lasting: ['wait'],
+      needs: ([schedulerId], queue) => [
+        writeAccess('queue', queueOrDefault(queue)),
+        writeAccess('key', bullMQKeyOf(queue, 'scheduler', schedulerId)),
+      ],
+      argument: tuple(longText, oneOf('upsert', 'advance', 'remove'), SCHEDULER_FIELDS),
+      result: orNull(tuple(jobId, u53)),
+      description: `Changes a BullMQ job scheduler together with its next job. Argument: \`[scheduler id, action, fields]\`. \`next\` is the time that the client has computed from a cron pattern. \`advance\` has an effect only if \`producer\` is the scheduler's latest job. Result: \`[job id, delay in ms]\`, or nil if nothing has changed. ${REFUSED} ${WAITS}`,
+      text: ([, action], queue) => `${queuePrefix(queue)}bullmq ${action} scheduler`,
+    }),
+    'bullmq.job': read(52, {
+      ...READ,
+      argument: tuple(job, list(oneOf('body', 'result', 'saved', 'log'), 4)),
+      result: namedFields({
+        state,
+        name,
+        failures: u32,
+        deliveries: u53,
+        started: u53,
+        finished: u53,
+        reason: text(20_000),
+        failed_child: tuple(name, jobId),
+        parts: list(storedValue, 4),
+      }),
+      description:
+        'Returns a BullMQ job, or no fields if it does not exist. Argument: `[job, [part...]]`. `parts` has as many of the requested parts as fit one response, each encoded or nil.',
+      text: ([reference], queue) => `${queuePrefix(queue)}bullmq job ${JSON.stringify(reference)}`,
+    }),
+    'bullmq.list': read(53, {
+      ...READ,
+      argument: tuple(
+        state,
+        namedFields({ offset: count, most: clamped('most', u32, PAGE_MAX), reverse: flag, cursor }),
+      ),
+      result: tuple(list(jobId, PAGE_MAX), u53, cursor),
+      description:
+        'Lists the BullMQ jobs of a state, in the order in which they run or have finished. Result: `[job ids, the part of the offset that remains, cursor]`. The cursor is empty at the end.',
+      text: ([listed], queue) => `${queuePrefix(queue)}bullmq list ${listed}`,
+    }),
+    'bullmq.status': read(54, {
+      ...READ,
+      argument: namedFields({ priorities: list(priority, JOBS_MAX), due_in_ms: delay_ms, dedup: longText }),
+      result: namedFields({
+        counts: list(u53, BULLMQ_STATES.length),
+        priorities: list(u53, JOBS_MAX),
+        maxed: flag,
+        window: tuple(u53, u53, u53),
+        holder: jobId,
+      }),
+      description: `Returns the figures of a BullMQ queue. \`counts\` has the states ${BULLMQ_STATES.join(', ')}; with \`due_in_ms\`, it omits the delayed jobs that are due later. \`window\` is \`[jobs in the limiter's window, ms until it ends, global limit or 0]\`. \`holder\` is the job that has the deduplication id \`dedup\`.`,
+      text: (_, queue) => `${queuePrefix(queue)}bullmq status`,
+    }),
+    'bullmq.children': read(55, {
+      ...READ,
+      argument: tuple(
+        job,
+        list(oneOf(...CHILD_STANDINGS), CHILD_STANDINGS.length),
+        identifier('from', u53),
+        clamped('most', u32, PAGE_MAX),
+      ),
+      result: tuple(
+        list(u53, CHILD_STANDINGS.length),
+        list(tuple(oneOf(...CHILD_STANDINGS), name, jobId, storedValue), PAGE_MAX),
+        u53,
+      ),
+      description: `Lists the children of a BullMQ job. Argument: \`[job, [standing...], from, most]\`. Result: \`[the counts of ${CHILD_STANDINGS.join(', ')}, [[standing, queue, job id, result or failure]...], the next position or 0]\`.`,
+      text: ([reference], queue) => `${queuePrefix(queue)}bullmq children ${JSON.stringify(reference)}`,
+    }),
+  },
+} as const;
