@@ -386,6 +386,43 @@ describe('durable sleeps', () => {
   });
 });
 
+describe('children that a handler adds', () => {
+  useQueue(startCluster);
+  const child = (body: unknown) => ({ queue: `jobs${queueCount}`, body, max_deliver: 1 });
+
+  it('run once, and return their results to their own call, in parallel and later calls', async () => {
+    const { worker } = await runJob(async (body, task) => {
+      if (body !== 0) return trace.push(body) && `${body}!`;
+      const first = await Promise.all([task.runChildren('a', [child(1), child(2)]), task.runChildren('b', [child(3)])]);
+      if (task.failures === 0) throw new Error('failed');
+      const all = [...first, await task.runChildren('c', [child(4)]), await task.runChildren('none', [])];
+      return trace.push(all.map((children) => children.map(({ value }) => value)));
+    });
+    expect([trace, worker.progress.done]).to.deep.equal([[1, 2, 3, 4, [['1!', '2!'], ['3!'], ['4!'], []]], 5]);
+  });
+
+  it('fail their parent if one of them dies', async () => {
+    const { id } = await runJob((body, task) =>
+      body === 0 ? task.runChildren('a', [child(1)]) : Promise.reject(new Error('broken')),
+    );
+    expect((await getJob(id))?.error?.reason).to.match(/^child .* is dead: broken/);
+  });
+
+  it('fail the attempt of a job in a message group, and add nothing', async () => {
+    const { id } = await runJob(
+      (body, task) => trace.push(body) && task.runChildren('a', [child(1)]),
+      {},
+      { group: 'g' },
+    );
+    expect([trace, errorCodes(), (await getJob(id))?.state]).to.deep.equal([[0, 0], ['INVALID', 'INVALID'], 'dead']);
+  });
+
+  it('end a recursion at the depth limit of flows', async () => {
+    await runJob((body, task) => trace.push(body) && task.runChildren('a', [child(Number(body) + 1)]));
+    expect([trace.length, errorCodes()]).to.deep.equal([16, ['INVALID']]);
+  });
+});
+
 describe('the saved state and the log of a job', () => {
   useQueue(startCluster);
 

@@ -27,7 +27,8 @@ import { type AckBatcher, type AckResults, isLateAck, toAckError } from './ack-b
 import { checkVisibility } from './arguments.js';
 import type { ChildJob } from './child-job.js';
 import { describeError } from './error-description.js';
-import { listChildren } from './flows.js';
+import type { FlowChild } from './flow-types.js';
+import { encodeFlow, listChildren } from './flows.js';
 import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
 import { decodeHeaders, type JobHeaders } from './job-headers.js';
 import { encodeJob, hasOnlyOptions, optionOf } from './job-options.js';
@@ -344,6 +345,31 @@ export class Delivery<Job> implements Message<Job> {
       this.beforeSettling();
       this.#markSettleRequested();
       return this.sendUpdate(change, options, RELEASE_POLICY);
+    });
+    this.pendingSettlement = settling;
+    return settling;
+  }
+
+  /** Ends the delivery, and lets the job wait for new children. */
+  protected returnWithChildren(
+    calls: ReadonlyMap<string, readonly FlowChild[]>,
+    options: CallOptions,
+  ): Promise<unknown> {
+    const { connection, target } = this.#context;
+    const [, ...jobs] = encodeFlow({ queue: this.queue, body: null, children: [...calls.values()].flat() }).jobs;
+    const counts = Array.from(calls, ([name, { length }]): [string, number] => [name, length]);
+    const settling = this.#settle('returned', () => {
+      this.beforeSettling();
+      this.#markSettleRequested();
+      return traceSend(connection, jobs, options, (traced, callOptions) =>
+        connection.compatibility.request(
+          target,
+          'queue.spawn',
+          [this.id, this.deliveries, counts, traced],
+          callOptions,
+          RELEASE_POLICY,
+        ),
+      );
     });
     this.pendingSettlement = settling;
     return settling;

@@ -25,6 +25,21 @@ export async function addFlow(
   options?: CallOptions,
 ): Promise<FlowResult> {
   QUEUE_OPTION_NAMES.flow.check(options);
+  const { jobs, parentIndexes } = encodeFlow(root);
+  const target = routeQueue(root.queue, connection.links.shards);
+  const decode = responseValue<ResultOf<'queue.commit'>>;
+  const [, added] = await traceSend(connection, jobs, options, (traced, callOptions) =>
+    connection.runAt(target, 'queue.commit', [[], traced], callOptions, decode),
+  );
+  const [rootId = 0, status] = added[0] ?? [];
+  if (status === 'duplicate') return { queue: root.queue, id: rootId, children: [], duplicate: true };
+  const results = jobs.map(([queue], i) => ({ queue, id: added[i]?.[0] ?? 0, children: [] as FlowResult[] }));
+  for (const [i, result] of results.entries()) results[parentIndexes[i] ?? -1]?.children.push(result);
+  return results[0] as FlowResult;
+}
+
+/** Lists each job after its parent. @throws ConcordError INVALID */
+export function encodeFlow(root: FlowJob) {
   const jobs: AddressedJob[] = [];
   const parentIndexes: (number | undefined)[] = [];
   const visit = (job: FlowChild, parentIndex: number | undefined, level: number) => {
@@ -36,16 +51,7 @@ export async function addFlow(
     for (const child of job.children ?? []) visit(child, index, level + 1);
   };
   visit(root, undefined, 1);
-  const target = routeQueue(root.queue, connection.links.shards);
-  const decode = responseValue<ResultOf<'queue.commit'>>;
-  const [, added] = await traceSend(connection, jobs, options, (traced, callOptions) =>
-    connection.runAt(target, 'queue.commit', [[], traced], callOptions, decode),
-  );
-  const [rootId = 0, status] = added[0] ?? [];
-  if (status === 'duplicate') return { queue: root.queue, id: rootId, children: [], duplicate: true };
-  const results = jobs.map(([queue], i) => ({ queue, id: added[i]?.[0] ?? 0, children: [] as FlowResult[] }));
-  for (const [i, result] of results.entries()) results[parentIndexes[i] ?? -1]?.children.push(result);
-  return results[0] as FlowResult;
+  return { jobs, parentIndexes };
 }
 
 /** `parentIndex` is a position in `earlierJobs`, or undefined for the root. @throws ConcordError INVALID */

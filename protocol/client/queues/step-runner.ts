@@ -3,7 +3,9 @@ import { ConcordError } from '../../errors.js';
 import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../schema/services/job-updates.js';
 import { checkDuration, checkFunction, checkName, describeValue, throwInvalid } from '../session/arguments.js';
 import { isAwaitedBy } from '../session/async-stack.js';
+import type { ChildJob } from './child-job.js';
 import { describeError } from './error-description.js';
+import type { FlowChild } from './flow-types.js';
 import type { RetryPolicy } from './retry-policy.js';
 import { decodeSavedValue, encodeStepResult, FAILURE_PREFIX, type SavedState } from './saved-state.js';
 import { StepJournal } from './step-journal.js';
@@ -24,6 +26,9 @@ export interface StepHost extends StepClock {
   store(change: JobUpdate): Promise<unknown>;
   /** Stores the sleeps, and requeues the job in the same command. */
   release(sleeps: string[], delay_ms: number): Promise<unknown>;
+  /** Adds the children of each call, and blocks the job in the same command. */
+  spawn(calls: ReadonlyMap<string, readonly FlowChild[]>): Promise<unknown>;
+  children(): Promise<ChildJob[]>;
   /** Stops waiting for the handler. The attempt ends as `outcome` does. */
   endAttempt(outcome: Promise<unknown>): void;
   warn(text: string, cause: unknown): void;
@@ -43,6 +48,7 @@ export class StepRunner implements DurableSteps {
   readonly #resultErrors = new Set<unknown>();
   /** The duration of each sleep that the release will store. */
   readonly #newSleeps = new Map<string, number>();
+  readonly #newChildren = new Map<string, readonly FlowChild[]>();
   readonly #backoffs = new Set<{ readonly end_ms: number; readonly cancel: () => void }>();
   readonly #idleWaiters: (() => void)[] = [];
   /** The calls of `run` in progress, except those that have returned the job. */
@@ -61,7 +67,7 @@ export class StepRunner implements DurableSteps {
   }
 
   get hasNewSleeps(): boolean {
-    return this.#newSleeps.size > 0;
+    return this.#newSleeps.size + this.#newChildren.size > 0;
   }
 
   async step<T>(name: string, run: () => T | PromiseLike<T>, options?: StepOptions): Promise<T> {
@@ -94,30 +100,53 @@ export class StepRunner implements DurableSteps {
     }
   }
 
-  async sleep(name: string, ms: number): Promise<void> {
+  sleep(name: string, ms: number): Promise<void> {
+    return this.#waitDurably(name, ({ sleeps, order }) => {
+      if (sleeps.has(name)) return order.sleep();
+      if (typeof ms === 'number' && ms < 0) return Promise.resolve();
+      if (ms === undefined || ms === null) throwInvalid('sleep() takes (name, ms): the duration is missing');
+      const delay_ms = checkDuration('ms', ms);
+      return () => this.#newSleeps.set(name, delay_ms);
+    });
+  }
+
+  runChildren<Result>(name: string, children: readonly FlowChild[]): Promise<ChildJob<Result>[]> {
+    return this.#waitDurably(name, ({ journal, order }) => {
+      const stored = journal.takeOutcome(name);
+      if (stored !== undefined && 'result' in stored) {
+        const range = decodeSavedValue(stored.result) as [number, number];
+        return order
+          .stored(stored.rank)
+          .then(async () => (await this.#host.children()).slice(...range) as ChildJob<Result>[]);
+      }
+      if (!Array.isArray(children))
+        throwInvalid(`runChildren() takes (name, array of jobs), got ${describeValue(children)}`);
+      return children.length === 0 ? Promise.resolve([]) : () => this.#newChildren.set(name, children);
+    });
+  }
+
+  /** `decide` returns the outcome of a wait that is over, or a function that registers a new wait for the release. */
+  async #waitDurably<T>(name: string, decide: (replay: Replay) => Promise<T> | (() => unknown)): Promise<T> {
     if (this.#isSuspended) return await forever();
     const isLate = this.#handlerState !== 'running';
     this.#claimName(name);
     const canBeInStep = this.#busyCount++ > 0;
     try {
-      const { sleeps, order } = await this.#load().catch((error) => this.#failAttempt(error));
-      if (sleeps.has(name)) return await order.sleep();
-      if (typeof ms === 'number' && ms < 0) return;
-      if (ms === undefined || ms === null) throwInvalid('sleep() takes (name, ms): the duration is missing');
-      const delay_ms = checkDuration('ms', ms);
+      const decision = decide(await this.#load().catch((error) => this.#failAttempt(error)));
+      if (typeof decision !== 'function') return await decision;
       // The caller can await this call only after it has returned.
       if (canBeInStep) await this.#host.nextIteration();
       // The sleep and the step would wait for each other.
       if (canBeInStep && isAwaitedBy(this.#runStep)) {
-        const message = `cannot sleep ${describeValue(name)} inside a step: end the step before the sleep`;
+        const message = `cannot sleep or run children inside a step: end the step before ${describeValue(name)}`;
         await this.#failAttempt(new ConcordError('INVALID', message));
       }
-      if (!isLate) this.#newSleeps.set(name, delay_ms);
+      if (!isLate) decision();
     } finally {
       this.#onCallEnded();
     }
     this.#suspendWhenIdle();
-    await forever();
+    return await forever();
   }
 
   /** Call when the handler has ended. Resolves when no step runs, and any sleep that was not awaited is stored. */
@@ -296,7 +325,7 @@ export class StepRunner implements DurableSteps {
   #suspendWhenIdle(): void {
     this.#suspension ??= this.#untilIdle().then(async () => {
       if (this.#handlerState !== 'running') this.#cancelBackoffs();
-      if (this.#handlerState === 'failed' || this.#backoffs.size + this.#newSleeps.size === 0) {
+      if (this.#handlerState === 'failed' || (this.#backoffs.size === 0 && !this.hasNewSleeps)) {
         this.#suspension = undefined;
         return;
       }
@@ -311,8 +340,9 @@ export class StepRunner implements DurableSteps {
     this.#cancelBackoffs();
     this.#host.checkActive();
     await this.#write((this.#replay as Replay).journal, {});
-    // A sleep begins only after the retries of parallel steps.
+    // A sleep begins only after the retries of parallel steps, and after parallel children.
     if (backoffs_ms.length > 0) await this.#host.release([], Math.max(...backoffs_ms));
+    else if (this.#newChildren.size > 0) await this.#host.spawn(this.#newChildren);
     else await this.#host.release([...this.#newSleeps.keys()], Math.max(...this.#newSleeps.values()));
   }
 }

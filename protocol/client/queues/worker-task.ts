@@ -13,8 +13,10 @@ import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
 import type { AckBatcher } from './ack-batcher.js';
 import { checkVisibility } from './arguments.js';
+import type { ChildJob } from './child-job.js';
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { describeError } from './error-description.js';
+import type { FlowChild } from './flow-types.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { ProgressReporter } from './progress-reporter.js';
 import { StepRunner } from './step-runner.js';
@@ -119,6 +121,10 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     return this.#ensureSteps().sleep(name, ms);
   }
 
+  runChildren<Result>(name: string, children: readonly FlowChild[]): Promise<ChildJob<Result>[]> {
+    return this.#ensureSteps().runChildren(name, children);
+  }
+
   get hasSteps(): boolean {
     return this.#steps !== undefined;
   }
@@ -167,6 +173,11 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
         await this.returnWithUpdate({ sleeps, release_ms }, NO_TIMEOUT);
         this.isSleeping = true;
       },
+      spawn: async (calls) => {
+        await this.returnWithChildren(calls, NO_TIMEOUT);
+        this.isSleeping = true;
+      },
+      children: () => this.children(NO_TIMEOUT),
       endAttempt: (outcome) =>
         void outcome
           .finally(() => {

@@ -2,7 +2,7 @@
 
 import { either, type FieldValue, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { identifier, opaqueBytes } from '../primitives/bounds.js';
+import { identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { writeAccess } from '../primitives/permissions.js';
 import { formatMsgpack } from './command-format.js';
@@ -27,6 +27,9 @@ export const ADD_RESULTS = list(either(tuple(id, status), tuple(id, status, u53,
 
 export type AddressedJob = FieldValue<typeof ADDRESSED_JOBS>[number];
 export type AddResult = FieldValue<typeof ADD_RESULTS>[number];
+
+const accessToQueues = (name: string, jobs: readonly AddressedJob[]) =>
+  [...new Set([name, ...jobs.map(([queue]) => queue)])].map((queue) => writeAccess('queue', queue || DEFAULT_QUEUE));
 
 export const JOB_SERVICE = {
   home: 'shard',
@@ -61,13 +64,29 @@ export const JOB_SERVICE = {
         return `${queuePrefix(queue)}produce ${formatMsgpack(value)}${formatJobOptions(options)}`;
       },
     }),
+    'queue.spawn': command(47, {
+      since: 6,
+      nameRule: QUEUE_NAMING,
+      needs: ([, , , jobs], name) => accessToQueues(name, jobs),
+      grows: true,
+      argument: tuple(
+        id,
+        delivery,
+        list(
+          tuple(ranged('name', text(LIMITS.name_length_max), 1, LIMITS.name_length_max), quantity('count', u32)),
+          batchLimit.value,
+        ),
+        ADDRESSED_JOBS,
+      ),
+      result: orNull(u32),
+      description:
+        'Adds children to a job in flight, and blocks that job until they have ended, all or nothing. Argument: `[id, delivery number, [[name, number of children]...], [[queue, body, options]...]]`. In the option `parent`, the job in flight has the position 0, and the new jobs count from 1. Each name is stored as a sleep, and as a step whose result is the `[first, end]` position of its children. Result: nil.',
+      text: ([jobId, , , jobs], queue) => `${queuePrefix(queue)}spawn ${jobs.length} under ${jobId}`,
+    }),
     'queue.commit': command(199, {
       since: 4,
       nameRule: QUEUE_NAMING,
-      needs: ([, jobs], name) =>
-        [...new Set([name, ...jobs.map(([queue]) => queue)])].map((queue) =>
-          writeAccess('queue', queue || DEFAULT_QUEUE),
-        ),
+      needs: ([, jobs], name) => accessToQueues(name, jobs),
       grows: true,
       argument: tuple(ACKS, ADDRESSED_JOBS),
       argumentSince: ([, jobs]) => jobOptionsSince(jobs),

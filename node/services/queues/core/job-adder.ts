@@ -73,11 +73,11 @@ export class JobAdder {
     return 'form' in newJobs ? newJobs : this.#checkCapacity(newJobs, at, acked, new Map(freed), admission);
   }
 
-  /** Adds jobs that have passed `check`, and wakes their queues. */
-  add(jobs: readonly NewJob[], at: Instant): AddResult[] {
+  /** Adds jobs that have passed `check`, and wakes their queues. `existing` jobs precede them as possible parents. */
+  add(jobs: readonly NewJob[], at: Instant, existing: readonly JobKey[] = []): AddResult[] {
     const lifecycle = this.#lifecycle;
     /** The jobs by their position in the command. A duplicate has the ID 0. */
-    const added: JobKey[] = [];
+    const added = [...existing];
     const results = jobs.map((job): AddResult => {
       this.#deleteExpiredHolders(job, at);
       const holder = lifecycle.uniqueJobs.findHolder(job, at.date);

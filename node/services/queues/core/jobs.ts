@@ -20,6 +20,7 @@ import type { ShardQueueService } from '../queues.js';
 import type { Admission } from './capacity.js';
 import { checkAckedJobsExist, type QueueCommandContext, volumesFreedBy } from './commands.js';
 import { JobAdder, parseJobs } from './job-adder.js';
+import { spawnChildren } from './job-spawning.js';
 import type { MessageLifecycle } from './message-lifecycle.js';
 import { STATE_MASKS } from './state-names.js';
 import { decodeAdd } from './wire.js';
@@ -45,6 +46,7 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     this.#adder = new JobAdder(queues.lifecycle, queues.limits);
     this.handlers = {
       'queue.add': queues.wrapHandler((argument, context) => this.#add(argument, context)),
+      'queue.spawn': queues.wrapHandler((argument, context) => spawnChildren(queues, this.#adder, argument, context)),
       'queue.commit': queues.wrapHandler((argument, context) => this.#commit(argument, context)),
     };
   }

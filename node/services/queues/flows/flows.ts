@@ -1,6 +1,6 @@
 /**
  * Flows: a parent job is blocked while it has pending children. Only its failure, redrive or diagnosis reads all of
- * its children. Once no child is pending, the parent never blocks again and its child records no longer change.
+ * its children. Once no child is pending, its child records no longer change, unless it adds further children.
  * `OpenFlows` has the rules of the parents that BullMQ adds.
  */
 
@@ -102,15 +102,15 @@ export class Flows implements JobFeature, FlowTables {
     if (options.parent === undefined) return;
     const [index, onDead] = options.parent;
     const parent = earlierJobs[index] as JobKey;
-    const position = this.childCountOf(...parent);
+    const { childCount: position = 0, pendingCount = 0, resultBytes = 0 } = this.parents.get(...parent) ?? {};
     this.links.put(queue, id, { parent, position, onDead }, true);
     this.children.put(parent, position, { queue, id, ...LIVE }, true);
     this.parents.put(
       ...parent,
-      { childCount: position + 1, pendingCount: position + 1, resultBytes: 0 },
+      { childCount: position + 1, pendingCount: pendingCount + 1, resultBytes },
       position === 0,
     );
-    if (position === 0) this.#block(...parent);
+    if (pendingCount === 0) this.#block(...parent);
   }
 
   onCompleted(queue: string, id: number, result: Buffer | null, at: Instant, isRetained: boolean): void {
