@@ -26,6 +26,8 @@ export interface BullMQState {
   readonly failuresSeen?: number;
   /** The number of deliveries before the last retry of the finished job. */
   readonly retriedAfter?: number;
+  /** The last delivery that a stalled check has ended, and whose worker has emitted `stalled`. */
+  readonly stallReported?: number;
   readonly failedReason?: string | undefined;
   /** A JSON array. */
   readonly stacktrace?: string;

@@ -259,11 +259,11 @@ export const BULLMQ_SERVICE = {
       ...WRITE,
       lasting: ['wait'],
       argument: tuple(
-        oneOf('clean', 'drain', 'retry', 'promote', 'obliterate', 'trim_events', 'limit'),
+        oneOf('clean', 'drain', 'retry', 'promote', 'stalled', 'obliterate', 'trim_events', 'limit'),
         namedFields({ state, before: time, age_ms: quantity('age_ms', u53), value: count, force: flag, cursor }),
       ),
       result: tuple(u53, cursor, list(jobId, JOBS_MAX)),
-      description: `Runs one page of a bulk call of BullMQ. Argument: \`[action, fields]\`. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. Result: \`[count so far, cursor, the ids of the cleaned jobs]\`. The client repeats the command with the cursor until that is empty. ${WAITS}`,
+      description: `Runs one page of a bulk call of BullMQ. Argument: \`[action, fields]\`. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. Result: \`[count so far, cursor, the ids of the cleaned or stalled jobs]\`. A job whose lock has expired stays active until \`stalled\` requeues it. The client repeats the command with the cursor until that is empty. ${WAITS}`,
       text: ([action], queue) => `${queuePrefix(queue)}bullmq ${action}`,
     }),
     'bullmq.schedule': command(46, {

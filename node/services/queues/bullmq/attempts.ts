@@ -20,7 +20,7 @@ import { isSameJob } from '../flows/open-flows.js';
 import type { FinishedState } from '../retention/finished-lists.js';
 import { delayUntil } from './new-jobs.js';
 import type { BullMQContext, StoredJobs } from './stored-jobs.js';
-import { refuse } from './stored-jobs.js';
+import { refuse, visibilityOfLock } from './stored-jobs.js';
 
 type Action = BullMQSettlement[1];
 type Refusal = keyof typeof REFUSALS;
@@ -51,10 +51,12 @@ export class Attempts {
     queue: string,
     id: number,
     { delivery, token }: Pick<SettlementFields, 'delivery' | 'token'>,
+    at: Instant,
   ): Refusal | undefined {
     const location = this.#lifecycle.locate(queue, id);
     const isProven = (delivery ?? token) !== undefined;
     if (location?.page.stateAt(location.slot) !== STATES.taken) return isProven ? 'missingLock' : 'wrongState';
+    if (isProven && !this.#jobs.isLocked(queue, id, at)) return 'missingLock';
     const current = this.#lifecycle.deliveryNumbers.lastNumber(queue, id, location.page.recordAt(location.slot).bits);
     if (!isProven || delivery === current) return undefined;
     const stored = this.#tokens.get(queue, id);
@@ -73,7 +75,7 @@ export class Attempts {
       const fields = fromPairs(pairs);
       const refusal =
         this.#checkOutcome([queue, id], action, fields) ??
-        (accepted.has(id) ? 'missingLock' : this.checkLock(queue, id, fields));
+        (accepted.has(id) ? 'missingLock' : this.checkLock(queue, id, fields, at));
       if (refusal !== undefined) return refuse(refusal);
       accepted.set(id, [action, fields]);
     }
@@ -97,7 +99,7 @@ export class Attempts {
     // A waiter stores neither a limiter nor a token, so its worker fetches the job with its next command.
     const mode = wait_ms > 0 && (limiter ?? token) !== undefined ? CONSUME_MODES.notify : CONSUME_MODES.work;
     const messages_max = Math.min(most, allowed, bullmq_jobs_per_command_max.value);
-    const visibility_ms = Math.min(lock_ms, QUEUE_SERVICE.limits.visibility_ms_max.value);
+    const visibility_ms = visibilityOfLock(lock_ms || this.#lifecycle.settings.get(queue).visibility_ms);
     const outcome = consumers.consume(queue, { mode, messages_max, visibility_ms }, wait_ms, command, at, effects);
     if ((limiter ?? token ?? worker) === undefined) return outcome;
     let started = 0;

@@ -7,11 +7,13 @@ import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
 import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queue-settings.js';
 import { firstItems, hasBudget } from '../../../engine/entry-budget.js';
 import type { Instant, Outcome, Position } from '../../../engine/service.js';
+import type { MessageLocation } from '../../messages/backlog.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
 import { encodeResult } from '../core/commands.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { saturatingAdd } from '../core/message-lifecycle.js';
+import { failJob } from '../delivery/settlement.js';
 import { OPEN_FLOW_DEPTH_MAX } from '../flows/open-flows.js';
 import { freeDedupIdOf } from './dedup-ids.js';
 import type { JobChanges } from './job-changes.js';
@@ -21,7 +23,7 @@ import type { BullMQContext, StoredJobs } from './stored-jobs.js';
 import { refuse } from './stored-jobs.js';
 
 type Fields = ValuesByName<ArgumentOf<'bullmq.manage'>[1][number]>;
-type BulkAction = 'clean' | 'drain' | 'retry' | 'promote' | 'obliterate';
+type BulkAction = 'clean' | 'drain' | 'retry' | 'promote' | 'stalled' | 'obliterate';
 
 const PAGE_JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 /** A parent stays if its remaining children are in other queues. */
@@ -101,7 +103,11 @@ export class BulkCalls {
     }
     const isDone = action !== 'obliterate' && (left === 0 || page.length === 0);
     if (isDone && action === 'clean') this.#jobs.announce(queue, { event: 'cleaned', count: total }, at);
-    return encodeResult([total, isDone ? [] : [total, left, until, ...last], action === 'clean' ? cleaned : []]);
+    return encodeResult([
+      total,
+      isDone ? [] : [total, left, until, ...last],
+      action === 'clean' || action === 'stalled' ? cleaned : [],
+    ]);
   }
 
   /** Returns whether the job has changed, or why the page must end. */
@@ -118,15 +124,23 @@ export class BulkCalls {
     // An earlier job of the page can have changed this one.
     if (jobs.find(queue, id) === undefined || jobs.stateOf(queue, id) !== state) return false;
     if (action === 'retry') return isFinished && (this.#changes.retry(queue, id, {}, at) ?? true);
+    if (action === 'stalled') return state === 'active' && this.#requeueIfStalled(queue, id, at);
     if (action === 'promote') {
       if (state === 'delayed') this.#changes.promote(queue, id, at);
       return state === 'delayed';
     }
     if (action !== 'obliterate' && !isFinished) {
-      if (state === 'active' || jobs.isNextJobOfScheduler(queue, id, at)) return false;
+      if (jobs.isLocked(queue, id, at) || jobs.isNextJobOfScheduler(queue, id, at)) return false;
       if (action === 'clean' && this.#lastChangeOf(queue, id, state, at) > before) return false;
     }
     return this.#purge([queue, id], at) ?? true;
+  }
+
+  #requeueIfStalled(queue: string, id: number, at: Instant): boolean {
+    if (this.#jobs.isLocked(queue, id, at)) return false;
+    this.#jobs.save(queue, id, { stallReported: this.#jobs.historyOf(queue, id).deliveries }, at);
+    failJob(this.#lifecycle, queue, this.#lifecycle.locate(queue, id) as MessageLocation, 'timeout', 0, at);
+    return true;
   }
 
   #lastChangeOf(queue: string, id: number, state: BullMQJobState, at: Instant): number {

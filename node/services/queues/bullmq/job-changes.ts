@@ -23,14 +23,14 @@ import type { JobUpdateService } from '../state/job-update-service.js';
 import type { Attempts } from './attempts.js';
 import { freeDedupId, freeDedupIdOf } from './dedup-ids.js';
 import type { BullMQContext, JobReference, StoredJobs } from './stored-jobs.js';
-import { refuse, tryEncode } from './stored-jobs.js';
+import { refuse, tryEncode, visibilityOfLock } from './stored-jobs.js';
 
 /** The number that BullMQ's call returns, or the cursor with which the client repeats the command. */
 type Verdict = number | readonly number[] | Outcome | BlockedKey;
 type Action = ArgumentOf<'bullmq.change'>[1];
 
 const LOG_LINE_LENGTH_MAX = JOB_UPDATE_SERVICE.limits.job_log_line_length_max.value;
-const { job_value_bytes_max, visibility_ms_max } = QUEUE_SERVICE.limits;
+const { job_value_bytes_max } = QUEUE_SERVICE.limits;
 /** The results of the actions that accept a missing job. */
 const WITHOUT_JOB: Partial<Record<Action, number>> = { remove: 1, remove_children: 0, trim_log: 0, extend: 0 };
 /** The cursor of a removal whose remaining children the following log entries remove. */
@@ -189,8 +189,8 @@ export class JobChanges {
   }
 
   #extendLock(id: number, fields: ChangeFields, { queue, session, at }: BullMQContext): number {
-    if (this.#attempts.checkLock(queue, id, fields) !== undefined) return 0;
-    const until = at.time + Math.min(fields.value || 1, visibility_ms_max.value);
+    if (this.#attempts.checkLock(queue, id, fields, at) !== undefined) return 0;
+    const until = at.time + visibilityOfLock(fields.value ?? 0);
     this.#lifecycle.extendDelivery(queue, this.#lifecycle.locate(queue, id) as MessageLocation, session, until);
     return 1;
   }
@@ -214,7 +214,7 @@ export class JobChanges {
     const { flows } = this.#jobs.queues;
     if (this.#jobs.isNextJobOfScheduler(...job, at)) return refuse('ownedByScheduler');
     const active =
-      this.#jobs.stateOf(...job) === 'active' || (children === true && this.#findActiveDescendant(job, cursor, at));
+      this.#jobs.isLocked(...job, at) || (children === true && this.#findActiveDescendant(job, cursor, at));
     if (active !== false) return active === true ? 0 : active;
     const blocked = freeDedupIdOf(this.#jobs, ...job, at);
     if (blocked !== undefined) return blocked;

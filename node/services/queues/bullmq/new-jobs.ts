@@ -21,7 +21,7 @@ export interface IncomingJob extends NewJob {
 }
 
 /** A client whose clock differs from the cluster's by less than this gets its due times exactly, which keeps their order. */
-const CLOCK_TOLERANCE_MS = 1000;
+const CLOCK_TOLERANCE_MS = 250;
 
 /** Converts a due time of a client whose clock shows `now` to a delay. The job is delayed even if that time has passed. */
 export function delayUntil(due: number, now: number, { wall = 0 }: Instant): number {

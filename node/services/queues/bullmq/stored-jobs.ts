@@ -11,6 +11,7 @@ import { REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import { OPEN_CHILD_POLICIES } from '../../../../protocol/schema/services/flows.js';
 import type { JobUpdate } from '../../../../protocol/schema/services/job-updates.js';
 import { JOB_KEY_BYTES_MAX, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import type { Instant, Outcome, Position } from '../../../engine/service.js';
 import { rejection } from '../../../engine/service.js';
 import { failuresOf, STATES, stateOf } from '../../messages/state-bits.js';
@@ -32,6 +33,15 @@ type StateChanges = NonNullable<JobUpdate['state']>;
 const GENERATED_ID = /^[1-9]\d{0,14}$/;
 const SCHEDULER_JOB_ID = /^repeat:(.*):(\d+)$/s;
 const COUNTER_NAMES = ['attemptsMade', 'starts', 'stalls', 'retriedAfter', 'priority'];
+
+const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;
+/**
+ * A job whose lock has expired stays active until a worker's stalled check. Its visibility timeout is therefore this much
+ * longer than its lock, and longer than any native one.
+ */
+const LOCK_MARGIN_MS = 30 * 86_400_000;
+
+export const visibilityOfLock = (lock_ms: number) => Math.min(lock_ms || 1, VISIBILITY_MS_MAX) + LOCK_MARGIN_MS;
 
 export function refuse(refusal: keyof typeof REFUSALS): Outcome {
   return rejection('WRONG_STATE', `BullMQ's rules refuse the call: ${refusal}`, { refusal: REFUSALS[refusal] });
@@ -80,6 +90,14 @@ export class StoredJobs {
         : state === 'dead'
           ? 'failed'
           : state;
+  }
+
+  /** True if the job is active, and its lock has not expired. */
+  isLocked(queue: string, id: number, { time }: Instant): boolean {
+    const location = this.lifecycle.locate(queue, id);
+    if (location?.page.stateAt(location.slot) !== STATES.taken) return false;
+    const left_ms = location.page.dueAt(location.slot) - time;
+    return left_ms > LOCK_MARGIN_MS || left_ms <= VISIBILITY_MS_MAX;
   }
 
   isPrioritized(queue: string, id: number): boolean {

@@ -74,9 +74,9 @@ export function createBulkMethods(queue: NativeQueue) {
       return 0;
     },
     async cleanJobsByState(type, before, limit = 0) {
-      // No active job can be cleaned, which is also right for a type without jobs.
+      if (toJobState(type) === undefined) return [];
       const fields = {
-        state: toJobState(type) ?? 'active',
+        state: toJobState(type),
         before: toMs(before),
         age_ms: toMs(Date.now() - before),
         value: toMs(limit),

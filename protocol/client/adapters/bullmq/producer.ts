@@ -166,7 +166,7 @@ function toWire(
     flow && { ...flow, children: children.length || undefined },
     delay && delay > 0 && { due: toMs(timestamp + Number(delay)), delay_ms: toMs(delay) },
     parent && {
-      parent: [queue.nativeNameOf(parent.queueKey), toReference(parent.id), policyOf(opts), JSON.stringify(parent)],
+      parent: [...locateParent(queue, parent), policyOf(opts), JSON.stringify(parent)],
     },
     mode && {
       dedup: checkId(mode.id, TEXT_BYTES_MAX, 'a deduplication id'),
@@ -188,6 +188,14 @@ function toWire(
 /** An unpaired surrogate would fail the whole command. It becomes a replacement character, as on Redis. */
 function checkId(id: unknown, bytes_max: number, subject: string): string {
   return clipText(checkSize(String(id), bytes_max, subject), bytes_max);
+}
+
+/** A key without a prefix names no queue, and so a missing parent. */
+function locateParent(
+  queue: NativeQueue,
+  { queueKey, id }: NonNullable<JobJson['parent']>,
+): [queue: string, jobId: string] {
+  return String(queueKey).includes(':') ? [queue.nativeNameOf(queueKey), toReference(id)] : [queue.name, ''];
 }
 
 function policyOf(opts: JobsOptions): OpenChildPolicy {

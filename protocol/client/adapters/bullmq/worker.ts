@@ -76,7 +76,8 @@ export function createWorkerMethods(
     if (workerName) json.processedBy = workerName;
     if (failed_child) json.deferredFailure = describeFailedChild(queue, failed_child);
     if (failures > (saved.failuresSeen ?? 0)) {
-      if (!options.skipStalledCheck && stalledIds.length < STALLED_IDS_MAX) stalledIds.push(jobId);
+      if (!options.skipStalledCheck && saved.stallReported !== delivery - 1 && stalledIds.length < STALLED_IDS_MAX)
+        stalledIds.push(jobId);
       if (json.stalledCounter > maxStalledCount && json.repeatJobKey === undefined)
         json.deferredFailure = 'job stalled more than allowable limit';
     }
@@ -180,7 +181,7 @@ export function createWorkerMethods(
         { due: toMs(timestamp + delay), counted: !skipAttempt, state },
         fetchNext,
       );
-      return fetchNext ? await startNext(next, token) : undefined;
+      return (fetchNext && (await startNext(next, token))) || [];
     },
     async retryJob(jobId, lifo, token, { fieldsToUpdate = {} } = {}) {
       await settle(jobId, token, 'retry', {
@@ -203,8 +204,11 @@ export function createWorkerMethods(
       const results = await Promise.all(jobIds.map((jobId, i) => extendLock(jobId, tokens[i] ?? '', duration_ms)));
       return jobIds.filter((_, i) => results[i] === 0);
     },
-    /** The cluster requeues stalled jobs itself. This reports those that the worker has received since. */
-    moveStalledJobsToWait: async () => stalledIds.splice(0),
+    /** The cluster itself requeues the jobs of an ended session. The worker that receives such a job reports it. */
+    moveStalledJobsToWait: async () => [
+      ...(await queue.manage('stalled', { state: 'active' })).jobIds,
+      ...stalledIds.splice(0),
+    ],
   } satisfies Partial<IQueueBackend>;
 }
 
