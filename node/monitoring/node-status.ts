@@ -27,7 +27,7 @@ import type { NodeNetwork } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
 import type { Redirects } from '../requests/redirects.js';
 import type { SessionAddresses } from '../requests/session-addresses.js';
-import type { QueueView } from '../services/queues/core/queries.js';
+import type { QueueView } from '../services/queues/commands/queries.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import type { SessionService } from '../services/sessions/sessions.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';

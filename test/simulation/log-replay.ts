@@ -6,7 +6,7 @@ import { decodeEntry } from '../../node/engine/log-entries.js';
 import type { CommandPart, LogPosition, Outcome } from '../../node/engine/service.js';
 import { Tables } from '../../node/engine/tables/tables.js';
 import type { WaitQueues } from '../../node/engine/wait-queues.js';
-import { openQueueWaiters } from '../../node/services/queues/delivery/consumers.js';
+import { openQueueWaiters } from '../../node/services/queues/consumers/consumers.js';
 import {
   createCoordinationMachine,
   createShardMachine,

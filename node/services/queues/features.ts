@@ -1,20 +1,20 @@
 /** The features of the queue service. */
 import { RULES_V6 } from '../../engine/rules.js';
 import type { Tables } from '../../engine/tables/tables.js';
-import { Successors } from './bullmq/successors.js';
+import type { Consumers } from './consumers/consumers.js';
+import { TaskProperties } from './consumers/task-properties.js';
 import type { JobFeature } from './core/job-feature.js';
 import { JobHeaders } from './core/job-headers.js';
 import type { QueueLimits } from './core/limits.js';
-import type { MessageLifecycle } from './core/message-lifecycle.js';
-import { TaskProperties } from './core/task-properties.js';
-import type { Consumers } from './delivery/consumers.js';
 import { Flows } from './flows/flows.js';
-import { FinishedTrims } from './retention/finished-trims.js';
-import { JobHistory } from './retention/job-history.js';
-import { RetentionUpgrade } from './retention/retention-upgrade.js';
+import { FinishedTrims } from './history/finished-trims.js';
+import { JobHistory } from './history/job-history.js';
+import { RetentionUpgrade } from './history/retention-upgrade.js';
+import type { MessageLifecycle } from './lifecycle/message-lifecycle.js';
 import { ScheduleRunner } from './schedules/schedule-runner.js';
 import { Schedules } from './schedules/schedules.js';
 import { JobRecords } from './state/job-records.js';
+import { Successors } from './successors/successors.js';
 import { LimiterWindows } from './throttling/limiter-windows.js';
 
 /** Creates the features, and returns those that other services use. */

@@ -33,15 +33,15 @@ import {
 import type { Tables } from '../../engine/tables/tables.js';
 import type { WaitQueues } from '../../engine/wait-queues.js';
 import { MESSAGES_TABLE, MessageStore } from '../messages/message-store.js';
-import type { Successors } from './bullmq/successors.js';
-import { DEFAULT_PURGE_MASK, emptyPage, purgePage, redrivePage } from './core/bulk-operations.js';
-import { QueueCapacity } from './core/capacity.js';
-import { INVALID_VISIBILITY_TIMEOUT, type QueueCommandContext, QueueCommands, withQueueName } from './core/commands.js';
-import { ShardQueueCounts } from './core/counts.js';
-import { cancelJob } from './core/job-commands.js';
-import { NO_OPTIONS } from './core/job-feature.js';
-import { QUEUE_LIMITS, type QueueLimits } from './core/limits.js';
-import { MessageLifecycle } from './core/message-lifecycle.js';
+import { DEFAULT_PURGE_MASK, emptyPage, purgePage, redrivePage } from './commands/bulk-operations.js';
+import {
+  INVALID_VISIBILITY_TIMEOUT,
+  type QueueCommandContext,
+  QueueCommands,
+  withQueueName,
+} from './commands/commands.js';
+import { emitEvent, followEvents } from './commands/event-pages.js';
+import { cancelJob } from './commands/job-commands.js';
 import {
   blockedCountField,
   getJobResult,
@@ -53,24 +53,29 @@ import {
   queueActivityOf,
   queueStatsRow,
   toQueueView,
-} from './core/queries.js';
-import { QueueUsage } from './core/queue-usage.js';
+} from './commands/queries.js';
+import { QueueUsage } from './commands/queue-usage.js';
+import { queueHoldClaims, queueWaitClaims } from './consumers/claims.js';
+import { Consumers, ENCODED_NO_MESSAGES, openQueueWaiters, SINGLE_MESSAGE_REQUESTS } from './consumers/consumers.js';
+import { confirmDelivery } from './consumers/dispatch.js';
+import { repairPriorities } from './consumers/priority-repair.js';
+import { checkReceipt, completeJobs } from './consumers/settlement.js';
+import { QueueCapacity } from './core/capacity.js';
+import { ShardQueueCounts } from './core/counts.js';
+import { NO_OPTIONS } from './core/job-feature.js';
+import { QUEUE_LIMITS, type QueueLimits } from './core/limits.js';
 import { STATE_MASKS } from './core/state-names.js';
 import { decodeAck, decodeConsume, decodeEnqueueMany, decodeProduce } from './core/wire.js';
-import { queueHoldClaims, queueWaitClaims } from './delivery/claims.js';
-import { Consumers, ENCODED_NO_MESSAGES, openQueueWaiters, SINGLE_MESSAGE_REQUESTS } from './delivery/consumers.js';
-import { confirmDelivery } from './delivery/dispatch.js';
-import { checkReceipt, completeJobs } from './delivery/settlement.js';
 import { CONSUME_MODES } from './delivery/unconfirmed-deliveries.js';
 import { listWorkers } from './delivery/worker-listing.js';
-import { emitEvent, followEvents } from './events/event-pages.js';
 import { createFeatures } from './features.js';
 import type { Flows } from './flows/flows.js';
-import type { FinishedTrims } from './retention/finished-trims.js';
-import type { JobHistory } from './retention/job-history.js';
+import type { FinishedTrims } from './history/finished-trims.js';
+import type { JobHistory } from './history/job-history.js';
+import { MessageLifecycle } from './lifecycle/message-lifecycle.js';
 import type { Schedules } from './schedules/schedules.js';
 import type { JobRecords } from './state/job-records.js';
-import { repairPriorities } from './superseded/priority-repair.js';
+import type { Successors } from './successors/successors.js';
 import { createSupersededHandlers } from './superseded/superseded-handlers.js';
 import type { LimiterWindows } from './throttling/limiter-windows.js';
 

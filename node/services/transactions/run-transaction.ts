@@ -6,7 +6,7 @@ import { type KeySnapshot, TRANSACTION_SERVICE } from '../../../protocol/schema/
 import { RULES_V6 } from '../../engine/rules.js';
 import { type Effects, type Outcome, type Position, result } from '../../engine/service.js';
 import { type LineArbiter, TOO_MANY_KEYS } from '../cache/line-arbiter.js';
-import type { JobService } from '../queues/core/jobs.js';
+import type { JobService } from '../queues/extensions/jobs.js';
 
 const SNAPSHOT_BYTES_MAX = TRANSACTION_SERVICE.limits.transaction_snapshot_bytes_max.value;
 

@@ -38,7 +38,7 @@ import {
   TRANSACTION_OPERATION,
 } from '../cache/line-request.js';
 import type { LineRow } from '../cache/rows.js';
-import type { JobService } from '../queues/core/jobs.js';
+import type { JobService } from '../queues/extensions/jobs.js';
 import { DirectKeys } from './direct-keys.js';
 import { type KeyAccess, keyAccessOf, runTransaction, type Transaction } from './run-transaction.js';
 

@@ -26,7 +26,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     caughtBy: SEQUENCE_TEST,
     edits: [
       {
-        file: 'node/services/queues/core/message-lifecycle.ts',
+        file: 'node/services/queues/lifecycle/message-lifecycle.ts',
         before: 'return rulesVersion >= RULES_V4 ? time : this.messages.time;',
         after: 'return this.messages.time;',
       },

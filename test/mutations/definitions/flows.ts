@@ -39,7 +39,7 @@ export const FLOW_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [
       {
-        file: 'node/services/queues/state/job-update-service.ts',
+        file: 'node/services/queues/extensions/job-update-service.ts',
         before: 'if (update.detach)',
         after: 'if (update.detach === false)',
       },

@@ -1,7 +1,7 @@
 /** Mutations of the commands that change one job by its ID. */
 import type { Mutation } from '../mutation.js';
 
-const COMMANDS_FILE = 'node/services/queues/core/job-commands.ts';
+const COMMANDS_FILE = 'node/services/queues/commands/job-commands.ts';
 const TEST_FILE = 'test/unit/node/services/queues/job-admin.test.ts';
 
 export const JOB_ADMIN_MUTATIONS: readonly Mutation[] = [

@@ -15,7 +15,7 @@ export const JOB_INTERACTION_MUTATIONS: readonly Mutation[] = [
     source,
     edits: [
       {
-        file: `${DIRECTORY}/core/message-lifecycle.ts`,
+        file: `${DIRECTORY}/lifecycle/message-lifecycle.ts`,
         before: 'first === undefined || !hasExpired(',
         after: 'first === undefined || at.date > 0 || !hasExpired(',
       },
@@ -28,7 +28,7 @@ export const JOB_INTERACTION_MUTATIONS: readonly Mutation[] = [
     source,
     edits: [
       {
-        file: `${DIRECTORY}/delivery/settlement.ts`,
+        file: `${DIRECTORY}/consumers/settlement.ts`,
         before: "wasStarted ? 'interrupted' : 'unstarted'",
         after: "wasStarted ? 'interrupted' : 'interrupted'",
       },

@@ -2,12 +2,12 @@
 import type { Mutation } from '../mutation.js';
 
 const MESSAGE_STORE_FILE = 'node/services/messages/message-store.ts';
-const COMMANDS_FILE = 'node/services/queues/core/commands.ts';
-const PRODUCE_HANDLER_FILE = 'node/services/queues/core/produce-handler.ts';
+const COMMANDS_FILE = 'node/services/queues/commands/commands.ts';
+const PRODUCE_HANDLER_FILE = 'node/services/queues/commands/produce-handler.ts';
 const MESSAGE_QUEUE_FILE = 'node/services/messages/message-queue.ts';
-const DISPATCH_FILE = 'node/services/queues/delivery/dispatch.ts';
-const SETTLEMENT_FILE = 'node/services/queues/delivery/settlement.ts';
-const LIFECYCLE_FILE = 'node/services/queues/core/message-lifecycle.ts';
+const DISPATCH_FILE = 'node/services/queues/consumers/dispatch.ts';
+const SETTLEMENT_FILE = 'node/services/queues/consumers/settlement.ts';
+const LIFECYCLE_FILE = 'node/services/queues/lifecycle/message-lifecycle.ts';
 
 export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
   {
@@ -268,7 +268,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [
       {
-        file: 'node/services/queues/delivery/consumers.ts',
+        file: 'node/services/queues/consumers/consumers.ts',
         before: 'if (mode === CONSUME_MODES.prefetch) return;',
         after: 'if (mode === CONSUME_MODES.prefetch && session < 0) return;',
       },

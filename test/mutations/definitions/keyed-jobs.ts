@@ -10,7 +10,7 @@ export const KEYED_JOB_MUTATIONS: readonly Mutation[] = [
     source: SOURCE,
     edits: [
       {
-        file: 'node/services/queues/core/job-adder.ts',
+        file: 'node/services/queues/commands/job-adder.ts',
         before: 'lifecycle.identities.findId(job.queue, job.options.key)',
         after: 'lifecycle.locate(job.queue, lifecycle.identities.findId(job.queue, job.options.key) ?? 0)?.id',
       },
@@ -36,7 +36,7 @@ export const KEYED_JOB_MUTATIONS: readonly Mutation[] = [
     source: SOURCE,
     edits: [
       {
-        file: 'node/services/queues/core/job-listing.ts',
+        file: 'node/services/queues/commands/job-listing.ts',
         before: 'if (candidate.isSelected && !isWanted) offset--;',
         after: 'if (offset > 0) offset--;',
       },
@@ -49,7 +49,7 @@ export const KEYED_JOB_MUTATIONS: readonly Mutation[] = [
     source: SOURCE,
     edits: [
       {
-        file: 'node/services/queues/core/message-lifecycle.ts',
+        file: 'node/services/queues/lifecycle/message-lifecycle.ts',
         before: 'if (state === STATES.ready || state === STATES.delayed) this.lifecycleEvents',
         after: 'if (state === STATES.delayed) this.lifecycleEvents',
       },

@@ -8,7 +8,7 @@ export const PARTITION_MUTATIONS: readonly Mutation[] = [
     source: 'Analysis of Concord: limits per partition',
     edits: [
       {
-        file: 'node/services/queues/delivery/dispatch.ts',
+        file: 'node/services/queues/consumers/dispatch.ts',
         before: ' > 0 && lifecycle.partitions.canBeInFlight(queue, id);',
         after: ' > 0 && id > 0;',
       },

@@ -4,7 +4,7 @@ import type { Mutation } from '../mutation.js';
 const BACKLOG_FILE = 'node/services/messages/backlog.ts';
 const LANES_FILE = 'node/engine/lanes.ts';
 const WAITING_COMMANDS_FILE = 'node/state-machine/waiting-commands.ts';
-const CONSUMERS_FILE = 'node/services/queues/delivery/consumers.ts';
+const CONSUMERS_FILE = 'node/services/queues/consumers/consumers.ts';
 
 export const QUEUE_MUTATIONS: readonly Mutation[] = [
   {
@@ -172,12 +172,12 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: no acknowledged message is lost",
     edits: [
       {
-        file: 'node/services/queues/delivery/ended-sessions.ts',
+        file: 'node/services/queues/consumers/ended-sessions.ts',
         before: 'of toReceipts(messages)) cancelDelivery(lifecycle, queue, id, delivery, at);',
         after: 'of toReceipts(messages)) if (delivery > 0) completeOnArrival(lifecycle, queue, id, at);',
       },
       {
-        file: 'node/services/queues/delivery/ended-sessions.ts',
+        file: 'node/services/queues/consumers/ended-sessions.ts',
         before: '{ cancelDelivery }',
         after: '{ completeOnArrival }',
       },

@@ -31,7 +31,7 @@ export const RETRY_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [
       {
-        file: 'node/services/queues/delivery/settlement.ts',
+        file: 'node/services/queues/consumers/settlement.ts',
         before: '.get(queue).quarantine) {',
         after: '.get(queue).quarantine && location.id < 0) {',
       },

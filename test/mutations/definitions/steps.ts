@@ -23,7 +23,7 @@ export const STEP_MUTATIONS: readonly Mutation[] = [
     source: SOURCE,
     edits: [
       {
-        file: 'node/services/queues/state/job-update-service.ts',
+        file: 'node/services/queues/extensions/job-update-service.ts',
         before: 'if (delivery === undefined) return undefined;',
         after: 'if (delivery === undefined || !endsDelivery(update)) return undefined;',
       },

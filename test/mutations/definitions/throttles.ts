@@ -10,7 +10,7 @@ export const THROTTLE_MUTATIONS: readonly Mutation[] = [
     source: SOURCE,
     edits: [
       {
-        file: 'node/services/queues/core/message-lifecycle.ts',
+        file: 'node/services/queues/lifecycle/message-lifecycle.ts',
         before: 'this.groupThrottles.holdBack(queue, id, at.date);\n    this.features.onRequeued',
         after: 'this.features.onRequeued',
       },

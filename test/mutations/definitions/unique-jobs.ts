@@ -49,7 +49,7 @@ export const UNIQUE_JOB_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [
       {
-        file: 'node/services/queues/state/job-update-service.ts',
+        file: 'node/services/queues/extensions/job-update-service.ts',
         before: '&& update.free_unique)',
         after: '&& update.free_unique === false)',
       },

@@ -10,15 +10,15 @@ import type { Command, Effects, Instant, Outcome, Position } from '../../../engi
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { STATES } from '../../messages/state-bits.js';
-import { encodeResult } from '../core/commands.js';
+import { encodeResult } from '../commands/commands.js';
+import { releaseJob } from '../consumers/settlement.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobRowCodec } from '../core/job-table.js';
-import type { MessageLifecycle } from '../core/message-lifecycle.js';
-import { releaseJob } from '../delivery/settlement.js';
 import { CONSUME_MODES } from '../delivery/unconfirmed-deliveries.js';
 import { isSameJob } from '../flows/open-flows.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { FinishedState } from '../retention/finished-lists.js';
-import { delayUntil } from './new-jobs.js';
+import { delayUntil } from '../successors/new-jobs.js';
 import type { BullMQContext, StoredJobs } from './stored-jobs.js';
 import { refuse, visibilityOfLock } from './stored-jobs.js';
 

@@ -10,7 +10,7 @@ import { bullMQKeyOf } from '../../../../protocol/schema/bullmq-format.js';
 import { JOB_KEY_BYTES_MAX } from '../../../../protocol/schema/services/queue-model.js';
 import type { Instant, Position } from '../../../engine/service.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
-import { toUniqueKey } from './new-jobs.js';
+import { toUniqueKey } from '../successors/new-jobs.js';
 import type { StoredJobs } from './stored-jobs.js';
 
 export interface DedupHolder {

@@ -10,13 +10,13 @@ import type { MessageVolume } from '../../messages/counts.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
 import { jobDataFullError, queueFullError } from '../core/capacity.js';
 import type { JobKey } from '../core/job-feature.js';
-import type { MessageLifecycle } from '../core/message-lifecycle.js';
-import { dueTimeAfter } from '../core/message-lifecycle.js';
 import type { Flows } from '../flows/flows.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
+import { dueTimeAfter } from '../lifecycle/message-lifecycle.js';
+import type { IncomingJob } from '../successors/new-jobs.js';
+import { adoptQueue, dedupTtlOf, insertJob } from '../successors/new-jobs.js';
 import type { DedupHolder } from './dedup-ids.js';
 import { dedupKeyOf, findDedupHolder, holdDedupId } from './dedup-ids.js';
-import type { IncomingJob } from './new-jobs.js';
-import { adoptQueue, dedupTtlOf, insertJob } from './new-jobs.js';
 import type { StoredJobs } from './stored-jobs.js';
 
 /** The job id that the call returns, or the number of a refusal. */

@@ -12,10 +12,10 @@ import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import type { Outcome } from '../../../engine/service.js';
 import { result } from '../../../engine/service.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
+import { encodeResult } from '../commands/commands.js';
+import { volumeOf } from '../commands/produce-handler.js';
 import type { Admission } from '../core/capacity.js';
-import { encodeResult } from '../core/commands.js';
-import { volumeOf } from '../core/produce-handler.js';
-import { checkIncomingJob, insertJob, toIncomingJob } from './new-jobs.js';
+import { checkIncomingJob, insertJob, toIncomingJob } from '../successors/new-jobs.js';
 import type { BullMQContext, StoredJobs } from './stored-jobs.js';
 import { refuse, toCount, tryEncode } from './stored-jobs.js';
 

@@ -22,14 +22,14 @@ import type { Tables } from '../../../engine/tables/tables.js';
 import { BYTES_PER_ROW } from '../../../engine/tables/work-budget.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
+import { encodeResult } from '../commands/commands.js';
+import { volumeOf } from '../commands/produce-handler.js';
 import { addVolumes, ZERO_VOLUME } from '../core/capacity.js';
-import { encodeResult } from '../core/commands.js';
 import type { JobRowCodec, JobTable } from '../core/job-table.js';
-import { volumeOf } from '../core/produce-handler.js';
+import type { IncomingJob } from '../successors/new-jobs.js';
+import { checkIncomingJob, toIncomingJob } from '../successors/new-jobs.js';
 import type { AddVerdict } from './job-intake.js';
 import { JobIntake } from './job-intake.js';
-import type { IncomingJob } from './new-jobs.js';
-import { checkIncomingJob, toIncomingJob } from './new-jobs.js';
 import type { BullMQContext, StoredJobs } from './stored-jobs.js';
 
 type UploadKey = readonly [session: number, upload: number];

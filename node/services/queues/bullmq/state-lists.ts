@@ -2,8 +2,8 @@
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { STATES } from '../../messages/state-bits.js';
-import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { STATE_MASKS } from '../core/state-names.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { DELAYED_LEVEL, priorityOfLevel, startOfLevel } from '../order/job-positions.js';
 import type { JobPosition } from '../order/position-index.js';
 import { comparePositions, FIRST_POSITION, LAST_POSITION } from '../order/position-index.js';

@@ -17,12 +17,12 @@ import { rejection } from '../../../engine/service.js';
 import { failuresOf, STATES, stateOf } from '../../messages/state-bits.js';
 import type { DirectKeys } from '../../transactions/direct-keys.js';
 import { tryDecode } from '../../transactions/direct-keys.js';
-import type { QueueCommandContext } from '../core/commands.js';
+import type { QueueCommandContext } from '../commands/commands.js';
 import type { JobKey } from '../core/job-feature.js';
-import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { stateNameAt } from '../core/state-names.js';
 import type { ChildRecord } from '../flows/child-records.js';
 import { standingOf } from '../flows/open-flows.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { ShardQueueService } from '../queues.js';
 import type { RetainedJob } from '../retention/retained-jobs.js';
 

@@ -9,6 +9,9 @@ import { type LimitValues, toLimitValues } from '../../../../protocol/schema/ser
 import { RULES_V6 } from '../../../engine/rules.js';
 import type { MessageVolume } from '../../messages/counts.js';
 
+/** Maximum size of the message bodies that one response contains or loads, unless a single body is larger. */
+export const RESPONSE_BYTES_MAX = 500_000;
+
 export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
   /** Maximum size of one message body. Error: `TOO_BIG`. */
   readonly body_bytes_max: number;

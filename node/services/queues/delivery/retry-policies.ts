@@ -1,5 +1,6 @@
 /** Stores the retry options of jobs, and combines them with the settings of their queues. */
 import { orNull, tuple } from '../../../../protocol/encoding/fields.js';
+import type { QueueSettingValues } from '../../../../protocol/schema/services/queue-settings.js';
 import {
   RETRY_OPTIONS,
   RETRY_POLICY_NAMES,
@@ -7,7 +8,10 @@ import {
 } from '../../../../protocol/schema/services/retry-policy.js';
 import type { AddOptions, JobFeature, JobProperty, NewJob } from '../core/job-feature.js';
 import { type JobRowCodec, type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
-import type { QueueSettingsStore } from '../core/settings.js';
+
+interface SettingsReader {
+  get(queue: string): Omit<QueueSettingValues, 'keep_ms' | 'rate'>;
+}
 
 type RetryOptions = Partial<RetryPolicyValues>;
 
@@ -23,9 +27,9 @@ const OPTIONS_ROW: JobRowCodec<RetryOptions> = {
 
 export class RetryPolicies implements JobFeature {
   readonly #options: JobTable<RetryOptions>;
-  readonly #settings: QueueSettingsStore;
+  readonly #settings: SettingsReader;
 
-  constructor(tables: JobTables, settings: QueueSettingsStore) {
+  constructor(tables: JobTables, settings: SettingsReader) {
     this.#options = tables.open('queues.retry_options', OPTIONS_ROW, { since: 5 });
     this.#settings = settings;
   }

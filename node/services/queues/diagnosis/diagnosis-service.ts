@@ -13,9 +13,9 @@ import {
 } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { failuresOf, STATES } from '../../messages/state-bits.js';
-import { withQueueName } from '../core/commands.js';
-import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { withQueueName } from '../commands/commands.js';
 import { stateNameAt } from '../core/state-names.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { ShardQueueService } from '../queues.js';
 import { findRepresentativeId, predecessorIdOf } from './representative-job.js';
 

@@ -2,8 +2,8 @@
 import { QUEUE_DIAGNOSIS_SERVICE } from '../../../../protocol/schema/services/queue-diagnosis.js';
 import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import type { MessageLocation } from '../../messages/backlog.js';
-import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 
 const DELAYED_JOBS_MAX = QUEUE_DIAGNOSIS_SERVICE.limits.diagnosed_jobs_max.value;
 

@@ -11,7 +11,7 @@ import { numberRow, plainRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { numberKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
-import type { JobTimeline } from './job-times.js';
+import type { JobTimeline } from '../core/job-times.js';
 
 /** A body of up to this size is stored in its event, where `job_events_max` bounds the total. */
 export const INLINE_BODY_BYTES_MAX = 512;

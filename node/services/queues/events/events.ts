@@ -40,12 +40,12 @@ import { numberKey, stringKey, tupleKey } from '../../../engine/tables/table-key
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobFeature } from '../core/job-feature.js';
 import type { JobIdentity } from '../core/job-identities.js';
+import { type JobTimeline, JobTimes } from '../core/job-times.js';
 import type { QueueLimits } from '../core/limits.js';
 import type { RetainedJob } from '../retention/retained-jobs.js';
 import { INLINE_BODY_BYTES_MAX, LargeBodies } from './completed-jobs.js';
 import { EventListeners, type JobEventListener } from './event-listeners.js';
 import { JobEventLog, rangeSpanOf, type StoredEvent } from './event-log.js';
-import { type JobTimeline, JobTimes } from './job-times.js';
 import { UsageRanking } from './usage-ranking.js';
 
 /** Maximum total size of the event values in one response, unless a single value is larger. */

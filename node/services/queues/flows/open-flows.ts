@@ -11,9 +11,9 @@ import type { Instant } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobRowCodec, JobTable } from '../core/job-table.js';
-import type { MessageLifecycle } from '../core/message-lifecycle.js';
-import { dueTimeAfter } from '../core/message-lifecycle.js';
 import { stateNameAt } from '../core/state-names.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
+import { dueTimeAfter } from '../lifecycle/message-lifecycle.js';
 import type { ChildRecord } from './child-records.js';
 import type { ChildLink, ChildStatus, FlowTables } from './flow-tables.js';
 

@@ -13,10 +13,10 @@ import { numberRow, plainRow } from '../../../engine/tables/stored-table.js';
 import { lowestKeyElement, type ReadonlyIndex, type Table } from '../../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import { rejectJob } from '../consumers/settlement.js';
 import type { JobKey } from '../core/job-feature.js';
-import type { MessageLifecycle } from '../core/message-lifecycle.js';
 import { stateNameAt } from '../core/state-names.js';
-import { rejectJob } from '../delivery/settlement.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
 const FAILURES_PER_ENTRY_MAX = 1000;

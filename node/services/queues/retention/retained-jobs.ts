@@ -9,7 +9,7 @@ import type { Table } from '../../../engine/tables/table.js';
 import { numberKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobKey } from '../core/job-feature.js';
-import type { JobTimeline } from '../events/job-times.js';
+import type { JobTimeline } from '../core/job-times.js';
 
 export interface RetainedJob extends JobTimeline {
   /** Null only if the job completed under release 0.3.0, which dropped large bodies. */

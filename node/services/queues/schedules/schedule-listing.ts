@@ -4,7 +4,7 @@ import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import type { Instant } from '../../../engine/service.js';
-import { RESPONSE_BYTES_MAX } from '../core/queries.js';
+import { RESPONSE_BYTES_MAX } from '../core/limits.js';
 import { stateOfSchedule } from './schedule-timing.js';
 import type { Schedules } from './schedules.js';
 

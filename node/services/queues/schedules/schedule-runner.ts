@@ -3,7 +3,7 @@ import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import type { Effects, Position } from '../../../engine/service.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
-import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { Schedules } from './schedules.js';
 
 export class ScheduleRunner implements JobFeature {

@@ -13,7 +13,7 @@ import type { Tables } from '../../../engine/tables/tables.js';
 import { queueFullError } from '../core/capacity.js';
 import type { JobFeature, JobProperty } from '../core/job-feature.js';
 import type { JobTables } from '../core/job-table.js';
-import { saturatingAdd } from '../core/message-lifecycle.js';
+import { saturatingAdd } from '../lifecycle/message-lifecycle.js';
 import { JobBlobs } from './job-blobs.js';
 import { findSavedStack } from './saved-stack.js';
 

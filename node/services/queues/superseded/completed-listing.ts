@@ -5,9 +5,9 @@ import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, result } from '../../../engine/service.js';
-import { endsWithOmittedBody, getJob, type JobRow, toCompletedJobRow } from '../core/job-queries.js';
-import type { MessageLifecycle } from '../core/message-lifecycle.js';
+import { endsWithOmittedBody, getJob, type JobRow, toCompletedJobRow } from '../commands/job-queries.js';
 import { rejectNotRetained } from '../events/events.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { NEWEST, OLDEST } from '../retention/finished-lists.js';
 
 const PAGE_JOBS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;

@@ -16,14 +16,14 @@ import {
 } from '../../../engine/service.js';
 import type { MessageQueue } from '../../messages/message-queue.js';
 import { STATES } from '../../messages/state-bits.js';
-import { DEFAULT_PURGE_MASK, redrivePage } from '../core/bulk-operations.js';
-import { encodeResult, type QueueCommandContext, type QueueCommands, withQueueName } from '../core/commands.js';
-import { cancelJob } from '../core/job-commands.js';
-import type { MessageLifecycle } from '../core/message-lifecycle.js';
-import { purgeMessages } from '../core/purge.js';
-import { getJobStatus, peekMessages } from '../core/queries.js';
+import { DEFAULT_PURGE_MASK, redrivePage } from '../commands/bulk-operations.js';
+import { encodeResult, type QueueCommandContext, type QueueCommands, withQueueName } from '../commands/commands.js';
+import { cancelJob } from '../commands/job-commands.js';
+import { purgeMessages } from '../commands/purge.js';
+import { getJobStatus, peekMessages } from '../commands/queries.js';
 import { LEGACY_STATE_MASKS } from '../core/state-names.js';
 import { isLegacyEvent } from '../events/events.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { listSchedules } from '../schedules/schedule-listing.js';
 import type { Schedules } from '../schedules/schedules.js';
 

@@ -1,7 +1,7 @@
 /** Tests the wait queues of blocked commands, including that a removed waiter leaves no rows. */
 import { expect } from 'chai';
 import { Tables } from '../../../../node/engine/tables/tables.js';
-import { openQueueWaiters } from '../../../../node/services/queues/delivery/consumers.js';
+import { openQueueWaiters } from '../../../../node/services/queues/consumers/consumers.js';
 
 describe('wait queues of blocked commands', () => {
   it('leaves no rows after waiters are served, cancelled, timed out or ended with their session', () => {

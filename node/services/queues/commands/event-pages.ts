@@ -1,0 +1,69 @@
+/** Handles `queue.follow` and `queue.emit`. */
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import { JOB_EVENTS } from '../../../../protocol/schema/services/queue-model.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { ResponsePage } from '../../../engine/paging.js';
+import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
+import { coversJob, isLifecycleEvent, isRangeEvent } from '../events/event-log.js';
+import { EVENT_BYTES_PER_PAGE_MAX } from '../events/events.js';
+import type { QueueStores } from '../lifecycle/queue-stores.js';
+
+const EVENTS_PER_PAGE_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+
+export function followEvents(
+  stores: QueueStores,
+  queue: string,
+  argument: ArgumentOf<'queue.follow'>,
+  now: Instant,
+): Outcome {
+  const { events } = stores;
+  const { firstEventNumber, lastEventNumber } = events.eventRangeOf(queue);
+  const {
+    job,
+    lifecycle,
+    continues,
+    after = job === undefined ? lastEventNumber : firstEventNumber - 1,
+  } = fromPairs(argument);
+  const invalid =
+    events.checkCursor(queue, after) ?? (lifecycle && !continues ? checkLifecycleEvents(stores, queue) : undefined);
+  if (invalid !== undefined) return invalid;
+  const start = Math.max(firstEventNumber, after + 1);
+  const end = Math.min(lastEventNumber, start + EVENTS_PER_PAGE_MAX - 1);
+  const page = new ResponsePage(EVENTS_PER_PAGE_MAX);
+  let last = start - 1;
+  for (let bytes = 0; last < end && bytes <= EVENT_BYTES_PER_PAGE_MAX; last++) {
+    const event = events.storedEventAt(queue, last + 1);
+    const kind = event && JOB_EVENTS[event.kind];
+    bytes += event?.value?.length ?? 0;
+    if (event === undefined || kind === undefined || (job !== undefined && !coversJob(event, job))) continue;
+    if (!lifecycle && isLifecycleEvent(event)) continue;
+    const { name = '', key = '' } = event.identity ?? {};
+    const value = job !== undefined && isRangeEvent(event) ? null : event.value;
+    if (!page.add([last + 1, job ?? event.jobId, kind, Math.max(0, now.date - event.timestamp), value, name, key]))
+      break;
+  }
+  return result(encode(toPairs({ last, missed: start - 1 - after, more: last < lastEventNumber, events: page.rows })));
+}
+
+export function emitEvent(
+  stores: QueueStores,
+  queue: string,
+  argument: ArgumentOf<'queue.emit'>,
+  at: Instant,
+): Outcome {
+  const { events } = stores;
+  const invalid = checkLifecycleEvents(stores, queue);
+  if (invalid !== undefined) return invalid;
+  events.record(queue, 0, 'custom', fromPairs(argument).value ?? null, at);
+  return result(encode([['number', events.eventRangeOf(queue).lastEventNumber]]));
+}
+
+function checkLifecycleEvents({ settings, events }: QueueStores, queue: string): Outcome | undefined {
+  if (settings.get(queue).lifecycle_events && events.retentionOf(queue) > 0) return undefined;
+  return rejection(
+    'INVALID',
+    `queue ${queue} does not record lifecycle events: set its lifecycle_events and keep_ms first`,
+  );
+}

@@ -1,0 +1,58 @@
+/** Handles `queue.clean`, which removes completed jobs, and other jobs by their age. */
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { Outcome } from '../../../engine/service.js';
+import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
+import { DEFAULT_PURGE_MASK } from './bulk-operations.js';
+import { encodeResult, type QueueCommandContext } from './commands.js';
+import { rejectChange, rejectMissingJob } from './job-errors.js';
+import { purgeSelection } from './purge.js';
+
+/** The cursor is [the age limit as `Instant.date`, the same as Unix time, the ID below which the purge continues]. */
+export function cleanQueue(
+  lifecycle: MessageLifecycle,
+  argument: ArgumentOf<'queue.clean'>,
+  context: QueueCommandContext,
+): Outcome {
+  const { queue, at, serveWaiters } = context;
+  const { id, state, older_than_ms = 0, cursor = [] } = fromPairs(argument);
+  if (id !== undefined) {
+    const location = lifecycle.locate(queue, id);
+    const isExpected = state === undefined || state === (location === undefined ? 'completed' : stateNameAt(location));
+    return isExpected ? removeJob(lifecycle, id, context) : rejectChange(lifecycle, 'remove', queue, id, at);
+  }
+  const [date = Math.max(0, at.date - older_than_ms), wall = Math.max(0, (at.wall ?? 0) - older_than_ms)] = cursor;
+  if (state === 'completed') {
+    const { count, hasMore } = lifecycle.retention.purgeCompleted(queue, date, at);
+    return encodeResult(toPairs({ count, cursor: hasMore ? [date, wall] : undefined }));
+  }
+  const end = cursor[2] ?? lifecycle.ids.last(queue) + 1;
+  const stateMasks = [state ? STATE_MASKS[state] : DEFAULT_PURGE_MASK];
+  const matches = (candidate: number) => isOld(lifecycle, queue, candidate, date, wall);
+  const [count, next] = purgeSelection(lifecycle, queue, { end, stateMasks, matches }, at);
+  serveWaiters(queue);
+  return encodeResult(toPairs({ count, cursor: next === 0 ? undefined : [date, wall, next] }));
+}
+
+function isOld(
+  { retention, events }: MessageLifecycle,
+  queue: string,
+  id: number,
+  date: number,
+  wall: number,
+): boolean {
+  const deadLetter = retention.lists.get(queue, id);
+  if (deadLetter !== undefined) return deadLetter.finishedAt <= date;
+  const { created } = events.timelineOf(queue, id);
+  return created > 0 && created <= wall;
+}
+
+function removeJob(lifecycle: MessageLifecycle, id: number, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+  const isCompleted = lifecycle.retention.isCompleted(queue, id);
+  if (isCompleted) lifecycle.retention.dropCompleted(queue, id, at);
+  const state = isCompleted ? 'completed' : lifecycle.remove(queue, id, at);
+  if (state === undefined) return rejectMissingJob(lifecycle, 'remove', queue, id, at);
+  serveWaiters(queue);
+  return encodeResult(toPairs({ count: 1, state }));
+}

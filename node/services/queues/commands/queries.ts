@@ -1,0 +1,254 @@
+/** Read-only operations that inspect queues, messages and schedules. */
+
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { LEGACY_STATES, MESSAGE_STATES, type MessageState } from '../../../../protocol/schema/services/queue-model.js';
+import { toPositional } from '../../../../protocol/schema/services/queue-settings.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { matchesGlob } from '../../../engine/glob.js';
+import { PermittedNames } from '../../../engine/listing-scope.js';
+import { isFencedRead, listInSteps } from '../../../engine/listing-steps.js';
+import { listAllOrReject, ResponsePage } from '../../../engine/paging.js';
+import { RULES_V4 } from '../../../engine/rules.js';
+import { type Instant, type Outcome, result } from '../../../engine/service.js';
+import { compareStrings } from '../../../engine/tables/table-keys.js';
+import type { WaitQueues } from '../../../engine/wait-queues.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import { BLOCKED_DUE_TIME, failuresOf } from '../../messages/state-bits.js';
+import { RESPONSE_BYTES_MAX } from '../core/limits.js';
+import { LEGACY_STATE_MASKS, legacyStateName, STATE_MASKS, stateNameAt } from '../core/state-names.js';
+import { type LastJobEvent, rejectNotRetained } from '../events/events.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
+import type { Schedules } from '../schedules/schedules.js';
+
+const RESPONSE_ROWS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+const QUEUES_PER_STEP = 10_000;
+export const ALL_STATES_MASK = MESSAGE_STATES.reduce((stateMask, state) => stateMask | STATE_MASKS[state], 0);
+
+/**
+ * Returns rows of [id, state, body, deliveries, failures, ms until the state changes, reason, priority]. Unless
+ * `allStates` is true, blocked messages are reported as `delayed`.
+ */
+export function peekMessages(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  argument: ArgumentOf<'queue.peek'>,
+  allStates: boolean,
+  now: Instant,
+): unknown[] {
+  const [state, fromPriority, id, limit] = argument;
+  const stateMask = state === '' ? ALL_STATES_MASK : (allStates ? STATE_MASKS : LEGACY_STATE_MASKS)[state];
+  const responsePage = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
+  let bytes = 0;
+  for (const [location, priority] of lifecycle.messages.find(queue)?.messagesAfter(fromPriority, id, stateMask) ?? []) {
+    const { page } = location;
+    bytes += loadedBytesOf(location, now);
+    if (responsePage.isFull || (responsePage.rows.length > 0 && bytes > RESPONSE_BYTES_MAX)) break;
+    const body = location.backlog.bodyOf(page, location.slot);
+    const { bits, due } = page.recordAt(location.slot);
+    const stateName = allStates ? stateNameAt(location) : legacyStateName(bits);
+    const left_ms = timeUntilStateChange(stateName, due, now);
+    const reason = lifecycle.deadLetterReasons.reasonOf(queue, location.id);
+    const deliveries = lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits);
+    responsePage.add([location.id, stateName, body, deliveries, failuresOf(bits), left_ms, reason, priority]);
+  }
+  return responsePage.rows;
+}
+
+/** An evicted body costs a read of its whole page from the state store, which delays all other requests. */
+export function loadedBytesOf({ page, slot }: MessageLocation, now: Instant): number {
+  return page.isEvicted && !isFencedRead(now) ? page.bytes : page.lengthAt(slot);
+}
+
+/** Returns the ms until a delay or a visibility timeout ends, or 0 if the message has neither. */
+export function timeUntilStateChange(state: MessageState, due: number, now: Instant): number {
+  if (state === 'ready' || due === BLOCKED_DUE_TIME) return 0;
+  return Math.max(0, due - (state === 'taken' ? now.time : now.date));
+}
+
+/** Returns whether the job has ended (is a dead letter or is gone), and its last retained event. */
+export function getJobStatus(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  id: number,
+  now: Instant,
+): [hasEnded: boolean, LastJobEvent | null] {
+  const location = lifecycle.messages.find(queue)?.find(id);
+  const hasEnded = location === undefined ? id <= lifecycle.ids.last(queue) : stateNameAt(location) === 'dead';
+  const lastEvent = lifecycle.events.lastEventOf(queue, id, now.date);
+  const [event] = lastEvent ?? [];
+  // A redrive before `RULES_V4` recorded no event, so a `dead` event can be out of date.
+  const isOutdated = now.rulesVersion >= RULES_V4 && event === 'dead' && !hasEnded;
+  return [hasEnded, (isOutdated ? null : lastEvent) ?? retainedEventOf(lifecycle, queue, id, now)];
+}
+
+/** Returns the event with which a job has finished, for a job that is retained although its events are not. */
+function retainedEventOf(lifecycle: MessageLifecycle, queue: string, id: number, now: Instant): LastJobEvent | null {
+  const { retention, deadLetterReasons } = lifecycle;
+  const finished = retention.lists.get(queue, id);
+  if (finished === undefined || !retention.willRetain(queue, id)) return null;
+  const ago_ms = Math.max(0, now.date - finished.finishedAt);
+  return finished.state === 'dead'
+    ? ['dead', ago_ms, encode(deadLetterReasons.reasonOf(queue, id))]
+    : ['completed', ago_ms, retention.completed.get(queue, id)?.result ?? null];
+}
+
+/** Serves `queue.result`. A caller that was waiting when the queue was deleted learns that its job has ended. */
+export function getJobResult(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  [id, isWaiting]: ArgumentOf<'queue.result'>,
+  now: Instant,
+): Outcome {
+  const status = getJobStatus(lifecycle, queue, id, now);
+  const [hasEnded] = status;
+  if (lifecycle.retention.isEnabled(queue) || lifecycle.retention.willRetain(queue, id)) return result(encode(status));
+  if (!isWaiting || !hasEnded) return rejectNotRetained(queue);
+  return result(encode([true, lifecycle.events.lastStoredEventOf(queue, id, now.date)]));
+}
+
+export interface QueueView {
+  readonly name: string;
+  readonly ready: number;
+  /** Number of delayed messages, including those that are blocked by their message group. */
+  readonly delayed: number;
+  /** Number of messages that are blocked by their message group. Omitted if 0. */
+  readonly blocked?: number;
+  readonly taken: number;
+  readonly dead: number;
+  /** The queue's last message ID, which approximates the number of messages ever produced. */
+  readonly came: number;
+  /** Latest progress percentages of running jobs. Omitted if no job has reported progress. */
+  readonly progress?: readonly number[];
+  /** Sessions that have in-flight messages from the queue, or are waiting for messages. */
+  readonly sessions: readonly number[];
+}
+
+export function toQueueView(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string): QueueView {
+  const [ready = 0, delayed = 0, taken = 0, dead = 0] = LEGACY_STATES.map((state) =>
+    lifecycle.countInStates(name, LEGACY_STATE_MASKS[state]),
+  );
+  const progress = lifecycle.events.recentProgress(name);
+  const sessions = workerSessionsOf(lifecycle, waiters, name);
+  const blocked = lifecycle.countInStates(name, STATE_MASKS.blocked);
+  const counts = {
+    name,
+    ready,
+    delayed,
+    ...(blocked > 0 && { blocked }),
+    taken,
+    dead,
+    came: lifecycle.ids.last(name),
+    sessions,
+  };
+  return progress.length === 0 ? counts : { ...counts, progress };
+}
+
+function workerSessionsOf(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string): number[] {
+  const holders = lifecycle.messages.find(name)?.inFlightBySession().keys() ?? [];
+  const workers = new Set([...holders].sort((a, b) => a - b));
+  for (const { session } of waiters.waitersFor(name)) workers.add(session);
+  return [...workers];
+}
+
+/** Returns one row per queue, sorted by name: the name, the fields of `queueStatsRow`, and the blocked count. */
+export function listQueues(
+  lifecycle: MessageLifecycle,
+  waiters: WaitQueues,
+  schedules: Schedules,
+  argument: ArgumentOf<'queue.list'>,
+  now: Instant,
+  scope = PermittedNames.ALL,
+): Outcome {
+  const [glob, after, limit] = argument;
+  const sources: Iterable<string>[] = [
+    waiters.names(),
+    lifecycle.settings.configuredQueues(),
+    Array.from(lifecycle.messages.nonEmptyQueues(), ({ name }) => name),
+  ];
+  if (now.rulesVersion >= RULES_V4)
+    sources.push(
+      schedules.queueNames(),
+      lifecycle.events.retainingQueues(),
+      Array.from(lifecycle.retention.lists.queuesWith('completed').scan(), ([name]) => name),
+      lifecycle.rates.limitedQueues(),
+      lifecycle.queueThrottles.queueNames(),
+    );
+  // The names are copied, because a queue can move from one source to another between two steps.
+  const candidates: string[] = [];
+  for (const source of sources) for (const name of source) if (name > after) candidates.push(name);
+  let matching: string[] = [];
+  return listInSteps(now, QUEUES_PER_STEP, (names_max, at) => {
+    matching = findFirstNames(
+      [matching, candidates.splice(0, names_max)],
+      (name) => scope.has(name) && (glob === '' || matchesGlob(name, glob)),
+    );
+    if (candidates.length > 0) return undefined;
+    const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
+    for (const name of matching)
+      if (
+        page.isFull ||
+        !page.add([
+          name,
+          ...queueStatsRow(lifecycle, waiters, name, at),
+          ...blockedCountField(lifecycle, name, at),
+          ...rateLimitsField(lifecycle, name, at),
+        ])
+      )
+        break;
+    return result(encode(page.rows));
+  });
+}
+
+/** Returns the lowest matching names in order, enough for one page. Sorting all names would block the event loop. */
+function findFirstNames(sources: readonly Iterable<string>[], isMatch: (name: string) => boolean): string[] {
+  let names: string[] = [];
+  let highest: string | undefined;
+  const trim = () => {
+    names = [...new Set(names)].sort(compareStrings).slice(0, RESPONSE_ROWS_MAX);
+    highest = names[RESPONSE_ROWS_MAX - 1];
+  };
+  for (const source of sources)
+    for (const name of source) {
+      if ((highest === undefined || compareStrings(name, highest) < 0) && isMatch(name)) names.push(name);
+      if (names.length === 2 * RESPONSE_ROWS_MAX) trim();
+    }
+  trim();
+  return names;
+}
+
+/** Returns all requested stack traces or an error, because clients match them to IDs by position. */
+export function getStackTraces(lifecycle: MessageLifecycle, queue: string, [ids]: ArgumentOf<'queue.stacks'>): Outcome {
+  const traces = ids.map((id) => lifecycle.deadLetterReasons.stackOf(queue, id));
+  return listAllOrReject(traces, ids.length, 'request fewer stack traces at a time');
+}
+
+/** Returns [ready, delayed, taken, dead, age of the oldest ready message, workers, settings]. */
+export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant): unknown[] {
+  const counts = LEGACY_STATES.map((state) => lifecycle.countInStates(name, LEGACY_STATE_MASKS[state]));
+  const { oldest_ms, workers } = queueActivityOf(lifecycle, waiters, name, now);
+  return [...counts, oldest_ms, workers, toPositional(lifecycle.settings.get(name))];
+}
+
+export function queueActivityOf(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant) {
+  const oldest_ms = isFencedRead(now) ? 0 : (lifecycle.messages.find(name)?.readyAge(now.time) ?? 0);
+  return { oldest_ms, workers: workerSessionsOf(lifecycle, waiters, name).length };
+}
+
+/** The blocked count of `queue.list` and `queue.find`. Omitted before `RULES_V4`, as responses can be replicated. */
+export function blockedCountField(lifecycle: MessageLifecycle, name: string, { rulesVersion }: Instant): number[] {
+  return rulesVersion >= RULES_V4 ? [lifecycle.countInStates(name, STATE_MASKS.blocked)] : [];
+}
+
+/** The rate limits and the timed pause in a row of `queue.list`. Omitted if the queue has neither. */
+function rateLimitsField(
+  { settings, rates, queueThrottles }: MessageLifecycle,
+  name: string,
+  now: Instant,
+): number[][] {
+  const { rate_period_ms, group_rate, group_rate_period_ms } = settings.get(name);
+  const rate = rates.rateOf(name);
+  const { paused_ms } = queueThrottles.remaining(name, now.date);
+  if (now.rulesVersion < RULES_V4 || rate + group_rate + paused_ms === 0) return [];
+  return [[rate, rate_period_ms, group_rate, group_rate_period_ms, paused_ms]];
+}

@@ -1,0 +1,61 @@
+/** The service that finds, lists and changes the jobs of a shard's queues. */
+import { encode } from '../../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/job-admin.js';
+import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
+import type { ChangeFeed } from '../../../engine/change-feed.js';
+import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../../engine/service.js';
+import { withQueueName } from '../commands/commands.js';
+import { cleanQueue } from '../commands/job-cleaning.js';
+import { cancelJobs, rerunJob, rescheduleJob, retryJob, retryJobs } from '../commands/job-commands.js';
+import { countJobs, listJobs } from '../commands/job-listing.js';
+import { getJob, lookUpJob } from '../commands/job-queries.js';
+import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
+import type { ShardQueueService } from '../queues.js';
+import { listCompletedJobs } from '../superseded/completed-listing.js';
+
+export class JobAdminService implements GroupService<typeof JOB_ADMIN_SERVICE> {
+  readonly declaration = JOB_ADMIN_SERVICE;
+  readonly handlers: Handlers<typeof JOB_ADMIN_SERVICE>;
+  readonly changes: ChangeFeed;
+  readonly #lifecycle: MessageLifecycle;
+
+  constructor(queues: ShardQueueService) {
+    const { lifecycle } = queues;
+    this.changes = queues.changes;
+    this.#lifecycle = lifecycle;
+    this.handlers = {
+      'queue.get': ([id], { name }, now) => result(encode(getJob(lifecycle, queueOrDefault(name), id, now))),
+      'queue.retry': queues.wrapHandler(([id]: ArgumentOf<'queue.retry'>, context) => retryJob(lifecycle, id, context)),
+      'queue.retry_many': queues.wrapHandler(([jobs]: ArgumentOf<'queue.retry_many'>, { at }) =>
+        retryJobs(lifecycle, jobs, at),
+      ),
+      'queue.discard_many': queues.wrapHandler(([jobs]: ArgumentOf<'queue.discard_many'>, { at }) =>
+        cancelJobs(lifecycle, jobs, at),
+      ),
+      'queue.reschedule': queues.wrapHandler(([id, delay_ms]: ArgumentOf<'queue.reschedule'>, context) =>
+        rescheduleJob(lifecycle, id, delay_ms, context),
+      ),
+      'queue.lookup': withQueueName((argument, queue, now) => lookUpJob(lifecycle, queue, argument, now)),
+      'queue.jobs': withQueueName((argument, queue, now) => listJobs(lifecycle, queue, fromPairs(argument), now)),
+      'queue.counts': withQueueName((argument, queue, now) =>
+        result(encode([...countJobs(lifecycle, queue, argument), ...Object.entries(queues.activityOf(queue, now))])),
+      ),
+      'queue.clean': queues.wrapHandler((argument, context) => cleanQueue(lifecycle, argument, context)),
+      'queue.rerun': queues.wrapHandler((argument, context) =>
+        rerunJob(lifecycle, fromPairs(argument).id ?? 0, context),
+      ),
+      'queue.completed': withQueueName((argument, queue, now) => listCompletedJobs(lifecycle, queue, argument, now)),
+      'queue.removals': () => result(encode(lifecycle.inFlightRemovals.count)),
+    };
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    const { retention, limits } = this.#lifecycle;
+    return {
+      queue_completed_jobs: { held: retention.completed.size, limit: limits.completed_jobs_max },
+      queue_completed_bytes: { held: retention.completed.bytes, limit: limits.completed_bytes_max },
+    };
+  }
+}

@@ -1,0 +1,29 @@
+/** Handles the operations that set, list and remove schedules. */
+
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
+import { SCHEDULE_SERVICE } from '../../../../protocol/schema/services/schedules.js';
+import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../../engine/service.js';
+import type { ShardQueueService } from '../queues.js';
+import { listSchedules } from '../schedules/schedule-listing.js';
+
+export class ScheduleService implements GroupService<typeof SCHEDULE_SERVICE> {
+  readonly declaration = SCHEDULE_SERVICE;
+  readonly handlers: Handlers<typeof SCHEDULE_SERVICE> = {
+    'schedule.set': (argument, { name }, at) => this.#queues.setSchedule(name || DEFAULT_QUEUE, argument, at),
+    'queue.unschedule': ([schedule], { name }) =>
+      result(encode(this.#queues.schedules.remove(name || DEFAULT_QUEUE, schedule))),
+    'schedule.list': (argument, { name }, now) =>
+      result(encode(listSchedules(this.#queues.schedules, name || DEFAULT_QUEUE, argument, true, now))),
+  };
+  readonly #queues: ShardQueueService;
+
+  constructor(queues: ShardQueueService) {
+    this.#queues = queues;
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    const { schedules, limits } = this.#queues;
+    return { queue_schedules: { held: schedules.size, limit: limits.schedules_max } };
+  }
+}

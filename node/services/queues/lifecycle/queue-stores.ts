@@ -1,0 +1,153 @@
+/** The stores that hold the state of a shard's queues. Only `MessageLifecycle` changes the state of a message. */
+
+import { StateMachineRules } from '../../../engine/rules.js';
+import type { Instant } from '../../../engine/service.js';
+import { numberRow } from '../../../engine/tables/stored-table.js';
+import type { Table } from '../../../engine/tables/table.js';
+import { stringKey } from '../../../engine/tables/table-keys.js';
+import type { Tables } from '../../../engine/tables/tables.js';
+import type { MessageLocation } from '../../messages/backlog.js';
+import { MessageIds } from '../../messages/message-ids.js';
+import type { MessageStore } from '../../messages/message-store.js';
+import type { QueueCapacity } from '../core/capacity.js';
+import type { ShardQueueCounts } from '../core/counts.js';
+import { type BlockReason, JobFeatures } from '../core/job-feature.js';
+import { JobIdentities } from '../core/job-identities.js';
+import { JOB_NUMBER_ROW, type JobTable, JobTables } from '../core/job-table.js';
+import type { QueueLimits } from '../core/limits.js';
+import { DedupWindow } from '../deduplication/dedup-window.js';
+import { RecurringDedupIds } from '../deduplication/recurring-dedup-ids.js';
+import { UniqueJobs } from '../deduplication/unique-jobs.js';
+import { DeadLetterReasons } from '../delivery/dead-letter-reasons.js';
+import { DeliveryNumbers } from '../delivery/delivery-numbers.js';
+import { GroupHolds } from '../delivery/group-holds.js';
+import { InFlightRemovals } from '../delivery/in-flight-removals.js';
+import { MessageGroups } from '../delivery/message-groups.js';
+import { PoisonQuarantine } from '../delivery/poison-quarantine.js';
+import { RetryPolicies } from '../delivery/retry-policies.js';
+import { JobEvents } from '../events/events.js';
+import { LifecycleEvents } from '../events/lifecycle-events.js';
+import { JobPositions } from '../order/job-positions.js';
+import { Partitions } from '../partitions/partitions.js';
+import { DiskPressure } from '../retention/disk-pressure.js';
+import { JobRetention } from '../retention/job-retention.js';
+import { GroupThrottles } from '../throttling/group-throttles.js';
+import { QueueThrottles } from '../throttling/queue-throttles.js';
+import { RateLimiter } from '../throttling/rate-limiter.js';
+import { QueueSettingsStore } from './settings.js';
+
+export abstract class QueueStores {
+  readonly messages: MessageStore;
+  readonly limits: QueueLimits;
+  readonly capacity: QueueCapacity;
+  readonly counts: ShardQueueCounts;
+  readonly settings: QueueSettingsStore;
+  /** The deduplication IDs of recurring messages, and of all messages until the shard has wall-clock time. */
+  readonly recurringDedupIds: RecurringDedupIds;
+  readonly dedupWindow: DedupWindow;
+  readonly quarantine: PoisonQuarantine;
+  readonly deadLetterReasons: DeadLetterReasons;
+  readonly events: JobEvents;
+  readonly inFlightRemovals: InFlightRemovals;
+  readonly rates: RateLimiter;
+  readonly queueThrottles: QueueThrottles;
+  readonly groupThrottles: GroupThrottles;
+  readonly groups: MessageGroups;
+  readonly groupHolds: GroupHolds;
+  readonly uniqueJobs: UniqueJobs;
+  readonly partitions: Partitions;
+  readonly positions: JobPositions;
+  readonly ids: MessageIds;
+  readonly deliveryNumbers: DeliveryNumbers;
+  /** The delivery that completed each job that was retried afterwards. Its receipt is used up. */
+  readonly completingDeliveries: JobTable<number>;
+  readonly jobTables: JobTables;
+  readonly features: JobFeatures;
+  readonly retryPolicies: RetryPolicies;
+  readonly identities: JobIdentities;
+  readonly retention: JobRetention;
+  readonly pressure: DiskPressure;
+  readonly lifecycleEvents: LifecycleEvents;
+  /** For the few reads that have no `Instant`. */
+  readonly rules: StateMachineRules;
+  /** The queues whose waiters must be served. They are stored, because some entries cannot serve waiters. */
+  readonly wokenQueues: Table<string, number>;
+
+  constructor(
+    tables: Tables,
+    messages: MessageStore,
+    capacity: QueueCapacity,
+    limits: QueueLimits,
+    counts: ShardQueueCounts,
+    waitingQueues: () => Iterable<string>,
+  ) {
+    this.messages = messages;
+    this.limits = limits;
+    this.capacity = capacity;
+    this.counts = counts;
+    this.recurringDedupIds = new RecurringDedupIds(tables);
+    this.dedupWindow = new DedupWindow(tables, (queue) => this.settings.get(queue).dedup_window_ms);
+    this.quarantine = new PoisonQuarantine(tables);
+    this.ids = new MessageIds(tables);
+    this.deliveryNumbers = new DeliveryNumbers(tables);
+    this.deadLetterReasons = new DeadLetterReasons(tables, limits);
+    this.events = new JobEvents(tables, limits, this);
+    this.inFlightRemovals = new InFlightRemovals(tables, this.events.changes);
+    this.rates = new RateLimiter(tables);
+    this.queueThrottles = new QueueThrottles(tables, limits, (queue) => ({
+      rate: this.rates.rateOf(queue),
+      period_ms: this.settings.get(queue).rate_period_ms,
+    }));
+    this.groupThrottles = new GroupThrottles(tables, limits, this, (queue) => {
+      const { group_rate, group_rate_period_ms } = this.settings.get(queue);
+      return { rate: group_rate, period_ms: group_rate_period_ms };
+    });
+    this.groups = new MessageGroups(tables);
+    this.groupHolds = new GroupHolds(tables, limits, (queue, id) => this.endGroupHold(queue, id));
+    this.settings = new QueueSettingsStore(tables, limits, this);
+    this.jobTables = new JobTables(tables, limits);
+    this.features = new JobFeatures(this.jobTables);
+    this.completingDeliveries = this.jobTables.open('queues.reruns', JOB_NUMBER_ROW, { since: 6 });
+    this.retryPolicies = new RetryPolicies(this.jobTables, this.settings);
+    this.uniqueJobs = new UniqueJobs(tables, this);
+    this.identities = new JobIdentities(tables, this.jobTables);
+    this.retention = new JobRetention(tables, this);
+    this.pressure = new DiskPressure(tables, this, waitingQueues);
+    this.lifecycleEvents = new LifecycleEvents(tables, this);
+    this.rules = new StateMachineRules(tables);
+    this.partitions = new Partitions(tables, limits, this);
+    this.positions = new JobPositions(tables, this);
+    this.wokenQueues = tables.open('queues.woken', stringKey, { ...numberRow, since: 5 });
+  }
+
+  // The transitions that these stores cause. They are abstract because the stores cannot import `MessageLifecycle`.
+  abstract block(queue: string, location: MessageLocation): void;
+  abstract unblock(queue: string, id: number, reason: BlockReason, due?: number): void;
+  abstract cancel(queue: string, location: MessageLocation, at: Instant): void;
+  abstract endGroupHold(queue: string, id: number): void;
+  abstract reschedule(queue: string, location: MessageLocation, due: number): void;
+
+  /** Has the queue's waiting consumers served at the end of this command, or else by the next log entry. */
+  wake(queue: string): void {
+    this.wokenQueues.put(queue, 0);
+  }
+
+  /** A deduplication window of 0 discards all deduplication IDs of the queue. */
+  onDedupWindowChanged(queue: string): void {
+    if (this.settings.get(queue).dedup_window_ms === 0) this.dedupWindow.invalidateUpTo(queue, this.ids.last(queue));
+    else this.dedupWindow.updateExpiry(queue);
+  }
+
+  countInStates(queue: string, stateMask: number): number {
+    return this.messages.find(queue)?.countInStates(stateMask) ?? 0;
+  }
+
+  /** True if the job is in its queue, or has completed and is retained. */
+  hasJob(queue: string, id: number): boolean {
+    return this.locate(queue, id) !== undefined || this.retention.lists.get(queue, id) !== undefined;
+  }
+
+  locate(queue: string, id: number): MessageLocation | undefined {
+    return this.messages.find(queue)?.find(id);
+  }
+}
