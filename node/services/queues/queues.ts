@@ -38,6 +38,7 @@ import {
   INVALID_VISIBILITY_TIMEOUT,
   type QueueCommandContext,
   QueueCommands,
+  type ServingOrder,
   withQueueName,
 } from './commands/commands.js';
 import { emitEvent, followEvents } from './commands/event-pages.js';
@@ -161,10 +162,10 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
       return result(NULL_VALUE);
     },
     'queue.produce': this.wrapHandler((argument, context) => this.commands.produce(argument, context)),
-    'queue.ack': this.wrapHandler((argument, context) => this.commands.acknowledge(argument, context)),
+    'queue.ack': this.wrapHandler((argument, context) => this.commands.acknowledge(argument, context), 'marked'),
     'queue.nack': this.wrapHandler((argument, context) => this.commands.nack(argument, context)),
     'queue.fail': this.wrapHandler((argument, context) => this.commands.fail(argument, context)),
-    'queue.extend': this.wrapHandler((argument, context) => this.commands.extend(argument, context)),
+    'queue.extend': this.wrapHandler((argument, context) => this.commands.extend(argument, context), 'marked'),
     'queue.reject': this.wrapHandler((argument, context) => this.commands.reject(argument, context)),
     'queue.return': this.wrapHandler((argument, context) => this.commands.returnUnstarted(argument, context)),
     'queue.redrive_page': this.wrapHandler(([limit, cursor], context) => {
@@ -175,7 +176,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.clear': this.wrapHandler(([state, belowId], context) =>
       purgePage(this.lifecycle, state === '' ? DEFAULT_PURGE_MASK : STATE_MASKS[state], belowId, context),
     ),
-    'queue.empty': this.wrapHandler(([belowId], context) => emptyPage(this.lifecycle, belowId, context)),
+    'queue.empty': this.wrapHandler(([belowId], context) => emptyPage(this.lifecycle, belowId, context), 'marked'),
     // Reject a newer setting before any side effect, as a replica of an earlier release would reject it as malformed.
     'queue.configure': (argument, command, at, effects) => {
       const [changes] = argument;
@@ -213,10 +214,16 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.enqueue_many': this.wrapHandler((argument, context) => this.commands.enqueueMany(argument, context)),
     'queue.line': this.wrapHandler((argument, context) => this.commands.produceToGroup(argument, context)),
     'queue.finish': this.wrapHandler((argument, context) => this.commands.acknowledgeWithResult(argument, context)),
-    'queue.progress': this.wrapHandler((argument, context) => this.commands.reportProgress(argument, context)),
+    'queue.progress': this.wrapHandler(
+      (argument, context) => this.commands.reportProgress(argument, context),
+      'marked',
+    ),
     'queue.events': withQueueName(([after], queue, now) => this.lifecycle.events.readAfter(queue, after, now)),
     'queue.follow': withQueueName((argument, queue, now) => followEvents(this.lifecycle, queue, argument, now)),
-    'queue.emit': this.wrapHandler((argument, { queue, at }) => emitEvent(this.lifecycle, queue, argument, at)),
+    'queue.emit': this.wrapHandler(
+      (argument, { queue, at }) => emitEvent(this.lifecycle, queue, argument, at),
+      'marked',
+    ),
     'queue.result': withQueueName((argument, queue, now) => getJobResult(this.lifecycle, queue, argument, now)),
     'queue.stacks': withQueueName((argument, queue) => getStackTraces(this.lifecycle, queue, argument)),
     'queue.workers': withQueueName((argument, queue) =>
@@ -349,23 +356,32 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     return queue;
   }
 
-  /** Wraps a command handler so that unblocked workers and job event listeners are served after it runs. */
-  wrapHandler<A>(handle: (argument: A, context: QueueCommandContext) => Outcome) {
-    return (argument: A, command: Command, at: Position, effects: Effects): Outcome => {
-      const queue = this.#prepareQueue(command, at);
-      const serveWaiters = (name: string) => this.consumers.serveWaiters(name, at, effects);
-      const outcome = handle(argument, { queue, session: command.session, at, serveWaiters });
-      this.lifecycle.features.afterCommand(at);
-      this.consumers.serveUnblockedSessions(at, effects);
-      return outcome;
-    };
+  /** Returns a command handler that runs `handle` through `runOnQueue`. */
+  wrapHandler<A>(handle: (argument: A, context: QueueCommandContext) => Outcome, order: ServingOrder = 'ownFirst') {
+    return (argument: A, command: Command, at: Position, effects: Effects): Outcome =>
+      this.runOnQueue(command, at, effects, order, (context) => handle(argument, context));
   }
 
-  /** Like `wrapHandler`, for changes that another service makes. `run` must wake the queues that it changes. */
-  runOnQueue<T>(name: string, at: Position, effects: Effects, run: () => T): T {
-    this.#prepareQueue({ name }, at);
-    const outcome = run();
-    this.lifecycle.features.afterCommand(at);
+  /** Runs a command, and then serves the consumers and job event listeners of its changes. Calls must not be nested. */
+  runOnQueue<T>(
+    command: Pick<Command, 'name' | 'session'>,
+    at: Position,
+    effects: Effects,
+    order: ServingOrder,
+    run: (context: QueueCommandContext & { readonly at: Position }) => T,
+  ): T {
+    const queue = this.#prepareQueue(command, at);
+    const { changedQueues, features } = this.lifecycle;
+    const serveWaiters = (name: string) => {
+      this.consumers.serveWaiters(name, at, effects);
+      changedQueues.unmark(name);
+    };
+    changedQueues.begin(queue);
+    const outcome = run({ queue, session: command.session, at, serveWaiters });
+    const isRejected = (outcome as Partial<Outcome> | undefined)?.form === 'rejection';
+    if (order === 'ownFirst' && (!isRejected || changedQueues.has(queue))) serveWaiters(queue);
+    changedQueues.end();
+    features.afterCommand(at);
     this.consumers.serveUnblockedSessions(at, effects);
     return outcome;
   }

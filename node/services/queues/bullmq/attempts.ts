@@ -64,10 +64,7 @@ export class Attempts {
   }
 
   /** Settles all jobs, or none and returns why. */
-  settle(
-    [now, settlements]: ArgumentOf<'bullmq.work'>,
-    { queue, at, serveWaiters }: BullMQContext,
-  ): Outcome | undefined {
+  settle([now, settlements]: ArgumentOf<'bullmq.work'>, { queue, at }: BullMQContext): Outcome | undefined {
     const accepted = new Map<number, readonly [Action, SettlementFields]>();
     for (const [job, action, pairs] of settlements) {
       const id = this.#jobs.find(queue, job);
@@ -85,7 +82,6 @@ export class Attempts {
       else if (action === 'fail') this.#fail(queue, id, fields, at);
       else this.#requeue(queue, id, action, fields, now, at);
     }
-    serveWaiters(queue);
     return undefined;
   }
 

@@ -40,10 +40,7 @@ export class BulkCalls {
     this.#changes = changes;
   }
 
-  manage(
-    [action, pairs]: ArgumentOf<'bullmq.manage'>,
-    { queue, at, serveWaiters }: BullMQContext,
-  ): Outcome | BlockedKey {
+  manage([action, pairs]: ArgumentOf<'bullmq.manage'>, { queue, at }: BullMQContext): Outcome | BlockedKey {
     const fields = fromPairs(pairs);
     const { value = 0, cursor: [total = 0] = [] } = fields;
     if (action === 'limit') return this.#exhaustLimiter(queue, value, at);
@@ -51,10 +48,7 @@ export class BulkCalls {
       const [count, hasMore] = this.#lifecycle.events.trim(queue, value, at);
       return encodeResult([saturatingAdd(total, count), hasMore ? [saturatingAdd(total, count)] : [], []]);
     }
-    const outcome =
-      action === 'obliterate' ? this.#obliterate(queue, fields, at) : this.#runPage(queue, action, fields, at);
-    serveWaiters(queue);
-    return outcome;
+    return action === 'obliterate' ? this.#obliterate(queue, fields, at) : this.#runPage(queue, action, fields, at);
   }
 
   #exhaustLimiter(queue: string, ms: number, at: Instant): Outcome {

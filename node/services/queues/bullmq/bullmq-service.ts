@@ -84,7 +84,8 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
   }
 
   advance(at: Position, effects: Effects): void {
-    if (this.#uploads.hasWork) this.jobs.queues.runOnQueue('', at, effects, () => this.#uploads.advance(at));
+    if (this.#uploads.hasWork)
+      this.jobs.queues.runOnQueue({ name: '', session: 0 }, at, effects, 'marked', () => this.#uploads.advance(at));
   }
 
   resourceUsage(): GroupResourceUsage {
@@ -105,10 +106,8 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
     return outcome.form === 'rejection' && settlements.length > 0 ? result(ENCODED_NO_MESSAGES) : outcome;
   }
 
-  #run<T>({ name, session }: Command, at: Position, effects: Effects, run: (context: BullMQContext) => T): T {
-    const { queues } = this.jobs;
-    const serveWaiters = (queue: string) => queues.consumers.serveWaiters(queue, at, effects);
-    return queues.runOnQueue(name, at, effects, () => run({ queue: queueOrDefault(name), session, at, serveWaiters }));
+  #run<T>(command: Command, at: Position, effects: Effects, run: (context: BullMQContext) => T): T {
+    return this.jobs.queues.runOnQueue(command, at, effects, 'ownFirst', run);
   }
 
   /** Returns the handler of a command that waits like a transaction if it finds a blocked key, and then runs again. */

@@ -51,7 +51,6 @@ export class JobChanges {
 
   change([job, action, pairs]: ArgumentOf<'bullmq.change'>, context: BullMQContext): Outcome | BlockedKey {
     const verdict = this.#decide(job, action, fromPairs(pairs), context);
-    context.serveWaiters(context.queue);
     if (typeof verdict === 'number') return encodeResult([verdict, []]);
     return 'form' in verdict ? verdict : encodeResult([0, verdict]);
   }

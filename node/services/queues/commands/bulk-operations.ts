@@ -31,7 +31,7 @@ function purgeBelow(
   lifecycle: MessageLifecycle,
   stateMask: number,
   end: number,
-  { queue, at, serveWaiters }: QueueCommandContext,
+  { queue, at }: QueueCommandContext,
 ): readonly [count: number, next: number] {
   // A job that waits for a purged job must not reach a worker before a later page. If the purge covers blocked jobs,
   // they therefore go first. Otherwise the highest IDs go first, so that later pages skip the unblocked jobs.
@@ -39,7 +39,6 @@ function purgeBelow(
   const blockedGoFirst = at.rulesVersion >= RULES_V5 && otherStates !== 0 && otherStates !== stateMask;
   const stateMasks = blockedGoFirst ? [STATE_MASKS.blocked, otherStates] : [stateMask];
   const [count, next] = purgeSelection(lifecycle, queue, { end, stateMasks }, at);
-  serveWaiters(queue);
   return [count, next !== 0 && blockedGoFirst ? end : next];
 }
 
@@ -48,6 +47,8 @@ export function emptyPage(lifecycle: MessageLifecycle, belowId: number, context:
   const { queue, at } = context;
   const end = belowId || lifecycle.ids.last(queue) + 1;
   const [count, next] = purgeBelow(lifecycle, DEFAULT_PURGE_MASK | STATE_MASKS.taken, end, context);
+  // Released entries deliver first, so they also purge a job that a waiting `queue.dequeue` completes.
+  context.serveWaiters(queue);
   const hasMore = next === 0 && lifecycle.retention.purgeCompleted(queue, Number.MAX_SAFE_INTEGER, at).hasMore;
   return encodeResult([count, hasMore ? end : next]);
 }
@@ -57,7 +58,7 @@ export function redrivePage(
   lifecycle: MessageLifecycle,
   limit: number,
   cursor: RedriveCursor,
-  { queue, at, serveWaiters }: QueueCommandContext,
+  { queue, at }: QueueCommandContext,
 ): { readonly count: number; readonly next: RedriveCursor } | Outcome {
   const start = cursor ?? [PRIORITY.highest, 0, lifecycle.ids.last(queue)];
   // Each job changes a row, so the work budget ends before this many jobs.
@@ -71,7 +72,6 @@ export function redrivePage(
       queue,
       `cannot redrive dead letters: queue ${queue} is full; redrive again when workers have processed its jobs, or raise its max_messages or max_bytes`,
     );
-  serveWaiters(queue);
   const last = page[count - 1];
   const isComplete = last === undefined || (count === page.length && count < page_max);
   return { count, next: isComplete ? null : [...last, start[2]] };

@@ -22,11 +22,18 @@ import { encodeAckResults, encodeMessageIds } from '../core/wire.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { ProduceHandler, volumeOf } from './produce-handler.js';
 
+/**
+ * The queues whose consumers a command serves. The choice is replicated behaviour: never change it after a release.
+ * - `marked`: the queues that its transitions have marked, in name order, after the features' `afterCommand`.
+ * - `ownFirst`: as `marked`, but its own queue comes before `afterCommand`, and needs no mark if the command succeeds.
+ */
+export type ServingOrder = 'marked' | 'ownFirst';
+
 export interface QueueCommandContext {
   readonly queue: string;
   readonly session: number;
   readonly at: Instant;
-  /** Serves the consumers that wait on a queue. Call this when the queue may have more deliverable messages. */
+  /** Serves a queue's consumers in the middle of the command. Only for the delivery order of released entries. */
   serveWaiters(queue: string): void;
 }
 
@@ -47,14 +54,14 @@ export class QueueCommands {
     this.#produceHandler = new ProduceHandler(lifecycle, limits);
   }
 
-  produce(argument: ArgumentOf<'queue.produce'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
-    const outcome = this.#produceHandler.produce(queue, argument, at);
-    serveWaiters(queue);
-    return outcome;
+  produce(argument: ArgumentOf<'queue.produce'>, { queue, at }: QueueCommandContext): Outcome {
+    // Released entries serve the queue even if they are rejected.
+    this.#lifecycle.changedQueues.mark(queue);
+    return this.#produceHandler.produce(queue, argument, at);
   }
 
   /** Enqueues each message that fits. Failing the whole batch would make the client retry it out of order. */
-  enqueueMany([bodies]: ArgumentOf<'queue.enqueue_many'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+  enqueueMany([bodies]: ArgumentOf<'queue.enqueue_many'>, { queue, at }: QueueCommandContext): Outcome {
     for (const body of bodies) {
       const tooBig = this.#lifecycle.capacity.checkBodySize(body);
       if (tooBig !== undefined) return tooBig;
@@ -71,19 +78,15 @@ export class QueueCommands {
       ids.push(rejection === undefined ? this.#lifecycle.add(queue, body, NO_OPTIONS, at) : 0);
     }
     if (accepted === 0 && firstRejection !== undefined) return firstRejection;
-    serveWaiters(queue);
     return result(encodeMessageIds(ids));
   }
 
-  produceToGroup(
-    [group, newMessages]: ArgumentOf<'queue.line'>,
-    { queue, at, serveWaiters }: QueueCommandContext,
-  ): Outcome {
+  produceToGroup([group, newMessages]: ArgumentOf<'queue.line'>, { queue, at }: QueueCommandContext): Outcome {
     if (group === '' || newMessages.some(([, delay_ms]) => delay_ms > 0))
       return rejection('INVALID', 'messages in a message group need a group name and cannot have a delay');
-    const outcome = this.#produceHandler.produce(queue, [newMessages, 0], at, group);
-    serveWaiters(queue);
-    return outcome;
+    // Released entries serve the queue even if they are rejected.
+    this.#lifecycle.changedQueues.mark(queue);
+    return this.#produceHandler.produce(queue, [newMessages, 0], at, group);
   }
 
   /** Acknowledges messages and produces follow-up messages. With follow-up messages, the command is all or nothing. */
@@ -104,6 +107,7 @@ export class QueueCommands {
       else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
       return [code, currentDelivery];
     });
+    // Released entries deliver after the acks and after each follow-up message, which decides who receives which job.
     serveWaiters(queue);
     for (const [target, body, delay_ms, priority] of followUps) {
       const name = target || DEFAULT_QUEUE;
@@ -115,12 +119,11 @@ export class QueueCommands {
 
   acknowledgeWithResult(
     [id, delivery, value]: ArgumentOf<'queue.finish'>,
-    { queue, at, serveWaiters }: QueueCommandContext,
+    { queue, at }: QueueCommandContext,
   ): Outcome {
     const { code, delivery: currentDelivery, location } = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
     if (location !== undefined) this.#lifecycle.complete(queue, location, value, at);
     else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
-    serveWaiters(queue);
     return encodeResult([code, currentDelivery]);
   }
 
@@ -140,10 +143,8 @@ export class QueueCommands {
   }
 
   /** Applies all of `change`, or returns an error response and changes nothing. */
-  changeSettings(change: QueueSettingsChange, { queue, at, serveWaiters }: QueueCommandContext): Outcome | undefined {
-    const rejection = this.#lifecycle.settings.update(queue, change, at);
-    if (rejection === undefined) serveWaiters(queue);
-    return rejection;
+  changeSettings(change: QueueSettingsChange, { queue, at }: QueueCommandContext): Outcome | undefined {
+    return this.#lifecycle.settings.update(queue, change, at);
   }
 
   nack([id, delivery, delay_ms, release]: ArgumentOf<'queue.nack'>, context: QueueCommandContext): Outcome {
@@ -192,11 +193,8 @@ export class QueueCommands {
     return result(writeInteger(visibility_ms));
   }
 
-  reject(
-    [id, delivery, reason]: ArgumentOf<'queue.reject'>,
-    { queue, at, serveWaiters }: QueueCommandContext,
-  ): Outcome {
-    if (this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery)) serveWaiters(queue);
+  reject([id, delivery, reason]: ArgumentOf<'queue.reject'>, { queue, at }: QueueCommandContext): Outcome {
+    this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     const { page, slot } = receipt.location;
@@ -207,37 +205,34 @@ export class QueueCommands {
     )
       return queueFullError(queue, `the dead-letter queue of ${queue} is full: redrive or purge its messages first`);
     rejectJob(this.#lifecycle, queue, receipt.location, reason, at);
-    serveWaiters(queue);
     return encodeResult('dead');
   }
 
   /** Requeues jobs that no handler has started. */
-  returnUnstarted([receipts]: ArgumentOf<'queue.return'>, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+  returnUnstarted([receipts]: ArgumentOf<'queue.return'>, { queue, at }: QueueCommandContext): Outcome {
     for (const [id, delivery] of receipts) {
       this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
       const { code, location } = checkReceipt(this.#lifecycle, queue, id, delivery);
       if (code === ACK_STATUS.done && location !== undefined)
         releaseJob(this.#lifecycle, queue, location, 0, at, false);
     }
-    serveWaiters(queue);
     return result(NULL_VALUE);
   }
 
   /** Handles a nack or a failure. Responds with [the message's new state, ms until it is ready]. */
   #returnMessage(
-    { queue, at, serveWaiters }: QueueCommandContext,
+    { queue, at }: QueueCommandContext,
     id: number,
     delivery: number,
     settle: (location: MessageLocation) => void,
   ): Outcome {
-    if (this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery)) serveWaiters(queue);
+    this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     // If the visibility timeout has expired, the message has already been failed and requeued.
     if (receipt.code === ACK_STATUS.done) settle(receipt.location);
     const location = this.#lifecycle.messages.find(queue)?.find(id);
     const { bits, due } = location?.page.recordAt(location.slot) ?? NEW_RECORD;
-    serveWaiters(queue);
     const state = legacyStateName(bits);
     return encodeResult([state, state === 'delayed' ? due - at.date : 0]);
   }
@@ -306,7 +301,7 @@ export function checkAckedJobsExist(
     const status = checkAndCountReceipt(lifecycle, queue, id, delivery);
     // A missing message was acknowledged before, so its follow-up messages have already been produced.
     error ??= receiptError(queue, id, status) ?? (status.location ? undefined : messageNotFound(queue, id));
-    if (at.rulesVersion >= RULES_V5 && lifecycle.endHoldOfRemovedJob(queue, id, delivery)) lifecycle.wake(queue);
+    if (at.rulesVersion >= RULES_V5) lifecycle.endHoldOfRemovedJob(queue, id, delivery);
   }
   return error;
 }

@@ -1,6 +1,7 @@
 import { JOB_OPTIONS, type JobOptionEntry } from '../../../../protocol/schema/services/job-options.js';
 import type { AddResult, AddressedJob } from '../../../../protocol/schema/services/jobs.js';
 import { DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queue-model.js';
+import { RULES_V6 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import { findViolation } from '../../../engine/validate.js';
 import type { MessageLocation } from '../../messages/backlog.js';
@@ -73,12 +74,12 @@ export class JobAdder {
     return 'form' in newJobs ? newJobs : this.#checkCapacity(newJobs, at, acked, new Map(freed), admission);
   }
 
-  /** Adds jobs that have passed `check`, and wakes their queues. `existing` jobs precede them as possible parents. */
+  /** Adds jobs that have passed `check`. `existing` jobs precede them as possible parents. */
   add(jobs: readonly NewJob[], at: Instant, existing: readonly JobKey[] = []): AddResult[] {
     const lifecycle = this.#lifecycle;
     /** The jobs by their position in the command. A duplicate has the ID 0. */
     const added = [...existing];
-    const results = jobs.map((job): AddResult => {
+    return jobs.map((job): AddResult => {
       this.#deleteExpiredHolders(job, at);
       const holder = lifecycle.uniqueJobs.findHolder(job, at.date);
       const action = chooseAction(job, holder);
@@ -99,15 +100,17 @@ export class JobAdder {
       const blockedBy = options.unique === undefined ? 0 : lifecycle.uniqueJobs.previousIdOf(queue, id);
       return replaced === undefined && blockedBy === 0 ? [id, 'added'] : [id, 'added', replaced?.id ?? 0, blockedBy];
     });
-    for (const [queue, id] of added) if (id > 0) lifecycle.wake(queue);
-    return results;
   }
 
   #deleteExpiredHolders(job: NewJob, at: Instant): void {
     for (;;) {
       const expired = this.#lifecycle.uniqueJobs.findExpired(job, at.date);
       if (expired === undefined) return;
+      const { changedQueues } = this.#lifecycle;
+      // Before `RULES_V6`, the command serves only the queues to which it has added a job.
+      const staysUnmarked = at.rulesVersion < RULES_V6 && !changedQueues.has(job.queue);
       this.#lifecycle.expire(job.queue, expired, at);
+      if (staysUnmarked) changedQueues.unmark(job.queue);
     }
   }
 

@@ -15,7 +15,7 @@ export function cleanQueue(
   argument: ArgumentOf<'queue.clean'>,
   context: QueueCommandContext,
 ): Outcome {
-  const { queue, at, serveWaiters } = context;
+  const { queue, at } = context;
   const { id, state, older_than_ms = 0, cursor = [] } = fromPairs(argument);
   if (id !== undefined) {
     const location = lifecycle.locate(queue, id);
@@ -31,7 +31,6 @@ export function cleanQueue(
   const stateMasks = [state ? STATE_MASKS[state] : DEFAULT_PURGE_MASK];
   const matches = (candidate: number) => isOld(lifecycle, queue, candidate, date, wall);
   const [count, next] = purgeSelection(lifecycle, queue, { end, stateMasks, matches }, at);
-  serveWaiters(queue);
   return encodeResult(toPairs({ count, cursor: next === 0 ? undefined : [date, wall, next] }));
 }
 
@@ -48,11 +47,10 @@ function isOld(
   return created > 0 && created <= wall;
 }
 
-function removeJob(lifecycle: MessageLifecycle, id: number, { queue, at, serveWaiters }: QueueCommandContext): Outcome {
+function removeJob(lifecycle: MessageLifecycle, id: number, { queue, at }: QueueCommandContext): Outcome {
   const isCompleted = lifecycle.retention.isCompleted(queue, id);
   if (isCompleted) lifecycle.retention.dropCompleted(queue, id, at);
   const state = isCompleted ? 'completed' : lifecycle.remove(queue, id, at);
   if (state === undefined) return rejectMissingJob(lifecycle, 'remove', queue, id, at);
-  serveWaiters(queue);
   return encodeResult(toPairs({ count: 1, state }));
 }

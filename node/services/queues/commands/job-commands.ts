@@ -15,14 +15,14 @@ import { rejectChange, rejectMissingJob, rejectThrottledJob } from './job-errors
 
 export function retryJob(lifecycle: MessageLifecycle, id: number, context: QueueCommandContext): Outcome {
   const { queue, at } = context;
-  return redriveJob(lifecycle, queue, id, at) ?? result(encode(serveRetriedJob(lifecycle, id, context)));
+  return redriveJob(lifecycle, queue, id, at) ?? result(encode(stateOfRetriedJob(lifecycle, id, context)));
 }
 
 /** Retries a dead letter or a retained completed job. */
 export function rerunJob(lifecycle: MessageLifecycle, id: number, context: QueueCommandContext): Outcome {
   const { queue, at } = context;
   const retry = lifecycle.retention.isCompleted(queue, id) ? rerunCompleted : redriveJob;
-  return retry(lifecycle, queue, id, at) ?? result(encode([['state', serveRetriedJob(lifecycle, id, context)]]));
+  return retry(lifecycle, queue, id, at) ?? result(encode([['state', stateOfRetriedJob(lifecycle, id, context)]]));
 }
 
 export function redriveJob(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): Outcome | undefined {
@@ -50,12 +50,10 @@ export function rerunCompleted(
 }
 
 /** Returns the state of a retried job before any delivery. */
-function serveRetriedJob(lifecycle: MessageLifecycle, id: number, { queue, serveWaiters }: QueueCommandContext) {
+function stateOfRetriedJob(lifecycle: MessageLifecycle, id: number, { queue }: QueueCommandContext) {
   // A feature can have changed or deleted the job in response to the redrive.
   const retried = lifecycle.locate(queue, id);
-  const state = retried === undefined ? 'dead' : stateNameAt(retried);
-  serveWaiters(queue);
-  return state;
+  return retried === undefined ? 'dead' : stateNameAt(retried);
 }
 
 /** Redrives those of the jobs that are dead letters, or none if a queue has no capacity for them. */
@@ -73,7 +71,6 @@ export function retryJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[], 
   const full = lifecycle.capacity.checkAddAll(volumes, at, 'redrive');
   if (full !== undefined) return full;
   for (const [queue, id] of dead.values()) lifecycle.redrive(queue, [id], at);
-  for (const queue of volumes.keys()) lifecycle.wake(queue);
   return result(writeInteger(dead.size));
 }
 
@@ -81,12 +78,11 @@ export function retryJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[], 
 export function cancelJob(
   lifecycle: MessageLifecycle,
   id: number,
-  { queue, at, serveWaiters }: QueueCommandContext,
+  { queue, at }: QueueCommandContext,
   allStates: boolean,
 ): Outcome {
   const state = lifecycle.remove(queue, id, at);
   if (state === undefined) return rejectMissingJob(lifecycle, 'remove', queue, id, at);
-  serveWaiters(queue);
   return result(encode(state === 'blocked' && !allStates ? 'delayed' : state));
 }
 
@@ -94,9 +90,7 @@ export function cancelJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[],
   let count = 0;
   for (const [name, id] of jobs) {
     const queue = queueOrDefault(name);
-    if (lifecycle.remove(queue, id, at) === undefined) continue;
-    lifecycle.wake(queue);
-    count++;
+    if (lifecycle.remove(queue, id, at) !== undefined) count++;
   }
   return result(writeInteger(count));
 }
@@ -106,7 +100,7 @@ export function rescheduleJob(
   lifecycle: MessageLifecycle,
   id: number,
   delay_ms: number,
-  { queue, at, serveWaiters }: QueueCommandContext,
+  { queue, at }: QueueCommandContext,
 ): Outcome {
   const location = lifecycle.locate(queue, id);
   const verb = delay_ms === 0 ? 'promote' : 'reschedule';
@@ -128,6 +122,5 @@ export function rescheduleJob(
     lifecycle.reschedule(queue, location, due, expiry);
     if (delay_ms === 0) lifecycle.requeue(queue, location, 'unstarted', 0, at);
   }
-  serveWaiters(queue);
   return result(NULL_VALUE);
 }

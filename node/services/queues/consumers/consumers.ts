@@ -386,7 +386,7 @@ export class Consumers implements JobFeature, Reservations {
     }
   }
 
-  /** Delivers messages to waiting consumers. Call this whenever a queue may have more deliverable messages. */
+  /** Delivers messages to waiting consumers. */
   serveWaiters(queue: string, at: Position, effects: Effects): void {
     if (this.#unservedQueues?.add(queue)) return;
     if (this.#deferredQueues.has(queue)) return;

@@ -28,11 +28,13 @@ export class JobAdminService implements GroupService<typeof JOB_ADMIN_SERVICE> {
     this.handlers = {
       'queue.get': ([id], { name }, now) => result(encode(getJob(lifecycle, queueOrDefault(name), id, now))),
       'queue.retry': queues.wrapHandler(([id]: ArgumentOf<'queue.retry'>, context) => retryJob(lifecycle, id, context)),
-      'queue.retry_many': queues.wrapHandler(([jobs]: ArgumentOf<'queue.retry_many'>, { at }) =>
-        retryJobs(lifecycle, jobs, at),
+      'queue.retry_many': queues.wrapHandler(
+        ([jobs]: ArgumentOf<'queue.retry_many'>, { at }) => retryJobs(lifecycle, jobs, at),
+        'marked',
       ),
-      'queue.discard_many': queues.wrapHandler(([jobs]: ArgumentOf<'queue.discard_many'>, { at }) =>
-        cancelJobs(lifecycle, jobs, at),
+      'queue.discard_many': queues.wrapHandler(
+        ([jobs]: ArgumentOf<'queue.discard_many'>, { at }) => cancelJobs(lifecycle, jobs, at),
+        'marked',
       ),
       'queue.reschedule': queues.wrapHandler(([id, delay_ms]: ArgumentOf<'queue.reschedule'>, context) =>
         rescheduleJob(lifecycle, id, delay_ms, context),
@@ -42,7 +44,11 @@ export class JobAdminService implements GroupService<typeof JOB_ADMIN_SERVICE> {
       'queue.counts': withQueueName((argument, queue, now) =>
         result(encode([...countJobs(lifecycle, queue, argument), ...Object.entries(queues.activityOf(queue, now))])),
       ),
-      'queue.clean': queues.wrapHandler((argument, context) => cleanQueue(lifecycle, argument, context)),
+      'queue.clean': (argument, command, at, effects) => {
+        const { id, state } = fromPairs(argument);
+        const order = id === undefined && state === 'completed' ? 'marked' : 'ownFirst';
+        return queues.runOnQueue(command, at, effects, order, (context) => cleanQueue(lifecycle, argument, context));
+      },
       'queue.rerun': queues.wrapHandler((argument, context) =>
         rerunJob(lifecycle, fromPairs(argument).id ?? 0, context),
       ),

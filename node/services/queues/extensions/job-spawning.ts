@@ -23,7 +23,7 @@ export function spawnChildren(
   { lifecycle, flows, records }: Pick<ShardQueueService, 'lifecycle' | 'flows' | 'records'>,
   adder: JobAdder,
   [id, delivery, calls, newJobs]: ArgumentOf<'queue.spawn'>,
-  { queue, at, serveWaiters }: QueueCommandContext,
+  { queue, at }: QueueCommandContext,
 ): Outcome {
   const jobs = parseJobs(newJobs);
   if ('form' in jobs) return jobs;
@@ -57,7 +57,6 @@ export function spawnChildren(
   lifecycle.spendReceipt(queue, location);
   releaseJob(lifecycle, queue, location, 0, at, true);
   adder.add(jobs, at, [[queue, id]]);
-  serveWaiters(queue);
   return result(NULL_VALUE);
 }
 

@@ -87,11 +87,11 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
   }
 
   /** Returns an error response, or the number of log lines if the log has changed. */
-  apply(update: JobUpdate, { queue, at, serveWaiters }: QueueCommandContext): Outcome | number | undefined {
+  apply(update: JobUpdate, { queue, at }: QueueCommandContext): Outcome | number | undefined {
     const { id = 0, delivery = 0 } = update;
     const problem = describeConflict(update);
     if (problem !== undefined) return rejection('INVALID', `cannot update job ${id} of queue ${queue}: ${problem}`);
-    if (endsDelivery(update) && this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery)) serveWaiters(queue);
+    if (endsDelivery(update)) this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     const invalid = this.#checkJobExists('update', queue, id, at) ?? this.#checkReceipt(queue, id, update);
     if (invalid !== undefined) return invalid;
     const location = this.#lifecycle.locate(queue, id);
@@ -113,7 +113,6 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     if (location !== undefined && update.free_unique) this.#lifecycle.uniqueJobs.freeKey(queue, id);
     if (update.detach) this.#flows.detach(queue, id, at);
     if (location !== undefined) this.#changeMessage(queue, location, update, at);
-    serveWaiters(queue);
     return change.lineCount;
   }
 

@@ -45,9 +45,9 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     this.#lifecycle = queues.lifecycle;
     this.#adder = new JobAdder(queues.lifecycle, queues.limits);
     this.handlers = {
-      'queue.add': queues.wrapHandler((argument, context) => this.#add(argument, context)),
+      'queue.add': queues.wrapHandler((argument, context) => this.#add(argument, context), 'marked'),
       'queue.spawn': queues.wrapHandler((argument, context) => spawnChildren(queues, this.#adder, argument, context)),
-      'queue.commit': queues.wrapHandler((argument, context) => this.#commit(argument, context)),
+      'queue.commit': queues.wrapHandler((argument, context) => this.#commit(argument, context), 'marked'),
     };
   }
 
@@ -84,7 +84,7 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     const named = acks.map(([name, ...ack]): AddressedAck => [queueOrDefault(name), ...ack]);
     const isHandover =
       advancesScheduler && at.rulesVersion >= RULES_V6 && this.#lifecycle.countInStates(queue, STATE_MASKS.taken) > 0;
-    const committed = this.#queues.runOnQueue(queue, at, effects, () =>
+    const committed = this.#queues.runOnQueue({ name: queue, session: 0 }, at, effects, 'marked', () =>
       this.#ackAndAdd(named, newJobs, at, isHandover ? 'handover' : 'add'),
     );
     return 'form' in committed ? committed : committed.added;
@@ -115,7 +115,6 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
       const { code, location } = checkReceipt(lifecycle, queue, id, delivery);
       if (location === undefined) return ACK_STATUS.late;
       lifecycle.complete(queue, location, jobResult, at);
-      lifecycle.wake(queue);
       return code;
     });
     return { statuses, added: this.#adder.add(jobs, at) };

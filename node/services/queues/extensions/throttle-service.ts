@@ -34,11 +34,12 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
       'queue.pause': queues.wrapHandler(
         ([group, pause_ms], { queue, at }) =>
           this.#pause(queue, group, pause_ms, at) ?? result(encode(this.#remaining(queue, group, at).paused_ms)),
+        'marked',
       ),
       'queue.resume_group': queues.wrapHandler(([group], { queue, at }) => {
         this.#lifecycle.groupThrottles.resume(queue, group, at.date);
         return result(NULL_VALUE);
-      }),
+      }, 'marked'),
       'queue.throttling': ([group], { name }, now) => {
         const { paused_ms, rate_limited_ms } = this.#remaining(name || DEFAULT_QUEUE, group, now);
         return result(encode([paused_ms, rate_limited_ms]));
@@ -61,10 +62,10 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
 
   #throttle(
     [id, delivery, pause_ms, isGroupOnly]: ArgumentOf<'queue.throttle'>,
-    { queue, at, serveWaiters }: QueueCommandContext,
+    { queue, at }: QueueCommandContext,
   ): Outcome {
     const lifecycle = this.#lifecycle;
-    if (lifecycle.endHoldOfRemovedJob(queue, id, delivery)) serveWaiters(queue);
+    lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     const invalidReceipt = checkAckedJobsExist(lifecycle, [[queue, id, delivery]], at);
     if (invalidReceipt !== undefined) return invalidReceipt;
     const group = isGroupOnly ? lifecycle.groups.groupOf(queue, id) : '';
@@ -80,7 +81,6 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
     const state = legacyStateName(bits);
     const { paused_ms, rate_limited_ms } = this.#remaining(queue, '', at);
     const again_ms = Math.max(state === 'delayed' ? due - at.date : 0, paused_ms, rate_limited_ms);
-    serveWaiters(queue);
     return result(encode([state, again_ms]));
   }
 

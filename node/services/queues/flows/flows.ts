@@ -206,6 +206,7 @@ export class Flows implements JobFeature, FlowTables {
     );
     if (location === undefined) lifecycle.retention.dropCompleted(queue, id, at);
     else lifecycle.cancel(queue, location, at);
+    // A sweep removes jobs outside a queue command.
     lifecycle.wake(queue);
   }
 

@@ -195,6 +195,7 @@ export class OpenFlows {
   #place([queue, id]: JobKey): void {
     const { messages, positions } = this.#lifecycle;
     positions.move(queue, id, messages.find(queue)?.backlogOf(PRIORITY.highest)?.find(id) ? 'front' : 'back');
+    // A child of another queue can end outside a queue command, for example by a timeout.
     this.#lifecycle.wake(queue);
   }
 

@@ -1,7 +1,7 @@
 /**
  * The only transitions between the states of a message (node/docs/design/queues.md has the diagram). Each transition
- * updates the timers, throttles, quarantine and events, and calls the features. The caller must then serve the waiting
- * consumers of the queue that it named. If a transition makes a job of another queue ready, it wakes that queue.
+ * updates the timers, throttles, quarantine and events, and calls the features. If it can make a job deliverable, it
+ * marks its queue. Marks exist only in `runOnQueue`: any other caller must serve or wake the queue that it named.
  */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
@@ -73,6 +73,7 @@ export class MessageLifecycle extends QueueStores {
     this.messages.getOrCreate(queue).append(id, body, priority, record);
     this.events.recordCreation(queue, id, needsOwnTimes(options), at);
     this.counts.produced++;
+    this.changedQueues.mark(queue);
     if (stateOf(record.bits) === STATES.ready) this.counts.latencies.startTiming(queue, id, this.messages.time);
     if (group !== '') {
       this.groups.join(queue, group, id, true);
@@ -146,6 +147,7 @@ export class MessageLifecycle extends QueueStores {
     const { latencies } = this.counts;
     if (cause === 'failed' || cause === 'interrupted') this.pressure.onJobKept(queue);
     this.quarantine.endIsolation(queue, id);
+    this.changedQueues.mark(queue);
     latencies.stopTiming(queue, id, at.time);
     if (this.settings.get(queue).reposition) this.positions.track(queue, id);
     if (delay_ms > 0) {
@@ -206,6 +208,7 @@ export class MessageLifecycle extends QueueStores {
     const { id } = location;
     const { bits } = location.page.recordAt(location.slot);
     this.#setState(queue, location, { ...NEW_RECORD, bits: withState(resetFailures(bits), STATES.ready) });
+    this.changedQueues.mark(queue);
     this.counts.latencies.startTiming(queue, id, this.messages.time);
     if (group === '') return;
     if (this.groups.hasActiveMessage(queue, group)) this.block(queue, location);
@@ -275,6 +278,7 @@ export class MessageLifecycle extends QueueStores {
     messageQueue.removeAt(location);
     messageQueue.insert(id, body, priority, record);
     this.quarantine.setPriority(queue, id, priority);
+    this.changedQueues.mark(queue);
     const moved = messageQueue.find(id) as MessageLocation;
     this.features.onStateChanged(queue, moved);
     return moved;
@@ -295,6 +299,7 @@ export class MessageLifecycle extends QueueStores {
     this.quarantine.remove(queue, id);
     this.#setState(queue, location, { ...NEW_RECORD, bits: withState(bits, STATES.dead) });
     this.counts.deadLettered++;
+    this.changedQueues.mark(queue);
     this.pressure.onJobKept(queue);
     this.counts.latencies.stopTiming(queue, id, this.messages.time);
     this.#advanceGroup(queue, this.groups.leave(queue, id, false));
@@ -372,16 +377,15 @@ export class MessageLifecycle extends QueueStores {
     }
   }
 
-  /** Call when a worker settles the delivery of a removed job. Returns true if that unblocks a message group. */
-  endHoldOfRemovedJob(queue: string, id: number, delivery: number): boolean {
-    if (!this.groupHolds.has(queue, id, delivery)) return false;
-    this.endGroupHold(queue, id);
-    return true;
+  /** Call when a worker settles the delivery of a removed job. */
+  endHoldOfRemovedJob(queue: string, id: number, delivery: number): void {
+    if (this.groupHolds.has(queue, id, delivery)) this.endGroupHold(queue, id);
   }
 
   /** Ends a removed job's hold on its message group or unique key, and unblocks the next message. */
   endGroupHold(queue: string, id: number): void {
     this.groupHolds.delete(queue, id);
+    this.changedQueues.mark(queue);
     this.uniqueJobs.release(queue, id);
     this.#advanceGroup(queue, this.groups.leave(queue, id, true));
   }
@@ -483,6 +487,7 @@ export class MessageLifecycle extends QueueStores {
     this.quarantine.remove(queue, id);
     this.deliveryNumbers.remove(queue, id);
     this.events.onJobDeleted(queue, id);
+    this.changedQueues.mark(queue);
     const nextId = holdsGroup ? undefined : this.groups.leave(queue, id, true);
     this.messages.getOrCreate(queue).removeAt(location);
     this.#advanceGroup(queue, nextId);

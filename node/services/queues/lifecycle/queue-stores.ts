@@ -34,6 +34,7 @@ import { JobRetention } from '../retention/job-retention.js';
 import { GroupThrottles } from '../throttling/group-throttles.js';
 import { QueueThrottles } from '../throttling/queue-throttles.js';
 import { RateLimiter } from '../throttling/rate-limiter.js';
+import { ChangedQueues } from './changed-queues.js';
 import { QueueSettingsStore } from './settings.js';
 
 export abstract class QueueStores {
@@ -72,6 +73,7 @@ export abstract class QueueStores {
   readonly rules: StateMachineRules;
   /** The queues whose waiters must be served. They are stored, because some entries cannot serve waiters. */
   readonly wokenQueues: Table<string, number>;
+  readonly changedQueues = new ChangedQueues((queue) => this.wake(queue));
 
   constructor(
     tables: Tables,

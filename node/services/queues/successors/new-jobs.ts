@@ -80,7 +80,6 @@ export function insertJob(
   const id = lifecycle.add(queue, body, options, at);
   if (fields.priority) lifecycle.positions.setLevel(queue, id, fields.priority);
   else if (fields.front) lifecycle.positions.move(queue, id, 'front');
-  lifecycle.wake(queue);
   return id;
 }
 

@@ -32,6 +32,8 @@ export class Successors implements JobFeature {
     if (this.#lifecycle.identities.findId(queue, job.options.key) !== undefined) return;
     const { dedup = '', delay_ms = 0 } = job.fields;
     insertJob(this.#lifecycle, { ...job, options: { ...job.options, delay_ms, unique: toUniqueKey(dedup) } }, at);
+    // A confirmation can complete the holder outside a queue command.
+    this.#lifecycle.wake(queue);
   }
 
   deadline(): number {

@@ -17,7 +17,13 @@ import {
 import type { MessageQueue } from '../../messages/message-queue.js';
 import { STATES } from '../../messages/state-bits.js';
 import { DEFAULT_PURGE_MASK, redrivePage } from '../commands/bulk-operations.js';
-import { encodeResult, type QueueCommandContext, type QueueCommands, withQueueName } from '../commands/commands.js';
+import {
+  encodeResult,
+  type QueueCommandContext,
+  type QueueCommands,
+  type ServingOrder,
+  withQueueName,
+} from '../commands/commands.js';
 import { cancelJob } from '../commands/job-commands.js';
 import { purgeMessages } from '../commands/purge.js';
 import { getJobStatus, peekMessages } from '../commands/queries.js';
@@ -35,6 +41,7 @@ interface QueueService {
   setSchedule(queue: string, argument: ArgumentOf<'schedule.set'>, at: Position): Outcome;
   wrapHandler<A>(
     handle: (argument: A, context: QueueCommandContext) => Outcome,
+    order?: ServingOrder,
   ): (argument: A, command: Command, at: Position, effects: Effects) => Outcome;
 }
 
@@ -53,6 +60,7 @@ export function createSupersededHandlers(service: QueueService): SupersededHandl
     // `queue.keep` does not serve waiting consumers.
     'queue.keep': service.wrapHandler(
       ([keep_ms], { queue, at }) => service.lifecycle.settings.update(queue, { keep_ms }, at) ?? encodeResult(keep_ms),
+      'marked',
     ),
     'queue.rate': service.wrapHandler(
       ([rate], context) => service.commands.changeSettings({ rate }, context) ?? encodeResult(rate),
@@ -85,16 +93,15 @@ export function createSupersededHandlers(service: QueueService): SupersededHandl
 function purge(
   lifecycle: MessageLifecycle,
   [state]: ArgumentOf<'queue.purge'>,
-  { queue, at, serveWaiters }: QueueCommandContext,
+  { queue, at }: QueueCommandContext,
 ): Outcome {
   const stateMask = state === '' ? DEFAULT_PURGE_MASK : LEGACY_STATE_MASKS[state] & ~(1 << STATES.reserved);
   const countBefore = lifecycle.countInStates(queue, stateMask);
   const ids = firstMessageIds(lifecycle.messages.find(queue), stateMask, lifecycle.limits.moves_per_command_max);
   const count = purgeMessages(lifecycle, queue, ids, at);
-  // Count before serving waiters, which can put other messages in flight. Under `RULES_V4`, also exclude the jobs
-  // that this purge has unblocked, or the client would continue and purge their whole message group.
+  // Under `RULES_V4`, exclude the jobs that this purge has unblocked, or the client would continue and purge their
+  // whole message group.
   const remaining = at.rulesVersion >= RULES_V4 ? countBefore - count : lifecycle.countInStates(queue, stateMask);
-  serveWaiters(queue);
   return encodeResult([count, remaining]);
 }
 
