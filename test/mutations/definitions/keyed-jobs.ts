@@ -50,8 +50,8 @@ export const KEYED_JOB_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/services/queues/lifecycle/message-lifecycle.ts',
-        before: 'if (state === STATES.ready || state === STATES.delayed) this.lifecycleEvents',
-        after: 'if (state === STATES.delayed) this.lifecycleEvents',
+        before: 'if (state === STATES.ready || state === STATES.delayed)',
+        after: 'if (state === STATES.delayed)',
       },
     ],
     caughtBy: { workload: 'keys', seed: 1 },

@@ -4,7 +4,7 @@ import { countersOf } from '../../../../protocol/schema/bullmq-format.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQSettlement, FetchFields, SettlementFields } from '../../../../protocol/schema/services/bullmq.js';
-import { BULLMQ_SERVICE, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
+import { BULLMQ_SERVICE, type REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import type { Command, Effects, Instant, Outcome, Position } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
