@@ -6,8 +6,11 @@
  * work that changes no row. A change of what an operation counts needs a rules switch.
  */
 
-/** The default budget, in rows. A row that must be read from the state store takes about 10 µs. */
-export const WORK_ROWS_MAX = 1000;
+/**
+ * The default budget, in rows. A row that must be read from the state store takes about 10 µs, but up to 70 µs in the
+ * first entries of a bulk operation, whose code V8 has not optimized yet.
+ */
+export const WORK_ROWS_MAX = 500;
 
 /** Copying this many bytes counts as one row. */
 export const BYTES_PER_ROW = 4096;

@@ -142,10 +142,10 @@ describe('session expiry on the leader', () => {
 
   it('divides thousands of expired sessions among several entries', () => {
     startCluster(['n1']);
-    const sessions = fixture.openSessions('n1', 2500, 1000);
+    const sessions = fixture.openSessions('n1', 2250, 1000);
     const endedCounts = recordEndedCounts(fixture.replica('n1', 'c').machine);
     fixture.runUntil(() => !sessions.some((session) => isAlive(session)));
-    expect(endedCounts).to.deep.equal([1000, 1000, 500]);
+    expect(endedCounts).to.deep.equal([500, 500, 500, 500, 250]);
   });
 
   it('scans over 10,000 sessions incrementally and expires all of them', () => {

@@ -141,12 +141,12 @@ describe('sweep of ended sessions from a shard', () => {
     fixture.runUntil(() => lanes().length === 0, 4000);
   });
 
-  it('divides ended sessions that have thousands of waiting commands among several entries', () => {
+  it('divides ended sessions that have hundreds of waiting commands among several entries', () => {
     startCluster(['n1']);
     const replica = fixture.replica('n1', 's0');
     const sessions = fixture.openSessions('n1', 5, TTL_MS);
     for (const session of sessions)
-      for (let lane = 1; lane <= 500; lane++) {
+      for (let lane = 1; lane <= 250; lane++) {
         const envelope = commandEnvelope('s0', session, lane, 'queue.dequeue', [LONG_TTL_MS]);
         replica.propose(toProposal(encodeFirstCommandEntry(Math.max(...sessions), envelope)), null);
       }

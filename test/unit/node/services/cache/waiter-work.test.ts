@@ -11,7 +11,7 @@ import { responseOf } from '../../../../support/services/test-replica.js';
 import { patch } from '../../../../support/stub.js';
 
 const KEY = '{k}';
-const WAITERS = 100;
+const WAITERS = 50;
 
 describe('a key with many waiting commands', () => {
   let shard: CrowdedGroup;
@@ -37,7 +37,7 @@ describe('a key with many waiting commands', () => {
   it('counts each key of a waiting transaction when the leader divides ended sessions under the rules of 0.4.0', () => {
     ownKey(Buffer.from([1]), RULES_V5);
     const transaction = transactionOf([KEY, ...Array.from({ length: 49 }, (_, i) => `${KEY}${i}`)]);
-    const sessions = shard.addWaiters(40, (session) => shard.run(session, 'transaction.commit', transaction, KEY), 10);
+    const sessions = shard.addWaiters(20, (session) => shard.run(session, 'transaction.commit', transaction, KEY), 5);
     expect(batchSessions(sessions, shard.machine).map(({ length }) => length)).to.deep.equal([2, 2]);
   });
 

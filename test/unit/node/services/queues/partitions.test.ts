@@ -192,7 +192,7 @@ describe('a change of the limits per partition', () => {
       expect(take(1000)).to.deep.equal([]);
       runTimers();
       configure({ [limit]: 0 });
-      expect(runTimers()).to.equal(limit === 'partition_rate' ? 17 : 11);
+      expect(runTimers()).to.equal(limit === 'partition_rate' ? 33 : 22);
       expect([1000, 1000, 1000].flatMap((count) => take(count))).to.have.length(2500);
     });
 
