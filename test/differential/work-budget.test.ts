@@ -1,4 +1,5 @@
 /** Tests that the bulk work of queues continues over several log entries, equally on a replica that restarts. */
+import { mock } from 'node:test';
 import { expect } from 'chai';
 import {
   encodeCommandEntry,
@@ -8,6 +9,7 @@ import {
   encodeTimestampEntry,
 } from '../../node/engine/log-entries.js';
 import { RULES_V6 } from '../../node/engine/rules.js';
+import { MessageQueue } from '../../node/services/messages/message-queue.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../../node/services/queues/core/limits.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
@@ -179,6 +181,17 @@ describe('the work budget of queues', () => {
     for (let [, next] = shard.run('queue.clear', ['ready', 0]); next !== 0; )
       [, next] = shard.run('queue.clear', ['ready', next]);
     expect(shard.counts).to.include({ ready: JOBS / 3, blocked: 0 });
+  });
+
+  it('does not search the whole queue for one page of a purge', () => {
+    const shard = new Shard().add();
+    const search = mock.method(MessageQueue.prototype, 'idsBelow').mock;
+    try {
+      shard.run('queue.clear', ['ready', 0]);
+    } finally {
+      search.restore();
+    }
+    expect(new Set(search.calls.flatMap(({ result }) => result)).size).to.be.within(1, BUDGET);
   });
 
   it('divides a redrive', () => {

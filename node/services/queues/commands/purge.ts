@@ -8,6 +8,8 @@ import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 
 /** The budget can divide a flow only after this many of its jobs, so that a small flow is removed atomically. */
 const FLOW_JOBS_PER_STEP = 32;
+/** If the purged state is rare, finding one ID costs the scan of a whole message page. */
+const IDS_PER_SEARCH = 32;
 
 export interface PurgeSelection {
   /** Only jobs with a lower ID are removed. */
@@ -19,6 +21,9 @@ export interface PurgeSelection {
 
 /** `next` is the ID below which the last mask's purge continues, or 0 if the purge is complete. */
 type PurgeProgress = readonly [count: number, next: number];
+
+/** Returns the ID at a position of a descending list, or undefined after its end. */
+type IdAt = (position: number) => number | undefined;
 
 /** Removes one page of jobs, highest IDs first. */
 export function purgeSelection(
@@ -43,8 +48,7 @@ function purgeWithinBudget(
   at: Instant,
   work: WorkBudget,
 ): PurgeProgress {
-  const { moves_per_command_max, flow_jobs_max } = lifecycle.limits;
-  const page_max = Math.min(moves_per_command_max, work.rows_max);
+  const page_max = Math.min(lifecycle.limits.moves_per_command_max, work.rows_max);
   const removed: number[] = [];
   const finish = (next: number): PurgeProgress => {
     lifecycle.events.recordMany(queue, removed, 'purged', at);
@@ -52,11 +56,10 @@ function purgeWithinBudget(
   };
   let examined = 0;
   for (const mask of stateMasks) {
-    // The surplus holds the rest of the last flow, and shows whether jobs remain.
-    const ids = idsBelow(lifecycle, queue, end, mask, page_max + flow_jobs_max);
-    for (let from = 0, next = end; from < ids.length; ) {
+    const idAt = searchOnDemand(lifecycle, queue, end, mask);
+    for (let from = 0, next = end; idAt(from) !== undefined; ) {
       if (examined >= page_max || !hasBudget(at, examined)) return finish(next);
-      const { flow, lowestId } = flowAt(lifecycle, queue, ids, from);
+      const { flow, lowestId } = flowAt(lifecycle, queue, idAt, from);
       work.spend(flow.length);
       const due = flow.filter(matches).reverse();
       const count = cancelInOrder(lifecycle, queue, due, at);
@@ -68,15 +71,32 @@ function purgeWithinBudget(
   return finish(0);
 }
 
-/** Returns the job at position `from` of the descending `ids` with the rest of its flow, and the flow's lowest ID. */
-function flowAt(lifecycle: MessageLifecycle, queue: string, ids: readonly number[], from: number) {
-  let lowestId = ids[from] as number;
+/** Lists the matching IDs below `end`, and searches only as far as the caller reads. */
+function searchOnDemand(lifecycle: MessageLifecycle, queue: string, end: number, mask: number): IdAt {
+  const ids: number[] = [];
+  let hasMore = true;
+  return (position) => {
+    while (hasMore && position >= ids.length) {
+      const found = idsBelow(lifecycle, queue, ids.at(-1) ?? end, mask, IDS_PER_SEARCH);
+      ids.push(...found);
+      hasMore = found.length === IDS_PER_SEARCH;
+    }
+    return ids[position];
+  };
+}
+
+/** Returns the job at position `from` with the rest of its flow, and the flow's lowest ID. */
+function flowAt(lifecycle: MessageLifecycle, queue: string, idAt: IdAt, from: number) {
+  let lowestId = idAt(from) as number;
   // The order only matters to a blocked parent, and each link can cost a read of the state store.
   if (lifecycle.countInStates(queue, STATE_MASKS.blocked) === 0) return { flow: [lowestId], lowestId };
-  let to = from;
-  while ((ids[to] ?? -1) >= lowestId)
-    lowestId = Math.min(lowestId, lifecycle.features.lowestDependentId(queue, ids[to++] as number));
-  return { flow: ids.slice(from, to), lowestId };
+  const flow: number[] = [];
+  // The search passes the flow before any of its jobs is removed, so it never finds a parent that the purge releases.
+  for (let id = lowestId; id >= lowestId; id = idAt(from + flow.length) ?? -1) {
+    flow.push(id);
+    lowestId = Math.min(lowestId, lifecycle.features.lowestDependentId(queue, id));
+  }
+  return { flow, lowestId };
 }
 
 function idsBelow({ messages }: MessageLifecycle, queue: string, end: number, mask: number, limit: number): number[] {
