@@ -1,5 +1,17 @@
 /** Declares the operations of the BullMQ backend. Each is one call of BullMQ, applied to native jobs. */
-import { either, type FieldValue, flag, list, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import {
+  either,
+  type Field,
+  type FieldValue,
+  flag,
+  list,
+  oneOf,
+  orNull,
+  text,
+  tuple,
+  u32,
+  u53,
+} from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { bullMQKeyOf } from '../bullmq-format.js';
 import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
@@ -77,8 +89,11 @@ const state = oneOf(...BULLMQ_STATES);
 const priority = ranged('priority', u32, 0, BULLMQ_PRIORITY_MAX);
 const cursor = list(identifier('cursor', u53), PAGE_MAX);
 const upload = identifier('upload', u53);
-/** A native job ID, or BullMQ's job id. */
-const job = either(id, jobId);
+/** A native job ID, or BullMQ's job id. The check of `either` would throw an exception for each text. */
+const job: Field<number | string> = {
+  ...either(id, jobId),
+  check: (value) => (typeof value === 'string' ? jobId : id).check(value),
+};
 const savedEntries = list(
   tuple(
     ranged('name', name, 1, LIMITS.name_length_max),
