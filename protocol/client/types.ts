@@ -7,9 +7,8 @@ import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
 import type { Election } from './locks/election-types.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
-import type { FlowJob, FlowResult } from './queues/flow-types.js';
 import type { QueuesOptions } from './queues/job-types.js';
-import type { Queue, QueueSummary } from './queues/types.js';
+import type { FlowJob, FlowResult, Queue, QueueSummary } from './queues/types.js';
 import type { TelemetryApi } from './session/telemetry.js';
 import type {
   CallOptions,
@@ -32,7 +31,6 @@ export type * from './locks/election-types.js';
 export type * from './locks/types.js';
 export type * from './queues/child-job.js';
 export type * from './queues/diagnosis-types.js';
-export type * from './queues/flow-types.js';
 export type * from './queues/job-types.js';
 export type { RetryPolicy } from './queues/retry-policy.js';
 export type * from './queues/step-types.js';

@@ -27,7 +27,6 @@ import { type AckBatcher, type AckResults, isLateAck, toAckError } from './ack-b
 import { checkVisibility } from './arguments.js';
 import type { ChildJob } from './child-job.js';
 import { describeError } from './error-description.js';
-import type { FlowChild } from './flow-types.js';
 import { encodeFlow, listChildren } from './flows.js';
 import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
 import { decodeHeaders, type JobHeaders } from './job-headers.js';
@@ -38,7 +37,7 @@ import type { RetentionCheck } from './retention-check.js';
 import { checkLogLine, decodeEntries, encodeStateChanges, type SavedState, toSavedState } from './saved-state.js';
 import type { ThrottleOptions } from './throttle-types.js';
 import { checkPauseDuration, isGroupScope } from './throttling.js';
-import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } from './types.js';
+import type { AckOptions, FlowChild, FollowUpMessage, Message, NackOptions, NackResult } from './types.js';
 
 type QueueOperations = (typeof QUEUE_SERVICE)['operations'];
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;

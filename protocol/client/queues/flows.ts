@@ -12,10 +12,10 @@ import { responseValue } from '../session/results.js';
 import type { CallOptions } from '../session/types.js';
 import type { ChildJob } from './child-job.js';
 import { type ChildRow, collectChildren, readChildPages } from './child-pages.js';
-import type { FlowChild, FlowJob, FlowResult } from './flow-types.js';
 import { encodeJob } from './job-options.js';
 import { traceSend } from './job-spans.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
+import type { FlowChild, FlowJob, FlowResult } from './types.js';
 
 const { flow_jobs_max, flow_depth_max } = FLOW_SERVICE.limits;
 

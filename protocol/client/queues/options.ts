@@ -1,7 +1,6 @@
 /** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
 import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
-import type { FlowChild } from './flow-types.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
 import type { JobChangeOptions } from './job-types.js';
 import { RETRY_ALIASES, RETRY_KEYS } from './retry-policy.js';
@@ -9,6 +8,7 @@ import type { MessageGroupOptions, PauseOptions, ThrottleOptions } from './throt
 import type {
   AckOptions,
   ConsumeOptions,
+  FlowChild,
   FollowUpMessage,
   JobEventsOptions,
   LifecycleOption,

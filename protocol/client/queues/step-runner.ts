@@ -5,13 +5,13 @@ import { checkDuration, checkFunction, checkName, describeValue, throwInvalid } 
 import { isAwaitedBy } from '../session/async-stack.js';
 import type { ChildJob } from './child-job.js';
 import { describeError } from './error-description.js';
-import type { FlowChild } from './flow-types.js';
 import type { RetryPolicy } from './retry-policy.js';
 import { decodeSavedValue, encodeStepResult, FAILURE_PREFIX, type SavedState } from './saved-state.js';
 import { StepJournal } from './step-journal.js';
 import { type StepClock, StepOrder } from './step-order.js';
 import { parseStepPolicy, stepBackoff } from './step-retries.js';
 import type { DurableSteps, StepOptions } from './step-types.js';
+import type { FlowChild } from './types.js';
 
 const ENTRIES_MAX = JOB_UPDATE_SERVICE.limits.job_state_entries_max.value;
 const TIMER_MS_MAX = 2 ** 31 - 1;

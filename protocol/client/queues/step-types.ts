@@ -1,7 +1,5 @@
 /** The public types of durable steps, and of the saved state and the log of a job. */
 import type { CallOptions } from '../session/types.js';
-import type { ChildJob } from './child-job.js';
-import type { FlowChild } from './flow-types.js';
 import type { JobReference } from './job-types.js';
 
 /** The methods with which a consumer reads and writes the saved state and the log of a delivered job. */
@@ -64,13 +62,6 @@ export interface DurableSteps {
    * @throws ConcordError INVALID if the name was already used
    */
   sleep(name: string, ms: number): Promise<void>;
-  /**
-   * Adds children to the job, and frees the worker until they have ended, like a sleep. The handler then starts again
-   * from its beginning, and this call resolves with those children and their results. The children are added only
-   * once. If they cannot be added, or the call is inside a step, the attempt fails.
-   * @throws ConcordError INVALID if the name was already used, or `children` is not an array
-   */
-  runChildren<Result = unknown>(name: string, children: readonly FlowChild[]): Promise<ChildJob<Result>[]>;
 }
 
 /** The change that `queue.update()` applies to a job. It must have at least one of `body`, `priority` and `state`. */

@@ -1,7 +1,8 @@
 /** The public types of `defineQueue()`. */
-import type { FlowChild } from './flow-types.js';
+
 import type { AwaitResultOptions, JobReference } from './job-types.js';
 import type {
+  FlowChild,
   FollowUpMessage,
   Handler,
   ProduceManyOptions,

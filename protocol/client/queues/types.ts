@@ -249,6 +249,13 @@ export interface Message<Job = unknown, Result = unknown> extends DeliveredJob, 
  */
 export interface Task<Job = unknown, Result = unknown> extends Message<Job, Result>, DurableSteps {
   /**
+   * Adds children to the job, and frees the worker until they have ended, like a sleep. The handler then starts again
+   * from its beginning, and this call resolves with those children and their results. The children are added only
+   * once. If they cannot be added, or the call is inside a step, the attempt fails.
+   * @throws ConcordError INVALID if the name was already used, or `children` is not an array
+   */
+  runChildren<Result = unknown>(name: string, children: readonly FlowChild[]): Promise<ChildJob<Result>[]>;
+  /**
    * Aborted if the job was removed or purged (within about 2 s), if it may have been redelivered to another worker, if
    * `limit_ms` or `drain_ms` has expired, or if the client is closed.
    */
@@ -1028,3 +1035,38 @@ export type Effect = FollowUpMessage;
 
 /** @deprecated Use `ProduceResult`. */
 export type Produced = ProduceResult;
+
+/**
+ * A job of a flow, for `cluster.flow()`. A job with `children` is a parent: it is `blocked` until they have ended, and
+ * cannot have `delay_ms`, `expire_ms` or `group`.
+ */
+export interface FlowJob extends JobOptions {
+  /** The job's queue. All queues of a flow must have the same part in braces, such as `ship{shop}` and `pay{shop}`. */
+  readonly queue: string;
+  /** The job's body. */
+  readonly body: unknown;
+  /** The jobs that must end before this job is delivered. They can have children of their own. Default: none. */
+  readonly children?: readonly FlowChild[];
+}
+
+/** A job of a flow that has a parent. */
+export interface FlowChild extends FlowJob {
+  /**
+   * What happens to the parent if this job moves to the dead-letter queue. `fail`: the parent becomes a dead letter
+   * too. `ignore`: the parent stops waiting for this job. `wait`: the parent waits until this job is redriven and
+   * completes. If this job is removed, is purged or expires, `wait` acts as `fail`. Default: `fail`.
+   */
+  readonly onDead?: 'fail' | 'ignore' | 'wait';
+}
+
+/** The jobs that `cluster.flow()` has added, in the shape of the flow. */
+export interface FlowResult {
+  /** The job's queue. */
+  readonly queue: string;
+  /** The job's message id. */
+  readonly id: number;
+  /** The job's children, in the order in which the flow declared them. Empty for a duplicate. */
+  readonly children: readonly FlowResult[];
+  /** True if nothing was added, because the job `id` has the root's `jobKey`. Absent otherwise. */
+  readonly duplicate?: true;
+}

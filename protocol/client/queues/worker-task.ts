@@ -16,12 +16,11 @@ import { checkVisibility } from './arguments.js';
 import type { ChildJob } from './child-job.js';
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { describeError } from './error-description.js';
-import type { FlowChild } from './flow-types.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { ProgressReporter } from './progress-reporter.js';
 import { StepRunner } from './step-runner.js';
 import type { StepOptions } from './step-types.js';
-import type { Task } from './types.js';
+import type { FlowChild, Task } from './types.js';
 
 /** The visibility timeout of a job without `limit_ms`. The job is still released when its handler or session ends. */
 const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;

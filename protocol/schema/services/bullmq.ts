@@ -13,12 +13,12 @@ import {
   u53,
 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { bullMQKeyOf } from '../bullmq-format.js';
 import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
 import type { ValuesByName } from '../primitives/named-values.js';
 import { fromPairs, namedFields } from '../primitives/named-values.js';
 import type { AccessRequirement } from '../primitives/permissions.js';
 import { writeAccess } from '../primitives/permissions.js';
+import { bullMQKeyOf } from './bullmq-format.js';
 import { CHILD_STANDINGS, OPEN_CHILD_POLICIES } from './flows.js';
 import {
   body,

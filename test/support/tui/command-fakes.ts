@@ -4,9 +4,9 @@
  */
 
 import { expect } from 'chai';
-import type { FlowJob, FlowResult } from '../../../protocol/client/queues/flow-types.js';
 import { addFlow } from '../../../protocol/client/queues/flows.js';
 import { QueueService } from '../../../protocol/client/queues/queue.js';
+import type { FlowJob, FlowResult } from '../../../protocol/client/queues/types.js';
 import type {
   CallOptions,
   Cluster,

@@ -1,10 +1,10 @@
 /** Handles `bullmq.work`, which ends attempts and starts the next ones. BullMQ decides on retries, so the queue never does. */
 import { clipText, text, u53 } from '../../../../protocol/encoding/fields.js';
-import { countersOf } from '../../../../protocol/schema/bullmq-format.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQSettlement, FetchFields, SettlementFields } from '../../../../protocol/schema/services/bullmq.js';
 import { BULLMQ_SERVICE, type REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
+import { countersOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import type { Command, Effects, Instant, Outcome, Position } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';

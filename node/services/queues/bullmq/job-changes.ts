@@ -1,10 +1,10 @@
 /** Handles `bullmq.change`. */
 
 import { clipText } from '../../../../protocol/encoding/fields.js';
-import { countersOf } from '../../../../protocol/schema/bullmq-format.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { ChangeFields } from '../../../../protocol/schema/services/bullmq.js';
+import { countersOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import { JOB_UPDATE_SERVICE } from '../../../../protocol/schema/services/job-updates.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { hasBudget } from '../../../engine/entry-budget.js';

@@ -1,11 +1,11 @@
 /** Handles `bullmq.schedule`. A scheduler is a cache key, which changes together with its next job. BullMQ computes cron times. */
 
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { StoredScheduler } from '../../../../protocol/schema/bullmq-format.js';
-import { bullMQKeyOf } from '../../../../protocol/schema/bullmq-format.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJob, BullMQJobState, SchedulerFields } from '../../../../protocol/schema/services/bullmq.js';
+import type { StoredScheduler } from '../../../../protocol/schema/services/bullmq-format.js';
+import { bullMQKeyOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import { CACHE_SERVICE } from '../../../../protocol/schema/services/cache.js';
 import { QUEUE_NAMING } from '../../../../protocol/schema/services/queue-model.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';

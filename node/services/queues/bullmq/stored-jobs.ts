@@ -3,11 +3,11 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { clipText } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { BullMQKeyKind, BullMQState, JobBody } from '../../../../protocol/schema/bullmq-format.js';
-import { bullMQKeyOf } from '../../../../protocol/schema/bullmq-format.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
 import { REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
+import type { BullMQKeyKind, BullMQState, JobBody } from '../../../../protocol/schema/services/bullmq-format.js';
+import { bullMQKeyOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import { OPEN_CHILD_POLICIES } from '../../../../protocol/schema/services/flows.js';
 import type { JobUpdate } from '../../../../protocol/schema/services/job-updates.js';
 import { JOB_KEY_BYTES_MAX, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';

@@ -2,11 +2,11 @@
 import type { JobJson, JobsOptions, KeepJobs } from 'bullmq';
 import { decodeBody } from '../../../encoding/body-value.js';
 import { clipText } from '../../../encoding/fields.js';
-import type { BullMQState, JobBody } from '../../../schema/bullmq-format.js';
-import { countersOf } from '../../../schema/bullmq-format.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQJobState, SettlementFields } from '../../../schema/services/bullmq.js';
 import { BULLMQ_PRIORITY_MAX, BULLMQ_STATES } from '../../../schema/services/bullmq.js';
+import type { BullMQState, JobBody } from '../../../schema/services/bullmq-format.js';
+import { countersOf } from '../../../schema/services/bullmq-format.js';
 import type { SavedStateField } from '../../../schema/services/job-updates.js';
 import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queue-model.js';
 import { unsupported } from './failures.js';

@@ -1,13 +1,13 @@
 /** The native queue and the cache keys behind one BullMQ queue. Its calls take effect in their order. */
 
 import { ConcordError } from '../../../errors.js';
-import type { BullMQKeyKind } from '../../../schema/bullmq-format.js';
-import { bullMQKeyOf } from '../../../schema/bullmq-format.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../schema/operations.js';
 import type { ValuesByName } from '../../../schema/primitives/named-values.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { ChangeFields } from '../../../schema/services/bullmq.js';
 import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
+import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
+import { bullMQKeyOf } from '../../../schema/services/bullmq-format.js';
 import type { Cache, Cluster, Queue } from '../../types.js';
 import { isUnavailable, unsupported } from './failures.js';
 

@@ -1,9 +1,9 @@
 /** Job schedulers. Each is a cache key, which one command changes together with the next job. */
 import type { IQueueBackend, JobSchedulerJobOptions } from 'bullmq';
-import type { StoredScheduler } from '../../../schema/bullmq-format.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import { toPairs } from '../../../schema/primitives/named-values.js';
 import type { SchedulerFields } from '../../../schema/services/bullmq.js';
+import type { StoredScheduler } from '../../../schema/services/bullmq-format.js';
 import { rethrowRefusal } from './failures.js';
 import { checkSize, DATA_BYTES_MAX, toMs, toPlacement } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';

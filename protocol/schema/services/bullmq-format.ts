@@ -1,8 +1,7 @@
 /** How BullMQ's jobs, schedulers and metadata are stored. Release 0.4.0 wrote the same format, and shares it. */
 
-import { escapeText, hashIfLonger } from '../encoding/key-encoding.js';
-import { LIMITS } from '../limits.js';
-import type { BullMQJobState } from './services/bullmq.js';
+import { escapeText, hashIfLonger } from '../../encoding/key-encoding.js';
+import { LIMITS } from '../../limits.js';
 
 /** The body of a native job. Data and options stay JSON text, so that values behave as they do on Redis. */
 export interface JobBody {
@@ -68,7 +67,7 @@ export function bullMQKeyOf(queue: string, kind: BullMQKeyKind, id = ''): string
  * Returns the job's counters. Only a failed attempt writes them, so that a job that succeeds needs no further write.
  * A failed job has saved its final values.
  */
-export function countersOf(state: BullMQJobState, failures: number, saved: BullMQState) {
+export function countersOf(state: string, failures: number, saved: BullMQState) {
   const { attemptsMade = 0, starts = 0, stalls = 0 } = saved;
   const newStalls = state === 'failed' ? 0 : failures;
   return {
