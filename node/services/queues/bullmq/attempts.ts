@@ -15,10 +15,12 @@ import { releaseJob } from '../consumers/settlement.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobRowCodec } from '../core/job-table.js';
 import { CONSUME_MODES } from '../delivery/unconfirmed-deliveries.js';
+import { WHOLE_QUEUE } from '../events/lifecycle-events.js';
 import { isSameJob } from '../flows/open-flows.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { FinishedState } from '../retention/finished-lists.js';
 import { delayUntil } from '../successors/new-jobs.js';
+import { countInState } from './state-lists.js';
 import type { BullMQContext, StoredJobs } from './stored-jobs.js';
 import { refuse, visibilityOfLock } from './stored-jobs.js';
 
@@ -64,7 +66,7 @@ export class Attempts {
   }
 
   /** Settles all jobs, or none and returns why. */
-  settle([now, settlements]: ArgumentOf<'bullmq.work'>, { queue, at }: BullMQContext): Outcome | undefined {
+  settle([now, settlements, fetch]: ArgumentOf<'bullmq.work'>, { queue, at }: BullMQContext): Outcome | undefined {
     const accepted = new Map<number, readonly [Action, SettlementFields]>();
     for (const [job, action, pairs] of settlements) {
       const id = this.#jobs.find(queue, job);
@@ -82,6 +84,7 @@ export class Attempts {
       else if (action === 'fail') this.#fail(queue, id, fields, at);
       else this.#requeue(queue, id, action, fields, now, at);
     }
+    if (this.#omitsDrained(queue, fetch, at)) this.#lifecycle.lifecycleEvents.forget(queue, WHOLE_QUEUE);
     return undefined;
   }
 
@@ -106,6 +109,16 @@ export class Attempts {
     }
     if (limiter !== undefined && started > 0) windows.set(queue, count + started, left_ms || limiter[1], at);
     return outcome;
+  }
+
+  /** BullMQ emits no `drained` if the worker's fetch finds a pause, a delayed job or the rate limit. */
+  #omitsDrained(queue: string, fetch: ArgumentOf<'bullmq.work'>[2], at: Instant): boolean {
+    const { lifecycle_events, paused } = this.#lifecycle.settings.get(queue);
+    const { most, limiter } = fromPairs(lifecycle_events ? fetch : []);
+    if (!most) return false;
+    const [max = Number.POSITIVE_INFINITY] = this.#jobs.globalLimitOf(queue, at) ?? limiter ?? [];
+    const [count] = this.#jobs.queues.windows.get(queue, at);
+    return paused || count >= max || countInState(this.#lifecycle, queue, 'delayed') > 0;
   }
 
   #checkOutcome(job: JobKey, action: Action, { child, oversized, keep }: SettlementFields): Refusal | undefined {

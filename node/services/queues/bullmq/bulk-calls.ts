@@ -93,6 +93,7 @@ export class BulkCalls {
       if (typeof isChanged === 'object' && steps === 0) return isChanged;
       if (typeof isChanged === 'object') break;
       if (isChanged) cleaned.push(jobId);
+      this.#lifecycle.lifecycleEvents.flush(queue, id, at);
       [total, left, last, steps] = [saturatingAdd(total, Number(isChanged)), left - 1, [...position], steps + 1];
     }
     const isDone = action !== 'obliterate' && (left === 0 || page.length === 0);

@@ -180,6 +180,7 @@ export class JobIntake {
         this.#lifecycle.locate(queue, id) as MessageLocation,
         dueTimeAfter(at, options.delay_ms ?? 1),
       );
+      this.#lifecycle.lifecycleEvents.flush(queue, id, at);
     }
     return holder.jobId;
   }

@@ -94,10 +94,13 @@ export function failJob(
     lifecycle.deadLetter(queue, location, details, true, at);
     return;
   }
-  if (lifecycle.events.retentionOf(queue) > 0)
-    lifecycle.events.record(queue, location.id, 'failed', encode(details.reason), at);
+  const hasEvents = lifecycle.events.retentionOf(queue) > 0;
+  // BullMQ reports that a job is waiting before it reports the stall.
+  const isReportedLast = hasEvents && lifecycle.settings.get(queue).reposition;
+  if (hasEvents && !isReportedLast) lifecycle.events.record(queue, location.id, 'failed', encode(details.reason), at);
   lifecycle.deadLetterReasons.recordRetry(queue, location.id, details, at);
   lifecycle.requeue(queue, location, 'failed', delay_ms ?? backoffDelay(policy, queue, location.id, failures), at);
+  if (isReportedLast) lifecycle.events.record(queue, location.id, 'failed', encode(details.reason), at);
 }
 
 /**

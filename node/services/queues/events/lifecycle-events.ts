@@ -25,7 +25,7 @@ interface LifecycleEventHost {
 }
 
 /** Takes the place of a job ID for a queue that may be drained. It sorts after all jobs. */
-const WHOLE_QUEUE = Number.MAX_SAFE_INTEGER;
+export const WHOLE_QUEUE = Number.MAX_SAFE_INTEGER;
 
 /** Stands for a retained completed job, which has no stored state. */
 export const COMPLETED_STATE = BLOCKED_STATE + 1;
@@ -68,7 +68,7 @@ export class LifecycleEvents implements JobFeature {
     this.onWaiting(queue, WHOLE_QUEUE);
   }
 
-  /** Call before a job is deleted whose last state needs no event. */
+  /** Call before a job is deleted whose last state needs no event, or with `WHOLE_QUEUE` to omit `drained`. */
   forget(queue: string, id: number): void {
     if (this.#unreported.size > 0) this.#unreported.delete([queue, id]);
   }

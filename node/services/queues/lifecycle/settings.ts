@@ -130,7 +130,8 @@ export class QueueSettingsStore {
     this.#dependents.queueThrottles.onSettingsChanged(queue, change, at.date);
     this.#dependents.groupThrottles.onSettingsChanged(queue, change, at);
     this.#dependents.retention.onSettingsChanged(queue, change);
-    if (row.paused !== previous.paused)
+    // BullMQ also reports a pause of a paused queue.
+    if (row.paused !== previous.paused || (row.reposition && change.paused !== undefined))
       this.#dependents.lifecycleEvents.record(queue, 0, row.paused ? 'paused' : 'resumed', at);
     this.#dependents.partitions.onSettingsChanged(queue, previous);
     return undefined;

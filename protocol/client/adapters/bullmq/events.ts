@@ -19,11 +19,13 @@ const BULLMQ_STATE_NAMES: Readonly<Record<string, string>> = {
   ready: 'wait',
   blocked: 'waiting-children',
   taken: 'active',
-
   dead: 'failed',
 };
 
-/** A queue records events from its first `QueueEvents` on, because they cost more than the rest of a job. Returns true if it already did. */
+/**
+ * A queue records events from its first `QueueEvents` on, because they cost more than the rest of a job. Returns true if
+ * the queue already recorded them.
+ */
 export async function enableEvents({ handle, options }: NativeQueue): Promise<boolean> {
   const { keep_ms, lifecycle_events, reposition } = await handle.settings({}, options);
   const wasEnabled = keep_ms > 0 && lifecycle_events;
@@ -140,7 +142,6 @@ export class EventStream {
         return { event: event.kind };
       case 'custom': {
         const fields = (event.value ?? {}) as Fields;
-
         return typeof fields['event'] === 'string' ? fields : undefined;
       }
       default:
