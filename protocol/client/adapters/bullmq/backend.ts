@@ -26,6 +26,8 @@ const UPGRADE_CHECK_MS = 5000;
 /** The methods that can need several requests. */
 const LONG_METHODS =
   /^(setQueueMeta|removeQueueMetaFields|retryFinishedJobs|promoteJobs|cleanJobsByState|drain|obliterate)$/;
+/** The methods whose command can wait for a cached key, so that a later command would overtake it. */
+const KEY_METHODS = /^(add|remove|delete)(JobScheduler|DeduplicationKey)$/;
 
 export function createBackend(shared: SharedState, name: string, options: Options, isWorker: boolean): IQueueBackend {
   const { prefix = 'bull' } = options;
@@ -100,7 +102,7 @@ export function createBackend(shared: SharedState, name: string, options: Option
   const methods = {
     ...createProducer(queue),
     ...worker,
-    ...wrapMethods(ordered, (call, name) => queue.inOrder(call, LONG_METHODS.test(name))),
+    ...wrapMethods(ordered, (call, name) => queue.inOrder(call, LONG_METHODS.test(name) || KEY_METHODS.test(name))),
     getMetrics: metrics.getMetrics,
     async waitUntilReady() {
       await Promise.all([waitUntilReady(), registration]);
