@@ -46,12 +46,12 @@ export async function dropOldWorkerSettings(queue: NativeQueue): Promise<void> {
 export function createSettingsMethods(queue: NativeQueue) {
   const { handle, options } = queue;
 
-  /** An undefined value removes the field. Returns the number of changed fields. */
+  /** An undefined value removes the field. Returns the number of added and removed fields. */
   async function writeFields(values: Readonly<Record<string, string | undefined>>): Promise<number> {
     const { fields: known = {}, worker } = await readMetadata(queue);
     // Each new `Queue` sets the same values again.
-    const count = Object.keys(values).filter((name) => known[name] !== values[name]).length;
-    if (count === 0) return 0;
+    const changed = Object.keys(values).filter((name) => known[name] !== values[name]);
+    if (changed.length === 0) return 0;
     await changeMetadata(queue, (current) => ({
       ...current,
       fields: JSON.parse(JSON.stringify({ ...current.fields, ...values })),
@@ -61,7 +61,14 @@ export function createSettingsMethods(queue: NativeQueue) {
       const limit = { rate: Number(values['max']), rate_period_ms: Math.max(100, Number(values['duration'])) };
       await handle.settings(worker && limit.rate <= 100_000 ? limit : (worker?.rateLimit ?? NO_RATE_LIMIT), options);
     }
-    return count;
+    return changed.filter((name) => known[name] === undefined || values[name] === undefined).length;
+  }
+
+  /** Returns 1 if the call has added or removed the limit. */
+  async function writeConcurrency(concurrency: number): Promise<number> {
+    const previous = await handle.settings({}, options);
+    await handle.settings({ concurrency }, options);
+    return Number(Boolean(previous.concurrency) !== Boolean(concurrency));
   }
 
   async function getQueueMeta(): Promise<Record<string, string>> {
@@ -87,16 +94,12 @@ export function createSettingsMethods(queue: NativeQueue) {
         );
       if (!(Number(concurrency) >= 1))
         unsupported(`the global concurrency ${concurrency}`, 'call pause() or removeGlobalConcurrency()');
-      await handle.settings({ concurrency: Number(concurrency) }, options);
-      return 1;
+      return await writeConcurrency(Number(concurrency));
     },
-    async removeQueueMetaFields(names) {
-      if (!names.includes('concurrency'))
-        return await writeFields(Object.fromEntries(names.map((name) => [name, undefined])));
-      const { concurrency } = await handle.settings({}, options);
-      await handle.settings({ concurrency: 0 }, options);
-      return Number(concurrency > 0);
-    },
+    removeQueueMetaFields: (names) =>
+      names.includes('concurrency')
+        ? writeConcurrency(0)
+        : writeFields(Object.fromEntries(names.map((name) => [name, undefined]))),
     pause: async (paused) => void (await queue.command('queue.configure', [[['paused', paused]]])),
     isMaxed: async () => (await queue.status()).maxed === true,
     setRateLimit: async (duration_ms) => void (await queue.manage('limit', { value: Math.max(1, toMs(duration_ms)) })),
