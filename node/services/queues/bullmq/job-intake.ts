@@ -168,8 +168,9 @@ export class JobIntake {
       if (full !== undefined) return full;
       this.#jobs.queues.successors.jobs.set(queue, id, stored);
     } else if (replace) return holder.jobId;
-    const isRenewed =
-      succeeds || (fields.extend && fields.ttl_ms && state !== undefined) || (fields.extend && dedupTtlOf(fields) > 0);
+    // A finished job cannot hold an id until its end, so the id then keeps its TTL.
+    const isUnfinished = state !== undefined && state !== 'completed' && state !== 'failed';
+    const isRenewed = succeeds || (fields.extend && fields.ttl_ms && (isUnfinished || dedupTtlOf(fields) > 0));
     if (isRenewed && (holder.expires || dedupTtlOf(fields) > 0))
       holdDedupId(this.#jobs, queue, dedup, holder, dedupTtlOf(fields), at);
     this.#announceDuplicate(job, holder.jobId, options.key ?? String(this.#lifecycle.ids.next(queue)), at);
