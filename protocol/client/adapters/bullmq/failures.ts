@@ -14,7 +14,7 @@ export function toBullMQError(error: unknown): unknown {
   if (hasCode(error, 'UNKNOWN_COMMAND'))
     return new ConcordError(
       'UNKNOWN_COMMAND',
-      'the BullMQ backend needs Concord 0.5.0 on all nodes: upgrade the cluster before the application',
+      `the BullMQ backend needs Concord 0.5.0 on all nodes: upgrade the cluster before the application (${error.message})`,
     );
   if (!isUnavailable(error)) return error;
   const outcome = error.definite ? 'had no effect' : 'may have taken effect';
