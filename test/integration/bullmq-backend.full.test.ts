@@ -4,7 +4,6 @@ import { expect } from 'chai';
 import { type BullMQBackendOptions, createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
-import { JOB_OPTIONS } from '../support/client/bullmq/option-support.js';
 import { errorOf, HOUR_MS, namesOf, ScenarioApp, TOKEN } from '../support/client/bullmq/scenario.js';
 import { ChildProgram } from '../support/processes/program.js';
 import { until } from '../support/until.js';
@@ -15,24 +14,15 @@ type Rejection = readonly [feature: string, call: (app: ScenarioApp) => Promise<
 
 /** Each call finds job a active. */
 const REJECTIONS: readonly Rejection[] = [
-  ...Object.entries(JOB_OPTIONS).flatMap(([name, support]): Rejection[] =>
-    typeof support === 'string' ? [] : [[`the option ${name}`, (app) => app.add('b', { [name]: support.rejects })]],
-  ),
   [
-    'the priority 10',
-    (app) => app.queue.addBulk([1, 10].map((priority) => ({ name: 'b', data: {}, opts: { priority } }))),
+    'a flow with the prefix bull and the queue other:mail',
+    (app) => app.flows().add(app.node('b', {}, [{ name: 'c', queueName: 'mail', prefix: 'other' }])),
   ],
-  ['the option delay for a parent job', (app) => app.flows().add(app.node('b', { delay: 1 }, [app.node('c')]))],
   [
-    'flows with several prefixes in one call',
-    (app) => app.flows().add(app.node('b', {}, [{ ...app.node('c'), prefix: 'other' }])),
+    'the 1025 bytes of a jobId (maximum: 1024)',
+    (app) => app.queue.addBulk(['b', 'c'.repeat(1025)].map((jobId) => ({ name: 'b', data: {}, opts: { jobId } }))),
   ],
-  ['the rate limit of 1 jobs in 99 ms', async (app) => app.worker(null, { limiter: { max: 1, duration: 99 } })],
-  ['the rate limit of 100001 jobs in 1000 ms', (app) => app.queue.setGlobalRateLimit(100_001, 1000)],
   ['the global concurrency 0', (app) => app.queue.setGlobalConcurrency(0)],
-  ['cleaning active jobs', (app) => app.queue.clean(0, 0, 'active')],
-  ['trimEvents()', (app) => app.queue.trimEvents(1)],
-  ['moveToWaitingChildren()', async (app) => (await app.get('a')).moveToWaitingChildren(TOKEN)],
 ];
 
 describe('the BullMQ backend', () => {
@@ -94,7 +84,7 @@ describe('the BullMQ backend', () => {
       const app = createApp();
       await app.add('a');
       await app.take();
-      const [problem, alternative] = (await errorOf(call(app))).split(': ');
+      const [problem, alternative] = (await errorOf(call(app))).split(/: (?=\D)/);
       expect(problem).to.equal(`the Concord backend does not support ${feature}`);
       expect(alternative).to.match(/\w+ \w+/);
       expect([await app.states('a'), await app.queue.count()]).to.eql([['active'], 0]);
@@ -208,68 +198,40 @@ describe('the BullMQ backend', () => {
     expect(error.details).to.include({ count: 1 });
   });
 
-  it('restores a limiter that an operator has turned off when the next worker starts', async () => {
+  it("keeps an operator's native settings when a worker with a limiter and retention runs", async () => {
     const app = createApp();
     const native = cluster.queue(`{bull}${app.name}`);
-    const startWorker = () => app.worker(null, { limiter: { max: 3, duration: HOUR_MS } }).waitUntilReady();
-    await startWorker();
-    await native.settings({ rate: 0, keep_dead: 7 });
-    await startWorker();
-    expect(await native.settings()).to.include({ rate: 3, keep_dead: 7 });
+    await app.add('a');
+    const settings = await native.settings({ rate: 50, keep_dead: 7 });
+    app.worker(async () => {}, { limiter: { max: 3, duration: HOUR_MS }, removeOnFail: { count: 0 } });
+    await app.reach('a', 'completed');
+    expect(await native.settings()).to.deep.equal(settings);
   });
 
-  it('reports the global rate limit that is in force after an operator has changed it', async () => {
-    const { queue } = createApp();
-    const native = cluster.queue(`{bull}${queue.name}`);
-    await queue.setGlobalRateLimit(1, 1000);
-    await native.settings({ rate: 5 });
-    expect(await queue.getGlobalRateLimit()).to.deep.equal({ max: 5, duration: 1000 });
-    await native.settings({ rate: 0 });
-    expect(await queue.getGlobalRateLimit()).to.equal(null);
+  it('fails a job for an oversized result only if the result would be stored', async () => {
+    const app = createApp();
+    await app.add('a', { removeOnComplete: true });
+    await app.add('b', { attempts: 2 });
+    app.worker(async () => 'x'.repeat(1_000_000));
+    const { failedReason, attemptsMade } = await app.reach('b', 'failed');
+    expect(failedReason).to.include('exceeds 980000 bytes');
+    expect([attemptsMade, await app.states('a')]).to.deep.equal([1, ['unknown']]);
   });
+
+  for (const lastEventId of ['0-0', '1700000000000-0'])
+    it(`emits one error and then new events if the events after ${lastEventId} were not recorded`, async () => {
+      const app = createApp();
+      await app.add('a');
+      const added: string[] = [];
+      app.queueEvents({ lastEventId }).on('added', ({ jobId }) => added.push(jobId));
+      await until('the listener reports the gap', () => app.errors.length > 0);
+      await app.add('b');
+      await until('the listener receives an event', () => added.length > 0);
+      expect([added, app.errors.length]).to.deep.equal([['b'], 1]);
+      expect(app.errors[0]).to.include('has not recorded the events');
+    });
 
   describe('if a job starts during a call', () => {
-    /** Returns an application in which a worker takes the next job just before the first removal is sent. */
-    function createRacingApp(): ScenarioApp {
-      let taking: Promise<unknown> | undefined;
-      const command: Cluster['command'] = async (name, ...rest) => {
-        if (name === 'queue.clean') {
-          taking ??= app.take();
-          await taking;
-        }
-        return await cluster.command(name, ...rest);
-      };
-      const client = new Proxy(cluster, {
-        get(target, name) {
-          const member = name === 'command' ? command : Reflect.get(target, name);
-          return typeof member === 'function' ? member.bind(target) : member;
-        },
-      });
-      const app = createApp({}, client);
-      return app;
-    }
-
-    it('does not remove that job in remove()', async () => {
-      const app = createRacingApp();
-      await app.add('a');
-      expect(await app.queue.remove('a')).to.equal(0);
-      expect(await app.states('a')).to.deep.equal(['active']);
-    });
-
-    it('removes only the other jobs in clean()', async () => {
-      const app = createRacingApp();
-      await app.addAll('ab');
-      expect(await app.queue.clean(0, 0, 'wait')).to.deep.equal(['b']);
-      expect(await app.states('ab')).to.deep.equal(['active', 'unknown']);
-    });
-
-    it('applies a changed scheduler to the next run, instead of repeating that job', async () => {
-      const app = createRacingApp();
-      for (const name of ['old', 'new']) await app.queue.upsertJobScheduler('s', { every: HOUR_MS }, { name });
-      expect(namesOf(await app.queue.getActive())).to.deep.equal(['old']);
-      expect(namesOf(await app.queue.getJobs(['waiting', 'delayed']))).to.deep.equal(['new']);
-    });
-
     it('keeps the next run of a cron scheduler, instead of reporting a collision', async () => {
       const app = createApp();
       const upsert = (repeatStrategy: (now: number) => number | Promise<number>) =>

@@ -33,15 +33,15 @@ export function fixturePath(name: string): string {
   return join(projectRoot(), 'test/released', name);
 }
 
-/** Registers hooks that run two nodes on a release's archived data directories for the enclosing suite. */
-export function useArchivedCluster(release: string): ReleasedCluster {
-  return useReleasedCluster(ARCHIVED_ADDRESS_BY_NODE, STARTED_MEMBERS, async (directory) => {
+/** Registers hooks that run the `started` nodes on a release's archived data directories for the enclosing suite. */
+export function useArchivedCluster(release: string, started = STARTED_MEMBERS): ReleasedCluster {
+  return useReleasedCluster(ARCHIVED_ADDRESS_BY_NODE, started, async (directory) => {
     execFileSync('tar', [
       'xzf',
       fixturePath(`${release}-data.tar.gz`),
       '-C',
       directory,
-      ...STARTED_MEMBERS.map((id) => `local/${id}`),
+      ...started.map((id) => `local/${id}`),
     ]);
   });
 }

@@ -2,7 +2,7 @@
 import * as bullmq from 'bullmq';
 import { expect } from 'chai';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
-import { namesOf, ScenarioApp, TOKEN } from '../client/bullmq/scenario.js';
+import { errorOf, namesOf, ScenarioApp, TOKEN } from '../client/bullmq/scenario.js';
 import { until } from '../until.js';
 import type { ReleasedCluster } from './clusters.js';
 
@@ -45,8 +45,12 @@ function testBullMQContents(released: ReleasedCluster): void {
   let app: ScenarioApp;
   const takeFrom = (queue: string) => app.worker(null, {}, queue).getNextJob(TOKEN);
 
-  before(() => {
+  before(async () => {
     app = new ScenarioApp({ library: bullmq, factory: createBullMQBackend(released.cluster), connection: {} });
+    await until(
+      'the leader knows the release of each member',
+      async () => !(await errorOf(app.queue.promoteJobs())).includes('on all nodes'),
+    );
   });
   after(() => app.close());
 

@@ -114,7 +114,6 @@ export const DEDUPLICATION_SCENARIOS: readonly Scenario[] = [
       return namesOf(await app.completeAll());
     },
     expected: ['a', 'b'],
-    expectedOnConcord: ['b'],
   },
   {
     title: 'frees the deduplication id of an active job that has a duplicate, in the mode keepLastIfActive',

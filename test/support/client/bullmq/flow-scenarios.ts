@@ -35,6 +35,43 @@ export const FLOW_SCENARIOS: readonly Scenario[] = [
     expected: [['waiting-children', 1], { child1: [1, 'parent'], child2: [2, 'parent'] }],
   },
   {
+    title: 'runs a parent after more children than one command adds, with more values than one response has',
+    async run(app) {
+      const value = 'x'.repeat(5000);
+      app.worker(
+        async (job) =>
+          job.name === 'parent'
+            ? Object.values(await job.getChildrenValues()).filter((text) => text === value).length
+            : value,
+        { concurrency: 50 },
+      );
+      await app.flows().add(
+        app.node(
+          'parent',
+          {},
+          Array.from({ length: 300 }, (_, i) => app.node(`child${i}`)),
+        ),
+      );
+      return (await app.reach('parent', 'completed')).returnvalue;
+    },
+    expected: 300,
+  },
+  {
+    title: 'resumes a handler that has added a child and waited for it',
+    async run(app) {
+      app.worker(async (job, token = '') => {
+        if (job.name === 'child') return 'value';
+        if (job.attemptsStarted === 1) await app.add('child', { parent: { id: 'a', queue: job.queueQualifiedName } });
+        if (await job.moveToWaitingChildren(token)) throw new app.library.WaitingChildrenError();
+        return byJobId(await job.getChildrenValues());
+      });
+      await app.add('a');
+      const { returnvalue, attemptsMade, attemptsStarted } = await app.reach('a', 'completed');
+      return [returnvalue, attemptsMade, attemptsStarted];
+    },
+    expected: [{ child: 'value' }, 1, 2],
+  },
+  {
     title: 'lets a parent run once its children are removed or detached',
     async run(app) {
       const { job } = await app.flows().add(app.node('parent', {}, [app.node('a'), app.node('b'), app.node('c')]));
@@ -159,6 +196,17 @@ export const SCHEDULER_SCENARIOS: readonly Scenario[] = [
       return [await job.getState(), job.id, schedulers.map(({ key, pattern, tz, next }) => [key, pattern, tz, next])];
     },
     expected: ['delayed', `repeat:s:${NEW_YEAR + 3 * HOUR_MS}`, [['s', '0 3 * * *', 'UTC', NEW_YEAR + 3 * HOUR_MS]]],
+  },
+  {
+    title: 'upserts a cron scheduler whose next job was promoted and has completed',
+    async run(app) {
+      const upsert = () => app.queue.upsertJobScheduler('s', { pattern: '0 3 1 * *', startDate: Date.UTC(2090, 0, 5) });
+      await (await upsert()).promote();
+      await app.completeNext();
+      await upsert();
+      return await app.queue.getDelayedCount();
+    },
+    expected: 1,
   },
   {
     title: 'stops a scheduler at its limit',

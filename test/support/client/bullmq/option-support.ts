@@ -12,24 +12,23 @@ import type {
  * - `backend`: the backend implements the option.
  * - `library`: BullMQ implements the option itself, and the backend at most stores it.
  * - `redis`: the option tunes Redis or the connection to it, and has no effect on Concord.
- * - `rejects`: the backend rejects the option. The property has a value with which a test checks that.
  */
 type Support<Options> = {
-  readonly [Name in keyof Options]-?: 'backend' | 'library' | 'redis' | { readonly rejects: Options[Name] };
+  readonly [Name in keyof Options]-?: 'backend' | 'library' | 'redis';
 };
 
 export const JOB_OPTIONS = {
   attempts: 'library',
   backoff: 'library',
-  continueParentOnFailure: { rejects: true },
+  continueParentOnFailure: 'backend',
   deduplication: 'backend',
   delay: 'backend',
   failParentOnFailure: 'backend',
   ignoreDependencyOnFailure: 'backend',
   jobId: 'backend',
   keepLogs: 'backend',
-  lifo: { rejects: true },
-  parent: { rejects: { id: 'existing', queue: 'bull:other' } },
+  lifo: 'backend',
+  parent: 'backend',
   prevMillis: 'library',
   priority: 'backend',
   removeDependencyOnFailure: 'backend',

@@ -13,8 +13,6 @@ export interface Scenario {
   readonly run: (app: ScenarioApp) => Promise<unknown>;
   /** The observations on Redis. */
   readonly expected: unknown;
-  /** The observations on Concord, for a difference that the manual lists. */
-  readonly expectedOnConcord?: unknown;
   /** True if the oldest supported BullMQ lacks the feature. */
   readonly needsNewest?: boolean;
 }
@@ -39,7 +37,7 @@ export const errorOf = (call: Promise<unknown>) =>
 
 /** An application with a queue of its own. It never changes BullMQ's default backend, which the process shares. */
 export class ScenarioApp {
-  readonly name = `q${randomUUID()}`;
+  readonly name: string;
   readonly library: typeof BullMQ;
   readonly queue: Queue;
   /** The messages of all `error` events. */
@@ -48,7 +46,8 @@ export class ScenarioApp {
   readonly #closers: (() => Promise<void>)[] = [];
   #manualWorker: ReturnType<ScenarioApp['worker']> | undefined;
 
-  constructor(backend: Backend) {
+  constructor(backend: Backend, name = `q${randomUUID()}`) {
+    this.name = name;
     this.#backend = backend;
     this.library = backend.library;
     this.queue = this.openQueue(this.name);
@@ -66,8 +65,14 @@ export class ScenarioApp {
     return this.#track(worker, () => worker.close(true));
   }
 
-  flows() {
-    return this.#track(new this.library.FlowProducer({ connection: this.#backend.connection }, this.#backend.factory));
+  flows(options: { prefix?: string } = {}) {
+    const { connection, factory } = this.#backend;
+    return this.#track(new this.library.FlowProducer({ ...options, connection }, factory));
+  }
+
+  queueEvents(options: Options<BullMQ.QueueEventsOptions> = {}, name = this.name) {
+    const { connection, factory } = this.#backend;
+    return this.#track(new this.library.QueueEvents(name, { ...options, connection }, factory));
   }
 
   /** Adds a job whose name and custom id are `id`. */
@@ -146,7 +151,7 @@ export class ScenarioApp {
   /** Records the events with these names. Resolves when the listener receives events. */
   async listen(names: readonly string[], options: Options<BullMQ.QueueEventsOptions> = {}) {
     const { connection, factory } = this.#backend;
-    const events = this.#track(new this.library.QueueEvents(this.name, { ...options, connection }, factory));
+    const events = this.queueEvents(options);
     const producer = this.#track(new this.library.QueueEventsProducer(this.name, { connection }, factory));
     const received: { event: string; fields: Record<string, unknown>; id: string }[] = [];
     const markers = new Set<unknown>();

@@ -1,7 +1,7 @@
 /** Scenarios for running workers, and for the events of a queue. */
 import { fileURLToPath } from 'node:url';
 import { until } from '../../until.js';
-import { errorOf, HOUR_MS, type Scenario, TOKEN } from './scenario.js';
+import { errorOf, HOUR_MS, namesOf, type Scenario, TOKEN } from './scenario.js';
 
 const SANDBOXED_PROCESSOR = fileURLToPath(new URL('./sandboxed-processor.js', import.meta.url));
 
@@ -87,6 +87,70 @@ export const WORKER_SCENARIOS: readonly Scenario[] = [
       ],
     }),
   ),
+  {
+    title: 'puts a postponed job behind the waiting jobs when it is due',
+    async run(app) {
+      await app.addAll('abc');
+      await (await app.take()).moveToDelayed(Date.now() + 1, TOKEN);
+      // Redis promotes due jobs in a fetch, also if the queue is paused.
+      await app.queue.pause();
+      await until('the job is due', () => app.poll().then(async () => (await app.queue.getDelayedCount()) === 0));
+      await app.queue.resume();
+      return namesOf(await app.completeAll());
+    },
+    expected: ['b', 'c', 'a'],
+  },
+  {
+    title: 'puts a stalled job before the waiting jobs, and lets only its next worker complete it',
+    async run(app) {
+      await app.add('a');
+      const lost = await app.take();
+      await app.add('b', { lifo: true });
+      await lost.extendLock(TOKEN, 1);
+      const worker = app.worker(null, { stalledInterval: 20, lockDuration: HOUR_MS });
+      await worker.startStalledCheckTimer();
+      await app.reach('a', 'waiting');
+      const completeLate = () => errorOf(lost.moveToCompleted('late', TOKEN, false));
+      return [await completeLate(), (await worker.getNextJob('next'))?.id, await completeLate()];
+    },
+    expected: [
+      'Missing lock for job a. moveToFinished',
+      'a',
+      'Lock mismatch for job a. Cmd moveToFinished from active',
+    ],
+  },
+  {
+    title: 'keeps the finished jobs and the limiter if a worker with other options is opened and closed',
+    async run(app) {
+      await app.addAll('abcd');
+      await app.completeNext();
+      await app.failNext();
+      const limited = app.worker(null, { limiter: { max: 1, duration: HOUR_MS }, lockDuration: HOUR_MS });
+      await limited.getNextJob(TOKEN, { block: false });
+      const other = app.worker(null, { removeOnComplete: { count: 0 }, removeOnFail: { count: 0 } });
+      await other.waitUntilReady();
+      await other.close();
+      await limited.getNextJob(TOKEN, { block: false });
+      return await app.states('abcd');
+    },
+    expected: ['completed', 'failed', 'active', 'waiting'],
+  },
+  {
+    title: 'gives a retry the data that the previous attempt has saved without waiting, as a sandbox does',
+    async run(app) {
+      const updates: Promise<void>[] = [];
+      app.worker(async (job) => {
+        if (job.attemptsMade === 10) return job.data;
+        updates.push(job.updateData(job.data + 1));
+        throw new Error('broken');
+      });
+      await app.add('a', { attempts: 11 }, 0);
+      const { returnvalue } = await app.reach('a', 'completed');
+      await Promise.all(updates);
+      return returnvalue;
+    },
+    expected: 10,
+  },
   {
     title: 'runs jobs concurrently, and finishes them before the worker closes',
     async run(app) {
@@ -194,14 +258,14 @@ export const WORKER_SCENARIOS: readonly Scenario[] = [
   {
     title: 'emits events for a stalled job and for a job without further attempts',
     async run(app) {
-      const { summary } = await app.listen(['stalled', 'failed', 'retries-exhausted']);
+      const { summary } = await app.listen(['waiting', 'stalled', 'failed', 'retries-exhausted']);
       await app.add('a');
       await (await app.take()).extendLock(TOKEN, 1);
       app.worker(() => Promise.reject(new Error('broken')), { stalledInterval: 20 });
       await until('the attempts are exhausted', async () => (await summary()).includes('retries-exhausted a'));
       return await summary();
     },
-    expected: ['stalled a', 'failed a', 'retries-exhausted a'],
+    expected: ['waiting a', 'waiting a', 'stalled a', 'failed a', 'retries-exhausted a'],
   },
   {
     title: 'emits the whole reason of a failure, also if it is long',
