@@ -15,6 +15,7 @@ import { until } from '../support/until.js';
 import { BasicLoad } from './basic-load.js';
 import { CallTimer } from './call-timer.js';
 import { JobLoad } from './job-load.js';
+import { checkMixedBackends } from './mixed-backends.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
 /** How long to wait for a restarted node to be ready. It is generous, to tolerate a busy machine. */
@@ -86,6 +87,7 @@ async function testUpgradeFrom(release: string): Promise<void> {
   verify(failures.length === 0, `no enqueue, dequeue or lock call failed ${failures.slice(0, 3)}`);
   verify(missing === 0 && duplicated === 0, 'each message was dequeued exactly once');
   for (const [holds, statement] of jobChecks) verify(holds, statement);
+  for await (const [holds, statement] of checkMixedBackends(release, oldClient, newClient)) verify(holds, statement);
 
   // By now the cluster has stored data in the newest formats of this release.
   await cluster.stop('n3');
