@@ -43,6 +43,10 @@ jobs:
             run: npm run simulate -- --each-work --seeds 100 --first "$FIRST_SEED"
           - name: New differential seeds
             run: npm run differential -- --minutes 20 --first "$FIRST_SEED"
+          - name: New seeds of the BullMQ oracle
+            run: >-
+              sudo apt-get update && sudo apt-get install --yes redis-server &&
+              npm run oracle -- --seeds 1000 --first "$FIRST_SEED"
           - name: New property test seeds
             run: PROPERTY_SEED="$FIRST_SEED" npx mocha 'dist/test/unit/**/*.test.js'
     steps:

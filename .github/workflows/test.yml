@@ -28,6 +28,6 @@ jobs:
         with:
           node-version: ${{ matrix.node }}
           cache: npm
-      - name: Install Redis and PostgreSQL for the test of the BullMQ comparison
+      - name: Install Redis and PostgreSQL for the BullMQ oracle and comparison
         run: sudo apt-get update && sudo apt-get install --yes redis-server postgresql
       - run: .ci/run

@@ -1,0 +1,91 @@
+/** The accepted differences from Redis. Each has a row under "Quirks of Redis" in protocol/client/docs/bullmq.md. */
+import type { Handles } from './calls.js';
+import type { Call, JobEvent, LabelledOptions, Observation, QueueView, Step, View } from './steps.js';
+
+interface Quirk {
+  /** Removes the difference from a view of either backend. */
+  normalize?(view: QueueView, step: Step): void;
+  /** Undoes the difference on Redis after each step. */
+  repair?(queue: Handles['queue']): Promise<void>;
+  /** True if the call would show the difference, so that a run must not make it. */
+  avoids?(call: Call, view: QueueView, earlier: readonly Call[]): boolean;
+}
+
+const isRelease = ({ event, prev }: JobEvent) => event === 'waiting' && prev === 'waiting-children';
+const movesToFront = ({ method, args }: Call) =>
+  method === 'moveToWait' || (method === 'changePriority' && 'lifo' in Object(args[0]));
+const hasCall = (step: Step, methods: RegExp) => step.calls.some(({ method }) => methods.test(method));
+
+export const QUIRKS: Readonly<Record<string, Quirk>> = {
+  'Lost priority': {
+    async repair(queue) {
+      for (const job of await queue.getJobs(['waiting'], 0, -1, true))
+        if (job.priority > 0) await job.changePriority({ priority: job.priority });
+    },
+  },
+  'Stale delay': {
+    normalize({ jobs, order }) {
+      for (const [label, job] of Object.entries(jobs)) if (!order.delayed.includes(label)) job['delay'] = 0;
+    },
+  },
+  'Order of parents and active jobs': {
+    normalize({ order }) {
+      order.active.sort();
+      order['waiting-children'].sort();
+    },
+  },
+  'Tie at the front': {
+    avoids: (call, { order }, earlier) =>
+      movesToFront(call) && earlier.some((other) => movesToFront(other) && order.prioritized.includes(other.job ?? '')),
+  },
+  'Drained scheduler': {
+    avoids: ({ method }, { order }) => method === 'drain' && order.waiting.some((label) => label.startsWith('repeat:')),
+  },
+  'Overwriting successor': {
+    avoids({ method, job = '' }, { jobs }, earlier) {
+      const overwrites = ({ jobId = job, deduplication }: LabelledOptions) =>
+        deduplication?.keepLastIfActive &&
+        deduplication.id === jobs[job]?.['deduplicationId'] &&
+        jobId !== job &&
+        jobId in jobs;
+      return (
+        /^moveTo(Completed|Failed)$/.test(method) &&
+        earlier.flatMap(({ args }) => args.flat().map(Object)).some(overwrites)
+      );
+    },
+  },
+  'Silent release': {
+    normalize(view, step) {
+      if (hasCall(step, /^(clean|drain)$/)) view.events = view.events.filter((event) => !isRelease(event));
+    },
+  },
+  'Release before removal': {
+    normalize(view) {
+      const released = view.events.filter(isRelease).map(({ jobId }) => jobId);
+      const removals = view.events.filter(({ event, jobId }) => event === 'removed' && released.includes(jobId));
+      view.events = view.events
+        .filter((event) => !(isRelease(event) && removals.some(({ jobId }) => jobId === event.jobId)))
+        .map((event) => (removals.includes(event) ? { ...event, prev: 'waiting-children' } : event));
+    },
+  },
+  'Effect before cause': {
+    normalize({ events }, step) {
+      // The events of each job keep their order.
+      if (hasCall(step, /^(moveToCompleted|moveToFailed|remove|removeUnprocessedChildren)$/))
+        events.sort(({ jobId: a = '~' }, { jobId: b = '~' }) => Number(a > b) - Number(a < b));
+    },
+  },
+};
+
+export function normalize(observation: Observation): Observation {
+  for (const quirk of Object.values(QUIRKS))
+    for (const view of Object.values(observation.view)) quirk.normalize?.(view, observation.step);
+  return observation;
+}
+
+export async function repairRedis(queue: Handles['queue']): Promise<void> {
+  for (const quirk of Object.values(QUIRKS)) await quirk.repair?.(queue);
+}
+
+export const isAvoided = (call: Call, view: View, earlier: readonly Call[]) =>
+  Object.values(QUIRKS).some((quirk) => quirk.avoids?.(call, view[call.queue], earlier));
