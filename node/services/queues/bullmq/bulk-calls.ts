@@ -26,6 +26,8 @@ type Fields = ValuesByName<ArgumentOf<'bullmq.manage'>[1][number]>;
 type BulkAction = 'clean' | 'drain' | 'retry' | 'promote' | 'stalled' | 'obliterate';
 
 const PAGE_JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
+/** BullMQ passes this limit for a call without one. A lower limit also counts the jobs that stay, as on Redis. */
+const CLEAN_BATCH = 10_000;
 /** A parent stays if its remaining children are in other queues. */
 const OBLITERATED_STATES = ['active', 'delayed', 'completed', 'waiting', 'prioritized', 'failed'] as const;
 
@@ -76,7 +78,10 @@ export class BulkCalls {
     const { state = 'delayed', age_ms = 0, value, before = 0, cursor = [] } = fields;
     let [
       total = 0,
-      left = countInState(this.#lifecycle, queue, state),
+      left = Math.min(
+        countInState(this.#lifecycle, queue, state),
+        value && value < CLEAN_BATCH ? value : Number.POSITIVE_INFINITY,
+      ),
       until = Math.max(0, at.date - age_ms),
       ...last
     ] = cursor;

@@ -65,7 +65,9 @@ export class JobSchedulers {
   #upsert(id: string, previous: StoredScheduler | undefined, fields: SchedulerFields, context: BullMQContext): Outcome {
     const { queue, at } = context;
     const { name = '', data = '{}', opts = '{}', every, pattern, tz, limit, startDate, endDate } = fields;
-    const replaced = previous && this.#findJob(queue, previous, 'delayed', 'waiting', 'prioritized');
+    // As on Redis, a run that is due in a paused queue stays.
+    const due = this.#jobs.lifecycle.settings.get(queue).paused ? [] : (['waiting'] as const);
+    const replaced = previous && this.#findJob(queue, previous, 'delayed', 'prioritized', ...due);
     const isTaken = (time: number) => (this.#jobs.find(queue, jobIdAt(id, time)) ?? replaced) !== replaced;
     let next = every ? firstInterval(previous, replaced !== undefined, every, fields) : (fields.next ?? 0);
     const offset = fields.offset ?? (replaced === undefined ? next % (every || 1) : previous?.offset);
@@ -77,7 +79,7 @@ export class JobSchedulers {
       // The run can have started since the client computed its time, or have been promoted. It must not run again.
       const hasPassed =
         previous.pattern === pattern && !fields.immediately && next <= Math.min(previous.next, at.wall ?? 0);
-      const isRunning = this.#findJob(queue, previous, 'active') !== undefined;
+      const isRunning = this.#findJob(queue, previous, 'active', 'waiting') !== undefined;
       if (replaced === undefined ? hasPassed && isRunning : hasPassed || isTaken(next)) next = previous.next;
       else if (isTaken(next)) return refuse('schedulerCollision');
     } else if (isTaken(next)) return refuse('schedulerCollision');
