@@ -54,6 +54,19 @@ export const QUIRKS: Readonly<Record<string, Quirk>> = {
       );
     },
   },
+  'Overwriting run': {
+    avoids: ({ method, args: [id, repeat] }, { order }) =>
+      method === 'upsertJobScheduler' &&
+      'pattern' in Object(repeat) &&
+      [...order.active, ...order.completed, ...order.failed].some((label) => label.startsWith(`repeat:${id}:`)),
+  },
+  'Own parent': {
+    avoids: ({ args }) =>
+      args
+        .flat()
+        .map(Object)
+        .some(({ jobId, parent }) => jobId !== undefined && jobId === parent),
+  },
   'Silent release': {
     normalize(view, step) {
       if (hasCall(step, /^(clean|drain)$/)) view.events = view.events.filter((event) => !isRelease(event));

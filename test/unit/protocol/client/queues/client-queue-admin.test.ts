@@ -122,6 +122,7 @@ describe('client: queue administration', () => {
       ...{ rate_period_ms: 1000, group_rate: 0, group_rate_period_ms: 1000 },
       ...{ keep_completed: 0, keep_completed_ms: 0, keep_dead: 1_000_000, keep_dead_ms: 0, lifecycle_events: false },
       quarantine: true,
+      reposition: false,
       ...{ partition_concurrency: 0, partition_rate: 0, partition_rate_period_ms: 1000 },
       ...{ max_messages: 1_000_000, max_bytes: 2 ** 30 },
     });

@@ -330,7 +330,16 @@ describe('CLI queue commands', () => {
     const partitions = { partitionConcurrency: null, partitionRate: null, partitionRatePeriod: 1000 };
     const retention = { keepCompleted: null, keepCompletedFor: null, keepDead: 1_000_000, keepDeadFor: null };
     const events = { keep: 3_600_000, lifecycleEvents: false };
-    const settings = { ...limits, ...retries, ...events, ...rates, ...partitions, ...retention, quarantine: true };
+    const settings = {
+      ...limits,
+      ...retries,
+      ...events,
+      ...rates,
+      ...partitions,
+      ...retention,
+      quarantine: true,
+      reposition: false,
+    };
     expect(await runForResult(createCommandContext(cluster), 'queue jobs')).to.deep.equal({
       queue: 'jobs',
       ...counts,
