@@ -10,10 +10,12 @@ const RESERVED =
 const ESCAPED = /%([0-9A-F]{2})|%u([0-9A-F]{4})/g;
 /** Starts a hash. Escaped text cannot start with it, so no short string collides with a long one. */
 const HASH_MARK = '%#';
+/** A node escapes the ids in commands, which can consist of a million reserved characters. About 2,300 exist. */
+const escapeByCharacter = new Map<string, string>();
 
 /** Replaces each reserved UTF-16 code unit with `%XX` or `%uXXXX`. */
 export function escapeText(text: string): string {
-  return text.replace(RESERVED, (character) => character.split('').map(escapeUnit).join(''));
+  return text.replace(RESERVED, (character) => escapeByCharacter.get(character) ?? escapeCharacter(character));
 }
 
 export function unescapeText(escaped: string): string {
@@ -27,6 +29,12 @@ export function hashIfLonger(escaped: string, lengthMax: number): string {
 
 export function isHash(part: string): boolean {
   return part.startsWith(HASH_MARK);
+}
+
+function escapeCharacter(character: string): string {
+  const escaped = character.split('').map(escapeUnit).join('');
+  escapeByCharacter.set(character, escaped);
+  return escaped;
 }
 
 function escapeUnit(unit: string): string {

@@ -64,6 +64,11 @@ export class ReplicaPair {
     return this.#replayedReplica.rows().reduce((sum, [key, value]) => sum + key.length + value.length, 0);
   }
 
+  /** The names of the tables that have rows. */
+  get tableNames(): string[] {
+    return [...new Set(this.#replayedReplica.rows().map(([key]) => key.toString('utf8', 0, key.indexOf(0))))];
+  }
+
   apply(entry: Buffer, describe: () => string): ApplyResult {
     const position = { index: ++this.index, term: 1, time: this.time, version: this.rulesVersion };
     let applied: ApplyResult | undefined;

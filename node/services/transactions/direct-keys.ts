@@ -34,12 +34,13 @@ export class DirectKeys {
   }
 
   /** Returns the decoded value in the log, which lacks the writes that a cache has kept in memory. */
-  read(key: string, at: Instant): unknown {
+  read(key: string, at: Instant, bytes_max = Number.POSITIVE_INFINITY): unknown {
     const { keys } = this.#arbiter.directory;
     const entry = keys.find(key);
     if (entry === undefined || (entry.expires > 0 && entry.expires <= at.date)) return undefined;
     const { value } = keys.stateOf(key, entry);
-    at.work?.spend(0, value?.length);
+    if (value === null || value.length > bytes_max) return undefined;
+    at.work?.spend(0, value.length);
     return tryDecode(value);
   }
 

@@ -28,6 +28,8 @@ type BulkAction = 'clean' | 'drain' | 'retry' | 'promote' | 'stalled' | 'obliter
 const PAGE_JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 /** BullMQ passes this limit for a call without one. A lower limit also counts the jobs that stay, as on Redis. */
 const CLEAN_BATCH = 10_000;
+/** The work of reading one ancestor. The deepest flow leaves half of the default budget for removals. */
+const ANCESTOR_ROWS = 0.25;
 /** A parent stays if its remaining children are in other queues. */
 const OBLITERATED_STATES = ['active', 'delayed', 'completed', 'waiting', 'prioritized', 'failed'] as const;
 
@@ -96,7 +98,7 @@ export class BulkCalls {
       const jobId = this.#jobs.jobIdOf(queue, id);
       const isChanged = this.#apply(queue, id, action, state, before, at);
       if (typeof isChanged === 'object' && steps === 0) return isChanged;
-      if (typeof isChanged === 'object') break;
+      if (typeof isChanged !== 'boolean') break;
       if (isChanged) cleaned.push(jobId);
       this.#lifecycle.lifecycleEvents.flush(queue, id, at);
       [total, left, last, steps] = [saturatingAdd(total, Number(isChanged)), left - 1, [...position], steps + 1];
@@ -118,22 +120,19 @@ export class BulkCalls {
     state: BullMQJobState,
     before: number,
     at: Position,
-  ): boolean | Outcome | BlockedKey {
+  ): boolean | 'unfinished' | Outcome | BlockedKey {
     const jobs = this.#jobs;
     const isFinished = state === 'completed' || state === 'failed';
     // An earlier job of the page can have changed this one.
     if (jobs.find(queue, id) === undefined || jobs.stateOf(queue, id) !== state) return false;
     if (action === 'retry') return isFinished && (this.#changes.retry(queue, id, {}, at) ?? true);
     if (action === 'stalled') return state === 'active' && this.#requeueIfStalled(queue, id, at);
-    if (action === 'promote') {
-      if (state === 'delayed') this.#changes.promote(queue, id, at);
-      return state === 'delayed';
-    }
+    if (action === 'promote') return state === 'delayed' && this.#changes.promote(queue, id, at) === undefined;
     if (action !== 'obliterate' && !isFinished) {
       if (jobs.isLocked(queue, id, at) || jobs.isNextJobOfScheduler(queue, id, at)) return false;
       if (action === 'clean' && this.#lastChangeOf(queue, id, state, at) > before) return false;
     }
-    return this.#purge([queue, id], at) ?? true;
+    return this.#purge([queue, id], at);
   }
 
   #requeueIfStalled(queue: string, id: number, at: Instant): boolean {
@@ -150,18 +149,26 @@ export class BulkCalls {
     return hasStarted ? started : (this.#jobs.bodyOf(queue, id, at)?.timestamp ?? 0);
   }
 
-  /** Emptying a queue must not make a parent in that queue run, so a parent goes with its last unprocessed child. */
-  #purge(first: JobKey, at: Position): BlockedKey | undefined {
+  /**
+   * Emptying a queue must not make a parent in that queue run, so a parent goes with its last unprocessed child. The
+   * highest such ancestor goes first, so that none is released if the work budget ends.
+   */
+  #purge(job: JobKey, at: Position): true | 'unfinished' | BlockedKey {
     const { flows } = this.#jobs.queues;
-    const blocked = freeDedupIdOf(this.#jobs, ...first, at);
+    const blocked = freeDedupIdOf(this.#jobs, ...job, at);
     if (blocked !== undefined) return blocked;
-    for (let job: JobKey | undefined = first, depth = 0; job !== undefined && depth < OPEN_FLOW_DEPTH_MAX; depth++) {
-      const parent: JobKey | undefined = flows.links.get(...job)?.parent;
-      const isWaiting = (): boolean => parent?.[0] === first[0] && this.#jobs.stateOf(...parent) === 'waiting-children';
-      const wasWaiting = isWaiting();
-      flows.remove(job, 'purged', at);
-      job = wasWaiting && !isWaiting() ? parent : undefined;
+    const chain = [job];
+    for (
+      let parent = flows.findParentWaitingOnlyFor(job);
+      parent?.[0] === job[0];
+      parent = flows.findParentWaitingOnlyFor(parent)
+    )
+      if (chain.push(parent) === OPEN_FLOW_DEPTH_MAX) break;
+    at.work?.spend((chain.length - 1) * ANCESTOR_ROWS);
+    for (const [steps, member] of chain.reverse().entries()) {
+      if (!hasBudget(at, steps)) return 'unfinished';
+      flows.remove(member, 'purged', at);
     }
-    return undefined;
+    return true;
   }
 }

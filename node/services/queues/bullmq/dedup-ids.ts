@@ -6,6 +6,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { clipText } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
+import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
 import { bullMQKeyOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import { JOB_KEY_BYTES_MAX } from '../../../../protocol/schema/services/queue-model.js';
 import type { Instant, Position } from '../../../engine/service.js';
@@ -20,6 +21,10 @@ export interface DedupHolder {
   readonly expires: boolean;
 }
 
+/** Deriving the keys of a long id is work that changes no row. */
+const ESCAPED_CHARACTERS_PER_ROW = 128;
+const ID_LENGTH_MAX = BULLMQ_SERVICE.limits.bullmq_text_length_max.value;
+
 export const dedupKeyOf = (queue: string, dedupId: string) => bullMQKeyOf(queue, 'deduplication', dedupId);
 
 export function findDedupHolder(
@@ -29,6 +34,7 @@ export function findDedupHolder(
   at: Instant,
 ): DedupHolder | undefined {
   const { uniqueJobs } = jobs.lifecycle;
+  at.work?.spend(Math.floor(dedupId.length / ESCAPED_CHARACTERS_PER_ROW));
   const value = jobs.keys.read(dedupKeyOf(queue, dedupId), at);
   if (typeof value === 'string')
     return { jobId: clipText(value, JOB_KEY_BYTES_MAX), id: jobs.find(queue, value), expires: true };
@@ -83,7 +89,7 @@ export function freeDedupId(
 export function freeDedupIdOf(jobs: StoredJobs, queue: string, id: number, at: Position): BlockedKey | undefined {
   const opts = jobs.bodyOf(queue, id, at)?.opts;
   const dedupId: unknown = opts?.includes('"deduplication"') && parseJson(opts)?.deduplication?.id;
-  if (typeof dedupId !== 'string' && typeof dedupId !== 'number') return undefined;
+  if (typeof dedupId === 'string' ? dedupId.length > ID_LENGTH_MAX : typeof dedupId !== 'number') return undefined;
   const freed = freeDedupId(jobs, queue, String(dedupId), jobs.jobIdOf(queue, id), at);
   return typeof freed === 'number' ? undefined : freed;
 }

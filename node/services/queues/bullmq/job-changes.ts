@@ -12,7 +12,7 @@ import type { Instant, Outcome, Position } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
 import { encodeResult } from '../commands/commands.js';
-import { redriveJob, rerunCompleted } from '../commands/job-commands.js';
+import { redriveJob, rerunCompleted, rescheduleJob } from '../commands/job-commands.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobUpdateService } from '../extensions/job-update-service.js';
 import type { ChildRecord } from '../flows/child-records.js';
@@ -91,9 +91,12 @@ export class JobChanges {
     return undefined;
   }
 
-  promote(queue: string, id: number, at: Instant): void {
-    this.#lifecycle.requeue(queue, this.#lifecycle.locate(queue, id) as MessageLocation, 'unstarted', 0, at);
+  /** Makes a delayed job ready, or returns an error response. */
+  promote(queue: string, id: number, at: Instant): Outcome | undefined {
+    const outcome = rescheduleJob(this.#lifecycle, id, 0, { queue, at });
+    if (outcome.form === 'rejection') return outcome;
     this.#lifecycle.positions.move(queue, id, 'back');
+    return undefined;
   }
 
   #decide(job: JobReference, action: Action, fields: ChangeFields, context: BullMQContext): Verdict {
@@ -166,15 +169,13 @@ export class JobChanges {
 
   #setDelay(queue: string, id: number, delay: number | undefined, at: Instant): Verdict {
     if (this.#jobs.stateOf(queue, id) !== 'delayed') return refuse('wrongState');
-    if (delay === undefined) this.promote(queue, id, at);
-    else {
-      this.#jobs.save(queue, id, { delay }, at);
-      this.#lifecycle.reschedule(
-        queue,
-        this.#lifecycle.locate(queue, id) as MessageLocation,
-        dueTimeAfter(at, Math.max(1, delay)),
-      );
-    }
+    if (delay === undefined) return this.promote(queue, id, at) ?? 0;
+    this.#jobs.save(queue, id, { delay }, at);
+    this.#lifecycle.reschedule(
+      queue,
+      this.#lifecycle.locate(queue, id) as MessageLocation,
+      dueTimeAfter(at, Math.max(1, delay)),
+    );
     return 0;
   }
 

@@ -22,6 +22,9 @@ import type { StoredJobs } from './stored-jobs.js';
 /** The job id that the call returns, or the number of a refusal. */
 export type AddVerdict = string | number;
 
+/** A job of a committed flow cannot wait for the cache key of its deduplication id, so it holds the id until it ends. */
+const WITHOUT_CACHE_KEY = { ttl_ms: 0, extend: false, replace: false, keep_last: false };
+
 export class JobIntake {
   readonly #jobs: StoredJobs;
   readonly #lifecycle: MessageLifecycle;
@@ -58,7 +61,7 @@ export class JobIntake {
     );
   }
 
-  /** Adds one job, or changes nothing and returns why. `isAdmitted`: the capacity was checked for its whole flow. */
+  /** Adds one job, or changes nothing and returns why. `isAdmitted`: its flow is committed, so no limit applies. */
   add(job: IncomingJob, isAdmitted: boolean, at: Position): AddVerdict | Outcome | BlockedKey {
     const { parent, expected } = job.fields;
     const parentId = parent && this.#jobs.find(queueOrDefault(parent[0]), parent[1]);
@@ -69,9 +72,11 @@ export class JobIntake {
       existingId === undefined
         ? this.#addNew(job, parentKey, isAdmitted, at)
         : this.#addDuplicate(job, existingId, parentKey, at);
-    if (parentKey === undefined || (typeof verdict === 'object' && !isAdmitted)) return verdict;
+    if (parentKey === undefined || typeof verdict === 'object') return verdict;
     if (expected) this.#flows.open.expect(parentKey, -1);
-    if (typeof verdict === 'string') this.#flows.open.releaseIfDone(parentKey, at);
+    // As on Redis, a parent whose only children were refused keeps waiting.
+    if (typeof verdict === 'string' || this.#flows.childCountOf(...parentKey) > 0)
+      this.#flows.open.releaseIfDone(parentKey, at);
     return verdict;
   }
 
@@ -96,19 +101,23 @@ export class JobIntake {
   }
 
   #addNew(
-    job: IncomingJob,
+    incoming: IncomingJob,
     parent: JobKey | undefined,
     isAdmitted: boolean,
     at: Position,
   ): AddVerdict | Outcome | BlockedKey {
+    const unavailable = this.checkDedupKey(incoming);
+    if (unavailable !== undefined && !isAdmitted) return unavailable;
+    const job = unavailable ? { ...incoming, fields: { ...incoming.fields, ...WITHOUT_CACHE_KEY } } : incoming;
     const { queue, body, fields } = job;
     const { dedup } = fields;
-    const unavailable = this.checkDedupKey(job);
-    if (unavailable !== undefined) return unavailable;
     const holder = dedup === undefined ? undefined : findDedupHolder(this.#jobs, queue, dedup, at);
     const state = holder?.id === undefined ? undefined : this.#jobs.stateOf(queue, holder.id);
     const replaces = fields.replace && state === 'delayed' && !fields.children && parent === undefined;
-    if (holder !== undefined && !replaces) return this.#yieldTo(holder, state, job, at);
+    if (holder !== undefined && !replaces) {
+      const needsRoom = fields.keep_last && state === 'active' && !isAdmitted;
+      return (needsRoom ? this.#checkSuccessor(job, at) : undefined) ?? this.#yieldTo(holder, state, job, at);
+    }
     const replacedBytes = holder?.id === undefined ? 0 : (this.#jobs.rawBodyOf(queue, holder.id)?.length ?? 0);
     const volume = { messages: Number(!replaces), bytes: body.length - replacedBytes };
     const full = isAdmitted
@@ -153,21 +162,22 @@ export class JobIntake {
     return jobId;
   }
 
+  /** A holder that fails stays as a dead letter, so its successor needs room next to it. */
+  #checkSuccessor({ queue, body }: IncomingJob, at: Instant): Outcome | undefined {
+    const { capacity, jobTables } = this.#lifecycle;
+    return jobTables.hasCapacity(body.length)
+      ? capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at, 'handover')
+      : jobDataFullError(queue, jobTables.bytes_max);
+  }
+
   /** Handles a job whose deduplication id stays with its holder. */
-  #yieldTo(holder: DedupHolder, state: BullMQJobState | undefined, job: IncomingJob, at: Position): string | Outcome {
+  #yieldTo(holder: DedupHolder, state: BullMQJobState | undefined, job: IncomingJob, at: Position): string {
     const { queue, fields, options } = job;
     const { dedup = '', keep_last, replace, delay_ms = 0 } = fields;
     const id = holder.id as number;
     const succeeds = keep_last && state === 'active';
-    if (succeeds) {
-      const stored = encode(job.wire);
-      const { capacity, jobTables } = this.#lifecycle;
-      const full = jobTables.hasCapacity(stored.length)
-        ? capacity.checkBodySize(stored)
-        : jobDataFullError(queue, jobTables.bytes_max);
-      if (full !== undefined) return full;
-      this.#jobs.queues.successors.jobs.set(queue, id, stored);
-    } else if (replace) return holder.jobId;
+    if (succeeds) this.#jobs.queues.successors.jobs.set(queue, id, encode(job.wire));
+    else if (replace) return holder.jobId;
     // A finished job cannot hold an id until its end, so the id then keeps its TTL.
     const isUnfinished = state !== undefined && state !== 'completed' && state !== 'failed';
     const isRenewed = succeeds || (fields.extend && fields.ttl_ms && (isUnfinished || dedupTtlOf(fields) > 0));

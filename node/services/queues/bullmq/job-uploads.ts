@@ -99,8 +99,7 @@ export class JobUploads {
   add([now, wires, options]: ArgumentOf<'bullmq.add'>, { queue, session, at }: BullMQContext): Outcome | BlockedKey {
     const jobs = wires.map((wire) => toIncomingJob(queue, wire, now, at));
     const { staged, atomic = staged !== undefined } = fromPairs(options);
-    // Sessions have numbers above 0, so the log index cannot collide with a client's upload.
-    const key: UploadKey = staged === undefined ? [0, at.index] : [session, staged[0]];
+    const key: UploadKey = staged === undefined ? this.#findFreeKey(at) : [session, staged[0]];
     const upload = (staged && this.#uploads.get(key)) ?? newUpload(queue);
     if (atomic) {
       if (upload.state !== 'open' || upload.queue !== queue || upload.end - upload.next !== (staged?.[1] ?? 0))
@@ -174,6 +173,13 @@ export class JobUploads {
       if (next + 1 === end) this.#uploads.delete(key);
       else this.#uploads.put(key, { ...upload, next: next + 1 });
     }
+  }
+
+  /** No client has the session 0. One log entry can run several commands that have waited for a cache key. */
+  #findFreeKey({ index }: Position): UploadKey {
+    let number = index;
+    while (this.#uploads.get([0, number]) !== undefined) number++;
+    return [0, number];
   }
 
   #check(upload: Upload, jobs: readonly IncomingJob[], at: Instant): Outcome | undefined {

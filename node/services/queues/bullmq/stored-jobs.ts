@@ -8,7 +8,6 @@ import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq
 import { REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import type { BullMQKeyKind, BullMQState, JobBody } from '../../../../protocol/schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../../protocol/schema/services/bullmq-format.js';
-import { OPEN_CHILD_POLICIES } from '../../../../protocol/schema/services/flows.js';
 import type { JobUpdate } from '../../../../protocol/schema/services/job-updates.js';
 import { JOB_KEY_BYTES_MAX, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
@@ -32,6 +31,8 @@ type StateChanges = NonNullable<JobUpdate['state']>;
 /** BullMQ rejects custom ids of this form. */
 const GENERATED_ID = /^[1-9]\d{0,14}$/;
 const SCHEDULER_JOB_ID = /^repeat:(.*):(\d+)$/s;
+/** Larger metadata is not the backend's. It is ignored, because one command can read it once for each of its jobs. */
+const META_BYTES_MAX = 16 << 10;
 const COUNTER_NAMES = ['attemptsMade', 'starts', 'stalls', 'retriedAfter', 'priority'];
 
 const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;
@@ -167,7 +168,7 @@ export class StoredJobs {
 
   /** Returns the fields of a cache key of the queue, or undefined if it has no value. */
   readKey(queue: string, kind: BullMQKeyKind, id: string, at: Instant): Readonly<Record<string, unknown>> | undefined {
-    const value = this.keys.read(bullMQKeyOf(queue, kind, id), at);
+    const value = this.keys.read(bullMQKeyOf(queue, kind, id), at, kind === 'meta' ? META_BYTES_MAX : undefined);
     return value === undefined ? undefined : Object(value);
   }
 
@@ -192,11 +193,10 @@ export class StoredJobs {
       at.work?.spend(1, record.result?.length);
       const { 0: jobId, 1: policy } = Object(declared?.[position]);
       const key = typeof jobId === 'string' ? clipText(jobId, JOB_KEY_BYTES_MAX) : String(record.id);
-      return {
-        key,
-        standing: standingOf(record.status, OPEN_CHILD_POLICIES.find((name) => name === policy) ?? 'ignore'),
-        ...record,
-      };
+      const onDead = record.status === 'dead' ? flows.policyOf(parent, record) : 'wait';
+      // The native rules have no policy `remove`, so only the body can tell it from `ignore`.
+      const standing = standingOf(record.status, onDead === 'ignore' && policy === 'remove' ? policy : onDead);
+      return { key, standing, ...record };
     };
   }
 

@@ -100,7 +100,7 @@ export function rescheduleJob(
   lifecycle: MessageLifecycle,
   id: number,
   delay_ms: number,
-  { queue, at }: QueueCommandContext,
+  { queue, at }: Pick<QueueCommandContext, 'queue' | 'at'>,
 ): Outcome {
   const location = lifecycle.locate(queue, id);
   const verb = delay_ms === 0 ? 'promote' : 'reschedule';

@@ -116,8 +116,8 @@ export class ChildRecords {
   /** Like `put`, for any record. Returns the record that it replaces. */
   replace(parent: JobKey, position: number, record: ChildRecord): ChildRecord | undefined {
     const previous = this.get(parent, position);
-    this.put(parent, position, record, previous === undefined);
-    this.#addResultBytes(-(previous?.result?.length ?? 0));
+    this.#records.put([...parent, position], record, previous === undefined);
+    this.#addResultBytes((record.result?.length ?? 0) - (previous?.result?.length ?? 0));
     return previous;
   }
 

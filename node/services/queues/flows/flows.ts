@@ -25,7 +25,7 @@ import { ChildSweeps } from './child-sweeps.js';
 import { checkFlow } from './flow-check.js';
 import type { ChildLink, ChildStatus, FlowTables, ParentRow } from './flow-tables.js';
 import { LINK_ROW, PARENT_ROW, ROW_NUMBERS_BYTES } from './flow-tables.js';
-import { OpenFlows } from './open-flows.js';
+import { isSameJob, OpenFlows } from './open-flows.js';
 import { ParentFailures, UNEXAMINED } from './parent-failures.js';
 
 /** Values of `Flows.#awaitedChildren` that are no position. The second stands for the first dead child. */
@@ -73,11 +73,14 @@ export class Flows implements JobFeature, FlowTables {
   findPendingChild(queue: string, id: number): { child: ChildRecord | undefined; hasRemovedChild: boolean } {
     const { childCount, pendingCount } = this.parents.get(queue, id) as ParentRow;
     const pending: ChildRecord[] = [];
+    const { flow_jobs_max, parent_result_bytes_max } = this.#limits;
     // An open flow can be too large to read whole, and its last children are the most likely to be pending.
-    const first = Math.max(0, childCount - this.#limits.flow_jobs_max);
-    for (let position = first; position < childCount && pending.length < pendingCount; position++) {
-      const child = this.children.get([queue, id], position) as ChildRecord;
-      const isAwaitedDead = child.status === 'dead' && this.links.get(child.queue, child.id)?.onDead !== 'ignore';
+    const isOpen = this.open.get(queue, id) !== undefined;
+    const count = Math.min(childCount, flow_jobs_max);
+    for (let i = 0, bytes = 0; i < count && pending.length < pendingCount && bytes <= parent_result_bytes_max; i++) {
+      const child = this.children.get([queue, id], isOpen ? childCount - 1 - i : i) as ChildRecord;
+      bytes += child.result?.length ?? 0;
+      const isAwaitedDead = child.status === 'dead' && this.policyOf([queue, id], child) !== 'ignore';
       if (child.standing ? child.standing === 'unprocessed' : child.status === 'live' || isAwaitedDead)
         pending.push(child);
     }
@@ -85,8 +88,27 @@ export class Flows implements JobFeature, FlowTables {
       stateNameAt(this.#lifecycle.locate(child.queue, child.id) as MessageLocation) !== 'taken';
     return {
       child: pending.find(({ status }) => status === 'dead') ?? pending.find(isWaiting) ?? pending[0],
-      hasRemovedChild: first === 0 && pending.length < pendingCount,
+      hasRemovedChild: !isOpen && pending.length < pendingCount,
     };
+  }
+
+  /** Returns the policy of a dead child. Only an ignored child can have left the flow without a change of its record. */
+  policyOf(parent: JobKey, { queue, id }: ChildRecord): OpenChildPolicy {
+    const link = this.links.get(queue, id);
+    return link !== undefined && isSameJob(link.parent, parent) ? link.onDead : 'ignore';
+  }
+
+  /** Returns the blocked parent that the removal of a child would release. */
+  findParentWaitingOnlyFor(child: JobKey): JobKey | undefined {
+    const link = this.links.get(...child);
+    if (link === undefined) return undefined;
+    const { parent, position, onDead } = link;
+    if (this.parents.get(...parent)?.pendingCount !== 1 || this.open.get(...parent)?.expectedCount) return undefined;
+    const location = this.blockReasonOf(...parent) && this.#lifecycle.locate(...parent);
+    // A completed child is not pending, and its record can have a large result.
+    if (!location || stateNameAt(location) !== 'blocked' || !this.#lifecycle.locate(...child)) return undefined;
+    const { standing, status } = this.children.get(parent, position) as ChildRecord;
+    return (standing ? standing === 'unprocessed' : countPending(status, onDead) > 0) ? parent : undefined;
   }
 
   check(jobs: readonly NewJob[]): Outcome | undefined {
@@ -291,7 +313,7 @@ export class Flows implements JobFeature, FlowTables {
       const record = this.children.get(parent, position) as ChildRecord;
       budget.spend(RECORD_COST + (record.result?.length ?? 0) * RESULT_BYTE_COST);
       at.work?.spend(1, record.result?.length);
-      const onDead = record.status === 'dead' ? this.links.get(record.queue, record.id)?.onDead : undefined;
+      const onDead = record.status === 'dead' ? this.policyOf(parent, record) : undefined;
       if (record.status === 'removed') removed.push(record);
       else pendingRemovedCount -= countPending(record.status, onDead ?? 'wait');
       if (onDead === 'fail') failed.push([position, record]);

@@ -93,9 +93,11 @@ export class OpenFlows {
   open(parent: JobKey, records: readonly ChildRecord[]): void {
     const isWaiting =
       this.#stateOf(parent) === 'blocked' && this.#lifecycle.features.blockReasonOf(...parent) === 'children';
-    this.#rows.put(...parent, { ...NEW_PARENT, isWaiting }, true);
-    this.#tables.parents.put(...parent, { childCount: 0, pendingCount: 0, resultBytes: 0 });
-    for (const [position, record] of records.entries()) this.#putRecord(parent, position, record);
+    const counts = CHILD_STANDINGS.map((name) => records.filter(({ standing }) => standing === name).length);
+    this.#rows.put(...parent, { ...NEW_PARENT, isWaiting, counts }, true);
+    const pendingCount = this.countOf(parent, 'unprocessed');
+    this.#tables.parents.put(...parent, { childCount: records.length, pendingCount, resultBytes: 0 });
+    for (const [position, record] of records.entries()) this.#tables.children.replace(parent, position, record);
   }
 
   /** Announces children, so that the parent keeps waiting until all of them are attached. Negative once they are. */

@@ -99,8 +99,10 @@ export class JobPositions implements JobFeature {
       : count - this.index.count(queue, startOfLevel(level + 1), startOfLevel(DELAYED_LEVEL));
   }
 
-  onAdded(queue: string, id: number, { delay_ms }: AddOptions): void {
-    if (delay_ms && this.#host.settings.get(queue).reposition) this.#update(queue, id, {});
+  onAdded(queue: string, id: number, { delay_ms, partition }: AddOptions): void {
+    // A throttled message group can have delayed the job before it joined its partition.
+    if (partition !== undefined) this.onDeleted(queue, id);
+    else if (delay_ms && this.#host.settings.get(queue).reposition) this.#update(queue, id, {});
   }
 
   onStateChanged(queue: string, { id, page, slot }: MessageLocation): void {

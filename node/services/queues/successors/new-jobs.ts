@@ -1,5 +1,6 @@
 /** Converts the BullMQ jobs of a command to native jobs, and inserts them. */
 
+import { encode } from '../../../../protocol/encoding/codec.js';
 import { escapeText, hashIfLonger } from '../../../../protocol/encoding/key-encoding.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { describeTagMismatch } from '../../../../protocol/schema/flow-rules.js';
@@ -57,7 +58,7 @@ export function toIncomingJob(defaultQueue: string, wire: BullMQJob, now: number
 /** Returns an error response if a job can never be added by a command of the queue `own`. */
 export function checkIncomingJob(
   own: string,
-  { queue, options: { key = '' }, fields: { parent, dedup } }: IncomingJob,
+  { queue, wire, options: { key = '' }, fields: { parent, dedup, keep_last } }: IncomingJob,
 ): Outcome | undefined {
   for (const other of parent === undefined ? [queue] : [queue, queueOrDefault(parent[0])]) {
     const problem =
@@ -65,6 +66,11 @@ export function checkIncomingJob(
     if (problem !== undefined) return rejection('INVALID', problem);
   }
   if (dedup === '') return rejection('INVALID', 'a deduplication id must not be empty');
+  if (keep_last && encode(wire).length > LIMITS.body_bytes_max)
+    return rejection(
+      'TOO_BIG',
+      `a job with keepLastIfActive can have up to ${LIMITS.body_bytes_max} bytes, including its options`,
+    );
   return Buffer.byteLength(key) > JOB_KEY_BYTES_MAX
     ? rejection('INVALID', `a job id can have up to ${JOB_KEY_BYTES_MAX} bytes`)
     : undefined;

@@ -23,7 +23,7 @@ export class Successors implements JobFeature {
     this.onDead(queue, id, at);
   }
 
-  /** The successor takes the place of the holder, so it needs no capacity. */
+  /** The capacity was checked when the successor was stored. */
   onDead(queue: string, id: number, at: Instant): void {
     const stored = this.jobs.get(queue, id);
     if (stored === undefined) return;
