@@ -1,17 +1,35 @@
 /** Makes generated arguments satisfy the rules that the shape of their fields cannot express. */
+
+import { BullMQService } from '../../node/services/queues/bullmq/bullmq-service.js';
 import type { Transaction } from '../../node/services/transactions/run-transaction.js';
-import type { OperationName } from '../../protocol/schema/operations.js';
+import type { GroupMachine } from '../../node/state-machine/group-machine.js';
+import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { hashedPart } from '../../protocol/schema/shards.js';
+import { listIds } from '../support/services/bullmq-invariants.js';
 import type { RandomChoices } from './random-choices.js';
 
 /** The other arguments stay as generated, so that their rejection is tested too. */
 const REPAIR_CHANCE = 0.8;
 
 /** Returns a variant of `argument` that is more likely to be valid in a request with the name `name`. */
-export function repairArgument(operation: OperationName, name: string, argument: unknown, random: RandomChoices) {
+export function repairArgument(
+  operation: OperationName,
+  name: string,
+  argument: unknown,
+  random: RandomChoices,
+  machine: GroupMachine,
+) {
   // A list of named fields rarely contains the required job ID.
   if (/^queue\.(update|state|logs)$/.test(operation) && random.chance(REPAIR_CHANCE))
     return [['id', 1 + random.below(5)], ...random.subset(argument as unknown[], 0.5)].slice(0, 8);
+  // A generated receipt is rarely in flight, and generated jobs rarely form a flow under its job.
+  if (operation === 'queue.spawn' && random.chance(REPAIR_CHANCE)) {
+    const [, , calls, jobs] = argument as ArgumentOf<'queue.spawn'>;
+    const { jobs: stored } = machine.service(BullMQService) as BullMQService;
+    const [id = 0] = listIds(stored.lifecycle, name, 'active');
+    const delivery = id && stored.historyOf(name, id).deliveries;
+    return [id, delivery, calls, jobs.map(([, body], i) => [name, body, [['parent', [random.below(i + 1), 'fail']]]])];
+  }
   const isRepaired = operation === 'transaction.commit' && random.chance(REPAIR_CHANCE);
   return isRepaired ? repairTransaction(name, argument as Transaction, random) : argument;
 }

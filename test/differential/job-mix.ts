@@ -32,7 +32,7 @@ const FEATURES = [
 ] as const;
 type Feature = (typeof FEATURES)[number];
 
-const QUEUES = ['a{t}', 'b{t}'] as const;
+export const QUEUES = ['a{t}', 'b{t}'] as const;
 const GROUPS = ['g', 'g', 'h', 'i'];
 const ROUNDS = 50;
 
@@ -43,6 +43,15 @@ interface Receipt {
   readonly delivery: number;
 }
 
+/** What further clients need in order to act on the jobs of a mix. */
+export interface SharedJobs {
+  readonly random: RandomChoices;
+  readonly pair: ReplicaPair;
+  readonly workload: DifferentialWorkload;
+  readonly receipts: Receipt[];
+  readonly jobIds: ReadonlyMap<string, number[]>;
+}
+
 /**
  * Runs one seed: under the current rules, under older rules, or across a rules switch. Returns the job states and
  * job events that it has read.
@@ -51,7 +60,7 @@ export function runJobMix(seed: number): ReadonlySet<string> {
   return new JobMix(seed).run();
 }
 
-class JobMix {
+export class JobMix {
   readonly #random: RandomChoices;
   readonly #pair: ReplicaPair;
   readonly #workload: DifferentialWorkload;
@@ -83,7 +92,17 @@ class JobMix {
     });
   }
 
-  run(): ReadonlySet<string> {
+  get shared(): SharedJobs {
+    return {
+      random: this.#random,
+      pair: this.#pair,
+      workload: this.#workload,
+      receipts: this.#receipts,
+      jobIds: this.#jobIds,
+    };
+  }
+
+  run(afterRound?: (queue: string) => void): ReadonlySet<string> {
     const [random, pair, workload] = [this.#random, this.#pair, this.#workload];
     for (let round = 0; round < ROUNDS; round++) {
       pair.rulesVersion = round < this.#switchRound ? this.#oldRules : NEWEST_ENTRY_VERSION;
@@ -100,6 +119,7 @@ class JobMix {
       workload.step();
       if (pair.machine.deadline(pair.time) <= pair.time) workload.clients.propose(encodeTickEntry(), () => 'tick');
       this.#collectWaits();
+      afterRound?.(queue);
     }
     pair.restartRebuiltReplica(true);
     pair.compare();

@@ -1,5 +1,6 @@
 /** `npm run differential`: runs seeds of the differential test for a given time, or reproduces one seed. */
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { runBullMQMix } from './bullmq-mix.js';
 import { DifferentialFailure, runBoundaries, runBulk, runSequence } from './run.js';
 
 /**
@@ -10,6 +11,7 @@ const MODES = {
   sequence: { run: runSequence, every: 1 },
   boundaries: { run: runBoundaries, every: 2 },
   bulk: { run: runBulk, every: 10 },
+  bullmq: { run: runBullMQMix, every: 4 },
 } as const;
 
 interface DifferentialOptions {

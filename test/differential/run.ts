@@ -203,7 +203,7 @@ function restartAndCompare(pair: ReplicaPair): void {
   pair.compare();
 }
 
-function withFailureReport<T>(options: string, pair: ReplicaPair, run: () => T): T {
+export function withFailureReport<T>(options: string, pair: ReplicaPair, run: () => T): T {
   try {
     return run();
   } catch (error) {

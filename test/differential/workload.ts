@@ -198,7 +198,16 @@ export class DifferentialWorkload {
     const usualName = related?.name || random.pick(mix.names);
     const name = isFreeName ? (this.valueGenerator.generate(ENVELOPE_FIELDS.name, options) as string) : usualName;
     const fence = random.chance(mix.fenceChance) ? this.#generateFence() : '';
-    return { declared, session, name, argument: repairArgument(declared.name, name, argument, random), fence };
+    // A spawn needs a job in flight, which a random sequence rarely has.
+    if (declared.name === 'queue.spawn' && random.chance(0.5))
+      this.clients.send({ declared: declarationOf('queue.consume'), session, name, argument: [1, 0, 0, false] });
+    return {
+      declared,
+      session,
+      name,
+      argument: repairArgument(declared.name, name, argument, random, this.#pair.machine),
+      fence,
+    };
   }
 
   /** Returns the ID of a random open session, or an unused ID if a session limit prevents opening one. */

@@ -4,11 +4,14 @@
  */
 import type { Cluster, JobNews } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/encoding/codec.js';
-import type { OperationName } from '../../protocol/schema/operations.js';
+import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
+import { type BullMQKeyKind, bullMQKeyOf } from '../../protocol/schema/services/bullmq-format.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { LOCK_MODES } from '../../protocol/schema/services/locks.js';
+import { bullMQJob } from '../support/services/bullmq-jobs.js';
 
 const LONG_WAIT_MS = 60_000;
+const EXPIRING_ID = { dedup: 'id', ttl_ms: 10 * LONG_WAIT_MS };
 const { s: S, x: X } = LOCK_MODES;
 
 /** The resource name (queue, lock, semaphore or key) and the two clients of one test case. */
@@ -101,6 +104,35 @@ const createCacheLineCase = (wait: WaitCase['wait']): WaitCase => ({
     (await otherClient.read('line.find', [], keyOptions(resourceName))).value === null,
 });
 
+/** Builds a case in which a BullMQ queue has the job `held`, and the other user owns the queue's cache key for `id`. */
+function createBullMQCase<N extends OperationName>(
+  kind: BullMQKeyKind,
+  operation: N,
+  argument: ArgumentOf<N>,
+): WaitCase {
+  const queueOf = ({ resourceName }: PermissionCaseContext) => `${resourceName}{bull}`;
+  const onKey = (context: PermissionCaseContext) => ({
+    ...context,
+    resourceName: bullMQKeyOf(queueOf(context), kind, 'id'),
+  });
+  const lineCase = createCacheLineCase((context) =>
+    context.userClient.command(operation, argument, queueOptions(queueOf(context))),
+  );
+  return {
+    async block(context) {
+      await context.otherClient.command(
+        'bullmq.add',
+        [0, [bullMQJob('held', EXPIRING_ID)], []],
+        queueOptions(queueOf(context)),
+      );
+      return lineCase.block?.(onKey(context));
+    },
+    wait: lineCase.wait,
+    unblock: (context, grant) => lineCase.unblock(onKey(context), grant),
+    isStillAvailable: (context) => hasOneMessage({ ...context, resourceName: queueOf(context) }),
+  };
+}
+
 export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   'queue.dequeue': createMessageCase(({ userClient, resourceName }) =>
     userClient.command('queue.dequeue', [LONG_WAIT_MS], queueOptions(resourceName)),
@@ -170,6 +202,24 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   'transaction.commit': createCacheLineCase(({ userClient, resourceName }) =>
     userClient.transaction({ set: [{ key: resourceName, value: 1 }] }, LONG_TIMEOUT_OPTIONS),
   ),
+  'bullmq.work': createMessageCase(({ userClient, resourceName }) =>
+    userClient.command(
+      'bullmq.work',
+      [
+        0,
+        [],
+        [
+          ['most', 1],
+          ['wait_ms', LONG_WAIT_MS],
+        ],
+      ],
+      queueOptions(resourceName),
+    ),
+  ),
+  'bullmq.add': createBullMQCase('deduplication', 'bullmq.add', [0, [bullMQJob('', EXPIRING_ID), bullMQJob('')], []]),
+  'bullmq.change': createBullMQCase('deduplication', 'bullmq.change', ['held', 'remove', []]),
+  'bullmq.manage': createBullMQCase('deduplication', 'bullmq.manage', ['drain', [['state', 'waiting']]]),
+  'bullmq.schedule': createBullMQCase('scheduler', 'bullmq.schedule', ['id', 'upsert', [['every', 1000]]]),
 };
 
 export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
@@ -185,6 +235,13 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
       ),
     isFree: async ({ otherClient, resourceName }) =>
       (await otherClient.queue(resourceName).consume())[0]?.failures === 0,
+  },
+  'bullmq.work': {
+    hold: (context) =>
+      enqueue(context).then(() =>
+        context.userClient.command('bullmq.work', [0, [], [['most', 1]]], queueOptions(context.resourceName)),
+      ),
+    isFree: async ({ otherClient, resourceName }) => (await otherClient.queue(resourceName).consume()).length === 1,
   },
   'lock.acquire': { hold: ({ userClient, resourceName }) => acquire(userClient, resourceName, X), isFree: isLockFree },
   'lock.convert': {

@@ -1,5 +1,6 @@
 /** Builds the arguments of the BullMQ operations. */
 import { encode } from '../../../protocol/encoding/codec.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { toPairs } from '../../../protocol/schema/primitives/named-values.js';
 import type {
   BullMQJob,
@@ -8,6 +9,8 @@ import type {
   SettlementFields,
 } from '../../../protocol/schema/services/bullmq.js';
 import type { OpenChildPolicy } from '../../../protocol/schema/services/flows.js';
+
+export const STALLED_CHECK: ArgumentOf<'bullmq.manage'> = ['stalled', [['state', 'active']]];
 
 export function bullMQJob(jobId: string, fields: BullMQJobFields = {}, data = '{}'): BullMQJob {
   const opts = JSON.stringify({ deduplication: fields.dedup && { id: fields.dedup } });

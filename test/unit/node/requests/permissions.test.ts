@@ -11,10 +11,12 @@ import {
   NO_PERMISSION,
   parsePermissions,
 } from '../../../../protocol/schema/primitives/permissions.js';
+import type { BullMQJobFields } from '../../../../protocol/schema/services/bullmq.js';
 import { packPermissions } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { encodeEnvelope } from '../../../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../../../protocol/wire/messages.js';
+import { bullMQJob, childOf } from '../../../support/services/bullmq-jobs.js';
 
 const SECRET_HASH = hashSecret('a secret');
 
@@ -196,6 +198,23 @@ describe('permissions', () => {
       'lock.news',
       'watch.close',
     ]);
+  });
+
+  it('requires the permissions of every queue and key that a BullMQ command or a spawn names', () => {
+    const [body, about] = [encode(1), { about: '{t}a' }];
+    const foreignFields: BullMQJobFields[] = [{ queue: '{t}b' }, childOf('{t}b', '1'), { dedup: 'id', ttl_ms: 1 }];
+    const requests = [
+      ...foreignFields.flatMap((fields) => [
+        commandRequest('bullmq.add', [0, [bullMQJob('', fields)], []], about),
+        commandRequest('bullmq.stage', [1, [bullMQJob('', fields)]], about),
+      ]),
+      commandRequest('bullmq.schedule', ['id', 'upsert', []], about),
+      commandRequest('queue.spawn', [1, 1, [], [['{t}b', body, []]]], about),
+    ];
+    for (const request of requests) {
+      expect(errorCodeFor('write queue={t}a', request)).to.equal('FORBIDDEN');
+      expect(errorCodeFor('write queue={t}* key={t}a:*', request)).to.not.equal('FORBIDDEN');
+    }
   });
 
   it('forbids a command that names another user as its principal', () => {

@@ -102,6 +102,32 @@ describe('a shard that lacks disk space', () => {
       expect(classifyUpdate({ id: 2, body: LARGE })).to.equal('none');
     });
 
+    it('a BullMQ settlement by the size of its result', () => {
+      const classifyWith = (result: Buffer) =>
+        classify('bullmq.work', [0, [[1, 'complete', [['result', result]]]], []]);
+      expect([encode(1), LARGE].map(classifyWith)).to.eql(['essential', 'finishing']);
+    });
+
+    it('the other BullMQ commands by whether they add work, continue it or remove it', () => {
+      expect([
+        classify('bullmq.add', [0, [[LARGE, '', '', []]], []]),
+        classify('bullmq.stage', [1, [[LARGE, '', '', []]]]),
+        classify('bullmq.schedule', ['id', 'upsert', []]),
+        classify('bullmq.change', ['2', 'log', [['text', 'line']]]),
+      ]).to.eql(Array(4).fill('new'));
+      expect([
+        classify('bullmq.schedule', ['id', 'advance', []]),
+        classify('bullmq.change', ['1', 'data', [['text', 'x'.repeat(2000)]]]),
+        classify('bullmq.manage', ['retry', []]),
+      ]).to.eql(Array(3).fill('finishing'));
+      expect([
+        classify('bullmq.stage', [1, null]),
+        classify('bullmq.schedule', ['id', 'remove', []]),
+        classify('bullmq.change', ['2', 'remove', []]),
+        classify('bullmq.manage', ['obliterate', []]),
+      ]).to.eql(Array(4).fill('none'));
+    });
+
     it('follow-up jobs as new work if they outnumber the jobs that end', () => {
       const classifyWith = (count: number) =>
         classify('queue.ack', [[[1, 1]], Array(count).fill(['next', LARGE, 0, 4])]);
