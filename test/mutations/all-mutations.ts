@@ -22,6 +22,7 @@
  * Files: a member leaves with the last copies of chunks. The other members nearly always have copies by then. A test
  * with simulated nodes covers it.
  */
+import { BULLMQ_MUTATIONS } from './definitions/bullmq.js';
 import { CACHE_MUTATIONS } from './definitions/cache.js';
 import { CHECKPOINT_MUTATIONS } from './definitions/checkpoints.js';
 import { CLIENT_MUTATIONS } from './definitions/client.js';
@@ -83,6 +84,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...UNIQUE_JOB_MUTATIONS,
   ...KEYED_JOB_MUTATIONS,
   ...STEP_MUTATIONS,
+  ...BULLMQ_MUTATIONS,
   ...FILE_MUTATIONS,
   ...HEALTH_MUTATIONS,
 ];

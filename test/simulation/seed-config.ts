@@ -43,6 +43,7 @@ export const FEATURE_NAMES = [
   'steps',
   'keys',
   'partitions',
+  'bullmq',
 ] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 

@@ -19,6 +19,7 @@ import { CheckpointChecker } from './checkpoint-checker.js';
 import { SimulatedCluster } from './cluster.js';
 import { BackupWorkload } from './features/backup-workload.js';
 import { BatchWorkload } from './features/batch-workload.js';
+import { BullMQWorkload } from './features/bullmq-workload.js';
 import { FeatureContext } from './features/context.js';
 import { ElectionWorkload } from './features/election-workload.js';
 import { drawFeatureConfig, isFeatureWorkload, pickFeatureWorkload } from './features/feature-config.js';
@@ -127,6 +128,7 @@ const FEATURE_WORKLOADS = {
   'watched-caches': WatchedCacheWorkload,
   throttles: ThrottleWorkload,
   partitions: PartitionWorkload,
+  bullmq: BullMQWorkload,
   retries: RetryWorkload,
   unique: UniqueJobWorkload,
   transactions: TransactionWorkload,

@@ -22,6 +22,8 @@ const SEPARATE_DRAWS: { names: [FeatureName, ...FeatureName[]]; share: number }[
   { names: ['steps'], share: 0.03 },
   { names: ['keys'], share: 0.03 },
   { names: ['partitions'], share: 0.02 },
+  // Runs only with `--work` or `--each-work`, so that no other seed changes its workload.
+  { names: ['bullmq'], share: 0 },
 ];
 const SEPARATELY_DRAWN = SEPARATE_DRAWS.flatMap(({ names }) => names);
 /** A watcher that misses two changes must list the keys again. */
@@ -52,6 +54,7 @@ export function drawFeatureConfig(dice: Dice, config: SeedConfig): SeedConfig {
     ...config,
     ...(newcomers === 0 && { shards: dice.pick([1, 1, 2, 3]) }),
     ...(workload === 'batches' && { limits: { queue: { ...QUEUE_LIMITS, messages_max: dice.pick([10, 30]) } } }),
+    ...(workload === 'bullmq' && { limits: { work_rows_max: dice.pick([20, 100]) } }),
     ...(workload === 'watches' && dice.happens(0.5) && { limits: { cacheLines: LOW_WATCH_LIMITS } }),
     ...(astray !== '' &&
       dice.happens(SKEWED_SEED_SHARE) && { wrongClockError_ms: drawSkew(dice), faults: [...faults, ...skews] }),

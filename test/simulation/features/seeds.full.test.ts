@@ -74,6 +74,20 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'delivery ahead of an older job of another partition',
     ],
   },
+  bullmq: {
+    seeds: [239],
+    checks: [
+      'completion of a redelivered job',
+      'duplicate within a TTL',
+      'duplicate of an unfinished job',
+      'upsert of a scheduler',
+      'advance of a scheduler',
+      'command that waits for a cached key',
+      'parent of a staged flow',
+      'staged flow that was never committed',
+      'full window of a limiter',
+    ],
+  },
   flows: {
     seeds: [2, 12, 193],
     checks: [

@@ -1,0 +1,74 @@
+/** Mutations of the operations of the BullMQ backend. */
+import type { Mutation } from '../mutation.js';
+
+const SOURCE = 'Analysis of Concord: the BullMQ operations';
+const COMMANDS_TEST = 'test/unit/node/services/queues/bullmq-commands.test.ts';
+
+export const BULLMQ_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'bullmq-stalled-worker-settles',
+    description: 'A worker whose job has stalled completes that job while another worker holds its lock.',
+    source: SOURCE,
+    edits: [
+      {
+        file: 'node/services/queues/bullmq/attempts.ts',
+        before: '!isProven || delivery === current',
+        after: '!isProven || delivery !== undefined',
+      },
+    ],
+    caughtBy: { file: COMMANDS_TEST, title: 'refuses the delivery and the token of a worker whose job has stalled' },
+  },
+  {
+    name: 'bullmq-limiter-forgets-window',
+    description: "A fetch replaces the count of the limiter's window, so that the window admits too many jobs.",
+    source: SOURCE,
+    edits: [{ file: 'node/services/queues/bullmq/attempts.ts', before: 'count + started,', after: 'started,' }],
+    caughtBy: { workload: 'bullmq', seed: 239 },
+  },
+  {
+    name: 'bullmq-scheduler-advances-twice',
+    description: 'A redelivered job advances its scheduler again, which then has two next jobs.',
+    source: SOURCE,
+    edits: [
+      {
+        file: 'node/services/queues/bullmq/job-schedulers.ts',
+        before: 'fields.producer !== jobIdAt(previous.id, previous.next)',
+        after: 'fields.producer === undefined',
+      },
+    ],
+    caughtBy: { file: COMMANDS_TEST, title: 'adds one next job if a redelivered job advances it again' },
+  },
+  {
+    name: 'bullmq-committed-flow-discarded',
+    description: 'The end of a session discards the rest of a committed flow, whose parent then waits for ever.',
+    source: SOURCE,
+    edits: [
+      {
+        file: 'node/services/queues/bullmq/job-uploads.ts',
+        before: "if (upload?.state === 'open')",
+        after: 'if (upload !== undefined)',
+      },
+    ],
+    caughtBy: {
+      file: COMMANDS_TEST,
+      title:
+        'is completed after a restore from a backup if it was committed, and is otherwise discarded with its session',
+    },
+  },
+  {
+    name: 'bullmq-upload-key-reused',
+    description: 'Two flows that continue after the same log entry overwrite the remaining jobs of each other.',
+    source: SOURCE,
+    edits: [
+      {
+        file: 'node/services/queues/bullmq/job-uploads.ts',
+        before: 'return [0, number];',
+        after: 'return [0, index];',
+      },
+    ],
+    caughtBy: {
+      file: COMMANDS_TEST,
+      title: 'loses no job if two flows have waited for one key, which a cache takes again before they continue',
+    },
+  },
+];
