@@ -22,6 +22,10 @@ const REJECTIONS: readonly Rejection[] = [
     'the 1025 bytes of a jobId (maximum: 1024)',
     (app) => app.queue.addBulk(['b', 'c'.repeat(1025)].map((jobId) => ({ name: 'b', data: {}, opts: { jobId } }))),
   ],
+  [
+    'the 65536 bytes of progress of job a (maximum: 65533)',
+    (app) => app.queue.updateJobProgress('a', 'x'.repeat(65_534)),
+  ],
   ['the global concurrency 0', (app) => app.queue.setGlobalConcurrency(0)],
 ];
 
@@ -89,6 +93,13 @@ describe('the BullMQ backend', () => {
       expect(alternative).to.match(/\w+ \w+/);
       expect([await app.states('a'), await app.queue.count()]).to.eql([['active'], 0]);
     });
+
+  it('creates one backend per queue of a flow, because one per job exhausts the heap in a large flow', () => {
+    const backend = createApp().flows().getBackend();
+    expect(backend.forQueue('mail'))
+      .to.equal(backend.forQueue('mail'))
+      .and.not.equal(backend.forQueue('mail', 'other'));
+  });
 
   it('orders jobs by their mapped priorities, and reports the original ones', async () => {
     const app = createApp({ priority: (priority) => priority / 100 });

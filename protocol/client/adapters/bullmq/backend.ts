@@ -23,6 +23,7 @@ type AsyncMethod = (...args: never[]) => Promise<unknown>;
 
 /** How often a worker looks for the settings that workers of 0.4.0 have left behind. */
 const UPGRADE_CHECK_MS = 5000;
+const SIBLINGS_MAX = 256;
 /** The methods that can need several requests. */
 const LONG_METHODS =
   /^(setQueueMeta|removeQueueMetaFields|retryFinishedJobs|promoteJobs|cleanJobsByState|drain|obliterate)$/;
@@ -37,6 +38,7 @@ export function createBackend(shared: SharedState, name: string, options: Option
   const onError = (error: unknown) => void emitter.emit('error', toBullMQError(error));
   const metrics = new JobMetrics(queue, options.metrics?.maxDataPoints ?? 0, onError);
   const clientName = (suffix = '') => `${prefix}:${Buffer.from(name).toString('base64')}${suffix}`;
+  const siblings = new Map<string, IQueueBackend>();
   let stream: EventStream | undefined;
   let registration: Promise<KeyRegistration | undefined> | undefined;
   let starting: Promise<void> | undefined;
@@ -148,8 +150,14 @@ export function createBackend(shared: SharedState, name: string, options: Option
     clientName,
     toKey: (type: string) => `${queue.qualifiedName}:${type}`,
     parseNodeKey: (key: string) => parseNodeKey(key, prefix),
-    forQueue: (otherName: string, otherPrefix = prefix) =>
-      createBackend(shared, otherName, { prefix: otherPrefix }, false),
+    /** BullMQ calls this for each job of a flow. */
+    forQueue(otherName: string, otherPrefix = prefix) {
+      const key = `${otherPrefix}:${otherName}`;
+      const sibling = siblings.get(key) ?? createBackend(shared, otherName, { prefix: otherPrefix }, false);
+      if (siblings.size === SIBLINGS_MAX) siblings.clear();
+      siblings.set(key, sibling);
+      return sibling;
+    },
     close: () => {
       closing ??= close();
       return closing;

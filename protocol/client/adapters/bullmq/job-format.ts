@@ -112,12 +112,12 @@ export function toJobJson(
   // The declaration requires two fields that BullMQ's own backends omit.
   const json = {
     id: jobId,
-    name: body.name,
+    name: typeof body.name === 'number' ? String(body.name) : body.name,
     data: body.data,
     opts,
     timestamp: body.timestamp,
     progress: saved.progress === undefined ? 0 : JSON.parse(saved.progress),
-    delay: hasDelay ? (saved.delay ?? opts.delay ?? 0) : 0,
+    delay: hasDelay ? Math.trunc(saved.delay ?? opts.delay ?? 0) : 0,
     priority: saved.priority ?? opts.priority ?? 0,
     attemptsMade,
     attemptsStarted,

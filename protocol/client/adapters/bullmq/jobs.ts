@@ -29,6 +29,8 @@ import { sliceRange } from './native-queue.js';
 type Part = ArgumentOf<'bullmq.job'>[1][number];
 
 const LOG_LINE_LENGTH_MAX = JOB_UPDATE_SERVICE.limits.job_log_line_length_max.value;
+/** The encoded text, with its header, must fit into one saved value of 64 KiB. */
+const PROGRESS_BYTES_MAX = 65_533;
 
 /** A job with large data and a large result takes two requests. */
 export async function readJob(queue: NativeQueue, jobId: string, names: Part[], nativeName?: string) {
@@ -104,7 +106,9 @@ export function createJobMethods(queue: NativeQueue) {
         text: checkSize(JSON.stringify(data) ?? '{}', DATA_BYTES_MAX, `data of job ${jobId}`),
       }),
     updateProgress: (jobId, progress) =>
-      update({ jobId, command: 'updateProgress' }, 'progress', { text: JSON.stringify(progress) ?? '0' }),
+      update({ jobId, command: 'updateProgress' }, 'progress', {
+        text: checkSize(JSON.stringify(progress) ?? '0', PROGRESS_BYTES_MAX, `progress of job ${jobId}`),
+      }),
     changePriority: (jobId, priority = 0, lifo = false) =>
       update({ jobId, command: 'changePriority' }, 'priority', {
         priority: toLevel(queue.shared, priority),

@@ -152,7 +152,7 @@ export function createWorkerMethods(
         fetchNext,
       );
       metrics.count('completed');
-      return { finishedOn: Date.now(), result: fetchNext ? await startNext(next, token) : undefined };
+      return { finishedOn: Date.now(), result: fetchNext ? await startNext(next, token) : [] };
     },
     async moveToFailed(
       { id: jobId = '', stacktrace, opts },
@@ -170,7 +170,7 @@ export function createWorkerMethods(
       };
       const next = await settle(jobId, token, 'fail', fields, fetchNext);
       metrics.count('failed');
-      return { finishedOn: Date.now(), result: fetchNext ? await startNext(next, token) : undefined };
+      return { finishedOn: Date.now(), result: fetchNext ? await startNext(next, token) : [] };
     },
     async moveToDelayed(jobId, timestamp, delay, token = ANY_TOKEN, { skipAttempt, fieldsToUpdate, fetchNext } = {}) {
       const state = toStateChanges({ delay, ...(fieldsToUpdate && toSavedFailure(fieldsToUpdate)) });

@@ -23,6 +23,16 @@ export const JOB_SCENARIOS: readonly Scenario[] = [
     ],
   },
   {
+    title: 'returns a numeric name as text, a fractional delay as an integer, and no next job as an empty array',
+    async run(app) {
+      await app.queue.add(5 as never, {}, { jobId: 'a', delay: HOUR_MS + 0.5 });
+      await app.add('b');
+      const { name, delay } = await app.get('a');
+      return [name, delay, await (await app.take()).moveToCompleted(1, TOKEN, false)];
+    },
+    expected: ['5', HOUR_MS, []],
+  },
+  {
     title: 'delivers the jobs of addBulk() in order, with distinct ids',
     async run(app) {
       const jobs = await app.queue.addBulk([...'abc'].map((name) => ({ name, data: {} })));
