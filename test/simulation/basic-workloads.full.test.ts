@@ -10,7 +10,7 @@ const TEST_TIMEOUT_MS = 600_000;
 /** The fastest seed of each workload, on 3 or 4 nodes. */
 const FASTEST_SEED_BY_WORKLOAD: Readonly<Record<Exclude<WorkloadName, FeatureName>, number>> = {
   queue: 12,
-  locks: 10,
+  locks: 65,
   caches: 16,
   workers: 14,
   files: 21,
