@@ -262,6 +262,13 @@ describe('the work budget of queues', () => {
     expect(shard.counts).to.include({ ready: 0, completed: JOBS });
   });
 
+  it('divides the confirmation of one response with many jobs', () => {
+    const shard = new Shard().configure({ keep_completed: JOBS }).add();
+    shard.run('queue.consume', [JOBS, 0, 0, true], WORKER);
+    shard.expectDivided(() => shard.run('lane.confirm', [[1]], WORKER), 8 * BUDGET);
+    expect(shard.counts).to.include({ ready: 0, completed: JOBS });
+  });
+
   it('divides a change of the limit of all partitions', () => {
     const shard = new Shard().configure({ partition_concurrency: 1 }).add((i) => ({ partition: `p${i >> 1}` }));
     expect(shard.take()).to.have.lengthOf(JOBS / 2);

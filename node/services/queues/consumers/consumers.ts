@@ -61,6 +61,8 @@ export const ENCODED_NO_MESSAGES = writeDeliveries([]);
 
 /** Maximum number of waiters that are examined to find a recipient while messages are quarantined. */
 const SCANNED_WAITERS_MAX = 1000;
+/** The work budget can divide the completion of the messages of one response only after this many of them. */
+const ARRIVALS_PER_STEP = 32;
 
 const WAITER_ROW: WaiterCodec<Waiter> = recordRow({ session: u53, lane: u53, deadline: u53 }, waiterKeyFields);
 
@@ -166,7 +168,7 @@ export class Consumers implements JobFeature, Reservations {
     const { arrivals } = this.#unconfirmed;
     for (const [[session, lane], delivery] of withinBudget(at, arrivals.scan())) {
       arrivals.delete([session, lane]);
-      this.#confirmArrival(session, delivery, at);
+      this.#confirmArrival(session, lane, delivery, at);
     }
     this.#deferredQueues.resume(at, serveWaiters);
     for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX && hasBudget(at, fired); fired++) {
@@ -371,15 +373,20 @@ export class Consumers implements JobFeature, Reservations {
   #confirmOrDefer(session: number, lane: number, delivery: UnconfirmedDelivery, at: Position): void {
     // Deferring a single message would cost as much as confirming it.
     if (at.work?.isSpent && delivery.messages.length > 2) this.#unconfirmed.arrivals.put([session, lane], delivery);
-    else this.#confirmArrival(session, delivery, at);
+    else this.#confirmArrival(session, lane, delivery, at);
   }
 
-  #confirmArrival(session: number, { queue, request, messages }: UnconfirmedDelivery, at: Position): void {
+  #confirmArrival(session: number, lane: number, delivery: UnconfirmedDelivery, at: Position): void {
+    const { queue, request, messages } = delivery;
     const { mode, visibility_ms } = request;
     if (mode === CONSUME_MODES.prefetch) return;
     const worker = needsAck(request) ? { session, visibility_ms } : undefined;
     // Runs for every delivered message, so it avoids the generator `toReceipts`.
     for (let i = 0; i < messages.length; i += 2) {
+      if (worker === undefined && i % (2 * ARRIVALS_PER_STEP) === 0 && !hasBudget(at, i)) {
+        this.#unconfirmed.arrivals.put([session, lane], { ...delivery, messages: messages.slice(i) });
+        return;
+      }
       const id = messages[i] as number;
       if (worker === undefined) completeOnArrival(this.#lifecycle, queue, id, at);
       else if (at.hasTimestamp) confirmDelivery(this.#lifecycle, queue, id, messages[i + 1] as number, worker, at);
