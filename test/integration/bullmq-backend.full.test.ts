@@ -175,6 +175,19 @@ describe('the BullMQ backend', () => {
     await app.reach('a', 'completed');
   });
 
+  it('keeps waiting for a result if an outage fails the first check of the job', async () => {
+    const app = createApp({ timeout_ms: 2000 });
+    const { events } = await app.listen([]);
+    await app.add('a');
+    const job = await app.completeNext('sent');
+    await nodes.kill('n1');
+    const result = job.waitUntilFinished(events);
+    // The second call starts after the check, so it also ends after the check's timeout.
+    for (const _ of 'ab') await errorOf(app.queue.count());
+    await nodes.start('n1');
+    expect(await result).to.equal('sent');
+  });
+
   it('fails each accepted job of a queue that is full of failed jobs, and rejects new jobs instead', async () => {
     const app = createApp();
     await cluster.queue(`{bull}${app.name}`).settings({ max_messages: 1 });

@@ -1,11 +1,12 @@
 /** Assembles BullMQ's backend interface for one queue, and manages its lifecycle. */
 import { randomUUID } from 'node:crypto';
 import { EventEmitter } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { IQueueBackend, QueueEventsOptions, WorkerOptions } from 'bullmq';
 import type { KeyRegistration } from '../../types.js';
 import { createChildMethods } from './children.js';
 import { EventStream, enableEvents } from './events.js';
-import { ignoring, toBullMQError, unsupported } from './failures.js';
+import { ignoring, isUnavailable, toBullMQError, unsupported } from './failures.js';
 import { parseNodeKey } from './job-format.js';
 import { createJobMethods } from './jobs.js';
 import { createBulkMethods, createListingMethods } from './listings.js';
@@ -24,6 +25,7 @@ type AsyncMethod = (...args: never[]) => Promise<unknown>;
 /** How often a worker looks for the settings that workers of 0.4.0 have left behind. */
 const UPGRADE_CHECK_MS = 5000;
 const SIBLINGS_MAX = 256;
+const RETRY_MS = 100;
 /** The methods that can need several requests. */
 const LONG_METHODS =
   /^(setQueueMeta|removeQueueMetaFields|retryFinishedJobs|promoteJobs|cleanJobsByState|drain|obliterate)$/;
@@ -106,6 +108,18 @@ export function createBackend(shared: SharedState, name: string, options: Option
     ...worker,
     ...wrapMethods(ordered, (call, name) => queue.inOrder(call, LONG_METHODS.test(name) || KEY_METHODS.test(name))),
     getMetrics: metrics.getMetrics,
+    /** `waitUntilFinished()` does not catch a failure of this call, which would therefore end the process. */
+    async isFinished(jobId, withValue) {
+      while (closing === undefined)
+        try {
+          return await queue.inOrder(() => ordered.isFinished(jobId, withValue));
+        } catch (error) {
+          if (!withValue) throw error;
+          if (!isUnavailable(error) || error.code === 'CLOSED') return [-1, (toBullMQError(error) as Error).message];
+          await sleep(RETRY_MS);
+        }
+      return withValue ? [-1, `queue ${name} is closed`] : -1;
+    },
     async waitUntilReady() {
       await Promise.all([waitUntilReady(), registration]);
     },

@@ -95,7 +95,9 @@ export class NativeQueue {
     this.callCount++;
     const run = (error: unknown) => {
       if (!isUnavailable(error)) return call();
-      throw new ConcordError(error.code, error.message, { definite: true });
+      throw new ConcordError(error.code, `it waited for an earlier call, which failed (${error.message})`, {
+        definite: true,
+      });
     };
     const result = this.#barrier?.then(run) ?? call();
     if (!isLong) return result;
