@@ -1,14 +1,13 @@
 /** The client library of Concord: `const cluster = await connect({ nodes: ['127.0.0.1:7101'] })`. */
 
 import { LIMITS } from '../limits.js';
-import { isAddress } from '../platform/address.js';
 import { realEnv } from '../platform/real-env.js';
 import { SecretStore } from '../secrets/secret-store.js';
 import { decodeAsciiText } from '../secrets/secret-text.js';
 import { SecretNetwork } from '../tls/secret-network.js';
 import { Client } from './cluster.js';
 import { createKeepaliveHandle } from './keepalive/thread.js';
-import { CLUSTER_OPTIONS } from './options.js';
+import { CLUSTER_OPTIONS, checkNodes } from './options.js';
 import { checkName, checkTimeout, describeValue, throwInvalid } from './session/arguments.js';
 import type { ClientSettings } from './session/connection.js';
 import { checkTelemetry } from './session/telemetry.js';
@@ -63,17 +62,6 @@ function parseCa(ca: unknown): string | undefined {
   if (Array.isArray(ca)) return ca.map(parseCa).join('\n');
   if (typeof ca === 'string' || ArrayBuffer.isView(ca)) return decodeAsciiText(ca).replace(/^\uFEFF/, '');
   return throwInvalid(`\`ca\` must be PEM text as a string or a Buffer, got ${describeValue(ca)}`);
-}
-
-function checkNodes(nodes: readonly string[]): readonly string[] {
-  if (!Array.isArray(nodes))
-    throwInvalid(`\`nodes\` must be an array of addresses such as ['127.0.0.1:7101'], got ${describeValue(nodes)}`);
-  if (nodes.length === 0 || nodes.length > LIMITS.members_max)
-    throwInvalid(`\`nodes\` must contain 1 to ${LIMITS.members_max} addresses, got ${nodes.length}`);
-  for (const address of nodes as readonly unknown[])
-    if (typeof address !== 'string' || address.length > LIMITS.address_length_max || !isAddress(address))
-      throwInvalid(`invalid node address ${describeValue(address)}: expected host:port, without a scheme or path`);
-  return [...nodes];
 }
 
 function checkSettings({ cluster, clientId, follow, ttl_ms }: ClientSettings): void {

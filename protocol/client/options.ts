@@ -1,4 +1,8 @@
 /** The option names that `connect()` and the methods of `Cluster` accept. */
+
+import { LIMITS } from '../limits.js';
+import { isAddress } from '../platform/address.js';
+import { describeValue, throwInvalid } from './session/arguments.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from './session/option-names.js';
 import type { ConnectOptions, OperationOptions, PingOptions } from './types.js';
 
@@ -49,3 +53,14 @@ export const CLUSTER_OPTIONS = {
   close: noOptions('cluster.close'),
   observe: new OptionNames('cluster.observe', { interval_ms: true }),
 };
+
+export function checkNodes(nodes: readonly string[]): readonly string[] {
+  if (!Array.isArray(nodes))
+    throwInvalid(`\`nodes\` must be an array of addresses such as ['127.0.0.1:7101'], got ${describeValue(nodes)}`);
+  if (nodes.length === 0 || nodes.length > LIMITS.members_max)
+    throwInvalid(`\`nodes\` must contain 1 to ${LIMITS.members_max} addresses, got ${nodes.length}`);
+  for (const address of nodes as readonly unknown[])
+    if (typeof address !== 'string' || address.length > LIMITS.address_length_max || !isAddress(address))
+      throwInvalid(`invalid node address ${describeValue(address)}: expected host:port, without a scheme or path`);
+  return [...nodes];
+}

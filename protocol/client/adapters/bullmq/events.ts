@@ -49,6 +49,10 @@ export class EventStream {
     this.#after = lastEventId && lastEventId !== '$' ? Number.parseInt(lastEventId, 10) : undefined;
   }
 
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
   /** Resolves once no later event can be missed. */
   async open(): Promise<void> {
     if (this.#isClosed) return;
@@ -59,14 +63,19 @@ export class EventStream {
     });
   }
 
-  async close(): Promise<void> {
+  close(): void {
     this.#isClosed = true;
     this.#wake();
-    (await this.#subscription?.catch(() => undefined))?.();
+    this.#subscription?.then(
+      (unsubscribe) => unsubscribe(),
+      () => {},
+    );
   }
 
   /** Waits without a timeout, because closing the stream ends the wait. */
   async read(): Promise<StreamReadRaw> {
+    // After `disconnect()`, BullMQ keeps reading, and pauses only after an error.
+    if (this.#isClosed) throw new ConcordError('CLOSED', 'the QueueEvents is disconnected');
     await this.open();
     if (this.#events.length === 0 && !this.#isClosed && this.#subscription !== undefined)
       await new Promise<void>((resolve) => {

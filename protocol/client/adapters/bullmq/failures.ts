@@ -1,16 +1,21 @@
 /** The errors of the backend. Applications and BullMQ's worker branch on BullMQ's classes, codes and messages. */
-// With an older BullMQ, a named import would fail before the version check runs.
-import * as bullmq from 'bullmq';
+import type * as BullMQ from 'bullmq';
 import { ConcordError, type ErrorCode } from '../../../errors.js';
 import { REFUSALS } from '../../../schema/services/bullmq.js';
 
+export type BullMQLibrary = Pick<typeof BullMQ, 'ConnectionClosedError' | 'UnrecoverableError'>;
+
 const UNAVAILABLE: readonly ErrorCode[] = [
   ...(['TIMEOUT', 'DEADLINE', 'UNREACHABLE', 'NO_LEADER', 'STOPPING', 'OVERLOADED', 'RETRY'] as const),
-  ...(['SESSION_EXPIRED', 'CLOSED'] as const),
+  ...(['SESSION_EXPIRED', 'CLOSED', 'CANCELLED'] as const),
 ];
 
+/** Becomes BullMQ's `UnrecoverableError`. */
+class FinalRefusal extends Error {}
+
 /** A worker retries a connection error. It recognizes the `code` also if it uses another copy of BullMQ's classes. */
-export function toBullMQError(error: unknown): unknown {
+export function toBullMQError(library: BullMQLibrary, error: unknown, isCall = true): unknown {
+  if (error instanceof FinalRefusal) return Object.assign(new library.UnrecoverableError(error.message), error);
   if (hasCode(error, 'UNKNOWN_COMMAND'))
     return new ConcordError(
       'UNKNOWN_COMMAND',
@@ -18,8 +23,8 @@ export function toBullMQError(error: unknown): unknown {
     );
   if (!isUnavailable(error)) return error;
   const outcome = error.definite ? 'had no effect' : 'may have taken effect';
-  const message = `the Concord cluster is unavailable, and the call ${outcome}: ${error.message}`;
-  return Object.assign(new bullmq.ConnectionClosedError(message, error), { code: 'ECONNREFUSED' });
+  const message = `the Concord cluster is unavailable${isCall ? `, and the call ${outcome}` : ''}: ${error.message}`;
+  return Object.assign(new library.ConnectionClosedError(message, error), { code: 'ECONNREFUSED' });
 }
 
 export const isUnavailable = (error: unknown): error is ConcordError => hasCode(error, ...UNAVAILABLE);
@@ -78,7 +83,7 @@ export function toRefusalError(refusal: number, { jobId, command, parentKey, sta
   };
   // A retry would repeat the job's work, and be refused again.
   const isFinal = refusal === REFUSALS.failedChildren || refusal === REFUSALS.resultTooBig;
-  return Object.assign(new (isFinal ? bullmq.UnrecoverableError : Error)(messages[refusal]), {
+  return Object.assign(new (isFinal ? FinalRefusal : Error)(messages[refusal]), {
     code: refusal === REFUSALS.resultTooBig ? 'TOO_BIG' : -refusal,
   });
 }

@@ -19,6 +19,8 @@ interface Request {
   readonly settlement: BullMQSettlement | undefined;
   /** The token with which the caller wants the next job. */
   readonly token: string | undefined;
+  /** Cancels a request without a settlement. */
+  readonly signal: AbortSignal | undefined;
   resolve(fetched: Fetched): void;
   reject(error: unknown): void;
 }
@@ -39,9 +41,9 @@ export class Fetcher {
   readonly #queue: NativeQueue;
   readonly #options: () => FetchFields;
   readonly #unsent: Request[] = [];
-  #isSending = false;
+  #sending: Promise<void> | undefined;
   #isManual = false;
-  #wait = new AbortController();
+
   /** The job that ended a wait. BullMQ asks for it with its next call. */
   readonly #received: Delivered[] = [];
 
@@ -50,74 +52,77 @@ export class Fetcher {
     this.#options = options;
   }
 
-  request(settlement: BullMQSettlement | undefined, token: string | undefined): Promise<Fetched> {
+  request(settlement: BullMQSettlement | undefined, token: string | undefined, signal?: AbortSignal): Promise<Fetched> {
     this.#isManual ||= isManual(token);
     if (settlement === undefined && this.#received.length > 0 && !isManual(token))
       return Promise.resolve(this.#received.shift() ?? 0);
     return new Promise((resolve, reject) => {
-      this.#unsent.push({ settlement, token, resolve, reject });
-      if (!this.#isSending) void this.#sendAll();
+      this.#unsent.push({ settlement, token, signal, resolve, reject });
+      this.#sending ??= this.#sendAll();
     });
   }
 
   /** Resolves when a job may be ready. */
-  async wait(wait_ms: number): Promise<void> {
+  async wait(wait_ms: number, signal: AbortSignal): Promise<void> {
     if (this.#received.length > 0) return;
-    const { signal } = this.#wait;
+
     const options = { timeout_ms: this.#queue.options.timeout_ms + wait_ms, signal };
-    try {
-      const jobs = await this.#queue.command(
-        'bullmq.work',
-        this.#toArgument([], { most: 1, wait_ms, token: this.#isManual ? '' : undefined }),
-        options,
-      );
-      const { worker } = this.#options();
-      for (const job of typeof jobs === 'number' ? [] : jobs) {
-        this.#received.push(job);
-        // A waiting command does not store its worker's name. The job need not wait for this write.
-        if (worker)
-          this.#queue
-            .command('queue.update', [
-              ['id', job[0]],
-              ['delivery', job[2]],
-              ['state', [['processedBy', encodeValue(worker)]]],
-            ])
-            .catch(() => {});
-      }
-    } catch (error) {
-      if (!signal.aborted) throw error;
+    const jobs = await this.#queue.command(
+      'bullmq.work',
+      this.#toArgument([], { most: 1, wait_ms, token: this.#isManual ? '' : undefined }),
+      options,
+    );
+    const { worker } = this.#options();
+    for (const job of typeof jobs === 'number' ? [] : jobs) {
+      this.#received.push(job);
+      // A waiting command does not store its worker's name. The job need not wait for this write.
+      if (worker)
+        this.#queue
+          .command('queue.update', [
+            ['id', job[0]],
+            ['delivery', job[2]],
+            ['state', [['processedBy', encodeValue(worker)]]],
+          ])
+          .catch(() => {});
     }
   }
 
-  /** Ends the wait, and requeues a job that BullMQ has not asked for yet. */
+  /** Requeues a job that BullMQ has not asked for yet. */
   async interrupt(): Promise<void> {
-    this.#wait.abort();
-    this.#wait = new AbortController();
-    const receipts = this.#received.splice(0).map(([id, , delivery]): [number, number] => [id, delivery]);
-    if (receipts.length > 0) await this.#queue.command('queue.return', [receipts]);
+    const done = Promise.all([this.#return(this.#received.splice(0)), this.#sending]);
+    if (this.#queue.connection.problem === undefined) await done;
+  }
+
+  async #return(jobs: readonly Delivered[]): Promise<void> {
+    const receipts = jobs.map(([id, , delivery]): [number, number] => [id, delivery]);
+    // If this fails, the jobs return when their locks expire.
+    if (receipts.length > 0)
+      await this.#queue
+        .command('queue.return', [receipts], { timeout_ms: this.#queue.shared.timeout_ms })
+        .catch(() => {});
   }
 
   async #sendAll(): Promise<void> {
-    this.#isSending = true;
     while (this.#unsent.length > 0) {
       // The handlers of one response finish after different numbers of microtasks.
       await new Promise(process.nextTick);
       await this.#send(this.#unsent.splice(0, nextChunk(this.#unsent, 0, bytesOf).length));
     }
-    this.#isSending = false;
+    this.#sending = undefined;
   }
 
   async #send(requests: readonly Request[]): Promise<void> {
     const settlements = requests.flatMap(({ settlement }) => (settlement ? [settlement] : []));
-    const tokens = requests.flatMap(({ token }) => token ?? []);
+    const tokens = requests.flatMap(({ token, signal }) => (signal?.aborted ? [] : (token ?? [])));
     try {
       const jobs = await this.#queue.command(
         'bullmq.work',
         this.#toArgument(settlements, { most: tokens.length, token: tokens.find(isManual) }),
       );
       let next = 0;
-      for (const { token, resolve } of requests)
-        resolve(typeof jobs === 'number' ? jobs : (token !== undefined && jobs[next++]) || 0);
+      for (const { token, signal, resolve } of requests)
+        resolve(typeof jobs === 'number' ? jobs : (token !== undefined && !signal?.aborted && jobs[next++]) || 0);
+      if (typeof jobs !== 'number') await this.#return(jobs.slice(next));
     } catch (error) {
       // One lock or result can fail the whole command, so each job gets a command of its own.
       const isOneJobsFault = requests.length > 1 && hasCode(error, 'WRONG_STATE', 'NO_SPACE', 'INVALID');

@@ -137,7 +137,7 @@ export function createJobMethods(queue: NativeQueue) {
       const { prefix, queueName, id } = parseNodeKey(parentKey ?? '', queue.prefix);
       return (
         (await change({ jobId, parentKey, command: 'removeChildDependency' }, 'detach', {
-          parent: [`{${prefix}}${queueName}`, id],
+          parent: [queue.connection.tagOf(prefix) + queueName, id],
         })) === 1
       );
     },

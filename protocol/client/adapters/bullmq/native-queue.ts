@@ -9,7 +9,9 @@ import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../schema/services/bullmq-format.js';
 import type { Cache, Cluster, Queue } from '../../types.js';
-import { isUnavailable, unsupported } from './failures.js';
+import type { Connection } from './connection.js';
+import { type BullMQLibrary, isUnavailable, unsupported } from './failures.js';
+import type { SharedClient } from './shared-client.js';
 
 /** A job that a worker of this process has received. */
 export interface JobLock {
@@ -20,11 +22,15 @@ export interface JobLock {
 
 /** What all backends of one factory share. */
 export interface SharedState {
-  readonly cluster: Cluster;
+  readonly library: BullMQLibrary;
+  readonly client: SharedClient;
   readonly mapPriority: ((priority: number) => number) | undefined;
   readonly timeout_ms: number;
+  /** How long a call waits for the first connection. */
+  readonly connectTimeout_ms: number;
   /** By job key. A job that any `Queue` of the process has loaded can be settled with the worker's token. */
   readonly locks: Map<string, JobLock>;
+  warnOnce(text: string): void;
 }
 
 type Options = { readonly timeout_ms: number; readonly signal?: AbortSignal };
@@ -36,24 +42,43 @@ export class NativeQueue {
   readonly qualifiedName: string;
   /** The native name, such as `{bull}mail`. The queues of a prefix share a shard, so that a flow can span them. */
   readonly name: string;
-  readonly handle: Queue;
-  readonly cache: Cache;
-  readonly options: Options;
-  readonly writeOptions: Options & { readonly durability: 'quorum' };
+  readonly connection: Connection;
+  readonly #tag: string;
   /** Counts the calls of `inOrder`, so that a batch can tell whether it is still the last call. */
   callCount = 0;
   /** Resolves when the calls that later ones must wait for have ended. */
   #barrier: Promise<unknown> | undefined;
 
-  constructor(shared: SharedState, prefix: string, name: string) {
-    this.shared = shared;
+  constructor(connection: Connection, prefix: string, name: string) {
+    this.connection = connection;
+    this.shared = connection.shared;
     this.prefix = prefix;
     this.qualifiedName = `${prefix}:${name}`;
-    this.name = `{${prefix}}${name}`;
-    this.handle = shared.cluster.queue(this.name);
-    this.cache = shared.cluster.cache();
-    this.options = { timeout_ms: shared.timeout_ms };
-    this.writeOptions = { ...this.options, durability: 'quorum' };
+    this.#tag = connection.tagOf(prefix);
+    this.name = this.#tag + name;
+  }
+
+  /** @throws ConcordError CLOSED */
+  get cluster(): Cluster {
+    const { cluster } = this.shared.client;
+    if (cluster === undefined) throw new ConcordError('CLOSED', `queue ${this.name} is closed`, { definite: true });
+    return cluster;
+  }
+
+  get handle(): Queue {
+    return this.cluster.queue(this.name);
+  }
+
+  get cache(): Cache {
+    return this.cluster.cache();
+  }
+
+  get options(): Options {
+    return { timeout_ms: this.shared.timeout_ms, signal: this.connection.signal };
+  }
+
+  get writeOptions(): Options & { readonly durability: 'quorum' } {
+    return { ...this.options, durability: 'quorum' };
   }
 
   /** Converts the qualified name of a queue of the same flow. @throws ConcordError INVALID */
@@ -64,12 +89,12 @@ export class NativeQueue {
         `a flow with the prefix ${this.prefix} and the queue ${qualifiedName}`,
         'give all its queues the same prefix',
       );
-    return `{${this.prefix}}${name}`;
+    return this.#tag + name;
   }
 
   /** Returns BullMQ's key of a job, such as `bull:mail:17`. */
   jobKeyOf(nativeName: string, jobId: string): string {
-    return `${this.prefix}:${nativeName.slice(this.prefix.length + 2)}:${jobId}`;
+    return `${this.prefix}:${nativeName.slice(this.#tag.length)}:${jobId}`;
   }
 
   keyOf(kind: BullMQKeyKind, id?: string): string {
@@ -117,11 +142,11 @@ export class NativeQueue {
     argument: ArgumentOf<N>,
     options = this.options,
   ): Promise<ResultOf<N>> {
-    return (await this.shared.cluster.command(name, argument, { ...options, queue: this.name })).value as ResultOf<N>;
+    return (await this.cluster.command(name, argument, { ...options, queue: this.name })).value as ResultOf<N>;
   }
 
   async read<N extends OperationName>(name: N, argument: ArgumentOf<N>, queue = this.name): Promise<ResultOf<N>> {
-    return (await this.shared.cluster.read(name, argument, { ...this.options, queue })).value as ResultOf<N>;
+    return (await this.cluster.read(name, argument, { ...this.options, queue })).value as ResultOf<N>;
   }
 
   async status(fields: ValuesByName<ArgumentOf<'bullmq.status'>[number]> = {}) {

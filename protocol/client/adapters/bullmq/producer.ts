@@ -9,9 +9,9 @@ import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import type { JobBody } from '../../../schema/services/bullmq-format.js';
 import type { OpenChildPolicy } from '../../../schema/services/flows.js';
 import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queue-model.js';
+import type { Connection } from './connection.js';
 import { hasCode, isUnavailable, toRefusalError } from './failures.js';
 import { checkSize, DATA_BYTES_MAX, toMs, toNativeName, toPlacement, toReference } from './job-format.js';
-import type { SharedState } from './native-queue.js';
 import { NativeQueue, nextChunk } from './native-queue.js';
 
 type FlowEntry = Parameters<IQueueBackend['addFlow']>[0][number];
@@ -72,7 +72,7 @@ export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob'
       return await Promise.all(adding);
     },
     async addFlow(entries) {
-      const verdicts = entries.length === 0 ? [] : await queue.inOrder(() => addFlows(queue.shared, entries), true);
+      const verdicts = entries.length === 0 ? [] : await queue.inOrder(() => addFlows(queue.connection, entries), true);
       return verdicts.map((verdict) => [null, typeof verdict === 'number' ? -verdict : verdict]);
     },
   };
@@ -95,9 +95,9 @@ async function sendAll(queue: NativeQueue, additions: readonly Addition[]): Prom
 }
 
 /** Adds all flows or none. Each entry follows that of its parent. */
-async function addFlows(shared: SharedState, entries: readonly FlowEntry[]): Promise<Verdict[]> {
+async function addFlows(connection: Connection, entries: readonly FlowEntry[]): Promise<Verdict[]> {
   const { prefix, queueName } = entries[0] as FlowEntry;
-  const queue = new NativeQueue(shared, prefix, queueName);
+  const queue = new NativeQueue(connection, prefix, queueName);
   const childrenByKey = new Map<string | undefined, [string, string][]>();
   const nodes = entries.map(({ jobData: job, jobId, prefix, queueName }) => {
     const expected = childrenByKey.get(job.parentKey)?.push([jobId, policyOf(job.opts).replace('continue', 'ignore')])
@@ -114,7 +114,7 @@ async function addFlows(shared: SharedState, entries: readonly FlowEntry[]): Pro
     (entry, i) => i >= first.length && (entry?.jobData.opts.deduplication ?? !entry),
   );
   const verdicts = await commitFlows(queue, first, jobs.slice(first.length, end));
-  const rest = end < entries.length ? await addFlows(shared, entries.slice(end)) : [];
+  const rest = end < entries.length ? await addFlows(connection, entries.slice(end)) : [];
   return entries.map(({ jobId }, i) => verdicts[i] ?? rest[i - end] ?? jobId);
 }
 
@@ -155,6 +155,10 @@ function toWire(
     timestamp,
   };
   if (repeatJobKey !== undefined) Object.assign(body, { repeatJobKey });
+  else if (Reflect.get(opts, 'repeat'))
+    queue.shared.warnOnce(
+      `a job of queue ${queue.name} has the option repeat, but BullMQ 6 runs it only once: use upsertJobScheduler()`,
+    );
   if (
     children.length > 0 &&
     children.length <= LISTED_CHILDREN_MAX &&

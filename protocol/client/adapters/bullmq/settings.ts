@@ -44,8 +44,6 @@ export async function dropOldWorkerSettings(queue: NativeQueue): Promise<void> {
 }
 
 export function createSettingsMethods(queue: NativeQueue) {
-  const { handle, options } = queue;
-
   /** An undefined value removes the field. Returns the number of added and removed fields. */
   async function writeFields(values: Readonly<Record<string, string | undefined>>): Promise<number> {
     const { fields: known = {}, worker } = await readMetadata(queue);
@@ -59,22 +57,25 @@ export function createSettingsMethods(queue: NativeQueue) {
     // Release 0.4.0 has also stored the global rate limit as a setting, and its workers obey only that.
     if ('max' in values && (worker ?? known['max'])) {
       const limit = { rate: Number(values['max']), rate_period_ms: Math.max(100, Number(values['duration'])) };
-      await handle.settings(worker && limit.rate <= 100_000 ? limit : (worker?.rateLimit ?? NO_RATE_LIMIT), options);
+      await queue.handle.settings(
+        worker && limit.rate <= 100_000 ? limit : (worker?.rateLimit ?? NO_RATE_LIMIT),
+        queue.options,
+      );
     }
     return changed.filter((name) => known[name] === undefined || values[name] === undefined).length;
   }
 
   /** Returns 1 if the call has added or removed the limit. */
   async function writeConcurrency(concurrency: number): Promise<number> {
-    const previous = await handle.settings({}, options);
-    await handle.settings({ concurrency }, options);
+    const previous = await queue.handle.settings({}, queue.options);
+    await queue.handle.settings({ concurrency }, queue.options);
     return Number(Boolean(previous.concurrency) !== Boolean(concurrency));
   }
 
   async function getQueueMeta(): Promise<Record<string, string>> {
     const [{ fields }, { paused, concurrency }] = await Promise.all([
       readMetadata(queue),
-      handle.settings({}, options),
+      queue.handle.settings({}, queue.options),
     ]);
     return { ...fields, ...(paused && { paused: '1' }), ...(concurrency > 0 && { concurrency: String(concurrency) }) };
   }

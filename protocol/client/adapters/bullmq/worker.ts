@@ -22,6 +22,7 @@ import {
 import { describeFailedChild, readJob } from './jobs.js';
 import type { JobMetrics } from './metrics.js';
 import type { NativeQueue } from './native-queue.js';
+import type { Retries } from './retries.js';
 
 /** The fields that BullMQ stores after a failed attempt. `tm` is the telemetry metadata. */
 type FailureFields = { readonly failedReason?: string; readonly stacktrace?: string; readonly tm?: string };
@@ -52,6 +53,7 @@ export function createWorkerMethods(
   options: Partial<WorkerOptions>,
   metrics: JobMetrics,
   whenReady: () => Promise<void>,
+  retries: Retries,
 ) {
   const { locks } = queue.shared;
   const { maxStalledCount = 1, name: workerName } = options;
@@ -62,7 +64,7 @@ export function createWorkerMethods(
       options.limiter?.max === undefined ? undefined : [toMs(options.limiter.max), toMs(options.limiter.duration)],
   }));
   const stalledIds: string[] = [];
-  const keyOf = (jobId: string) => `${queue.qualifiedName}:${jobId}`;
+  const keyOf = (jobId: string) => `${queue.name}:${jobId}`;
 
   async function start(job: Fetched, token: string): Promise<NextJob> {
     if (typeof job !== 'object') return job ? [undefined, undefined, job] : [];
@@ -134,11 +136,26 @@ export function createWorkerMethods(
 
   return {
     async moveToActive(token) {
-      await whenReady();
-      return await start(await fetcher.request(undefined, String(token ?? ANY_TOKEN)), token);
+      const fetch = async (signal?: AbortSignal) => {
+        await whenReady();
+        return await fetcher.request(undefined, String(token ?? ANY_TOKEN), signal);
+      };
+      const job = await (isManual(String(token)) ? queue.connection.track(fetch) : retries.run(fetch));
+      // BullMQ ignores this error. After an empty result, it would emit `drained`.
+      if (job === undefined) throw new Error('the worker was paused or closed');
+      return await start(job, token);
     },
-    waitForJob: (timeout_s) => fetcher.wait(toVisibility(timeout_s * 1000)).then(() => null),
-    disconnectBlocking: () => fetcher.interrupt(),
+    async waitForJob(timeout_s) {
+      const hasEnded = await retries.run((signal) =>
+        queue.connection.run(() => fetcher.wait(toVisibility(timeout_s * 1000), signal).then(() => true)),
+      );
+      // A time in the future keeps an interrupted worker from fetching another job.
+      return hasEnded ? null : { member: '', score: Number.POSITIVE_INFINITY };
+    },
+    disconnectBlocking() {
+      retries.interrupt();
+      return fetcher.interrupt();
+    },
 
     async moveToCompleted({ id: jobId = '' }, returnValue, retention, token, fetchNext) {
       const text = JSON.stringify(returnValue) as string | undefined;

@@ -1,0 +1,151 @@
+/** What a Redis connection is to one queue, worker or listener: its database, its readiness and its calls in flight. */
+import { ConcordError } from '../../../errors.js';
+import { tryAsync } from '../../session/arguments.js';
+import { isUnavailable, unsupported } from './failures.js';
+import type { SharedState } from './native-queue.js';
+import type { ClientUser } from './shared-client.js';
+
+/** A failover ends sooner than this. */
+const OUTAGE_AFTER_MS = 3000;
+const REPORT_INTERVAL_MS = 10_000;
+
+export interface RedisOptions {
+  readonly db: number;
+  readonly failsFast: boolean;
+}
+
+/** Reads BullMQ's option `connection`: the options of ioredis, or an instance of ioredis or node-redis. */
+export function parseRedisOptions(connection: unknown): RedisOptions {
+  const { url, db, database, enableOfflineQueue, disableOfflineQueue } = Object(
+    Object(connection).options ?? connection,
+  );
+  // In ioredis, the URL takes precedence.
+  const [, inPath, inQuery] = /:\/\/[^/]*\/(\d+)(?:\?|$)|[?&]db=(\d+)/.exec(String(url)) ?? [];
+  const number = Number(inPath ?? inQuery ?? (db || database || 0));
+  if (!Number.isSafeInteger(number) || number < 0)
+    unsupported(`the database ${db ?? database}`, 'set connection.db to an integer of at least 0');
+  return { db: number, failsFast: enableOfflineQueue === false || disableOfflineQueue === true };
+}
+
+interface Waiter {
+  /** A call needs only a client, which then waits for a leader itself. */
+  readonly needsLeader: boolean;
+  left_ms: number;
+  start(): void;
+  reject(error: unknown): void;
+}
+
+export class Connection implements ClientUser {
+  readonly shared: SharedState;
+  readonly db: number;
+  readonly #failsFast: boolean;
+  readonly #queue: string;
+  readonly #onError: (error: unknown) => void;
+  readonly #waiters = new Set<Waiter>();
+  /** Cancels the requests of all calls. */
+  #requests = new AbortController();
+  #state: 'open' | 'closing' | 'closed' = 'open';
+  #problem_ms = 0;
+  #callCount = 0;
+  #onIdle = () => {};
+
+  constructor(shared: SharedState, prefix: string, { db, failsFast }: RedisOptions, onError: (error: unknown) => void) {
+    this.shared = shared;
+    this.db = db;
+    this.#failsFast = failsFast;
+    this.#queue = this.tagOf(prefix);
+    this.#onError = onError;
+  }
+
+  get signal(): AbortSignal {
+    return this.#requests.signal;
+  }
+
+  get problem(): ConcordError | undefined {
+    return this.shared.client.findProblem(this.#queue);
+  }
+
+  /** Returns the start of the native names of a prefix's queues. */
+  tagOf(prefix: string): string {
+    return this.db === 0 ? `{${prefix}}` : `{${prefix}@${this.db}}`;
+  }
+
+  /** Starts `call` once there is a client, in the order of the calls. `close` waits for it. */
+  async track<T>(call: () => Promise<T>, needsLeader = false): Promise<T> {
+    this.#callCount++;
+    try {
+      return await this.#start(call, needsLeader);
+    } finally {
+      if (--this.#callCount === 0) this.#onIdle();
+    }
+  }
+
+  /** Like `track`, but `close` cancels the call. The methods of a job still work after its queue has closed. */
+  run<T>(call: () => Promise<T>, needsLeader = false): Promise<T> {
+    return this.#state === 'closed' ? this.track(call, needsLeader) : this.#start(call, needsLeader);
+  }
+
+  check(elapsed_ms: number): void {
+    const { problem } = this;
+    this.#problem_ms = problem === undefined ? 0 : this.#problem_ms + elapsed_ms;
+    const isOutage = this.#problem_ms >= OUTAGE_AFTER_MS;
+    if (isOutage && this.#failsFast) this.#requests.abort();
+    else if (this.signal.aborted) this.#requests = new AbortController();
+    const givesUp = !isUnavailable(problem) || (isOutage && (this.#failsFast || this.#state !== 'open'));
+    for (const waiter of this.#waiters) {
+      waiter.left_ms -= elapsed_ms;
+      const canStart = this.#canStart(waiter.needsLeader);
+      if (!canStart && !givesUp && waiter.left_ms > 0) continue;
+      this.#waiters.delete(waiter);
+      if (canStart) waiter.start();
+      else waiter.reject(problem);
+    }
+    if (elapsed_ms > 0 && this.#problem_ms % REPORT_INTERVAL_MS === OUTAGE_AFTER_MS && this.#state === 'open')
+      this.#onError(problem);
+  }
+
+  /** Resolves when no tracked call is in flight. */
+  async drain(): Promise<void> {
+    if (this.#state === 'open') this.#state = 'closing';
+    // BullMQ's calls reach the backend, and continue with further ones, after some microtasks.
+    for (
+      await new Promise(process.nextTick);
+      this.#callCount > 0 && this.#state === 'closing';
+      await new Promise(process.nextTick)
+    )
+      await new Promise<void>((resolve) => {
+        this.#onIdle = resolve;
+      });
+  }
+
+  async close(): Promise<void> {
+    const { client } = this.shared;
+    this.#state = 'closed';
+    this.#onIdle();
+    this.#onIdle = () => void client.detach(this);
+    this.#requests.abort();
+    this.#requests = new AbortController();
+    for (const { reject } of this.#waiters)
+      reject(new ConcordError('CLOSED', 'the queue was closed', { definite: true }));
+    this.#waiters.clear();
+    const isReachable = this.problem === undefined;
+    const detached = client.detach(this);
+    if (isReachable) await detached;
+  }
+
+  #canStart(needsLeader: boolean): boolean {
+    return needsLeader ? this.problem === undefined : this.shared.client.cluster !== undefined;
+  }
+
+  #start<T>(call: () => Promise<T>, needsLeader: boolean): Promise<T> {
+    const { client, timeout_ms, connectTimeout_ms } = this.shared;
+    client.attach(this);
+    if (this.signal.aborted) this.check(0);
+    if (this.signal.aborted) return Promise.reject(this.problem);
+    if (this.#canStart(needsLeader)) return call();
+    const left_ms = client.cluster === undefined ? connectTimeout_ms : timeout_ms;
+    return new Promise((resolve, reject) =>
+      this.#waiters.add({ needsLeader, left_ms, reject, start: () => resolve(tryAsync(call)) }),
+    );
+  }
+}

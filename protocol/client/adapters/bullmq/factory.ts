@@ -1,0 +1,76 @@
+/** Creates a backend factory for one copy of BullMQ, which this module does not import. */
+import type { BackendFactory } from 'bullmq';
+import { CLUSTER_OPTIONS, checkNodes } from '../../options.js';
+import type { Cluster, ConnectOptions } from '../../types.js';
+import { checkDuration, describeValue, emitStoreWarning, OptionNames, throwInvalid } from '../key-space.js';
+import { createBackend } from './backend.js';
+import type { BullMQLibrary } from './failures.js';
+import type { SharedState } from './native-queue.js';
+import { SharedClient } from './shared-client.js';
+
+/** Options of `createBullMQBackend()`. */
+export interface BullMQBackendOptions {
+  /**
+   * Maps a BullMQ priority above 0 to another one. Keep it only while queues have jobs whose priorities release 0.4.0
+   * has mapped to 1 to 9. Default: none, so each priority applies as it is.
+   */
+  readonly priority?: (priority: number) => number;
+  /**
+   * How long a call waits for an unavailable cluster, in milliseconds, before it fails with BullMQ's
+   * `ConnectionClosedError`. Default: 30,000, and no limit until the first connection.
+   */
+  readonly timeout_ms?: number;
+}
+
+const OPTIONS = new OptionNames(
+  'createBullMQBackend',
+  { priority: true, timeout_ms: true },
+  { prefix: "BullMQ's option prefix" },
+);
+const DEFAULT_TIMEOUT_MS = 30_000;
+const WARNINGS_MAX = 100;
+
+/** @throws ConcordError INVALID */
+export function createFactory(
+  library: BullMQLibrary,
+  source: Cluster | (ConnectOptions & BullMQBackendOptions),
+  options?: BullMQBackendOptions,
+): BackendFactory {
+  if (typeof source !== 'object' || source === null || 'then' in source)
+    throwInvalid(
+      `createBullMQBackend() takes { nodes }, or the client that connect() resolves with, got ${describeValue(source)}`,
+    );
+  const { priority, timeout_ms }: BullMQBackendOptions = {
+    ...(!('queue' in source) && source),
+    ...OPTIONS.check(options),
+  };
+  if (priority !== undefined && typeof priority !== 'function')
+    throwInvalid(`\`priority\` must be a function, got ${describeValue(priority)}`);
+  const given_ms = checkDuration('timeout_ms', timeout_ms);
+  const warnings = new Set<string>();
+  const shared: SharedState = {
+    library,
+    client: new SharedClient('queue' in source ? source : toConnectOptions(source)),
+    mapPriority: priority,
+    timeout_ms: given_ms || DEFAULT_TIMEOUT_MS,
+    connectTimeout_ms: given_ms || Number.POSITIVE_INFINITY,
+    locks: new Map(),
+    warnOnce(text) {
+      if (warnings.has(text) || warnings.size === WARNINGS_MAX) return;
+      warnings.add(text);
+      emitStoreWarning('CONCORD_BULLMQ', text);
+    },
+  };
+  return (name, queueOptions, { withBlockingConnection, blocking } = {}) =>
+    createBackend(shared, name, queueOptions, withBlockingConnection ? 'worker' : blocking ? 'listener' : 'queue');
+}
+
+/** An attempt to connect cannot be cancelled, so it keeps its short default timeout. */
+function toConnectOptions({
+  priority: _,
+  timeout_ms: _timeout,
+  ...options
+}: ConnectOptions & BullMQBackendOptions): ConnectOptions {
+  CLUSTER_OPTIONS.connect.check(options);
+  return { ...options, nodes: checkNodes(options.nodes) };
+}

@@ -1,0 +1,49 @@
+/**
+ * Retries the calls that BullMQ makes by itself. After a connection error, BullMQ would sleep for up to 15 s, which also
+ * delays `close()`. After any other error, it would retry at once.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { onAbort } from '../../session/abort.js';
+import { isUnavailable } from './failures.js';
+
+const BACKOFF_MS = { first: 100, max: 5000 };
+
+export class Retries {
+  readonly #onTemporaryError: (error: unknown) => void;
+  #interruption = new AbortController();
+  #backoff_ms = 0;
+
+  constructor(onTemporaryError: (error: unknown) => void) {
+    this.#onTemporaryError = onTemporaryError;
+  }
+
+  /** Retries during an outage, and backs off after a refusal. Resolves with undefined as soon as it is interrupted. */
+  run<T>(call: (signal: AbortSignal) => Promise<T>): Promise<T | undefined> {
+    const { signal } = this.#interruption;
+    return new Promise((resolve, reject) => {
+      // A response that has already arrived must win, because it can have a job.
+      const forget = onAbort(signal, () => process.nextTick(resolve));
+      this.#repeat(call, signal).then(resolve, reject).then(forget, forget);
+    });
+  }
+
+  interrupt(): void {
+    this.#interruption.abort();
+    this.#interruption = new AbortController();
+  }
+
+  async #repeat<T>(call: (signal: AbortSignal) => Promise<T>, signal: AbortSignal): Promise<T | undefined> {
+    for (;;)
+      try {
+        if (this.#backoff_ms > 0) await sleep(this.#backoff_ms, 0, { signal });
+        const result = await call(signal);
+        this.#backoff_ms = 0;
+        return result;
+      } catch (error) {
+        if (signal.aborted) return undefined;
+        this.#backoff_ms = Math.min(2 * this.#backoff_ms || BACKOFF_MS.first, BACKOFF_MS.max);
+        if (!isUnavailable(error) || error.code === 'CLOSED') throw error;
+        this.#onTemporaryError(error);
+      }
+  }
+}
