@@ -84,6 +84,7 @@ export function createBackend(
   let checkedAt_ms = performance.now();
 
   async function startWorker(): Promise<void> {
+    if (role !== 'worker') return;
     if (performance.now() - checkedAt_ms > UPGRADE_CHECK_MS) {
       checkedAt_ms = performance.now();
       // The next check repeats a failed one, and the worker's fetch reports an outage.
