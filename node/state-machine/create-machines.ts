@@ -19,6 +19,7 @@ import { ClusterLockService } from '../services/locks/locks.js';
 import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
 import { BullMQService } from '../services/queues/bullmq/bullmq-service.js';
+import { readBullMQFacts } from '../services/queues/bullmq/diagnosis-facts.js';
 import { ShardQueueCounts } from '../services/queues/core/counts.js';
 import type { QueueLimits } from '../services/queues/core/limits.js';
 import { QueueDiagnosisService } from '../services/queues/diagnosis/diagnosis-service.js';
@@ -113,6 +114,7 @@ export function createShardMachine(
   const updates = new JobUpdateService(queues);
   const watches = new WatchService(tables, lines.arbiter);
   const transactions = new TransactionService(tables, lines.arbiter, jobs);
+  const bullmq = new BullMQService(tables, queues, updates, transactions);
   const machine = new GroupMachine(
     group,
     tables,
@@ -125,12 +127,12 @@ export function createShardMachine(
       new ScheduleService(queues),
       new QueueThrottleService(queues),
       updates,
-      new QueueDiagnosisService(queues),
+      new QueueDiagnosisService(queues, (queue, id, now) => readBullMQFacts(bullmq.jobs, queue, id, now)),
       lines,
       new KeyService(lines.arbiter),
       watches,
       transactions,
-      new BullMQService(tables, queues, updates, transactions),
+      bullmq,
     ],
     undefined,
     limits.lanes,

@@ -3,7 +3,8 @@ import type { QueueFacts } from './services/queue-diagnosis.js';
 
 /**
  * Why a job is not running, in one word. `rate` and `concurrency` are limits that have been reached. `group`, `unique`
- * and `children` name the jobs that block it. `ready` and `running` mean that nothing holds the job back.
+ * and `children` name the jobs that block it. `ready` and `running` mean that the cluster does not hold the job back.
+ * A `running` job is in flight, and can still be in its worker's prefetch buffer. `stalled` is an expired BullMQ lock.
  */
 export type Cause =
   | 'paused'
@@ -21,6 +22,7 @@ export type Cause =
   | 'children'
   | 'ready'
   | 'running'
+  | 'stalled'
   | 'dead'
   | 'completed'
   | 'empty'
@@ -43,7 +45,8 @@ export function diagnose(facts: QueueFacts, subject: 'queue' | 'job'): [Finding,
     const own = ownCauses(facts);
     all = [...(subject === 'queue' ? [...pause, ...own] : [...own, ...pause]), ...sharedCauses(facts)];
   } else {
-    const cause = state === 'taken' ? 'running' : (state ?? (subject === 'queue' ? 'empty' : 'unknown'));
+    const inFlight = facts.lock_expired ? 'stalled' : 'running';
+    const cause = state === 'taken' ? inFlight : (state ?? (subject === 'queue' ? 'empty' : 'unknown'));
     all = [...(subject === 'queue' ? pause : []), { cause, scope: cause === 'empty' ? 'queue' : 'job' }];
   }
   const fallback: Finding = { cause: 'ready', scope: 'job' };
@@ -68,10 +71,17 @@ function delayCause({ quarantine, sleeping, failures }: QueueFacts): Cause {
 
 function sharedCauses(facts: QueueFacts): Finding[] {
   return [
-    ...findings('queue', { 'disk-full': facts.disk_full, concurrency: facts.concurrency, rate: facts.rate }),
+    ...findings('queue', {
+      'disk-full': facts.disk_full,
+      concurrency: facts.concurrency,
+      rate: facts.rate ?? facts.limiter,
+    }),
     ...findings('partition', { concurrency: facts.partition_concurrency, rate: facts.partition_rate }),
     ...findings('queue', { quarantined: facts.isolating }),
-    ...(facts.waiters ? [] : [{ cause: facts.taken ? 'busy' : 'no-workers', scope: 'queue' } as const]),
+    // A rate-limited BullMQ worker waits in its own process, so a missing request says nothing about it.
+    ...(facts.waiters || facts.limiter
+      ? []
+      : [{ cause: facts.taken ? 'busy' : 'no-workers', scope: 'queue' } as const]),
   ];
 }
 

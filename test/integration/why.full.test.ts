@@ -70,6 +70,8 @@ interface Case {
   readonly queueCause?: string;
   readonly isTimed?: true;
   readonly blocker?: number;
+  /** The settings that the test must turn off, because `why` never advises that. */
+  readonly limits?: readonly string[];
   /** What the test must do because no command helps. */
   readonly action?: 'start a worker' | 'end the blocking job';
 }
@@ -88,24 +90,32 @@ const CASES: Record<string, Case> = {
   },
   'a queue without workers': { arrange: add, causes: ['queue no-workers'], action: 'start a worker' },
   'busy workers': { arrange: exceed('concurrency=2'), id: 2, causes: ['queue busy'], action: 'start a worker' },
-  'a rate limit': { arrange: exceed('rate=1/1h'), id: 2, causes: ['queue rate'], isTimed: true },
-  'a concurrency limit': { arrange: exceed('concurrency=1'), id: 2, causes: ['queue concurrency'] },
+  'a rate limit': { arrange: exceed('rate=1/1h'), id: 2, causes: ['queue rate'], limits: ['rate'], isTimed: true },
+  'a concurrency limit': {
+    arrange: exceed('concurrency=1'),
+    id: 2,
+    causes: ['queue concurrency'],
+    limits: ['concurrency'],
+  },
   'the rate limit of a message group': {
     arrange: () => exceed('group-rate=1/1h', { group: 'g' })().then(() => held.ack()),
     id: 2,
     causes: ['group rate'],
+    limits: ['group-rate'],
     isTimed: true,
   },
   'the rate limit of a partition': {
     arrange: exceed('partition-rate=1/1h', { partition: 'p' }),
     id: 2,
     causes: ['partition rate'],
+    limits: ['partition-rate'],
     isTimed: true,
   },
   'the concurrency limit of a partition': {
     arrange: exceed('partition-concurrency=1', { partition: 'p' }),
     id: 2,
     causes: ['partition concurrency'],
+    limits: ['partition-concurrency'],
   },
   'a delay': { arrange: () => add({ delay_ms: HOUR_MS }), causes: ['job delayed'], isTimed: true },
   'a retry': {
@@ -177,6 +187,7 @@ const CASES: Record<string, Case> = {
       await queue.pause();
     },
     causes: ['group paused', 'group rate', 'job retry', 'queue paused', 'queue rate'],
+    limits: ['group-rate', 'rate'],
     isTimed: true,
   },
 };
@@ -193,7 +204,9 @@ describe('why', () => {
   afterEach(() => cluster.close());
   after(() => nodes?.close());
 
-  for (const [title, { arrange, id = 1, causes, queueCause, isTimed, blocker, action }] of Object.entries(CASES))
+  for (const [title, { arrange, id = 1, causes, queueCause, isTimed, blocker, action, limits = [] }] of Object.entries(
+    CASES,
+  ))
     it(`explains ${title}, and its advice starts the job`, async () => {
       await arrange();
       const started: number[] = [];
@@ -209,14 +222,17 @@ describe('why', () => {
       const panelRow = (await readNodeStates()).flatMap(({ queues = [] }) => queues).find((row) => row.name === name);
       for (const answer of [await queue.why(), await run(`why ${name}`), panelRow])
         expect(answer).to.include({ cause: queueCause ?? cause });
-      expect(command === null, 'has no command').to.equal(action !== undefined);
+      const explanations = [diagnosis, ...diagnosis.others];
+      const unadvised = explanations.filter((one) => one.command === null);
+      expect(unadvised).to.have.length(action === undefined ? limits.length : 1);
+      if (isTimed && causes.length === 1) expect(await queue.why()).to.include({ command: null });
       if (action !== undefined) {
         expect(started).to.deep.equal([]);
         await (action === 'start a worker' ? startWorker() : held.ack());
       } else
-        for (const explanation of [diagnosis, ...diagnosis.others]) {
+        for (const explanation of explanations) {
           expect(started).to.deep.equal([]);
-          await run(explanation.command);
+          await run(explanation.command ?? `queue ${name} set ${limits[unadvised.indexOf(explanation)]}=0`);
         }
       await until('the job starts', () => started.includes(id));
     });

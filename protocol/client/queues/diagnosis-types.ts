@@ -21,7 +21,8 @@ export interface Explanation {
   readonly message: string;
   /**
    * The command that removes the cause, as typed at the prompt of the TUI. For a blocked job, the command lets the
-   * blocking job run. It never deletes a job. Null if no command helps, as when a worker must be started.
+   * blocking job run. It never deletes a job, changes a limit or runs a scheduled job early. It ends a timed wait only
+   * if the caller has selected a job. Null if no such command helps, as when a worker must be started.
    */
   readonly command: string | null;
   /** The time until the cause ends without intervention, in milliseconds. Null if no such time is known. */
@@ -36,7 +37,7 @@ export interface Diagnosis extends Explanation {
   readonly queue: string;
   /** The id of the job that was requested, or that represents the queue. Null if there is no such job. */
   readonly id: number | null;
-  /** The session id of the worker that runs the job. Null unless a worker has the job in flight. */
+  /** The session id of the worker that received the job. Null unless a worker has the job in flight. */
   readonly worker: number | null;
   /** The further causes that hold now, in an order in which they can be removed. */
   readonly others: readonly Explanation[];

@@ -13,6 +13,8 @@ import type { JobReference } from './job-types.js';
 
 /** Enough to reach a leaf of the deepest flow, and the job that blocks that leaf. */
 const BLOCKERS_MAX = FLOW_SERVICE.limits.flow_depth_max.value;
+/** No job has this id, so a read returns only the facts of the queue. */
+const UNUSED_ID = Number.MAX_SAFE_INTEGER;
 
 export async function readDiagnosis(
   compatibility: Compatibility,
@@ -31,12 +33,16 @@ export async function readDiagnosis(
       facts.blocker && depth < BLOCKERS_MAX
         ? await read(...facts.blocker, depth + 1).catch(ignoreForbidden)
         : undefined;
-    return explain(name, facts, id === undefined ? 'queue' : 'job', blocking);
+    return explain(name, facts, {
+      subject: id === undefined ? 'queue' : 'job',
+      isJobSelected: job !== undefined,
+      blocking,
+    });
   }
   const queue = queueOrDefault(target.name);
   if (job === undefined) return await read(queue, undefined, 0);
   const diagnosis = await new JobResolver(compatibility, () => target).find(job, options, (id) => read(queue, id, 0));
-  return diagnosis ?? explain(queue, {}, 'job');
+  return diagnosis ?? (await read(queue, UNUSED_ID, 0));
 }
 
 function ignoreForbidden(error: unknown): undefined {

@@ -353,3 +353,9 @@ export const BULLMQ_SERVICE = {
     }),
   },
 } as const;
+
+/**
+ * A job whose lock has expired stays active until a worker's stalled check. Its visibility timeout is therefore this much
+ * longer than its lock, and longer than any native one.
+ */
+export const LOCK_MARGIN_MS = 30 * 86_400_000;

@@ -22,10 +22,10 @@ export const WHY_COMMANDS = {
     returns: '{queue, id, cause, scope, message, command, shellCommand, until, blocker, worker, others}',
     help: 'explain why a queue or a job is not running',
     details:
-      '`id`: the job that was selected, or that represents the queue, or null.\n`cause`: paused, rate, concurrency, disk-full, no-workers, busy, delayed, retry, sleeping, quarantined, group, unique, children, ready, running, dead, completed, empty or unknown.\n`scope`: what the cause applies to: queue, group, partition or job.\n`message`: the cause as a sentence.\n`command`, `shellCommand`: the command that removes the cause, for the prompt and for a shell, or null if no command helps.\n`until`: milliseconds until the cause ends without intervention, or null.\n`blocker`: the {queue, id} of the job that must end first, or null.\n`worker`: the {session, client} that runs the job, or null.\n`others`: the further causes that hold, in an order in which they can be removed.',
+      '`id`: the job that was selected, or that represents the queue, or null.\n`cause`: paused, rate, concurrency, disk-full, no-workers, busy, delayed, retry, sleeping, quarantined, group, unique, children, ready, running (in flight, possibly prefetched), stalled, dead, completed, empty or unknown.\n`scope`: what the cause applies to: queue, group, partition or job.\n`message`: the cause as a sentence.\n`command`, `shellCommand`: the command that removes the cause, for the prompt and for a shell, or null if none is advisable. Only a selected job gets a command that ends a timed wait.\n`until`: milliseconds until the cause ends without intervention, or null.\n`blocker`: the {queue, id} of the job that must end first, or null.\n`worker`: the {session, client} that received the job, or null.\n`others`: the further causes that hold, in an order in which they can be removed.',
     examples: ['why jobs', 'why jobs 17', 'why jobs --key order-7'],
     format: {
-      description: 'one line per cause, each followed by the command that removes it',
+      description: 'one line per cause, each followed by its advised command, if any',
       text: (result: WhyResult) => formatResult(result, 'shellCommand'),
     },
     async run({ arguments: { queue, id }, flags }, call) {

@@ -1,7 +1,9 @@
 /** Describes a job for the browser: its state, the actions that the state allows, and its details. Pure. */
 import type { Diagnosis } from '../../../protocol/client/queues/diagnosis-types.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
+import { LOCK_MARGIN_MS } from '../../../protocol/schema/services/bullmq.js';
 import type { JobState } from '../../../protocol/schema/services/job-admin.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { escapeHidden } from '../../../protocol/util/printable.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { SCHEDULER_ATTRIBUTE } from './bullmq-job.js';
@@ -73,7 +75,7 @@ export function describeJob(queue: string, job: JobInfo, wall_ms: number, contex
       ...causeFields(diagnosis),
       ['worker', diagnosis?.worker ? `${client} (session ${diagnosis.worker})`.trimStart() : ''],
       ['delay ends in', state === 'delayed' ? formatAge(until_ms) : ''],
-      ['timeout', state === 'taken' && until_ms > 0 ? `in ${formatAge(until_ms)}, unless its worker extends it` : ''],
+      ['timeout', state === 'taken' && until_ms > 0 ? describeTimeout(until_ms) : ''],
       ['attempts', `${job.deliveries} delivered, ${job.failures} failed`],
       ['priority', String(job.priority)],
       ['group', escapeHidden(job.group ?? '')],
@@ -105,6 +107,12 @@ export function describeJob(queue: string, job: JobInfo, wall_ms: number, contex
     actions: JOB_ACTIONS[state],
     removal: describeRemoval(state, job.attributes),
   };
+}
+
+/** Only a BullMQ lock exceeds the native maximum. Its margin is not time that the worker has. */
+function describeTimeout(until_ms: number): string {
+  const left_ms = until_ms > QUEUE_SERVICE.limits.visibility_ms_max.value ? until_ms - LOCK_MARGIN_MS : until_ms;
+  return left_ms > 0 ? `in ${formatAge(left_ms)}, unless its worker extends it` : 'its lock has expired';
 }
 
 function causeFields(diagnosis: Diagnosis | undefined): ItemDetails['fields'] {

@@ -92,7 +92,10 @@ function isHeldBack({ cause }: QueuePanelRow): boolean {
 function causeSpan(queue: QueuePanelRow): TextSpan {
   const { cause = '-' } = queue;
   if (!isHeldBack(queue)) return dim(cause);
-  return span(cause, ['paused', 'disk-full', 'no-workers', 'quarantined'].includes(cause) ? { tone: 'warn' } : {});
+  return span(
+    cause,
+    ['paused', 'disk-full', 'no-workers', 'quarantined', 'stalled'].includes(cause) ? { tone: 'warn' } : {},
+  );
 }
 
 /** Lists as many progress values and names as fit, and counts the other workers. */

@@ -107,7 +107,14 @@ export class Attempts {
       if (worker !== undefined) this.#jobs.save(queue, id, { processedBy: worker }, at);
       if (flows.open.failedChildOf([queue, id]) === undefined) started++;
     }
-    if (limiter !== undefined && started > 0) windows.set(queue, count + started, left_ms || limiter[1], at);
+    if (limiter !== undefined && started > 0)
+      windows.set(
+        queue,
+        count + started,
+        left_ms || limiter[1],
+        at,
+        options.limiter && Math.max(1, options.limiter[0]),
+      );
     return outcome;
   }
 

@@ -5,7 +5,7 @@ import { clipText } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
-import { REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
+import { LOCK_MARGIN_MS, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import type { BullMQKeyKind, BullMQState, JobBody } from '../../../../protocol/schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import type { JobUpdate } from '../../../../protocol/schema/services/job-updates.js';
@@ -36,11 +36,6 @@ const META_BYTES_MAX = 16 << 10;
 const COUNTER_NAMES = ['attemptsMade', 'starts', 'stalls', 'retriedAfter', 'priority'];
 
 const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;
-/**
- * A job whose lock has expired stays active until a worker's stalled check. Its visibility timeout is therefore this much
- * longer than its lock, and longer than any native one.
- */
-const LOCK_MARGIN_MS = 30 * 86_400_000;
 
 export const visibilityOfLock = (lock_ms: number) => Math.min(lock_ms || 1, VISIBILITY_MS_MAX) + LOCK_MARGIN_MS;
 

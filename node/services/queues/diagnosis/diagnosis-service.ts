@@ -4,6 +4,7 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { QUEUE_DIAGNOSIS_SERVICE, type QueueFacts } from '../../../../protocol/schema/services/queue-diagnosis.js';
+import { RULES_V6 } from '../../../engine/rules.js';
 import {
   type GroupResourceUsage,
   type GroupService,
@@ -14,24 +15,35 @@ import {
 import type { MessageLocation } from '../../messages/backlog.js';
 import { failuresOf, STATES } from '../../messages/state-bits.js';
 import { withQueueName } from '../commands/commands.js';
-import { stateNameAt } from '../core/state-names.js';
+import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { ShardQueueService } from '../queues.js';
 import { findRepresentativeId, predecessorIdOf } from './representative-job.js';
+
+/** Injected, because BullMQ's rules are a higher layer. */
+type BullMQFactReader = (queue: string, id: number, now: Instant) => QueueFacts;
 
 export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSIS_SERVICE> {
   readonly declaration = QUEUE_DIAGNOSIS_SERVICE;
   readonly handlers: Handlers<typeof QUEUE_DIAGNOSIS_SERVICE> = {
     'queue.why': withQueueName((argument, queue, now) => {
-      const { id = findRepresentativeId(this.#lifecycle, queue), brief = false } = fromPairs(argument);
+      const isStalled = (jobId: number) => this.#readBullMQFacts(queue, jobId, now).lock_expired === true;
+      const { id = findRepresentativeId(this.#lifecycle, queue, isStalled), brief = false } = fromPairs(argument);
       const facts = { ...this.#queueFacts(queue, now), ...(id !== undefined && this.#jobFacts(queue, id, brief, now)) };
+      if (now.rulesVersion >= RULES_V6)
+        Object.assign(
+          facts,
+          facts.id === undefined ? this.#usageFacts(queue) : this.#readBullMQFacts(queue, facts.id, now),
+        );
       return result(encode(toPairs<ResultOf<'queue.why'>[number]>(facts)));
     }),
   };
+  readonly #readBullMQFacts: BullMQFactReader;
   readonly #queues: ShardQueueService;
   readonly #lifecycle: MessageLifecycle;
 
-  constructor(queues: ShardQueueService) {
+  constructor(queues: ShardQueueService, readBullMQFacts: BullMQFactReader) {
+    this.#readBullMQFacts = readBullMQFacts;
     this.#queues = queues;
     this.#lifecycle = queues.lifecycle;
   }
@@ -55,6 +67,15 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
       taken,
       waiters: this.#queues.consumers.waiterCountOf(queue),
     };
+  }
+
+  /** Collects the evidence that the name of a queue is right, although no job was found. */
+  #usageFacts(queue: string): QueueFacts {
+    const { delayed, blocked, dead } = STATE_MASKS;
+    const hasJobs =
+      this.#lifecycle.countInStates(queue, delayed | blocked | dead) > 0 ||
+      this.#lifecycle.retention.lists.countOf(queue, 'completed') > 0;
+    return { schedules: this.#queues.schedules.countOf(queue) || undefined, other_jobs: hasJobs || undefined };
   }
 
   #jobFacts(queue: string, id: number, isBrief: boolean, now: Instant): QueueFacts {

@@ -5,10 +5,14 @@ import type { MessageLocation } from '../../messages/backlog.js';
 import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 
-const DELAYED_JOBS_MAX = QUEUE_DIAGNOSIS_SERVICE.limits.diagnosed_jobs_max.value;
+const EXAMINED_JOBS_MAX = QUEUE_DIAGNOSIS_SERVICE.limits.diagnosed_jobs_max.value;
 
 /** Jobs that should be running come first. A delayed job or a dead letter matters only in an otherwise idle queue. */
-export function findRepresentativeId(lifecycle: MessageLifecycle, queue: string): number | undefined {
+export function findRepresentativeId(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  isStalled: (id: number) => boolean,
+): number | undefined {
   const { partitions, quarantine } = lifecycle;
   const firstId = (state: MessageState) => firstJobs(lifecycle, queue, state, 1)[0]?.id;
   const readyId = firstId('ready');
@@ -17,9 +21,10 @@ export function findRepresentativeId(lifecycle: MessageLifecycle, queue: string)
     return partitions.canDeliver(queue, readyId) ? readyId : (partitions.nextReady(queue)?.id ?? readyId);
   return (
     quarantine.firstWaitingId(queue) ??
+    findStalledId(lifecycle, queue, isStalled) ??
     preferDelayedPredecessor(lifecycle, queue, firstId('blocked')) ??
     firstId('taken') ??
-    firstJobs(lifecycle, queue, 'delayed', DELAYED_JOBS_MAX).sort((a, b) => dueOf(a) - dueOf(b))[0]?.id ??
+    firstJobs(lifecycle, queue, 'delayed', EXAMINED_JOBS_MAX).sort((a, b) => dueOf(a) - dueOf(b))[0]?.id ??
     firstId('dead')
   );
 }
@@ -37,6 +42,16 @@ function preferDelayedPredecessor(lifecycle: MessageLifecycle, queue: string, id
   const predecessorId = id && predecessorIdOf(lifecycle, queue, id);
   const predecessor = predecessorId && lifecycle.locate(queue, predecessorId);
   return predecessor && stateNameAt(predecessor) === 'delayed' ? predecessorId : id;
+}
+
+/** Each node status runs this search, so it skips queues without `reposition`, which every BullMQ worker sets. */
+function findStalledId(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  isStalled: (id: number) => boolean,
+): number | undefined {
+  if (!lifecycle.settings.get(queue).reposition) return undefined;
+  return firstJobs(lifecycle, queue, 'taken', EXAMINED_JOBS_MAX).find(({ id }) => isStalled(id))?.id;
 }
 
 function firstJobs(lifecycle: MessageLifecycle, queue: string, state: MessageState, limit: number): MessageLocation[] {

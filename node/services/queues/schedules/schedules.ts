@@ -173,6 +173,10 @@ export class Schedules {
     return this.#table.delete([queue, name]);
   }
 
+  countOf(queue: string): number {
+    return this.#countsByQueue.get(queue) ?? 0;
+  }
+
   get hasUnplannedCrons(): boolean {
     return this.#unplanned.size > 0;
   }

@@ -15,6 +15,8 @@ interface Window {
   readonly count: number;
   /** An `Instant.date`. */
   readonly end: number;
+  /** The limit of the worker that received the last job, or 0. Only `queue.why` reads it. */
+  readonly workerMax: number;
 }
 
 export class LimiterWindows implements JobFeature {
@@ -23,7 +25,7 @@ export class LimiterWindows implements JobFeature {
 
   constructor(tables: Tables) {
     this.#windows = openPagedV5(tables, 'queues.windows', stringKey, {
-      ...recordRow({ count: u53, end: u53 }),
+      ...recordRow({ count: u53, end: u53, workerMax: u53 }),
       since: 7,
     });
     this.#queuesByEnd = openPagedV5(
@@ -50,10 +52,14 @@ export class LimiterWindows implements JobFeature {
     return window === undefined || window.end <= date ? [0, 0] : [window.count, window.end - date];
   }
 
+  workerMaxOf(queue: string): number {
+    return this.#windows.get(queue)?.workerMax ?? 0;
+  }
+
   /** A window without time left is deleted. */
-  set(queue: string, count: number, left_ms: number, { date }: Instant): void {
+  set(queue: string, count: number, left_ms: number, { date }: Instant, workerMax = 0): void {
     if (left_ms === 0) this.#windows.delete(queue);
-    else this.#windows.put(queue, { count, end: Math.min(date + left_ms, Number.MAX_SAFE_INTEGER) });
+    else this.#windows.put(queue, { count, end: Math.min(date + left_ms, Number.MAX_SAFE_INTEGER), workerMax });
   }
 
   dateDeadline(): number {
