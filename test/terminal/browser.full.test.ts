@@ -171,14 +171,14 @@ describe('the browser in a pseudo-terminal', function () {
     }
   });
 
-  it('lists a BullMQ job scheduler, and warns that removing its next job stops it', async () => {
+  it('lists a BullMQ job scheduler, and warns that its next job cannot be removed', async () => {
     const queue = new Queue('mail', { connection: {} }, createBullMQBackend(cluster));
     await queue.upsertJobScheduler('yearly', { pattern: '0 3 1 7 *' }).finally(() => queue.close());
     await cluster.queue('{bull}mail').schedule('zeta', 1, { every_ms: 3_600_000 });
     await openTerminal(120, 40);
     await press(BROWSE, /▸ .*mail/);
     await press(ENTER, /delayed +yearly/);
-    await press('x', /scheduler yearly stops/);
+    await press('x', /scheduler yearly stays/);
     await press('n', /x remove/);
     await press(ESC, /\[queues\]/);
     await press(TAB.repeat(4), /1 of 2 .*zeta .*yearly +BullMQ scheduler/s);

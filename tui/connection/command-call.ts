@@ -135,6 +135,8 @@ export class CommandCall {
   /** Records the command's spans, which `traceReport` then summarizes. Undefined unless the command is traced. */
   trace: Trace | undefined;
   traceReport: TraceReport | undefined;
+  /** Warnings that the reply has if the command succeeds. */
+  readonly notes = new Set<string>();
   #lastProgressText = '';
 
   constructor(

@@ -3,9 +3,9 @@ import { inspect, isDeepStrictEqual } from 'node:util';
 import type { JobStatus, QueueJob, QueueJobJson } from '@bull-board/api/typings/app';
 import { ConcordError } from '../../errors.js';
 import type { JobState } from '../../schema/services/job-admin.js';
+import { type AdministeredQueue, administerQueue } from '../admin/bullmq-admin.js';
 import type { ChildJob } from '../queues/child-job.js';
 import type { JobFields } from '../queues/job-types.js';
-import type { Queue } from '../queues/types.js';
 import type { Cluster } from '../types.js';
 import { throwInvalid } from './key-space.js';
 
@@ -51,13 +51,17 @@ export function qualifyQueueName({ prefix, name }: BoardQueue): string {
   return `concord-native:${prefix}${name}`;
 }
 
+export function openQueue({ cluster, name }: BoardQueue): Promise<AdministeredQueue> {
+  return administerQueue(cluster, name);
+}
+
 export class BoardJob implements QueueJob {
   // Bull Board's flow view reads these four fields, although `QueueJob` declares only `opts.delay`.
   readonly id: string;
   readonly queueName: string;
   readonly queueQualifiedName: string;
   readonly opts: QueueJob['opts'] & { readonly parent?: { readonly id: string; readonly queue: string } };
-  readonly #queue: Queue;
+  readonly #source: BoardQueue;
   readonly #job: JobSnapshot;
 
   constructor(source: BoardQueue, job: JobSnapshot) {
@@ -68,7 +72,7 @@ export class BoardJob implements QueueJob {
     this.opts = parent
       ? { parent: { id: String(parent.id), queue: qualifyQueueName({ ...source, name: parent.queue }) } }
       : {};
-    this.#queue = source.cluster.queue(source.name);
+    this.#source = source;
     this.#job = job;
   }
 
@@ -103,23 +107,23 @@ export class BoardJob implements QueueJob {
 
   async retry(): Promise<void> {
     const { id, state } = this.#job;
-    if ((await this.#queue.retry(id, { completed: state === 'completed' })) === 'dead')
+    if ((await (await openQueue(this.#source)).retry(id, { completed: state === 'completed' })) === 'dead')
       throw new ConcordError(
         'WRONG_STATE',
         `job ${id} has failed again, because one of its children is dead or was removed: retry its failed children first`,
       );
   }
 
-  promote(): Promise<void> {
-    return this.#queue.promote(this.#job.id);
+  async promote(): Promise<void> {
+    await (await openQueue(this.#source)).promote(this.#job.id);
   }
 
-  changeDelay(delay_ms: number): Promise<void> {
-    return this.#queue.reschedule(this.#job.id, { delay_ms: Math.ceil(delay_ms) });
+  async changeDelay(delay_ms: number): Promise<void> {
+    await (await openQueue(this.#source)).reschedule(this.#job.id, { delay_ms: Math.ceil(delay_ms) });
   }
 
   async remove(): Promise<void> {
-    await this.#queue.cancel(this.#job.id, { completed: this.#job.state === 'completed' });
+    await (await openQueue(this.#source)).cancel(this.#job.id, { completed: this.#job.state === 'completed' });
   }
 
   async updateData(body: unknown): Promise<void> {
@@ -127,7 +131,7 @@ export class BoardJob implements QueueJob {
       throwInvalid(
         `Bull Board cannot edit job ${this.id}: its body has a value such as a Buffer or a Date, which would become a string; use queue.update()`,
       );
-    await this.#queue.update(this.#job.id, { body });
+    await (await openQueue(this.#source)).update(this.#job.id, { body });
   }
 }
 
@@ -139,7 +143,7 @@ export async function readFlow(
   knownState?: ChildJob['state'],
 ): Promise<FlowNode> {
   const queue = source.cluster.queue(source.name);
-  const job = await queue.get(id);
+  const job = await (await openQueue(source)).get(id);
   const children = job?.attributes['children'] === undefined ? [] : await queue.children(id);
   const state = job?.state ?? knownState ?? 'removed';
   const count = (...states: string[]) => children.filter((child) => states.includes(child.state)).length;

@@ -11,6 +11,8 @@ import type {
 } from '@bull-board/api/typings/app';
 import type { ConcordError } from '../../errors.js';
 import type { JobState } from '../../schema/services/job-admin.js';
+import { decodeBullMQJob, encodeBullMQJob } from '../admin/bullmq-codec.js';
+import { isBullMQQueue } from '../admin/bullmq-detection.js';
 import type { JobInfo } from '../queues/job-types.js';
 import type { Queue } from '../queues/types.js';
 import type { KeysOf } from '../session/option-names.js';
@@ -19,6 +21,7 @@ import {
   BoardJob,
   type BoardQueue,
   type FlowWindow,
+  openQueue,
   qualifyQueueName,
   readFlow,
   STATUS_BY_STATE,
@@ -95,7 +98,7 @@ export class ConcordBoardAdapter extends BaseAdapter {
   }
 
   override async getJob(id: string): Promise<QueueJob | undefined> {
-    const job = isJobId(id) ? await this.#queue.get(Number(id)) : undefined;
+    const job = isJobId(id) ? await (await openQueue(this.#source)).get(Number(id)) : undefined;
     return job && new BoardJob(this.#source, job);
   }
 
@@ -113,16 +116,21 @@ export class ConcordBoardAdapter extends BaseAdapter {
   override async addJob(name: string, body: unknown, options: AddJobOptions): Promise<QueueJob> {
     const { delay, attempts, jobId, priority } = ADD_OPTIONS.checkExact(options);
     const jobName = name === '' || name === UNNAMED ? undefined : name;
-    const { id, duplicate } = await this.#queue.produce(body, {
+    const job = {
       jobName,
       jobKey: jobId,
       ...(delay !== undefined && { delay_ms: delay }),
       ...(attempts !== undefined && { max_deliver: attempts }),
       ...(priority !== undefined && { priority }),
-    });
+    };
+    const [storedBody, jobOptions] = (await this.#isBullMQ()) ? encodeBullMQJob(body, job, Date.now()) : [body, job];
+    const { id, duplicate } = await this.#queue.produce(storedBody, jobOptions);
     if (duplicate) throwInvalid(`no job was added: job ${id} has the jobId ${describeValue(jobId)}; use another one`);
     // A worker can complete the job before it is read.
-    return new BoardJob(this.#source, (await this.#queue.get(id)) ?? { id, name: jobName ?? null, body });
+    return new BoardJob(
+      this.#source,
+      (await (await openQueue(this.#source)).get(id)) ?? { id, name: jobName ?? null, body },
+    );
   }
 
   /** Removes all jobs with this status. There is no grace period, because most jobs have no recorded times. */
@@ -130,27 +138,28 @@ export class ConcordBoardAdapter extends BaseAdapter {
     const state = STATES.find((each) => STATUS_BY_STATE[each] === (status === 'wait' ? 'waiting' : status));
     if (state === undefined)
       throwInvalid(`cannot clean the status ${describeValue(status)}: use one of ${this.getJobStatuses().join(', ')}`);
-    await this.#queue.purge({ state });
+    await (await openQueue(this.#source)).purge({ state });
   }
 
   /** Removes the ready and the blocked jobs. */
   override async empty(): Promise<void> {
     // Otherwise, removing a ready job would release the next job of its message group, or fail its parent.
-    await this.#queue.purge({ state: 'blocked' });
-    await this.#queue.purge({ state: 'ready' });
+    await (await openQueue(this.#source)).purge({ state: 'blocked' });
+    await (await openQueue(this.#source)).purge({ state: 'ready' });
   }
 
   override async obliterate({ force = false } = {}): Promise<void> {
     // Bull Board recognizes this refusal by its exact text.
     if (!force && (await this.#queue.counts()).taken > 0) throw new Error('Cannot obliterate queue with active jobs');
-    await this.#queue.delete();
+    await (await openQueue(this.#source)).delete();
   }
 
   /** Promotes every delayed job that can be promoted, and then throws the first refusal, if there was one. */
   override async promoteAll(): Promise<void> {
     let refusal: ConcordError | undefined;
+    const queue = await openQueue(this.#source);
     const promote = (id: number) =>
-      this.#queue.promote(id).catch((error: ConcordError) => {
+      queue.promote(id).catch((error: ConcordError) => {
         if (error.code !== 'NOT_FOUND' && error.code !== 'WRONG_STATE') throw error;
         if (error.details['state'] === 'delayed') refusal ??= error;
       });
@@ -235,11 +244,19 @@ export class ConcordBoardAdapter extends BaseAdapter {
     return throwUnsupported('show the metrics', 'the Prometheus metrics of the nodes');
   }
 
+  #isBullMQ(): Promise<boolean> {
+    return isBullMQQueue(this.#source.cluster, this.#source.name);
+  }
+
   async #list(state: JobState, offset: number, n: number): Promise<JobInfo[]> {
     if (n <= 0) return [];
-    if (state === 'completed') return await this.#queue.completed({ offset, n });
+    if (state === 'completed') {
+      const completed = await this.#queue.completed({ offset, n });
+      return (await this.#isBullMQ()) ? completed.map(decodeBullMQJob) : completed;
+    }
+    const queue = await openQueue(this.#source);
     // A listing has no times, stack traces or progress.
-    const jobs = await mapInBatches(await this.#queue.peek({ state, offset, n }), ({ id }) => this.#queue.get(id));
+    const jobs = await mapInBatches(await this.#queue.peek({ state, offset, n }), ({ id }) => queue.get(id));
     return jobs.filter((job): job is JobInfo => job?.state === state);
   }
 }

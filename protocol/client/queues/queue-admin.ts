@@ -203,7 +203,7 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
 }
 
 /** The error of a later page must not claim that the whole call had no effect. */
-function rethrowWithCount(error: unknown, count: number): never {
+export function rethrowWithCount(error: unknown, count: number): never {
   if (count === 0 || !(error instanceof ConcordError)) throw error;
   const message = `the call stopped after it had changed ${count} of the jobs: ${error.message}`;
   throw new ConcordError(error.code, message, { definite: false, details: { ...error.details, count } });

@@ -53,6 +53,9 @@ export interface StoredScheduler {
   readonly every?: number | undefined;
   readonly offset?: number | undefined;
   readonly pattern?: string | undefined;
+  readonly tz?: string | undefined;
+  readonly startDate?: number | undefined;
+  readonly endDate?: number | undefined;
 }
 
 export type BullMQKeyKind = 'scheduler' | 'deduplication' | 'meta' | 'metrics' | 'client';

@@ -47,6 +47,8 @@ export type PresetResponses = Record<string, unknown>;
 
 /** Without a preset response, these are rejected as by release 0.3.0, so the library sends the simpler older reads. */
 const TRANSLATED_READS = ['queue.counts', 'queue.jobs', 'queue.lookup'];
+/** The search for a BullMQ queue of the same name. Without a preset response, it fails and is not recorded. */
+const ADVISORY_READS = ['queue.list'];
 
 /** A fake cluster client with the nodes n1, n2 and n3. */
 export class FakeCluster implements Cluster {
@@ -190,7 +192,7 @@ export class FakeCluster implements Cluster {
   }
 
   async #respond(request: RecordedRequest, group: string): Promise<Receipt> {
-    if (TRANSLATED_READS.includes(request.name) && !(request.name in this.#responses))
+    if ([...TRANSLATED_READS, ...ADVISORY_READS].includes(request.name) && !(request.name in this.#responses))
       throw new ConcordError('UNKNOWN_COMMAND');
     this.requests.push(request);
     const response = this.#responses[request.name];

@@ -9,6 +9,7 @@ import { decodeResult } from '../../../protocol/schema/job-results.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { pluralize } from '../../format/format.js';
 import { readJsonFile } from './body-file.js';
+import { findResultDecoder, refuseBullMQ } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
 import { findJobId, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS } from './job-selection.js';
 import { omitUsualColumns } from './screen-columns.js';
@@ -47,6 +48,7 @@ export const FLOW_COMMANDS = {
         throw new ConcordError('USAGE', 'missing the flow: pass it as JSON, or name a JSON file with --file');
       // The library validates the flow.
       const root = (file === undefined ? flow : await readJsonFile(file)) as FlowJob;
+      await refuseBullMQ(listFlowQueues(root), "add its flows with BullMQ's FlowProducer", call);
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) => cluster.flow(root, options));
       return toOutcome(toFlowRows(entry, null));
     },
@@ -74,10 +76,11 @@ export const FLOW_COMMANDS = {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         collectChildren(queue, id, RemoteQueueAdmin.inspectorOf(cluster.queue(queue)).childPages(id, options)),
       );
+      const decode = await findResultDecoder(queue, call);
       return toOutcome(
         entry.map(([queue, id, state, bytes, error]) => {
           const { resultError } = decodeResult(bytes);
-          const result = bytes === null || resultError !== undefined ? null : decodePlainBody(bytes);
+          const result = bytes === null || resultError !== undefined ? null : decode(decodePlainBody(bytes));
           return { queue, id, state, result, error: resultError ?? (error || null) };
         }),
       );
@@ -85,6 +88,15 @@ export const FLOW_COMMANDS = {
     screenResult: (rows) => omitUsualColumns(rows, { result: null, error: null }),
   }),
 } as const;
+
+/** Accepts a flow that has not been validated. */
+function listFlowQueues(job: unknown): string[] {
+  const { queue, children } = Object(job);
+  return [
+    ...(typeof queue === 'string' ? [queue] : []),
+    ...(Array.isArray(children) ? children.flatMap(listFlowQueues) : []),
+  ];
+}
 
 function toFlowRows({ queue, id, children, duplicate }: FlowResult, parent: string | null): FlowRow[] {
   return [

@@ -3,6 +3,7 @@ import type { JobEvent, LifecycleEvent, Queue } from '../../../protocol/client/t
 import { ConcordError } from '../../../protocol/errors.js';
 import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
 import { formatTableOrNone } from '../../format/table.js';
+import { findResultDecoder } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
 import { followRows } from './follow-rows.js';
 import { findJobId, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS, toJobReference } from './job-selection.js';
@@ -57,6 +58,7 @@ export const JOB_EVENT_COMMANDS = {
       const job = toJobReference(id, flags);
       const cluster = await call.cluster();
       const { signal } = call.callOptions(undefined);
+      const decode = await findResultDecoder(queue, call);
       await using events = (await requireRetention(queue, call)).events({
         onError: call.onError,
         after: flags.after,
@@ -66,7 +68,8 @@ export const JOB_EVENT_COMMANDS = {
       });
       await events.ready;
       call.reportProgress(`following the events of queue ${queue}`);
-      return { result: await followRows(events, toFollowedRow, flags, call), group: cluster.groupOf(queue) };
+      const toRow = (event: QueueEvent) => toFollowedRow(withDecodedResult(event, decode));
+      return { result: await followRows(events, toRow, flags, call), group: cluster.groupOf(queue) };
     },
     canBlock: true,
   }),
@@ -102,7 +105,8 @@ export const JOB_EVENT_COMMANDS = {
       );
       if (status === undefined) await requireRetention(queue, call, true);
       if (status === undefined) return { result: null, group, found: false, unwell: true };
-      return { result: toEventRow(status), group, ...(status.kind !== 'completed' && { unwell: true }) };
+      const result = toEventRow(withDecodedResult(status, await findResultDecoder(queue, call)));
+      return { result, group, ...(status.kind !== 'completed' && { unwell: true }) };
     },
     rawValues: (row) => (row?.kind === 'completed' ? [row.value] : []),
     notFoundText: ({ arguments: { queue, id } }) =>
@@ -131,6 +135,10 @@ export async function explainRetention<T>(queue: string, call: CommandCall, read
     if (error instanceof ConcordError && error.code === 'INVALID') await requireRetention(queue, call, true);
     throw error;
   }
+}
+
+function withDecodedResult(event: QueueEvent, decode: (result: unknown) => unknown): QueueEvent {
+  return event.kind === 'completed' ? { ...event, value: decode(event.value) } : event;
 }
 
 function toFollowedRow(event: QueueEvent) {

@@ -4,6 +4,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/job-updates.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { escapeHidden } from '../../syntax/format-value.js';
+import { isBullMQ, noteBullMQPriority, openQueue } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
 import { findJobId, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS } from './job-selection.js';
 
@@ -46,9 +47,9 @@ export const JOB_UPDATE_COMMANDS = {
         }),
       };
       const id = await findJobId(queue, givenId, flags, call);
-      const { toOutcome } = await runWithReceipt(call, (options, cluster) =>
-        cluster.queue(queue).update(id, { ...options, ...change }),
-      );
+      const handle = await openQueue(queue, call);
+      if (priority !== undefined && (await isBullMQ(queue, call))) noteBullMQPriority(priority, call);
+      const { toOutcome } = await runWithReceipt(call, (options) => handle.update(id, { ...options, ...change }));
       return toOutcome({ queue, id });
     },
     printsSummary: true,

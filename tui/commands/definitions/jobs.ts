@@ -1,9 +1,12 @@
 /** CLI commands that show and change one job by its ID or key, and list completed jobs. */
-import type { JobChangeOptions, JobInfo, Queue } from '../../../protocol/client/types.js';
+import type { AdministeredQueue } from '../../../protocol/client/admin/bullmq-admin.js';
+import { decodeBullMQJob } from '../../../protocol/client/admin/bullmq-codec.js';
+import type { JobChangeOptions, JobInfo } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
 import { escapeHidden, formatValue } from '../../syntax/format-value.js';
+import { isBullMQ, openQueue, readListedJobs } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
 import { explainRetention } from './job-events.js';
 import { findJobId, identityColumns, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS, LISTING_FLAGS } from './job-selection.js';
@@ -96,8 +99,8 @@ export const JOB_COMMANDS = {
       if ((action === 'reschedule') !== (delay !== undefined))
         throw new ConcordError('USAGE', 'only `reschedule` takes a delay, and needs one: `job jobs 17 reschedule 10m`');
       const id = await findJobId(queue, givenId, flags, call);
-      const { entry, toOutcome } = await runWithReceipt<JobResult>(call, async (options, cluster) => {
-        const handle = cluster.queue(queue);
+      const { entry, toOutcome } = await runWithReceipt<JobResult>(call, async (options) => {
+        const handle = await openQueue(queue, call);
         if (flags.flow)
           return { queue, id, count: await handle[action === 'retry' ? 'retryFlow' : 'cancelFlow'](id, options) };
         const changeOptions = { ...options, ...(flags.completed && { completed: true }) };
@@ -169,9 +172,11 @@ export const JOB_COMMANDS = {
           }),
         ),
       );
-      const identityOf = identityColumns(entry);
+      const bullMQJobs = (await isBullMQ(queue, call)) ? await readListedJobs(queue, entry, call) : undefined;
+      const jobs = bullMQJobs ? entry.map((job, i) => bullMQJobs[i] ?? decodeBullMQJob(job)) : entry;
+      const identityOf = identityColumns(jobs);
       return toOutcome(
-        entry.map((job) => {
+        jobs.map((job) => {
           const { id, body, result, failures, created, started, finished } = toJobRow(queue, job);
           return { id, body, result, failures, created, started, finished, ...identityOf(job) };
         }),
@@ -187,7 +192,13 @@ export const JOB_COMMANDS = {
 } as const;
 
 /** Applies an action, and returns the job's new state, or the state that a cancelled job had. */
-async function changeJob(queue: Queue, id: number, action: string, delay_ms: number, options: JobChangeOptions) {
+async function changeJob(
+  queue: AdministeredQueue,
+  id: number,
+  action: string,
+  delay_ms: number,
+  options: JobChangeOptions,
+) {
   if (action === 'retry') return await queue.retry(id, options);
   if (action === 'cancel' || action === 'remove') return await queue.cancel(id, options);
   await queue.reschedule(id, { ...options, delay_ms });

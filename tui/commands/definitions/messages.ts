@@ -1,5 +1,6 @@
 /** Implements the CLI commands that consume, settle and inspect queue messages. */
-
+import type { AdministeredQueue } from '../../../protocol/client/admin/bullmq-admin.js';
+import { decodeData, encodeBullMQJob } from '../../../protocol/client/admin/bullmq-codec.js';
 import { ReceiptCommands, type Responded } from '../../../protocol/client/admin/receipt-commands.js';
 import { isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
 import { parseListingOptions } from '../../../protocol/client/queues/arguments.js';
@@ -16,7 +17,6 @@ import type {
   Cluster,
   PeekOptions,
   ProduceResult,
-  Queue,
   QueuedMessage,
   Receipt,
 } from '../../../protocol/client/types.js';
@@ -32,6 +32,16 @@ import {
   runWithReceipt,
 } from '../../connection/command-call.js';
 import type { MessageArgument } from '../../syntax/command-spec.js';
+import {
+  isBullMQ,
+  noteBullMQPriority,
+  openQueue,
+  PRODUCE_ADVICE,
+  readListedJobs,
+  refuseBullMQ,
+  SCHEDULER_ADVICE,
+  WORKER_ADVICE,
+} from './bullmq-queues.js';
 import { JOB_FLAGS, type JobFlags, toJobOptions } from './job-flags.js';
 import { identityColumns } from './job-selection.js';
 import { describeProduced } from './produced-text.js';
@@ -54,8 +64,12 @@ export async function produceMessage(
 ) {
   if (!hasOnlyOptions(encodeJobOptions(job), POSITIONAL_OPTIONS) && every_ms > 0)
     throw new ConcordError('USAGE', '--every can be combined only with --delay, --priority, --expire and --dedup');
+  if (every_ms > 0) await refuseBullMQ([queue], SCHEDULER_ADVICE, call);
+  const isBullMQJob = await isBullMQ(queue, call);
+  if (isBullMQJob && job.priority !== undefined) noteBullMQPriority(job.priority, call);
+  const [storedBody, jobOptions] = isBullMQJob ? encodeBullMQJob(body, job, Date.now()) : [body, job];
   const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-    cluster.queue(queue).produce(body, { ...options, ...job, every_ms }),
+    cluster.queue(queue).produce(storedBody, { ...options, ...jobOptions, every_ms }),
   );
   return toOutcome(toProducedMessage(queue, entry));
 }
@@ -66,6 +80,7 @@ function toProducedMessage(queue: string, { id, duplicate, replaced, blockedBy }
 
 export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {
   const { n = 1, wait = 0, visibility = 0 } = flags;
+  await refuseBullMQ([queue], WORKER_ADVICE, call);
   const cluster = await call.cluster();
   const consuming = flags['auto-ack']
     ? new ReceiptCommands(cluster, { ...call.callOptions(call.node, wait), queue, onError: call.onError }).takeAll(
@@ -120,6 +135,8 @@ export async function acknowledge(
   }
   if (produce !== undefined && queues.size > 1)
     throw new ConcordError('USAGE', 'with --produce, all receipts must belong to the same queue');
+  await refuseBullMQ(queues.keys(), WORKER_ADVICE, call);
+  if (produce !== undefined) await refuseBullMQ([produce.queue], PRODUCE_ADVICE, call);
   const notes: string[] = [];
   const rows: { receipt: string; late: boolean }[] = [];
   const errors: ConcordError[] = [];
@@ -158,6 +175,7 @@ export async function changeDelivery<State extends string, Until extends number 
 ) {
   const cluster = await call.cluster();
   requireSameCluster(delivery, cluster);
+  await refuseBullMQ([delivery.queue], WORKER_ADVICE, call);
   const commands = new ReceiptCommands(cluster, { ...call.callOptions(call.node), queue: delivery.queue });
   const { receipt, state, until_ms } = await change(commands);
   return outcomeOf(receipt, { id: delivery.id, state, until: until_ms });
@@ -188,14 +206,16 @@ export async function peekMessages(
     inspector.messages({ ...selection, state }, options),
   );
   const stacks = withStacks ? await inspector.stackTraces(entry, call.callOptions(call.node)) : [];
+  const bullMQJobs = (await isBullMQ(queue, call)) ? await readListedJobs(queue, entry, call) : undefined;
   const identityOf = identityColumns(entry);
   return toOutcome(
     entry.map((message, i) => {
       const { id, state, body, deliveries, failures, until_ms, reason } = message;
+      const [job, value] = [bullMQJobs?.[i], decodePlainBody(body)];
       return {
-        ...{ id, state, body: decodePlainBody(body), deliveries, failures },
+        ...{ id, state, body: bullMQJobs ? decodeData(value) : value, deliveries, failures: job?.failures ?? failures },
         until: state === 'delayed' || state === 'taken' ? until_ms : null,
-        reason: reason || null,
+        reason: job?.error?.reason || reason || null,
         ...(withStacks && { stack: stacks[i] || null }),
         ...identityOf(message),
       };
@@ -206,9 +226,9 @@ export async function peekMessages(
 export async function runBulkOperation(
   queue: string,
   call: CommandCall,
-  run: (queue: Queue, options: CallOptions) => Promise<number>,
+  run: (queue: AdministeredQueue, options: CallOptions) => Promise<number>,
 ): Promise<CommandOutcome<{ readonly queue: string; readonly count: number }>> {
-  const handle = (await call.cluster()).queue(queue);
+  const handle = await openQueue(queue, call);
   const { entry, toOutcome } = await runWithReceipt(call, (options) => run(handle, options));
   return toOutcome({ queue, count: entry });
 }

@@ -19,6 +19,7 @@ import { formatDuration } from '../../format/format.js';
 import { formatRecord } from '../../format/table.js';
 import { DURATION_MS_MAX } from '../../syntax/limits.js';
 import { parseDuration } from '../../syntax/value.js';
+import { openQueue, refuseBullMQ } from './bullmq-queues.js';
 import { ShardListing } from './partial-results.js';
 import { omitUsualColumns } from './screen-columns.js';
 import { expandRateSetting, formatRateLimits, parsePause, readThrottling } from './throttles.js';
@@ -130,14 +131,22 @@ export async function changeQueue(
     case 'resume':
       await handle.resume(groupOptions);
       break;
-    case 'set':
-      await handle.settings(parseSettings(args), options);
+    case 'set': {
+      const settings = parseSettings(args);
+      if (conflictsWithBullMQ(settings))
+        await refuseBullMQ(
+          [queue],
+          "BullMQ's options control its retries, locks and order. Set `attempts` and `backoff` on the jobs, and `lockDuration` on the workers",
+          call,
+        );
+      await handle.settings(settings, options);
       break;
+    }
     case 'remove':
-      await handle.remove(parseMessageId(args), options);
+      await (await openQueue(queue, call)).cancel(parseMessageId(args), options);
       break;
     case 'delete': {
-      const { schedules: deletedSchedules, jobs: deletedJobs } = await handle.delete(options);
+      const { schedules: deletedSchedules, jobs: deletedJobs } = await (await openQueue(queue, call)).delete(options);
       const outcome = await readQueueRow(queue, cluster, call.callOptions(call.node));
       return { ...outcome, result: { ...outcome.result, deletedSchedules, deletedJobs } };
     }
@@ -171,6 +180,12 @@ async function readQueueRow(
     const limits = { ...formatRateLimits(values), ...(await readThrottling(queueHandle, messageGroup, callOptions)) };
     return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, ...limits, completed };
   });
+}
+
+/** True if the BullMQ backend would ignore or reset one of the settings. */
+function conflictsWithBullMQ({ max_deliver, quarantine, reposition, ...others }: Partial<QueueSettings>): boolean {
+  const hasIgnored = Object.keys(others).some((name) => /^(backoff|jitter|visibility)/.test(name));
+  return hasIgnored || Boolean(max_deliver || quarantine) || reposition === false;
 }
 
 function parseMessageId(args: readonly string[]): number {

@@ -7,6 +7,7 @@ import { PRIORITY } from '../../../protocol/schema/services/queue-model.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration } from '../../format/format.js';
 import { readBodyFile } from './body-file.js';
+import { openQueue, refuseBullMQ, SCHEDULER_ADVICE } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
 import { omitUsualColumns } from './screen-columns.js';
 
@@ -31,8 +32,8 @@ export const SCHEDULE_COMMANDS = {
     examples: ['schedules jobs'],
     format: 'rows',
     async run({ arguments: { queue } }, call) {
-      const cluster = await call.cluster();
-      const { entry, toOutcome } = await runWithReceipt(call, (options) => cluster.queue(queue).schedules(options));
+      const handle = await openQueue(queue, call);
+      const { entry, toOutcome } = await runWithReceipt(call, (options) => handle.schedules(options));
       return toOutcome(entry.map(toScheduleRow));
     },
     screenResult: (rows) => omitUsualColumns(rows.map(toScreenRow), { options: null, problem: null }),
@@ -116,6 +117,7 @@ export const SCHEDULE_COMMANDS = {
           'INVALID',
           'specify exactly one of --cron and --every; the interval must be greater than 0',
         );
+      await refuseBullMQ([queue], SCHEDULER_ADVICE, call);
       const value = file === undefined ? body : await readBodyFile(file);
       const timing = {
         ...(cron === undefined ? {} : { cron }),
@@ -154,10 +156,8 @@ export const SCHEDULE_COMMANDS = {
     examples: ['unschedule jobs nightly'],
     format: 'record',
     async run({ arguments: { queue, schedule } }, call) {
-      const cluster = await call.cluster();
-      const { entry, toOutcome } = await runWithReceipt(call, (options) =>
-        cluster.queue(queue).unschedule(schedule, options),
-      );
+      const handle = await openQueue(queue, call);
+      const { entry, toOutcome } = await runWithReceipt(call, (options) => handle.unschedule(schedule, options));
       const response = toOutcome({ queue, schedule });
       return entry ? response : { ...response, found: false };
     },

@@ -8,6 +8,7 @@ import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '..
 import { needsConfirmation } from '../parser/confirm.js';
 import { formatUsage, help } from '../parser/help.js';
 import { parseCommand } from '../parser/parse.js';
+import { runWithBullMQNames } from './bullmq-names.js';
 import { rewordError } from './error-wording.js';
 import type { Reply } from './reply.js';
 import { rawValuesOf } from './reply-presentation.js';
@@ -39,7 +40,7 @@ export async function executeCommand(
     if (rejection !== null) throw rejection;
     const definition = getCommandDefinition(command.word);
     if (!SECTIONS_SKIPPING_BOOTSTRAP.has(definition.section)) await call.awaitBootstrap();
-    const invoke = async () => definition.run(await withStoredUnicodeForms(command, call), call);
+    const invoke = async () => runWithBullMQNames(await withStoredUnicodeForms(command, call), call);
     const { ahead } = command;
     const outcome =
       ahead === undefined
@@ -48,7 +49,7 @@ export async function executeCommand(
     // With `--raw`, a missing value prints nothing, so mark the reply to make the exit code non-zero.
     const hasNoValue = rawValuesOf(command, outcome)?.length === 0;
     const reply = successReply(command.line, hasNoValue ? { ...outcome, unwell: true } : outcome, elapsed());
-    return attachCommand(command, { ...reply, ...traceField() });
+    return attachCommand(command, { ...reply, ...traceField() }, call.notes);
   } catch (error) {
     const reply = errorReply(command.line, error, elapsed());
     return attachCommand(command, {
@@ -60,8 +61,8 @@ export async function executeCommand(
 }
 
 /** Attaches the parsed command to the reply, and puts the parser's warnings before the reply's own notes. */
-function attachCommand(command: ParsedCommand, reply: Reply): Reply {
-  const notes = [...command.notes, ...(reply.notes ?? [])];
+function attachCommand(command: ParsedCommand, reply: Reply, callNotes: Iterable<string> = []): Reply {
+  const notes = [...command.notes, ...callNotes, ...(reply.notes ?? [])];
   return { ...reply, parsed: command, ...(notes.length === 0 ? {} : { notes }) };
 }
 

@@ -1,4 +1,8 @@
 /** The browser's list of one queue's jobs in one state, the details of each job, and the actions on it. */
+
+import { administerQueue } from '../../../protocol/client/admin/bullmq-admin.js';
+import { decodeBullMQJob } from '../../../protocol/client/admin/bullmq-codec.js';
+import { isBullMQQueue, unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import { isUnknownCommand } from '../../../protocol/errors.js';
@@ -7,11 +11,10 @@ import { readThrottling } from '../../commands/definitions/throttles.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { CELL_LENGTH_MAX, formatTable } from '../../format/table.js';
 import { formatValue } from '../../syntax/format-value.js';
-import { unwrapBullMQJob } from './bullmq-job.js';
 import type { ClusterRequest, Collection, JobFilter, ListItem, ListSummary, TextBlock } from './collection.js';
 import { describeJob, describeRemoval, JOB_ACTIONS, jobLink, stateText } from './job-details.js';
 import { cursorOf, jobPages } from './job-pages.js';
-import { createClientLookup, readUnless } from './optional-reads.js';
+import { createClientLookup } from './optional-reads.js';
 import { BLOCK_LENGTH_MAX, cellText, textBlock, valueText } from './value-text.js';
 
 const JOB_FILTERS: readonly JobFilter[] = ['all', 'ready', 'delayed', 'blocked', 'taken', 'dead', 'completed'];
@@ -44,9 +47,10 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
       : `No job is ${state === 'all' ? 'in this queue' : state}.`,
     isNewestFirst: isFinished,
     async *list(request) {
+      const isBullMQ = await isBullMQQueue(request.cluster, queue, request.options);
       for await (const jobs of jobPages(request, queue, state))
         yield jobs
-          .map(unwrapBullMQJob)
+          .map((job) => (isBullMQ ? decodeBullMQJob(job) : job))
           .filter((job) =>
             request.matches(() => [job.id, job.name, job.key, bodyText(job.body), outcomeText(job)].join('\n')),
           )
@@ -61,20 +65,20 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
     summarize: (request) => summarizeQueue(request, queue, state),
     async describe(request, id) {
       const handle = request.cluster.queue(queue);
-      const job = await handle.get(Number(id), request.options);
+      const job = await readJob(request, queue, id);
       if (job === undefined) return null;
       const [children, log, diagnosis] = await Promise.all([
         'children' in job.attributes ? readChildren(request, queue, job.id) : [],
         readLog(request, queue, job.id),
-        readUnless(handle.why(job.id, request.options), 'UNKNOWN_COMMAND'),
+        unlessCode(handle.why(job.id, request.options), 'UNKNOWN_COMMAND'),
       ]);
       const client = diagnosis?.worker ? await createClientLookup(request)(diagnosis.worker) : '';
-      return describeJob(queue, unwrapBullMQJob(job), Date.now(), { children, log, diagnosis, client });
+      return describeJob(queue, job, Date.now(), { children, log, diagnosis, client });
     },
     async checkRemoval(request, { cursor, id }) {
       try {
-        const job = await request.cluster.queue(queue).get(Number(id), request.options);
-        return job === undefined ? null : describeRemoval(job.state, unwrapBullMQJob(job).attributes);
+        const job = await readJob(request, queue, id);
+        return job === undefined ? null : describeRemoval(job.state, job.attributes);
       } catch (error) {
         if (!isUnknownCommand(error)) throw error;
         // Release 0.2.0 can remove a job, but can read it only as a part of a listing.
@@ -84,12 +88,16 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
       }
     },
     async perform({ cluster, options }, id, action) {
-      const handle = cluster.queue(queue);
+      const handle = await administerQueue(cluster, queue, options);
       if (action === 'retry') return await handle.retry(Number(id), options);
       await handle[action === 'remove' ? 'cancel' : 'promote'](Number(id), options);
       return undefined;
     },
   };
+}
+
+async function readJob({ cluster, options }: ClusterRequest, queue: string, id: string): Promise<JobInfo | undefined> {
+  return await (await administerQueue(cluster, queue, options)).get(Number(id), options);
 }
 
 async function summarizeQueue(
@@ -103,7 +111,7 @@ async function summarizeQueue(
     readThrottling(handle, undefined, options),
     filter === 'dead' || filter === 'completed'
       ? undefined
-      : readUnless(handle.why(undefined, options), 'UNKNOWN_COMMAND'),
+      : unlessCode(handle.why(undefined, options), 'UNKNOWN_COMMAND'),
   ]);
   const status = settings.paused ? 'paused' : pausedFor === null ? '' : `paused for ${formatAge(pausedFor)}`;
   const pause = { status, isPaused: status !== '' };
@@ -122,7 +130,7 @@ async function summarizeQueue(
 
 /** If the log is too long for a block, keeps its newest lines. */
 async function readLog({ cluster, options }: ClusterRequest, queue: string, id: number): Promise<TextBlock[]> {
-  const log = await readUnless(cluster.queue(queue).logs(id, options), 'UNKNOWN_COMMAND', 'NOT_FOUND');
+  const log = await unlessCode(cluster.queue(queue).logs(id, options), 'UNKNOWN_COMMAND', 'NOT_FOUND');
   if (!log?.total) return [];
   const { lines, total } = log;
   for (let { length } = lines.join('\n'); length > BLOCK_LENGTH_MAX; ) length -= (lines.shift() ?? '').length + 1;

@@ -1,4 +1,6 @@
 /** Describes a job for the browser: its state, the actions that the state allows, and its details. Pure. */
+
+import { OPTIONS_ATTRIBUTE, SCHEDULER_ATTRIBUTE } from '../../../protocol/client/admin/bullmq-codec.js';
 import type { Diagnosis } from '../../../protocol/client/queues/diagnosis-types.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import { LOCK_MARGIN_MS } from '../../../protocol/schema/services/bullmq.js';
@@ -6,7 +8,6 @@ import type { JobState } from '../../../protocol/schema/services/job-admin.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { escapeHidden } from '../../../protocol/util/printable.js';
 import { formatAge, formatCount } from '../../format/format.js';
-import { SCHEDULER_ATTRIBUTE } from './bullmq-job.js';
 import type { ItemAction, ItemDetails, Link, RemovalCheck, StyledText, TextBlock } from './collection.js';
 import { cellText, textBlock, valueBlock, valueText } from './value-text.js';
 
@@ -38,14 +39,17 @@ export function describeRemoval(state: JobState, attributes: JobInfo['attributes
   const { parent, children } = attributes as FlowAttributes;
   // A BullMQ worker adds a scheduler's next job when it starts the previous one.
   const scheduler = (state === 'delayed' || state === 'ready') && attributes[SCHEDULER_ATTRIBUTE];
+  const isBullMQ = OPTIONS_ATTRIBUTE in attributes;
   const warnings = [
-    ...(state === 'taken' ? ['Its running handler is aborted.'] : []),
+    ...(state === 'taken'
+      ? [isBullMQ ? 'It stays if a BullMQ worker has locked it.' : 'Its running handler is aborted.']
+      : []),
     ...(parent === undefined || parent.onDead === 'ignore'
       ? []
-      : [`Removing it fails its parent, job ${parent.id} of queue ${parent.queue}.`]),
+      : [`Removing it ${isBullMQ ? 'can release' : 'fails'} its parent, job ${parent.id} of queue ${parent.queue}.`]),
     ...(children?.pending ? ['Its children stay in their queues.'] : []),
     ...('every_ms' in attributes ? ['It is recurring, and adds no further copies.'] : []),
-    ...(scheduler ? [`If it has never started, its BullMQ scheduler ${scheduler} stops until it is upserted.`] : []),
+    ...(scheduler ? [`The next job of BullMQ scheduler ${scheduler} stays: use \`unschedule\`.`] : []),
   ];
   return { state, warning: warnings.join(' ') };
 }

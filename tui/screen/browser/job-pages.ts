@@ -1,10 +1,11 @@
 /** Reads a queue's jobs one response at a time. `queue.peek()` would collect bodies that can total hundreds of MB. */
+
+import { unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { decodeJob } from '../../../protocol/client/queues/job-admin.js';
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import type { JobSelection } from '../../../protocol/client/queues/queue-inspector.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import type { ClusterRequest, JobFilter, ListRequest } from './collection.js';
-import { readUnless } from './optional-reads.js';
 
 export function cursorOf(job: JobInfo): string {
   const position = job.state === 'completed' && job.position !== undefined ? `:${job.position}` : '';
@@ -37,9 +38,9 @@ export async function* jobPages(
       );
     // A queue without retention rejects the listing of its completed jobs.
     if (state === 'completed')
-      return await readUnless(read(position === undefined ? [id] : [id, position, position]), 'INVALID');
+      return await unlessCode(read(position === undefined ? [id] : [id, position, position]), 'INVALID');
     // Releases before 0.4.0 list dead letters only in delivery order.
-    const newestFirst = state === 'dead' && (await readUnless(read([id], { by_finish: true }), 'UNKNOWN_COMMAND'));
+    const newestFirst = state === 'dead' && (await unlessCode(read([id], { by_finish: true }), 'UNKNOWN_COMMAND'));
     return newestFirst || (await read([priority, id]));
   };
   for (let { after } = request; ; ) {

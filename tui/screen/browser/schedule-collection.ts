@@ -1,11 +1,12 @@
 /** The browser's list of the schedules of all queues, and the details of each. */
+
+import { unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { decodeSchedule } from '../../../protocol/client/queues/schedules.js';
 import type { Schedule } from '../../../protocol/client/types.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { formatExactMs } from '../../../protocol/schema/services/command-format.js';
 import { formatAge } from '../../format/format.js';
 import type { Collection, ListItem, ListRequest } from './collection.js';
-import { readUnless } from './optional-reads.js';
 import { listByQueue } from './queue-listing.js';
 import { cellText, valueBlock, valueText } from './value-text.js';
 
@@ -73,7 +74,7 @@ async function readBullMQSchedulers(
   for (let cursor: string | undefined = after; cursor !== undefined; ) {
     const read = cluster.read('line.keys', [prefix, cursor, pageRows], { ...options, group: cluster.groupOf(queue) });
     // The prefix is INVALID if it is longer than any key.
-    const rows = ((await readUnless(read, 'FORBIDDEN', 'INVALID'))?.value ?? []) as ResultOf<'line.keys'>;
+    const rows = ((await unlessCode(read, 'FORBIDDEN', 'INVALID'))?.value ?? []) as ResultOf<'line.keys'>;
     const keys = rows.flatMap(([key, hasValue]) => (hasValue === false ? [] : [key]));
     if (keys.length > 0)
       return keys.map((key) => ({

@@ -12,6 +12,8 @@ import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queue-model.js';
 import { unsupported } from './failures.js';
 import type { SharedState } from './native-queue.js';
 
+export { parseBody, toReturnValue } from '../../admin/bullmq-codec.js';
+
 /** The limit on a job's data, and on its return value. It leaves room for the options within a native body. */
 export const DATA_BYTES_MAX = 980_000;
 /** Native job names are not empty, and have no control characters. */
@@ -23,25 +25,6 @@ export const toNativeName = (name: unknown) =>
 /** No job has an id that the protocol cannot carry, and none has the empty id. */
 export const toReference = (jobId: unknown) =>
   clipText(String(jobId), JOB_KEY_BYTES_MAX) === String(jobId) ? String(jobId) : '';
-
-/** Also accepts a job that was produced with the native API or the CLI, whose body becomes its data. */
-export function parseBody(body: unknown, nativeName?: string): JobBody {
-  const { data, opts } = (body ?? {}) as Partial<JobBody>;
-  if (typeof data === 'string' && typeof opts === 'string') return body as JobBody;
-  const text = JSON.stringify(body, (_, value) => (typeof value === 'bigint' ? String(value) : value));
-  return { name: nativeName ?? '', data: text, opts: '{}', timestamp: 0 };
-}
-
-/** Returns JSON text, also for a result that a native worker has stored. */
-export function toReturnValue(result: unknown): string {
-  if (typeof result !== 'string') return parseBody(result ?? null).data;
-  try {
-    JSON.parse(result);
-    return result;
-  } catch {
-    return JSON.stringify(result);
-  }
-}
 
 export function decodeSavedState(bytes: Buffer | null | undefined): BullMQState {
   const { state = [] } = fromPairs(bytes ? (decodeBody(bytes) as SavedStateField[]) : []);

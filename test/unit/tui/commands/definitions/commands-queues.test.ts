@@ -420,7 +420,7 @@ describe('CLI queue commands', () => {
   });
 
   it('pauses a queue, changes its settings and removes a single message with `queue`', async () => {
-    const responses = { ...SETTINGS_RESPONSES, 'queue.discard': 'delayed', 'queue.list': [] };
+    const responses = { ...SETTINGS_RESPONSES, 'queue.discard': 'delayed' };
     const firstRequest = async (line: string) => (await sentRequests(line, responses))[0];
     expect(await firstRequest('queue jobs pause')).to.deep.equal([...configureRequest({ paused: true }), 'jobs']);
     expect(await firstRequest('queue jobs set concurrency=3 visibility=2m')).to.deep.equal([

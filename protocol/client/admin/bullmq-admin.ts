@@ -1,0 +1,291 @@
+/** Lets the CLI, the browser and Bull Board administer a BullMQ queue with the methods of a native queue. */
+import { ConcordError, isUnknownCommand } from '../../errors.js';
+import { decodeResult } from '../../schema/job-results.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
+import { fromPairs, toPairs, type ValuesByName } from '../../schema/primitives/named-values.js';
+import { type BullMQJobState, type ChangeFields, REFUSALS } from '../../schema/services/bullmq.js';
+import { bullMQKeyOf, type StoredScheduler } from '../../schema/services/bullmq-format.js';
+import type { JobState } from '../../schema/services/job-admin.js';
+import { missingJobError } from '../queues/job-references.js';
+import { rethrowWithCount } from '../queues/queue-admin.js';
+import { throwInvalid } from '../session/arguments.js';
+import type { CallOptions, Cluster, JobChange, JobChangeOptions, JobInfo, Queue } from '../types.js';
+import {
+  decodeBullMQJob,
+  decodeScheduler,
+  encodeData,
+  invertPriority,
+  nextJobIdOf,
+  OPTIONS_ATTRIBUTE,
+  parseBody,
+  SCHEDULER_ATTRIBUTE,
+} from './bullmq-codec.js';
+import { isBullMQQueue, unlessCode } from './bullmq-detection.js';
+
+/** The methods that a native queue and `BullMQAdmin` have in common. */
+export type AdministeredQueue = Pick<BullMQAdmin, keyof BullMQAdmin>;
+type ManageField = ArgumentOf<'bullmq.manage'>[1][number];
+
+const BULLMQ_STATES_BY_STATE: Readonly<Record<JobState, readonly BullMQJobState[]>> = {
+  ready: ['waiting', 'prioritized'],
+  delayed: ['delayed'],
+  blocked: ['waiting-children'],
+  taken: ['active'],
+  dead: ['failed'],
+  completed: ['completed'],
+};
+
+/** `onNote` receives what a call has left out, such as the jobs that a purge has kept. */
+export async function administerQueue(
+  cluster: Cluster,
+  name: string,
+  options?: CallOptions,
+  onNote: (text: string) => void = () => {},
+): Promise<AdministeredQueue> {
+  return (await isBullMQQueue(cluster, name, options)) ? new BullMQAdmin(cluster, name, onNote) : cluster.queue(name);
+}
+
+/** Nodes of 0.4.0 have no `bullmq.*` operations. There, each method uses the native call, or refuses if that is unsafe. */
+class BullMQAdmin {
+  readonly #cluster: Cluster;
+  readonly #name: string;
+  readonly #native: Queue;
+  readonly #onNote: (text: string) => void;
+
+  constructor(cluster: Cluster, name: string, onNote: (text: string) => void) {
+    this.#cluster = cluster;
+    this.#name = name;
+    this.#native = cluster.queue(name);
+    this.#onNote = onNote;
+  }
+
+  async get(id: number, options?: CallOptions): Promise<JobInfo | undefined> {
+    const job = await this.#native.get(id, options);
+    if (job?.state !== 'completed' || job.resultError === undefined) return job && decodeBullMQJob(job);
+    // The native read omits a result of more than 64 KiB.
+    const read = this.#cluster.read('bullmq.job', [id, ['result']], { ...options, queue: this.#name });
+    const { parts } = fromPairs(((await unlessCode(read, 'UNKNOWN_COMMAND'))?.value ?? []) as ResultOf<'bullmq.job'>);
+    const { value: result } = decodeResult(parts?.[0] ?? null);
+    const { resultError: _, ...fields } = job;
+    return decodeBullMQJob(result === undefined ? job : { ...fields, result });
+  }
+
+  async update(id: number, { body, priority, state, ...options }: JobChange & CallOptions): Promise<unknown> {
+    if (state !== undefined)
+      throwInvalid('BullMQ owns the saved state of its jobs: change the body, which is the data of the job');
+    if (body !== undefined) {
+      const data = encodeData(body);
+      if ((await this.#change(id, 'data', { text: data }, options)) === undefined) {
+        const job = await this.#native.get(id, options);
+        await this.#native.update(id, { ...options, body: { ...parseBody(job?.body, job?.name ?? ''), data } });
+      }
+    }
+    if (priority === undefined) return;
+    const value = invertPriority(priority);
+    return (
+      (await this.#change(id, 'priority', { priority: value, value }, options)) ??
+      (await this.#native.update(id, { ...options, priority, state: { priority: value } }))
+    );
+  }
+
+  async retry(id: number, { completed = false, ...options }: JobChangeOptions = {}): Promise<JobState> {
+    const { state, attributes } = await this.#require(id, options);
+    const front = Boolean(Object(attributes[OPTIONS_ATTRIBUTE]).lifo);
+    const from = completed && state === 'completed' ? state : 'failed';
+    if ((await this.#change(id, 'retry', { state: from, front }, options)) === undefined)
+      return await this.#native.retry(id, { ...options, completed });
+    return 'children' in attributes && (await this.get(id, options))?.state === 'blocked' ? 'blocked' : 'ready';
+  }
+
+  /** BullMQ has no such call, so the failed jobs are retried one at a time, children first. */
+  async retryFlow(id: number, options: CallOptions = {}): Promise<number> {
+    const parent = (await this.#require(id, options)).attributes['parent'] as { queue: string; id: number } | undefined;
+    if (parent && (await this.#adminOf(parent.queue).get(parent.id, options)))
+      return await this.#adminOf(parent.queue).retryFlow(parent.id, options);
+    return await this.#retryTree(id, options);
+  }
+
+  promote(id: number, options?: CallOptions): Promise<void> {
+    return this.reschedule(id, { ...options, delay_ms: 0 });
+  }
+
+  async reschedule(id: number, { delay_ms, ...options }: CallOptions & { readonly delay_ms: number }): Promise<void> {
+    if ((await this.#change(id, delay_ms === 0 ? 'promote' : 'delay', { value: delay_ms }, options)) === undefined)
+      await this.#native.reschedule(id, { ...options, delay_ms });
+  }
+
+  async cancel(id: number, { completed = false, ...options }: JobChangeOptions): Promise<JobState> {
+    const job = await this.#require(id, options);
+    // The native call explains the option `completed`.
+    if (job.state === 'completed' && !completed) return await this.#native.cancel(id, options);
+    const removed = await this.#change(id, 'remove', {}, options);
+    if (removed === 0) throw this.#refusal(job, 'a BullMQ worker has locked it: wait for its end, or stop the worker');
+    if (removed !== undefined) return job.state;
+    if (SCHEDULER_ATTRIBUTE in job.attributes && job.deliveries === 0) throw this.#schedulerRefusal(job);
+    return await this.#native.cancel(id, { ...options, completed });
+  }
+
+  async cancelFlow(id: number, options: CallOptions): Promise<number> {
+    const { attributes } = await this.#require(id, options);
+    if ('parent' in attributes || 'children' in attributes) return await this.#native.cancelFlow(id, options);
+    await this.cancel(id, options);
+    return 1;
+  }
+
+  async redrive(request: CallOptions & { readonly n?: number }): Promise<number> {
+    const { n, ...options } = request;
+    if (n === 0) throwInvalid('the number of jobs to retry must be at least 1');
+    return (
+      (await this.#manage('retry', { state: 'failed', value: n }, options)) ?? (await this.#native.redrive(request))
+    );
+  }
+
+  async purge(request: CallOptions & { readonly state?: JobState; readonly older_than_ms?: number }): Promise<number> {
+    const { state: selected, older_than_ms: age_ms = 0, ...options } = request;
+    // Parents go first, so that the removal of their children does not release them.
+    const states: readonly JobState[] = selected ? [selected] : ['blocked', 'delayed', 'ready', 'dead'];
+    const pending = states.filter((state) => state === 'ready' || state === 'delayed');
+    const before = Math.max(0, Date.now() - age_ms);
+    let total = 0;
+    for (const state of states.flatMap((each) => BULLMQ_STATES_BY_STATE[each])) {
+      const count = await this.#manage(age_ms > 0 ? 'clean' : 'drain', { state, age_ms, before }, options);
+      if (count === undefined) {
+        if (pending.length > 0 && (await this.#keysFrom(this.#schedulerKey(), options))?.length !== 0)
+          throw this.#upgradeError('a purge that keeps job schedulers running', 'queue.drain()');
+        return await this.#native.purge(request);
+      }
+      total += count;
+    }
+    const left = await this.#native.counts(options);
+    if (age_ms === 0 && pending.some((state) => left[state] > 0))
+      this.#onNote('a purge keeps the next job of each BullMQ scheduler: see `schedules` and `unschedule`');
+    if (selected === 'taken' && left.taken > 0)
+      this.#onNote('a purge keeps the jobs that BullMQ workers have locked: stop the workers first');
+    return total;
+  }
+
+  async delete(options: CallOptions = {}): ReturnType<Queue['delete']> {
+    const { ready, delayed, blocked, taken, dead, completed } = await this.#native.counts(options);
+    // The schedulers go first, so that none adds a job to the deleted queue. Connected clients stay registered.
+    const keys: string[] = [];
+    for (const kind of ['scheduler', 'deduplication', 'metrics', 'meta'] as const)
+      for (const key of (await this.#keysFrom(bullMQKeyOf(this.#name, kind), options)) ?? []) keys.push(key);
+    if (keys.length > 0) await this.#cluster.cache().deleteMany(keys, { ...options, durability: 'quorum' });
+    await this.#manage('obliterate', { force: true }, options);
+    const { schedules } = await this.#native.delete(options);
+    return {
+      jobs: ready + delayed + blocked + taken + dead + completed,
+      schedules: schedules + keys.filter((key) => key.startsWith(this.#schedulerKey())).length,
+    };
+  }
+
+  async schedules(options: CallOptions): ReturnType<Queue['schedules']> {
+    const schedulers = [];
+    for (const key of (await this.#keysFrom(this.#schedulerKey(), options)) ?? []) {
+      const stored = await this.#cluster.cache().get<StoredScheduler>(key, options);
+      if (stored)
+        schedulers.push(decodeScheduler(stored, await this.#native.get({ key: nextJobIdOf(stored) }, options)));
+    }
+    return [...(await this.#native.schedules(options)), ...schedulers];
+  }
+
+  async unschedule(id: string, options: CallOptions): Promise<boolean> {
+    // The id of a scheduler need not be a valid name of a native schedule.
+    if (await unlessCode(this.#native.unschedule(id, options), 'INVALID')) return true;
+    const removed = await this.#command('bullmq.schedule', [id, 'remove', []], options);
+    if (removed === undefined) throw this.#upgradeError('removing a job scheduler', 'queue.removeJobScheduler()');
+    return removed !== null;
+  }
+
+  #adminOf(queue: string): BullMQAdmin {
+    return new BullMQAdmin(this.#cluster, queue, this.#onNote);
+  }
+
+  async #retryTree(id: number, options: CallOptions): Promise<number> {
+    const job = await this.get(id, options);
+    let count = 0;
+    for (const child of job?.attributes['children'] ? await this.#native.children(id, options) : [])
+      if (child.state !== 'completed' && child.state !== 'removed')
+        count += await this.#adminOf(child.queue).#retryTree(child.id, options);
+    if (job?.state !== 'dead') return count;
+    await this.retry(id, options);
+    return count + 1;
+  }
+
+  #schedulerKey(): string {
+    return bullMQKeyOf(this.#name, 'scheduler');
+  }
+
+  /** Returns undefined if the user cannot read the keys, which a listing would omit silently. */
+  async #keysFrom(start: string, options: CallOptions): Promise<string[] | undefined> {
+    if (!(await unlessCode(this.#cluster.read('line.find', [], { ...options, queue: start }), 'FORBIDDEN'))) {
+      this.#onNote(`BullMQ's job schedulers were skipped: they need permission on the keys ${this.#name}:*`);
+      return undefined;
+    }
+    const keys: string[] = [];
+    for await (const key of this.#cluster.cache().keys(start, options)) keys.push(key);
+    return keys;
+  }
+
+  async #require(id: number, options: CallOptions): Promise<JobInfo> {
+    const job = await this.get(id, options);
+    if (job === undefined) throw missingJobError(this.#name, id);
+    return job;
+  }
+
+  /** Returns undefined if the nodes do not have the operation. */
+  async #command<N extends OperationName>(name: N, argument: ArgumentOf<N>, options: CallOptions) {
+    try {
+      return (await this.#cluster.command(name, argument, { ...options, queue: this.#name })).value as ResultOf<N>;
+    } catch (error) {
+      if (isUnknownCommand(error)) return undefined;
+      throw error;
+    }
+  }
+
+  async #change(id: number, action: ArgumentOf<'bullmq.change'>[1], fields: ChangeFields, options: CallOptions) {
+    try {
+      const pairs = toPairs<ArgumentOf<'bullmq.change'>[2][number]>(fields);
+      return (await this.#command('bullmq.change', [id, action, pairs], options))?.[0];
+    } catch (error) {
+      const refusal = error instanceof ConcordError && error.details['refusal'];
+      if (!refusal) throw error;
+      const job = await this.#require(id, options);
+      if (refusal === REFUSALS.ownedByScheduler) throw this.#schedulerRefusal(job);
+      throw this.#refusal(job, `it is ${job.state}, and must be ${action === 'retry' ? 'dead' : 'delayed'}`);
+    }
+  }
+
+  async #manage(action: ArgumentOf<'bullmq.manage'>[0], fields: ValuesByName<ManageField>, options: CallOptions) {
+    for (let cursor: number[] = []; ; ) {
+      const page: ResultOf<'bullmq.manage'> | undefined = await this.#command(
+        'bullmq.manage',
+        [action, toPairs<ManageField>({ ...fields, cursor })],
+        options,
+      ).catch((error) => rethrowWithCount(error, cursor[0] ?? 0));
+      if (!page?.[1].length) return page?.[0];
+      [, cursor] = page;
+    }
+  }
+
+  #refusal({ id, state }: JobInfo, reason: string): ConcordError {
+    const queue = this.#name;
+    return new ConcordError('WRONG_STATE', `cannot change job ${id} of queue ${queue}: ${reason}`, {
+      details: { queue, id, state },
+    });
+  }
+
+  #schedulerRefusal(job: JobInfo): ConcordError {
+    return this.#refusal(
+      job,
+      `it is the next job of the BullMQ scheduler ${job.attributes[SCHEDULER_ATTRIBUTE]}; remove the scheduler with \`unschedule\``,
+    );
+  }
+
+  #upgradeError(action: string, alternative: string): ConcordError {
+    return new ConcordError(
+      'UNKNOWN_COMMAND',
+      `in queue ${this.#name}, ${action} needs Concord 0.5.0 on all nodes: upgrade them, or use BullMQ's ${alternative}`,
+    );
+  }
+}

@@ -1,0 +1,55 @@
+/** What the queue commands need in order to follow BullMQ's rules on BullMQ's queues. */
+import { type AdministeredQueue, administerQueue } from '../../../protocol/client/admin/bullmq-admin.js';
+import { decodeJson, invertPriority } from '../../../protocol/client/admin/bullmq-codec.js';
+import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
+import type { JobInfo } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import type { CommandCall } from '../../connection/command-call.js';
+
+const CONCURRENT_READS = 16;
+export const WORKER_ADVICE = 'only a BullMQ worker can run its jobs. Use `peek` to read them, and `job` to change one';
+export const PRODUCE_ADVICE = 'add its jobs with `produce`';
+export const SCHEDULER_ADVICE = "repeat its jobs with BullMQ's queue.upsertJobScheduler()";
+
+export async function isBullMQ(queue: string, call: CommandCall): Promise<boolean> {
+  return await isBullMQQueue(await call.cluster(), queue, call.callOptions(call.node));
+}
+
+export async function openQueue(queue: string, call: CommandCall): Promise<AdministeredQueue> {
+  return await administerQueue(await call.cluster(), queue, call.callOptions(call.node), (note) =>
+    call.notes.add(note),
+  );
+}
+
+/** @throws ConcordError INVALID with `advice` if one of the queues is a BullMQ queue */
+export async function refuseBullMQ(queues: Iterable<string>, advice: string, call: CommandCall): Promise<void> {
+  for (const queue of new Set(queues))
+    if (await isBullMQ(queue, call))
+      throw new ConcordError('INVALID', `${queue} is a BullMQ queue: ${advice}`, { details: { queue } });
+}
+
+export function noteBullMQPriority(priority: number, call: CommandCall): void {
+  call.notes.add(
+    `--priority ${priority} is BullMQ's priority ${invertPriority(priority)}: BullMQ runs lower numbers first`,
+  );
+}
+
+/** Returns the decoder of the queue's job results, which BullMQ stores as JSON text. */
+export async function findResultDecoder(queue: string, call: CommandCall): Promise<(result: unknown) => unknown> {
+  return (await isBullMQ(queue, call)) ? decodeJson : (result) => result;
+}
+
+/** Reads each listed job, because a listing lacks BullMQ's attempts. A job that has left its state is undefined. */
+export async function readListedJobs(
+  queue: string,
+  listed: readonly Pick<JobInfo, 'id' | 'state'>[],
+  call: CommandCall,
+) {
+  const handle = await openQueue(queue, call);
+  const jobs: (JobInfo | undefined)[] = [];
+  while (jobs.length < listed.length) {
+    const batch = listed.slice(jobs.length, jobs.length + CONCURRENT_READS);
+    jobs.push(...(await Promise.all(batch.map(({ id }) => handle.get(id, call.callOptions(call.node))))));
+  }
+  return jobs.map((job, i) => (job?.state === listed[i]?.state ? job : undefined));
+}
