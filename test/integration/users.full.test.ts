@@ -15,6 +15,7 @@ import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 import type { TestCluster } from '../support/processes/cluster.js';
 import { expectRejection } from '../support/processes/local-cluster.js';
 import { createTrustingNetwork } from '../support/protocol/trusting-network.js';
+import { createCommandContext, runLine } from '../support/tui/command-fakes.js';
 import { until } from '../support/until.js';
 
 /** Builds a client's hello message with the given secret. */
@@ -214,5 +215,20 @@ describe('user authentication and permissions', () => {
           ({ code }: ConcordError) => code === 'LOGIN_FAILED',
         ),
     );
+  });
+
+  it('administers a BullMQ queue without permission on its keys, and reports the skipped schedulers', async () => {
+    const secret = await createUser('support', 'write queue={bull}mail queue={shop}mail');
+    const context = createCommandContext(await cluster.client({ secret }));
+    for (const line of [
+      'produce {shop}mail 1',
+      'purge {shop}mail --yes',
+      'produce {bull}mail 1',
+      'peek {bull}mail',
+      'purge {bull}mail --yes',
+    ])
+      expect((await runLine(context, line)).error, line).to.equal(null);
+    for (const line of ['schedules {bull}mail', 'queue {bull}mail delete --yes'])
+      expect(String((await runLine(context, line)).notes), line).to.contain('{bull}mail:*');
   });
 });
