@@ -38,10 +38,12 @@ async function refuses(line: string, advice: string) {
   expect(await app.queue.getJobCounts()).to.deep.equal(before);
 }
 
-async function refusesReceipt(word: string, rest = '') {
+const warns = async (line: string, advice: string) => expect(String((await reply(line)).notes)).to.contain(advice);
+
+async function warnsOfReceipt(word: string, rest = '') {
   await app.take();
   const receipt = formatReceipt({ group: cluster.groupOf(queue), queue, id: await idOf('ready'), delivery: 1 });
-  await refuses(`${word} ${receipt} ${rest}`, 'BullMQ worker');
+  await warns(`${word} ${receipt} ${rest}`, 'BullMQ worker');
 }
 
 /** By command, and by action if the command has actions. */
@@ -60,18 +62,17 @@ const CHECKS: Record<string, () => Promise<unknown>> = {
     expect(await app.queue.clean(HOUR_MS, 0, 'wait')).to.deep.equal([]);
     await moves('produce $Q 1 --key low --priority 7', 'low', 'prioritized');
     await hasJob('low', { priority: 2 });
-    await refuses('produce $Q 1 --group g', 'queue.add()');
+    await moves('produce $Q 1 --group g --key grouped', 'grouped', 'waiting');
     await refuses('produce $Q 1 --key 7', 'integer');
     await refuses('produce $Q hex:00', 'JSON');
-    await refuses('produce $Q 1 --every 1h', 'upsertJobScheduler');
-    await refuses('transaction {produce: [{queue: $Q, body: 1}]}', '`produce`');
+    await warns('produce $Q 1 --every 1h', 'upsertJobScheduler');
   },
-  consume: () => refuses('consume $Q --auto-ack', '`peek`'),
-  ack: () => refusesReceipt('ack'),
-  nack: () => refusesReceipt('nack'),
-  extend: () => refusesReceipt('extend'),
-  reject: () => refusesReceipt('reject'),
-  throttle: () => refusesReceipt('throttle', '1s'),
+  consume: () => warns('consume $Q --auto-ack', '`peek`'),
+  ack: () => warnsOfReceipt('ack'),
+  nack: () => warnsOfReceipt('nack'),
+  extend: () => warnsOfReceipt('extend'),
+  reject: () => warnsOfReceipt('reject'),
+  throttle: () => warnsOfReceipt('throttle', '1s'),
   peek: () => shows('peek $Q delayed', { key: 'later', body: DATA, failures: 1, reason: 'boom' }),
   dead: async () => shows('dead $Q', { body: DATA, failures: (await app.get('dead')).attemptsMade, reason: 'boom' }),
   completed: () => shows('completed $Q', { body: DATA, result: RESULT }),
@@ -102,7 +103,7 @@ const CHECKS: Record<string, () => Promise<unknown>> = {
   async 'queue set'() {
     await run('queue $Q set concurrency=3');
     expect(await app.queue.getGlobalConcurrency()).to.equal(3);
-    await refuses('queue $Q set max-deliver=3', '`attempts`');
+    await warns('queue $Q set max-deliver=3', '`attempts`');
   },
   'queue remove': async () => moves(`queue $Q remove ${await idOf('ready')} --yes`, 'ready', 'unknown'),
   async 'queue delete'() {
@@ -152,12 +153,12 @@ const CHECKS: Record<string, () => Promise<unknown>> = {
   },
   why: () => shows(`why ${app.name} --key dead`, { queue, cause: 'dead' }),
   schedules: () => shows('schedules $Q', { schedule: 'yearly', cron: '0 3 1 7 *', body: DATA, state: 'active' }),
-  schedule: () => refuses('schedule $Q s 1 --every 1h', 'upsertJobScheduler'),
+  schedule: () => warns('schedule $Q s 1 --every 1h', 'upsertJobScheduler'),
   async unschedule() {
     await run('unschedule $Q yearly');
     expect([await app.queue.getJobSchedulersCount(), await app.queue.getDelayedCount()]).to.deep.equal([0, 1]);
   },
-  flow: () => refuses('flow {queue: $Q, body: 1}', 'FlowProducer'),
+  flow: () => warns('flow {queue: $Q, body: 1}', 'FlowProducer'),
   async children() {
     await app.flows().add(app.node('parent', {}, [app.node('child', { lifo: true })]));
     await app.completeNext(RESULT);
@@ -203,6 +204,10 @@ describe('commands on a BullMQ queue', () => {
     await shows(`purge ${app.name} --yes`, { queue: app.name, count: 1 });
   });
 
+  it('warns of a transaction that adds a native job', async () => {
+    await warns('transaction {produce: [{queue: $Q, body: 1}]}', '`produce`');
+  });
+
   it('distinguishes a custom prefix from the tag of a native queue', async () => {
     const custom = app.openQueue('mail', { prefix: 'shop' });
     await custom.setGlobalRateLimit(10, 1000);
@@ -215,7 +220,7 @@ describe('commands on a BullMQ queue', () => {
     cluster = await nodes.connect();
     Object.assign(cluster, { command: () => Promise.reject(new ConcordError('UNKNOWN_COMMAND')) });
     await refuses('purge $Q --yes', 'queue.drain()');
-    for (const title of ['produce', 'job-update', 'job cancel']) await CHECKS[title]?.();
+    for (const title of ['job-update', 'job cancel', 'produce']) await CHECKS[title]?.();
     await moves('redrive $Q', 'dead', 'waiting');
   });
 

@@ -78,13 +78,10 @@ export function decodeBullMQJob<Job extends JobInfo>(job: Job): Job {
   };
 }
 
-/** Returns the body and the native options of a new job. @throws ConcordError INVALID for an option that BullMQ lacks */
+/** Returns the body and the native options of a new job. @throws ConcordError INVALID for data or a key that BullMQ cannot read */
 export function encodeBullMQJob(value: unknown, job: SingleJobOptions, timestamp: number): [JobBody, SingleJobOptions] {
   const { max_deliver, backoff, backoff_ms, jitter_percent, ...native } = job;
-  const { jobName = '', jobKey, unique, delay_ms, priority = PRIORITY.highest, dedup: _, ...others } = native;
-  const [unsupported] = Object.keys(others);
-  if (unsupported !== undefined)
-    throwInvalid(`a BullMQ job cannot have the option ${unsupported}: omit it, or use BullMQ's queue.add()`);
+  const { jobName = '', jobKey, unique, delay_ms, priority = PRIORITY.highest } = native;
   if (/^\d+$/.test(jobKey ?? '')) throwInvalid('the key of a BullMQ job must not be an integer: add a prefix');
   const opts = {
     attempts: max_deliver === 0 ? Number.MAX_SAFE_INTEGER : (max_deliver ?? 0),

@@ -3,13 +3,16 @@ import { type AdministeredQueue, administerQueue } from '../../../protocol/clien
 import { decodeJson, invertPriority } from '../../../protocol/client/admin/bullmq-codec.js';
 import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
-import { ConcordError } from '../../../protocol/errors.js';
+
 import type { CommandCall } from '../../connection/command-call.js';
 
 const CONCURRENT_READS = 16;
-export const WORKER_ADVICE = 'only a BullMQ worker can run its jobs. Use `peek` to read them, and `job` to change one';
-export const PRODUCE_ADVICE = 'add its jobs with `produce`';
-export const SCHEDULER_ADVICE = "repeat its jobs with BullMQ's queue.upsertJobScheduler()";
+export const WORKER_ADVICE =
+  'only a BullMQ worker counts attempts and continues job schedulers. Use `peek` to read them, and `job` to change one';
+const NATIVE_JOB = "a native job runs after all of BullMQ's waiting jobs, unless its priority is 9";
+export const PRODUCE_ADVICE = `${NATIVE_JOB}. Prefer \`produce\``;
+export const FLOW_ADVICE = `${NATIVE_JOB}. Prefer BullMQ's FlowProducer`;
+export const SCHEDULER_ADVICE = `${NATIVE_JOB}. Prefer BullMQ's queue.upsertJobScheduler()`;
 
 export async function isBullMQ(queue: string, call: CommandCall): Promise<boolean> {
   return await isBullMQQueue(await call.cluster(), queue, call.callOptions(call.node));
@@ -21,11 +24,10 @@ export async function openQueue(queue: string, call: CommandCall): Promise<Admin
   );
 }
 
-/** @throws ConcordError INVALID with `advice` if one of the queues is a BullMQ queue */
-export async function refuseBullMQ(queues: Iterable<string>, advice: string, call: CommandCall): Promise<void> {
+/** Warns if a native command is used on a BullMQ queue. Release 0.4.0 accepted such commands, so they still run. */
+export async function warnOfBullMQ(queues: Iterable<string>, advice: string, call: CommandCall): Promise<void> {
   for (const queue of new Set(queues))
-    if (await isBullMQ(queue, call))
-      throw new ConcordError('INVALID', `${queue} is a BullMQ queue: ${advice}`, { details: { queue } });
+    if (await isBullMQ(queue, call)) call.notes.add(`${queue} is a BullMQ queue: ${advice}`);
 }
 
 export function noteBullMQPriority(priority: number, call: CommandCall): void {

@@ -9,7 +9,7 @@ import { decodeResult } from '../../../protocol/schema/job-results.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { pluralize } from '../../format/format.js';
 import { readJsonFile } from './body-file.js';
-import { findResultDecoder, refuseBullMQ } from './bullmq-queues.js';
+import { FLOW_ADVICE, findResultDecoder, warnOfBullMQ } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
 import { findJobId, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS } from './job-selection.js';
 import { omitUsualColumns } from './screen-columns.js';
@@ -48,7 +48,7 @@ export const FLOW_COMMANDS = {
         throw new ConcordError('USAGE', 'missing the flow: pass it as JSON, or name a JSON file with --file');
       // The library validates the flow.
       const root = (file === undefined ? flow : await readJsonFile(file)) as FlowJob;
-      await refuseBullMQ(listFlowQueues(root), "add its flows with BullMQ's FlowProducer", call);
+      await warnOfBullMQ(listFlowQueues(root), FLOW_ADVICE, call);
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) => cluster.flow(root, options));
       return toOutcome(toFlowRows(entry, null));
     },

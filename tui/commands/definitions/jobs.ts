@@ -68,7 +68,7 @@ export const JOB_COMMANDS = {
       {
         name: 'flow',
         kind: 'switch',
-        help: "apply `retry` or `cancel` to all jobs of the job's flow, atomically (default: only this job)",
+        help: "apply `retry` or `cancel` to all jobs of the job's flow, atomically if it is native (default: only this job)",
       },
     ],
     supportsFence: true,

@@ -38,9 +38,9 @@ import {
   openQueue,
   PRODUCE_ADVICE,
   readListedJobs,
-  refuseBullMQ,
   SCHEDULER_ADVICE,
   WORKER_ADVICE,
+  warnOfBullMQ,
 } from './bullmq-queues.js';
 import { JOB_FLAGS, type JobFlags, toJobOptions } from './job-flags.js';
 import { identityColumns } from './job-selection.js';
@@ -64,8 +64,8 @@ export async function produceMessage(
 ) {
   if (!hasOnlyOptions(encodeJobOptions(job), POSITIONAL_OPTIONS) && every_ms > 0)
     throw new ConcordError('USAGE', '--every can be combined only with --delay, --priority, --expire and --dedup');
-  if (every_ms > 0) await refuseBullMQ([queue], SCHEDULER_ADVICE, call);
-  const isBullMQJob = await isBullMQ(queue, call);
+  if (every_ms > 0) await warnOfBullMQ([queue], SCHEDULER_ADVICE, call);
+  const isBullMQJob = every_ms === 0 && (await isBullMQ(queue, call));
   if (isBullMQJob && job.priority !== undefined) noteBullMQPriority(job.priority, call);
   const [storedBody, jobOptions] = isBullMQJob ? encodeBullMQJob(body, job, Date.now()) : [body, job];
   const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
@@ -80,7 +80,7 @@ function toProducedMessage(queue: string, { id, duplicate, replaced, blockedBy }
 
 export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {
   const { n = 1, wait = 0, visibility = 0 } = flags;
-  await refuseBullMQ([queue], WORKER_ADVICE, call);
+  await warnOfBullMQ([queue], WORKER_ADVICE, call);
   const cluster = await call.cluster();
   const consuming = flags['auto-ack']
     ? new ReceiptCommands(cluster, { ...call.callOptions(call.node, wait), queue, onError: call.onError }).takeAll(
@@ -135,8 +135,8 @@ export async function acknowledge(
   }
   if (produce !== undefined && queues.size > 1)
     throw new ConcordError('USAGE', 'with --produce, all receipts must belong to the same queue');
-  await refuseBullMQ(queues.keys(), WORKER_ADVICE, call);
-  if (produce !== undefined) await refuseBullMQ([produce.queue], PRODUCE_ADVICE, call);
+  await warnOfBullMQ(queues.keys(), WORKER_ADVICE, call);
+  if (produce !== undefined) await warnOfBullMQ([produce.queue], PRODUCE_ADVICE, call);
   const notes: string[] = [];
   const rows: { receipt: string; late: boolean }[] = [];
   const errors: ConcordError[] = [];
@@ -175,7 +175,7 @@ export async function changeDelivery<State extends string, Until extends number 
 ) {
   const cluster = await call.cluster();
   requireSameCluster(delivery, cluster);
-  await refuseBullMQ([delivery.queue], WORKER_ADVICE, call);
+  await warnOfBullMQ([delivery.queue], WORKER_ADVICE, call);
   const commands = new ReceiptCommands(cluster, { ...call.callOptions(call.node), queue: delivery.queue });
   const { receipt, state, until_ms } = await change(commands);
   return outcomeOf(receipt, { id: delivery.id, state, until: until_ms });

@@ -19,7 +19,7 @@ import { formatDuration } from '../../format/format.js';
 import { formatRecord } from '../../format/table.js';
 import { DURATION_MS_MAX } from '../../syntax/limits.js';
 import { parseDuration } from '../../syntax/value.js';
-import { openQueue, refuseBullMQ } from './bullmq-queues.js';
+import { openQueue, warnOfBullMQ } from './bullmq-queues.js';
 import { ShardListing } from './partial-results.js';
 import { omitUsualColumns } from './screen-columns.js';
 import { expandRateSetting, formatRateLimits, parsePause, readThrottling } from './throttles.js';
@@ -134,7 +134,7 @@ export async function changeQueue(
     case 'set': {
       const settings = parseSettings(args);
       if (conflictsWithBullMQ(settings))
-        await refuseBullMQ(
+        await warnOfBullMQ(
           [queue],
           "BullMQ's options control its retries, locks and order. Set `attempts` and `backoff` on the jobs, and `lockDuration` on the workers",
           call,

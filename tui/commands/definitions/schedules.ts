@@ -7,7 +7,7 @@ import { PRIORITY } from '../../../protocol/schema/services/queue-model.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration } from '../../format/format.js';
 import { readBodyFile } from './body-file.js';
-import { openQueue, refuseBullMQ, SCHEDULER_ADVICE } from './bullmq-queues.js';
+import { openQueue, SCHEDULER_ADVICE, warnOfBullMQ } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
 import { omitUsualColumns } from './screen-columns.js';
 
@@ -117,7 +117,7 @@ export const SCHEDULE_COMMANDS = {
           'INVALID',
           'specify exactly one of --cron and --every; the interval must be greater than 0',
         );
-      await refuseBullMQ([queue], SCHEDULER_ADVICE, call);
+      await warnOfBullMQ([queue], SCHEDULER_ADVICE, call);
       const value = file === undefined ? body : await readBodyFile(file);
       const timing = {
         ...(cron === undefined ? {} : { cron }),

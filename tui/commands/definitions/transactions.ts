@@ -15,7 +15,7 @@ import type { AddResult } from '../../../protocol/schema/services/jobs.js';
 import { findTransactionProblem } from '../../../protocol/schema/transaction-rules.js';
 import { outcomeOf } from '../../connection/command-call.js';
 import { readJsonFile } from './body-file.js';
-import { PRODUCE_ADVICE, refuseBullMQ, WORKER_ADVICE } from './bullmq-queues.js';
+import { PRODUCE_ADVICE, WORKER_ADVICE, warnOfBullMQ } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
 import { requireSameCluster } from './messages.js';
 import { omitUsualColumns } from './screen-columns.js';
@@ -86,12 +86,12 @@ export const TRANSACTION_COMMANDS = {
       if (problem !== undefined) throwInvalid(problem);
       const cluster = await call.cluster();
       for (const { receipt } of acks) requireSameCluster(receipt, cluster);
-      await refuseBullMQ(
+      await warnOfBullMQ(
         jobs.map(([queue]) => queue),
         PRODUCE_ADVICE,
         call,
       );
-      await refuseBullMQ(
+      await warnOfBullMQ(
         deliveries.map(([queue]) => queue),
         WORKER_ADVICE,
         call,
