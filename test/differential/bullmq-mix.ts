@@ -63,6 +63,7 @@ class BullMQClients {
     if (random.chance(0.4)) this.#contendForKeys(queue);
     if (random.chance(0.7)) this.#add(queue);
     if (random.chance(0.25)) this.#addFlow(queue);
+    if (random.chance(0.2)) this.#import(queue);
     if (random.chance(0.2)) this.#schedule(queue);
     for (let i = random.below(3); i > 0; i--) this.#work(queue);
     for (let i = random.below(3); i > 0; i--) this.#change(queue);
@@ -172,6 +173,27 @@ class BullMQClients {
       });
     });
     this.#send('bullmq.add', queue, [this.#now, jobs, []]);
+  }
+
+  #import(queue: string): void {
+    const random = this.#random;
+    const jobId = `k${random.below(20)}`;
+    const parentQueue = random.pick(QUEUES);
+    const parentId = this.#pickJob(parentQueue);
+    const job = bullMQJob(jobId, {
+      ...this.#pickFields(0.2),
+      ...this.#some(0.4, { failure: 'failed on Redis' }),
+      history: [[['attemptsMade', encode(2)]], ['line'], random.pick([0, 1000]), random.pick([0, 2000]), this.#now],
+    });
+    const child = bullMQJob(random.pick([jobId, 'gone']), {
+      parent: [parentQueue, this.#jobs.jobIdOf(parentQueue, parentId), random.pick(OPEN_CHILD_POLICIES), ''],
+      record: [
+        this.#jobs.queues.flows.childCountOf(parentQueue, parentId),
+        random.pick(['unprocessed', 'processed', 'ignored', 'failed'] as const),
+        random.chance(0.3),
+      ],
+    });
+    this.#send('bullmq.add', queue, [this.#now, [job, child, child], []]);
   }
 
   /** Some flows are staged, and some of those are never committed. */

@@ -20,6 +20,7 @@ import type { AccessRequirement } from '../primitives/permissions.js';
 import { writeAccess } from '../primitives/permissions.js';
 import { bullMQKeyOf } from './bullmq-format.js';
 import { CHILD_STANDINGS, OPEN_CHILD_POLICIES } from './flows.js';
+import { LOG_LINES } from './job-updates.js';
 import {
   body,
   delay_ms,
@@ -99,7 +100,7 @@ const savedEntries = list(
     ranged('name', name, 1, LIMITS.name_length_max),
     orNull(opaqueBytes('value', QUEUE_LIMIT_DECLARATIONS.job_value_bytes_max.value)),
   ),
-  8,
+  12,
 );
 
 const PLACEMENT = { priority, front: flag, drop_completed: flag, drop_failed: flag };
@@ -117,6 +118,9 @@ const JOB_FIELDS = namedFields({
   replace: flag,
   reschedule: flag,
   keep_last: flag,
+  history: tuple(savedEntries, LOG_LINES, time, time, time),
+  failure: text(20_000),
+  record: tuple(count, oneOf('unprocessed', 'processed', 'ignored', 'failed'), flag),
 });
 export const BULLMQ_JOB = tuple(body, name, jobId, JOB_FIELDS);
 const JOBS = list(BULLMQ_JOB, JOBS_MAX);
@@ -222,7 +226,7 @@ export const BULLMQ_SERVICE = {
       needs: ([, jobs], queue) => accessToAdd(jobs, queue),
       argument: tuple(time, JOBS, namedFields({ atomic: flag, staged: tuple(upload, count) })),
       result: list(either(jobId, u32), JOBS_MAX),
-      description: `Adds BullMQ jobs. Argument: \`[the client's Unix time in ms, [[body, job name, custom job id or "", fields]...], options]\`. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. \`parent\` is \`[queue, job id, policy, JSON text for the saved state of an existing job]\`. \`dedup\` and the fields after it are BullMQ's deduplication options. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
+      description: `Adds BullMQ jobs. Argument: \`[the client's Unix time in ms, [[body, job name, custom job id or "", fields]...], options]\`. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. \`parent\` is \`[queue, job id, policy, JSON text for the saved state of an existing job]\`. The fields from \`dedup\` to \`keep_last\` are BullMQ's deduplication options. An imported job has \`history\`, which is \`[saved state, log, Unix times of its creation, last start and end]\`, and starts as failed if it also has a \`failure\`. An item with \`record\`, which is \`[position, standing, whether the parent must fail]\`, adds no job: it appends an imported child to \`parent\`, and its body is that child's result. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
       text: ([, jobs], queue) => `${queuePrefix(queue)}bullmq add ${jobs.length}`,
     }),
     'bullmq.stage': command(42, {

@@ -38,7 +38,7 @@ const entryName = ranged('name', text(LIMITS.name_length_max), 1, LIMITS.name_le
 const entryValue = opaqueBytes('value', QUEUE_LIMIT_DECLARATIONS.job_value_bytes_max.value);
 const ENTRIES = list(tuple(entryName, entryValue), ENTRIES_MAX);
 const ENTRY_CHANGES = list(tuple(entryName, orNull(entryValue)), ENTRIES_MAX);
-const LINES = list(text(limits.job_log_line_length_max.value), LINES_MAX);
+export const LOG_LINES = list(text(limits.job_log_line_length_max.value), LINES_MAX);
 
 const UPDATE = namedFields({
   id,
@@ -49,7 +49,7 @@ const UPDATE = namedFields({
   detach: flag,
   state: ENTRY_CHANGES,
   steps: ENTRY_CHANGES,
-  log: LINES,
+  log: LOG_LINES,
   keep_lines: clamped('keep_lines', u32, LINES_MAX),
   release_ms: delay_ms,
   sleeps: list(entryName, ENTRIES_MAX),
@@ -102,7 +102,7 @@ export const JOB_UPDATE_SERVICE = {
         most: clamped('most', u32, LINES_MAX),
         reverse: flag,
       }),
-      result: namedFields({ lines: LINES, total: u32 }),
+      result: namedFields({ lines: LOG_LINES, total: u32 }),
       description:
         'Returns lines of the log of a job. Argument: `[[name, value]...]`. `id`: the job ID (required). `reverse`: if true, the newest line comes first. `offset`: how many lines to skip in that order (default: 0). `most`: the maximum number of lines (default: all). Result: `[[name, value]...]` with `lines`, and `total`, the number of lines in the log. Fails with `NOT_FOUND` if the job is unknown.',
       text: (fields, queue) => `${queuePrefix(queue)}job-log ${fromPairs(fields).id ?? 0}`,

@@ -17,6 +17,7 @@ import type { IncomingJob } from '../successors/new-jobs.js';
 import { adoptQueue, dedupTtlOf, insertJob } from '../successors/new-jobs.js';
 import type { DedupHolder } from './dedup-ids.js';
 import { dedupKeyOf, findDedupHolder, holdDedupId } from './dedup-ids.js';
+import { restoreChild, restoreHistory } from './imported-jobs.js';
 import type { StoredJobs } from './stored-jobs.js';
 
 /** The job id that the call returns, or the number of a refusal. */
@@ -68,6 +69,13 @@ export class JobIntake {
     if (parent !== undefined && parentId === undefined) return REFUSALS.missingParent;
     const parentKey = parent && ([queueOrDefault(parent[0]), parentId as number] as const);
     const existingId = this.#lifecycle.identities.findId(job.queue, job.options.key);
+    if (job.fields.record !== undefined) {
+      const volumes = new Map([[job.queue, { messages: 0, bytes: 0 }]]);
+      const full = isAdmitted ? undefined : this.checkCapacity(volumes, 1, at);
+      return full ?? restoreChild(this.#jobs, job, existingId, parentKey, at);
+    }
+    // A repeated import must not announce a job's children twice.
+    if (job.fields.history && existingId !== undefined && parent === undefined) return job.options.key ?? '';
     const verdict =
       existingId === undefined
         ? this.#addNew(job, parentKey, isAdmitted, at)
@@ -159,6 +167,7 @@ export class JobIntake {
       open.attach([queue, id], jobId, parent, fields.parent?.[2] ?? 'wait', null);
     }
     this.#lifecycle.lifecycleEvents.flush(queue, id, at);
+    restoreHistory(this.#jobs, job, id, at);
     return jobId;
   }
 

@@ -149,6 +149,14 @@ export class OpenFlows {
     });
   }
 
+  /** Appends an imported child without applying its policy again. The ID 0 means that only its outcome remains. */
+  restore(parent: JobKey, record: ChildRecord, onDead: OpenChildPolicy, failsParent: boolean): void {
+    const position = this.#tables.parents.get(...parent)?.childCount ?? 0;
+    if (record.id !== 0) this.#tables.links.put(record.queue, record.id, { parent, position, onDead }, true);
+    this.#putRecord(parent, position, record);
+    if (failsParent) this.#change(parent, { failedChild: position });
+  }
+
   /** Applies a child's new status. `result` is the result of a completed child, or the encoded failure of a dead one. */
   onChildChanged({ parent, position, onDead }: ChildLink, change: ChildStatus, at: Instant): void {
     const record = this.#tables.children.get(parent, position) as ChildRecord;

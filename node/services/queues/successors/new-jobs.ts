@@ -42,7 +42,9 @@ export function toIncomingJob(defaultQueue: string, wire: BullMQJob, now: number
   };
   if (name !== '') options.name = name;
   if (key !== '') options.key = key;
-  if (fields.due !== undefined && !fields.children) options.delay_ms = delayUntil(fields.due, now, at);
+  // The due time of an imported job does not come from the client's clock.
+  const clock = (fields.history && at.wall) || now;
+  if (fields.due !== undefined && !fields.children) options.delay_ms = delayUntil(fields.due, clock, at);
   // Workers of 0.4.0 send no retention, and a retained job would keep its id taken.
   if (fields.drop_completed) options.keep_completed = 0;
   if (fields.drop_failed) options.keep_dead = 0;
