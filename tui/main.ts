@@ -62,6 +62,7 @@ async function main(): Promise<number> {
         import('./cli/invite-certs-mode.js').then(({ runCerts }) => runCerts(directory, options)),
       renewCerts: (options) => import('./cli/renew-mode.js').then(({ runRenew }) => runRenew(options)),
       doctor: (options) => import('./cli/doctor-mode.js').then(({ runDoctor }) => runDoctor(options)),
+      importBullMQ: (url, options) => import('./cli/import-mode.js').then(({ runImport }) => runImport(url, options)),
       dashboard: async (options) => {
         onLoginWarning(() => {});
         const { runDashboardCommand } = await import('./cli/dashboard-mode.js');

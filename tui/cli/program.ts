@@ -11,6 +11,7 @@ import { standardError, standardOutput } from '../line-mode/standard-streams.js'
 import { createRunCommand } from '../tools/batch/options.js';
 import { BENCH_DESCRIPTION, type BenchKind, createBenchCommands } from '../tools/bench/load/options.js';
 import { createDrillCommand, DRILL_DEFAULTS, type DrillOptions } from '../tools/drill/options.js';
+import { createImportCommand, type ImportOptions, redactRedisUrls } from '../tools/import/options.js';
 import { createWithLockCommand, WITH_LOCK_DEFAULTS, type WithLockOptions } from '../tools/with-lock/options.js';
 import { generateCompletionScript, SHELLS, type Shell } from './completion.js';
 import { reportFailure } from './run-and-report.js';
@@ -54,6 +55,7 @@ export interface ProgramActions {
   createCerts(directory: string, options: GlobalOptions): Promise<number>;
   renewCerts(options: GlobalOptions & { readonly yes: boolean; readonly force: boolean }): Promise<number>;
   doctor(options: GlobalOptions): Promise<number>;
+  importBullMQ(url: string, options: GlobalOptions & ImportOptions): Promise<number>;
   dashboard(options: GlobalOptions): Promise<number>;
   bench(kind: BenchKind, options: GlobalOptions): Promise<number>;
   batch(files: readonly string[], options: GlobalOptions): Promise<number>;
@@ -99,7 +101,7 @@ export function createProgram(
     .exitOverride()
     .configureOutput({
       writeOut: (text) => void standardOutput().write(text),
-      writeErr: (text) => writeError(redactSecrets(text)),
+      writeErr: (text) => writeError(redactSecrets(redactRedisUrls(text))),
     })
     .argument('[command...]', 'the command to run, with its arguments')
     .option('--version', 'print the version')
@@ -119,7 +121,7 @@ export function createProgram(
         const line = joinShellArguments(
           command === program ? command.args : [...getCommandPath(command), ...command.args],
         );
-        code = await reportFailure(line, error, options, standardOutput());
+        code = await reportFailure(redactRedisUrls(line), error, options, standardOutput());
       }
     };
   const addSubcommand = (command: Command, action: SubcommandAction, useDefault = true, parent = program) => {
@@ -167,6 +169,7 @@ export function createProgram(
   const doctor = createSubcommand('doctor', 'diagnose the cluster and this machine, and suggest fixes');
   doctor.addHelpText('after', '\nExit codes: 0 no problems, 1 warnings, 3 at least one check failed.');
   addSubcommand(doctor, (_, options) => actions.doctor(options));
+  addSubcommand(createImportCommand(), ([, url = ''], options) => actions.importBullMQ(url, options));
   const dashboard = createSubcommand('dashboard', 'show live charts and logs of all nodes');
   addSubcommand(dashboard, (_, options) => actions.dashboard(options));
   const replay = createSubcommand('replay', 'play back a recording made by `save` or by a drill');
@@ -231,7 +234,7 @@ async function resolveOptions(useDefault: boolean, ...commands: readonly Command
   } catch (error) {
     if (options.json) {
       const line = joinShellArguments(commands[0]?.args ?? []);
-      const exitCode = await reportFailure(line, error, options, standardOutput());
+      const exitCode = await reportFailure(redactRedisUrls(line), error, options, standardOutput());
       throw new CommanderError(exitCode, 'concord.options', (error as Error).message);
     }
     return commands[0]?.error(`error: ${(error as Error).message}`) ?? options;

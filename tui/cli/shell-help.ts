@@ -28,6 +28,7 @@ export const SHELL_EXAMPLES: Readonly<Record<ShellOnlyName, readonly string[]>> 
   'with-lock': ['concord with-lock build --wait 30s -- echo "holding the lock"'],
   doctor: ['concord doctor'],
   dashboard: ['concord dashboard'],
+  import: ['concord import bullmq redis://localhost:6379 --dry-run'],
   invite: ['concord invite'],
   certs: ['concord certs ./certs', 'concord certs renew'],
   up: ['concord up', 'concord up --faults'],

@@ -66,6 +66,10 @@ const SHELL_COMMAND_OUTPUTS: Readonly<Record<ShellOnlyName, { readonly output: s
   'with-lock': { output: 'the output of the program' },
   doctor: { output: 'the findings, with a suggested fix for each problem' },
   dashboard: { output: 'a full-screen dashboard', codes: '0; 2 without a terminal' },
+  import: {
+    output: 'the jobs of each queue, the ids that change, and everything that was not copied',
+    codes: '0; 1 if something was not copied; 2, 3, 4',
+  },
   invite: { output: 'the invitation, and how to use it on the new machine', codes: '0, 1, 2, 3, 4' },
   certs: {
     output: 'the node flags that name the new files; with `renew`, the progress',

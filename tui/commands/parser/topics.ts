@@ -6,6 +6,7 @@ export const SHELL_ONLY_COMMANDS = [
   'with-lock',
   'doctor',
   'dashboard',
+  'import',
   'invite',
   'certs',
   'up',
@@ -81,6 +82,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
   ],
   Administration: [
     'backup',
+    'import',
     'compact',
     'add',
     'invite',

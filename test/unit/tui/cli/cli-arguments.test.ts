@@ -35,6 +35,7 @@ async function runCli(...args: string[]): Promise<ActionInvocation> {
     invite: stubAction('invite'),
     createCerts: (directory: string, options: GlobalOptions) => stubAction('certs')([directory], options),
     renewCerts: stubAction('renew'),
+    importBullMQ: (url: string, options: GlobalOptions) => stubAction('import')([url], options),
     doctor: stubAction('doctor'),
     dashboard: stubAction('dashboard'),
     bench: (kind: string, options: GlobalOptions) => stubAction('bench')([kind], options),

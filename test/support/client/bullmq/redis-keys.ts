@@ -1,0 +1,32 @@
+/** BullMQ's Redis keys in memory, so that the import is also tested without redis-server. */
+import { Job } from 'bullmq';
+import type { RedisSource } from '../../../../tui/tools/import/redis-queues.js';
+
+export class RedisKeys implements RedisSource {
+  db = 0;
+  readonly prefix: string;
+  /** By the key without its prefix. A sorted set alternates members and scores. */
+  readonly values: Record<string, unknown>;
+
+  constructor(prefix: string, values: Record<string, unknown>) {
+    this.prefix = prefix;
+    this.values = { 'a:meta': { paused: '1' }, ...values };
+  }
+
+  async read<T>(command: string, key: string | number = ''): Promise<T> {
+    if (command === 'scan') return ['0', Object.keys(this.values).map((end) => `${this.prefix}:${end}`)] as T;
+    if (command === 'pttl') return (String(key).endsWith(':expiring') ? 3_600_000 : -1) as T;
+    return (this.values[String(key).slice(this.prefix.length + 1)] ?? (command === 'hgetall' ? {} : [])) as T;
+  }
+
+  decodeOptions(json: string | undefined) {
+    return Job.optsFromJSON(json);
+  }
+}
+
+export function jobHash(fields: Record<string, unknown> = {}): Record<string, string> {
+  const entries = Object.entries({ name: 'job', timestamp: 1000, ...fields });
+  return Object.fromEntries(
+    entries.map(([name, value]) => [name, typeof value === 'string' ? value : JSON.stringify(value)]),
+  );
+}

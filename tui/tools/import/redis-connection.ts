@@ -1,0 +1,76 @@
+/** Connects to Redis with the application's own libraries. */
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import type { Redis } from 'ioredis';
+import { tryOr } from '../../platform/control-flow.js';
+import { ImportError } from './import-error.js';
+import type { RedisSource } from './redis-queues.js';
+
+const TIMEOUT_MS = 60_000;
+
+/** @throws ConcordError USAGE, which does not repeat the URL, because it can have a password */
+export function parseRedisUrl(text: string, defaultPassword = '') {
+  const options = tryOr(() => {
+    const { protocol, hostname, port, pathname, username, password, search, hash } = new URL(text);
+    if (!/^rediss?:$/.test(protocol) || !hostname || !/^\/?\d*$/.test(pathname) || search || hash) return undefined;
+    const host = hostname.replace(/^\[|\]$/g, '');
+    return {
+      host,
+      port: Number(port || 6379),
+      db: Number(pathname.slice(1)),
+      username: decodeURIComponent(username),
+      password: decodeURIComponent(password) || defaultPassword,
+      ...(protocol === 'rediss:' && { tls: /^[\d.]+$|:/.test(host) ? {} : { servername: host } }),
+    };
+  }, undefined);
+  if (options !== undefined) return options;
+  throw new ImportError(
+    'USAGE',
+    'the URL must be redis[s]://[user:password@]host[:port][/db]',
+    'Put a password with special characters into REDIS_PASSWORD.',
+  );
+}
+
+function resolveLibrary(name: string, from: string): string {
+  const path = tryOr(() => createRequire(from).resolve(name), undefined);
+  if (path !== undefined) return path;
+  throw new ImportError(
+    'USAGE',
+    `cannot find the package ${name}`,
+    `Run the import in the application's directory, or run \`npm install ${name}\` here.`,
+  );
+}
+
+export async function connectRedis(url: string, directory: string): Promise<RedisSource & { close(): void }> {
+  const { db, ...options } = parseRedisUrl(url, process.env['REDIS_PASSWORD']);
+  const bullmq = resolveLibrary('bullmq', join(directory, 'package.json'));
+  const load = createRequire(bullmq);
+  const { Job } = load(bullmq);
+  const Client = load(resolveLibrary('ioredis', bullmq));
+  const redis: Redis = new Client({ ...options, lazyConnect: true, retryStrategy: null, commandTimeout: TIMEOUT_MS });
+  // A failed call reports only that the connection is closed.
+  let cause: Error | undefined;
+  redis.on('error', (error) => {
+    cause ??= error;
+  });
+  const close = () => void (redis.status === 'end' || redis.disconnect());
+  const fail = (error: Error): never => {
+    close();
+    const { message } = cause ?? error;
+    const reason = options.password ? message.replaceAll(options.password, '***') : message;
+    throw new ImportError(
+      'INVALID',
+      `cannot read Redis at ${options.host}:${options.port} (${reason})`,
+      'Check the URL and REDIS_PASSWORD, and repeat the import.',
+    );
+  };
+  await redis.connect().catch(fail);
+  // With its option `db`, ioredis would stay in database 0 if the number is invalid.
+  if (db > 0) await redis.select(db).catch(fail);
+  return {
+    db,
+    close,
+    read: <T>(command: string, ...args: (string | number)[]) => redis.call(command, ...args).catch(fail) as Promise<T>,
+    decodeOptions: (json) => Job.optsFromJSON(json),
+  };
+}
