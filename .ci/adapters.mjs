@@ -1,5 +1,8 @@
-/** The modules in protocol/client/adapters that both packages export under their own names. */
-export const ADAPTERS = ['keyv', 'express-session', 'express-rate-limit', 'bullmq', 'bull-board'];
+/** The modules in protocol/client/adapters that both packages export. */
+export const ADAPTERS = ['keyv', 'express-session', 'express-rate-limit', 'bullmq', 'bullmq-register', 'bull-board'];
+
+/** Returns the path below the package name at which an adapter is exported. */
+export const toSubpath = (adapter) => adapter.replace(/-register$/, '/register');
 
 export const SHARED_MODULES = ['key-space', 'library-version'];
 

@@ -5,7 +5,7 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { ADAPTERS } from './adapters.mjs';
+import { ADAPTERS, toSubpath } from './adapters.mjs';
 import { commitTo } from './branch.mjs';
 import { writeClientPages } from './client-pages.mjs';
 
@@ -23,7 +23,7 @@ function writeClient(directory) {
     cpSync(join('dist/cjs', path), join(directory, path), { recursive: true });
   cpSync('dist/cjs/types/protocol', join(directory, 'types'), { recursive: true });
   const exportOf = (name) => ({ types: `./types/client/${name}.d.ts`, default: `./${name}.js` });
-  const adapters = ADAPTERS.map((name) => [name, exportOf(`adapters/${name}`)]);
+  const adapters = ADAPTERS.map((name) => [toSubpath(name), exportOf(`adapters/${name}`)]);
   const manifest = {
     name: 'concord-client',
     version,

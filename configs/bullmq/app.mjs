@@ -3,13 +3,11 @@
  * Run it with `node configs/bullmq/app.mjs [NODES]`. NODES is a comma-separated list (default: 127.0.0.1:7101).
  */
 import { Queue, QueueEvents, setDefaultBackendFactory, Worker } from 'bullmq';
-import { connect } from 'concord';
 import { createBullMQBackend } from 'concord/bullmq';
 
 // The only change: set the backend before the application creates a queue or a worker.
 const [nodes = '127.0.0.1:7101'] = process.argv.slice(2);
-const cluster = await connect({ nodes: nodes.split(',') });
-setDefaultBackendFactory(createBullMQBackend(cluster));
+setDefaultBackendFactory(createBullMQBackend({ nodes: nodes.split(',') }));
 
 // BullMQ requires the Redis options, and the backend ignores them.
 const connection = {};
@@ -29,4 +27,3 @@ for (const name of ['Ada', 'Grace', 'Linus']) {
 }
 
 await Promise.all([worker.close(), events.close(), queue.close()]);
-await cluster.close();

@@ -1,4 +1,4 @@
-/** The application's queue, producer, worker and dashboard. This file is the same on Redis and on Concord. */
+/** The application's queue, producer, worker and dashboard. */
 import { BullMQAdapter } from '@bull-board/api/bullMQAdapter';
 import { ExpressAdapter } from '@bull-board/express';
 import { BullBoardModule } from '@bull-board/nestjs';

@@ -14,12 +14,13 @@ const JOBS_PER_REQUEST = 25;
 const CONCURRENT_REQUESTS = 4;
 const NODES = ['n1', 'n2', 'n3'];
 
-/** Runs the build step of `npm run example:nestjs`. Returns the path of the program that the script then starts. */
-function buildNestExample(): string {
+/** Runs the build step of `npm run example:nestjs`, and starts Node.js with the script's arguments on a free port. */
+function startNestExample(nodes: string): ChildProgram {
   const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
-  const [build, program] = scripts['example:nestjs'].split(' && node ');
+  const [, build, args] = scripts['example:nestjs'].match(/^(.*) && .* exec node (.*) \$2/);
   execFileSync('sh', ['-c', `node_modules/.bin/${build}`], { cwd: ROOT });
-  return join(ROOT, program);
+  const setAddress = `data:text/javascript,process.env.CONCORD_NODES='${nodes}'`;
+  return new ChildProgram('--import', setAddress, ...args.split(' '), '0');
 }
 
 describe('the BullMQ examples', function () {
@@ -49,7 +50,7 @@ describe('the BullMQ examples', function () {
   });
 
   it('adds and completes each of 4,000 NestJS jobs once, without an error, while each node is killed in turn', async () => {
-    const app = new ChildProgram(buildNestExample(), cluster.addresses.join(), '0');
+    const app = startNestExample(cluster.addresses.join());
     program = app;
     await app.waitForOutput('/queues\n');
     const [board = ''] = app.lines;

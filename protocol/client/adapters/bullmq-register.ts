@@ -1,0 +1,77 @@
+/**
+ * The preload `concord-client/bullmq/register`, which makes Concord the default backend of every copy of BullMQ that
+ * the process loads. It reads CONCORD_NODES and CONCORD_SECRET.
+ */
+import { basename } from 'node:path';
+import { isMainThread } from 'node:worker_threads';
+import type { ConnectOptions } from '../types.js';
+import { createFactory } from './bullmq/factory.js';
+import { watchCopies } from './bullmq/preload/copies.js';
+import { pinNodeOptions, preloadSandboxes } from './bullmq/preload/inheritance.js';
+import { throwInvalid } from './key-space.js';
+
+const REGISTERED = Symbol.for('concord.bullmq.register');
+/** Programs that inherit NODE_OPTIONS, but only start the application. */
+const LAUNCHER =
+  /[\\/](node_modules[\\/](\.bin[\\/])?|bin[\\/]|releases[\\/])(p?np[mx]|yarn|corepack|cross-env|dotenvx?|nodemon|tsx|turbo|concurrently)([\\/]|(-[\d.]+)?(\.[cm]?js)?$)/;
+const LOAD_TIMEOUT_MS = 10_000;
+const BUNDLE_ADVICE =
+  "Mark bullmq as external in the bundler (Next.js: `serverExternalPackages: ['bullmq']`), or replace the preload " +
+  'with `setDefaultBackendFactory(createBullMQBackend({ nodes }))`.';
+
+function readConnectOptions(): ConnectOptions {
+  const nodes = process.env['CONCORD_NODES']?.match(/[^\s,]+/g);
+  const secret = process.env['CONCORD_SECRET'];
+  if (!nodes)
+    throwInvalid(
+      "Concord's BullMQ preload has no cluster address: set CONCORD_NODES to host:port,... before Node.js starts",
+    );
+  return { nodes, ...(secret ? { secret } : {}) };
+}
+
+/** Warns synchronously, because `process.emitWarning()` prints nothing while the process exits. */
+function warn(text: string): void {
+  const warning = new Error(`Concord's preload ${text}`);
+  process.emit('warning', Object.assign(warning, { name: 'ConcordWarning', code: 'CONCORD_BULLMQ_PRELOAD' }));
+}
+
+/** Warns after LOAD_TIMEOUT_MS or at exit. Returns a function that cancels the warning. */
+function scheduleNotFoundWarning(): () => void {
+  const timer = setTimeout(report, LOAD_TIMEOUT_MS).unref();
+  process.on('exit', report);
+  function cancel(): void {
+    clearTimeout(timer);
+    process.off('exit', report);
+  }
+  function report(): void {
+    cancel();
+    const program = process.argv[1] ?? 'this process';
+    warn(`has found no BullMQ in ${program} so far. In a bundle or on Bun, queues stay on Redis. ${BUNDLE_ADVICE}`);
+  }
+  return cancel;
+}
+
+function register(): void {
+  // The CommonJS build has no `import.meta`.
+  const location = import.meta.url ?? __filename;
+  if (basename(location) !== 'bullmq-register.js')
+    throwInvalid("Concord's BullMQ preload cannot be bundled: load it with `node --import` instead");
+  const isApplication = isMainThread && !LAUNCHER.test(process.argv[1] ?? '');
+  // A launcher can still set the address. A thread or a forked helper needs it only if it loads BullMQ.
+  if (isApplication && process.send === undefined) readConnectOptions();
+  const cancelWarning = isApplication ? scheduleNotFoundWarning() : () => {};
+  pinNodeOptions(location);
+  watchCopies({
+    onFound: cancelWarning,
+    onBackendModule: (backends, errors) =>
+      backends.setDefaultBackendFactory(createFactory(errors, readConnectOptions())),
+    onSandboxModule: ({ Child }) => preloadSandboxes(Child.prototype, location),
+    onBundle: (file) => warn(`cannot reach the BullMQ bundled in ${file}: its queues stay on Redis. ${BUNDLE_ADVICE}`),
+  });
+}
+
+// A process can load several builds or installations of the preload.
+if (!(REGISTERED in globalThis)) {
+  Object.defineProperty(globalThis, REGISTERED, { value: true });
+  register();
+}

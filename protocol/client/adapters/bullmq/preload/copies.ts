@@ -1,0 +1,63 @@
+/** Finds each copy of BullMQ that the process loads. Node.js loads BullMQ as CommonJS, also for `import`. */
+import { existsSync, readFileSync } from 'node:fs';
+import { createRequire, Module } from 'node:module';
+import { join } from 'node:path';
+import type * as BullMQ from 'bullmq';
+import { throwInvalid } from '../../key-space.js';
+import type { Sandbox } from './inheritance.js';
+
+interface CopyListener {
+  /** Called for any part of BullMQ, including a bundle and the main module of a sandbox. */
+  onFound(): void;
+  onBackendModule(
+    backends: Pick<typeof BullMQ, 'setDefaultBackendFactory'>,
+    errors: Pick<typeof BullMQ, 'ConnectionClosedError' | 'UnrecoverableError'>,
+  ): void;
+  onSandboxModule(exports: { Child: { prototype: Sandbox } }): void;
+  /** Called for a CommonJS file that contains its own BullMQ. */
+  onBundle(file: string): void;
+}
+
+/** Node.js 20 has no public synchronous hook for `require`. */
+interface CompilingModule extends Module {
+  _compile(source: string, file: string, ...rest: unknown[]): unknown;
+}
+
+/** The directory can have any name, because of package aliases. */
+const WATCHED_FILE =
+  /^(.*)[\\/]dist[\\/](?:cjs|esm)[\\/](?:classes|utils)[\\/](create-backend|queue-base|child|child-processor)\.js$/;
+/** An error message of `QueueBase`, which survives minification. The pattern does not match its own source. */
+const BUNDLED_QUEUE = /Queue name must be\sprovided/;
+
+/** Reports the copies that are already loaded, and all later ones. Loading an unsupported version throws INVALID. */
+export function watchCopies(listener: CopyListener): void {
+  const prototype = Module.prototype as CompilingModule;
+  const compile = prototype._compile;
+  prototype._compile = function (source, file, ...rest) {
+    if (BUNDLED_QUEUE.test(source) && !WATCHED_FILE.test(file) && /bullmq/i.test(source)) {
+      listener.onFound();
+      listener.onBundle(file);
+    }
+    const result = compile.call(this, source, file, ...rest);
+    inspectModule(this, file, listener);
+    return result;
+  };
+  for (const [file, cached] of Object.entries(createRequire(process.execPath).cache))
+    if (cached?.loaded) inspectModule(cached, file, listener);
+}
+
+function inspectModule(loaded: Module, file: string, listener: CopyListener): void {
+  const [, directory, part] = WATCHED_FILE.exec(file) ?? [];
+  if (directory === undefined) return;
+  const manifest = join(directory, 'package.json');
+  const { name, version } = JSON.parse(existsSync(manifest) ? readFileSync(manifest, 'utf8') : '{}');
+  if (name !== 'bullmq') return;
+  listener.onFound();
+  if (!version.startsWith('6.'))
+    throwInvalid(
+      `Concord's preload needs BullMQ 6, but found ${version} in ${directory}, whose queues would stay on Redis: ` +
+        'run `npm install bullmq@6 ioredis`, or set `overrides` in package.json if a dependency installs that copy',
+    );
+  if (part === 'create-backend') listener.onBackendModule(loaded.exports, loaded.require('../classes/errors'));
+  if (part === 'child') listener.onSandboxModule(loaded.exports);
+}

@@ -1,0 +1,143 @@
+/** Tests the BullMQ preload of both packages, in application layouts outside the checkout. */
+import { execFile, execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { expect } from 'chai';
+import { build } from 'esbuild';
+import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { projectRoot } from '../mutations/project-files.js';
+
+const ROOT = projectRoot();
+const PRELOAD = 'concord-client/bullmq/register';
+/** The socket does not exist, so a queue that stays on Redis reaches no server. */
+const OPTIONS = "{ connection: { path: 'no-redis.sock' } }";
+
+/** Only the workspace packages can resolve BullMQ, as with pnpm, and each has its own copy. */
+const FILES = {
+  'mailer/index.cjs': `exports.mail = new (require('bullmq').Queue)('mail', ${OPTIONS});`,
+  'app/copies.mjs': `import { mail } from '../mailer/index.cjs';
+    import { Worker } from 'bullmq';
+    const worker = new Worker('mail', async (job) => console.log(job.name), ${OPTIONS});
+    worker.on('completed', () => worker.close());
+    await mail.add('welcome', {});
+    await mail.close();`,
+  'app/backend.cjs': `const { mail } = require('../mailer/index.cjs');
+    console.log(mail.getBackend().concordQueue);
+    mail.close();`,
+  'app/processor.cjs': `module.exports = async () => {
+      const queue = new (require('bullmq').Queue)('follow-ups', ${OPTIONS});
+      await queue.add('next', {});
+      await queue.close();
+      return queue.getBackend().concordQueue;
+    };`,
+  'app/sandboxes.mjs': `import { once } from 'node:events';
+    import { Queue, Worker } from 'bullmq';
+    const queue = new Queue('reports', ${OPTIONS});
+    const own = { execArgv: [], env: {} };
+    for (const options of [
+      { workerForkOptions: { cwd: '/' } },
+      { workerForkOptions: own },
+      { useWorkerThreads: true },
+      { useWorkerThreads: true, workerThreadsOptions: own },
+    ]) {
+      await queue.add('report', {});
+      const worker = new Worker('reports', new URL('processor.cjs', import.meta.url), { ...${OPTIONS}, ...options });
+      worker.on('failed', (job, error) => worker.emit('error', error));
+      console.log((await once(worker, 'completed'))[1]);
+      await worker.close();
+    }
+    await queue.close();`,
+  'app/load.cjs': "require('bullmq');",
+  'old/package.json': JSON.stringify({ name: 'bullmq', version: '5.80.0' }),
+  'old/dist/cjs/classes/queue-base.js': '',
+  'exit.cjs': 'process.exit();',
+  'package.json': JSON.stringify({
+    scripts: { start: 'cd / && CONCORD_NODES=$NODES node "$INIT_CWD/app/backend.cjs"' },
+  }),
+};
+
+describe('the BullMQ preload', function () {
+  this.timeout(120_000);
+  let cluster: TestCluster;
+  let directory = '';
+
+  function preparePath(name: string): string {
+    mkdirSync(dirname(join(directory, name)), { recursive: true });
+    return join(directory, name);
+  }
+
+  before(async () => {
+    directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord preload-')));
+    execFileSync(process.execPath, ['.ci/packages.mjs', preparePath('node_modules/concord-client')], { cwd: ROOT });
+    symlinkSync(ROOT, preparePath('node_modules/concord'));
+    symlinkSync(join(ROOT, 'node_modules/msgpack-lite'), preparePath('node_modules/msgpack-lite'));
+    symlinkSync(join(ROOT, 'node_modules/bullmq'), preparePath('app/node_modules/bullmq'));
+    symlinkSync(join(ROOT, 'node_modules/bullmq-oldest'), preparePath('mailer/node_modules/bullmq'));
+    for (const [name, text] of Object.entries(FILES)) writeFileSync(preparePath(name), text);
+    cluster = await startTestCluster({ nodes: 1 });
+  });
+
+  after(async () => {
+    await cluster?.close();
+    rmSync(directory, { recursive: true, force: true });
+  });
+
+  function run(args: string[], variables = {}, program = process.execPath) {
+    const env = { ...process.env, CONCORD_NODES: cluster.addresses.join(), ...variables };
+    return new Promise<{ failed: boolean; stdout: string; stderr: string }>((resolve) => {
+      execFile(program, args, { cwd: directory, env, timeout: 100_000 }, (error, stdout, stderr) =>
+        resolve({ failed: error !== null, stdout, stderr }),
+      );
+    });
+  }
+  const success = (stdout: string) => ({ failed: false, stdout, stderr: '' });
+
+  for (const preload of [PRELOAD, 'concord/bullmq/register']) {
+    for (const flag of ['--import', '--require'])
+      it(`moves the top-level queues of two copies of BullMQ with ${flag} ${preload}`, async () => {
+        expect(await run([flag, preload, 'app/copies.mjs'])).to.deep.equal(success('welcome\n'));
+      });
+
+    it(`passes ${preload} to sandboxes, also with their own directory, execArgv or env`, async () => {
+      const result = await run(['--import', preload, 'app/sandboxes.mjs']);
+      expect(result).to.deep.equal(success('{bull}follow-ups\n'.repeat(4)));
+    });
+  }
+
+  it('moves a copy of BullMQ that an earlier preload has loaded', async () => {
+    const result = await run(['-r', './mailer/node_modules/bullmq', '-r', PRELOAD, 'app/backend.cjs']);
+    expect(result).to.deep.equal(success('{bull}mail\n'));
+  });
+
+  it('passes silently through npm to a script that sets the address and changes its directory', async () => {
+    const env = { NODE_OPTIONS: `--import ${PRELOAD}`, CONCORD_NODES: '', NODES: cluster.addresses.join() };
+    expect(await run(['start', '-s', '--no-update-notifier'], env, 'npm')).to.deep.equal(success('{bull}mail\n'));
+  });
+
+  it('fails without a cluster address', async () => {
+    const { failed, stderr } = await run(['--import', PRELOAD, 'exit.cjs'], { CONCORD_NODES: ' ' });
+    expect(stderr).to.include('set CONCORD_NODES');
+    expect(failed).to.equal(true);
+  });
+
+  it('fails if the application loads BullMQ 5', async () => {
+    const { failed, stderr } = await run(['--import', PRELOAD, 'old/dist/cjs/classes/queue-base.js']);
+    expect(stderr).to.include(`needs BullMQ 6, but found 5.80.0 in ${directory}/old`);
+    expect(failed).to.equal(true);
+  });
+
+  it('warns if the application exits without loading BullMQ', async () => {
+    const { failed, stderr } = await run(['--import', PRELOAD, 'exit.cjs']);
+    expect(stderr).to.include('has found no BullMQ');
+    expect(failed).to.equal(false);
+  });
+
+  it('names a bundle that contains BullMQ, even if another copy is loaded', async () => {
+    const outfile = join(directory, 'bundle.cjs');
+    const entryPoints = [join(directory, 'app/load.cjs')];
+    await build({ entryPoints, outfile, bundle: true, minify: true, platform: 'node' });
+    const { stderr } = await run(['-r', PRELOAD, '-r', './app/load.cjs', outfile]);
+    expect(stderr).to.include(`bundled in ${outfile}: its queues stay on Redis`);
+  });
+});
