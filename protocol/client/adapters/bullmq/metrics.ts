@@ -57,6 +57,7 @@ export class JobMetrics {
   };
 
   async #save(unsaved: readonly [Outcome, number, number][]): Promise<void> {
+    if (unsaved.length === 0) return;
     const { cache, writeOptions } = this.#queue;
     for (const [outcome, timestamp, count] of unsaved) {
       const add = (series: Series | undefined) => addToSeries(series, timestamp, count, this.#pointsMax);
