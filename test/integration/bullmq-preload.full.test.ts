@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { build } from 'esbuild';
-import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/project-files.js';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 
 const ROOT = projectRoot();
 const PRELOAD = 'concord-client/bullmq/register';
@@ -59,7 +59,8 @@ const FILES = {
 
 describe('the BullMQ preload', function () {
   this.timeout(120_000);
-  let cluster: TestCluster;
+  let certified: CertifiedCluster;
+  let secret = '';
   let directory = '';
 
   function preparePath(name: string): string {
@@ -75,16 +76,22 @@ describe('the BullMQ preload', function () {
     symlinkSync(join(ROOT, 'node_modules/bullmq'), preparePath('app/node_modules/bullmq'));
     symlinkSync(join(ROOT, 'node_modules/bullmq-oldest'), preparePath('mailer/node_modules/bullmq'));
     for (const [name, text] of Object.entries(FILES)) writeFileSync(preparePath(name), text);
-    cluster = await startTestCluster({ nodes: 1 });
+    certified = await CertifiedCluster.make({ nodes: 1 });
+    secret = await certified.createUser('app', 'write all');
   });
 
   after(async () => {
-    await cluster?.close();
+    await certified?.[Symbol.asyncDispose]();
     rmSync(directory, { recursive: true, force: true });
   });
 
   function run(args: string[], variables = {}, program = process.execPath) {
-    const env = { ...process.env, CONCORD_NODES: cluster.addresses.join(), ...variables };
+    const env = {
+      ...process.env,
+      CONCORD_NODES: certified.cluster.addresses.join(),
+      CONCORD_SECRET: secret,
+      ...variables,
+    };
     return new Promise<{ failed: boolean; stdout: string; stderr: string }>((resolve) => {
       execFile(program, args, { cwd: directory, env, timeout: 100_000 }, (error, stdout, stderr) =>
         resolve({ failed: error !== null, stdout, stderr }),
@@ -111,7 +118,7 @@ describe('the BullMQ preload', function () {
   });
 
   it('passes silently through npm to a script that sets the address and changes its directory', async () => {
-    const env = { NODE_OPTIONS: `--import ${PRELOAD}`, CONCORD_NODES: '', NODES: cluster.addresses.join() };
+    const env = { NODE_OPTIONS: `--import ${PRELOAD}`, CONCORD_NODES: '', NODES: certified.cluster.addresses.join() };
     expect(await run(['start', '-s', '--no-update-notifier'], env, 'npm')).to.deep.equal(success('{bull}mail\n'));
   });
 
