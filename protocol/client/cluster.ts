@@ -112,6 +112,12 @@ export class Client implements Cluster {
     return this.#connection.links.leaderOf(group);
   }
 
+  /** Why no command can be sent to a Raft group now. Used by the BullMQ backend, and not part of the public `Cluster`. */
+  findSendBlocker(group: string): ConcordError | undefined {
+    const blocker = this.#connection.links.sendBlockerFor(group);
+    return blocker && new ConcordError(blocker.code, blocker.message, blocker);
+  }
+
   groupOf(queue = DEFAULT_QUEUE): string {
     return this.#queues.targetOf(queue).group;
   }

@@ -102,6 +102,20 @@ describe('the connection of the BullMQ backend', () => {
     await until('the impatient queue works again', async () => (await impatient.queue.count().catch(() => {})) === 0);
   });
 
+  it('fails fast if it reaches only a follower', async () => {
+    await using three = await startTestCluster({ nodes: 3 });
+    const cluster = await three.connect({ timeout_ms: 30_000 });
+    const app = createApp(
+      { enableOfflineQueue: false },
+      undefined,
+      createBullMQBackend(cluster, { timeout_ms: HOUR_MS }),
+    );
+    const { node: leader } = await cluster.command('bullmq.add', [0, [], []], { queue: `{bull}${app.name}` });
+    for (const node of [leader === 'n1' ? 'n2' : 'n1', leader]) await three.kill(node);
+    expect(await errorOf(app.add('a'))).to.include('the Concord cluster is unavailable');
+    await app.close();
+  });
+
   it('fails a call with the reason for which the cluster refuses the client', async () => {
     const app = createApp({}, undefined, createBullMQBackend({ nodes: nodes.addresses, cluster: 'other' }));
     expect(await app.add('a').catch(({ code }) => code)).to.equal('WRONG_CLUSTER');

@@ -127,7 +127,7 @@ function recordCalls<T extends object>(target: T, calls: string[]): T {
       return (...args: unknown[]) => {
         const result = member.apply(target, args);
         if (name === 'queue' || name === 'cache') return recordCalls(result, calls);
-        if (name !== 'leaderOf') calls.push(String(name));
+        if (name !== 'findSendBlocker') calls.push(String(name));
         return result;
       };
     },

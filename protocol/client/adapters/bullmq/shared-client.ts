@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError } from '../../../errors.js';
 import { routeQueue } from '../../../schema/routing.js';
+import type { Client } from '../../cluster.js';
 import { connect } from '../../index.js';
 import type { Cluster, ConnectOptions } from '../../types.js';
 
@@ -32,6 +33,10 @@ export class SharedClient {
     else this.#options = source;
   }
 
+  get userCount(): number {
+    return this.#users.size;
+  }
+
   get isOwned(): boolean {
     return this.#options !== undefined;
   }
@@ -42,10 +47,8 @@ export class SharedClient {
     if (cluster === undefined) return this.#connectError;
     if (cluster.connection.state !== 'connected') return cluster.connection.error;
     if (this.#route?.name !== queue) this.#route = routeQueue(queue, cluster.groups.length - 1);
-    const { group } = this.#route;
-    return cluster.leaderOf(group) === ''
-      ? new ConcordError('NO_LEADER', `Raft group ${group} has no leader`)
-      : undefined;
+    // The application's client can come from an older copy of the library.
+    return (cluster as Partial<Client>).findSendBlocker?.(this.#route.group);
   }
 
   attach(user: ClientUser): void {
