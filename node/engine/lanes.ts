@@ -16,7 +16,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { LANE_SERVICE } from '../../protocol/schema/services/lanes.js';
 import { type LimitValues, toLimitValues } from '../../protocol/schema/services/service.js';
 import { ResponseCache } from './response-cache.js';
-import { RULES_V3, RULES_V4 } from './rules.js';
+import { RULES_V3, RULES_V4, RULES_V6 } from './rules.js';
 import { type CommandId, type GroupResourceUsage, type Outcome, PENDING, rejection, result } from './service.js';
 import type { RowCodec } from './tables/stored-table.js';
 import type { Table } from './tables/table.js';
@@ -47,6 +47,9 @@ export interface LaneState {
 const RESPONSE_RESULT = 0;
 const RESPONSE_REJECTED = 1;
 const RESPONSE_DEFERRED = 2;
+
+/** The commands of one session that can wait in a Raft group. Each idle worker of a process has one. */
+export const PENDING_COMMANDS_MAX = 8192;
 
 const NO_BYTES = Buffer.alloc(0);
 /** The fixed number of bytes that a rejection counts for in the limits on cached responses. */
@@ -201,7 +204,8 @@ export class Lanes {
   }
 
   canWait(session: number): boolean {
-    return (this.#lanes.get(session)?.pendingCount ?? 0) < LIMITS.window_max;
+    const pending_max = this.#rulesVersion() >= RULES_V6 ? PENDING_COMMANDS_MAX : LIMITS.window_max;
+    return (this.#lanes.get(session)?.pendingCount ?? 0) < pending_max;
   }
 
   /** True if the byte limits allow another cached outcome for the session. */

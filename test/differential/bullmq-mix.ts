@@ -244,6 +244,7 @@ class BullMQClients {
           'delay',
           'retry',
           'release',
+          'return',
         ] as const);
         return settlement(id, hasChildren && action === 'complete' ? 'await' : action, {
           result: encode('r'.repeat(random.chance(0.05) ? 70_000 : 1)),

@@ -34,7 +34,7 @@ export interface BullMQState {
   readonly progress?: string;
   readonly delay?: number;
   readonly priority?: number;
-  readonly processedBy?: string;
+  readonly processedBy?: string | undefined;
   readonly telemetry?: string | undefined;
   /** Replaces the parent in the job's options: JSON text, which is `null` for a detached job. */
   readonly parent?: string;

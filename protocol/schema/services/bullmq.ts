@@ -127,7 +127,7 @@ const JOBS = list(BULLMQ_JOB, JOBS_MAX);
 
 const SETTLEMENT = tuple(
   job,
-  oneOf('complete', 'fail', 'delay', 'retry', 'release', 'await'),
+  oneOf('complete', 'fail', 'delay', 'retry', 'release', 'await', 'return'),
   namedFields({
     delivery,
     token: longText,
@@ -244,7 +244,7 @@ export const BULLMQ_SERVICE = {
       lasting: ['wait', 'hold'],
       argument: tuple(time, list(SETTLEMENT, JOBS_MAX), FETCH),
       result: either(JOB_DELIVERIES, u53),
-      description: `Ends the attempts of BullMQ jobs, all or none, and then delivers up to \`most\` jobs as \`queue.work\` does. Argument: \`[the client's Unix time in ms, [[job, action, fields]...], fetch options]\`. A job is a native ID or BullMQ's job id, and its lock is a \`delivery\` or the \`token\` of its fetch. \`keep\`, \`keep_ms\` and \`keep_limit\` trim the finished jobs. \`limiter\` is \`[jobs, period in ms]\`. With a token or a rate limit, a wait ends without a job as soon as one is ready. Result: the jobs; or, at the rate limit or without \`most\`, the ms until the limiter's window ends. ${REFUSED} `,
+      description: `Ends the attempts of BullMQ jobs, all or none, and then delivers up to \`most\` jobs as \`queue.work\` does. Argument: \`[the client's Unix time in ms, [[job, action, fields]...], fetch options]\`. A job is a native ID or BullMQ's job id, and its lock is a \`delivery\` or the \`token\` of its fetch. \`keep\`, \`keep_ms\` and \`keep_limit\` trim the finished jobs. \`limiter\` is \`[jobs, period in ms]\`. The action \`return\` undoes the delivery of a job that has not started, and ignores a stale lock. With a token or a rate limit, a wait ends without a job, and each ready job ends one such wait. Result: the jobs; or, at the rate limit or without \`most\`, the ms until the limiter's window ends. ${REFUSED} `,
       text: ([, settlements, fetch], queue) =>
         `${queuePrefix(queue)}bullmq settle ${settlements.length}, fetch ${fromPairs(fetch).most ?? 0}`,
     }),

@@ -186,7 +186,9 @@ export class BullMQWorkload implements ClientWorkload {
         if (next === undefined) return;
       }
       await this.#context.sleep(dice.between(0, 250), client);
-      const action = dice.happens(0.8) ? 'complete' : dice.pick(['retry', 'release', 'delay'] as const);
+      const action = dice.happens(0.8)
+        ? 'complete'
+        : dice.pick(['retry', 'release', queue === QUEUES.limited ? 'release' : 'return', 'delay'] as const);
       const settled = settlement(id, action, { delivery, due: this.#now + 100, keep: 20 });
       await this.#send(client, queue, 'bullmq.work', [this.#now, [settled], []], { allowed: ['WRONG_STATE'] });
     }

@@ -70,18 +70,20 @@ export class Attempts {
     const accepted = new Map<number, readonly [Action, SettlementFields]>();
     for (const [job, action, pairs] of settlements) {
       const id = this.#jobs.find(queue, job);
+      if (id === undefined && action === 'return') continue;
       if (id === undefined) return refuse('missingJob');
       const fields = fromPairs(pairs);
       const refusal =
         this.#checkOutcome([queue, id], action, fields) ??
         (accepted.has(id) ? 'missingLock' : this.checkLock(queue, id, fields, at));
-      if (refusal !== undefined) return refuse(refusal);
-      accepted.set(id, [action, fields]);
+      if (refusal === undefined) accepted.set(id, [action, fields]);
+      else if (action !== 'return') return refuse(refusal);
     }
     for (const [id, [action, fields]] of accepted) {
       this.#tokens.delete(queue, id);
       if (action === 'complete') this.#complete(queue, id, fields, at);
       else if (action === 'fail') this.#fail(queue, id, fields, at);
+      else if (action === 'return') this.#return(queue, id, fromPairs(fetch), at);
       else this.#requeue(queue, id, action, fields, now, at);
     }
     if (this.#omitsDrained(queue, fetch, at)) this.#lifecycle.lifecycleEvents.forget(queue, WHOLE_QUEUE);
@@ -215,6 +217,22 @@ export class Attempts {
         id,
         action === 'release' || (front && !jobs.isPrioritized(queue, id)) ? 'front' : 'back',
       );
+  }
+
+  /** The job keeps its position, and its delivery counts neither as a start nor against the rate limit. */
+  #return(queue: string, id: number, { limiter }: FetchFields, at: Instant): void {
+    const jobs = this.#jobs;
+    const { windows } = jobs.queues;
+    const { started, deliveries, failures } = jobs.historyOf(queue, id);
+    const [count, left_ms] = windows.get(queue, at);
+    const [, period_ms = 0] = jobs.globalLimitOf(queue, at) ?? limiter ?? [];
+    const isInWindow = (at.wall ?? 0) - started <= period_ms - left_ms;
+    // The maximum count marks a limit from `rateLimit()`.
+    if (isInWindow && count > 0 && count < Number.MAX_SAFE_INTEGER)
+      windows.set(queue, count - 1, left_ms, at, windows.workerMaxOf(queue));
+    if (!failures && !jobs.savedCountersOf(queue, id).starts)
+      jobs.save(queue, id, { retriedAfter: deliveries, processedBy: undefined }, at);
+    releaseJob(this.#lifecycle, queue, this.#locate(queue, id), 0, at, false);
   }
 
   #trim(

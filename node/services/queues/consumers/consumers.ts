@@ -41,6 +41,7 @@ import {
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import {
   allowedDeliveries,
+  availableConcurrency,
   cancelDelivery,
   completeOnArrival,
   confirmDelivery,
@@ -48,6 +49,7 @@ import {
   isCurrentDelivery,
 } from './dispatch.js';
 import { EndedSessions } from './ended-sessions.js';
+import { NotifiedWorkers } from './notified-workers.js';
 import { repairPriorities } from './priority-repair.js';
 import { fireTimer } from './settlement.js';
 
@@ -82,6 +84,7 @@ export class Consumers implements JobFeature, Reservations {
    */
   readonly #deferredQueues: DeferredWaiters;
   readonly #unconfirmed: UnconfirmedDeliveries;
+  readonly #notified: NotifiedWorkers;
   readonly #limits: QueueLimits;
   readonly #recentQueues: RecentNames;
   /** During `deliverAfter`: the queues whose waiters must be served at its end. */
@@ -100,6 +103,7 @@ export class Consumers implements JobFeature, Reservations {
     this.#unconfirmed = new UnconfirmedDeliveries(tables);
     this.endedSessions = new EndedSessions(tables, lifecycle, this.#unconfirmed);
     this.#deferredQueues = new DeferredWaiters(tables, 'queues.deferred');
+    this.#notified = new NotifiedWorkers(tables);
     this.#limits = limits;
     this.#recentQueues = recentQueues;
   }
@@ -171,6 +175,7 @@ export class Consumers implements JobFeature, Reservations {
       this.#confirmArrival(session, lane, delivery, at);
     }
     this.#deferredQueues.resume(at, serveWaiters);
+    this.#notified.advance(at, serveWaiters);
     for (let fired = 0; fired < TIMERS_PER_ENTRY_MAX && hasBudget(at, fired); fired++) {
       const due = this.#messages.firstDue(at);
       if (due !== undefined && due.overdue_ms >= at.time - this.#waiters.deadline()) {
@@ -188,7 +193,11 @@ export class Consumers implements JobFeature, Reservations {
 
   deadline(): number {
     if (this.#deferredQueues.size > 0 || this.#unconfirmed.arrivals.size > 0) return 0;
-    return Math.min(this.#waiters.deadline(), this.#messages.nextTimerTime(TIMER_CLOCKS.cluster));
+    return Math.min(
+      this.#waiters.deadline(),
+      this.#notified.deadline(),
+      this.#messages.nextTimerTime(TIMER_CLOCKS.cluster),
+    );
   }
 
   dateDeadline(): number {
@@ -259,7 +268,12 @@ export class Consumers implements JobFeature, Reservations {
       messages_max: Math.min(requested.messages_max, declaredLimits.messages_per_command_max.value),
       visibility_ms: requested.visibility_ms || this.#lifecycle.settings.get(queue).visibility_ms,
     };
-    return this.deliverOrWait(queue, command, request, wait_ms, at, effects);
+    const outcome = this.deliverOrWait(queue, command, request, wait_ms, at, effects);
+    if (wait_ms === 0 && this.#notified.countOf(queue) > 0) {
+      this.#notified.add(queue, -1, at);
+      this.serveWaiters(queue, at, effects);
+    }
+    return outcome;
   }
 
   /** Delivers messages to the command. If none is available, it waits for up to `wait_ms`, or responds if that is 0. */
@@ -336,6 +350,7 @@ export class Consumers implements JobFeature, Reservations {
     const limit = Math.min(choice === 'next' ? request.messages_max : 1, allowedDeliveries(this.#lifecycle, name, at));
     if (limit <= 0) return undefined;
     if (request.mode === CONSUME_MODES.notify) {
+      this.#notified.add(name, 1, at);
       this.#unconfirmed.delete(session, lane);
       return emptyResponse(request);
     }
@@ -429,10 +444,17 @@ export class Consumers implements JobFeature, Reservations {
     const hasReadyMessages = this.#lifecycle.partitions.hasNextReady(queue);
     let waitersAhead = 0;
     let scanned = 0;
+    const notifiedCount = this.#notified.countOf(queue);
+    const areEnoughNotified =
+      notifiedCount > 0 &&
+      notifiedCount >=
+        Math.min(this.#messages.find(queue)?.readyCount ?? 0, availableConcurrency(this.#lifecycle, queue));
     for (const waiter of this.#waiters.waitersFor(queue)) {
-      const choice = this.#chooseDelivery(queue, waiter.session, this.#requestOf(waiter), waitersAhead);
+      const request = this.#requestOf(waiter);
+      const isNeeded = !areEnoughNotified || request.mode !== CONSUME_MODES.notify;
+      const choice = this.#chooseDelivery(queue, waiter.session, request, waitersAhead);
       if (choice === 'later') waitersAhead++;
-      else if (choice !== 'next' || hasReadyMessages) return [waiter, choice];
+      else if (isNeeded && (choice !== 'next' || hasReadyMessages)) return [waiter, choice];
       if (++scanned >= SCANNED_WAITERS_MAX) return undefined;
     }
     return undefined;

@@ -29,7 +29,7 @@ export function canRegain(lifecycle: MessageLifecycle, queue: string, id: number
   return availableConcurrency(lifecycle, queue) > 0 && lifecycle.partitions.canBeInFlight(queue, id);
 }
 
-function availableConcurrency({ settings, messages }: MessageLifecycle, queue: string): number {
+export function availableConcurrency({ settings, messages }: MessageLifecycle, queue: string): number {
   const { concurrency, paused } = settings.get(queue);
   return paused ? 0 : concurrency - (messages.find(queue)?.countInState(STATES.taken) ?? 0);
 }
