@@ -18,6 +18,8 @@ import type { KeyRegistration, RegisterOptions } from './watch-types.js';
 
 /** The cluster deletes the key without notice if the user loses the write permission, so the client checks for it. */
 const CHECK_INTERVAL_MS = 3000;
+/** A client with more long-running calls than this, such as thousands of workers, checks proportionally less often. */
+const CHECKS_PER_INTERVAL_MAX = 250;
 
 export interface RegisteredKey {
   readonly shard: RequestDestination;
@@ -137,7 +139,9 @@ export class Registration<T> implements KeyRegistration<T> {
   }
 
   #scheduleCheck(): void {
-    if (!this.#isClosed) this.#connection.timers.setAligned(this.#checkTimer, CHECK_INTERVAL_MS);
+    const { timers, longRunningCalls } = this.#connection;
+    const intervals = Math.ceil(longRunningCalls.active.size / CHECKS_PER_INTERVAL_MAX);
+    if (!this.#isClosed) timers.setAligned(this.#checkTimer, intervals * CHECK_INTERVAL_MS);
   }
 
   #onRefused(error: ConcordError): void {

@@ -90,15 +90,13 @@ export function createBackend(
       // The next check repeats a failed one, and the worker's fetch reports an outage.
       dropOldWorkerSettings(queue).catch(() => {});
     }
+    const start = () =>
+      Promise.all([
+        dropOldWorkerSettings(queue),
+        registration.open(clientName(options.name ? `:w:${options.name}` : '')),
+      ]);
     starting ??= connection
-      .run(
-        () =>
-          Promise.all([
-            dropOldWorkerSettings(queue),
-            registration.open(clientName(options.name ? `:w:${options.name}` : '')),
-          ]),
-        true,
-      )
+      .run(() => shared.calls.run(start), true)
       .catch((error: unknown) => {
         starting = undefined;
         throw error;
@@ -139,7 +137,7 @@ export function createBackend(
       const status = await persist(read).catch((error: Error): [number, string] => [-1, error.message]);
       return status ?? [-1, `queue ${name} is closed`];
     },
-    moveStalledJobsToWait: async () => (await persist(worker.moveStalledJobsToWait)) ?? [],
+    moveStalledJobsToWait: async () => (await persist(() => shared.calls.run(worker.moveStalledJobsToWait))) ?? [],
     async waitUntilReady() {
       // A flow producer has no name, and begins each of its calls here.
       if (role === 'queue') return await connection[name === '' ? 'track' : 'run'](async () => {}, true);

@@ -38,7 +38,7 @@ interface Waiter {
 export class Connection implements ClientUser {
   readonly shared: SharedState;
   readonly db: number;
-  readonly #failsFast: boolean;
+  readonly failsFast: boolean;
   readonly #queue: string;
   readonly #onError: (error: unknown) => void;
   readonly #waiters = new Set<Waiter>();
@@ -52,7 +52,7 @@ export class Connection implements ClientUser {
   constructor(shared: SharedState, prefix: string, { db, failsFast }: RedisOptions, onError: (error: unknown) => void) {
     this.shared = shared;
     this.db = db;
-    this.#failsFast = failsFast;
+    this.failsFast = failsFast;
     this.#queue = this.tagOf(prefix);
     this.#onError = onError;
   }
@@ -89,9 +89,9 @@ export class Connection implements ClientUser {
     const { problem } = this;
     this.#problem_ms = problem === undefined ? 0 : this.#problem_ms + elapsed_ms;
     const isOutage = this.#problem_ms >= OUTAGE_AFTER_MS;
-    if (isOutage && this.#failsFast) this.#requests.abort();
+    if (isOutage && this.failsFast) this.#requests.abort();
     else if (this.signal.aborted) this.#requests = new AbortController();
-    const givesUp = !isUnavailable(problem) || (isOutage && (this.#failsFast || this.#state !== 'open'));
+    const givesUp = !isUnavailable(problem) || (isOutage && (this.failsFast || this.#state !== 'open'));
     for (const waiter of this.#waiters) {
       waiter.left_ms -= elapsed_ms;
       const canStart = this.#canStart(waiter.needsLeader);

@@ -3,7 +3,9 @@ import type { BackendFactory } from 'bullmq';
 import { CLUSTER_OPTIONS, checkNodes } from '../../options.js';
 import type { Cluster, ConnectOptions } from '../../types.js';
 import { checkDuration, describeValue, emitStoreWarning, OptionNames, throwInvalid } from '../key-space.js';
+import { AddBatcher } from './add-batcher.js';
 import { createBackend } from './backend.js';
+import { CallLimiter } from './call-limiter.js';
 import type { BullMQLibrary } from './failures.js';
 import type { SharedState } from './native-queue.js';
 import { SharedClient } from './shared-client.js';
@@ -51,6 +53,8 @@ export function createFactory(
   const shared: SharedState = {
     library,
     client: new SharedClient('queue' in source ? source : toConnectOptions(source)),
+    calls: new CallLimiter(),
+    adds: new AddBatcher(),
     mapPriority: priority,
     timeout_ms: given_ms || DEFAULT_TIMEOUT_MS,
     connectTimeout_ms: given_ms || Number.POSITIVE_INFINITY,

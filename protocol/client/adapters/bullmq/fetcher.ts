@@ -3,27 +3,49 @@
  * while a command is in flight share the next `bullmq.work`.
  */
 
+import { performance } from 'node:perf_hooks';
 import { encodeValue } from '../../../encoding/user-value.js';
 import type { ArgumentOf, ResultOf } from '../../../schema/operations.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, FetchFields } from '../../../schema/services/bullmq.js';
+import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import { hasCode } from './failures.js';
 import type { NativeQueue } from './native-queue.js';
 import { nextChunk } from './native-queue.js';
+import { WorkerSlots } from './slots.js';
 
 export type Delivered = ResultOf<'queue.work'>[number];
 /** A job, or the ms until the rate limiter's window ends. */
 export type Fetched = Delivered | number;
 
 interface Request {
-  readonly settlement: BullMQSettlement | undefined;
+  readonly settlement?: BullMQSettlement;
+  /** The token of the settled job. */
+  readonly endedToken?: string | undefined;
   /** The token with which the caller wants the next job. */
   readonly token: string | undefined;
   /** Cancels a request without a settlement. */
-  readonly signal: AbortSignal | undefined;
+  readonly signal?: AbortSignal | undefined;
   resolve(fetched: Fetched): void;
   reject(error: unknown): void;
 }
+
+// An application's tests may replace the globals with fakes.
+const { setImmediate, setTimeout } = globalThis;
+
+/**
+ * While jobs arrive within this time, a wait delivers them, which saves a commit. Any longer wait only reports that a job
+ * is ready, so a process whose event loop is blocked holds no job.
+ */
+const DELIVERING_WAIT_MS = 50;
+/** Each wait costs log entries, so the waits of a process with thousands of workers last longer than `drainDelay`. */
+const WAIT_MS_PER_BACKEND = 12;
+/** BullMQ adds a scheduler's next job before it asks for another job. Fetched jobs wait for that for up to this time. */
+const SCHEDULING_MS_MAX = 1000;
+const SCHEDULING_POLL_MS = 10;
+const JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
+/** The cluster redelivers a job whose arrival is not confirmed within 30 s, so the jobs of a later response must not start. */
+const RESPONSE_MS_MAX = 20_000;
 
 /** The tokens that BullMQ's worker generates for itself. They never leave its process, so the cluster need not store them. */
 const OWN_TOKEN = /^[0-9a-f-]{36}:\d+$/;
@@ -44,62 +66,115 @@ export class Fetcher {
   #sending: Promise<void> | undefined;
   #isManual = false;
 
-  /** The job that ended a wait. BullMQ asks for it with its next call. */
+  readonly #slots: WorkerSlots;
+  /** The fetched jobs that BullMQ has not asked for yet. */
   readonly #received: Delivered[] = [];
+  /** True if a response of this event loop iteration had fewer jobs than requested. */
+  #isQueueEmpty = false;
+  #areJobsFrequent = false;
+  #schedulingUntil_ms = 0;
 
-  constructor(queue: NativeQueue, options: () => FetchFields) {
+  constructor(queue: NativeQueue, concurrency: number | undefined, options: () => FetchFields) {
     this.#queue = queue;
+    this.#slots = new WorkerSlots(concurrency);
     this.#options = options;
   }
 
-  request(settlement: BullMQSettlement | undefined, token: string | undefined, signal?: AbortSignal): Promise<Fetched> {
-    this.#isManual ||= isManual(token);
-    if (settlement === undefined && this.#received.length > 0 && !isManual(token))
-      return Promise.resolve(this.#received.shift() ?? 0);
-    return new Promise((resolve, reject) => {
-      this.#unsent.push({ settlement, token, signal, resolve, reject });
-      this.#sending ??= this.#sendAll();
-    });
+  fetch(token: string, signal: AbortSignal | undefined): Promise<Fetched> {
+    if (isManual(token)) this.#isManual = true;
+    else if (this.#received.length > 0 || this.#isQueueEmpty) return Promise.resolve(this.#take(token));
+    return new Promise((resolve, reject) => this.#enqueue({ token, signal, resolve, reject }));
+  }
+
+  settle(settlement: BullMQSettlement, endedToken: string, fetchNext: boolean): Promise<Fetched> {
+    const token = fetchNext ? endedToken : undefined;
+    return new Promise((resolve, reject) => this.#enqueue({ settlement, endedToken, token, resolve, reject }));
   }
 
   /** Resolves when a job may be ready. */
-  async wait(wait_ms: number, signal: AbortSignal): Promise<void> {
+  async wait(idle_ms: number, signal: AbortSignal): Promise<void> {
     if (this.#received.length > 0) return;
-
-    const options = { timeout_ms: this.#queue.options.timeout_ms + wait_ms, signal };
-    const jobs = await this.#queue.command(
-      'bullmq.work',
-      this.#toArgument([], { most: 1, wait_ms, token: this.#isManual ? '' : undefined }),
-      options,
-    );
+    this.#isQueueEmpty = false;
+    this.#slots.onQueueEmpty();
+    const { client, timeout_ms } = this.#queue.shared;
+    const started_ms = performance.now();
+    const fields =
+      this.#areJobsFrequent && !this.#isManual
+        ? { most: this.#slots.countToFetch(started_ms), wait_ms: DELIVERING_WAIT_MS }
+        : {
+            most: 1,
+            wait_ms: Math.max(idle_ms, this.#isManual ? 0 : WAIT_MS_PER_BACKEND * client.userCount),
+            token: '',
+          };
+    const response = await this.#queue.command('bullmq.work', this.#toArgument([], fields), {
+      timeout_ms: timeout_ms + fields.wait_ms,
+      signal,
+    });
+    const jobs = typeof response === 'number' ? [] : response;
+    this.#areJobsFrequent = jobs.length > 0 || performance.now() - started_ms < DELIVERING_WAIT_MS;
+    if (jobs.length === 0) return;
+    this.#receive(jobs, fields.most, started_ms);
     const { worker } = this.#options();
-    for (const job of typeof jobs === 'number' ? [] : jobs) {
-      this.#received.push(job);
-      // A waiting command does not store its worker's name. The job need not wait for this write.
-      if (worker)
-        this.#queue
-          .command('queue.update', [
-            ['id', job[0]],
-            ['delivery', job[2]],
-            ['state', [['processedBy', encodeValue(worker)]]],
-          ])
-          .catch(() => {});
-    }
-  }
-
-  /** Requeues a job that BullMQ has not asked for yet. */
-  async interrupt(): Promise<void> {
-    const done = Promise.all([this.#return(this.#received.splice(0)), this.#sending]);
-    if (this.#queue.connection.problem === undefined) await done;
-  }
-
-  async #return(jobs: readonly Delivered[]): Promise<void> {
-    const receipts = jobs.map(([id, , delivery]): [number, number] => [id, delivery]);
-    // If this fails, the jobs return when their locks expire.
-    if (receipts.length > 0)
-      await this.#queue
-        .command('queue.return', [receipts], { timeout_ms: this.#queue.shared.timeout_ms })
+    // A waiting command does not store its worker's name. The job need not wait for this write.
+    for (const [id, , delivery] of worker ? jobs : [])
+      this.#queue
+        .command('queue.update', [
+          ['id', id],
+          ['delivery', delivery],
+          ['state', [['processedBy', encodeValue(worker)]]],
+        ])
         .catch(() => {});
+  }
+
+  /** Returns the jobs that BullMQ has not asked for yet, including those of a command in flight. */
+  async interrupt(): Promise<void> {
+    const returned = Promise.resolve(this.#sending).then(() => {
+      this.#return(this.#received.splice(0));
+      return this.#sending;
+    });
+    if (this.#queue.connection.problem === undefined) await returned;
+  }
+
+  #receive(jobs: readonly Delivered[], requested: number, sent_ms: number): void {
+    if (performance.now() - sent_ms > RESPONSE_MS_MAX) this.#return(jobs);
+    else this.#received.push(...jobs);
+    this.#isQueueEmpty = jobs.length < Math.min(requested, JOBS_MAX);
+    setImmediate(this.#returnUntaken);
+  }
+
+  #take(token: string): Fetched {
+    const job = this.#received.shift();
+    if (job === undefined) return 0;
+    this.#slots.onStarted(token);
+    const isScheduled = job[4]?.some(([name, value]) => name === 'key' && String(value).startsWith('repeat:'));
+    this.#schedulingUntil_ms = isScheduled ? performance.now() + SCHEDULING_MS_MAX : 0;
+    return job;
+  }
+
+  readonly #returnUntaken = (): void => {
+    this.#isQueueEmpty = false;
+    if (this.#received.length === 0) return;
+    if (performance.now() < this.#schedulingUntil_ms) setTimeout(this.#returnUntaken, SCHEDULING_POLL_MS);
+    else {
+      this.#slots.onFull();
+      this.#return(this.#received.splice(0));
+    }
+  };
+
+  /** If this fails, the jobs return when their locks expire. */
+  #return(jobs: readonly Delivered[]): void {
+    for (const [id, , delivery] of jobs)
+      this.#enqueue({
+        settlement: [id, 'return', [['delivery', delivery]]],
+        token: undefined,
+        resolve() {},
+        reject() {},
+      });
+  }
+
+  #enqueue(request: Request): void {
+    this.#unsent.push(request);
+    this.#sending ??= this.#sendAll();
   }
 
   async #sendAll(): Promise<void> {
@@ -114,21 +189,32 @@ export class Fetcher {
   async #send(requests: readonly Request[]): Promise<void> {
     const settlements = requests.flatMap(({ settlement }) => (settlement ? [settlement] : []));
     const tokens = requests.flatMap(({ token, signal }) => (signal?.aborted ? [] : (token ?? [])));
+    const manualToken = tokens.find(isManual);
+    const sent_ms = performance.now();
+    const isFilling = manualToken === undefined && tokens.length > 0 && settlements.length < requests.length;
+    const most = tokens.length + (isFilling ? this.#slots.countToFetch(sent_ms) - 1 : 0);
     try {
       const jobs = await this.#queue.command(
         'bullmq.work',
-        this.#toArgument(settlements, { most: tokens.length, token: tokens.find(isManual) }),
+        this.#toArgument(settlements, { most, token: manualToken }),
       );
-      let next = 0;
-      for (const { token, signal, resolve } of requests)
-        resolve(typeof jobs === 'number' ? jobs : (token !== undefined && !signal?.aborted && jobs[next++]) || 0);
-      if (typeof jobs !== 'number') await this.#return(jobs.slice(next));
+      const now_ms = performance.now();
+      const isOwn = typeof jobs !== 'number' && manualToken === undefined;
+      if (isOwn) this.#receive(jobs, most, sent_ms);
+      for (const { endedToken = '', token, signal, resolve } of requests) {
+        this.#slots.onEnded(endedToken, now_ms);
+        if (isOwn) resolve(token === undefined || signal?.aborted ? 0 : this.#take(token));
+        else resolve(typeof jobs === 'number' ? jobs : (jobs[0] ?? 0));
+      }
     } catch (error) {
       // One lock or result can fail the whole command, so each job gets a command of its own.
       const isOneJobsFault = requests.length > 1 && hasCode(error, 'WRONG_STATE', 'NO_SPACE', 'INVALID');
       for (const request of requests)
         if (isOneJobsFault) void this.#send([request]);
-        else request.reject(error);
+        else {
+          this.#slots.onEnded(request.endedToken ?? '', performance.now());
+          request.reject(error);
+        }
     }
   }
 

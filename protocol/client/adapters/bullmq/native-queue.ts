@@ -9,6 +9,8 @@ import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../schema/services/bullmq-format.js';
 import type { Cache, Cluster, Queue } from '../../types.js';
+import type { AddBatcher } from './add-batcher.js';
+import type { CallLimiter } from './call-limiter.js';
 import type { Connection } from './connection.js';
 import { type BullMQLibrary, isUnavailable, unsupported } from './failures.js';
 import type { SharedClient } from './shared-client.js';
@@ -24,6 +26,8 @@ export interface JobLock {
 export interface SharedState {
   readonly library: BullMQLibrary;
   readonly client: SharedClient;
+  readonly calls: CallLimiter;
+  readonly adds: AddBatcher;
   readonly mapPriority: ((priority: number) => number) | undefined;
   readonly timeout_ms: number;
   /** How long a call waits for the first connection. */
@@ -43,7 +47,7 @@ export class NativeQueue {
   /** The native name, such as `{bull}mail`. The queues of a prefix share a shard, so that a flow can span them. */
   readonly name: string;
   readonly connection: Connection;
-  readonly #tag: string;
+  readonly tag: string;
   /** Counts the calls of `inOrder`, so that a batch can tell whether it is still the last call. */
   callCount = 0;
   /** Resolves when the calls that later ones must wait for have ended. */
@@ -54,8 +58,8 @@ export class NativeQueue {
     this.shared = connection.shared;
     this.prefix = prefix;
     this.qualifiedName = `${prefix}:${name}`;
-    this.#tag = connection.tagOf(prefix);
-    this.name = this.#tag + name;
+    this.tag = connection.tagOf(prefix);
+    this.name = this.tag + name;
   }
 
   /** @throws ConcordError CLOSED */
@@ -89,12 +93,12 @@ export class NativeQueue {
         `a flow with the prefix ${this.prefix} and the queue ${qualifiedName}`,
         'give all its queues the same prefix',
       );
-    return this.#tag + name;
+    return this.tag + name;
   }
 
   /** Returns BullMQ's key of a job, such as `bull:mail:17`. */
   jobKeyOf(nativeName: string, jobId: string): string {
-    return `${this.prefix}:${nativeName.slice(this.#tag.length)}:${jobId}`;
+    return `${this.prefix}:${nativeName.slice(this.tag.length)}:${jobId}`;
   }
 
   keyOf(kind: BullMQKeyKind, id?: string): string {
@@ -119,12 +123,12 @@ export class NativeQueue {
   inOrder<T>(call: () => Promise<T>, isLong = false): Promise<T> {
     this.callCount++;
     const run = (error: unknown) => {
-      if (!isUnavailable(error)) return call();
+      if (!isUnavailable(error)) return this.shared.calls.run(call);
       throw new ConcordError(error.code, `it waited for an earlier call, which failed (${error.message})`, {
         definite: true,
       });
     };
-    const result = this.#barrier?.then(run) ?? call();
+    const result = this.#barrier?.then(run) ?? this.shared.calls.run(call);
     if (!isLong) return result;
     const barrier = result.then(
       () => {},
@@ -186,7 +190,7 @@ export class NativeQueue {
 }
 
 const JOBS_PER_COMMAND_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
-const COMMAND_BYTES_MAX = 256 << 10;
+export const COMMAND_BYTES_MAX = 256 << 10;
 
 /** Returns the items from `start` that fit into one command, and at least one. */
 export function nextChunk<T>(items: readonly T[], start: number, bytesOf: (item: T) => number): T[] {

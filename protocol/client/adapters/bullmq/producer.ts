@@ -9,14 +9,14 @@ import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import type { JobBody } from '../../../schema/services/bullmq-format.js';
 import type { OpenChildPolicy } from '../../../schema/services/flows.js';
 import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queue-model.js';
+import { bytesOf, type Verdict } from './add-batcher.js';
 import type { Connection } from './connection.js';
 import { hasCode, isUnavailable, toRefusalError } from './failures.js';
 import { checkSize, DATA_BYTES_MAX, toMs, toNativeName, toPlacement, toReference } from './job-format.js';
 import { NativeQueue, nextChunk } from './native-queue.js';
 
 type FlowEntry = Parameters<IQueueBackend['addFlow']>[0][number];
-/** A job id, or the number of a refusal. */
-type Verdict = string | number;
+
 interface Addition {
   readonly job: BullMQJob;
   resolve(verdict: Verdict): void;
@@ -26,9 +26,6 @@ interface Addition {
 const TEXT_BYTES_MAX = BULLMQ_SERVICE.limits.bullmq_text_length_max.value;
 /** The backend of 0.4.0 reads the ids of children from their parent's body, and its flows had up to this many jobs. */
 const LISTED_CHILDREN_MAX = 1000;
-
-/** A job's other fields repeat parts of its body, and stay within the room that a command has to spare. */
-const bytesOf = ([body]: BullMQJob) => body.length + 256;
 
 export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob' | 'addJobs' | 'addFlow'> {
   let open: { readonly additions: Addition[]; readonly call: number } | undefined;
@@ -40,7 +37,7 @@ export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob'
         if (open?.additions === additions) open = undefined;
       };
       const send = async () => {
-        await new Promise(process.nextTick);
+        await queue.shared.adds.untilIterationEnd();
         seal();
         await sendAll(queue, additions);
       };
@@ -82,8 +79,7 @@ async function sendAll(queue: NativeQueue, additions: readonly Addition[]): Prom
   for (let start = 0; start < additions.length; ) {
     const jobs = nextChunk(additions, start, ({ job }) => bytesOf(job)).map(({ job }) => job);
     try {
-      for (const verdict of await queue.command('bullmq.add', [Date.now(), jobs, []]))
-        additions[start++]?.resolve(verdict);
+      for (const verdict of await queue.shared.adds.send(queue, jobs)) additions[start++]?.resolve(verdict);
     } catch (error) {
       if (isUnavailable(error)) throw error;
       // A command ends before a job that it cannot add, so an error is that of its first job.

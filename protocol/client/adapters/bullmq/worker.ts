@@ -57,7 +57,7 @@ export function createWorkerMethods(
 ) {
   const { locks } = queue.shared;
   const { maxStalledCount = 1, name: workerName } = options;
-  const fetcher = new Fetcher(queue, () => ({
+  const fetcher = new Fetcher(queue, options.concurrency, () => ({
     lock_ms: toVisibility(options.lockDuration ?? 30_000),
     worker: workerName ? clipText(String(workerName), 255) : undefined,
     limiter:
@@ -100,7 +100,7 @@ export function createWorkerMethods(
   async function settle(
     jobId: string,
     token: string | undefined,
-    action: BullMQSettlement[1],
+    action: keyof typeof COMMAND_NAMES,
     fields: SettlementFields,
     fetchNext = false,
   ): Promise<Fetched | undefined> {
@@ -109,7 +109,7 @@ export function createWorkerMethods(
     const forget = () => locks.get(keyOf(jobId)) === lock && locks.delete(keyOf(jobId));
     try {
       const pairs = toPairs<BullMQSettlement[2][number]>(Object.assign(proof, fields));
-      const fetched = await fetcher.request([job, action, pairs], fetchNext ? (token ?? ANY_TOKEN) : undefined);
+      const fetched = await fetcher.settle([job, action, pairs], token ?? ANY_TOKEN, fetchNext);
       forget();
       return fetched;
     } catch (error) {
@@ -126,8 +126,7 @@ export function createWorkerMethods(
   }
 
   /** The previous job has been settled, so a failure must not fail it. */
-  const startNext = (job: Fetched | undefined, token: string) =>
-    job ? start(job, token).catch(() => undefined) : undefined;
+  const startNext = (job: Fetched | undefined, token: string) => start(job ?? 0, token).catch(() => undefined);
 
   function extendLock(jobId: string, token: string, duration_ms: number): Promise<number> {
     const [job, proof] = prove(jobId, token);
@@ -138,7 +137,7 @@ export function createWorkerMethods(
     async moveToActive(token) {
       const fetch = async (signal?: AbortSignal) => {
         await whenReady();
-        return await fetcher.request(undefined, String(token ?? ANY_TOKEN), signal);
+        return await fetcher.fetch(String(token ?? ANY_TOKEN), signal);
       };
       const job = await (isManual(String(token)) ? queue.connection.track(fetch) : retries.run(fetch));
       // BullMQ ignores this error. After an empty result, it would emit `drained`.
