@@ -62,6 +62,12 @@ export class DirectKeys {
     return keys.find(key) === undefined && keys.size >= limits.cache_keys_max ? TOO_MANY_KEYS : undefined;
   }
 
+  /** False if the key certainly has no expiry. Unlike a lookup, this needs no read of the state store. */
+  mayExpire(key: string): boolean {
+    const { keys, lines } = this.#arbiter.directory;
+    return keys.nextExpiry < Number.POSITIVE_INFINITY || lines.get(key) !== undefined;
+  }
+
   /** Writes or deletes a key that is not blocked. With an `expire_ms` of null, the key keeps its expiry. */
   write(key: string, value: Buffer | null, expire_ms: number | null, at: Position): void {
     const { directory } = this.#arbiter;

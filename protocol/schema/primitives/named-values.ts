@@ -23,13 +23,21 @@ export function namedFields<T extends FieldTable>(table: T): Field<NamedValue<T>
   return namedValues(table, NAMED_FIELDS_MAX);
 }
 
+/** Runs several times per job, and a loop is much faster than `Object.fromEntries`. */
 export function fromPairs<P extends readonly [string, unknown]>(pairs: readonly P[]): ValuesByName<P> {
-  return Object.fromEntries(pairs) as ValuesByName<P>;
+  const values: Record<string, unknown> = {};
+  for (const pair of pairs) if (pair[0] !== '__proto__') values[pair[0]] = pair[1];
+  return values as ValuesByName<P>;
 }
 
 /** Leaves out undefined values. */
 export function toPairs<P extends readonly [string, unknown]>(values: ValuesByName<P>): P[] {
-  return Object.entries(values).filter(([, value]) => value !== undefined) as readonly unknown[] as P[];
+  const pairs: unknown[] = [];
+  for (const name in values) {
+    const value = values[name as P[0]];
+    if (value !== undefined) pairs.push([name, value]);
+  }
+  return pairs as P[];
 }
 
 /** Unlike nested `either` fields, this field finds the type by name, without an exception for each other name. */

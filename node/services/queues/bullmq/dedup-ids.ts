@@ -35,7 +35,8 @@ export function findDedupHolder(
 ): DedupHolder | undefined {
   const { uniqueJobs } = jobs.lifecycle;
   at.work?.spend(Math.floor(dedupId.length / ESCAPED_CHARACTERS_PER_ROW));
-  const value = jobs.keys.read(dedupKeyOf(queue, dedupId), at);
+  const key = dedupKeyOf(queue, dedupId);
+  const value = jobs.keys.mayExpire(key) ? jobs.keys.read(key, at) : undefined;
   if (typeof value === 'string')
     return { jobId: clipText(value, JOB_KEY_BYTES_MAX), id: jobs.find(queue, value), expires: true };
   // Until it knows the job id, the backend of 0.4.0 stores a unique key of the job.

@@ -14,7 +14,7 @@ import type { Flows } from '../flows/flows.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { dueTimeAfter } from '../lifecycle/message-lifecycle.js';
 import type { IncomingJob } from '../successors/new-jobs.js';
-import { adoptQueue, dedupTtlOf, insertJob } from '../successors/new-jobs.js';
+import { adoptQueue, dedupTtlOf, insertJob, toUniqueKey } from '../successors/new-jobs.js';
 import type { DedupHolder } from './dedup-ids.js';
 import { dedupKeyOf, findDedupHolder, holdDedupId } from './dedup-ids.js';
 import { restoreChild, restoreHistory } from './imported-jobs.js';
@@ -144,7 +144,9 @@ export class JobIntake {
     const { open } = this.#flows;
     const id = insertJob(this.#lifecycle, job, at);
     const jobId = job.options.key ?? String(id);
-    if (fields.dedup !== undefined) {
+    if (fields.dedup !== undefined && replaced === undefined && dedupTtlOf(fields) === 0)
+      this.#lifecycle.uniqueJobs.takeKey(queue, id, toUniqueKey(fields.dedup));
+    else if (fields.dedup !== undefined) {
       const { expires = false } = replaced ?? {};
       const keepsTtl = replaced !== undefined && dedupTtlOf(fields) > 0 && !fields.extend;
       holdDedupId(

@@ -1,6 +1,7 @@
 /** Matches consumers with messages: delivers to a command or lets it wait, and tracks each delivery until it arrives. */
 
 import { u53 } from '../../../../protocol/encoding/fields.js';
+import { LOCK_MARGIN_MS } from '../../../../protocol/schema/services/bullmq.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { DeferredWaiters } from '../../../engine/deferred-waiters.js';
 import { hasBudget, TIMERS_PER_ENTRY_MAX, withinBudget } from '../../../engine/entry-budget.js';
@@ -382,7 +383,9 @@ export class Consumers implements JobFeature, Reservations {
   }
 
   #propertiesOf(queue: string, id: number, request: ConsumeRequest): Buffer | undefined {
-    return includesProperties(request) ? this.#lifecycle.features.encodeDeliveryProperties(queue, id) : undefined;
+    return includesProperties(request)
+      ? this.#lifecycle.features.encodeDeliveryProperties(queue, id, request.visibility_ms > LOCK_MARGIN_MS)
+      : undefined;
   }
 
   #confirmOrDefer(session: number, lane: number, delivery: UnconfirmedDelivery, at: Position): void {

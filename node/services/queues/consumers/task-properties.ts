@@ -16,9 +16,9 @@ export class TaskProperties implements JobFeature {
     return settings.get(queue).max_deliver !== QUEUE_DEFAULTS.max_deliver || retention.needsTimes(queue);
   }
 
-  deliveryPropertiesOf(queue: string, id: number): JobProperty[] {
+  deliveryPropertiesOf(queue: string, id: number, isForBullMQ: boolean): JobProperty[] {
     const { rules, events, retryPolicies, retention } = this.#lifecycle;
-    if (rules.version < RULES_V5) return [];
+    if (isForBullMQ || rules.version < RULES_V5) return [];
     const properties: JobProperty[] = [];
     const { created } = events.timelineOf(queue, id);
     if (created > 0) properties.push(['created', created]);

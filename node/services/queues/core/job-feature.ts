@@ -71,7 +71,7 @@ export interface JobFeature {
    */
   onRedriven?(queue: string, ids: readonly number[], at: Instant, isPartial: boolean): void;
   /** The properties that `queue.work` delivers with the job. Their total size must stay below 16 KiB. */
-  deliveryPropertiesOf?(queue: string, id: number): readonly JobProperty[];
+  deliveryPropertiesOf?(queue: string, id: number, isForBullMQ: boolean): readonly JobProperty[];
   /** True if the queue's jobs have delivery properties even if the queue has no rows in job tables. */
   hasDeliveryProperties?(queue: string): boolean;
   /** The properties that `queue.get` returns among the job's attributes. */
@@ -180,11 +180,11 @@ export class JobFeatures {
   }
 
   /** Returns the encoded list of the properties that are delivered with a job, or undefined if it has none. */
-  encodeDeliveryProperties(queue: string, id: number): Buffer | undefined {
+  encodeDeliveryProperties(queue: string, id: number, isForBullMQ: boolean): Buffer | undefined {
     if (!this.#tables.hasRowsOf(queue) && !this.#hasDeliveryProperties(queue)) return undefined;
     const properties: JobProperty[] = [];
     for (const feature of this.#with.deliveryPropertiesOf)
-      for (const property of feature.deliveryPropertiesOf(queue, id))
+      for (const property of feature.deliveryPropertiesOf(queue, id, isForBullMQ))
         if (!properties.some(([name]) => name === property[0])) properties.push(property);
     return properties.length === 0 ? undefined : encode(properties);
   }

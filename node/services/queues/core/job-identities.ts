@@ -74,7 +74,10 @@ export class JobIdentities implements JobFeature {
   }
 
   describe(queue: string, id: number): JobProperty[] {
-    return Object.entries(this.get(queue, id) ?? {}).filter(([, value]) => value !== '');
+    const { name, key } = this.get(queue, id) ?? {};
+    const properties: JobProperty[] = name ? [['name', name]] : [];
+    if (key) properties.push(['key', key]);
+    return properties;
   }
 
   deliveryPropertiesOf(queue: string, id: number): JobProperty[] {

@@ -81,6 +81,7 @@ export function createBackend(
   let stream: EventStream | undefined;
   let starting: Promise<unknown> | undefined;
   let closing: Promise<void> | undefined;
+  let wasReady = false;
   let checkedAt_ms = performance.now();
 
   async function startWorker(): Promise<void> {
@@ -139,13 +140,17 @@ export function createBackend(
     },
     moveStalledJobsToWait: async () => (await persist(() => shared.calls.run(worker.moveStalledJobsToWait))) ?? [],
     async waitUntilReady() {
+      // BullMQ calls this before each completion.
+      if (wasReady && connection.problem === undefined) return;
       // A flow producer has no name, and begins each of its calls here.
       if (role === 'queue') return await connection[name === '' ? 'track' : 'run'](async () => {}, true);
-      const isReady = await persist(() =>
+      const started = await persist(() =>
         Promise.all(role === 'worker' ? [startWorker()] : [starting, stream?.open()]),
       );
       // `waitUntilFinished()` would not catch a listener's error.
-      if (!isReady && role === 'worker') throw new ConcordError('CLOSED', 'the worker was closed', { definite: true });
+      if (role === 'listener') return;
+      wasReady = started !== undefined;
+      if (!wasReady) throw new ConcordError('CLOSED', 'the worker was closed', { definite: true });
     },
     disconnect: () => (role === 'worker' ? worker.disconnectBlocking() : disconnect()),
     async reconnectBlocking() {},

@@ -27,7 +27,8 @@ export const toReference = (jobId: unknown) =>
   clipText(String(jobId), JOB_KEY_BYTES_MAX) === String(jobId) ? String(jobId) : '';
 
 export function decodeSavedState(bytes: Buffer | null | undefined): BullMQState {
-  const { state = [] } = fromPairs(bytes ? (decodeBody(bytes) as SavedStateField[]) : []);
+  if (!bytes) return {};
+  const { state = [] } = fromPairs(decodeBody(bytes) as SavedStateField[]);
   return Object.fromEntries(state.map(([name, value]) => [name, decodeBody(value)]));
 }
 

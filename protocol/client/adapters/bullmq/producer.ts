@@ -170,11 +170,11 @@ function toWire(
     },
     mode && {
       dedup: checkId(mode.id, TEXT_BYTES_MAX, 'a deduplication id'),
-      ttl_ms: toMs(mode.ttl ?? 0),
-      extend: Boolean(mode.extend),
-      replace: Boolean(mode.replace),
-      reschedule: Boolean(mode.reschedule),
-      keep_last: Boolean(mode.keepLastIfActive),
+      ttl_ms: toMs(mode.ttl ?? 0) || undefined,
+      extend: Boolean(mode.extend) || undefined,
+      replace: Boolean(mode.replace) || undefined,
+      reschedule: Boolean(mode.reschedule) || undefined,
+      keep_last: Boolean(mode.keepLastIfActive) || undefined,
     },
   );
   return [

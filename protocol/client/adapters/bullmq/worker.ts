@@ -3,7 +3,7 @@ import type { IQueueBackend, JobJson, WorkerOptions } from 'bullmq';
 import { decodeBody } from '../../../encoding/body-value.js';
 import { clipText } from '../../../encoding/fields.js';
 import { encodeValue } from '../../../encoding/user-value.js';
-import { toPairs } from '../../../schema/primitives/named-values.js';
+import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, SettlementFields } from '../../../schema/services/bullmq.js';
 import { REFUSALS } from '../../../schema/services/bullmq.js';
 import type { BullMQState } from '../../../schema/services/bullmq-format.js';
@@ -69,7 +69,7 @@ export function createWorkerMethods(
   async function start(job: Fetched, token: string): Promise<NextJob> {
     if (typeof job !== 'object') return job ? [undefined, undefined, job] : [];
     const [id, body, delivery, failures, propertyList = []] = job;
-    const { name, key: jobId = String(id), state, failed_child }: Properties = Object.fromEntries(propertyList);
+    const { name, key: jobId = String(id), state, failed_child } = fromPairs(propertyList) as Properties;
     // A large state is not delivered with its job.
     const saved = decodeSavedState(state === null ? (await readJob(queue, jobId, ['saved']))?.parts[0] : state);
     if (!isManual(token)) locks.set(keyOf(jobId), { token, id, delivery });
@@ -105,8 +105,9 @@ export function createWorkerMethods(
     fetchNext = false,
   ): Promise<Fetched | undefined> {
     const [job, proof] = prove(jobId, token);
-    const lock = proof.token === undefined && locks.get(keyOf(jobId));
-    const forget = () => locks.get(keyOf(jobId)) === lock && locks.delete(keyOf(jobId));
+    const key = keyOf(jobId);
+    const lock = proof.token === undefined && locks.get(key);
+    const forget = () => locks.get(key) === lock && locks.delete(key);
     try {
       const pairs = toPairs<BullMQSettlement[2][number]>(Object.assign(proof, fields));
       const fetched = await fetcher.settle([job, action, pairs], token ?? ANY_TOKEN, fetchNext);
