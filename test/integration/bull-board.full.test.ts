@@ -204,6 +204,39 @@ describe('Bull Board with native queues', () => {
     expect(await queue.counts()).to.include({ ready: 300, completed: 0 });
   });
 
+  for (const status of ['failed', 'completed'])
+    it(`retries each ${status} job once if the retried jobs have ${status} again before the next page`, async () => {
+      const name = `${status}-again`;
+      const queue = cluster.queue(name);
+      const finishReady = async () =>
+        Promise.all(
+          (await queue.consume({ n: 300 })).map((job) => (status === 'failed' ? job.reject('no') : job.ack())),
+        );
+      const adapter = new ConcordBoardAdapter(cluster, name);
+      const getJobs = adapter.getJobs.bind(adapter);
+      adapter.getJobs = (...page) => finishReady().then(() => getJobs(...page));
+      board.add(adapter);
+      await queue.settings({ keep_completed: 1000 });
+      await queue.produceMany(range(210));
+      await finishReady();
+      const { text } = await board.send('PUT', `/${name}/retry/${status}`, undefined);
+      expect(JSON.parse(text)).to.eql({ retried: 210, skipped: 0 });
+    });
+
+  it('retries the jobs behind a page of parents whose children are still dead', async () => {
+    const queue = show('{parents}');
+    await Promise.all(
+      range(101).map((body) =>
+        cluster.flow({ queue: '{parents}', body, children: [{ queue: '{parents}children', body, onDead: 'fail' }] }),
+      ),
+    );
+    await Promise.all((await cluster.queue('{parents}children').consume({ n: 101 })).map((job) => job.reject('no')));
+    await queue.produce('last');
+    await (await take(queue)).reject('no');
+    await board.call('PUT', '/{parents}/retry/failed');
+    expect(await queue.counts()).to.include({ ready: 1, dead: 101 });
+  });
+
   it('returns all jobs without a range, which is how Bull Board 9.0 retries all jobs', async () => {
     await cluster.queue('no-range').produceMany(range(300));
     expect(await new ConcordBoardAdapter(cluster, 'no-range').getJobs(['waiting'])).to.have.lengthOf(300);

@@ -63,8 +63,10 @@ export class BoardJob implements QueueJob {
   readonly opts: QueueJob['opts'] & { readonly parent?: { readonly id: string; readonly queue: string } };
   readonly #source: BoardQueue;
   readonly #job: JobSnapshot;
+  readonly #onBulkRetry: (() => void) | undefined;
 
-  constructor(source: BoardQueue, job: JobSnapshot) {
+  /** The jobs of a listing have `onBulkRetry`, because only "Retry all" retries those. */
+  constructor(source: BoardQueue, job: JobSnapshot, onBulkRetry?: () => void) {
     const parent = job.attributes?.['parent'] as Pick<ChildJob, 'id' | 'queue'> | undefined;
     this.id = String(job.id);
     this.queueName = source.prefix + source.name;
@@ -74,6 +76,7 @@ export class BoardJob implements QueueJob {
       : {};
     this.#source = source;
     this.#job = job;
+    this.#onBulkRetry = onBulkRetry;
   }
 
   async getState(): Promise<JobStatus> {
@@ -107,7 +110,10 @@ export class BoardJob implements QueueJob {
 
   async retry(): Promise<void> {
     const { id, state } = this.#job;
-    if ((await (await openQueue(this.#source)).retry(id, { completed: state === 'completed' })) === 'dead')
+    const newState = await (await openQueue(this.#source)).retry(id, { completed: state === 'completed' });
+    // An error would end "Retry all" before the later jobs.
+    if (this.#onBulkRetry) this.#onBulkRetry();
+    else if (newState === 'dead')
       throw new ConcordError(
         'WRONG_STATE',
         `job ${id} has failed again, because one of its children is dead or was removed: retry its failed children first`,

@@ -10,9 +10,11 @@ import type {
   Status,
 } from '@bull-board/api/typings/app';
 import type { ConcordError } from '../../errors.js';
+import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { JobState } from '../../schema/services/job-admin.js';
 import { decodeBullMQJob, encodeBullMQJob } from '../admin/bullmq-codec.js';
-import { isBullMQQueue } from '../admin/bullmq-detection.js';
+import { isBullMQQueue, unlessCode } from '../admin/bullmq-detection.js';
 import type { JobInfo } from '../queues/job-types.js';
 import type { Queue } from '../queues/types.js';
 import type { KeysOf } from '../session/option-names.js';
@@ -58,6 +60,11 @@ const STATES = Object.keys(STATUS_BY_STATE) as JobState[];
 export class ConcordBoardAdapter extends BaseAdapter {
   readonly #source: BoardQueue;
   readonly #queue: Queue;
+  /**
+   * "Retry all" reads the first page repeatedly, and stops when it has already retried every job there. The next read of
+   * such a page therefore returns the jobs that finished first, so that jobs that have finished again come last.
+   */
+  readonly #retriedPages = new Set<string>();
 
   /** @throws ConcordError INVALID for an invalid argument */
   constructor(cluster: Cluster, name: string, options?: BoardAdapterOptions) {
@@ -90,11 +97,15 @@ export class ConcordBoardAdapter extends BaseAdapter {
 
   /** Returns the jobs from position `start` to position `end`, inclusive, of each status. Default: all jobs. */
   override async getJobs(statuses: JobStatus[], start = 0, end = Number.POSITIVE_INFINITY): Promise<QueueJob[]> {
+    const pageKey = `${statuses} ${start} ${end}`;
+    const list = this.#retriedPages.delete(pageKey) ? this.#listOldest : this.#list;
     const counts = await this.#queue.counts();
     const states = STATES.filter((state) => statuses.includes(STATUS_BY_STATE[state]));
     // A listing that asks for more jobs than exist would examine the rest of the queue.
-    const pages = states.map((state) => this.#list(state, start, Math.min(end + 1, counts[state]) - start));
-    return (await Promise.all(pages)).flat().map((job) => new BoardJob(this.#source, job));
+    const pages = states.map((state) => list.call(this, state, start, Math.min(end + 1, counts[state]) - start));
+    return (await Promise.all(pages))
+      .flat()
+      .map((job) => new BoardJob(this.#source, job, () => this.#retriedPages.add(pageKey)));
   }
 
   override async getJob(id: string): Promise<QueueJob | undefined> {
@@ -254,9 +265,37 @@ export class ConcordBoardAdapter extends BaseAdapter {
       const completed = await this.#queue.completed({ offset, n });
       return (await this.#isBullMQ()) ? completed.map(decodeBullMQJob) : completed;
     }
+    return await this.#load(
+      state,
+      (await this.#queue.peek({ state, offset, n })).map(({ id }) => id),
+    );
+  }
+
+  /** Large jobs shorten the page. */
+  async #listOldest(state: JobState, offset: number, n: number): Promise<JobInfo[]> {
+    if (n <= 0) return [];
+    const { cluster, name } = this.#source;
+    const selection = toPairs<ArgumentOf<'queue.jobs'>[number]>({
+      state,
+      offset,
+      most: n,
+      by_finish: true,
+      reverse: true,
+      brief: true,
+    });
+    const page = await unlessCode(cluster.read('queue.jobs', selection, { queue: name }), 'UNKNOWN_COMMAND');
+    if (page === undefined) return await this.#list(state, offset, n);
+    const { jobs = [] } = fromPairs(page.value as ResultOf<'queue.jobs'>);
+    return await this.#load(
+      state,
+      jobs.map(([id]) => id),
+    );
+  }
+
+  /** A listing has no times, stack traces or progress. */
+  async #load(state: JobState, ids: number[]): Promise<JobInfo[]> {
     const queue = await openQueue(this.#source);
-    // A listing has no times, stack traces or progress.
-    const jobs = await mapInBatches(await this.#queue.peek({ state, offset, n }), ({ id }) => queue.get(id));
+    const jobs = await mapInBatches(ids, (id) => queue.get(id));
     return jobs.filter((job): job is JobInfo => job?.state === state);
   }
 }
