@@ -40,6 +40,11 @@ export const KEYED_JOB_MUTATIONS: readonly Mutation[] = [
         before: 'if (candidate.isSelected && !isWanted) offset--;',
         after: 'if (offset > 0) offset--;',
       },
+      {
+        file: 'node/services/queues/commands/job-listing.ts',
+        before: 'const canSkip = now.rulesVersion >= RULES_V6;',
+        after: 'const canSkip = now.rulesVersion >= RULES_V6 + 1;',
+      },
     ],
     caughtBy: { workload: 'keys', seed: 1 },
   },

@@ -5,7 +5,7 @@ import { fromPairs, toPairs, type ValuesByName } from '../../../../protocol/sche
 import { MESSAGE_STATES, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
-import { RULES_V5 } from '../../../engine/rules.js';
+import { RULES_V5, RULES_V6 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { Backlog, MessageLocation } from '../../messages/backlog.js';
 import { parseBacklogName } from '../../messages/message-queue.js';
@@ -50,18 +50,20 @@ export function listJobs(lifecycle: MessageLifecycle, queue: string, selection: 
   const { retention } = lifecycle;
   // An empty list would hide that the queue retains nothing.
   if (state === 'completed' && !retention.isUsedBy(queue)) return rejectNoCompletedJobs(queue);
-  const candidates =
-    by_finish && finishedState
-      ? finishedCandidates(lifecycle, queue, finishedState, selection)
-      : queuedCandidates(lifecycle, queue, selection);
+  const canSkip = now.rulesVersion >= RULES_V6;
+  const listed = by_finish ? finishedState : undefined;
+  const candidatesOf = (part: Selection) =>
+    listed ? finishedCandidates(lifecycle, queue, listed, part) : queuedCandidates(lifecycle, queue, part, canSkip);
+  const total = canSkip ? countSelected(lifecycle, queue, listed, selection) : undefined;
+  const start = total === undefined ? selection : seekFromEnd(selection, total, candidatesOf);
   const page = new ResponsePage<JobRow>(Math.min(Math.max(most, 1), PAGE_JOBS_MAX));
   const rowOf = ({ id, sequence }: Candidate): JobRow => {
     const row = getJob(lifecycle, queue, id, now, brief) as JobRow;
     return state === 'completed' ? (row.with(8, [...row[8], ['position', sequence]]) as never) : row;
   };
-  let { offset = 0, cursor } = selection;
+  let { offset = 0, cursor } = start;
   let [cost, bytes] = [0, 0];
-  for (const candidate of candidates) {
+  for (const candidate of candidatesOf(start)) {
     const isWanted = candidate.isSelected && offset === 0;
     if (isWanted && candidate.location) bytes += loadedBytesOf(candidate.location, now);
     const hasReadEnough = (page.rows.length > 0 && bytes > RESPONSE_BYTES_MAX) || endsWithOmittedBody(page.rows);
@@ -75,16 +77,58 @@ export function listJobs(lifecycle: MessageLifecycle, queue: string, selection: 
   return result(encode([['jobs', page.rows]]));
 }
 
-/** Yields the messages in delivery order or its reverse. The cursor is [priority, ID]. */
-function* queuedCandidates(lifecycle: MessageLifecycle, queue: string, selection: Selection): Generator<Candidate> {
+/** Returns undefined if the number of selected jobs is unknown. */
+function countSelected(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  listed: FinishedState | undefined,
+  { state, priority, cursor }: Selection,
+): number | undefined {
+  // The list of dead letters does not count a later change of priority.
+  if (cursor !== undefined || (listed === 'dead' && priority !== undefined)) return undefined;
+  if (listed) return lifecycle.retention.lists.countOf(queue, listed, priority);
+  return countInBacklogs(backlogsOf(lifecycle, queue, priority), maskOf(state));
+}
+
+/** Replaces an offset with a cursor, if the end of the listing is nearer than its start and within one request's reach. */
+function seekFromEnd(
+  selection: Selection,
+  total: number,
+  candidatesOf: (selection: Selection) => Iterable<Candidate>,
+): Selection {
+  const { offset = 0, reverse } = selection;
+  let [following, cost] = [Math.max(0, total - offset), 0];
+  if (following >= offset) return selection;
+  for (const candidate of candidatesOf({ ...selection, reverse: !reverse })) {
+    if (candidate.isSelected && following-- === 0) return { ...selection, offset: 0, cursor: candidate.cursor };
+    cost += candidate.cost;
+    if (cost + following * candidate.cost > EXAMINED_MESSAGES_MAX) break;
+  }
+  return selection;
+}
+
+function maskOf(state: Selection['state']): number {
+  return state === undefined || state === 'completed' ? ALL_STATES_MASK : STATE_MASKS[state];
+}
+
+/** Yields the messages in delivery order or its reverse, with `canSkip` only selected ones. The cursor is [priority, ID]. */
+function* queuedCandidates(
+  lifecycle: MessageLifecycle,
+  queue: string,
+  selection: Selection,
+  canSkip: boolean,
+): Generator<Candidate> {
   const { state, reverse = false, cursor: [fromPriority, fromId = 0] = [] } = selection;
-  const stateMask = state === undefined || state === 'completed' ? ALL_STATES_MASK : STATE_MASKS[state];
+  const stateMask = maskOf(state);
+  const examined = canSkip ? stateMask : ALL_STATES_MASK;
   const backlogs = backlogsOf(lifecycle, queue, selection.priority);
   for (const [priority, backlog] of reverse ? backlogs : backlogs.reverse()) {
     const isPassed = fromPriority !== undefined && (reverse ? priority < fromPriority : priority > fromPriority);
     if (isPassed || backlog.stateCounts.countInStates(stateMask) === 0) continue;
     const start = priority === fromPriority ? fromId : reverse ? Number.POSITIVE_INFINITY : 0;
-    for (const location of reverse ? messagesBefore(backlog, start) : backlog.messagesAfter(start, ALL_STATES_MASK)) {
+    for (const location of reverse
+      ? messagesBefore(backlog, start, examined)
+      : backlog.messagesAfter(start, examined)) {
       const { id, page, slot } = location;
       const isSelected = ((stateMask >>> page.effectiveStateAt(slot)) & 1) === 1;
       yield { id, isSelected, cursor: [priority, id], cost: 1, location };
@@ -92,8 +136,8 @@ function* queuedCandidates(lifecycle: MessageLifecycle, queue: string, selection
   }
 }
 
-function* messagesBefore(backlog: Backlog, id: number): Generator<MessageLocation> {
-  for (const earlierId of backlog.idsBelow(id, ALL_STATES_MASK)) yield backlog.find(earlierId) as MessageLocation;
+function* messagesBefore(backlog: Backlog, id: number, stateMask: number): Generator<MessageLocation> {
+  for (const earlierId of backlog.idsBelow(id, stateMask)) yield backlog.find(earlierId) as MessageLocation;
 }
 
 /**
@@ -128,12 +172,14 @@ function* finishedCandidates(
 export function countJobs(lifecycle: MessageLifecycle, queue: string, argument: ArgumentOf<'queue.counts'>) {
   const { priority } = fromPairs(argument);
   const backlogs = backlogsOf(lifecycle, queue, priority);
-  const countOf = (stateMask: number) =>
-    backlogs.reduce((sum, [, { stateCounts }]) => sum + stateCounts.countInStates(stateMask), 0);
   return [
-    ...MESSAGE_STATES.map((state) => [state, countOf(STATE_MASKS[state])]),
+    ...MESSAGE_STATES.map((state) => [state, countInBacklogs(backlogs, STATE_MASKS[state])]),
     ['completed', lifecycle.retention.lists.countOf(queue, 'completed', priority)],
   ];
+}
+
+function countInBacklogs(backlogs: ReturnType<typeof backlogsOf>, stateMask: number): number {
+  return backlogs.reduce((sum, [, { stateCounts }]) => sum + stateCounts.countInStates(stateMask), 0);
 }
 
 /** Returns the queue's backlogs by ascending priority. */
