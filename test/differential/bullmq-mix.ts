@@ -390,6 +390,8 @@ class BullMQClients {
       ['dedup', 'x'],
     ]);
     this.#send('bullmq.list', queue, [this.#random.pick(BULLMQ_STATES), [['offset', 1]]]);
+    this.#send('bullmq.schedulers', queue, [0, 10, false]);
+    this.#send('bullmq.values', queue, ['scheduler', '']);
     this.#send('queue.children', queue, [job, 0, 10]);
     this.#send('queue.why', queue, [['id', job]]);
   }

@@ -3,6 +3,7 @@ import * as library from 'bullmq';
 import { expect } from 'chai';
 import { createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../protocol/client/index.js';
+import { bullMQKeyOf } from '../../protocol/schema/services/bullmq-format.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { HOUR_MS, ScenarioApp, TOKEN } from '../support/client/bullmq/scenario.js';
 
@@ -85,6 +86,8 @@ const OTHER_CALLS_BY_COUNT: Readonly<Record<number, Calls>> = {
     isJobScheduler: ['s'],
     getJobSchedulerData: ['s'],
     getJobSchedulersCount: [],
+    getJobSchedulersRange: (app) => schedule(app).then(() => [0, -1, true]),
+    getClientList: (app) => app.listen([]).then(() => []),
     getState: ['a'],
     isFinished: ['a'],
     isMaxed: [],
@@ -104,8 +107,6 @@ const OTHER_CALLS_BY_COUNT: Readonly<Record<number, Calls>> = {
     paginate: async (app) => [app.queue.toKey('a:processed'), { start: 0, end: -1 }],
   },
   2: {
-    getJobSchedulersRange: [0, -1, true],
-    getClientList: [],
     setQueueMeta: [{ concurrency: 1 }],
     removeQueueMetaFields: [['concurrency']],
     getQueueMeta: [],
@@ -163,6 +164,52 @@ describe('the requests of the BullMQ backend', () => {
     const methods = Object.keys(backend).filter((name) => typeof Reflect.get(backend, name) === 'function');
     expect([JOB_CHANGES, ...Object.values(OTHER_CALLS_BY_COUNT)].flatMap(Object.keys)).to.have.members(methods);
   });
+
+  async function withQueue(run: (queue: ScenarioApp['queue'], requests: string[]) => Promise<void>): Promise<void> {
+    const requests: string[] = [];
+    const app = new ScenarioApp({
+      library,
+      factory: createBullMQBackend(recordCalls(cluster, requests)),
+      connection: {},
+    });
+    try {
+      await app.add('a');
+      await app.queue.setGlobalConcurrency(7);
+      requests.length = 0;
+      await run(app.queue, requests);
+    } finally {
+      await app.close();
+    }
+  }
+
+  it("are 3 for the calls of Bull Board's poll", () =>
+    withQueue(async (queue, requests) => {
+      const results = await Promise.all([
+        queue.getJobCounts('active'),
+        queue.isPaused(),
+        queue.getGlobalConcurrency(),
+        queue.getRateLimitTtl(),
+        queue.getJobSchedulersCount(),
+        queue.getWorkers(),
+      ]);
+      expect(results).to.eql([{ active: 0 }, false, 7, -2, 0, []]);
+      expect(requests).to.have.length(3);
+    }));
+
+  it('return any range of schedulers, with escaped and hashed ids', () =>
+    withQueue(async (queue) => {
+      const ids = ['{a}%', 'x'.repeat(400), ...Array.from({ length: 1000 }, (_, i) => `s${i}`)];
+      const name = `{bull}${queue.name}`;
+      await cluster.cache().setMany(
+        ids.map((id, i) => [bullMQKeyOf(name, 'scheduler', id), { id, name: 'job', next: i + 1 }]),
+        { durability: 'quorum' },
+      );
+      const list = async (start: number, end: number, isAscending: boolean) =>
+        (await queue.getJobSchedulers(start, end, isAscending)).map(({ key }) => key);
+      expect(await list(0, 2, true)).to.eql(ids.slice(0, 3));
+      expect(await list(-3, -2, false)).to.eql([ids[2], ids[1]]);
+      expect(await list(0, -1, true)).to.eql(ids);
+    }));
 
   for (const [method, call] of Object.entries(JOB_CHANGES))
     it(`are one command for ${method}()`, async () => {

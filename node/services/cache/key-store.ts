@@ -42,6 +42,8 @@ export interface KeyUpdate {
 const EXPIRY_KEY = tupleKey('number', 'string');
 
 export class KeyStore {
+  /** Called after a key's value is set or deleted. Must not change replicated state. */
+  onWritten: ((key: string) => void) | undefined;
   readonly #table: SortedIndex<string, KeyRow>;
   /** Counter number -> the highest version of the deleted keys that hash to this counter. */
   readonly #deletedVersionByHash: Table<number, number>;
@@ -122,6 +124,7 @@ export class KeyStore {
     this.#table.put(key, { position, version, expires, writers });
     if (expires > 0) this.#expiring.put([expires, key], 0);
     this.#compact();
+    this.onWritten?.(key);
   }
 
   /** Skips versions of a key that caches may have seen but that were lost, so that they are never reused. */

@@ -6,6 +6,7 @@ import { KEY_NAMING } from '../../../protocol/schema/services/cache.js';
 import { hashedPart } from '../../../protocol/schema/shards.js';
 import type { Instant, Outcome, Position } from '../../engine/service.js';
 import { rejection } from '../../engine/service.js';
+import type { KeyStore } from '../cache/key-store.js';
 import type { LineArbiter } from '../cache/line-arbiter.js';
 import { TOO_MANY_KEYS } from '../cache/line-arbiter.js';
 
@@ -31,6 +32,10 @@ export class DirectKeys {
 
   constructor(arbiter: LineArbiter) {
     this.#arbiter = arbiter;
+  }
+
+  get store(): KeyStore {
+    return this.#arbiter.directory.keys;
   }
 
   /** Returns the decoded value in the log, which lacks the writes that a cache has kept in memory. */

@@ -18,7 +18,7 @@ import type { ValuesByName } from '../primitives/named-values.js';
 import { fromPairs, namedFields } from '../primitives/named-values.js';
 import type { AccessRequirement } from '../primitives/permissions.js';
 import { writeAccess } from '../primitives/permissions.js';
-import { bullMQKeyOf } from './bullmq-format.js';
+import { type BullMQKeyKind, bullMQKeyOf } from './bullmq-format.js';
 import { CHILD_STANDINGS, OPEN_CHILD_POLICIES } from './flows.js';
 import { LOG_LINES } from './job-updates.js';
 import {
@@ -207,6 +207,10 @@ function accessToAdd(jobs: readonly BullMQJob[], name: string): AccessRequiremen
   return [...Array.from(queues, (queue) => writeAccess('queue', queue)), ...keys.map((key) => writeAccess('key', key))];
 }
 
+function accessToList(queue: string, kind: BullMQKeyKind): AccessRequirement[] {
+  return [{ level: 'read', kind: 'key', name: bullMQKeyOf(queueOrDefault(queue), kind), isPrefix: true }];
+}
+
 const WRITE = { since: 6, nameRule: QUEUE_NAMING, needs: QUEUE_WRITE_ACCESS } as const;
 const READ = { since: 6, nameRule: QUEUE_NAMING, needs: QUEUE_READ_ACCESS } as const;
 const REFUSED =
@@ -332,6 +336,8 @@ export const BULLMQ_SERVICE = {
       result: namedFields({
         counts: list(u53, BULLMQ_STATES.length),
         priorities: list(u53, JOBS_MAX),
+        paused: flag,
+        concurrency: u32,
         maxed: flag,
         window: tuple(u53, u53, u53),
         holder: jobId,
@@ -354,6 +360,24 @@ export const BULLMQ_SERVICE = {
       ),
       description: `Lists the children of a BullMQ job. Argument: \`[job, [standing...], from, most]\`. Result: \`[the counts of ${CHILD_STANDINGS.join(', ')}, [[standing, queue, job id, result or failure]...], the next position or 0]\`.`,
       text: ([reference], queue) => `${queuePrefix(queue)}bullmq children ${JSON.stringify(reference)}`,
+    }),
+    'bullmq.schedulers': read(56, {
+      ...READ,
+      needs: (_, queue) => accessToList(queue, 'scheduler'),
+      argument: tuple(count, clamped('most', u32, PAGE_MAX), flag),
+      result: tuple(u53, list(tuple(name, u53), PAGE_MAX)),
+      description:
+        "Counts the job schedulers of a BullMQ queue, and lists them by their next run. Argument: `[offset, most, reverse]`. Result: `[total, [[the escaped or hashed id that ends the scheduler's key, Unix time of the next run in ms]...]]`. Fails with `INVALID` if it has a fencing token.",
+      text: (_, queue) => `${queuePrefix(queue)}bullmq schedulers`,
+    }),
+    'bullmq.values': read(57, {
+      ...READ,
+      needs: ([kind], queue) => accessToList(queue, kind),
+      argument: tuple(oneOf('scheduler', 'client'), name),
+      result: tuple(list(body, PAGE_MAX), name),
+      description:
+        'Returns the committed values of the cache keys that hold the schedulers or the clients of a BullMQ queue. Argument: `[kind, cursor]`. Result: `[encoded values, cursor]`. The cursor is empty at the start and at the end.',
+      text: ([kind], queue) => `${queuePrefix(queue)}bullmq ${kind} values`,
     }),
   },
 } as const;

@@ -29,6 +29,7 @@ import { JobChanges } from './job-changes.js';
 import { readChildren, readJob, readList, readStatus } from './job-reads.js';
 import { JobSchedulers } from './job-schedulers.js';
 import { JobUploads } from './job-uploads.js';
+import { KeyListings } from './key-listings.js';
 import type { BullMQContext } from './stored-jobs.js';
 import { StoredJobs } from './stored-jobs.js';
 
@@ -53,6 +54,7 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
     const changes = new JobChanges(jobs, this.#attempts, updates);
     const bulkCalls = new BulkCalls(jobs, changes);
     const schedulers = new JobSchedulers(jobs);
+    const listings = new KeyListings(jobs.keys.store);
     queues.flows.open.hasOldWorker = (queue, at) => jobs.readKey(queue, 'meta', '', at)?.['worker'] !== undefined;
     this.handlers = {
       'bullmq.add': this.#withKeys('bullmq.add', (argument, context) => this.#uploads.add(argument, context)),
@@ -67,6 +69,8 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
       'bullmq.job': withQueueName((argument, queue, now) => readJob(jobs, queue, argument, now)),
       'bullmq.list': withQueueName((argument, queue) => readList(jobs, queue, argument)),
       'bullmq.status': withQueueName((argument, queue, now) => readStatus(jobs, queue, argument, now)),
+      'bullmq.schedulers': withQueueName((argument, queue, now) => listings.listSchedulers(queue, argument, now)),
+      'bullmq.values': withQueueName((argument, queue) => listings.listValues(queue, argument)),
       'bullmq.children': withQueueName((argument, queue, now) => readChildren(jobs, queue, argument, now)),
     };
   }

@@ -7,6 +7,7 @@ import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
 import { BULLMQ_STATES } from '../../../../protocol/schema/services/bullmq.js';
 import { CHILD_STANDINGS } from '../../../../protocol/schema/services/flows.js';
+import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { fillPage, ResponsePage } from '../../../engine/paging.js';
 import type { Instant, Outcome } from '../../../engine/service.js';
@@ -77,6 +78,7 @@ export function readList(jobs: StoredJobs, queue: string, [state, pairs]: Argume
 export function readStatus(jobs: StoredJobs, queue: string, pairs: ArgumentOf<'bullmq.status'>, now: Instant): Outcome {
   const { lifecycle } = jobs;
   const { priorities = [], due_in_ms, dedup } = fromPairs(pairs);
+  const { paused, concurrency } = lifecycle.settings.get(queue);
   const countByLevel = new Map(
     [...new Set(priorities)].map((level) => [level, lifecycle.positions.countOf(queue, level)]),
   );
@@ -88,7 +90,9 @@ export function readStatus(jobs: StoredJobs, queue: string, pairs: ArgumentOf<'b
     toPairs({
       counts: BULLMQ_STATES.map(countOf),
       priorities: priorities.map((level) => countByLevel.get(level)),
-      maxed: countOf('active') >= lifecycle.settings.get(queue).concurrency,
+      paused,
+      concurrency: concurrency >= QUEUE_DEFAULTS.concurrency ? undefined : concurrency,
+      maxed: countOf('active') >= concurrency,
       window: [...jobs.queues.windows.get(queue, now), jobs.globalLimitOf(queue, now)?.[0] ?? 0],
       holder: dedup === undefined ? undefined : findDedupHolder(jobs, queue, dedup, now)?.jobId,
     }),
@@ -108,7 +112,8 @@ export function readChildren(
     (name) => flows.open.countOf(parent, name) + closed.filter(({ standing }) => standing === name).length,
   );
   const page = new ResponsePage(Math.max(1, Math.min(most, PAGE_MAX)));
-  if (standings.every((name) => counts[CHILD_STANDINGS.indexOf(name)] === 0)) return encodeResult([counts, [], 0]);
+  const total = standings.reduce((sum, name) => sum + (counts[CHILD_STANDINGS.indexOf(name)] ?? 0), 0);
+  if (total === 0) return encodeResult([counts, [], 0]);
   let next = from;
   for (const { standing, queue, key, result, error } of childrenFrom(jobs, parent, from, now)) {
     if (
@@ -116,6 +121,7 @@ export function readChildren(
       !page.add([standing, queue, key, result ?? (standing === 'ignored' ? encode(error) : null)])
     )
       break;
+    if (page.rows.length === total) return encodeResult([counts, page.rows, 0]);
     next++;
   }
   return encodeResult([counts, page.rows, next < flows.childCountOf(...parent) ? next : 0]);

@@ -1,5 +1,6 @@
 /** The native queue and the cache keys behind one BullMQ queue. Its calls take effect in their order. */
 
+import { decodeBody } from '../../../encoding/body-value.js';
 import { ConcordError } from '../../../errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../schema/operations.js';
 import type { ValuesByName } from '../../../schema/primitives/named-values.js';
@@ -52,6 +53,7 @@ export class NativeQueue {
   callCount = 0;
   /** Resolves when the calls that later ones must wait for have ended. */
   #barrier: Promise<unknown> | undefined;
+  #sharedStatus: Promise<ResultOf<'bullmq.status'>> | undefined;
 
   constructor(connection: Connection, prefix: string, name: string) {
     this.connection = connection;
@@ -105,9 +107,14 @@ export class NativeQueue {
     return bullMQKeyOf(this.name, kind, id);
   }
 
-  async valuesOf<T>(kind: BullMQKeyKind): Promise<T[]> {
-    const values = await this.cache.getMany<T>(await this.keysFrom(this.keyOf(kind)), this.options);
-    return [...values.values()];
+  async valuesOf<T>(kind: ArgumentOf<'bullmq.values'>[0]): Promise<T[]> {
+    const values: T[] = [];
+    for (let cursor = ''; ; ) {
+      const [page, next] = await this.read('bullmq.values', [kind, cursor]);
+      values.push(...page.map((value) => decodeBody(value) as T));
+      if (next === '') return values;
+      cursor = next;
+    }
   }
 
   async keysFrom(start: string): Promise<string[]> {
@@ -153,8 +160,15 @@ export class NativeQueue {
     return (await this.cluster.read(name, argument, { ...this.options, queue })).value as ResultOf<N>;
   }
 
+  /** Simultaneous calls without fields, such as a dashboard's, share one request. */
   async status(fields: ValuesByName<ArgumentOf<'bullmq.status'>[number]> = {}) {
-    return fromPairs(await this.read('bullmq.status', toPairs<ArgumentOf<'bullmq.status'>[number]>(fields)));
+    const pairs = toPairs<ArgumentOf<'bullmq.status'>[number]>(fields);
+    if (pairs.length > 0) return fromPairs(await this.read('bullmq.status', pairs));
+    queueMicrotask(() => {
+      this.#sharedStatus = undefined;
+    });
+    this.#sharedStatus ??= this.read('bullmq.status', []);
+    return fromPairs(await this.#sharedStatus);
   }
 
   /** Changes one job. Only the removal of a large flow needs more than one command. */

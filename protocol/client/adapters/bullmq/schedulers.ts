@@ -1,5 +1,6 @@
 /** Job schedulers. Each is a cache key, which one command changes together with the next job. */
 import type { IQueueBackend, JobSchedulerJobOptions } from 'bullmq';
+import { isHash, unescapeText } from '../../../encoding/key-encoding.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import { toPairs } from '../../../schema/primitives/named-values.js';
 import type { SchedulerFields } from '../../../schema/services/bullmq.js';
@@ -7,7 +8,9 @@ import type { StoredScheduler } from '../../../schema/services/bullmq-format.js'
 import { rethrowRefusal } from './failures.js';
 import { checkSize, DATA_BYTES_MAX, toMs, toPlacement } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';
-import { sliceRange } from './native-queue.js';
+import { resolveRange, sliceRange } from './native-queue.js';
+
+const PAGE_MAX = 1000;
 
 const toOptional = (value: number | undefined) => toMs(value ?? 0) || undefined;
 
@@ -35,6 +38,15 @@ export function createSchedulerMethods(queue: NativeQueue) {
     return [entries.map(([name, value]) => [name, String(value)]), next === null ? null : String(next)];
   }
 
+  const getJobSchedulersCount = async () => (await queue.read('bullmq.schedulers', [0, 0, false]))[0];
+
+  async function toIdAndTime([suffix, next]: readonly [string, number]): Promise<string[]> {
+    const id = isHash(suffix)
+      ? (await queue.cache.get<StoredScheduler>(queue.keyOf('scheduler') + suffix, queue.options))?.id
+      : unescapeText(suffix);
+    return id === undefined ? [] : [id, String(next)];
+  }
+
   return {
     addJobScheduler: (id, cronTime, data, templateOptions, repeat, jobOptions) =>
       send(id, 'upsert', {
@@ -59,8 +71,14 @@ export function createSchedulerMethods(queue: NativeQueue) {
       const [fields, next] = await toFields(id);
       return [next === null ? null : fields.flat(), next];
     },
-    getJobSchedulersCount: async () => (await queue.keysFrom(queue.keyOf('scheduler'))).length,
-    async getJobSchedulersRange(start, end, isAscending) {
+    getJobSchedulersCount,
+    async getJobSchedulersRange(from, to, isAscending) {
+      const [start, end] = [Number(from), Number(to)];
+      const bound = start < 0 || end < -1 ? await getJobSchedulersCount() : Number.MAX_SAFE_INTEGER;
+      const [offset, count] = resolveRange(start, end, bound);
+      const [total, rows] = await queue.read('bullmq.schedulers', [offset, Math.min(count, PAGE_MAX), !isAscending]);
+      if (rows.length >= Math.min(count, total - offset)) return (await Promise.all(rows.map(toIdAndTime))).flat();
+      // Each run moves its scheduler, so several pages in the order of time could miss or repeat one.
       const all = (await queue.valuesOf<StoredScheduler>('scheduler')).sort(
         (a, b) => a.next - b.next || (a.id < b.id ? -1 : 1),
       );

@@ -72,18 +72,25 @@ export function createSettingsMethods(queue: NativeQueue) {
     return Number(Boolean(previous.concurrency) !== Boolean(concurrency));
   }
 
+  async function readNativeFields(): Promise<Record<string, string>> {
+    const { paused, concurrency = 0 } = await queue.status();
+    return { ...(paused && { paused: '1' }), ...(concurrency > 0 && { concurrency: String(concurrency) }) };
+  }
+
   async function getQueueMeta(): Promise<Record<string, string>> {
-    const [{ fields }, { paused, concurrency }] = await Promise.all([
-      readMetadata(queue),
-      queue.handle.settings({}, queue.options),
-    ]);
-    return { ...fields, ...(paused && { paused: '1' }), ...(concurrency > 0 && { concurrency: String(concurrency) }) };
+    const [{ fields }, native] = await Promise.all([readMetadata(queue), readNativeFields()]);
+    return { ...fields, ...native };
+  }
+
+  async function getQueueMetaField(field: string): Promise<string | null> {
+    const isNative = field === 'paused' || field === 'concurrency';
+    return (await (isNative ? readNativeFields() : getQueueMeta()))[field] ?? null;
   }
 
   return {
     getQueueMeta,
-    getQueueMetaField: async (field) => (await getQueueMeta())[field] ?? null,
-    hasQueueMetaField: async (field) => field in (await getQueueMeta()),
+    getQueueMetaField,
+    hasQueueMetaField: async (field) => (await getQueueMetaField(field)) !== null,
     async getQueueMetaFields(fields) {
       const meta = await getQueueMeta();
       return fields.map((field) => meta[field] ?? null);

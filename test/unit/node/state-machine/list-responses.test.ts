@@ -52,6 +52,7 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'bullmq.job',
   'bullmq.list',
   'bullmq.children',
+  'bullmq.values',
   'lock.find',
   'member.list',
   'member.page',
