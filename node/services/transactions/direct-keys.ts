@@ -6,7 +6,6 @@ import { KEY_NAMING } from '../../../protocol/schema/services/cache.js';
 import { hashedPart } from '../../../protocol/schema/shards.js';
 import type { Instant, Outcome, Position } from '../../engine/service.js';
 import { rejection } from '../../engine/service.js';
-import type { KeyStore } from '../cache/key-store.js';
 import type { LineArbiter } from '../cache/line-arbiter.js';
 import { TOO_MANY_KEYS } from '../cache/line-arbiter.js';
 
@@ -34,8 +33,22 @@ export class DirectKeys {
     this.#arbiter = arbiter;
   }
 
-  get store(): KeyStore {
-    return this.#arbiter.directory.keys;
+  /** Yields the keys that start with `prefix` and follow `after`, with their encoded values in the log. */
+  *scan(prefix: string, after: string): Generator<[key: string, value: Buffer | null]> {
+    const { keys } = this.#arbiter.directory;
+    for (const [key, row] of keys.scanAfter(after, prefix)) {
+      if (!key.startsWith(prefix)) return;
+      yield [key, keys.valueOf(key, row)];
+    }
+  }
+
+  /** Sets the only listener for all writes and deletions. It must not change replicated state. */
+  onWritten(listener: (key: string) => void): void {
+    this.#arbiter.directory.keys.onWritten = listener;
+  }
+
+  encodedValueOf(key: string): Buffer | null {
+    return this.#arbiter.directory.keys.valueOf(key);
   }
 
   /** Returns the decoded value in the log, which lacks the writes that a cache has kept in memory. */

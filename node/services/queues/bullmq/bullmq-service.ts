@@ -54,7 +54,7 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
     const changes = new JobChanges(jobs, this.#attempts, updates);
     const bulkCalls = new BulkCalls(jobs, changes);
     const schedulers = new JobSchedulers(jobs);
-    const listings = new KeyListings(jobs.keys.store);
+    const listings = new KeyListings(jobs.keys);
     queues.flows.open.hasOldWorker = (queue, at) => jobs.readKey(queue, 'meta', '', at)?.['worker'] !== undefined;
     this.handlers = {
       'bullmq.add': this.#withKeys('bullmq.add', (argument, context) => this.#uploads.add(argument, context)),

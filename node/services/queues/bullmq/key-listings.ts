@@ -12,8 +12,7 @@ import { type Instant, type Outcome, rejection } from '../../../engine/service.j
 import { MemoryIndex } from '../../../engine/tables/table.js';
 import { compareStrings } from '../../../engine/tables/table-keys.js';
 import { BYTES_PER_ROW } from '../../../engine/tables/work-budget.js';
-import type { KeyStore } from '../../cache/key-store.js';
-import { tryDecode } from '../../transactions/direct-keys.js';
+import { type DirectKeys, tryDecode } from '../../transactions/direct-keys.js';
 import { encodeResult } from '../commands/commands.js';
 import { toCount } from './stored-jobs.js';
 
@@ -46,20 +45,20 @@ class SchedulerOrder {
 }
 
 export class KeyListings {
-  readonly #keys: KeyStore;
+  readonly #keys: DirectKeys;
   /** Only queues with schedulers stay here, so the shard's limit of keys bounds the memory. */
   readonly #orderByQueue = new Map<string, SchedulerOrder>();
 
-  constructor(keys: KeyStore) {
+  constructor(keys: DirectKeys) {
     this.#keys = keys;
-    keys.onWritten = (key) => this.#onWritten(key);
+    keys.onWritten((key) => this.#onWritten(key));
   }
 
   listValues(queue: string, [kind, after]: ArgumentOf<'bullmq.values'>): Outcome {
     const prefix = bullMQKeyOf(queue, kind);
     const page = new ResponsePage<Buffer>(VALUES_PER_STEP);
     let [last, examined] = [after, 0];
-    for (const [key, value] of this.#scan(prefix, after)) {
+    for (const [key, value] of this.#keys.scan(prefix, after)) {
       if (examined++ === VALUES_PER_STEP || (value !== null && !page.add(value)))
         return encodeResult([page.rows, last]);
       last = key;
@@ -87,7 +86,7 @@ export class KeyListings {
     this.#orderByQueue.set(queue, order);
     const prefix = queue + SCHEDULER_INFIX;
     let rows = 0;
-    for (const [key, value] of this.#scan(prefix, order.loadedUpTo)) {
+    for (const [key, value] of this.#keys.scan(prefix, order.loadedUpTo)) {
       order.update(key.slice(prefix.length), value);
       order.loadedUpTo = key;
       rows += 1 + (value?.length ?? 0) / BYTES_PER_ROW;
@@ -98,20 +97,13 @@ export class KeyListings {
     return order;
   }
 
-  *#scan(prefix: string, after: string): Generator<[key: string, value: Buffer | null]> {
-    for (const [key, row] of this.#keys.scanAfter(after, prefix)) {
-      if (!key.startsWith(prefix)) return;
-      yield [key, this.#keys.valueOf(key, row)];
-    }
-  }
-
   #onWritten(key: string): void {
     if (this.#orderByQueue.size === 0) return;
     // A queue's prefix and a scheduler's id can both contain the infix.
     for (let i = key.indexOf(SCHEDULER_INFIX); i >= 0; i = key.indexOf(SCHEDULER_INFIX, i + 1)) {
       const queue = key.slice(0, i);
       const order = this.#orderByQueue.get(queue);
-      order?.update(key.slice(i + SCHEDULER_INFIX.length), this.#keys.valueOf(key));
+      order?.update(key.slice(i + SCHEDULER_INFIX.length), this.#keys.encodedValueOf(key));
       if (order?.runs.size === 0) this.#orderByQueue.delete(queue);
     }
   }

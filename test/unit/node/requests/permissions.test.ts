@@ -209,6 +209,8 @@ describe('permissions', () => {
         commandRequest('bullmq.stage', [1, [bullMQJob('', fields)]], about),
       ]),
       commandRequest('bullmq.schedule', ['id', 'upsert', []], about),
+      readRequest('bullmq.schedulers', [0, 1, false], '{t}a'),
+      readRequest('bullmq.values', ['client', ''], '{t}a'),
       commandRequest('queue.spawn', [1, 1, [], [['{t}b', body, []]]], about),
     ];
     for (const request of requests) {

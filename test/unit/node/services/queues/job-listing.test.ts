@@ -35,9 +35,9 @@ describe('a listing of jobs', () => {
 
   it('examines at most 20,000 jobs per request, and returns the remaining offset', () => {
     const shard = createKeyedShard();
-    for (let i = 0; i < 25; i++) shard.send('queue.enqueue_many', [Array(1000).fill(encode(1))]);
+    for (let i = 0; i < 46; i++) shard.send('queue.enqueue_many', [Array(1000).fill(encode(1))]);
     expect(shard.listPage({ offset: 24_999 })).to.deep.equal({ jobs: [], cursor: [4, 20_000], offset: 4999 });
-    expect(shard.list({ offset: 24_999 })).to.deep.equal([25_000]);
+    expect(shard.listPage({ cursor: [4, 20_000], offset: 4999, most: 1 }).jobs?.[0]?.[0]).to.equal(25_000);
   });
 
   for (const reverse of [false, true])
