@@ -1,7 +1,8 @@
 /** Sends the jobs that one event loop iteration adds to the queues of a prefix as one command. */
+
+import type { ArgumentOf } from '../../../schema/operations.js';
 import { BULLMQ_SERVICE, type BullMQJob } from '../../../schema/services/bullmq.js';
 import { isUnavailable } from './failures.js';
-import { COMMAND_BYTES_MAX, type NativeQueue } from './native-queue.js';
 
 // An application's tests may replace the global with a fake.
 const { setImmediate } = globalThis;
@@ -9,18 +10,26 @@ const { setImmediate } = globalThis;
 /** A job id, or the number of a refusal. */
 export type Verdict = string | number;
 
+interface TargetQueue {
+  readonly name: string;
+  readonly tag: string;
+  readonly connection: { readonly failsFast: boolean };
+  command(name: 'bullmq.add', argument: ArgumentOf<'bullmq.add'>): Promise<Verdict[]>;
+}
+
 interface Part {
-  readonly queue: NativeQueue;
+  readonly queue: TargetQueue;
   readonly jobs: BullMQJob[];
   resolve(verdicts: Verdict[] | Promise<Verdict[]>): void;
 }
 
+export const COMMAND_BYTES_MAX = 256 << 10;
 const JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 
 /** A job's other fields repeat parts of its body, and stay within the room that a command has to spare. */
 export const bytesOf = ([body]: BullMQJob) => body.length + 256;
 
-const sendAlone = (queue: NativeQueue, jobs: BullMQJob[]) => queue.command('bullmq.add', [Date.now(), jobs, []]);
+const sendAlone = (queue: TargetQueue, jobs: BullMQJob[]) => queue.command('bullmq.add', [Date.now(), jobs, []]);
 
 export class AddBatcher {
   #iterationEnd: Promise<void> | undefined;
@@ -34,7 +43,7 @@ export class AddBatcher {
   }
 
   /** Resolves with the verdicts of at least the first job. */
-  send(queue: NativeQueue, jobs: BullMQJob[]): Promise<Verdict[]> {
+  send(queue: TargetQueue, jobs: BullMQJob[]): Promise<Verdict[]> {
     // One queue must not cancel the jobs of others.
     if (queue.connection.failsFast) return sendAlone(queue, jobs);
     const bytes = jobs.reduce((sum, job) => sum + bytesOf(job), 0);

@@ -12,13 +12,13 @@ import { parseNodeKey } from './job-format.js';
 import { createJobMethods } from './jobs.js';
 import { createBulkMethods, createListingMethods } from './listings.js';
 import { JobMetrics } from './metrics.js';
-import type { SharedState } from './native-queue.js';
 import { NativeQueue } from './native-queue.js';
 import { createProducer } from './producer.js';
 import { ClientRegistration, listClients } from './registration.js';
 import { Retries } from './retries.js';
 import { createSchedulerMethods } from './schedulers.js';
 import { createSettingsMethods, dropOldWorkerSettings } from './settings.js';
+import type { SharedState } from './shared-state.js';
 import { createWorkerMethods } from './worker.js';
 
 type Options = Partial<WorkerOptions & Pick<QueueEventsOptions, 'lastEventId'>>;
@@ -29,6 +29,7 @@ type AsyncMethod = (...args: never[]) => Promise<unknown>;
 const UPGRADE_CHECK_MS = 5000;
 const SIBLINGS_MAX = 256;
 
+const READ_METHODS = /^(get|is|has|paginate)/;
 /** The methods that can need several requests. */
 const LONG_METHODS =
   /^(setQueueMeta|removeQueueMetaFields|retryFinishedJobs|promoteJobs|cleanJobsByState|drain|obliterate)$/;
@@ -129,7 +130,11 @@ export function createBackend(
   const methods = {
     ...createProducer(queue),
     ...worker,
-    ...wrapMethods(ordered, (name) => (call) => queue.inOrder(call, LONG_METHODS.test(name) || KEY_METHODS.test(name))),
+    ...wrapMethods(ordered, (name) =>
+      READ_METHODS.test(name)
+        ? (call) => queue.readInOrder(call)
+        : (call) => queue.changeInOrder(call, LONG_METHODS.test(name) || KEY_METHODS.test(name)),
+    ),
     getMetrics: metrics.getMetrics,
     /** `waitUntilFinished()` does not catch a failure of this call, which would therefore end the process. */
     async isFinished(jobId, withValue) {

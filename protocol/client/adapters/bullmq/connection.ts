@@ -2,8 +2,8 @@
 import { ConcordError } from '../../../errors.js';
 import { tryAsync } from '../../session/arguments.js';
 import { isUnavailable, unsupported } from './failures.js';
-import type { SharedState } from './native-queue.js';
 import type { ClientUser } from './shared-client.js';
+import type { SharedState } from './shared-state.js';
 
 /** A failover ends sooner than this. */
 const OUTAGE_AFTER_MS = 3000;

@@ -7,8 +7,8 @@ import { AddBatcher } from './add-batcher.js';
 import { createBackend } from './backend.js';
 import { CallLimiter } from './call-limiter.js';
 import type { BullMQLibrary } from './failures.js';
-import type { SharedState } from './native-queue.js';
 import { SharedClient } from './shared-client.js';
+import type { SharedState } from './shared-state.js';
 
 /** Options of `createBullMQBackend()`. */
 export interface BullMQBackendOptions {

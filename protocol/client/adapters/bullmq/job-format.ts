@@ -10,7 +10,7 @@ import { countersOf } from '../../../schema/services/bullmq-format.js';
 import type { SavedStateField } from '../../../schema/services/job-updates.js';
 import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queue-model.js';
 import { unsupported } from './failures.js';
-import type { SharedState } from './native-queue.js';
+import type { SharedState } from './shared-state.js';
 
 export { parseBody, toReturnValue } from '../../admin/bullmq-codec.js';
 

@@ -10,33 +10,10 @@ import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../schema/services/bullmq-format.js';
 import type { Cache, Cluster, Queue } from '../../types.js';
-import type { AddBatcher } from './add-batcher.js';
-import type { CallLimiter } from './call-limiter.js';
+import { COMMAND_BYTES_MAX } from './add-batcher.js';
 import type { Connection } from './connection.js';
-import { type BullMQLibrary, isUnavailable, unsupported } from './failures.js';
-import type { SharedClient } from './shared-client.js';
-
-/** A job that a worker of this process has received. */
-export interface JobLock {
-  readonly token: string;
-  readonly id: number;
-  readonly delivery: number;
-}
-
-/** What all backends of one factory share. */
-export interface SharedState {
-  readonly library: BullMQLibrary;
-  readonly client: SharedClient;
-  readonly calls: CallLimiter;
-  readonly adds: AddBatcher;
-  readonly mapPriority: ((priority: number) => number) | undefined;
-  readonly timeout_ms: number;
-  /** How long a call waits for the first connection. */
-  readonly connectTimeout_ms: number;
-  /** By job key. A job that any `Queue` of the process has loaded can be settled with the worker's token. */
-  readonly locks: Map<string, JobLock>;
-  warnOnce(text: string): void;
-}
+import { isUnavailable, unsupported } from './failures.js';
+import type { SharedState } from './shared-state.js';
 
 type Options = { readonly timeout_ms: number; readonly signal?: AbortSignal };
 
@@ -53,6 +30,7 @@ export class NativeQueue {
   callCount = 0;
   /** Resolves when the calls that later ones must wait for have ended. */
   #barrier: Promise<unknown> | undefined;
+  #lastChange: Promise<void> | undefined;
   #sharedStatus: Promise<ResultOf<'bullmq.status'>> | undefined;
 
   constructor(connection: Connection, prefix: string, name: string) {
@@ -148,6 +126,23 @@ export class NativeQueue {
     return result;
   }
 
+  /** Like `inOrder`. A read does not pass through the log, so it could overtake the commands in flight. */
+  readInOrder<T>(read: () => Promise<T>): Promise<T> {
+    return this.inOrder(() => this.#lastChange?.then(read) ?? read());
+  }
+
+  changeInOrder<T>(change: () => Promise<T>, isLong: boolean): Promise<T> {
+    return this.inOrder(() => {
+      const result = change();
+      const forget = () => {
+        if (this.#lastChange === ended) this.#lastChange = undefined;
+      };
+      const ended: Promise<void> = result.then(forget, forget);
+      this.#lastChange = ended;
+      return result;
+    }, isLong);
+  }
+
   async command<N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
@@ -204,7 +199,6 @@ export class NativeQueue {
 }
 
 const JOBS_PER_COMMAND_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
-export const COMMAND_BYTES_MAX = 256 << 10;
 
 /** Returns the items from `start` that fit into one command, and at least one. */
 export function nextChunk<T>(items: readonly T[], start: number, bytesOf: (item: T) => number): T[] {

@@ -33,6 +33,15 @@ export const JOB_SCENARIOS: readonly Scenario[] = [
     expected: ['5', HOUR_MS, []],
   },
   {
+    title: 'reads the effect of an earlier call that was not awaited',
+    async run(app) {
+      const job = await app.add('a');
+      const [, read] = await Promise.all([job.updateData('new'), app.get('a')]);
+      return read.data;
+    },
+    expected: 'new',
+  },
+  {
     title: 'delivers the jobs of addBulk() in order, with distinct ids',
     async run(app) {
       const jobs = await app.queue.addBulk([...'abc'].map((name) => ({ name, data: {} })));

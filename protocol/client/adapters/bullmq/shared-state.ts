@@ -1,0 +1,27 @@
+/** The state of a backend factory. */
+import type { AddBatcher } from './add-batcher.js';
+import type { CallLimiter } from './call-limiter.js';
+import type { BullMQLibrary } from './failures.js';
+import type { SharedClient } from './shared-client.js';
+
+/** A job that a worker of this process has received. */
+export interface JobLock {
+  readonly token: string;
+  readonly id: number;
+  readonly delivery: number;
+}
+
+/** What all backends of one factory share. */
+export interface SharedState {
+  readonly library: BullMQLibrary;
+  readonly client: SharedClient;
+  readonly calls: CallLimiter;
+  readonly adds: AddBatcher;
+  readonly mapPriority: ((priority: number) => number) | undefined;
+  readonly timeout_ms: number;
+  /** How long a call waits for the first connection. */
+  readonly connectTimeout_ms: number;
+  /** By job key. A job that any `Queue` of the process has loaded can be settled with the worker's token. */
+  readonly locks: Map<string, JobLock>;
+  warnOnce(text: string): void;
+}
