@@ -37,15 +37,9 @@ export class SortedBlocks<K, V> {
   find(key: K): boolean {
     // A command usually looks up its session and its queue several times in a row.
     if (key === this.#foundKey) return true;
-    this.#foundKey = undefined;
-    this.blockIndex = this.#findBlock(key);
-    const block = this.list[this.blockIndex];
-    this.block = block;
-    if (block === undefined) return false;
-    this.row = this.#findRow(block, key);
-    if (this.row === block.keys.length || this.#compare(block.keys[this.row] as K, key) !== 0) return false;
-    this.#foundKey = key;
-    return true;
+    const isFound = this.#findNearCursor(key) ?? this.#search(key);
+    this.#foundKey = isFound ? key : undefined;
+    return isFound;
   }
 
   /** Inserts a row at the cursor. The caller must first call `find` with the same key. */
@@ -98,6 +92,37 @@ export class SortedBlocks<K, V> {
     return this.find(key)
       ? [this.blockIndex, this.row + 1]
       : [this.blockIndex, this.block === undefined ? 0 : this.row];
+  }
+
+  /**
+   * Like `find`, but returns undefined unless the key is at most one row away from the cursor. Jobs are handled roughly
+   * in key order, and each is looked up several times. Rows can have moved, so the cursor is only a hint.
+   */
+  #findNearCursor(key: K): boolean | undefined {
+    if (this.blockIndex >= this.list.length) return undefined;
+    this.block = this.list[this.blockIndex] as RowBlock<K, V>;
+    const { keys } = this.block;
+    const row = Math.min(this.row, keys.length - 1);
+    const order = this.#compare(keys[row] as K, key);
+    this.row = row;
+    if (order === 0) return true;
+    const neighbour = order < 0 ? row + 1 : row - 1;
+    this.row = Math.max(row, neighbour);
+    if (neighbour < 0) return this.blockIndex === 0 ? false : undefined;
+    if (neighbour === keys.length) return this.blockIndex === this.list.length - 1 ? false : undefined;
+    const neighbourOrder = this.#compare(keys[neighbour] as K, key);
+    if (neighbourOrder !== 0) return neighbourOrder < 0 === order < 0 ? undefined : false;
+    this.row = neighbour;
+    return true;
+  }
+
+  #search(key: K): boolean {
+    this.blockIndex = this.#findBlock(key);
+    const block = this.list[this.blockIndex];
+    this.block = block;
+    if (block === undefined) return false;
+    this.row = this.#findRow(block, key);
+    return this.row < block.keys.length && this.#compare(block.keys[this.row] as K, key) === 0;
   }
 
   /** Returns the index of the last block that starts at or before `key`, or 0 if there is none. */

@@ -53,7 +53,6 @@ const STRING_ELEMENTS: readonly KeyElementType[] = ['string'];
 /** Size of an encoded number, which is big-endian. */
 const NUMBER_BYTES = 7;
 const UINT32_RANGE = 2 ** 32;
-const CODE_UNIT_BYTES_MAX = 3;
 
 /**
  * Ends an encoded string; the code units 0 and 1 are escaped as 1, unit + 1. Other UTF-16 code units are encoded like
@@ -87,8 +86,7 @@ function compareTuples(a: Tuple, b: Tuple): number {
 
 function encodeKey(key: Tuple, elements: readonly KeyElementType[]): Buffer {
   let size = 0;
-  for (const element of key)
-    size += typeof element === 'number' ? NUMBER_BYTES : element.length * CODE_UNIT_BYTES_MAX + 1;
+  for (const element of key) size += typeof element === 'number' ? NUMBER_BYTES : encodedSizeOf(element);
   const bytes = Buffer.allocUnsafe(size);
   let offset = 0;
   for (let i = 0; i < elements.length; i++) {
@@ -98,7 +96,16 @@ function encodeKey(key: Tuple, elements: readonly KeyElementType[]): Buffer {
         ? writeNumber(bytes, offset, element as number)
         : writeString(bytes, offset, element as string);
   }
-  return offset === size ? bytes : Buffer.from(bytes.subarray(0, offset));
+  return bytes;
+}
+
+function encodedSizeOf(value: string): number {
+  let size = value.length + 1;
+  for (let i = 0; i < value.length; i++) {
+    const unit = value.charCodeAt(i);
+    if (unit <= ESCAPE || unit >= 0x80) size += unit < 0x800 ? 1 : 2;
+  }
+  return size;
 }
 
 function writeNumber(bytes: Buffer, offset: number, value: number): number {
