@@ -182,6 +182,7 @@ export class JobTable<V> {
   }
 
   #addUsage(queue: string, rows: number, bytes: number): void {
+    if (rows === 0 && bytes === 0) return;
     const { rows: oldRows, bytes: oldBytes } = this.#usageByQueue.get(queue) ?? NO_USAGE;
     if (oldRows + rows === 0) this.#usageByQueue.delete(queue);
     else this.#usageByQueue.put(queue, { rows: oldRows + rows, bytes: oldBytes + bytes });

@@ -123,9 +123,9 @@ export class FinishedLists {
       const neighbour = ends[end] as number;
       if (neighbour === 0) return [id, id];
       links[offset + 1 - end] = neighbour;
-      this.#setLink(queue, neighbour, offset + end, id);
       return ends.with(end, id);
     });
+    this.#relinkNeighbours(queue, links, end === NEWEST ? OLDEST : NEWEST, [id, id, id, id]);
     this.#jobs.put([queue, id], withLinks(job, links), true);
   }
 
@@ -134,11 +134,11 @@ export class FinishedLists {
     const job = this.#jobs.size === 0 ? undefined : this.#jobs.get([queue, id]);
     if (job === undefined) return undefined;
     this.#jobs.delete([queue, id]);
+    this.#relinkNeighbours(queue, job.links, OLDEST, job.links);
+    this.#relinkNeighbours(queue, job.links, NEWEST, job.links);
     this.#changeLists(queue, job, -1, (ends, offset) => {
       const older = job.links[offset + OLDEST] as number;
       const newer = job.links[offset + NEWEST] as number;
-      if (older !== 0) this.#setLink(queue, older, offset + NEWEST, newer);
-      if (newer !== 0) this.#setLink(queue, newer, offset + OLDEST, older);
       return [older === 0 ? newer : (ends[OLDEST] as number), newer === 0 ? older : (ends[NEWEST] as number)];
     });
     return job;
@@ -166,14 +166,27 @@ export class FinishedLists {
     else this.#classLists.put(key, { ends: classEnds, size }, classList.size === 0);
   }
 
-  #setLink(queue: string, id: number, position: number, neighbour: number): void {
-    const key: JobKey = [queue, id];
-    const job = this.#jobs.get(key) as LinkedJob;
-    this.#jobs.put(key, withLinks(job, job.links.with(position, neighbour)));
+  /**
+   * Makes a job's neighbours on one `side` link back to `targets`, which has the layout of `links`. Both lists usually
+   * have the same neighbour, whose row is then written once.
+   */
+  #relinkNeighbours(queue: string, links: readonly number[], side: ListEnd, targets: readonly number[]): void {
+    const inQueue = links[QUEUE_LINKS + side] as number;
+    const inClass = links[CLASS_LINKS + side] as number;
+    const back = 1 - side;
+    for (const id of inQueue === inClass ? [inQueue] : [inQueue, inClass]) {
+      if (id === 0) continue;
+      const key: JobKey = [queue, id];
+      const job = this.#jobs.get(key) as LinkedJob;
+      const changed = job.links.slice();
+      if (id === inQueue) changed[QUEUE_LINKS + back] = targets[QUEUE_LINKS + back] as number;
+      if (id === inClass) changed[CLASS_LINKS + back] = targets[CLASS_LINKS + back] as number;
+      this.#jobs.put(key, withLinks(job, changed));
+    }
   }
 }
 
-/** Names each field, because a spread is several times slower, and each completion relinks four times. */
+/** Names each field, because a spread is several times slower. */
 function withLinks(job: FinishedJob, links: readonly number[]): LinkedJob {
   const { state, countCode, age_ms, sequence, finishedAt, priority } = job;
   return { state, countCode, age_ms, sequence, finishedAt, priority, links };

@@ -14,7 +14,7 @@ import { queueFullError } from '../core/capacity.js';
 import type { JobFeature, JobProperty } from '../core/job-feature.js';
 import type { JobTables } from '../core/job-table.js';
 import { saturatingAdd } from '../lifecycle/message-lifecycle.js';
-import { JobBlobs } from './job-blobs.js';
+import { JobBlobs, SMALL_BLOB_BYTES_MAX } from './job-blobs.js';
 import { findSavedStack } from './saved-stack.js';
 
 const { job_state_bytes_max, job_state_entries_max, job_log_lines_max, job_log_bytes_max } = JOB_UPDATE_SERVICE.limits;
@@ -36,6 +36,8 @@ export class JobRecords implements JobFeature {
   readonly #logs: JobBlobs;
   /** The large results of retained jobs. */
   readonly #results: JobBlobs;
+  /** A command usually reads a job's state and then changes it. Holds only a small state. */
+  #lastDecoded: { readonly blob: Buffer; readonly fields: SavedStateField[] } | undefined;
 
   constructor(tables: Tables, jobTables: JobTables) {
     this.#jobTables = jobTables;
@@ -44,8 +46,12 @@ export class JobRecords implements JobFeature {
     this.#results = new JobBlobs(tables, jobTables, 'queues.results', 7);
   }
 
+  /** The caller must not change the result. */
   stateOf(queue: string, id: number): SavedStateField[] {
-    return decodeList(this.#states.get(queue, id));
+    const blob = this.#states.get(queue, id);
+    if (blob === undefined || blob.length > SMALL_BLOB_BYTES_MAX) return decodeList(blob);
+    if (this.#lastDecoded?.blob !== blob) this.#lastDecoded = { blob, fields: decodeList(blob) };
+    return this.#lastDecoded.fields;
   }
 
   /** Returns the last stack trace in a job's state. Ignores a large state, because one request can list many jobs. */
@@ -155,9 +161,10 @@ function changeState(current: SavedStateField[], update: JobUpdate, { wall = 0 }
 }
 
 function changeEntries<V>(
-  current: readonly (readonly [string, V])[] = [],
+  current: [string, V][] = [],
   changes: readonly (readonly [string, V | null])[] = [],
 ): [string, V][] {
+  if (changes.length === 0) return current;
   const entries = new Map(current);
   for (const [name, value] of changes)
     if (value === null) entries.delete(name);
