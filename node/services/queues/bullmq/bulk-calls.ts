@@ -26,6 +26,8 @@ type Fields = ValuesByName<ArgumentOf<'bullmq.manage'>[1][number]>;
 type BulkAction = 'clean' | 'drain' | 'retry' | 'promote' | 'stalled' | 'obliterate';
 
 const PAGE_JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
+/** If a call changes each job that it lists, the work budget ends before this many, so it lists no more. */
+const CHANGED_JOBS_MAX = 64;
 /** BullMQ passes this limit for a call without one. A lower limit also counts the jobs that stay, as on Redis. */
 const CLEAN_BATCH = 10_000;
 /** The work of reading one ancestor. The deepest flow leaves half of the default budget for removals. */
@@ -87,29 +89,31 @@ export class BulkCalls {
       until = Math.max(0, at.date - age_ms),
       ...last
     ] = cursor;
-    const page = firstItems(listState(this.#lifecycle, queue, state, last, false), PAGE_JOBS_MAX);
+    const isFinished = state === 'completed' || state === 'failed';
+    const jobs_max = isFinished || action === 'promote' ? CHANGED_JOBS_MAX : PAGE_JOBS_MAX;
+    const returnsIds = action === 'clean' || action === 'stalled';
+    const page = firstItems(listState(this.#lifecycle, queue, state, last, false), jobs_max);
     const cleaned: string[] = [];
     let steps = 0;
     for (const position of page) {
-      const [, , , id] = position;
-      if ((this.#lifecycle.retention.lists.get(queue, id)?.finishedAt ?? 0) > until || (value && total >= value))
-        left = 0;
+      const id = position[3];
+      const finishedAt = isFinished ? (this.#lifecycle.retention.lists.get(queue, id)?.finishedAt ?? 0) : 0;
+      if (finishedAt > until || (value && total >= value)) left = 0;
       if (left === 0 || !hasBudget(at, steps)) break;
-      const jobId = this.#jobs.jobIdOf(queue, id);
+      const jobId = returnsIds ? this.#jobs.jobIdOf(queue, id) : undefined;
       const isChanged = this.#apply(queue, id, action, state, before, at);
       if (typeof isChanged === 'object' && steps === 0) return isChanged;
       if (typeof isChanged !== 'boolean') break;
-      if (isChanged) cleaned.push(jobId);
+      if (isChanged && jobId !== undefined) cleaned.push(jobId);
       this.#lifecycle.lifecycleEvents.flush(queue, id, at);
-      [total, left, last, steps] = [saturatingAdd(total, Number(isChanged)), left - 1, [...position], steps + 1];
+      total = saturatingAdd(total, Number(isChanged));
+      last = position.slice();
+      left--;
+      steps++;
     }
     const isDone = action !== 'obliterate' && (left === 0 || page.length === 0);
     if (isDone && action === 'clean') this.#jobs.announce(queue, { event: 'cleaned', count: total }, at);
-    return encodeResult([
-      total,
-      isDone ? [] : [total, left, until, ...last],
-      action === 'clean' || action === 'stalled' ? cleaned : [],
-    ]);
+    return encodeResult([total, isDone ? [] : [total, left, until, ...last], cleaned]);
   }
 
   /** Returns whether the job has changed, or why the page must end. */

@@ -24,6 +24,7 @@ export interface DedupHolder {
 /** Deriving the keys of a long id is work that changes no row. */
 const ESCAPED_CHARACTERS_PER_ROW = 128;
 const ID_LENGTH_MAX = BULLMQ_SERVICE.limits.bullmq_text_length_max.value;
+const OPTION_NAME = Buffer.from('"deduplication"');
 
 export const dedupKeyOf = (queue: string, dedupId: string) => bullMQKeyOf(queue, 'deduplication', dedupId);
 
@@ -88,8 +89,8 @@ export function freeDedupId(
 
 /** Frees the id of a job that is about to be removed. */
 export function freeDedupIdOf(jobs: StoredJobs, queue: string, id: number, at: Position): BlockedKey | undefined {
-  const opts = jobs.bodyOf(queue, id, at)?.opts;
-  const dedupId: unknown = opts?.includes('"deduplication"') && parseJson(opts)?.deduplication?.id;
+  const opts = jobs.bodyOf(queue, id, at, OPTION_NAME)?.opts;
+  const dedupId: unknown = opts !== undefined && parseJson(opts)?.deduplication?.id;
   if (typeof dedupId === 'string' ? dedupId.length > ID_LENGTH_MAX : typeof dedupId !== 'number') return undefined;
   const freed = freeDedupId(jobs, queue, String(dedupId), jobs.jobIdOf(queue, id), at);
   return typeof freed === 'number' ? undefined : freed;

@@ -4,7 +4,7 @@ import { clipText } from '../../../../protocol/encoding/fields.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { ChangeFields } from '../../../../protocol/schema/services/bullmq.js';
-import { countersOf } from '../../../../protocol/schema/services/bullmq-format.js';
+import { type BullMQState, countersOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import { JOB_UPDATE_SERVICE } from '../../../../protocol/schema/services/job-updates.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
@@ -68,35 +68,29 @@ export class JobChanges {
     const saved = jobs.savedCountersOf(queue, id);
     const { attemptsMade, attemptsStarted, stalledCounter } = countersOf(state, failures, saved);
     this.#lifecycle.uniqueJobs.freeKey(queue, id);
-    const full = (state === 'failed' ? redriveJob : rerunCompleted)(this.#lifecycle, queue, id, at);
+    const { positions } = this.#lifecycle;
+    const restart = state === 'failed' ? redriveJob : rerunCompleted;
+    const full = positions.moveBackAfter(queue, id, () => restart(this.#lifecycle, queue, id, at));
     if (full !== undefined || this.#lifecycle.locate(queue, id) === undefined) return full;
-    const counters = {
-      attemptsMade: reset_made ? 0 : attemptsMade,
-      starts: reset_started ? 0 : attemptsStarted,
-      stalls: stalledCounter,
+    const entries: { -readonly [N in keyof BullMQState]: BullMQState[N] } = {
+      failuresSeen: 0,
+      retriedAfter: deliveries,
     };
-    jobs.save(
-      queue,
-      id,
-      {
-        ...counters,
-        failuresSeen: 0,
-        retriedAfter: deliveries,
-        ...(state === 'failed' && { failedReason: undefined }),
-      },
-      at,
-    );
+    if (reset_made || attemptsMade !== saved.attemptsMade) entries.attemptsMade = reset_made ? 0 : attemptsMade;
+    if (reset_started || attemptsStarted !== saved.starts) entries.starts = reset_started ? 0 : attemptsStarted;
+    if (stalledCounter > 0) entries.stalls = stalledCounter;
+    if (state === 'failed') entries.failedReason = undefined;
+    jobs.save(queue, id, entries, at);
     if (state === 'completed' && saved.priority !== undefined) this.#setPriority(queue, id, saved.priority);
-    this.#lifecycle.positions.move(queue, id, front && !jobs.isPrioritized(queue, id) ? 'front' : 'back');
+    if (front && !jobs.isPrioritized(queue, id)) positions.move(queue, id, 'front');
     return undefined;
   }
 
   /** Makes a delayed job ready, or returns an error response. */
   promote(queue: string, id: number, at: Instant): Outcome | undefined {
-    const outcome = rescheduleJob(this.#lifecycle, id, 0, { queue, at });
-    if (outcome.form === 'rejection') return outcome;
-    this.#lifecycle.positions.move(queue, id, 'back');
-    return undefined;
+    return this.#lifecycle.positions.moveBackAfter(queue, id, () =>
+      rescheduleJob(this.#lifecycle, id, 0, { queue, at }),
+    );
   }
 
   #decide(job: JobReference, action: Action, fields: ChangeFields, context: BullMQContext): Verdict {

@@ -3,7 +3,6 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { clipText } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
 import { LOCK_MARGIN_MS, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import type { BullMQKeyKind, BullMQState, JobBody } from '../../../../protocol/schema/services/bullmq-format.js';
@@ -119,10 +118,11 @@ export class StoredJobs {
     return messages.find(queue)?.findBody(id) ?? retention.completed.get(queue, id)?.body ?? null;
   }
 
-  /** Returns undefined for a job that was produced with the native API. */
-  bodyOf(queue: string, id: number, at: Instant): JobBody | undefined {
+  /** Returns undefined for a job that was produced with the native API, or whose encoded body lacks `required`. */
+  bodyOf(queue: string, id: number, at: Instant, required?: Buffer): JobBody | undefined {
     const bytes = this.rawBodyOf(queue, id);
     at.work?.spend(1, bytes?.length);
+    if (required !== undefined && !bytes?.includes(required)) return undefined;
     const body = Object(tryDecode(bytes));
     return typeof body.data === 'string' && typeof body.opts === 'string' && typeof body.timestamp === 'number'
       ? body
@@ -136,12 +136,12 @@ export class StoredJobs {
   }
 
   savedCountersOf(queue: string, id: number): BullMQState {
-    const { state = [] } = fromPairs(this.queues.records.stateOf(queue, id));
-    return Object.fromEntries(
-      state.flatMap(([name, value]) =>
-        COUNTER_NAMES.includes(name) ? [[name, toCount(tryDecode(value)) % 2 ** 32]] : [],
-      ),
-    );
+    const counters: Record<string, number> = {};
+    for (const field of this.queues.records.stateOf(queue, id))
+      if (field[0] === 'state')
+        for (const [name, value] of field[1])
+          if (COUNTER_NAMES.includes(name)) counters[name] = toCount(tryDecode(value)) % 2 ** 32;
+    return counters;
   }
 
   /** Saves entries beyond the shard's limit of job data too. Those of the backend alone cannot exceed a job's limit. */

@@ -6,6 +6,7 @@
  */
 import { orNull, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import type { Outcome } from '../../../engine/service.js';
 import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { numberKey } from '../../../engine/tables/table-keys.js';
@@ -14,7 +15,7 @@ import type { LocatedMessage, MessageLocation } from '../../messages/backlog.js'
 import type { MessageQueue } from '../../messages/message-queue.js';
 import type { MessageStore } from '../../messages/message-store.js';
 import { STATES } from '../../messages/state-bits.js';
-import type { AddOptions, JobFeature, RequeueCause } from '../core/job-feature.js';
+import type { AddOptions, JobFeature, JobKey, RequeueCause } from '../core/job-feature.js';
 import type { JobRowCodec, JobTable, JobTables } from '../core/job-table.js';
 import type { JobPosition } from './position-index.js';
 import { comparePositions, POSITION_FIELD, PositionIndex } from './position-index.js';
@@ -55,6 +56,8 @@ export class JobPositions implements JobFeature {
   readonly #host: PositionHost;
   readonly #placements: JobTable<Placement>;
   readonly #counter: Table<number, number>;
+  /** The job whose transitions `moveBackAfter` is running. */
+  #moving: JobKey | undefined;
 
   constructor(tables: Tables, host: PositionHost) {
     this.#host = host;
@@ -77,6 +80,19 @@ export class JobPositions implements JobFeature {
   /** Moves a job to one end of its level. A job with a partition keeps its position. */
   move(queue: string, id: number, end: QueueEnd): void {
     this.#update(queue, id, this.#nextAt(queue, end));
+  }
+
+  /**
+   * Runs `change`, and moves the job to the back of its level without indexing the states in between. `change` must not
+   * deliver jobs. If it returns an error response, it must have left the job unchanged.
+   */
+  moveBackAfter(queue: string, id: number, change: () => Outcome | undefined): Outcome | undefined {
+    this.#moving = [queue, id];
+    const outcome = change();
+    this.#moving = undefined;
+    if (outcome?.form === 'rejection') return outcome;
+    this.move(queue, id, 'back');
+    return undefined;
   }
 
   /** Gives a job a row, because a queue without any rows in job tables does not report its transitions. */
@@ -106,6 +122,7 @@ export class JobPositions implements JobFeature {
   }
 
   onStateChanged(queue: string, { id, page, slot }: MessageLocation): void {
+    if (this.#moving?.[1] === id && this.#moving[0] === queue) return;
     const placement = this.#placements.get(queue, id);
     const state = page.effectiveStateAt(slot);
     if (placement === undefined && !(state === STATES.delayed && this.#host.settings.get(queue).reposition)) return;
@@ -140,7 +157,7 @@ export class JobPositions implements JobFeature {
     const location = this.#host.locate(queue, id);
     if (location === undefined || this.#host.partitions.partitionOf(queue, id) !== undefined) return;
     const previous = this.#placements.get(queue, id);
-    const { rank = 0, anchor = id, counter = 0 } = { ...previous, ...change };
+    const { rank = previous?.rank ?? 0, anchor = previous?.anchor ?? id, counter = previous?.counter ?? 0 } = change;
     const priority = this.#host.messages.getOrCreate(queue).priorityOf(location);
     const state = location.page.effectiveStateAt(location.slot);
     let indexedAs: JobPosition | null = null;
