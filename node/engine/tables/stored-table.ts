@@ -23,6 +23,11 @@ export interface RowCodec<K, V> {
   packForDigest?(value: V): unknown;
   /** The row format version that introduced this table. Default: the oldest version. */
   readonly since?: number;
+  /**
+   * True for an in-memory table of small totals, which change only together with a row of another table. The work
+   * budget counts only that other row.
+   */
+  readonly isSummary?: boolean;
 }
 
 /** Creates the codec for rows that are already MessagePack values. */
@@ -156,7 +161,7 @@ export class StoredTable<K, V> implements Table<K, V>, RowStore {
   }
 
   countWorkIn(work: WorkBudget): void {
-    this.#work = work;
+    if (!this.#rowCodec.isSummary) this.#work = work;
   }
 
   onFirstChange(listener: () => void): void {

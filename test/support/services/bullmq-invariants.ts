@@ -5,8 +5,7 @@ import type { JobKey } from '../../../node/services/queues/core/job-feature.js';
 import { STATE_MASKS, stateNameAt } from '../../../node/services/queues/core/state-names.js';
 import type { ChildRecord } from '../../../node/services/queues/flows/child-records.js';
 import type { MessageLifecycle } from '../../../node/services/queues/lifecycle/message-lifecycle.js';
-import { DELAYED_LEVEL } from '../../../node/services/queues/order/job-positions.js';
-import { FIRST_POSITION } from '../../../node/services/queues/order/position-index.js';
+import { DELAYED_LEVEL, FIRST_POSITION } from '../../../node/services/queues/order/position-index.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import type { BullMQJobState } from '../../../protocol/schema/services/bullmq.js';
@@ -49,6 +48,8 @@ function checkPositions(lifecycle: MessageLifecycle, queue: string): void {
     strictEqual(stateNameAt(location), level === DELAYED_LEVEL ? 'delayed' : 'ready', `job ${id} has a stale position`);
     ok(level !== DELAYED_LEVEL || anchor === location.page.dueAt(location.slot), `job ${id} has a stale due time`);
   }
+  const indexed = [...positions.index.scan(queue, [DELAYED_LEVEL, 0, 0, 0], false)];
+  strictEqual(positions.index.countDelayed(queue), indexed.length, 'the index miscounts its delayed jobs');
   const [waiting = [], prioritized = [], delayed = []] = (['waiting', 'prioritized', 'delayed'] as const).map(
     (state) => {
       const ids = listIds(lifecycle, queue, state);

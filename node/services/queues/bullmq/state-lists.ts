@@ -4,9 +4,9 @@ import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { STATES } from '../../messages/state-bits.js';
 import { STATE_MASKS } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
-import { DELAYED_LEVEL, priorityOfLevel, startOfLevel } from '../order/job-positions.js';
+import { priorityOfLevel, startOfLevel } from '../order/job-positions.js';
 import type { JobPosition } from '../order/position-index.js';
-import { comparePositions, FIRST_POSITION, LAST_POSITION } from '../order/position-index.js';
+import { comparePositions, DELAYED_LEVEL, FIRST_POSITION, LAST_POSITION } from '../order/position-index.js';
 import type { FinishedJob, FinishedState } from '../retention/finished-lists.js';
 import { NEWEST, OLDEST } from '../retention/finished-lists.js';
 
@@ -62,7 +62,7 @@ function listDelayed(
   isReverse: boolean,
 ): Iterable<JobPosition> {
   const count = countInState(lifecycle, queue, 'delayed');
-  if (countDueBefore(lifecycle, queue, Number.MAX_SAFE_INTEGER) === count)
+  if (lifecycle.positions.index.countDelayed(queue) === count)
     return listLevels(lifecycle, queue, [DELAYED_LEVEL, DELAYED_LEVEL + 1], start, isReverse);
   // A listing that began by ID must also end so.
   const isById = start[3] > 0 && start[0] < DELAYED_LEVEL;

@@ -73,7 +73,7 @@ export class JobTables {
    * `since` is the first row format version that has the table.
    */
   open<V>(name: string, codec: JobRowCodec<V>, { since, outlivesJob = false }: JobTableOptions): JobTable<V> {
-    const usageByQueue = this.#tables.open(`${name}.usage`, stringKey, { ...USAGE_ROW, since });
+    const usageByQueue = this.#tables.open(`${name}.usage`, stringKey, { ...USAGE_ROW, since, isSummary: true });
     usageByQueue.observe((queue, { bytes: oldBytes } = NO_USAGE, { bytes } = NO_USAGE) => {
       this.bytes += bytes - oldBytes;
       addCount(this.#bytesByQueue, queue, bytes - oldBytes);

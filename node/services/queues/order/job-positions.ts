@@ -18,7 +18,7 @@ import { STATES } from '../../messages/state-bits.js';
 import type { AddOptions, JobFeature, JobKey, RequeueCause } from '../core/job-feature.js';
 import type { JobRowCodec, JobTable, JobTables } from '../core/job-table.js';
 import type { JobPosition } from './position-index.js';
-import { comparePositions, POSITION_FIELD, PositionIndex } from './position-index.js';
+import { comparePositions, DELAYED_LEVEL, POSITION_FIELD, PositionIndex } from './position-index.js';
 
 export type QueueEnd = 'front' | 'back';
 
@@ -40,8 +40,6 @@ interface Placement {
   readonly indexedAs: JobPosition | null;
 }
 
-/** Delayed jobs have this level, and their due time as their anchor. */
-export const DELAYED_LEVEL = 2 ** 40;
 const PLACEMENT_ROW: JobRowCodec<Placement> = {
   ...recordRow({ rank: u32, anchor: u53, counter: u53, indexedAs: orNull<JobPosition>(POSITION_FIELD) }),
   sizeOf: () => 64,
@@ -63,7 +61,7 @@ export class JobPositions implements JobFeature {
     this.#host = host;
     this.index = new PositionIndex(tables);
     this.#placements = host.jobTables.open('queues.positions', PLACEMENT_ROW, { since: 7 });
-    this.#counter = tables.open('queues.positions.counter', numberKey, { ...numberRow, since: 7 });
+    this.#counter = tables.open('queues.positions.counter', numberKey, { ...numberRow, since: 7, isSummary: true });
   }
 
   /** Returns the first ready job that has no partition. */

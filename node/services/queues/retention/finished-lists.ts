@@ -76,7 +76,11 @@ export class FinishedLists {
       since: 6,
       bytesOf: ([queue]) => 180 + queue.length,
     });
-    const row = { ...recordRow({ ends: ENDS, sizeByPriority: list(u53, PRIORITY.highest + 1) }), since: 6 };
+    const row = {
+      ...recordRow({ ends: ENDS, sizeByPriority: list(u53, PRIORITY.highest + 1) }),
+      since: 6,
+      isSummary: true,
+    };
     this.#queueLists = {
       completed: tables.open('queues.finished.completed', stringKey, row),
       dead: tables.open('queues.finished.dead', stringKey, row),

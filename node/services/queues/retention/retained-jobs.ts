@@ -54,7 +54,7 @@ export class RetainedJobs {
       since: 6,
       bytesOf: (_, [queue]) => 40 + queue.length,
     });
-    this.#totals = tables.open('queues.retained.totals', numberKey, { ...numberRow, since: 6 });
+    this.#totals = tables.open('queues.retained.totals', numberKey, { ...numberRow, since: 6, isSummary: true });
     this.#totals.observe((_, __, total = 0) => {
       this.bytes = total;
     });

@@ -161,3 +161,17 @@ describe('in-memory table', () => {
     expect(table.size).to.equal(0);
   });
 });
+
+describe('the cursor of an in-memory table', () => {
+  it('finds consecutive keys, present or absent, with about two comparisons each', () => {
+    let comparisons = 0;
+    const index = createIndex<number, number>((a, b) => {
+      comparisons++;
+      return a - b;
+    });
+    for (let key = 0; key < 4000; key += 2) index.put(key, key);
+    comparisons = 0;
+    for (let key = 0; key < 4000; key++) expect(index.get(key)).to.equal(key % 2 === 0 ? key : undefined);
+    expect(comparisons).to.be.below(2 * 4000);
+  });
+});
