@@ -87,6 +87,13 @@ export class BullMQWorkload implements ClientWorkload {
         if (left.length === 0) break;
         if (this.#now > deadline) throw new InvariantViolation(`${queue} is stuck: it has jobs that are ${left}`);
       }
+    const options = { queue: QUEUES.scheduled, timeout_ms };
+    const [, runs] = (await client.read('bullmq.schedulers', [0, 10, false], options))
+      .value as ResultOf<'bullmq.schedulers'>;
+    const [values] = (await client.read('bullmq.values', ['scheduler', ''], options))
+      .value as ResultOf<'bullmq.values'>;
+    const stored = values.map((value) => [SCHEDULER_ID, Object(decode(value)).next]);
+    if (String(runs) !== String(stored)) throw new InvariantViolation(`the schedulers ${stored} are listed as ${runs}`);
   }
 
   check(): void {
