@@ -161,9 +161,9 @@ function changeState(current: SavedStateField[], update: JobUpdate, { wall = 0 }
 }
 
 function changeEntries<V>(
-  current: [string, V][] = [],
+  current: (readonly [string, V])[] = [],
   changes: readonly (readonly [string, V | null])[] = [],
-): [string, V][] {
+): (readonly [string, V])[] {
   if (changes.length === 0) return current;
   const entries = new Map(current);
   for (const [name, value] of changes)
