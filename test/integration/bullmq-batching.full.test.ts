@@ -6,6 +6,7 @@ import * as library from 'bullmq';
 import { expect } from 'chai';
 import { createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../protocol/client/index.js';
+import { LIMITS } from '../../protocol/limits.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { errorOf, HOUR_MS, ScenarioApp } from '../support/client/bullmq/scenario.js';
 import { until } from '../support/until.js';
@@ -91,6 +92,18 @@ describe('concurrent calls of the BullMQ backend', () => {
     mock.method(worker.getBackend(), 'moveToActive', () => new Promise(() => {}));
     await app.add('a');
     expect(await app.states('a')).to.eql(['waiting']);
+  });
+
+  it('continue after the cancellation of a command that has returned a time instead of jobs', async () => {
+    const send = (signal = new AbortController().signal) =>
+      cluster.command('bullmq.work', [0, [], []], { queue: '{bull}limited', signal });
+    await send();
+    const controller = new AbortController();
+    const cancelled = errorOf(send(controller.signal));
+    controller.abort();
+    expect(await cancelled).to.include('cancelled');
+    // A command without an end would keep the lane's window from moving on.
+    await Promise.all(range(LIMITS.window_max).map(() => send()));
   });
 
   it("wait their turn beyond the client's limit of requests", async () => {

@@ -543,7 +543,7 @@ export class Lane implements BatchingLane {
   }
 }
 
-/** True for the result of `queue.take` or `queue.consume` on an empty queue. */
+/** True for the result of `queue.take` or `queue.consume` on an empty queue, and for the time that `bullmq.work` returns. */
 function isEmptyResult(value: unknown): boolean {
-  return value === null || (Array.isArray(value) && value.length === 0);
+  return value === null || typeof value === 'number' || (Array.isArray(value) && value.length === 0);
 }
