@@ -82,7 +82,7 @@ export function createJobMethods(queue: NativeQueue) {
     getState,
     isJobInState: async (state, jobId) => (await getState(jobId)) === toJobState(state),
     async isFinished(jobId, withValue) {
-      const job = await getJobData(queue, jobId);
+      const job = await readJob(queue, jobId, ['result']);
       let status: [number, string] = [0, ''];
       if (job === undefined)
         status = [
@@ -90,8 +90,8 @@ export function createJobMethods(queue: NativeQueue) {
           toRefusalError(REFUSALS.missingJob, { jobId: `${queue.qualifiedName}:${jobId}`, command: 'isFinished' })
             .message,
         ];
-      else if (job.returnvalue !== undefined) status = [1, job.returnvalue];
-      else if (job.finishedOn !== undefined) status = [2, job.failedReason];
+      else if (job.state === 'completed') status = [1, toReturnValue(decodeResult(job.parts[0] ?? null).value)];
+      else if (job.state === 'failed') status = [2, (await getJobData(queue, jobId))?.failedReason ?? job.reason ?? ''];
       return withValue ? status : status[0];
     },
     async getJobLogs(jobId, start, end, isAscending) {
