@@ -177,15 +177,15 @@ describe('the BullMQ backend', () => {
 
   it('keeps waiting for a result if an outage fails the first check of the job', async () => {
     const app = createApp({ timeout_ms: 2000 });
-    const { events } = await app.listen([]);
     await app.add('a');
-    const job = await app.completeNext('sent');
+    await app.completeNext('sent');
     await nodes.kill('n1');
-    const result = job.waitUntilFinished(events);
+    // `waitUntilFinished()` makes this call, and would not catch its failure.
+    const result = app.queue.getBackend().isFinished('a', true);
     // The second call starts after the check, so it also ends after the check's timeout.
     for (const _ of 'ab') await errorOf(app.queue.count());
     await nodes.start('n1');
-    expect(await result).to.equal('sent');
+    expect(await result).to.eql([1, '"sent"']);
   });
 
   it('fails each accepted job of a queue that is full of failed jobs, and rejects new jobs instead', async () => {

@@ -138,7 +138,7 @@ export function createBackend(
     getMetrics: metrics.getMetrics,
     /** `waitUntilFinished()` does not catch a failure of this call, which would therefore end the process. */
     async isFinished(jobId, withValue) {
-      const read = () => queue.inOrder(() => ordered.isFinished(jobId, withValue));
+      const read = () => queue.readInOrder(() => ordered.isFinished(jobId, withValue));
       if (!withValue) return await connection.track(read);
       const status = await persist(read).catch((error: Error): [number, string] => [-1, error.message]);
       return status ?? [-1, `queue ${name} is closed`];
