@@ -46,8 +46,6 @@ class BullmqQueue implements BenchQueue {
     this.#onError = onError;
     this.#queue = new Queue(name, { connection, defaultJobOptions: { removeOnComplete } }, backend);
     this.#queue.on('error', onError);
-    // Each `waitUntilFinished()` adds a listener.
-    this.#queue.setMaxListeners(0);
     this.#events = results === 'awaited' ? new QueueEvents(name, { connection }, backend) : null;
     this.#events?.on('error', onError);
   }

@@ -24,8 +24,7 @@ export const THROUGHPUT_LOADS: readonly Load<number>[] = [
     title: 'Work, concurrency 64, results kept',
     measure: (run) => drainBacklog(run, 10_000, { concurrency: 64 }, 'kept'),
   },
-  { title: 'Add and wait for the result, one at a time', measure: (run) => addAndWait(run, 1) },
-  { title: 'Add and wait for the result, 64 at a time', measure: (run) => addAndWait(run, CONCURRENT_REQUESTS) },
+  { title: 'Add and wait for the result, one at a time', measure: addAndWait },
 ];
 
 async function addSequentially(run: LoadRun): Promise<number> {
@@ -46,15 +45,12 @@ async function addWithOptions(run: LoadRun): Promise<number> {
   return await repeatCalls(run, createRequests(CONCURRENT_REQUESTS, add));
 }
 
-async function addAndWait(run: LoadRun, callerCount: number): Promise<number> {
+async function addAndWait(run: LoadRun): Promise<number> {
   const queue = await run.openQueue('awaited');
   queue.startWorker(() => JOB_RESULT, { concurrency: CONCURRENT_REQUESTS });
   // The first job is not measured, because it waits for the worker to start.
   await queue.addAndWait(JOB);
-  return await repeatCalls(
-    run,
-    createRequests(callerCount, () => queue.addAndWait(JOB)),
-  );
+  return await repeatCalls(run, [() => queue.addAndWait(JOB)]);
 }
 
 /**
