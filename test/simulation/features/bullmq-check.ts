@@ -91,6 +91,8 @@ export class BullMQChecker {
   #onSettle(queue: string, session: number, [, settlements]: ArgumentOf<'bullmq.work'>): void {
     for (const [id, action, pairs] of settlements) {
       const lock = this.#locks.get(`${queue} ${id}`);
+      // The return of a job whose lock is stale succeeds, but must change nothing.
+      if (action === 'return' && lock?.delivery !== fromPairs(pairs).delivery) continue;
       ensure(
         lock && lock.delivery === fromPairs(pairs).delivery,
         `session ${session} settled job ${id} of ${queue} without its lock`,
