@@ -34,7 +34,7 @@ describe('the connection of the BullMQ backend', () => {
     return app;
   }
 
-  it('rejects an invalid address at once, and a promise in place of a client', () => {
+  it('rejects an invalid address synchronously, and a promise in place of a client', () => {
     expect(() => createBullMQBackend({ nodes: ['redis://cache'] })).to.throw('invalid node address');
     expect(() => createBullMQBackend(Promise.resolve() as never)).to.throw('takes { nodes }');
   });
@@ -53,6 +53,12 @@ describe('the connection of the BullMQ backend', () => {
       process.on('beforeExit', () => console.log('exits with', state));`);
     await program.waitForOutput('exits with waiting');
     expect(namesOf(await app.completeAll())).to.have.members(['a', 'b']);
+  });
+
+  it('ends both disconnect() and close() if they wait for the same call', async () => {
+    const app = createApp();
+    const [job] = await Promise.all([app.add('a'), app.queue.disconnect(), app.queue.close()]);
+    expect(job.id).to.equal('a');
   });
 
   it('separates the queues and flows of Redis databases, however the option is given', async () => {

@@ -17,7 +17,7 @@ import { mapInBatches } from './redis-queues.js';
 export interface PlannedJob extends ListedJob {
   /** The job's key in Redis. */
   readonly key: string;
-  /** Tells the job from a later one with the same id. */
+  /** Distinguishes the job from a later one with the same id. */
   readonly identity: string;
   readonly name: string;
   readonly body: Buffer;

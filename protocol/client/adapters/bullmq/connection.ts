@@ -114,7 +114,9 @@ export class Connection implements ClientUser {
       await new Promise(process.nextTick)
     )
       await new Promise<void>((resolve) => {
-        this.#onIdle = resolve;
+        // `disconnect()` and `close()` can both be waiting.
+        const earlier = this.#onIdle;
+        this.#onIdle = () => resolve(earlier());
       });
   }
 

@@ -1,6 +1,6 @@
 /**
  * Retries the calls that BullMQ makes by itself. After a connection error, BullMQ would sleep for up to 15 s, which also
- * delays `close()`. After any other error, it would retry at once.
+ * delays `close()`. After any other error, it would retry immediately.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { onAbort } from '../../session/abort.js';

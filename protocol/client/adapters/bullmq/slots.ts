@@ -1,4 +1,4 @@
-/** Decides how many jobs a worker fetches at once. BullMQ itself asks for one job at a time, with one token per slot. */
+/** Decides how many jobs a worker fetches per command. BullMQ itself asks for one job at a time, with one token per slot. */
 
 const RATE_WINDOW_MS = 50;
 
