@@ -77,10 +77,11 @@ describe('comparison with BullMQ', () => {
     it('prints a result for every load on every system, and leaves no server or data behind', async () => {
       const { output, exitCode } = startBenchmark('--runs', '1', '--seconds', '0.05');
       expect(await exitCode, output.stderr).to.equal(0);
-      for (const { title } of THROUGHPUT_LOADS)
-        expect(output.stdout).to.match(
-          new RegExp(`^\\| ${title}( \\| [1-9][\\d,.]*){${SYSTEM_IDS.length}}( \\| [\\d.]+){5} \\|$`, 'm'),
-        );
+      for (const { title, excludes } of THROUGHPUT_LOADS) {
+        const rates = SYSTEM_IDS.map((system) => (system === excludes ? '-' : '[1-9][\\d,.]*')).join(' \\| ');
+        const ratio = excludes ? '([\\d.]+|-)' : '[\\d.]+';
+        expect(output.stdout).to.match(new RegExp(`^\\| ${title} \\| ${rates}( \\| ${ratio}){5} \\|$`, 'm'));
+      }
       for (const { title } of ARRIVAL_LOADS)
         expect(output.stdout).to.match(
           new RegExp(`^\\| ${title}( \\| [\\d.]+ / [\\d.]+){${SYSTEM_IDS.length}} \\|$`, 'm'),

@@ -45,7 +45,7 @@ class BullmqQueue implements BenchQueue {
     this.#backend = backend;
     this.#onError = onError;
     this.#queue = new Queue(name, { connection, defaultJobOptions: { removeOnComplete } }, backend);
-    this.#queue.on('error', onError);
+    this.#queue.on('error', onError).setMaxListeners(0);
     this.#events = results === 'awaited' ? new QueueEvents(name, { connection }, backend) : null;
     this.#events?.on('error', onError);
   }

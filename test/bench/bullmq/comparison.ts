@@ -44,6 +44,10 @@ export class Comparison {
     ];
   }
 
+  #systemsFor({ excludes }: Load<unknown>): SystemId[] {
+    return this.#systemIds.filter((system) => system !== excludes);
+  }
+
   async #warmUp(): Promise<void> {
     this.#onProgress('Warming up');
     const { throughputLoads, arrivalLoads, seconds } = this.#options;
@@ -51,7 +55,9 @@ export class Comparison {
     const runs = Math.ceil(WARM_UP_MEASUREMENTS / loads.length);
     const duration_ms = (WARM_UP_MEASUREMENTS * seconds * 1000) / (loads.length * runs);
     for (const load of loads)
-      await measureInTurns(this.#systemIds, runs, (system) => this.#measure(load, system, { duration_ms, seed: 0 }));
+      await measureInTurns(this.#systemsFor(load), runs, (system) =>
+        this.#measure(load, system, { duration_ms, seed: 0 }),
+      );
   }
 
   async #measureLoads<Result>(loads: readonly Load<Result>[]): Promise<LoadResults<Result>[]> {
@@ -59,7 +65,7 @@ export class Comparison {
     const results: LoadResults<Result>[] = [];
     for (const load of loads) {
       this.#onProgress(`Measuring: ${load.title}`);
-      const runs = await measureInTurns(this.#systemIds, this.#options.runs, (system, run) =>
+      const runs = await measureInTurns(this.#systemsFor(load), this.#options.runs, (system, run) =>
         this.#measure(load, system, { duration_ms, seed: run + 1 }),
       );
       results.push({ title: load.title, runs });

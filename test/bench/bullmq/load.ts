@@ -1,5 +1,6 @@
 /** What all loads have in common. */
 import type { BenchJob, BenchQueue, ResultMode } from './job-system.js';
+import type { SystemId } from './systems.js';
 
 /** One measurement of one load on one system. */
 export interface LoadRun {
@@ -13,6 +14,8 @@ export interface LoadRun {
 export interface Load<Result> {
   /** The first cell of the load's row in the report. */
   readonly title: string;
+  /** A system on which the load cannot finish. */
+  readonly excludes?: SystemId;
   measure(run: LoadRun): Promise<Result>;
 }
 

@@ -14,7 +14,7 @@ const RATIOS: readonly { readonly title: string; readonly of: SystemId; readonly
   { title: '1 node ÷ synced', of: 'concord-single', to: 'bullmq-redis' },
   { title: '3 nodes ÷ no persistence', of: 'concord', to: 'bullmq-redis-memory' },
   { title: 'On Concord ÷ on PostgreSQL', of: 'bullmq-concord', to: 'bullmq-postgres' },
-  { title: 'On Concord ÷ 3 nodes', of: 'bullmq-concord', to: 'concord' },
+  { title: 'On Concord ÷ synced', of: 'bullmq-concord', to: 'bullmq-redis' },
 ];
 
 export function formatThroughputTable(systems: readonly SystemId[], loads: readonly LoadResults<number>[]): string {
@@ -23,8 +23,10 @@ export function formatThroughputTable(systems: readonly SystemId[], loads: reado
     ['Jobs per second', ...systems.map((system) => SYSTEM_TITLES[system]), ...ratios.map(({ title }) => title)],
     loads.map(({ title, runs }) => [
       title,
-      ...systems.map((system) => median(runs[system] ?? []).toLocaleString('en-US', { maximumSignificantDigits: 3 })),
-      ...ratios.map(({ of, to }) => (median(runs[of] ?? []) / median(runs[to] ?? [])).toFixed(2)),
+      ...systems.map((system) =>
+        runs[system] ? median(runs[system]).toLocaleString('en-US', { maximumSignificantDigits: 3 }) : '-',
+      ),
+      ...ratios.map(({ of, to }) => (runs[of] && runs[to] ? (median(runs[of]) / median(runs[to])).toFixed(2) : '-')),
     ]),
   );
 }

@@ -24,7 +24,13 @@ export const THROUGHPUT_LOADS: readonly Load<number>[] = [
     title: 'Work, concurrency 64, results kept',
     measure: (run) => drainBacklog(run, 10_000, { concurrency: 64 }, 'kept'),
   },
-  { title: 'Add and wait for the result, one at a time', measure: addAndWait },
+  { title: 'Add and wait for the result, one at a time', measure: (run) => addAndWait(run, 1) },
+  {
+    title: 'Add and wait for the result, 64 at a time',
+    // Some calls of `waitUntilFinished()` time out on that backend.
+    excludes: 'bullmq-postgres',
+    measure: (run) => addAndWait(run, CONCURRENT_REQUESTS),
+  },
 ];
 
 async function addSequentially(run: LoadRun): Promise<number> {
@@ -45,12 +51,15 @@ async function addWithOptions(run: LoadRun): Promise<number> {
   return await repeatCalls(run, createRequests(CONCURRENT_REQUESTS, add));
 }
 
-async function addAndWait(run: LoadRun): Promise<number> {
+async function addAndWait(run: LoadRun, requestCount: number): Promise<number> {
   const queue = await run.openQueue('awaited');
   queue.startWorker(() => JOB_RESULT, { concurrency: CONCURRENT_REQUESTS });
   // The first job is not measured, because it waits for the worker to start.
   await queue.addAndWait(JOB);
-  return await repeatCalls(run, [() => queue.addAndWait(JOB)]);
+  return await repeatCalls(
+    run,
+    createRequests(requestCount, () => queue.addAndWait(JOB)),
+  );
 }
 
 /**

@@ -61,7 +61,7 @@ describe('tables of the BullMQ comparison', () => {
       'bullmq-redis-memory': [1, 99_999, 50_000],
     };
     expect(formatThroughputTable(SYSTEM_IDS, [{ title: 'Add', runs }]).split('\n')[2]).to.equal(
-      '| Add | 12,300 | 20,000 | 9,000 | 3,000 | 10,000 | 50,000 | 1.23 | 2.00 | 0.25 | 3.00 | 0.73 |',
+      '| Add | 12,300 | 20,000 | 9,000 | 3,000 | 10,000 | 50,000 | 1.23 | 2.00 | 0.25 | 3.00 | 0.90 |',
     );
   });
 
