@@ -98,7 +98,7 @@ export function createBackend(
         registration.open(clientName(options.name ? `:w:${options.name}` : '')),
       ]);
     starting ??= connection
-      .run(() => shared.calls.run(start), true)
+      .run(() => shared.calls.run(queue.tag, start), true)
       .catch((error: unknown) => {
         starting = undefined;
         throw error;
@@ -143,7 +143,8 @@ export function createBackend(
       const status = await persist(read).catch((error: Error): [number, string] => [-1, error.message]);
       return status ?? [-1, `queue ${name} is closed`];
     },
-    moveStalledJobsToWait: async () => (await persist(() => shared.calls.run(worker.moveStalledJobsToWait))) ?? [],
+    moveStalledJobsToWait: async () =>
+      (await persist(() => shared.calls.run(queue.tag, worker.moveStalledJobsToWait))) ?? [],
     async waitUntilReady() {
       // BullMQ calls this before each completion.
       if (wasReady && connection.problem === undefined) return;

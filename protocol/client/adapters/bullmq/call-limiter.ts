@@ -6,6 +6,7 @@ import { hasCode } from './failures.js';
 const RUNNING_CALLS_MAX = 512;
 
 interface WaitingCall {
+  readonly tag: string;
   start(): void;
   reject(error: unknown): void;
 }
@@ -14,27 +15,34 @@ export class CallLimiter {
   #runningCount = 0;
   /** The waiting calls are in two stacks, because `shift()` copies a long array. */
   #oldest: WaitingCall[] = [];
-  readonly #newest: WaitingCall[] = [];
+  #newest: WaitingCall[] = [];
 
-  /** Calls start in their order. An outage fails the waiting calls too, or each would wait for its own timeout. */
-  run<T>(call: () => Promise<T>): Promise<T> {
-    if (this.#runningCount < RUNNING_CALLS_MAX) return this.#start(call);
-    return new Promise((resolve, reject) => this.#newest.push({ start: () => resolve(this.#start(call)), reject }));
+  /** Calls start in their order. An outage also fails the waiting calls with the same `tag`, which share a shard. */
+  run<T>(tag: string, call: () => Promise<T>): Promise<T> {
+    if (this.#runningCount < RUNNING_CALLS_MAX) return this.#start(tag, call);
+    return new Promise((resolve, reject) =>
+      this.#newest.push({ tag, start: () => resolve(this.#start(tag, call)), reject }),
+    );
   }
 
-  async #start<T>(call: () => Promise<T>): Promise<T> {
+  async #start<T>(tag: string, call: () => Promise<T>): Promise<T> {
     this.#runningCount++;
     try {
       return await tryAsync(call);
     } catch (error) {
-      if (hasCode(error, 'UNREACHABLE', 'NO_LEADER'))
-        for (let next = this.#shift(); next; next = this.#shift())
-          next.reject(new ConcordError(error.code, error.message, { definite: true }));
+      if (hasCode(error, 'UNREACHABLE', 'NO_LEADER')) this.#rejectWaiting(tag, error);
       throw error;
     } finally {
       this.#runningCount--;
       this.#shift()?.start();
     }
+  }
+
+  /** Each of these calls would otherwise wait for a timeout of its own. */
+  #rejectWaiting(tag: string, { code, message }: ConcordError): void {
+    const waiting = this.#oldest.splice(0).reverse().concat(this.#newest);
+    this.#newest = waiting.filter((call) => call.tag !== tag);
+    for (const call of waiting) if (call.tag === tag) call.reject(new ConcordError(code, message, { definite: true }));
   }
 
   #shift(): WaitingCall | undefined {

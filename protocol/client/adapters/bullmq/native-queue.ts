@@ -108,12 +108,12 @@ export class NativeQueue {
   inOrder<T>(call: () => Promise<T>, isLong = false): Promise<T> {
     this.callCount++;
     const run = (error: unknown) => {
-      if (!isUnavailable(error)) return this.shared.calls.run(call);
+      if (!isUnavailable(error)) return this.shared.calls.run(this.tag, call);
       throw new ConcordError(error.code, `it waited for an earlier call, which failed (${error.message})`, {
         definite: true,
       });
     };
-    const result = this.#barrier?.then(run) ?? this.shared.calls.run(call);
+    const result = this.#barrier?.then(run) ?? this.shared.calls.run(this.tag, call);
     if (!isLong) return result;
     const barrier = result.then(
       () => {},
