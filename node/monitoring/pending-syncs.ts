@@ -55,14 +55,22 @@ export class PendingSyncs {
   /** Returns the store with its commits tracked. */
   trackStore(store: StateStore, path: string): StateStore {
     this.#isStoreWaiting = () => store.isDiskFull;
-    const begin = () => this.#trackTransaction(store.begin(), path);
-    return new Proxy(store, {
-      get(_, name) {
-        const member: unknown = Reflect.get(store, name);
-        if (name === 'begin') return begin;
-        return typeof member === 'function' ? member.bind(store) : member;
+    // Every loop iteration reads `isDiskFull`, for which a proxy would be too slow.
+    return {
+      begin: () => this.#trackTransaction(store.begin(), path),
+      get isDiskFull() {
+        return store.isDiskFull;
       },
-    });
+      allMetadata: () => store.allMetadata(),
+      spaces: () => store.spaces(),
+      get: (space, key) => store.get(space, key),
+      read: (space, after) => store.read(space, after),
+      drop: (space, done) => store.drop(space, done),
+      bytes: () => store.bytes(),
+      usage: () => store.usage(),
+      compact: (onProgress, done) => store.compact(onProgress, done),
+      close: (done) => store.close(done),
+    };
   }
 
   #trackFile(file: File, path: string, isDurable: boolean): File {

@@ -63,7 +63,9 @@ export type BullMQKeyKind = 'scheduler' | 'deduplication' | 'meta' | 'metrics' |
 /** Returns a cache key of a queue. Without `id`, the result is the start of all keys of that kind. */
 export function bullMQKeyOf(queue: string, kind: BullMQKeyKind, id = ''): string {
   const start = `${queue}:${kind}:`;
-  return start + hashIfLonger(escapeText(id), LIMITS.name_length_max - start.length);
+  return id === '' && start.length <= LIMITS.name_length_max
+    ? start
+    : start + hashIfLonger(escapeText(id), LIMITS.name_length_max - start.length);
 }
 
 /**

@@ -1,5 +1,6 @@
 /** What a Redis connection is to one queue, worker or listener: its database, its readiness and its calls in flight. */
 import { ConcordError } from '../../../errors.js';
+import { onAbort } from '../../session/abort.js';
 import { tryAsync } from '../../session/arguments.js';
 import { isUnavailable, unsupported } from './failures.js';
 import type { ClientUser } from './shared-client.js';
@@ -35,6 +36,13 @@ interface Waiter {
   reject(error: unknown): void;
 }
 
+/** A permanent callback keeps the signal's listener, which each lone request would otherwise add and remove. */
+function createController(): AbortController {
+  const controller = new AbortController();
+  onAbort(controller.signal, () => {});
+  return controller;
+}
+
 export class Connection implements ClientUser {
   readonly shared: SharedState;
   readonly db: number;
@@ -43,7 +51,7 @@ export class Connection implements ClientUser {
   readonly #onError: (error: unknown) => void;
   readonly #waiters = new Set<Waiter>();
   /** Cancels the requests of all calls. */
-  #requests = new AbortController();
+  #requests = createController();
   #state: 'open' | 'closing' | 'closed' = 'open';
   #problem_ms = 0;
   #callCount = 0;
@@ -90,7 +98,7 @@ export class Connection implements ClientUser {
     this.#problem_ms = problem === undefined ? 0 : this.#problem_ms + elapsed_ms;
     const isOutage = this.#problem_ms >= OUTAGE_AFTER_MS;
     if (isOutage && this.failsFast) this.#requests.abort();
-    else if (this.signal.aborted) this.#requests = new AbortController();
+    else if (this.signal.aborted) this.#requests = createController();
     const givesUp = !isUnavailable(problem) || (isOutage && (this.failsFast || this.#state !== 'open'));
     for (const waiter of this.#waiters) {
       waiter.left_ms -= elapsed_ms;
@@ -126,7 +134,7 @@ export class Connection implements ClientUser {
     this.#onIdle();
     this.#onIdle = () => void client.detach(this);
     this.#requests.abort();
-    this.#requests = new AbortController();
+    this.#requests = createController();
     for (const { reject } of this.#waiters)
       reject(new ConcordError('CLOSED', 'the queue was closed', { definite: true }));
     this.#waiters.clear();

@@ -114,6 +114,7 @@ export class Fetcher {
     this.#areJobsFrequent = jobs.length > 0 || performance.now() - started_ms < DELIVERING_WAIT_MS;
     if (jobs.length === 0) return;
     this.#receive(jobs, fields.most, started_ms);
+    this.#awaitTakers();
     const { worker } = this.#options();
     // A waiting command does not store its worker's name. The job need not wait for this write.
     for (const [id, , delivery] of worker ? jobs : [])
@@ -139,7 +140,11 @@ export class Fetcher {
     if (performance.now() - sent_ms > RESPONSE_MS_MAX) this.#return(jobs);
     else this.#received.push(...jobs);
     this.#isQueueEmpty = jobs.length < Math.min(requested, JOBS_MAX);
-    setImmediate(this.#returnUntaken);
+  }
+
+  /** BullMQ asks for the jobs that it has room for within this event loop iteration. */
+  #awaitTakers(): void {
+    if (this.#received.length > 0 || this.#isQueueEmpty) setImmediate(this.#returnUntaken);
   }
 
   #take(token: string): Fetched {
@@ -206,6 +211,7 @@ export class Fetcher {
         if (isOwn) resolve(token === undefined || signal?.aborted ? 0 : this.#take(token));
         else resolve(typeof jobs === 'number' ? jobs : (jobs[0] ?? 0));
       }
+      if (isOwn) this.#awaitTakers();
     } catch (error) {
       // One lock or result can fail the whole command, so each job gets a command of its own.
       const isOneJobsFault = requests.length > 1 && hasCode(error, 'WRONG_STATE', 'NO_SPACE', 'INVALID');
