@@ -2,6 +2,7 @@
 import { Readable } from 'node:stream';
 import { ConcordError } from '../../errors.js';
 import { cancelledError, onAbort } from '../session/abort.js';
+import { describeValue, throwInvalid } from '../session/arguments.js';
 import type { ChunkClient, ChunkOptions } from './chunk-client.js';
 import { CHUNK_BYTES, hashChunk, parseIndex } from './chunks.js';
 import type { CatalogFileRow } from './file-catalog.js';
@@ -42,6 +43,28 @@ export async function* fetchChunks(
       inFlight.push(chunk);
     }
     yield (await inFlight.shift()) as FetchedChunk;
+  }
+}
+
+/** Validates the inclusive byte range of a download. @throws ConcordError INVALID */
+export function checkRange(start: number, end: number): [start: number, end: number] {
+  const isEndValid = Number.isInteger(end) || end === Number.POSITIVE_INFINITY;
+  if (Number.isSafeInteger(start) && isEndValid && start >= 0 && end >= start) return [start, end];
+  return throwInvalid(
+    `\`start\` and \`end\` must be integers with 0 <= start <= end, got ${describeValue(start)} and ${describeValue(end)}`,
+  );
+}
+
+/** Yields `length` bytes, starting at `offset` in the first chunk. Only a whole chunk can be verified. */
+export async function* trimChunks(
+  chunks: AsyncIterable<FetchedChunk>,
+  offset: number,
+  length: number,
+): AsyncGenerator<FetchedChunk> {
+  let position = -offset;
+  for await (const { bytes, node } of chunks) {
+    yield { bytes: bytes.subarray(Math.max(0, -position), length - position), node };
+    position += bytes.length;
   }
 }
 

@@ -24,9 +24,9 @@ const CREATE_ALIASES = {
 export const FILE_OPTIONS = {
   put: new OptionNames('files.put', PUT_KEYS, { ...CREATE_ALIASES, mimeType: 'contentType', meta: 'metadata' }),
   append: new OptionNames('files.append', APPEND_KEYS, { ifVersion: 'put()' }),
-  get: new OptionNames('files.get', { version: true, ...TRANSFER_KEYS }),
+  get: new OptionNames('files.get', { version: true, start: true, end: true, ...TRANSFER_KEYS }),
   stat: new OptionNames('files.stat', { version: true, ...CALL_KEYS }),
-  list: callOptionNames('files.list'),
+  list: new OptionNames('files.list', { after: true, ...CALL_KEYS }),
   remove: new OptionNames('files.remove', CONDITIONAL_KEYS, CONDITION_ALIASES).refusing(
     [],
     'list() to select the files',

@@ -24,8 +24,8 @@ import type { ClientService, ClusterConnection } from '../session/connection.js'
 import type { CallOptions } from '../session/types.js';
 import { FileAppender } from './appender.js';
 import { ChunkClient } from './chunk-client.js';
-import { openSource } from './chunks.js';
-import { ChunkStream, fetchChunkHashes, fetchChunks } from './download.js';
+import { CHUNK_BYTES, openSource } from './chunks.js';
+import { ChunkStream, checkRange, fetchChunkHashes, fetchChunks, trimChunks } from './download.js';
 import {
   type CatalogFileRow,
   decodeFileVersion,
@@ -107,24 +107,27 @@ export class RemoteFiles implements Files, ClientService {
     }
   }
 
-  get(path: string, rawOptions?: TransferOptions & { readonly version?: number }): FileStream {
+  get(path: string, rawOptions?: Parameters<Files['get']>[1]): FileStream {
     const options = checkOptions(FILE_OPTIONS.get.check(rawOptions));
     const resolved = this.#checkPathAndOptions(path, options);
     const version = checkVersion(options.version ?? 0);
     const { onProgress } = options;
+    const [start, end] = checkRange(options.start ?? 0, options.end ?? Number.POSITIVE_INFINITY);
     return new ChunkStream(async (signal) => {
       const found = await this.#catalog.findWithDescription(path, version, { ...options, signal });
       if (found === undefined) throw noSuchFileError(path, version);
       const [row, description] = found;
       const nodes = this.#chunkClient;
-      const hashes = await fetchChunkHashes(nodes, row, { ...resolved, signal });
-      const chunks = fetchChunks(nodes, hashes, { ...resolved, signal });
+      const file = toFileInfo(path, row, description);
+      const length = Math.max(0, Math.min(end + 1, file.size) - start);
+      const allHashes = length === 0 ? [] : await fetchChunkHashes(nodes, row, { ...resolved, signal });
+      const hashes = allHashes.slice(Math.floor(start / CHUNK_BYTES), Math.ceil((start + length) / CHUNK_BYTES));
+      const chunks = trimChunks(fetchChunks(nodes, hashes, { ...resolved, signal }), start % CHUNK_BYTES, length);
       // A new version can replace the file during the download, so have the nodes retain these chunks until it ends.
       const release = nodes.retain(hashes, signal);
       if (signal.aborted) release();
       else onAbort(signal, release);
-      const file = toFileInfo(path, row, description);
-      return { file, chunks: onProgress === undefined ? chunks : withProgress(chunks, file.size, onProgress) };
+      return { file, chunks: onProgress === undefined ? chunks : withProgress(chunks, length, onProgress) };
     }, resolved.signal);
   }
 
@@ -135,11 +138,11 @@ export class RemoteFiles implements Files, ClientService {
     return found && toFileInfo(path, ...found);
   }
 
-  async *list(prefix = '', options?: CallOptions): AsyncGenerator<FileState, void, undefined> {
+  async *list(prefix = '', options?: Parameters<Files['list']>[1]): AsyncGenerator<FileState, void, undefined> {
     if (typeof prefix !== 'string') throwInvalid(`the path prefix must be a string, got ${describeValue(prefix)}`);
     FILE_OPTIONS.list.check(options);
     const pageSize = limits.files_per_list_max.value;
-    for (let after = ''; ; ) {
+    for (let after = options?.after ?? ''; ; ) {
       const argument = [prefix, after, pageSize] as const;
       const rows = await this.#connection.readAt(
         COORDINATION_DESTINATION,

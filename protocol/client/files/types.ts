@@ -118,6 +118,10 @@ export interface Files {
     options?: TransferOptions & {
       /** The version to read. Default: the latest version. */
       readonly version?: number;
+      /** The offset of the first byte to read. Default: 0. */
+      readonly start?: number;
+      /** The offset of the last byte to read, as in `fs.createReadStream()`. Default: the end of the file. */
+      readonly end?: number;
     },
   ): FileStream;
   /** Returns a file's size, hash, content type and metadata, or undefined if the file or version does not exist. */
@@ -129,7 +133,13 @@ export interface Files {
     },
   ): Promise<FileInfo | undefined>;
   /** Lists all files, or those whose paths start with `prefix`, ordered by path, for use with `for await`. */
-  list(prefix?: string, options?: CallOptions): AsyncIterable<FileState>;
+  list(
+    prefix?: string,
+    options?: CallOptions & {
+      /** Lists only paths that sort after this path, such as the last path of a page. Default: all paths. */
+      readonly after?: string;
+    },
+  ): AsyncIterable<FileState>;
   /**
    * Removes a file. For 24 hours, `revert()` can restore its retained versions. Resolves with the version number that
    * records the removal.
