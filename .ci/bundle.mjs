@@ -8,7 +8,7 @@
  * that only the bundles contain is therefore in `devDependencies`, and users do not install it.
  */
 import { spawnSync } from 'node:child_process';
-import { readFile, writeFile } from 'node:fs/promises';
+import { cp, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join, relative, resolve } from 'node:path';
 import { formatNotices } from './notices.mjs';
 
@@ -101,6 +101,7 @@ export const outputs = (await Promise.all([...PROGRAMS.map(bundleProgram), bundl
 if (!inputs.includes(`${THREAD_SOURCE}.ts`))
   throw new Error(`no program imports ${THREAD_SOURCE}.ts: update its path here and in .ci/build.mjs`);
 await writeFile('dist/THIRD-PARTY-NOTICES.txt', formatNotices(inputs));
+await cp('node_modules/@fastify/swagger-ui/static', 'dist/tui/tools/gateway/swagger-ui', { recursive: true });
 
 // A failure does not stop the build: without a complete code cache, a node only starts more slowly.
 const warmUp = spawnSync(process.execPath, [...NODE.options, '.ci/keep-compiled.mjs', resolve(NODE.bundle)], {

@@ -63,6 +63,7 @@ async function main(): Promise<number> {
       renewCerts: (options) => import('./cli/renew-mode.js').then(({ runRenew }) => runRenew(options)),
       doctor: (options) => import('./cli/doctor-mode.js').then(({ runDoctor }) => runDoctor(options)),
       importBullMQ: (url, options) => import('./cli/import-mode.js').then(({ runImport }) => runImport(url, options)),
+      gateway: (options) => import('./cli/gateway-mode.js').then(({ runGateway }) => runGateway(options)),
       dashboard: async (options) => {
         onLoginWarning(() => {});
         const { runDashboardCommand } = await import('./cli/dashboard-mode.js');

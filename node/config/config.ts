@@ -1,6 +1,6 @@
 /** Resolves a node's settings and their origins. Precedence: flags, environment variables, YAML file, defaults. */
 import { existsSync, readFileSync } from 'node:fs';
-import { isIPv4, isIPv6 } from 'node:net';
+import { isIPv4 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { Command } from 'commander';
 import { parse } from 'yaml';
@@ -24,7 +24,7 @@ import {
 } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { formatAddress, isAddress, parseAddress } from '../../protocol/platform/address.js';
+import { formatAddress, isAddress, isLoopback, parseAddress } from '../../protocol/platform/address.js';
 import { defaultShardCount } from '../../protocol/schema/shards.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { decodeTextFile } from '../../protocol/util/text-decoding.js';
@@ -411,9 +411,4 @@ function parseSupervisorFd(text: string | undefined): number | null {
   if (text === undefined) return null;
   if (!/^\d+$/.test(text)) throw configError(undefined, '--keeper-fd: must be an integer');
   return Number(text);
-}
-
-function isLoopback(text: string): boolean {
-  const { host } = parseAddress(text);
-  return host === 'localhost' || (isIPv4(host) && host.startsWith('127.')) || (isIPv6(host) && host === '::1');
 }

@@ -2,7 +2,7 @@
 import { decode, encode } from '../encoding/codec.js';
 import { ConcordError } from '../errors.js';
 import type { Env } from '../platform/env.js';
-import { type ArgumentOf, DEFAULT_QUEUE, OPERATIONS, type OperationName } from '../schema/operations.js';
+import { type ArgumentOf, DEFAULT_QUEUE, OPERATIONS, type OperationName, type ResultOf } from '../schema/operations.js';
 import { allGroupNames, type RequestDestination, routeOperation } from '../schema/routing.js';
 import { checkAdminMessage } from '../wire/message-codec.js';
 import { CacheService } from './cache/cache-service.js';
@@ -24,6 +24,7 @@ import { QueueService } from './queues/queue.js';
 import { listQueues } from './queues/queue-listing.js';
 import type { FlowJob, FlowResult, Queue, QueueSummary } from './queues/types.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
+import type { CommandPolicy } from './session/call.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { ConnectionMonitor } from './session/connection-monitor.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
@@ -147,6 +148,22 @@ export class Client implements Cluster {
       if (!onError) return run();
       return this.#connection.longRunningCalls.during({ subject: name, groups: [destination.group], onError }, run);
     });
+  }
+
+  /** Like `command`, with the caller's own policy. Used by the HTTP gateway, and not part of the public `Cluster`. */
+  async request<N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    options: OperationOptions,
+    policy?: CommandPolicy,
+  ): Promise<ResultOf<N>> {
+    return await this.#connection.compatibility.request(
+      this.#destinationOf(name, options.queue),
+      name,
+      argument,
+      options,
+      policy,
+    );
   }
 
   read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<CallResponse> {

@@ -1,4 +1,5 @@
 /** Parses and formats network addresses: "host:port", or "[::1]:port" for IPv6. */
+import { isIPv4 } from 'node:net';
 
 /** @throws Error if `address` is not of the form "host:port" or "[::1]:port" */
 export function parseAddress(address: string): { host: string; port: number } {
@@ -21,4 +22,9 @@ export function isAddress(text: string): boolean {
   } catch {
     return false;
   }
+}
+
+export function isLoopback(address: string): boolean {
+  const { host } = parseAddress(address);
+  return host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'));
 }

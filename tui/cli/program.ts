@@ -11,6 +11,7 @@ import { standardError, standardOutput } from '../line-mode/standard-streams.js'
 import { createRunCommand } from '../tools/batch/options.js';
 import { BENCH_DESCRIPTION, type BenchKind, createBenchCommands } from '../tools/bench/load/options.js';
 import { createDrillCommand, DRILL_DEFAULTS, type DrillOptions } from '../tools/drill/options.js';
+import { createGatewayCommand, type GatewayOptions } from '../tools/gateway/options.js';
 import { createImportCommand, type ImportOptions, redactRedisUrls } from '../tools/import/options.js';
 import { createWithLockCommand, WITH_LOCK_DEFAULTS, type WithLockOptions } from '../tools/with-lock/options.js';
 import { generateCompletionScript, SHELLS, type Shell } from './completion.js';
@@ -56,6 +57,7 @@ export interface ProgramActions {
   renewCerts(options: GlobalOptions & { readonly yes: boolean; readonly force: boolean }): Promise<number>;
   doctor(options: GlobalOptions): Promise<number>;
   importBullMQ(url: string, options: GlobalOptions & ImportOptions): Promise<number>;
+  gateway(options: GlobalOptions & GatewayOptions): Promise<number>;
   dashboard(options: GlobalOptions): Promise<number>;
   bench(kind: BenchKind, options: GlobalOptions): Promise<number>;
   batch(files: readonly string[], options: GlobalOptions): Promise<number>;
@@ -170,6 +172,7 @@ export function createProgram(
   doctor.addHelpText('after', '\nExit codes: 0 no problems, 1 warnings, 3 at least one check failed.');
   addSubcommand(doctor, (_, options) => actions.doctor(options));
   addSubcommand(createImportCommand(), ([, url = ''], options) => actions.importBullMQ(url, options));
+  addSubcommand(createGatewayCommand(), (_, options) => actions.gateway(options));
   const dashboard = createSubcommand('dashboard', 'show live charts and logs of all nodes');
   addSubcommand(dashboard, (_, options) => actions.dashboard(options));
   const replay = createSubcommand('replay', 'play back a recording made by `save` or by a drill');

@@ -7,6 +7,7 @@ export const SHELL_ONLY_COMMANDS = [
   'doctor',
   'dashboard',
   'import',
+  'gateway',
   'invite',
   'certs',
   'up',
@@ -83,6 +84,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
   Administration: [
     'backup',
     'import',
+    'gateway',
     'compact',
     'add',
     'invite',

@@ -35,6 +35,7 @@ async function runCli(...args: string[]): Promise<ActionInvocation> {
     invite: stubAction('invite'),
     createCerts: (directory: string, options: GlobalOptions) => stubAction('certs')([directory], options),
     renewCerts: stubAction('renew'),
+    gateway: (options: GlobalOptions) => stubAction('gateway')([], options),
     importBullMQ: (url: string, options: GlobalOptions) => stubAction('import')([url], options),
     doctor: stubAction('doctor'),
     dashboard: stubAction('dashboard'),

@@ -1,0 +1,144 @@
+/** Keeps one client per secret, so that the nodes check each request against the permissions of its own user. */
+import type { Client } from '../../../protocol/client/cluster.js';
+import { type ConnectOptions, connect } from '../../../protocol/client/index.js';
+import { FOREIGN_CA_TEXT } from '../../../protocol/client/session/connection-monitor.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import { realEnv } from '../../../protocol/platform/real-env.js';
+import { hashSecret, parseSecretList } from '../../../protocol/secrets/secret.js';
+import { SecretNetwork } from '../../../protocol/tls/secret-network.js';
+import { Lazy } from '../../connection/cluster-handle.js';
+import { Leases } from './leases.js';
+import { GATEWAY_LIMITS } from './limits.js';
+import { isRefusal, overloaded, unauthorized } from './problems.js';
+
+const { clients_max, logins_max } = GATEWAY_LIMITS;
+const PROBE_TIMEOUT_MS = 2000;
+const PROBE_CACHE_MS = 1000;
+
+export interface PooledClient {
+  readonly cluster: Client;
+  readonly leases: Leases;
+  /**
+   * Holds the jobs of HTTP workers. Its session has the longest TTL and outlives the gateway, because the workers do too.
+   * The end of a session would redeliver their jobs early, and quarantine them as suspected poison messages.
+   */
+  readonly consumer: Lazy<Client>;
+  requestCount: number;
+  /** The monotonic time until which workers can have jobs of `consumer`. */
+  hasJobsUntil_ms: number;
+}
+
+export class ClientPool {
+  readonly hasUsers: boolean;
+  readonly #options: ConnectOptions;
+  readonly #log: (message: string) => void;
+  readonly #clientByHash = new Map<string, PooledClient>();
+  readonly #loginByHash = new Map<string, Promise<PooledClient>>();
+  #probe: Promise<unknown> | undefined;
+
+  constructor(options: ConnectOptions, hasUsers: boolean, log: (message: string) => void) {
+    this.#options = options;
+    this.hasUsers = hasUsers;
+    this.#log = log;
+  }
+
+  /** Returns the client for a request's `Authorization` header. */
+  async authenticate(authorization = ''): Promise<PooledClient> {
+    const secret = this.hasUsers ? parseBearer(authorization) : '';
+    const hash = secret && hashSecret(secret).toString('base64');
+    const known = this.#clientByHash.get(hash) ?? this.#loginByHash.get(hash);
+    if (known !== undefined) return known;
+    if (this.#loginByHash.size >= logins_max) throw overloaded(logins_max, 'concurrent logins');
+    const login = this.#logIn(secret, hash).finally(() => this.#loginByHash.delete(hash));
+    this.#loginByHash.set(hash, login);
+    return await login;
+  }
+
+  /** Resolves if the cluster has a quorum. Probes need no secret, so they share one check per second. */
+  probe(): Promise<unknown> {
+    const forget = () => {
+      this.#probe = undefined;
+    };
+    this.#probe ??= this.#checkCluster().finally(() => setTimeout(forget, PROBE_CACHE_MS).unref());
+    return this.#probe;
+  }
+
+  /** A session with jobs stays open. The ping gives its cancelled waits time to reach the cluster. */
+  async shutDown(): Promise<void> {
+    const closing = [...this.#clientByHash.values()].flatMap((client) => {
+      const consumer = client.consumer.value;
+      return [
+        client.cluster.close(),
+        hasJobs(client) ? consumer?.ping({ timeout_ms: PROBE_TIMEOUT_MS }) : consumer?.close(),
+      ];
+    });
+    await Promise.allSettled(closing);
+  }
+
+  async #checkCluster(): Promise<unknown> {
+    const options = { timeout_ms: PROBE_TIMEOUT_MS };
+    const client = this.hasUsers
+      ? [...this.#clientByHash.values()].find(({ cluster }) => cluster.connection.state === 'connected')
+      : await this.authenticate();
+    // Without a secret, the gateway can only check that a node responds.
+    return await (client?.cluster.ping(options) ?? detectUsers({ ...this.#options, ...options }));
+  }
+
+  async #logIn(secret: string, hash: string): Promise<PooledClient> {
+    // With `env`, the client starts no keepalive thread, which would cost megabytes per secret.
+    const env = { ...realEnv(), ...(secret && { network: new SecretNetwork(secret) }) };
+    const cluster = (await connect({ ...this.#options, env }).catch((error: Error) => {
+      throw error.message.includes(FOREIGN_CA_TEXT) ? unauthorized('the secret is not valid for this cluster') : error;
+    })) as Client;
+    if (this.#clientByHash.size >= clients_max && !this.#evictIdleClient()) {
+      void cluster.close();
+      throw overloaded(clients_max, 'secrets with requests, leases or jobs');
+    }
+    cluster.onConnectionChange(({ state, error }) => {
+      const subject = secret ? `the client of user ${secret.split('@')[0]}` : 'the client';
+      if (state !== 'closed') this.#log(`${subject} is ${state}${error ? `: ${error.message}` : ''}`);
+      if (state === 'refused') this.#remove(hash);
+    });
+    const consumer = new Lazy(() => connect({ ...this.#options, env, ttl_ms: LIMITS.ttl_ms_max }) as Promise<Client>);
+    const client = { cluster, consumer, leases: new Leases(cluster), requestCount: 0, hasJobsUntil_ms: 0 };
+    this.#clientByHash.set(hash, client);
+    return client;
+  }
+
+  #evictIdleClient(): boolean {
+    const idle = [...this.#clientByHash].find(
+      ([, client]) => client.requestCount + client.leases.size === 0 && !hasJobs(client),
+    );
+    if (idle !== undefined) this.#remove(idle[0]);
+    return idle !== undefined;
+  }
+
+  #remove(hash: string): void {
+    const client = this.#clientByHash.get(hash);
+    void client?.cluster.close();
+    void client?.consumer.value?.close();
+    this.#clientByHash.delete(hash);
+  }
+}
+
+/** Resolves with true if the cluster requires a login. @throws ConcordError UNREACHABLE or WRONG_CLUSTER */
+export async function detectUsers(options: ConnectOptions): Promise<boolean> {
+  try {
+    await (await connect(options)).close();
+    return false;
+  } catch (error) {
+    if (isRefusal(error, 'TLS_NEEDED')) return true;
+    throw error;
+  }
+}
+
+const hasJobs = ({ hasJobsUntil_ms }: PooledClient) => hasJobsUntil_ms > performance.now();
+
+/** During a change of the CA, the token has both secrets of its user, separated by a space. */
+function parseBearer(authorization: string): string {
+  const [, token] = /^bearer (.+)$/i.exec(authorization) ?? [];
+  if (token === undefined) throw unauthorized('this cluster has users, and the request has no bearer token');
+  const secrets = parseSecretList(token);
+  if (secrets === undefined || secrets.length > 2) throw unauthorized('the bearer token is not a Concord secret');
+  return secrets.map(({ text }) => text).join(' ');
+}

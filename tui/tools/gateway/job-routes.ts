@@ -1,0 +1,184 @@
+/** The routes of producers. On a BullMQ queue, they convert jobs as the CLI does. */
+import * as z from 'zod';
+import { administerQueue } from '../../../protocol/client/admin/bullmq-admin.js';
+import { decodeJson, encodeBullMQJob } from '../../../protocol/client/admin/bullmq-codec.js';
+import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
+import type { SingleJobOptions } from '../../../protocol/client/queues/job-options.js';
+import { missingJobError } from '../../../protocol/client/queues/job-references.js';
+import { type JobOptionDeclaration, PUBLIC_JOB_OPTIONS } from '../../../protocol/schema/services/job-options.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { fromJson } from './bodies.js';
+import { badRequest } from './problems.js';
+import { beginWait, defineRoute, FENCE_HEADER, integer, type RouteCall, VALUE, WAIT_MS } from './route.js';
+
+/** Leaves room in a deduplication id for the position of a job in its request. */
+const IDEMPOTENCY_KEY_LENGTH_MAX = 250;
+
+function toSchema({ shape, bound, help, default: omitted }: JobOptionDeclaration): z.ZodType {
+  if (shape?.kind === 'oneOf') return z.enum(shape.choices).describe(help);
+  if (shape?.kind === 'text') return z.string().max(shape.max).describe(help);
+  if (shape?.kind !== 'integer') return z.record(z.string(), z.string()).describe(help);
+  const { min, max } = bound?.kind === 'range' ? bound : shape;
+  return integer(help, omitted === 0 ? 0 : min, max);
+}
+
+const NEW_JOB = {
+  body: VALUE,
+  ...Object.fromEntries(PUBLIC_JOB_OPTIONS.map(({ key, declared }) => [key, toSchema(declared).exactOptional()])),
+};
+const ADDED = z.object({
+  id: integer("The job's id, or for a duplicate, that of the original job."),
+  duplicate: z.boolean().describe('True if nothing was added.'),
+  replaced: integer('The job with the same `unique` key that this job has replaced.').exactOptional(),
+  blockedBy: integer('The job with the same `unique` key that must end first.').exactOptional(),
+});
+export const JOB_STATE = z
+  .string()
+  .describe('`ready`, `delayed`, `blocked`, `taken` (in flight), `dead` or `completed`.');
+export const JOB_FIELDS = {
+  id: z.int(),
+  name: z.string().nullable().describe("The job's `jobName`."),
+  key: z.string().nullable().describe("The job's `jobKey`."),
+  body: VALUE,
+  deliveries: integer('The number of deliveries so far.'),
+  failures: integer('The number of failed attempts so far.'),
+};
+const TIME = z.string().nullable().describe('A time in ISO 8601 format, or null if it is not recorded.');
+
+type NewJob = SingleJobOptions & { readonly body: unknown };
+
+async function encodeJobs(jobs: readonly NewJob[], { cluster, name, request, options }: RouteCall<unknown, unknown>) {
+  const key = request.headers['idempotency-key'] as string | undefined;
+  if (key === '' || (key?.length ?? 0) > IDEMPOTENCY_KEY_LENGTH_MAX)
+    throw badRequest(`Idempotency-Key must have 1 to ${IDEMPOTENCY_KEY_LENGTH_MAX} characters`);
+  if (key && jobs.some(({ dedup, unique }) => dedup || unique))
+    throw badRequest('Idempotency-Key cannot be combined with `dedup` or `unique`, which also prevent duplicates');
+  const isBullMQ = await isBullMQQueue(cluster, name, options);
+  return jobs.map(({ body, ...fields }, index): readonly [body: unknown, options: SingleJobOptions] => {
+    const job = key ? { ...fields, dedup: `${key}#${index}` } : fields;
+    return isBullMQ ? encodeBullMQJob(body, job, Date.now()) : [fromJson(body), job];
+  });
+}
+
+export const JOB_ROUTES = [
+  defineRoute({
+    id: 'addJob',
+    method: 'POST',
+    path: '/queues/{name}/jobs',
+    summary: 'Add a job',
+    headers: [...FENCE_HEADER, 'idempotency-key'],
+    body: NEW_JOB,
+    example: { body: { to: 'ada@example.com' }, keep_completed_ms: 3_600_000 },
+    result: ADDED,
+    async run(call) {
+      const [body, job] = (await encodeJobs([call.body], call))[0] ?? [];
+      return await call.cluster.queue(call.name).produce(body, { ...job, ...call.options });
+    },
+  }),
+  defineRoute({
+    id: 'addJobs',
+    method: 'POST',
+    path: '/queues/{name}/jobs/bulk',
+    summary: 'Add several jobs atomically',
+    headers: [...FENCE_HEADER, 'idempotency-key'],
+    body: { jobs: z.array(z.strictObject(NEW_JOB)).max(QUEUE_SERVICE.limits.messages_per_command_max.value) },
+    example: { jobs: [{ body: 1 }, { body: 2, priority: 9 }] },
+    result: z.object({ jobs: z.array(ADDED) }),
+    async run(call) {
+      const jobs = await encodeJobs(call.body.jobs, call);
+      const used = PUBLIC_JOB_OPTIONS.filter(({ key }) => jobs.some(([, job]) => key in job));
+      const perJob = Object.fromEntries(
+        used.map(({ key }) => [key, (_: unknown, index: number) => jobs[index]?.[1][key]]),
+      );
+      const bodies = jobs.map(([body]) => body);
+      return { jobs: await call.cluster.queue(call.name).produceMany(bodies, { ...perJob, ...call.options }) };
+    },
+  }),
+  defineRoute({
+    id: 'getJob',
+    method: 'GET',
+    path: '/queues/{name}/jobs/{id}',
+    summary: 'Look up a job that is unfinished, dead or retained',
+    headers: FENCE_HEADER,
+    result: z.object({
+      ...JOB_FIELDS,
+      state: JOB_STATE,
+      priority: z.int(),
+      until_ms: integer("The time until the job's delay or visibility timeout ends."),
+      result: VALUE,
+      progress: VALUE,
+      error: z.string().nullable().describe('Why the last attempt failed, or why the result was not stored.'),
+      created_at: TIME,
+      started_at: TIME,
+      finished_at: TIME,
+    }),
+    async run({ cluster, name: queue, id, options }) {
+      const job = await (await administerQueue(cluster, queue, options)).get(id, options);
+      if (job === undefined) throw missingJobError(queue, id);
+      const {
+        name,
+        key,
+        body = null,
+        deliveries,
+        failures,
+        state,
+        priority,
+        until_ms,
+        result = null,
+        progress = null,
+      } = job;
+      return {
+        ...{ id, state, name, key, body, result, progress, priority, deliveries, failures, until_ms },
+        error: (job.state === 'completed' ? job.resultError : job.error?.reason) ?? null,
+        created_at: job.created_at?.toISOString() ?? null,
+        started_at: job.started_at?.toISOString() ?? null,
+        finished_at: job.finished_at?.toISOString() ?? null,
+      };
+    },
+  }),
+  defineRoute({
+    id: 'awaitJob',
+    method: 'GET',
+    path: '/queues/{name}/jobs/{id}/result',
+    summary: 'Wait for the result of a job that is retained, for example by keep_completed_ms',
+    query: { wait_ms: WAIT_MS.default(30_000) },
+    result: z.object({ result: VALUE }),
+    async run(call) {
+      const { cluster, name, id, query, options } = call;
+      // The library adds `wait_ms` to this call's timeout itself.
+      const waitOptions = { ...beginWait(call, query.wait_ms), ...options, ...query };
+      const result = (await cluster.queue(name).awaitResult(id, waitOptions)) ?? null;
+      return { result: (await isBullMQQueue(cluster, name, options)) ? decodeJson(result) : result };
+    },
+  }),
+  defineRoute({
+    id: 'cancelJob',
+    method: 'DELETE',
+    path: '/queues/{name}/jobs/{id}',
+    summary: 'Cancel a job, and return the state that it had',
+    headers: FENCE_HEADER,
+    query: { completed: z.boolean().default(false).describe('Also removes a retained completed job.') },
+    result: z.object({ state: JOB_STATE }),
+    run: async ({ cluster, name, id, query, options }) => ({
+      state: await (await administerQueue(cluster, name, options)).cancel(id, { ...options, ...query }),
+    }),
+  }),
+  defineRoute({
+    id: 'countJobs',
+    method: 'GET',
+    path: '/queues/{name}/counts',
+    summary: 'Count the jobs in each state',
+    headers: FENCE_HEADER,
+    result: z.object({
+      ready: z.int(),
+      delayed: z.int(),
+      blocked: z.int(),
+      taken: integer('The number of jobs in flight.'),
+      dead: z.int(),
+      completed: integer('The number of retained completed jobs.'),
+      oldest_ms: integer('How long the oldest ready job has waited.'),
+      workers: integer('The clients that have or await jobs. A gateway has one client per secret.'),
+    }),
+    run: ({ cluster, name, options }) => cluster.queue(name).counts(options),
+  }),
+];

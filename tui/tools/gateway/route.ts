@@ -1,0 +1,102 @@
+/** Declares a route. Its validation, its types and its OpenAPI operation all follow from the declaration. */
+import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
+import * as z from 'zod';
+import type { Client } from '../../../protocol/client/cluster.js';
+import type { CallOptions } from '../../../protocol/client/types.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import type { PooledClient } from './client-pool.js';
+import { GATEWAY_LIMITS } from './limits.js';
+
+export const HEADERS = {
+  'concord-fence':
+    'The `fence` of a lease. The request fails with `FENCED` if the cluster has seen a higher token of that lock.',
+  'idempotency-key': "Makes a retry add nothing, for the queue's `dedup_window_ms` (default: 5 minutes).",
+  'if-match': 'The `ETag` that the key or file must have, or `*` if it must exist.',
+  'if-none-match':
+    'In a write, `*` if the key or file must not exist. In a read, an `ETag` for which the response is 304.',
+  range: 'One range of bytes, such as `bytes=0-1023` or `bytes=-100`.',
+  'if-range': 'The `ETag` that the file must have for `Range` to apply.',
+};
+
+export interface RouteCall<Query, Body> {
+  readonly cluster: Client;
+  readonly client: PooledClient;
+  readonly request: IncomingMessage;
+  /** The first path parameter: a queue, a lock, a key or the path of a file. */
+  readonly name: string;
+  /** The path parameter `id`. */
+  readonly id: number;
+  readonly query: Query;
+  readonly body: Body;
+  readonly options: CallOptions & { readonly timeout_ms: number };
+  /** Aborted if the caller disconnects or the gateway shuts down. */
+  readonly signal: AbortSignal;
+}
+
+/** A response that needs its own status or headers. */
+export class RawResponse {
+  readonly status: number;
+  readonly headers: OutgoingHttpHeaders;
+  readonly content: string | Buffer | AsyncIterable<string | Buffer>;
+
+  constructor(status: number, headers: OutgoingHttpHeaders, content: RawResponse['content'] = '') {
+    this.status = status;
+    this.headers = headers;
+    this.content = content;
+  }
+}
+
+type Fields<Shape extends z.ZodRawShape> = z.infer<z.ZodObject<Shape>>;
+
+export interface Route<
+  Query extends z.ZodRawShape = z.ZodRawShape,
+  Body extends z.ZodRawShape = z.ZodRawShape,
+  Result = unknown,
+> {
+  readonly id: string;
+  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE';
+  /** Relative to `/v1`. A final `{key}` or `{path}` can contain slashes. */
+  readonly path: string;
+  readonly summary: string;
+  readonly headers?: readonly (keyof typeof HEADERS)[];
+  readonly query?: Query;
+  /** The fields of a JSON body. */
+  readonly body?: Body;
+  readonly example?: object;
+  /** A body without fields. A `value` becomes `body.value`, and the route reads a `file` from `request`. */
+  readonly takes?: 'value' | 'file';
+  readonly result: z.ZodType<Result> | 'value' | 'file' | 'events';
+  run(call: RouteCall<Fields<Query>, Fields<Body>>): Promise<NoInfer<Result> | RawResponse>;
+}
+
+export function defineRoute<Query extends z.ZodRawShape, Body extends z.ZodRawShape, Result>(
+  route: Route<Query, Body, Result>,
+): Route {
+  return route as Route;
+}
+
+export const integer = (description: string, min = 0, max = Number.MAX_SAFE_INTEGER) =>
+  z.int().min(min).max(max).describe(description);
+
+export const FENCE_HEADER = ['concord-fence'] as const;
+export const NAME = z.string().min(1).max(LIMITS.name_length_max);
+export const WAIT_MS = integer('How long to wait, in milliseconds.', 0, GATEWAY_LIMITS.wait_ms_max);
+export const VALUE = z
+  .unknown()
+  .describe('Any JSON value. Bytes are `{"$bytes": base64}`, and a date is `{"$date": ISO 8601}`.');
+export const COMMON_QUERY = {
+  timeout_ms: integer(
+    "The timeout of the gateway's request to the cluster, without `wait_ms`. Default: `--timeout` (5,000).",
+    1,
+    60_000,
+  ).exactOptional(),
+};
+
+export const parametersOf = ({ path }: Route) => Array.from(path.matchAll(/\{(\w+)\}/g), ([, name]) => name as string);
+
+/** Returns the options of a command that waits. The connection does not count as idle during the wait. */
+export function beginWait({ request, options, signal }: RouteCall<unknown, unknown>, wait_ms: number): CallOptions {
+  const timeout_ms = options.timeout_ms + wait_ms;
+  request.socket.setTimeout(timeout_ms + GATEWAY_LIMITS.idle_ms_max);
+  return { ...options, timeout_ms, signal };
+}

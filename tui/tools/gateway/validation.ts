@@ -1,0 +1,57 @@
+/** Checks a request against its route. An ignored option or condition could lose data, so an unknown one is an error. */
+import type { IncomingHttpHeaders } from 'node:http';
+import * as z from 'zod';
+import { FILE_SERVICE } from '../../../protocol/schema/services/files.js';
+import { bodyTooBig } from './bodies.js';
+import { GATEWAY_LIMITS } from './limits.js';
+import { badRequest } from './problems.js';
+import type { Route } from './route.js';
+
+const READ_HEADERS = ['concord-fence'];
+const WRITE_HEADERS = [...READ_HEADERS, 'idempotency-key', 'if-match', 'if-none-match', 'content-range'];
+const MESSAGE_LENGTH_MAX = 200;
+
+export function checkHeaders({ method, takes, headers: declared = [] }: Route, headers: IncomingHttpHeaders): void {
+  const bytes_max = takes === 'file' ? FILE_SERVICE.limits.file_bytes_max.value : GATEWAY_LIMITS.body_bytes_max;
+  if (Number(headers['content-length']) > bytes_max) throw bodyTooBig(bytes_max);
+  if ((headers['content-encoding'] ?? 'identity') !== 'identity')
+    throw badRequest('the gateway does not decompress requests: send the body without Content-Encoding', 415);
+  for (const name of method === 'GET' ? READ_HEADERS : WRITE_HEADERS)
+    if (headers[name] !== undefined && !declared.some((known) => known === name))
+      throw badRequest(`this route does not support the header ${name}`);
+}
+
+export function createParser<Shape extends z.ZodRawShape>(subject: string, shape: Shape) {
+  const schema = z.strictObject(shape);
+  return (input: unknown) => {
+    const { data, error } = schema.safeParse(input);
+    if (error === undefined) return data;
+    const { path = [], message = '' } =
+      error.issues.find(({ code }) => code === 'unrecognized_keys') ?? error.issues[0] ?? {};
+    const problem = message.endsWith('received undefined') ? 'it is required' : message.slice(0, MESSAGE_LENGTH_MAX);
+    if (path.length > 0) throw badRequest(`invalid \`${path.join('.')}\` in the ${subject}: ${problem}`);
+    throw badRequest(`invalid ${subject}: ${problem}; its fields are: ${Object.keys(shape).join(', ') || 'none'}`);
+  };
+}
+
+/** A query has only strings, so this converts those whose field is a number or a boolean. */
+export function createQueryParser<Shape extends z.ZodRawShape>(shape: Shape) {
+  const parse = createParser('query', shape);
+  const converted = Object.entries(shape).flatMap(([name, field]) =>
+    z.toJSONSchema(field).type === 'string' ? [] : [name],
+  );
+  return (input: unknown) => {
+    const query: Record<string, unknown> = { ...(input as object) };
+    for (const name of converted) {
+      const text = String(query[name]).toLowerCase();
+      if (/^(-?\d+(\.\d+)?|true|false)$/.test(text)) query[name] = /\d/.test(text) ? Number(text) : text === 'true';
+    }
+    return parse(query);
+  };
+}
+
+/** Node.js decodes a header as Latin-1. For the name of a lock, curl and Go send UTF-8, and Python sends Latin-1. */
+export function decodeHeader(text: string): string {
+  const decoded = Buffer.from(text, 'latin1').toString();
+  return decoded.includes('\ufffd') ? text : decoded;
+}

@@ -1,0 +1,190 @@
+/** The routes of workers. The gateway keeps no record of a delivery, so any gateway can settle any receipt. */
+import * as z from 'zod';
+import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
+import { isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
+import { decodeHeaders } from '../../../protocol/client/queues/job-headers.js';
+import { decodeBody } from '../../../protocol/encoding/body-value.js';
+import { clipText } from '../../../protocol/encoding/fields.js';
+import { encodeValue } from '../../../protocol/encoding/user-value.js';
+import { checkJobValueSize } from '../../../protocol/schema/job-results.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { formatReceipt, parseReceipt } from '../../../protocol/schema/receipt.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { fromJson } from './bodies.js';
+import type { PooledClient } from './client-pool.js';
+import { JOB_FIELDS, JOB_STATE } from './job-routes.js';
+import { badRequest, HttpError } from './problems.js';
+import { beginWait, defineRoute, FENCE_HEADER, integer, type RouteCall, VALUE, WAIT_MS } from './route.js';
+
+const { messages_per_command_max, visibility_ms_max, reason_length_max } = QUEUE_SERVICE.limits;
+/** The wait of a killed gateway still receives jobs, which delays them, so a long poll consists of short waits. */
+const WAIT_STEP_MS = 5000;
+const RECEIPT = z.string().describe('Identifies one delivery of a job.');
+const REASON = z
+  .string()
+  .default('')
+  .describe(`Why the job failed. The queue keeps ${reason_length_max.value} characters.`);
+const VISIBILITY_MS = integer(
+  "The time until the job is redelivered. 0 selects the queue's setting (default: 30,000).",
+  0,
+  visibility_ms_max.value,
+).default(0);
+const example = { receipt: 's1.mail.1.1' };
+
+function parseDelivery({ name, body, options }: RouteCall<unknown, { receipt: string }>) {
+  const receipt = parseReceipt(body.receipt);
+  if (receipt?.queue !== name)
+    throw badRequest(`\`receipt\` is not a receipt of queue ${name}: pass the one that consume returned`);
+  return [[receipt.id, receipt.delivery], { ...options, queue: name }] as const;
+}
+
+function keepSession(client: PooledClient, visibility_ms: number): void {
+  client.hasJobsUntil_ms = Math.max(
+    client.hasJobsUntil_ms,
+    performance.now() + (visibility_ms || visibility_ms_max.value),
+  );
+}
+
+async function takeJobs(call: RouteCall<unknown, { n: number; wait_ms: number; visibility_ms: number }>) {
+  const { client, name: queue, body } = call;
+  const consumer = await client.consumer.get();
+  for (let left_ms = body.wait_ms; ; left_ms -= WAIT_STEP_MS) {
+    const wait_ms = Math.min(left_ms, WAIT_STEP_MS);
+    const argument: ArgumentOf<'queue.work'> = [[], body.n, wait_ms, body.visibility_ms, false];
+    const jobs = await consumer.request(
+      'queue.work',
+      argument,
+      { ...beginWait(call, wait_ms), queue },
+      { confirmsEagerly: true },
+    );
+    if (jobs.length > 0) keepSession(client, body.visibility_ms);
+    if (jobs.length > 0 || wait_ms === left_ms) return jobs;
+  }
+}
+
+export const WORKER_ROUTES = [
+  defineRoute({
+    id: 'consumeJobs',
+    method: 'POST',
+    path: '/queues/{name}/consume',
+    summary: 'Take jobs, with long polling',
+    headers: FENCE_HEADER,
+    body: {
+      n: integer('The maximum number of jobs.', 1, messages_per_command_max.value).default(1),
+      wait_ms: WAIT_MS.default(0),
+      visibility_ms: VISIBILITY_MS,
+    },
+    example: { n: 1 },
+    result: z.object({
+      jobs: z.array(z.object({ ...JOB_FIELDS, receipt: RECEIPT, headers: z.record(z.string(), z.string()) })),
+    }),
+    async run(call) {
+      const { cluster, name: queue } = call;
+
+      if (await isBullMQQueue(cluster, queue, call.options)) {
+        const message = `${queue} is a BullMQ queue, and only a BullMQ worker counts its attempts and continues its schedulers`;
+        throw new HttpError(400, 'INVALID', message, 'Use a native queue for HTTP workers.');
+      }
+      const delivered = await takeJobs(call);
+      const group = cluster.groupOf(queue);
+      const jobs = delivered.map(([id, body, delivery, failures, properties = []]) => {
+        const { name = null, key = null }: { name?: string | null; key?: string | null } =
+          Object.fromEntries(properties);
+        const receipt = formatReceipt({ group, queue, id, delivery });
+        return {
+          id,
+          receipt,
+          body: decodeBody(body),
+          name,
+          key,
+          deliveries: delivery,
+          failures,
+          headers: decodeHeaders(properties),
+        };
+      });
+      return { jobs };
+    },
+  }),
+  defineRoute({
+    id: 'ackJob',
+    method: 'POST',
+    path: '/queues/{name}/ack',
+    summary: 'Complete a job',
+    headers: FENCE_HEADER,
+    body: { receipt: RECEIPT, result: VALUE.exactOptional() },
+    example: { ...example, result: { sent: true } },
+    result: z.object({ late: z.boolean().describe('True if the job had already ended or returned to its queue.') }),
+    async run(call) {
+      const { cluster, name, body } = call;
+      const [delivery, options] = parseDelivery(call);
+      const result = body.result !== undefined && checkJobValueSize('result', encodeValue(fromJson(body.result)));
+      const status = result
+        ? await cluster.request('queue.finish', [...delivery, result], options)
+        : (await cluster.request('queue.ack', [[[...delivery]], []], options))[0];
+      const error = toAckError(name, delivery, status);
+      if (error !== undefined) throw error;
+      return { late: isLateAck(status) };
+    },
+  }),
+  defineRoute({
+    id: 'nackJob',
+    method: 'POST',
+    path: '/queues/{name}/nack',
+    summary: 'Fail an attempt, so that the job is retried',
+    headers: FENCE_HEADER,
+    body: {
+      receipt: RECEIPT,
+      reason: REASON,
+      delay_ms: integer(
+        "The delay before the retry. Default: the job's backoff, or none with `release`.",
+      ).exactOptional(),
+      release: z.boolean().default(false).describe('Requeues the job without counting a failure.'),
+    },
+    example: { ...example, reason: 'the mail server is down' },
+    result: z.object({ state: JOB_STATE, again_ms: integer('The time until the job can be redelivered.') }),
+    async run(call) {
+      const { reason, delay_ms = null, release } = call.body;
+      const [delivery, options] = parseDelivery(call);
+      const [state, again_ms] = await (release
+        ? call.cluster.request('queue.nack', [...delivery, delay_ms, true], options)
+        : call.cluster.request(
+            'queue.fail',
+            [...delivery, delay_ms, clipText(reason, reason_length_max.value), ''],
+            options,
+          ));
+      return { state, again_ms };
+    },
+  }),
+  defineRoute({
+    id: 'rejectJob',
+    method: 'POST',
+    path: '/queues/{name}/reject',
+    summary: 'Move a job to the dead-letter queue without a retry',
+    headers: FENCE_HEADER,
+    body: { receipt: RECEIPT, reason: REASON },
+    example: { ...example, reason: 'the address is invalid' },
+    result: z.object({ state: JOB_STATE }),
+    async run(call) {
+      const [delivery, options] = parseDelivery(call);
+      const reason = clipText(call.body.reason, reason_length_max.value);
+      return { state: await call.cluster.request('queue.reject', [...delivery, reason], options) };
+    },
+  }),
+  defineRoute({
+    id: 'extendJob',
+    method: 'POST',
+    path: '/queues/{name}/extend',
+    summary: "Restart a job's visibility timeout",
+    headers: FENCE_HEADER,
+    body: { receipt: RECEIPT, visibility_ms: VISIBILITY_MS },
+    example,
+    result: z.object({ visibility_ms: integer('The time until the job is redelivered.') }),
+    async run(call) {
+      const [delivery, options] = parseDelivery(call);
+      const consumer = await call.client.consumer.get();
+      const visibility_ms = await consumer.request('queue.extend', [...delivery, call.body.visibility_ms], options);
+      keepSession(call.client, visibility_ms);
+      return { visibility_ms };
+    },
+  }),
+];
