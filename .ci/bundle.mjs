@@ -41,12 +41,22 @@ const EXTERNAL = ['blessed', './devtools.js'];
 const REQUIRE =
   "import { createRequire as requireFrom } from 'node:module'; const require = requireFrom(import.meta.url);";
 
-/** lmdb needs msgpackr only to encode objects, and Concord stores only bytes. */
-const WITHOUT_MSGPACKR = {
-  name: 'without msgpackr',
+/** Replacements for packages that are imported but never used. */
+const STUBS = {
+  // lmdb needs msgpackr only to encode objects, and Concord stores only bytes.
+  msgpackr: 'export const Encoder = null;',
+  // @fastify/static needs glob only without wildcard routes.
+  glob: 'export const glob = null;',
+};
+
+const WITHOUT_UNUSED = {
+  name: 'without unused packages',
   setup({ onResolve, onLoad }) {
-    onResolve({ filter: /^msgpackr$/ }, ({ path }) => ({ path, namespace: 'stub' }));
-    onLoad({ filter: /.*/, namespace: 'stub' }, () => ({ contents: 'export const Encoder = null;' }));
+    onResolve({ filter: new RegExp(`^(${Object.keys(STUBS).join('|')})$`) }, ({ path }) => ({
+      path,
+      namespace: 'stub',
+    }));
+    onLoad({ filter: /.*/, namespace: 'stub' }, ({ path }) => ({ contents: STUBS[path] }));
   },
 };
 
@@ -101,7 +111,10 @@ export const outputs = (await Promise.all([...PROGRAMS.map(bundleProgram), bundl
 if (!inputs.includes(`${THREAD_SOURCE}.ts`))
   throw new Error(`no program imports ${THREAD_SOURCE}.ts: update its path here and in .ci/build.mjs`);
 await writeFile('dist/THIRD-PARTY-NOTICES.txt', formatNotices(inputs));
-await cp('node_modules/@fastify/swagger-ui/static', 'dist/tui/tools/gateway/swagger-ui', { recursive: true });
+await cp('node_modules/@fastify/swagger-ui/static', 'dist/tui/tools/gateway/swagger-ui', {
+  recursive: true,
+  filter: (path) => /(static|\.css|\.png|-(bundle|preset)\.js)$/.test(path),
+});
 
 // A failure does not stop the build: without a complete code cache, a node only starts more slowly.
 const warmUp = spawnSync(process.execPath, [...NODE.options, '.ci/keep-compiled.mjs', resolve(NODE.bundle)], {
@@ -117,7 +130,7 @@ async function bundleProgram(program) {
     chunkNames: '[name]-[hash].chunk',
     format: 'esm',
     banner: { js: `${await readShellLine(program)}${REQUIRE}` },
-    plugins: [GENERATED_TEXT, moduleUrls(program, 'import.meta'), WITHOUT_MSGPACKR, STRICT_DRAWILLE],
+    plugins: [GENERATED_TEXT, moduleUrls(program, 'import.meta'), WITHOUT_UNUSED, STRICT_DRAWILLE],
   });
 }
 
@@ -128,7 +141,7 @@ function bundleNode() {
     format: 'iife',
     banner: { js: '(function (require, here) {' },
     footer: { js: '})' },
-    plugins: [GENERATED_TEXT, moduleUrls(NODE.program, 'here'), WITHOUT_MSGPACKR],
+    plugins: [GENERATED_TEXT, moduleUrls(NODE.program, 'here'), WITHOUT_UNUSED],
   });
 }
 

@@ -9,6 +9,7 @@ import { promisify } from 'node:util';
 import { expect } from 'chai';
 import type { TestCluster } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/project-files.js';
+import { GatewayProcess } from '../support/processes/gateway.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 import { type Import, listCodeImports, listTypeImports } from './imports.js';
 import { DEPENDENCY_PATHS, installOffline, MANIFEST } from './offline-install.js';
@@ -146,6 +147,19 @@ describe('the installed concord package', function () {
         const { stdout } = await promisify(execFile)(cliPath(), args, { cwd: installed });
         expect(stdout).to.match(output);
       });
+
+    it('runs the HTTP gateway, with every file of Swagger UI', async () => {
+      const gateway = await new GatewayProcess(cluster.addresses, [], cliPath()).ready();
+      try {
+        expect(await gateway.json('POST /queues/http/jobs', { body: 1 })).to.include({ duplicate: false });
+        const { bytes } = await gateway.call('GET /../docs');
+        const links = [...String(bytes).matchAll(/(?:src|href)="(.*?)"/g)].map(([, link]) => link);
+        expect(links).to.include('/docs/static/swagger-ui-bundle.js');
+        for (const link of links) expect((await gateway.call(`GET /..${link}`)).status, link).to.equal(200);
+      } finally {
+        await gateway.stop();
+      }
+    });
 
     it('opens the TUI', async () => {
       terminal = new PseudoTerminal(cliPath(), connectFlags(), { cwd: project, env: { HOME: project } });

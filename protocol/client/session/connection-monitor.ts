@@ -22,7 +22,7 @@ const CHECK_INTERVAL_MS = 1000;
 /** A refusal counts after this many checks in a row, during which every link has dialed again. */
 const REFUSAL_CHECKS = 4;
 /** From the error of `createDialer` for a node whose CA is not the secret's, as after `concord-node setup --from`. */
-export const FOREIGN_CA_TEXT = 'the cluster that this secret is for';
+const FOREIGN_CA_TEXT = 'the cluster that this secret is for';
 
 export class ConnectionMonitor implements ClientService {
   readonly #connection: ClusterConnection;

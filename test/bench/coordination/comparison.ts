@@ -1,9 +1,12 @@
 /** Measures the selected loads on each system, and formats the results as the tables of the benchmark page. */
 import { withTimeout } from '../../../tui/platform/control-flow.js';
+import { findEtcdLeader } from '../../../tui/tools/bench/drivers/etcd.js';
 import { median } from '../../../tui/tools/bench/measurement/results.js';
+import { GatewayProcess } from '../../support/processes/gateway.js';
 import { formatMarkdownTable, measureInTurns } from '../comparisons.js';
 import { connectClient, SYSTEMS, type Target } from './clients.js';
 import { CandidateProcesses } from './elections.js';
+import { CONNECTIONS, measureHttpPuts, putInConcord, putInEtcd } from './http-puts.js';
 import { CALLERS, connectConcordCounter, connectRedisCounter, measureIncrements } from './increments.js';
 import type { ComparisonOptions, LoadId } from './options.js';
 import type { Addresses } from './servers.js';
@@ -18,6 +21,7 @@ const LOADS: Readonly<Record<LoadId, { readonly title: string; readonly warmUpRu
   'watch-1': { title: 'Write to 1 watcher', warmUpRuns: 15 },
   'watch-1000': { title: 'Write to the last of 1,000 watchers', warmUpRuns: 1 },
   election: { title: "Leader's close to its successor", warmUpRuns: 1 },
+  'http-puts': { title: `Durable puts over HTTP, ${CONNECTIONS} connections`, warmUpRuns: 7 },
 };
 /** A load with few samples per second lasts this many times as long as the others. */
 const SLOW_LOAD_FACTOR = 3;
@@ -50,7 +54,19 @@ export class Comparison {
     if (isSelected('watch-1000')) rows.push(await this.#compareWatches('watch-1000', 1000, slowDuration_ms));
     if (isSelected('election')) rows.push(await this.#compareElections(slowDuration_ms));
     if (rows.length > 0) tables.push(formatMarkdownTable(['Latency in ms', ...LATENCY_COLUMNS], rows));
+    if (isSelected('http-puts')) tables.push(await this.#compareHttpPuts(slowDuration_ms));
     return tables;
+  }
+
+  async #compareHttpPuts(duration_ms: number): Promise<string> {
+    const gateway = await new GatewayProcess(this.#addresses.concord).ready();
+    const puts = { Concord: putInConcord(gateway.url), etcd: putInEtcd(await findEtcdLeader(this.#addresses.etcd)) };
+    const runs = await this.#measure('http-puts', SYSTEMS, (system) => measureHttpPuts(puts[system], duration_ms));
+    await gateway.stop();
+    return formatMarkdownTable(
+      [LOADS['http-puts'].title, 'Puts/s'],
+      SYSTEMS.map((system) => [system, formatNumber(median(runs[system]))]),
+    );
   }
 
   async #compareIncrements(): Promise<string> {

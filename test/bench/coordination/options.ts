@@ -3,12 +3,12 @@ import { parseArgs } from 'node:util';
 
 const DEFAULTS = { runs: '5', seconds: '1' };
 const SECONDS_MAX = 10;
-const LOAD_IDS = ['increments', 'watch-1', 'watch-1000', 'election'] as const;
+const LOAD_IDS = ['increments', 'watch-1', 'watch-1000', 'election', 'http-puts'] as const;
 export type LoadId = (typeof LOAD_IDS)[number];
 
 export const USAGE = `Usage: npm run bench:coordination -- [options]
 
-Compare counters with Redis, and watches and elections with etcd, and print the results as Markdown tables.
+Compare counters with Redis, and watches, elections and HTTP puts with etcd, and print the results as Markdown tables.
 Needs redis-server and etcd in PATH, and the package etcd3.
 
   --runs <count>      measure each load this many times on each system (default: ${DEFAULTS.runs})

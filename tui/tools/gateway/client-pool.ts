@@ -1,7 +1,7 @@
 /** Keeps one client per secret, so that the nodes check each request against the permissions of its own user. */
 import type { Client } from '../../../protocol/client/cluster.js';
 import { type ConnectOptions, connect } from '../../../protocol/client/index.js';
-import { FOREIGN_CA_TEXT } from '../../../protocol/client/session/connection-monitor.js';
+
 import { LIMITS } from '../../../protocol/limits.js';
 import { realEnv } from '../../../protocol/platform/real-env.js';
 import { hashSecret, parseSecretList } from '../../../protocol/secrets/secret.js';
@@ -12,6 +12,9 @@ import { GATEWAY_LIMITS } from './limits.js';
 import { isRefusal, overloaded, unauthorized } from './problems.js';
 
 const { clients_max, logins_max } = GATEWAY_LIMITS;
+/** The errors of `createDialer` for a secret that names another CA or cluster. The client retries them until its timeout. */
+const FOREIGN_SECRET = /the cluster that this secret is for|certificate is not valid for cluster/;
+const LOGIN_TIMEOUT_MS = 5000;
 const PROBE_TIMEOUT_MS = 2000;
 const PROBE_CACHE_MS = 1000;
 
@@ -87,8 +90,9 @@ export class ClientPool {
   async #logIn(secret: string, hash: string): Promise<PooledClient> {
     // With `env`, the client starts no keepalive thread, which would cost megabytes per secret.
     const env = { ...realEnv(), ...(secret && { network: new SecretNetwork(secret) }) };
-    const cluster = (await connect({ ...this.#options, env }).catch((error: Error) => {
-      throw error.message.includes(FOREIGN_CA_TEXT) ? unauthorized('the secret is not valid for this cluster') : error;
+    const timeout_ms = Math.min(this.#options.timeout_ms ?? LOGIN_TIMEOUT_MS, LOGIN_TIMEOUT_MS);
+    const cluster = (await connect({ ...this.#options, env, timeout_ms }).catch((error: Error) => {
+      throw FOREIGN_SECRET.test(error.message) ? unauthorized('the secret is not valid for this cluster') : error;
     })) as Client;
     if (this.#clientByHash.size >= clients_max && !this.#evictIdleClient()) {
       void cluster.close();

@@ -65,9 +65,9 @@ export class Dispatcher {
     const parseBody = createParser('request body', route.body ?? {});
     const [parameter] = parametersOf(route);
     return async ({ raw: request, headers, params, query: queryText }: FastifyRequest, client: PooledClient) => {
-      const { '*': rest = '', [parameter ?? '']: name = rest, id = '0' } = params as Record<string, string>;
+      const { '*': rest = '', [parameter ?? '']: name = rest, id = '1' } = params as Record<string, string>;
       if (parameter === 'name') checkName('the name in the path', name);
-      if (!/^\d+$/.test(id)) throw badRequest('the id of a job must be a positive integer');
+      if (!/^[1-9]\d{0,14}$/.test(id)) throw badRequest('the id of a job must be a positive integer');
       const { timeout_ms = this.#settings.timeout_ms, ...query } = parseQuery(queryText);
       const fence = headers['concord-fence'] as string | undefined;
       if (fence === '') throw badRequest('the header Concord-Fence is empty');

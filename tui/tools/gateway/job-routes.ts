@@ -5,14 +5,17 @@ import { decodeJson, encodeBullMQJob } from '../../../protocol/client/admin/bull
 import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
 import type { SingleJobOptions } from '../../../protocol/client/queues/job-options.js';
 import { missingJobError } from '../../../protocol/client/queues/job-references.js';
+import { ConcordError } from '../../../protocol/errors.js';
 import { type JobOptionDeclaration, PUBLIC_JOB_OPTIONS } from '../../../protocol/schema/services/job-options.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { delay } from '../../platform/control-flow.js';
 import { fromJson } from './bodies.js';
-import { badRequest } from './problems.js';
+import { badRequest, HttpError } from './problems.js';
 import { beginWait, defineRoute, FENCE_HEADER, integer, type RouteCall, VALUE, WAIT_MS } from './route.js';
 
 /** Leaves room in a deduplication id for the position of a job in its request. */
 const IDEMPOTENCY_KEY_LENGTH_MAX = 250;
+const RETENTION_POLL_MS = 500;
 
 function toSchema({ shape, bound, help, default: omitted }: JobOptionDeclaration): z.ZodType {
   if (shape?.kind === 'oneOf') return z.enum(shape.choices).describe(help);
@@ -58,6 +61,31 @@ async function encodeJobs(jobs: readonly NewJob[], { cluster, name, request, opt
     const job = key ? { ...fields, dedup: `${key}#${index}` } : fields;
     return isBullMQ ? encodeBullMQJob(body, job, Date.now()) : [fromJson(body), job];
   });
+}
+
+async function awaitResult(call: RouteCall<{ wait_ms: number }, unknown>): Promise<unknown> {
+  const { cluster, name, id, query, options, signal } = call;
+  const isBullMQ = await isBullMQQueue(cluster, name, options);
+  const end_ms = performance.now() + query.wait_ms;
+  beginWait(call, query.wait_ms);
+  for (;;) {
+    const wait_ms = Math.max(0, Math.floor(end_ms - performance.now()));
+    try {
+      const result = await cluster.queue(name).awaitResult(id, { ...options, signal, wait_ms });
+      return isBullMQ ? decodeJson(result) : result;
+    } catch (error) {
+      if (!(error instanceof ConcordError) || error.code !== 'INVALID') throw error;
+      if (!isBullMQ || wait_ms === 0)
+        throw new HttpError(
+          400,
+          'INVALID',
+          `queue ${name} does not retain the result of job ${id}`,
+          'Add jobs with `keep_completed_ms`.',
+        );
+      // A BullMQ queue gets its retention when BullMQ first uses it.
+      await delay(Math.min(wait_ms, RETENTION_POLL_MS), signal);
+    }
+  }
 }
 
 export const JOB_ROUTES = [
@@ -143,13 +171,7 @@ export const JOB_ROUTES = [
     summary: 'Wait for the result of a job that is retained, for example by keep_completed_ms',
     query: { wait_ms: WAIT_MS.default(30_000) },
     result: z.object({ result: VALUE }),
-    async run(call) {
-      const { cluster, name, id, query, options } = call;
-      // The library adds `wait_ms` to this call's timeout itself.
-      const waitOptions = { ...beginWait(call, query.wait_ms), ...options, ...query };
-      const result = (await cluster.queue(name).awaitResult(id, waitOptions)) ?? null;
-      return { result: (await isBullMQQueue(cluster, name, options)) ? decodeJson(result) : result };
-    },
+    run: async (call) => ({ result: (await awaitResult(call)) ?? null }),
   }),
   defineRoute({
     id: 'cancelJob',

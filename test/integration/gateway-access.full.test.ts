@@ -1,0 +1,167 @@
+/** Derives a test of access control from each route of the gateway, on a cluster with users. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { get } from 'node:https';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { createSelfSigned } from '../../protocol/tls/self-signed.js';
+import type { Route } from '../../tui/tools/gateway/route.js';
+import { ROUTES_BY_TAG } from '../../tui/tools/gateway/routes.js';
+import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import { useClusters } from '../support/processes/cluster.js';
+import { GatewayProcess, type RequestHeaders } from '../support/processes/gateway.js';
+import { until } from '../support/until.js';
+
+const ROUTES = Object.values(ROUTES_BY_TAG).flat();
+/** An address for documentation, which no machine has, so a broken check would still expose nothing. */
+const FOREIGN_LISTEN = ['--listen', '192.0.2.1:7180'];
+const bearer = (secret: string) => ({ authorization: `Bearer ${secret}` });
+
+describe('access to the HTTP gateway', function () {
+  this.timeout(120_000);
+  const makeCluster = useClusters();
+  const gateways: GatewayProcess[] = [];
+  let certified: CertifiedCluster;
+  let http: GatewayProcess;
+  let [writer, stranger, directory] = ['', '', ''];
+
+  function start(flags: string[], addresses = certified.cluster.addresses): GatewayProcess {
+    const gateway = new GatewayProcess(addresses, flags);
+    gateways.push(gateway);
+    return gateway;
+  }
+
+  before(async () => {
+    directory = mkdtempSync(join(tmpdir(), 'concord-gateway-'));
+    certified = await CertifiedCluster.make({ nodes: 1 });
+    writer = await certified.createUser('writer', 'write all');
+    stranger = await certified.createUser('stranger', 'write sem=other');
+    // The gateway must not fall back to a secret from its environment.
+    process.env['CONCORD_SECRET'] = writer;
+    http = start(['--allow-host', 'concord.test']);
+    delete process.env['CONCORD_SECRET'];
+    await http.ready();
+  });
+  after(async () => {
+    await Promise.all(gateways.map((gateway) => gateway.stop()));
+    await certified[Symbol.asyncDispose]();
+    rmSync(directory, { recursive: true });
+  });
+
+  function toRequest({ method, path, example, takes, result }: Route, fields = {}, id = 1) {
+    const line = `${method} ${path.replace('{id}', `${id}`).replace(/\{\w+\}/, 'mail')}${result === 'events' ? '?key=mail' : ''}`;
+    return [line, takes ? 1 : example && { ...example, ...fields }] as const;
+  }
+
+  function writeCertificate() {
+    const pem = createSelfSigned('gateway.test');
+    const names = ['cert', 'key'] as const;
+    for (const name of names) writeFileSync(join(directory, name), pem[name]);
+    return { ca: pem.ca, flags: names.flatMap((name) => [`--${name}`, join(directory, name)]) };
+  }
+
+  const REFUSALS: Record<string, readonly [status: number, code: string, headers: () => RequestHeaders]> = {
+    'a missing secret': [401, 'LOGIN_FAILED', () => ({})],
+    'a user without permission': [403, 'FORBIDDEN', () => bearer(stranger)],
+    'a foreign origin': [403, 'FORBIDDEN', () => ({ ...bearer(writer), origin: 'http://127.0.0.1:1' })],
+    'a link on a foreign page': [403, 'FORBIDDEN', () => ({ ...bearer(writer), 'sec-fetch-site': 'same-site' })],
+    'a foreign host': [403, 'FORBIDDEN', () => ({ ...bearer(writer), host: '127.0.0.1.rebound.test' })],
+    'an oversized body': [413, 'TOO_BIG', () => ({ ...bearer(writer), 'content-length': `${2 ** 32 + 1}` })],
+  };
+  for (const [cause, [status, code, headers]] of Object.entries(REFUSALS))
+    it(`refuses ${cause} on every route`, async () => {
+      const check = async (route: Route) =>
+        expect(await http.json(...toRequest(route), headers()), route.id).to.include({ status, code, definite: true });
+      await Promise.all(ROUTES.map(check));
+    });
+
+  it("serves every route's example to a permitted user, with exactly the declared fields", async () => {
+    const send = (line: string, body?: unknown) => http.json(line, body, bearer(writer));
+    for (const route of ROUTES) {
+      await certified.operator.command('lock.revoke', ['mail', 0]);
+      await Promise.all([
+        send('PUT /keys/mail', 1),
+        send('PUT /files/mail', 1),
+        send('POST /queues/mail/jobs', { body: 1, keep_completed: 9 }),
+      ]);
+      const { id, receipt } = (await send('POST /queues/mail/consume', { n: 9 })).jobs.at(-1);
+      if (route.id === 'awaitJob') await send('POST /queues/mail/ack', { receipt });
+      if (route.id === 'consumeJobs') await send('POST /queues/mail/jobs', { body: 1 });
+      const lease = route.body?.['lease'] && (await send('POST /locks/mail/acquire')).lease;
+      const request = toRequest(route, { lease, receipt: route.body?.['receipt'] && receipt }, id);
+      if (typeof route.result === 'string')
+        expect((await http.open(...request, bearer(writer))).destroy().statusCode, route.id).to.equal(200);
+      else {
+        const result = await send(...request);
+        expect(route.result.safeParse(result).data, route.id).to.deep.equal(result);
+      }
+    }
+  });
+
+  it('documents only these routes and the probes, which need no secret', async () => {
+    const { paths } = await http.json('GET /../openapi.json');
+    const ids = Object.values<object>(paths)
+      .flatMap(Object.values)
+      .map(({ operationId }) => operationId);
+    expect(ids).to.have.members([...ROUTES.map(({ id }) => id), 'checkLiveness', 'checkReadiness']);
+    expect(
+      await http.json('GET /health/live', undefined, { host: 'concord.test', origin: 'https://concord.test' }),
+    ).to.deep.equal({ ok: true });
+  });
+
+  it("refuses a wrong secret of a user who is logged in, and the use of another user's lease", async () => {
+    const { lease } = await http.json('POST /locks/mine/acquire', {}, bearer(writer));
+    for (const secret of [
+      'text',
+      writer.replace(/\/.{8}/, '/AAAAAAAA'),
+      writer.replace(/.{8}$/, 'AAAAAAAA'),
+      writer.replace('@', '@x'),
+    ])
+      expect(await http.json('GET /status', undefined, bearer(secret))).to.include({ status: 401 });
+    const other = bearer(await certified.createUser('other', 'write all'));
+    expect(await http.json('POST /locks/mine/release', { lease }, other)).to.include({ code: 'LOCK_LOST' });
+  });
+
+  it('refuses a user who was removed after logging in', async () => {
+    const headers = bearer(await certified.createUser('former', 'read all'));
+    const getStatus = async () => (await http.call('GET /files?timeout_ms=2000', undefined, headers)).status;
+    await until('the user is served', async () => (await getStatus()) === 200);
+    await certified.operator.command('user.remove', ['former']);
+    await until('the user is refused', async () => (await getStatus()) === 401);
+  });
+
+  it('refuses every change with --readonly', async () => {
+    const gateway = await start(['--readonly']).ready();
+    for (const route of ROUTES.filter(({ method }) => method !== 'GET'))
+      expect(await gateway.json(...toRequest(route), bearer(writer)), route.id).to.include({ status: 403 });
+  });
+
+  it('serves HTTPS under the name in its certificate, and reloads the certificate', async () => {
+    const first = writeCertificate();
+    const gateway = await start(first.flags).ready();
+    const probe = (ca: string) =>
+      new Promise((resolve, reject) => {
+        const options = { ca, agent: false, headers: { host: 'gateway.test' } };
+        get(`${gateway.url}/v1/health/live`, options, (response) => resolve(response.resume().statusCode)).on(
+          'error',
+          reject,
+        );
+      });
+    expect(await probe(first.ca)).to.equal(200);
+    const second = writeCertificate();
+    await until('the gateway has reloaded the files', () => gateway.stderr.includes('new certificate'));
+    expect(await probe(second.ca)).to.equal(200);
+  });
+
+  it('refuses to listen beyond loopback without HTTPS, or without users', async () => {
+    const open = await makeCluster({ nodes: 1 });
+    await open.start();
+    const [plain, anonymous] = [
+      start(FOREIGN_LISTEN),
+      start([...FOREIGN_LISTEN, ...writeCertificate().flags], open.addresses),
+    ];
+    expect([await plain.ended, await anonymous.ended]).not.to.include(0);
+    expect(plain.stderr).to.match(/unencrypted.*--insecure/);
+    expect(anonymous.stderr).to.match(/has no users.*--insecure/);
+  });
+});

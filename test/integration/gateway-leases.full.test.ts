@@ -1,0 +1,138 @@
+/** Tests that the gateway's leases and deliveries keep their guarantees when callers, gateways and nodes fail. */
+import { text } from 'node:stream/consumers';
+import { expect } from 'chai';
+import type { ResultOf } from '../../protocol/schema/operations.js';
+import { useSharedCluster } from '../support/processes/cluster.js';
+import { GatewayProcess } from '../support/processes/gateway.js';
+import { until } from '../support/until.js';
+
+const HOUR_MS = 3_600_000;
+
+describe('leases of the HTTP gateway', function () {
+  this.timeout(120_000);
+  const shared = useSharedCluster();
+  const gateways: GatewayProcess[] = [];
+  let http: GatewayProcess;
+  function start(): Promise<GatewayProcess> {
+    const gateway = new GatewayProcess(shared().cluster.addresses);
+    gateways.push(gateway);
+    return gateway.ready();
+  }
+  before(async () => {
+    http = await start();
+  });
+  after(() => Promise.all(gateways.map((gateway) => gateway.stop())));
+
+  const acquire = (name: string, fields = {}, gateway = http) =>
+    gateway.json(`POST /locks/${name}/acquire`, { ttl_ms: HOUR_MS, ...fields });
+
+  async function inspect(name: string) {
+    const { value } = await shared().client.read('lock.find', [name], { timeout_ms: 30_000 });
+    const [, , , , holders = 0, waiters = 0, delay_ms = 0] = (value as ResultOf<'lock.find'>) ?? [];
+    return { holders, waiters, delay_ms };
+  }
+
+  it('grants an exclusive lock to one of many callers of one gateway', async () => {
+    const results = await Promise.all(Array.from({ length: 20 }, () => acquire('one')));
+    expect(results.filter(({ code }) => code !== 'WOULD_BLOCK')).to.have.lengthOf(1);
+  });
+
+  it('keeps a shared lock until its last lease is released, even if another lease is released twice', async () => {
+    const [first, second] = [await acquire('read', { mode: 'shared' }), await acquire('read', { mode: 'shared' })];
+    await http.json('POST /locks/read/release', { lease: first.lease });
+    expect(await http.json('POST /locks/read/release', { lease: first.lease })).to.include({ code: 'LOCK_LOST' });
+    expect(await acquire('read', { wait_ms: 20 })).to.include({ status: 409, code: 'LOCK_TIMEOUT' });
+    await http.json('POST /locks/read/release', { lease: second.lease });
+    expect((await acquire('read')).token).to.be.above(second.token);
+  });
+
+  it('grants a lock again only after the last renewal has expired, and then fences the former holder', async () => {
+    const ttl_ms = 3000;
+    const { lease, fence } = await acquire('%C3%A9', { ttl_ms });
+    await acquire('%C3%A9', { wait_ms: 400 });
+    const validUntil = performance.now() + ttl_ms;
+    expect(await http.json('POST /locks/%C3%A9/renew', { lease })).to.include({ fence });
+    const next = await acquire('%C3%A9', { wait_ms: 60_000 });
+    expect(performance.now()).to.be.above(validUntil);
+    expect(await http.json('POST /locks/%C3%A9/renew', { lease })).to.include({ status: 409, code: 'LOCK_LOST' });
+    for (const line of ['PUT /keys/f', 'PUT /files/f', 'POST /queues/f/jobs']) {
+      expect((await http.call(line, { body: 1 }, { 'concord-fence': next.fence })).status).to.equal(200);
+      expect(await http.json(line, { body: 2 }, { 'concord-fence': fence })).to.include({
+        status: 409,
+        code: 'FENCED',
+      });
+    }
+  });
+
+  it('refuses to renew a lease that an operator has revoked', async () => {
+    const { lease } = await acquire('revoked');
+    await shared().client.command('lock.revoke', ['revoked', 0]);
+    expect(await http.json('POST /locks/revoked/renew', { lease })).to.include({ code: 'LOCK_LOST' });
+  });
+
+  it('leaves no lock to a caller that has disconnected while waiting', async () => {
+    const { lease } = await acquire('gone');
+    const caller = new AbortController();
+    http.call('POST /locks/gone/acquire', { wait_ms: 300_000 }, {}, caller.signal).catch(() => {});
+    await until('the caller waits', async () => (await inspect('gone')).waiters === 1);
+    caller.abort();
+    await until('the wait has ended', async () => (await inspect('gone')).waiters === 0);
+    await http.json('POST /locks/gone/release', { lease });
+    expect(await acquire('gone')).to.have.property('lease');
+  });
+
+  it('releases a grant that arrives after its request has timed out', async () => {
+    const { cluster } = shared();
+    for (const id of cluster.nodes.keys()) cluster.pause(id);
+    const problem = await http.json('POST /locks/late/acquire?timeout_ms=50', { ttl_ms: HOUR_MS });
+    for (const id of cluster.nodes.keys()) cluster.resume(id);
+    expect(problem.status).to.be.oneOf([503, 504]);
+    expect(await acquire('late', { wait_ms: 30_000 })).to.have.property('lease');
+  });
+
+  it('keeps the locks and jobs of gateways that are killed, shut down or paused beyond their session', async () => {
+    const check = async (signal: NodeJS.Signals) => {
+      const gateway = await start();
+      const { lease } = await acquire(signal, {}, gateway);
+      await gateway.json(`POST /queues/${signal}/jobs`, { body: 1 });
+      const [{ receipt }] = (await gateway.json(`POST /queues/${signal}/consume`, { visibility_ms: HOUR_MS })).jobs;
+      gateway.process.kill(signal);
+      await until(
+        'the session has ended',
+        async () => (await acquire(signal, { wait_ms: 500 })) && (await inspect(signal)).holders === 0,
+      );
+      if (signal === 'SIGSTOP') {
+        gateway.process.kill('SIGCONT');
+        expect(await gateway.json(`POST /locks/${signal}/renew`, { lease })).to.include({ code: 'LOCK_LOST' });
+      }
+      expect((await inspect(signal)).delay_ms).to.be.above(HOUR_MS);
+      expect(await http.json(`POST /queues/${signal}/ack`, { receipt })).to.deep.equal({ late: false });
+    };
+    await Promise.all([check('SIGKILL'), check('SIGTERM'), check('SIGSTOP')]);
+  });
+
+  it('ends waits and watches with STOPPING at a graceful shutdown', async () => {
+    const gateway = await start();
+    await acquire('busy');
+    const watch = await gateway.open('GET /watch?prefix=none');
+    const waiting = acquire('busy', { wait_ms: 300_000 }, gateway);
+    await until('the caller waits', async () => (await inspect('busy')).waiters === 1);
+    expect(await gateway.stop('SIGTERM')).to.equal(0);
+    expect(await waiting).to.include({ status: 503, code: 'STOPPING', definite: true });
+    expect(await text(watch)).to.match(/event: error\ndata: .*"STOPPING"/);
+  });
+
+  it("keeps a lease after the leader's death, and is ready only with a quorum", async () => {
+    const { lease, token } = await acquire('failover');
+    const leader = await shared().cluster.leader('c');
+    await shared().cluster.kill(leader);
+    expect(await acquire('failover')).to.include({ code: 'WOULD_BLOCK' });
+    expect(await http.json('POST /locks/failover/renew', { lease })).to.include({ token });
+    const { nodes } = await http.json('GET /status');
+    expect(nodes.find(({ id }: { id: string }) => id === leader)).to.include({ state: 'down', role: null });
+    await until('the gateway is ready', async () => (await http.call('GET /health/ready')).status === 200);
+    await shared().cluster.kill(leader === 'n1' ? 'n2' : 'n1');
+    await until('the gateway is not ready', async () => (await http.call('GET /health/ready')).status === 503);
+    expect((await http.call('GET /health/live')).status).to.equal(200);
+  });
+});
