@@ -124,10 +124,11 @@ describe('access to the HTTP gateway', function () {
 
   it('refuses a user who was removed after logging in', async () => {
     const headers = bearer(await certified.createUser('former', 'read all'));
-    const getStatus = async () => (await http.call('GET /files?timeout_ms=2000', undefined, headers)).status;
-    await until('the user is served', async () => (await getStatus()) === 200);
+    const getStatus = async () => (await http.call('GET /files', undefined, headers)).status;
+    expect(await getStatus()).to.equal(200);
     await certified.operator.command('user.remove', ['former']);
-    await until('the user is refused', async () => (await getStatus()) === 401);
+    await until('the node has closed the connection', () => http.stderr.includes('former is disconnected'));
+    expect(await getStatus()).to.equal(401);
   });
 
   it('refuses every change with --readonly', async () => {

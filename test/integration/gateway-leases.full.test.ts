@@ -48,13 +48,13 @@ describe('leases of the HTTP gateway', function () {
 
   it('grants a lock again only after the last renewal has expired, and then fences the former holder', async () => {
     const ttl_ms = 3000;
-    const { lease, fence } = await acquire('%C3%A9', { ttl_ms });
-    await acquire('%C3%A9', { wait_ms: 400 });
+    const { lease, fence } = await acquire('%E6%97%A5', { ttl_ms });
+    await acquire('%E6%97%A5', { wait_ms: 400 });
     const validUntil = performance.now() + ttl_ms;
-    expect(await http.json('POST /locks/%C3%A9/renew', { lease })).to.include({ fence });
-    const next = await acquire('%C3%A9', { wait_ms: 60_000 });
+    expect(await http.json('POST /locks/%E6%97%A5/renew', { lease })).to.include({ fence });
+    const next = await acquire('%E6%97%A5', { wait_ms: 60_000 });
     expect(performance.now()).to.be.above(validUntil);
-    expect(await http.json('POST /locks/%C3%A9/renew', { lease })).to.include({ status: 409, code: 'LOCK_LOST' });
+    expect(await http.json('POST /locks/%E6%97%A5/renew', { lease })).to.include({ status: 409, code: 'LOCK_LOST' });
     for (const line of ['PUT /keys/f', 'PUT /files/f', 'POST /queues/f/jobs']) {
       expect((await http.call(line, { body: 1 }, { 'concord-fence': next.fence })).status).to.equal(200);
       expect(await http.json(line, { body: 2 }, { 'concord-fence': fence })).to.include({

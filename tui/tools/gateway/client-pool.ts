@@ -27,6 +27,8 @@ export interface PooledClient {
    */
   readonly consumer: Lazy<Client>;
   requestCount: number;
+  /** Why the cluster has refused the client, which the pool has therefore closed. */
+  refusal?: Error | undefined;
   /** The monotonic time until which workers can have jobs of `consumer`. */
   hasJobsUntil_ms: number;
 }
@@ -101,10 +103,18 @@ export class ClientPool {
     cluster.onConnectionChange(({ state, error }) => {
       const subject = secret ? `the client of user ${secret.split('@')[0]}` : 'the client';
       if (state !== 'closed') this.#log(`${subject} is ${state}${error ? `: ${error.message}` : ''}`);
-      if (state === 'refused') this.#remove(hash);
+      if (state !== 'refused') return;
+      client.refusal = error;
+      this.#remove(hash);
     });
     const consumer = new Lazy(() => connect({ ...this.#options, env, ttl_ms: LIMITS.ttl_ms_max }) as Promise<Client>);
-    const client = { cluster, consumer, leases: new Leases(cluster), requestCount: 0, hasJobsUntil_ms: 0 };
+    const client: PooledClient = {
+      cluster,
+      consumer,
+      leases: new Leases(cluster),
+      requestCount: 0,
+      hasJobsUntil_ms: 0,
+    };
     this.#clientByHash.set(hash, client);
     return client;
   }

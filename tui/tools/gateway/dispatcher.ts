@@ -1,4 +1,5 @@
 /** Runs a route for a request: authenticates it, enforces the limits, parses its input and sends the response. */
+import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
@@ -10,7 +11,7 @@ import type { ClientPool, PooledClient } from './client-pool.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import { badRequest, HttpError, overloaded, stopping } from './problems.js';
 import { COMMON_QUERY, parametersOf, RawResponse, type Route } from './route.js';
-import { checkHeaders, createParser, createQueryParser, decodeHeader } from './validation.js';
+import { checkHeaders, createParser, createQueryParser, parseFenceHeader } from './validation.js';
 
 export interface DispatcherSettings {
   readonly pool: ClientPool;
@@ -51,8 +52,10 @@ export class Dispatcher {
       try {
         await this.#send(reply, await run(request, client));
       } catch (error) {
+        if (!(error instanceof ConcordError)) throw error;
         // The library gives back a lock or job that it receives for a cancelled wait, so the wait had no effect.
-        throw error instanceof ConcordError && error.code === 'CANCELLED' ? stopping() : error;
+        if (error.code === 'CANCELLED') throw stopping();
+        throw (error.code === 'CLOSED' && error.definite && client.refusal) || error;
       } finally {
         requestCount--;
         client.requestCount--;
@@ -63,6 +66,10 @@ export class Dispatcher {
   #createRunner(route: Route) {
     const parseQuery = createQueryParser({ ...route.query, ...COMMON_QUERY });
     const parseBody = createParser('request body', route.body ?? {});
+    const readBody = async (request: IncomingMessage) => {
+      const [bytes, type] = [await this.#bodies.read(request), request.headers['content-type']];
+      return route.takes === 'value' ? { value: parseValue(bytes, type) } : parseBody(parseFields(bytes, type));
+    };
     const [parameter] = parametersOf(route);
     return async ({ raw: request, headers, params, query: queryText }: FastifyRequest, client: PooledClient) => {
       const { '*': rest = '', [parameter ?? '']: name = rest, id = '1' } = params as Record<string, string>;
@@ -70,14 +77,11 @@ export class Dispatcher {
       if (!/^[1-9]\d{0,14}$/.test(id)) throw badRequest('the id of a job must be a positive integer');
       const { timeout_ms = this.#settings.timeout_ms, ...query } = parseQuery(queryText);
       const fence = headers['concord-fence'] as string | undefined;
-      if (fence === '') throw badRequest('the header Concord-Fence is empty');
-      const options = fence ? { timeout_ms, fence: decodeHeader(fence) } : { timeout_ms };
+      const options = fence === undefined ? { timeout_ms } : { timeout_ms, fence: parseFenceHeader(fence) };
       // The body of a request that has ended during its login would never arrive.
       if (request.socket.destroyed || this.isStopping) throw stopping();
       const signal = this.#signalOf(request.socket);
-      const bytes = route.takes === 'file' ? Buffer.alloc(0) : await this.#bodies.read(request);
-      const type = headers['content-type'];
-      const body = route.takes === 'value' ? { value: parseValue(bytes, type) } : parseBody(parseFields(bytes, type));
+      const body = route.takes === 'file' ? {} : await readBody(request);
       return await route.run({
         cluster: client.cluster,
         client,

@@ -85,6 +85,8 @@ export const FILE_ROUTES = [
       };
       if (request.method === 'HEAD' || size === 0) return new RawResponse(200, headers);
       const download = cluster.files.get(name, { ...options, ...range, version });
+      // An error before the response reads the stream would otherwise end the process.
+      download.on('error', () => {});
       // Until the first chunk has arrived, a failure can still be a response.
       await once(download, 'readable');
       return new RawResponse(range ? 206 : 200, headers, download);

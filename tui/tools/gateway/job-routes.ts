@@ -29,6 +29,14 @@ const NEW_JOB = {
   body: VALUE,
   ...Object.fromEntries(PUBLIC_JOB_OPTIONS.map(({ key, declared }) => [key, toSchema(declared).exactOptional()])),
 };
+const JOBS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+/** Zod checks the length last, and a body can have a million invalid jobs. */
+const NEW_JOBS = z
+  .preprocess(
+    (jobs) => (Array.isArray(jobs) ? jobs.slice(0, JOBS_MAX + 1) : jobs),
+    z.array(z.strictObject(NEW_JOB)).max(JOBS_MAX),
+  )
+  .nonoptional();
 const ADDED = z.object({
   id: integer("The job's id, or for a duplicate, that of the original job."),
   duplicate: z.boolean().describe('True if nothing was added.'),
@@ -109,7 +117,7 @@ export const JOB_ROUTES = [
     path: '/queues/{name}/jobs/bulk',
     summary: 'Add several jobs atomically',
     headers: [...FENCE_HEADER, 'idempotency-key'],
-    body: { jobs: z.array(z.strictObject(NEW_JOB)).max(QUEUE_SERVICE.limits.messages_per_command_max.value) },
+    body: { jobs: NEW_JOBS },
     example: { jobs: [{ body: 1 }, { body: 2, priority: 9 }] },
     result: z.object({ jobs: z.array(ADDED) }),
     async run(call) {

@@ -102,7 +102,7 @@ export class Leases {
 }
 
 function describe({ id, name, token, ttl_ms }: Lease) {
-  return { lease: id, token, fence: formatFence({ lock: name, token }), ttl_ms };
+  return { lease: id, token, fence: formatFence({ lock: encodeURI(name), token }), ttl_ms };
 }
 
 const leaseLost = (message: string) =>

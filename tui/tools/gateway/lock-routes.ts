@@ -8,7 +8,7 @@ import { beginWait, defineRoute, FENCE_HEADER, integer, WAIT_MS } from './route.
 const LEASE = {
   lease: z.string().describe('Identifies the lease, on the gateway that granted it and for the same secret.'),
   token: integer('The fencing token.'),
-  fence: z.string().describe("The lock's name and token, for the header `Concord-Fence`."),
+  fence: z.string().describe("The lock's percent-encoded name and token, for the header `Concord-Fence`."),
   ttl_ms: integer(
     'How long the lease lasts after its grant and after each renewal.',
     GATEWAY_LIMITS.lease_ms_min,

@@ -10,7 +10,12 @@ import { COMMON_QUERY, HEADERS, integer, NAME, parametersOf, type Route, VALUE }
 
 const PAGE_POLICY =
   "default-src 'self'; img-src 'self' data: blob:; style-src 'self' 'unsafe-inline'; frame-ancestors 'none'";
-const PARAMETERS: Readonly<Record<string, z.ZodType>> = { id: integer("The job's id.", 1), path: z.string() };
+const PARAMETERS: Readonly<Record<string, z.ZodType>> = {
+  id: integer("The job's id.", 1),
+  path: z.string().describe('The path of the file.'),
+  key: NAME.describe('The key.'),
+  name: NAME.describe('The name of the queue or lock.'),
+};
 const BYTES = { [BYTES_TYPE]: { schema: { type: 'string', format: 'binary' } } };
 const TEXT = { schema: { type: 'string' } };
 const CONTENTS = {

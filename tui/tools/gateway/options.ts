@@ -13,6 +13,8 @@ export interface GatewayOptions {
 
 export const DEFAULT_LISTEN = '127.0.0.1:7180';
 
+const UNUSED_OPTIONS = ['secret-file', 'plain', 'ascii', 'no-follow', 'stop-on-error'];
+
 const DETAILS = `
 The API is under /v1, its description at /openapi.json, and Swagger UI at /docs.
 The gateway has no secret of its own. On a cluster with users, each request
@@ -28,7 +30,8 @@ export function createGatewayCommand(): Command {
     .option('--allow-host <name>', 'accept this name in the Host header; can be repeated', addHost)
     .option('--insecure', 'listen beyond loopback even without HTTPS or without users')
     .addHelpText('after', DETAILS);
-  return addGlobalOptions(command);
+  for (const option of addGlobalOptions(command).options) option.hideHelp(UNUSED_OPTIONS.includes(option.name()));
+  return command;
 }
 
 function parseListen(text: string): string {

@@ -41,6 +41,14 @@ const CODES_BY_STATUS: Readonly<Record<number, readonly ErrorCode[]>> = {
   507: ['NO_SPACE', 'KEY_LIMIT', 'FILE_LIMIT', 'QUEUE_LIMIT'],
 };
 
+/** Replaces the hints that name methods or options of the library. */
+const HINTS: Partial<Record<ErrorCode, string>> = {
+  NOT_FOUND: 'Check the queue and the id. A completed job exists only while it is retained.',
+  NO_SUCH_FILE: 'Check the path with GET /v1/files.',
+  LOCK_TIMEOUT: 'Retry, or set a larger `wait_ms`.',
+  JOB_FAILED: 'Look up the job. After you have fixed the cause, retry dead jobs with `concord redrive`.',
+};
+
 /** A definite error of the gateway itself, whose status and hint do not follow from its code. */
 export class HttpError extends ConcordError {
   readonly status: number;
@@ -85,7 +93,8 @@ export function isRefusal(error: unknown, code: ErrorCode): boolean {
 
 export function toProblem(thrown: unknown): z.infer<typeof PROBLEM> {
   const error = toConcordError(thrown);
-  const { code, message, definite, hint, details } = error;
+  const { code, message, definite, details } = error;
+  const hint = (error instanceof HttpError ? undefined : HINTS[code]) ?? error.hint;
   const [listed] = Object.entries(CODES_BY_STATUS).find(([, codes]) => codes.includes(code)) ?? [];
   const status = error instanceof HttpError ? error.status : Number(listed ?? (definite ? 503 : 504));
   return { title: STATUS_CODES[status] ?? '', status, code, detail: redactSecrets(message), definite, hint, details };

@@ -83,7 +83,9 @@ export const NAME = z.string().min(1).max(LIMITS.name_length_max);
 export const WAIT_MS = integer('How long to wait, in milliseconds.', 0, GATEWAY_LIMITS.wait_ms_max);
 export const VALUE = z
   .unknown()
-  .describe('Any JSON value. Bytes are `{"$bytes": base64}`, and a date is `{"$date": ISO 8601}`.');
+  .describe(
+    'Any JSON value. Bytes are `{"$bytes": "AP8="}` and a date is `{"$date": "2030-01-01T00:00:00.000Z"}`, in exactly these forms.',
+  );
 export const COMMON_QUERY = {
   timeout_ms: integer(
     "The timeout of the gateway's request to the cluster, without `wait_ms`. Default: `--timeout` (5,000).",

@@ -96,8 +96,16 @@ function createApp({ certificate, log }: GatewaySettings): FastifyInstance {
   app.setNotFoundHandler(({ method, url }, reply) => {
     const allowed = METHODS.filter((other) => other !== method && app.findRoute({ method: other, url }) !== null);
     if (allowed.length > 0) reply.header('allow', allowed.join(', '));
-    const hint = 'The routes are listed at /docs. Write a slash in a name as %2F.';
-    throw new HttpError(allowed.length > 0 ? 405 : 404, 'USAGE', `the gateway has no route ${method} ${url}`, hint);
+    const hint =
+      allowed.length > 0
+        ? `This path accepts ${allowed.join(', ')}. All routes are listed at /docs.`
+        : 'The routes are listed at /docs.';
+    throw new HttpError(
+      allowed.length > 0 ? 405 : 404,
+      'USAGE',
+      `the gateway has no route ${method} ${url}`,
+      `${hint} A slash in a name must be %2F.`,
+    );
   });
   // The dispatcher reads a body only after it has authenticated the caller.
   app.removeAllContentTypeParsers();

@@ -2,6 +2,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import * as z from 'zod';
 import { FILE_SERVICE } from '../../../protocol/schema/services/files.js';
+import { tryOr } from '../../platform/control-flow.js';
 import { bodyTooBig } from './bodies.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import { badRequest } from './problems.js';
@@ -50,8 +51,10 @@ export function createQueryParser<Shape extends z.ZodRawShape>(shape: Shape) {
   };
 }
 
-/** Node.js decodes a header as Latin-1. For the name of a lock, curl and Go send UTF-8, and Python sends Latin-1. */
-export function decodeHeader(text: string): string {
-  const decoded = Buffer.from(text, 'latin1').toString();
-  return decoded.includes('\ufffd') ? text : decoded;
+/** Clients disagree on the charset of a header, and trim its spaces, so a fence is percent-encoded. */
+export function parseFenceHeader(text: string): string {
+  const fence = /^[ -~]+$/.test(text) && tryOr(() => decodeURIComponent(text), '');
+  if (!fence)
+    throw badRequest('Concord-Fence must be the `fence` of a lease: a percent-encoded lock name, a colon and a token');
+  return fence;
 }
