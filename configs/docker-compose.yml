@@ -38,6 +38,24 @@ services:
     environment: { CONCORD_NODE_ID: n3, CONCORD_NODE_PEERS: *peers }
     volumes: ["certs:/certs", "n3:/data"]
 
+  # With --profile gateway: http://127.0.0.1:7180/docs. It must not mount `certs`, whose key has full access.
+  gateway:
+    <<: *node
+    profiles: [gateway]
+    depends_on: [n1, n2, n3]
+    entrypoint: [concord, gateway]
+    # Plain HTTP, so publish the port only on loopback. Each request still needs a user's secret.
+    command: ["--connect=n1:7101,n2:7101,n3:7101", "--listen=0.0.0.0:7180", --insecure, --allow-host=gateway]
+    ports: ["127.0.0.1:7180:7180"]
+    stop_grace_period: 20s
+    # The image's check uses a path that only nodes serve.
+    healthcheck:
+      test:
+        - CMD
+        - node
+        - -e
+        - "fetch('http://127.0.0.1:7180/v1/health/ready').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"
+
   prometheus:
     image: prom/prometheus:v2.53.0
     volumes:

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { parse, parseAllDocuments } from 'yaml';
 import { verify } from '../machines/site.js';
-import type { Pod, Resource } from './api-objects.js';
+import type { Labels, Pod, Resource } from './api-objects.js';
 import { ALERTS_PATH, CHART_PATH, formatManifest, MANIFEST_PATH } from './chart-files.js';
 import { failureOf, shell } from './commands.js';
 
@@ -18,11 +18,21 @@ const MISTAKES = [
   ['concord --set podMonitor.enabled=true,networkPolicy.enabled=true', 'networkPolicy.monitoring'],
   ['concord --set backup.enabled=true,backup.existingClaim=backups', 'needs backup.existingSecret'],
   ['concord --set backup.enabled=true,backup.existingSecret=login', 'needs backup.existingClaim'],
+  ['concord --set gateway.enabled=true', 'exactly one of'],
+  ['concord --set gateway.enabled=true,gateway.insecure=true,gateway.tlsSecret=https', 'exactly one of'],
+  ['concord --set gateway.enabled=true,gateway.tlsSecret=concord-node', 'has full access'],
+  ['concord --set gateway.enabled=true,gateway.tlsSecret=concord-ca', 'has full access'],
+  ['concord --set gateway.enabled=true,gateway.tlsSecret=own,tls.existingSecret=own', 'has full access'],
+  ["concord --set 'gateway.allowHosts[0]=example.com:443'", 'allowHosts'],
   ['concord.with.dots', 'cannot name Services and nodes'],
 ] as const;
 
 interface RuleGroups {
   readonly groups: readonly { readonly rules: readonly { readonly alert: string; readonly expr: string }[] }[];
+}
+
+interface Selector {
+  readonly matchLabels: Labels;
 }
 
 interface PlacedPods {
@@ -91,5 +101,35 @@ export async function testValues(): Promise<void> {
     rules.map(({ alert }) => alert).join() === expected.join() &&
       rules.every(({ expr }) => expr.includes('job="concord", cluster="shop/jobs"')),
     `all ${rules.length} alert rules select only their own release`,
+  );
+  await testGatewayValues();
+}
+
+async function testGatewayValues(): Promise<void> {
+  const args = 'concord --set gateway.enabled=true,gateway.tlsSecret=https,networkPolicy.enabled=true';
+  const pod = (await renderSpec<{ template: Pod }>('Deployment', args))?.template;
+  verify(
+    pod?.spec.volumes.flatMap(({ secret }) => secret?.secretName ?? []).join() === 'https',
+    'the gateway mounts only its own Secret',
+  );
+  const selectsGateway = ({ matchLabels }: Selector) =>
+    Object.entries(matchLabels).every(([name, value]) => pod?.metadata.labels[name] === value);
+  const policy = await renderSpec<{ podSelector: Selector; ingress: [{ from: [{ podSelector: Selector }] }] }>(
+    'NetworkPolicy',
+    `${args} --show-only templates/network-policy.yaml`,
+  );
+  verify(
+    policy !== undefined &&
+      !selectsGateway(policy.podSelector) &&
+      selectsGateway(policy.ingress[0].from[0].podSelector),
+    'the gateway can reach the nodes, and does not count as one',
+  );
+
+  // `null` deletes a default, as `helm upgrade --reuse-values` from release 0.4.0 does.
+  const withoutDefaults = ['replicaCount', 'insecure', 'allowHosts', 'resources'].map((key) => `gateway.${key}=null`);
+  verify(
+    (await render('concord --set gateway=null')) === (await render('concord')) &&
+      (await render([args, ...withoutDefaults].join())) === (await render(args)),
+    "the output is the same without the gateway's default values",
   );
 }

@@ -50,7 +50,7 @@ podLabels: {}
 podAnnotations: {}
 priorityClassName: ""
 
-# The machines on which the pods of the nodes and of the backup job can run.
+# The machines on which all pods can run.
 nodeSelector: {}
 tolerations: []
 
@@ -79,10 +79,10 @@ alerts:
   enabled: false
   labels: {}
 
-# A NetworkPolicy for incoming connections. The nodes and the backup job are always allowed.
+# A NetworkPolicy for incoming connections. The release's own pods can always reach the nodes.
 networkPolicy:
   enabled: false
-  # NetworkPolicy peers that can connect to the client port. The default allows all pods of the release's namespace.
+  # NetworkPolicy peers that can connect to the client port and the gateway. Default: all pods of the namespace.
   clients:
     - podSelector: {}
   # NetworkPolicy peers that can read /metrics, such as your Prometheus.
@@ -102,6 +102,20 @@ backup:
   # Time after which Kubernetes stops a backup job, so that a stuck job does not block the following ones.
   activeDeadlineSeconds: 14400
   # The verification restores the backup into the pod's ephemeral storage.
+  resources:
+    requests: { cpu: 250m, memory: 256Mi }
+    limits: { memory: 1Gi }
+
+# The HTTP gateway, behind the Service RELEASE-gateway. It needs either `tlsSecret` or `insecure`.
+gateway:
+  enabled: false
+  replicaCount: 2
+  # Name of a Secret with the keys tls.crt and tls.key for HTTPS. The cluster's CA must not be the issuer.
+  tlsSecret: ""
+  # If true, the gateway serves plain HTTP, so users' secrets cross the network unencrypted.
+  insecure: false
+  # Names to accept in the Host header, in addition to those of the Service and the certificate.
+  allowHosts: []
   resources:
     requests: { cpu: 250m, memory: 256Mi }
     limits: { memory: 1Gi }

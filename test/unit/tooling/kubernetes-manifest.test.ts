@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { parse, parseAllDocuments } from 'yaml';
 import { SETTINGS } from '../../../protocol/config/settings.js';
+import { createGatewayCommand } from '../../../tui/tools/gateway/options.js';
 import type { Labels, Pod, Resource } from '../../kubernetes/api-objects.js';
 import {
   ALERTS_PATH,
@@ -35,6 +36,19 @@ describe('the Helm chart', () => {
     const excluded = [...fromImage, 'id', 'advertise', 'peers', 'join', 'zone', 'from', 'insecure'];
     const expected = Object.keys(SETTINGS).filter((name) => !excluded.includes(name));
     expect(settings.propertyNames.enum, 'the settings in values.schema.json').to.have.members(expected);
+  });
+
+  it('has a schema for every value of the gateway, which is off by default', () => {
+    const { gateway } = parse(read(join(CHART_PATH, 'values.yaml')));
+    const schema = JSON.parse(read(join(CHART_PATH, 'values.schema.json'))).properties.gateway;
+    expect(schema.properties).to.have.all.keys(Object.keys(gateway));
+    expect(gateway).to.include({ enabled: false, insecure: false });
+  });
+
+  it('passes only options that the gateway has', () => {
+    const passed = read(join(CHART_PATH, 'templates/gateway.yaml')).match(/(?<=- )--[a-z-]+/g) ?? [];
+    expect(passed).to.include('--listen');
+    expect(createGatewayCommand().options.map(({ long }) => long)).to.include.members(passed);
   });
 });
 

@@ -8,6 +8,12 @@ app.kubernetes.io/name: concord
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* Without the label `app`, so that no selector of the nodes matches the gateway's pods. */}}
+{{- define "concord.gatewayLabels" -}}
+{{ include "concord.labels" . }}
+app.kubernetes.io/component: gateway
+{{- end }}
+
 {{/* The `cluster` label of the release's metrics. */}}
 {{- define "concord.metricsCluster" -}}
 {{ .Release.Namespace }}/{{ .Release.Name }}
@@ -23,7 +29,7 @@ $(POD_NAMESPACE).svc.{{ .Values.clusterDomain }}
   valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
 {{- end }}
 
-{{/* The fields that the pods of the nodes and of the backup job share. */}}
+{{/* The fields that all pods share. */}}
 {{- define "concord.pod" -}}
 enableServiceLinks: false
 automountServiceAccountToken: false
@@ -42,7 +48,7 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
-{{/* The fields that the containers of the nodes and of the backup job share. */}}
+{{/* The fields that all containers share. */}}
 {{- define "concord.container" -}}
 image: {{ list .Values.image.repository .Values.image.tag | compact | join ":" }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}

@@ -24,6 +24,15 @@
 {{- if and .Values.backup.enabled (not .Values.backup.existingClaim) }}
   {{- fail "backup.enabled needs backup.existingClaim: the name of the PersistentVolumeClaim for the backups" }}
 {{- end }}
+{{- if (.Values.gateway).enabled }}
+  {{- $secret := .Values.gateway.tlsSecret }}
+  {{- if eq (empty $secret) (empty .Values.gateway.insecure) }}
+    {{- fail "gateway.enabled needs exactly one of gateway.tlsSecret (the name of a Secret with tls.crt and tls.key) and gateway.insecure=true (plain HTTP)" }}
+  {{- end }}
+  {{- if and $secret (has $secret (list .Values.tls.existingSecret (printf "%s-node" $name) (printf "%s-ca" $name))) }}
+    {{- fail (printf "gateway.tlsSecret cannot be %s, whose key has full access to the cluster: give the gateway its own certificate" $secret) }}
+  {{- end }}
+{{- end }}
 
 {{- /* A removed node exits, so a ready pod is a member. `lookup` finds nothing without an API server. */}}
 {{- if gt $count 0 }}

@@ -13,7 +13,7 @@ spec:
   ingress:
     - ports: [{ port: 7101 }]
       from:
-        # The nodes and the backup job.
+        # The nodes, the backup job and the gateway.
         - podSelector:
             matchLabels:
               {{- include "concord.labels" . | nindent 14 }}
