@@ -231,7 +231,10 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
       'The unused pages of the state store do not count as available, so a full node refuses data even after a purge.',
     source: 'etcd, whose NOSPACE alarm remains until an operator defragments the database',
     edits: [{ file: RESERVE_FILE, before: '(hasLogSpace ? this.#usage.unusedBytes : 0)', after: '0' }],
-    caughtBy: { file: RESERVE_TEST_FILE, title: 'logs the start and the end of a refusal once each' },
+    caughtBy: {
+      file: 'test/unit/node/storage/disk-reserve.test.ts',
+      title: 'counts the unused pages of the state store as available while the log has space',
+    },
   },
   {
     name: 'pending-data-not-counted',

@@ -1,0 +1,33 @@
+import { expect } from 'chai';
+import { DiskReserve } from '../../../../node/storage/disk-reserve.js';
+import { stub } from '../../../support/stub.js';
+
+const DISK_BYTES = 100 << 20;
+
+function measure(freeBytes: number, unusedBytes: number) {
+  const unfinished = { messages: 0, bytes: 0 };
+  const reserve = new DiskReserve(
+    stub({ totalBytes: (_, done) => done(null, DISK_BYTES), freeBytes: (_, done) => done(null, freeBytes) }),
+    '/data',
+    DISK_BYTES,
+    {
+      now: () => 0,
+      usage: () => ({ unusedBytes, unfinished, dirtyBytes: 0, unappliedBytes: 0, isCheckpointBlocked: false }),
+      logFileBytes: () => 0,
+      leaderCount: () => 1,
+      onMeasured() {},
+      onRefusalChanged() {},
+    },
+  );
+  reserve.poll();
+  return reserve.space;
+}
+
+describe('disk reserve', () => {
+  it('counts the unused pages of the state store as available while the log has space', () => {
+    const { reserveBytes } = measure(DISK_BYTES, 0);
+    expect(measure(reserveBytes / 2, 0).isRefusing).to.equal(true);
+    expect(measure(reserveBytes / 2, reserveBytes).isRefusing).to.equal(false);
+    expect(measure(0, 2 * reserveBytes).isRefusing).to.equal(true);
+  });
+});
