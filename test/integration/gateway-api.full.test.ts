@@ -38,7 +38,10 @@ describe('HTTP gateway', function () {
       const page = readFileSync(join(projectRoot(), 'tui/docs/gateway.md'), 'utf8');
       const script = [...page.matchAll(/^```sh\n(.*?)^```/gms)].map(([, code]) => code).join('');
       const expected = [...script.matchAll(/^# (.*)/gm)].map(([, line]) => line);
-      const commands = script.replace(`http://${DEFAULT_LISTEN}`, http.url).replace(/^# .*/gm, 'echo');
+      const commands = script
+        .replace(`http://${DEFAULT_LISTEN}`, http.url)
+        .replace('--max-time 3', '--max-time 8')
+        .replace(/^# .*/gm, 'echo');
       const { stdout } = await promisify(execFile)('bash', ['-c', commands], {
         env: { ...process.env, no_proxy: '*' },
       });

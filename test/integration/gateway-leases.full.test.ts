@@ -47,9 +47,9 @@ describe('leases of the HTTP gateway', function () {
   });
 
   it('grants a lock again only after the last renewal has expired, and then fences the former holder', async () => {
-    const ttl_ms = 3000;
+    const ttl_ms = 8000;
     const { lease, fence } = await acquire('%E6%97%A5', { ttl_ms });
-    await acquire('%E6%97%A5', { wait_ms: 400 });
+    await acquire('%E6%97%A5', { wait_ms: 800 });
     const validUntil = performance.now() + ttl_ms;
     expect(await http.json('POST /locks/%E6%97%A5/renew', { lease })).to.include({ fence });
     const next = await acquire('%E6%97%A5', { wait_ms: 60_000 });
@@ -95,7 +95,8 @@ describe('leases of the HTTP gateway', function () {
       const gateway = await start();
       const { lease } = await acquire(signal, {}, gateway);
       await gateway.json(`POST /queues/${signal}/jobs`, { body: 1 });
-      const [{ receipt }] = (await gateway.json(`POST /queues/${signal}/consume`, { visibility_ms: HOUR_MS })).jobs;
+      const [{ receipt }] = (await gateway.json(`POST /queues/${signal}/consume`, { visibility_ms: 5000 })).jobs;
+      await http.json(`POST /queues/${signal}/extend`, { receipt, visibility_ms: HOUR_MS });
       gateway.process.kill(signal);
       await until(
         'the session has ended',

@@ -4,6 +4,7 @@ import { type ConnectOptions, connect } from '../../../protocol/client/index.js'
 
 import { LIMITS } from '../../../protocol/limits.js';
 import { realEnv } from '../../../protocol/platform/real-env.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { hashSecret, parseSecretList } from '../../../protocol/secrets/secret.js';
 import { SecretNetwork } from '../../../protocol/tls/secret-network.js';
 import { Lazy } from '../../connection/cluster-handle.js';
@@ -29,8 +30,8 @@ export interface PooledClient {
   requestCount: number;
   /** Why the cluster has refused the client, which the pool has therefore closed. */
   refusal?: Error | undefined;
-  /** The monotonic time until which workers can have jobs of `consumer`. */
-  hasJobsUntil_ms: number;
+  /** When `consumer` last took or extended a job. The pool cannot know of its end, which any gateway can serve. */
+  lastJobAt_ms?: number;
 }
 
 export class ClientPool {
@@ -113,7 +114,6 @@ export class ClientPool {
       consumer,
       leases: new Leases(cluster),
       requestCount: 0,
-      hasJobsUntil_ms: 0,
     };
     this.#clientByHash.set(hash, client);
     return client;
@@ -146,7 +146,8 @@ export async function detectUsers(options: ConnectOptions): Promise<boolean> {
   }
 }
 
-const hasJobs = ({ hasJobsUntil_ms }: PooledClient) => hasJobsUntil_ms > performance.now();
+const hasJobs = ({ lastJobAt_ms = Number.NEGATIVE_INFINITY }: PooledClient) =>
+  performance.now() - lastJobAt_ms < QUEUE_SERVICE.limits.visibility_ms_max.value;
 
 /** During a change of the CA, the token has both secrets of its user, separated by a space. */
 function parseBearer(authorization: string): string {

@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import type { KeyEvent, KeyWatch } from '../../../protocol/client/types.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { withTimeout } from '../../platform/control-flow.js';
+import { delay } from '../../platform/control-flow.js';
 import { BYTES_TYPE, JSON_TYPE, stringify } from './bodies.js';
 import { CONDITION_HEADERS, checkReadConditions, toEtag, toWriteCondition, VERSIONED, withEtag } from './conditions.js';
 import { badRequest, HttpError, stopping, toProblem } from './problems.js';
@@ -17,16 +17,26 @@ const KEY = { path: '/keys/{key}', headers: CONDITION_HEADERS };
 
 const formatEvent = (name: string, data: unknown) => `event: ${name}\ndata: ${stringify(data)}\n\n`;
 
+/** A `Promise.race` per heartbeat would leak memory for as long as `next` is pending. */
+async function* sendHeartbeatsUntil<T>(next: Promise<T>): AsyncGenerator<string, T> {
+  const settled = new AbortController();
+  void Promise.allSettled([next]).then(() => settled.abort());
+  for (;;) {
+    await delay(HEARTBEAT_INTERVAL_MS, settled.signal);
+    if (settled.signal.aborted) return await next;
+    yield ':\n\n';
+  }
+}
+
 /** The last event is always `error`, so that the caller learns why the watch has ended. */
 async function* streamEvents(watch: KeyWatch, initial: KeyEvent[], causeOfEnd: () => unknown) {
   try {
     for (const event of initial.splice(0)) yield formatEvent(event.kind, event);
     yield formatEvent('ready', {});
-    for (let next = watch.next(); ; ) {
-      const step = await withTimeout(next, HEARTBEAT_INTERVAL_MS, () => undefined);
-      if (step?.done) throw causeOfEnd();
-      yield step ? formatEvent(step.value.kind, step.value) : ':\n\n';
-      if (step) next = watch.next();
+    for (;;) {
+      const { done, value } = yield* sendHeartbeatsUntil(watch.next());
+      if (done) throw causeOfEnd();
+      yield formatEvent(value.kind, value);
     }
   } catch (error) {
     yield formatEvent('error', toProblem(error));

@@ -6,6 +6,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import type { Client } from '../../../protocol/client/cluster.js';
+import { ACK_POLICY } from '../../../protocol/client/session/call.js';
 import type { CallOptions } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { formatFence } from '../../../protocol/schema/fence.js';
@@ -14,6 +15,8 @@ import { HttpError, overloaded } from './problems.js';
 
 /** The clocks of the caller, the gateway and the nodes can differ in rate by 5 %. */
 const CLOCK_MARGIN = 1.05;
+/** A wait below this fraction of the TTL counts towards the lease, which saves a commit. */
+const SHORT_WAIT_FRACTION = 0.1;
 
 export interface LeaseRequest {
   readonly name: string;
@@ -49,7 +52,7 @@ export class Leases {
     const { name, mode, ttl_ms, wait_ms, note } = request;
     const [id, owner, started_ms] = [randomUUID(), ++this.#lastOwner, performance.now()];
     const held_ms = Math.ceil(ttl_ms * CLOCK_MARGIN);
-    // The client resends the release until it runs, or until the session ends, which also ends the hold.
+    // The client resends the release until it runs, even while it closes.
     const discard = () => void this.#end({ id, owner, name }).catch(() => {});
     this.#acquiringCount++;
     const [grant] = await this.#client
@@ -60,9 +63,10 @@ export class Leases {
     const waited_ms = Math.floor((performance.now() - started_ms) / CLOCK_MARGIN);
     const lease = { ...request, id, owner, token: grant?.[2] ?? 0, timer: setTimeout(discard, held_ms).unref() };
     this.#leaseById.set(id, lease);
+    if (waited_ms < ttl_ms * SHORT_WAIT_FRACTION) return { ...describe(lease), waited_ms: 0 };
     try {
-      // After a pause of this process, the grant can be older than the end of its session.
-      if (this.#client.leaseRemaining_ms <= 0) await this.renew(name, id, options);
+      // The grant can be as old as the request, so a lease that counts from now needs proof that the lock is still held.
+      await this.renew(name, id, options);
     } catch (error) {
       discard();
       throw error;
@@ -85,7 +89,7 @@ export class Leases {
   #end({ id, owner, name }: Pick<Lease, 'id' | 'owner' | 'name'>, options: CallOptions = {}): Promise<unknown> {
     clearTimeout(this.#leaseById.get(id)?.timer);
     this.#leaseById.delete(id);
-    return this.#client.request('lock.release', [owner, name, 0, 0], options, { mustRun: true });
+    return this.#client.request('lock.release', [owner, name, 0, 0], options, ACK_POLICY);
   }
 
   async #find(name: string, id: string, options: CallOptions): Promise<Lease> {

@@ -11,7 +11,7 @@ import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { formatReceipt, parseReceipt } from '../../../protocol/schema/receipt.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { fromJson } from './bodies.js';
-import type { PooledClient } from './client-pool.js';
+
 import { JOB_FIELDS, JOB_STATE } from './job-routes.js';
 import { badRequest, HttpError } from './problems.js';
 import { beginWait, defineRoute, FENCE_HEADER, integer, type RouteCall, VALUE, WAIT_MS } from './route.js';
@@ -38,13 +38,6 @@ function parseDelivery({ name, body, options }: RouteCall<unknown, { receipt: st
   return [[receipt.id, receipt.delivery], { ...options, queue: name }] as const;
 }
 
-function keepSession(client: PooledClient, visibility_ms: number): void {
-  client.hasJobsUntil_ms = Math.max(
-    client.hasJobsUntil_ms,
-    performance.now() + (visibility_ms || visibility_ms_max.value),
-  );
-}
-
 async function takeJobs(call: RouteCall<unknown, { n: number; wait_ms: number; visibility_ms: number }>) {
   const { client, name: queue, body } = call;
   const consumer = await client.consumer.get();
@@ -57,7 +50,7 @@ async function takeJobs(call: RouteCall<unknown, { n: number; wait_ms: number; v
       { ...beginWait(call, wait_ms), queue },
       { confirmsEagerly: true },
     );
-    if (jobs.length > 0) keepSession(client, body.visibility_ms);
+    if (jobs.length > 0) client.lastJobAt_ms = performance.now();
     if (jobs.length > 0 || wait_ms === left_ms) return jobs;
   }
 }
@@ -183,7 +176,7 @@ export const WORKER_ROUTES = [
       const [delivery, options] = parseDelivery(call);
       const consumer = await call.client.consumer.get();
       const visibility_ms = await consumer.request('queue.extend', [...delivery, call.body.visibility_ms], options);
-      keepSession(call.client, visibility_ms);
+      call.client.lastJobAt_ms = performance.now();
       return { visibility_ms };
     },
   }),
