@@ -1,0 +1,90 @@
+"""Increments the key `counter` under a lock, with lease renewal and fencing. Run several copies at once."""
+import logging
+import signal
+import sys
+import threading
+import time
+from urllib.parse import quote
+
+from gateway import Gateway, Problem
+
+
+class Lease:
+    """Waits for an exclusive lock. A `with` block renews the lease in the background, and releases it at its end."""
+
+    def __init__(self, gateway, name, ttl_ms=10_000):
+        self._path = f"/locks/{quote(name, safe='')}"
+        grant = self._acquire(gateway, ttl_ms)
+        self.token = grant["token"]
+        self.fence = {"Concord-Fence": grant["fence"].encode()}
+        # The lease counts from the request, because the response can be delayed.
+        self.expires_at = gateway.sent_at + (grant["waited_ms"] + ttl_ms) / 1000
+        self._ttl_s = ttl_ms / 1000
+        self._body = {"lease": grant["lease"]}
+        self._grantor = Gateway([gateway.url])  # No other gateway can renew or release the lease.
+        self._ended = threading.Event()
+        self._renewer = threading.Thread(target=self._renew, daemon=True)
+
+    def is_valid(self):
+        return not self._ended.is_set() and time.monotonic() < self.expires_at
+
+    def __enter__(self):
+        self._renewer.start()
+        return self
+
+    def __exit__(self, *_):
+        self._ended.set()
+        self._renewer.join()
+        try:
+            self._grantor.call("POST", f"{self._path}/release", self._body, retry_s=1)
+        except Problem as problem:
+            logging.warning("the release failed, so the lease ends by expiry: %s", problem)
+
+    def _acquire(self, gateway, ttl_ms):
+        while True:
+            try:
+                # A retry is harmless: if a response is lost, its lease expires unused.
+                return gateway.call("POST", f"{self._path}/acquire", {"ttl_ms": ttl_ms, "wait_ms": 5000})
+            except Problem as problem:
+                if problem.code != "LOCK_TIMEOUT":
+                    raise
+
+    def _renew(self):
+        while not self._ended.wait(self._ttl_s / 5) and self.is_valid():
+            try:
+                self._grantor.call("POST", f"{self._path}/renew", self._body, retry_s=0)
+                self.expires_at = self._grantor.sent_at + self._ttl_s
+            except Problem as problem:
+                if problem.code == "LOCK_LOST":
+                    self._ended.set()
+                logging.warning("the renewal failed: %s", problem)
+
+
+def read_counter(gateway, lease):
+    """After a fenced read, the cluster rejects the writes of all earlier holders."""
+    try:
+        return gateway.call("GET", "/keys/counter", headers=lease.fence)
+    except Problem as problem:
+        if problem.code == "NOT_FOUND":
+            return 0
+        raise
+
+
+def main():
+    # SystemExit leaves the `with` block, which releases the lock.
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda received, _: sys.exit(128 + received))
+    gateway = Gateway()
+    with Lease(gateway, "counter") as lease:
+        value = read_counter(gateway, lease) + 1
+        for _ in range(10):
+            time.sleep(0.1)  # One step of the protected work.
+            if not lease.is_valid():
+                sys.exit("the lock was lost, and the counter is unchanged: run the program again")
+        # The process can pause after the check, so only the fence makes this write safe. A retry sets the same value.
+        gateway.call("PUT", "/keys/counter", value, lease.fence)
+        print(f"counter is {value}")
+
+
+if __name__ == "__main__":
+    main()
