@@ -16,7 +16,7 @@ class Lease:
         self._path = f"/locks/{quote(name, safe='')}"
         grant = self._acquire(gateway, ttl_ms)
         self.token = grant["token"]
-        self.fence = {"Concord-Fence": grant["fence"].encode()}
+        self.fence = {"Concord-Fence": grant["fence"]}
         # The lease counts from the request, because the response can be delayed.
         self.expires_at = gateway.sent_at + (grant["waited_ms"] + ttl_ms) / 1000
         self._ttl_s = ttl_ms / 1000

@@ -21,7 +21,7 @@ const LOADS: Readonly<Record<LoadId, { readonly title: string; readonly warmUpRu
   'watch-1': { title: 'Write to 1 watcher', warmUpRuns: 15 },
   'watch-1000': { title: 'Write to the last of 1,000 watchers', warmUpRuns: 1 },
   election: { title: "Leader's close to its successor", warmUpRuns: 1 },
-  'http-puts': { title: `Durable puts over HTTP, ${CONNECTIONS} connections`, warmUpRuns: 7 },
+  'http-puts': { title: `Durable puts over HTTP, ${CONNECTIONS} connections`, warmUpRuns: 10 },
 };
 /** A load with few samples per second lasts this many times as long as the others. */
 const SLOW_LOAD_FACTOR = 3;

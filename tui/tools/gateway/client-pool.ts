@@ -11,6 +11,7 @@ import { Lazy } from '../../connection/cluster-handle.js';
 import { Leases } from './leases.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import { isRefusal, overloaded, unauthorized } from './problems.js';
+import { WriteRounds } from './write-rounds.js';
 
 const { clients_max, logins_max } = GATEWAY_LIMITS;
 /** The errors of `createDialer` for a secret that names another CA or cluster. The client retries them until its timeout. */
@@ -22,6 +23,7 @@ const PROBE_CACHE_MS = 1000;
 export interface PooledClient {
   readonly cluster: Client;
   readonly leases: Leases;
+  readonly writes: WriteRounds;
   /**
    * Holds the jobs of HTTP workers. Its session has the longest TTL and outlives the gateway, because the workers do too.
    * The end of a session would redeliver their jobs early, and quarantine them as suspected poison messages.
@@ -113,6 +115,7 @@ export class ClientPool {
       cluster,
       consumer,
       leases: new Leases(cluster),
+      writes: new WriteRounds(),
       requestCount: 0,
     };
     this.#clientByHash.set(hash, client);

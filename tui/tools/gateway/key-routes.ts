@@ -74,9 +74,11 @@ export const KEY_ROUTES = [
     query: { expire_ms: integer('The time until the key expires. 0 means no expiry.').default(0), durability },
     takes: 'value',
     result: VERSIONED,
-    async run({ cluster, name, request, query, body, options }) {
+    async run({ cluster, client, name, request, query, body, options }) {
       const condition = await toWriteCondition(request.headers, () => cluster.cache().entry(name, options));
-      const { version } = await cluster.cache().set(name, body['value'], { ...options, ...query, ...condition });
+      const { version } = await client.writes.run(query.durability, () =>
+        cluster.cache().set(name, body['value'], { ...options, ...query, ...condition }),
+      );
       return withEtag({ version });
     },
   }),
@@ -87,9 +89,11 @@ export const KEY_ROUTES = [
     summary: 'Delete a key, if it exists',
     query: { durability },
     result: VERSIONED,
-    async run({ cluster, name, request, query, options }) {
+    async run({ cluster, client, name, request, query, options }) {
       const condition = await toWriteCondition(request.headers, () => cluster.cache().entry(name, options));
-      const { version } = await cluster.cache().delete(name, { ...options, ...query, ...condition });
+      const { version } = await client.writes.run(query.durability, () =>
+        cluster.cache().delete(name, { ...options, ...query, ...condition }),
+      );
       return { version };
     },
   }),
@@ -108,8 +112,10 @@ export const KEY_ROUTES = [
     },
     example: { by: 1 },
     result: z.object({ value: z.int(), ttl_ms: integer('The time until the key expires, or null.').nullable() }),
-    async run({ cluster, name, body: { by, ...settings }, options }) {
-      const { value, ttl_ms } = await cluster.cache().incrementWithTtl(name, by, { ...options, ...settings });
+    async run({ cluster, client, name, body: { by, ...settings }, options }) {
+      const { value, ttl_ms } = await client.writes.run(settings.durability, () =>
+        cluster.cache().incrementWithTtl(name, by, { ...options, ...settings }),
+      );
       return { value, ttl_ms: Number.isFinite(ttl_ms) ? Math.ceil(ttl_ms) : null };
     },
   }),
