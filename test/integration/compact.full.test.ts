@@ -99,8 +99,13 @@ describe('the command compact', () => {
   it('stops if a node dies while it is compacted, passes over a node that is down, and loses nothing', async () => {
     const { cluster, operator } = tlsCluster;
     await fill('kept', 100);
-    const interrupted = runAs(operatorSecret, 'compact', '--timeout', '3s');
-    while (!existsSync(storePath('n2', 'compacting'))) await new Promise(setImmediate);
+    let earlyOutput: string | undefined;
+    const interrupted = runAs(operatorSecret, 'compact', '--timeout', '6s');
+    void interrupted.then(({ output }) => (earlyOutput = output));
+    while (!existsSync(storePath('n2', 'compacting'))) {
+      if (earlyOutput !== undefined) expect.fail(`the command ended before n2 could be killed: ${earlyOutput}`);
+      await new Promise(setImmediate);
+    }
     await cluster.kill('n2');
     expect((await interrupted).output).to.match(
       /^n1: state store .* MB -> .* MB, .*\nn2: failed: the node stopped responding.*\nn3: failed: skipped/,

@@ -75,7 +75,8 @@ describe('with-lock as a user', function () {
     const flags = ['--connect', addresses.join(), '--secret-file', secretFile];
     const withLock = new ChildProgram(CLI_PROGRAM, ...flags, 'with-lock', 'deploy', '--', 'sh', '-c', script);
     await withLock.waitForOutput('up');
-    await certified.createUser('ann', 'read all');
+    // Keep the secret, because replacing it closes the connection, which can precede the lock's event.
+    await certified.operator.command('user.set', ['ann', [['read', 'lock', 'deploy']], 1, null, 0]);
     expect(await withLock.ended).to.equal(1);
     expect(withLock.stderr).to.contain("error LOCK_LOST: lock deploy is lost: the user's permission was revoked");
   });
