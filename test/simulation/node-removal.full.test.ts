@@ -49,6 +49,8 @@ describe('the planned removal of a node', () => {
     // The node forwards the writes of a watched key to the log, and takes a contended key from another node's cache.
     await cluster.result(cache.watch('watched').ready);
     const loads = [{ key: 'owned' }, { key: 'watched' }, { key: 'contended' }, { key: 'contended', node: 'n2' }];
+    // With this many writers, some write is in flight whenever the node exits.
+    loads.push(...Array.from({ length: 12 }, (_, i) => ({ key: `owned-${i}` })));
     const counts: Record<string, number> = {};
     let longest_ms = 0;
     let isDone = false;
