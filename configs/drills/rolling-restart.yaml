@@ -17,4 +17,8 @@ steps:
             - { field: result.state, equals: up }
             - { field: result.lag, equals: 0 }
         within: 15s
+      # A node that has stored the whole log may still be applying it.
+      - run: health
+        expect: { field: result.healthy, equals: true }
+        within: 30s
     repeat: 3

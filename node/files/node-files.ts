@@ -217,6 +217,12 @@ export class NodeFiles {
     return this.store.isOpen;
   }
 
+  /** True if copies on `nodes` are enough to commit a file. */
+  isQuorum(nodes: readonly string[]): boolean {
+    const members = this.#host.members();
+    return this.#host.quorumOf(members).isMetBy(nodes.filter((id) => members.includes(id)));
+  }
+
   /** Serves a chunk request from a client, or from another node acting as a client. */
   serve(client: Requester, message: ChunkRequest): void {
     const { correlation } = message;

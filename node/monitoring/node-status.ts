@@ -125,6 +125,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     pid: options.pid,
     version: options.version,
     started_ms: Math.round(now - sources.startedAt),
+    ...(network.members.gossip.isStarting && { starting: true }),
     leads,
     members: members.map(([id, address]) => ({
       id,

@@ -31,6 +31,7 @@ export class Gossip {
   #pressure = NO_PRESSURE;
   #isLowOnSpace = false;
   #isBehind = true;
+  #isStarting = true;
 
   constructor(
     env: Environment,
@@ -47,6 +48,11 @@ export class Gossip {
   /** True while this node catches up after starting or joining a Raft group, and while its disk is stalled or full. */
   get isBehind(): boolean {
     return this.#isBehind;
+  }
+
+  /** True until this node has caught up for the first time since it started. */
+  get isStarting(): boolean {
+    return this.#isStarting;
   }
 
   get isAnyPeerLowOnSpace(): boolean {
@@ -85,6 +91,7 @@ export class Gossip {
   setBehind(isBehind: boolean): void {
     if (isBehind === this.#isBehind) return;
     this.#isBehind = isBehind;
+    this.#isStarting &&= isBehind;
     for (const peer of this.#peers.connected()) this.#send(peer, { kind: 'behind', is: isBehind });
   }
 

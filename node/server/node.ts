@@ -253,16 +253,27 @@ export class Node {
     return new ConcordError('NO_LEADER', `${id} is loading the cluster state from a snapshot`);
   }
 
-  // A node that is catching up responds slowly to each request for a file, so clients should use another node's copy.
   #filesNotReadyError(): ConcordError | null {
     const error = this.#notReadyError();
     if (error !== null) return error;
-    const { gossip } = this.#subsystems.network.members;
-    if (this.files.isOpen && !(gossip.isBehind && gossip.peersReadyToLead().length > 0)) return null;
+    if (this.files.isOpen && !this.#leavesFilesToPeers()) return null;
     const { id } = this.#subsystems.options;
     const diskProblem = describeDiskProblem(this.#subsystems);
     const message = diskProblem === null ? `${id} is catching up` : `${id} cannot serve files: ${diskProblem}`;
     return new ConcordError('NO_LEADER', message);
+  }
+
+  /**
+   * A node that is catching up responds slowly to each request for a file, so clients should use another node's copy.
+   * If the other nodes cannot store a file without this node, as in a rolling restart, it serves files as soon as its
+   * cluster time is current, because the grace period of a chunk starts at that time.
+   */
+  #leavesFilesToPeers(): boolean {
+    const { gossip } = this.#subsystems.network.members;
+    const peers = gossip.isBehind ? gossip.peersReadyToLead() : [];
+    if (peers.length === 0) return false;
+    const canServe = this.groups.coordination.hasCaughtUp && describeDiskProblem(this.#subsystems) === null;
+    return !canServe || this.files.isQuorum(peers);
   }
 
   #onClientDown(client: ClientConnection): void {

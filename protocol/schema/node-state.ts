@@ -312,6 +312,8 @@ export interface NodeState {
   readonly version: string;
   /** The node's uptime, in milliseconds. */
   readonly started_ms: number;
+  /** True until the node has caught up after its start. Absent afterwards, and in releases up to 0.4.0. */
+  readonly starting?: boolean;
   /** The number of Raft groups that the node leads. */
   readonly leads: number;
   /** All cluster members that the node knows of, including itself. */

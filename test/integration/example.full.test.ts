@@ -112,8 +112,8 @@ describe('client library examples', function () {
     const drillEnded = drill.ended.then(() => true);
     const jobs: number[] = [];
     while (!(await Promise.race([drillEnded, sleep(UPLOAD_INTERVAL_MS, false)])) || jobs.length <= 10) {
-      const { size, job } = await first.requestJson('PUT', `img/${jobs.length}.png`, picture(jobs.length));
-      expect(size).to.equal(50_000);
+      const { size, job, error } = await first.requestJson('PUT', `img/${jobs.length}.png`, picture(jobs.length));
+      expect(size, error).to.equal(50_000);
       if (jobs.push(job) === 10) second.program.process.kill('SIGKILL');
     }
     expect(await drill.ended, drill.stdout + drill.stderr).to.equal(0);

@@ -241,6 +241,37 @@ describe('file storage', () => {
     }
   });
 
+  describe('on a restarted node that still replays the log of a shard', () => {
+    const content = Buffer.from('content');
+    let app: Cluster;
+
+    beforeEach(async () => {
+      app = await cluster.result(cluster.client('program'));
+      await client.put('old', content, 'n1', 'all');
+      cluster.kill('n1');
+      await cluster.result(app.queue('jobs').produce('job'));
+      cluster.start('n1');
+      await cluster.until(() => cluster.replica('n1', 's0') !== undefined, STEP_TIMEOUT_MS);
+      cluster.replica('n1', 's0')?.pause(cluster.machine('n1').now + 600_000);
+      await cluster.advance(3000);
+    });
+
+    it('reports in its status that it is still starting', () => {
+      expect(cluster.ids.filter((id) => cluster.node(id).state().starting)).to.deep.equal(['n1']);
+    });
+
+    it('leaves new files to the other nodes while they form a quorum', async () => {
+      const put = app.files.put('new', Buffer.from('new'), { copies: 'all' });
+      expect(await cluster.result(put.catch(({ message }) => message))).to.include('n1 is catching up');
+    });
+
+    it('stores puts and appends once the next node of a rolling restart is down', async () => {
+      cluster.kill('n2');
+      expect((await cluster.result(app.files.put('new', Buffer.from('new')))).on).to.deep.equal(['n1', 'n3']);
+      expect((await cluster.result(app.files.append('old', content))).on).to.deep.equal(['n1', 'n3']);
+    });
+  });
+
   describe('garbage collection of chunks with a 3 s grace period', () => {
     const GRACE_PERIOD_MS = 3000;
     /** Maximum time until an unreferenced chunk is deleted. */

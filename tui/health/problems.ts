@@ -143,6 +143,9 @@ function nodeProblems(
       `${formatNames(pressure.stopped)}: deliveries have stopped, because the disks have no space for more jobs to finish`,
       'purge dead letters or other messages, delete keys or files, or add disk space: deliveries then resume automatically',
     );
+  // Without a leader, or with one of the problems above, the node cannot catch up, so only that cause is reported.
+  if (state.starting && problems.length === 0 && rows.every(({ leader }) => leader !== null))
+    add(`${id} has just started and is catching up`, `stop no other node until ${id} has applied its log`);
   for (const fault of describeFaults(state.faults ?? []))
     add(`injected fault: ${id} ${fault}`, 'run `heal` to end all injected faults');
   return problems;

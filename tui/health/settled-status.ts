@@ -45,7 +45,10 @@ function isInTransition(status: ClusterStatus): boolean {
   // Waiting cannot help a group whose majority is down.
   const canSettle = (group: string) =>
     !hasSettledLeader(status, group) && hasMajorityUp(status, group) && isChanging(group);
-  return states.some(isConnecting) || status.groups.some(canSettle);
+  const isCatchingUp =
+    states.some((state) => state.starting && state.repair === null && starting.includes(state.node)) &&
+    status.groups.every((group) => hasSettledLeader(status, group));
+  return isCatchingUp || states.some(isConnecting) || status.groups.some(canSettle);
 }
 
 /** True if the group has a leader, and every voter that responded knows a leader. */

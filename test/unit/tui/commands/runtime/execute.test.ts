@@ -222,6 +222,20 @@ describe('CLI cluster commands', () => {
     });
   });
 
+  it('is not healthy until a restarted node has caught up, and waits briefly for a node that has just started', async () => {
+    const runHealth = (started_ms: number) => {
+      let polls = 0;
+      const status = ({ options }: { options?: { node?: string } }) =>
+        nodeState(options?.node ?? '', options?.node === 'n2' ? { started_ms, starting: ++polls < 4 } : {});
+      return runForResult(createCommandContext(new FakeCluster({ status })), 'health');
+    };
+    expect(await runHealth(60_000)).to.deep.equal({
+      healthy: false,
+      problems: ['n2 has just started and is catching up'],
+    });
+    expect(await runHealth(500)).to.deep.equal({ healthy: true, problems: [] });
+  });
+
   it('names the node whose certificate expires soon in `health`', async () => {
     const reported = ({ options }: { options?: { node?: string } }) =>
       nodeState(options?.node ?? '', options?.node === 'n2' ? { certificate_ends: Date.UTC(2027, 0, 2) } : {});
