@@ -1,5 +1,6 @@
 /** Checks every call of a simulated client: the outcome must be allowed, on time and consistent with the Raft log. */
 import { decodeEntry } from '../../node/engine/log-entries.js';
+import { createCoordinationMachine } from '../../node/state-machine/create-machines.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { ALLOWED_ERRORS } from './allowed-errors.js';
@@ -44,6 +45,8 @@ export class CallChecker {
   readonly #cluster: SimulatedCluster;
   /** The highest log index seen in any response, by Raft group. */
   readonly #highestIndexByGroup = new Map<string, number>();
+  /** Sessions whose clients learned of their user's committed removal before the leader logged the expiry. */
+  readonly #clientByExpiringSession = new Map<number, string>();
 
   constructor(cluster: SimulatedCluster) {
     this.#cluster = cluster;
@@ -86,16 +89,22 @@ export class CallChecker {
       throw new InvariantViolation(
         `${name} ${description} failed with ${code} although its timeout outlasts all faults`,
       );
-    if (code === 'SESSION_EXPIRED' && session > 0 && !this.#hasSessionExpired(session))
-      throw new InvariantViolation(
-        `${name} received SESSION_EXPIRED, but no committed entry expired session ${session}`,
-      );
+    if (code === 'SESSION_EXPIRED' && session > 0 && !this.#hasSessionExpired(session)) {
+      if (!this.#isSessionExpiring(session)) throw notExpiredViolation(name, session);
+      this.#clientByExpiringSession.set(session, name);
+    }
     const overrun_ms = time.now() - started - durationMax_ms / SLOWEST_CLOCK_RATE;
     if (overrun_ms > TIMEOUT_OVERRUN_MS_MAX && process.pauseCount === pausesBefore)
       throw new InvariantViolation(
         `Timeouts: ${name} ${description} ended ${overrun_ms.toFixed(0)} ms after its timeout`,
       );
     return code;
+  }
+
+  /** After recovery, checks that the log has expired every session that was reported as expired. */
+  checkExpiriesCommitted(): void {
+    for (const [session, client] of this.#clientByExpiringSession)
+      if (!this.#hasSessionExpired(session)) throw notExpiredViolation(client, session);
   }
 
   /** Checks that a response is not older than any response received before the call. @throws InvariantViolation */
@@ -113,6 +122,14 @@ export class CallChecker {
     this.#highestIndexByGroup.set(group, Math.max(this.#highestIndexByGroup.get(group) ?? 0, index));
   }
 
+  /** True if a committed log entry, such as the removal of its user, prevents any renewal of the session. */
+  #isSessionExpiring(session: number): boolean {
+    const { machine, sessions } = createCoordinationMachine();
+    for (const { entry, at } of this.#cluster.raftChecker.entries('c'))
+      if (decodeEntry(entry) !== undefined) machine.applyEntry(entry, at);
+    return sessions.isExpiring(session);
+  }
+
   /** True if a committed log entry has expired the session. */
   #hasSessionExpired(session: number): boolean {
     return this.#cluster.raftChecker.entries('c').some(({ entry }) => {
@@ -120,4 +137,10 @@ export class CallChecker {
       return decoded?.kind === 'expire' && decoded.sessions.includes(session);
     });
   }
+}
+
+function notExpiredViolation(client: string, session: number): InvariantViolation {
+  return new InvariantViolation(
+    `${client} received SESSION_EXPIRED, but no committed entry expired session ${session}`,
+  );
 }

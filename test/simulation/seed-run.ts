@@ -261,6 +261,7 @@ class SeedRun {
     await this.#runRecoveryPhase();
     const { faultCounts, time, trace } = cluster;
     this.#checkLogReplay();
+    this.#workload.calls.checkExpiriesCommitted();
     await this.#workload.check();
     cluster.note(`${succeeded} of ${commands} commands succeeded`);
     const simulated_ms = time.now();
