@@ -68,7 +68,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     name: 'priority-above-nine-unreadable',
     description: 'A message that a schedule produced with priority 10 is stored in a row that no node can load.',
     source: BUG_SOURCE,
-    caughtBy: BOUNDARY_TEST,
+    caughtBy: regressionTest('keeps its messages across a restart, and delivers them under the v4 rules'),
     edits: [
       {
         file: 'node/services/messages/message-queue.ts',
