@@ -100,7 +100,7 @@ describe('the command compact', () => {
     const { cluster, operator } = tlsCluster;
     await fill('kept', 100);
     let earlyOutput: string | undefined;
-    const interrupted = runAs(operatorSecret, 'compact', '--timeout', '6s');
+    const interrupted = runAs(operatorSecret, 'compact', '--timeout', '3s');
     void interrupted.then(({ output }) => (earlyOutput = output));
     while (!existsSync(storePath('n2', 'compacting'))) {
       if (earlyOutput !== undefined) expect.fail(`the command ended before n2 could be killed: ${earlyOutput}`);
@@ -117,5 +117,5 @@ describe('the command compact', () => {
     expect(existsSync(storePath('n2', 'compacting'))).to.equal(false);
     await until('the replicas agree', async () => (await runAs(operatorSecret, 'compare')).code === 0);
     expect(await operator.queue('kept').size()).to.equal(100);
-  }).timeout(120_000);
+  });
 });
