@@ -1,4 +1,4 @@
-"""Increments the key `counter` under a lock, with lease renewal and fencing. Run several copies at once."""
+"""Increments the key `counter` under a lock, with lease renewal and fencing. Run several copies concurrently."""
 import logging
 import signal
 import sys

@@ -144,9 +144,7 @@ export class Client implements Cluster {
         name === 'queue.dequeue'
           ? this.#connection.compatibility.call(destination, 'queue.take', argument as [number], options, fullResponse)
           : this.#connection.runAt(destination, name, argument, options, fullResponse, policy);
-      const onError = options?.onError;
-      if (!onError) return run();
-      return this.#connection.longRunningCalls.during({ subject: name, groups: [destination.group], onError }, run);
+      return this.#reportOutages(name, destination, options, run);
     });
   }
 
@@ -157,13 +155,19 @@ export class Client implements Cluster {
     options: OperationOptions,
     policy?: CommandPolicy,
   ): Promise<ResultOf<N>> {
-    return await this.#connection.compatibility.request(
-      this.#destinationOf(name, options.queue),
-      name,
-      argument,
-      options,
-      policy,
-    );
+    const destination = this.#destinationOf(name, options.queue);
+    const run = () => this.#connection.compatibility.request(destination, name, argument, options, policy);
+    return await this.#reportOutages(name, destination, options, run);
+  }
+
+  #reportOutages<T>(
+    subject: string,
+    { group }: RequestDestination,
+    options: OperationOptions | undefined,
+    run: () => Promise<T>,
+  ): Promise<T> {
+    const onError = options?.onError;
+    return onError ? this.#connection.longRunningCalls.during({ subject, groups: [group], onError }, run) : run();
   }
 
   read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<CallResponse> {

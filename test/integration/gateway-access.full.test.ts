@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import type { Route } from '../../tui/tools/gateway/route.js';
@@ -13,8 +14,8 @@ import { GatewayProcess, type RequestHeaders } from '../support/processes/gatewa
 import { until } from '../support/until.js';
 
 const ROUTES = Object.values(ROUTES_BY_TAG).flat();
-/** An address for documentation, which no machine has, so a broken check would still expose nothing. */
-const FOREIGN_LISTEN = ['--listen', '192.0.2.1:7180'];
+/** An address reserved for documentation, so a gateway with a broken check would fail to bind it. */
+const FOREIGN_LISTEN = ['--listen', '203.0.113.1:7180'];
 const bearer = (secret: string) => ({ authorization: `Bearer ${secret}` });
 
 describe('access to the HTTP gateway', function () {
@@ -126,15 +127,19 @@ describe('access to the HTTP gateway', function () {
     const headers = bearer(await certified.createUser('former', 'read all'));
     const getStatus = async () => (await http.call('GET /files', undefined, headers)).status;
     expect(await getStatus()).to.equal(200);
+    const events = text(await http.open('GET /watch?key=none', undefined, headers));
     await certified.operator.command('user.remove', ['former']);
     await until('the node has closed the connection', () => http.stderr.includes('former is disconnected'));
     expect(await getStatus()).to.equal(401);
+    expect(await events).to.match(/event: error\ndata: .*"LOGIN_FAILED"/);
   });
 
   it('refuses every change with --readonly', async () => {
     const gateway = await start(['--readonly']).ready();
     for (const route of ROUTES.filter(({ method }) => method !== 'GET'))
       expect(await gateway.json(...toRequest(route), bearer(writer)), route.id).to.include({ status: 403 });
+    const fenced = { ...bearer(writer), 'concord-fence': 'other:1' };
+    expect((await gateway.call('GET /files', undefined, fenced)).status).to.equal(403);
   });
 
   it('serves HTTPS under the name in its certificate, and reloads the certificate', async () => {

@@ -209,6 +209,24 @@ describe('HTTP gateway', function () {
       expect((await get({ range: 'bytes=1-2', 'if-range': '"0"' })).bytes.length).to.equal(content.length);
     });
 
+    it("combines the library's range with a version and progress, and refuses a reversed range", async () => {
+      const { files } = shared().client;
+      const { version } = await files.put('old', content);
+      await files.put('old', Buffer.of(1));
+      const reports: unknown[] = [];
+      const range = { start: CHUNK_BYTES - 1, end: CHUNK_BYTES + 1 };
+      const chunks = await files
+        .get('old', { ...range, version, onProgress: (report) => reports.push(report) })
+        .toArray();
+      expect(Buffer.concat(chunks)).to.deep.equal(content.subarray(range.start, range.end + 1));
+      expect(reports).to.deep.equal([
+        { bytes: 1, total: 3 },
+        { bytes: 3, total: 3 },
+      ]);
+      expect(await files.get('old', range).toArray()).to.deep.equal([]);
+      expect(() => files.get('old', { start: 2, end: 1 })).to.throw('0 <= start <= end');
+    });
+
     it('lists files in pages', async () => {
       for (const name of 'abc') await http.call(`PUT /files/page/${name}`);
       expect((await http.json('GET /files?prefix=page/&n=2')).next).to.equal('page/b');

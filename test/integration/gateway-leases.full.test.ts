@@ -136,4 +136,22 @@ describe('leases of the HTTP gateway', function () {
     await until('the gateway is not ready', async () => (await http.call('GET /health/ready')).status === 503);
     expect((await http.call('GET /health/live')).status).to.equal(200);
   });
+
+  it('ends every kind of wait during an outage, long before its wait_ms', async () => {
+    const wait_ms = 300_000;
+    const gateway = await start();
+    await acquire('outage', {}, gateway);
+    const { id } = await gateway.json('POST /queues/outage/jobs', { body: 1, keep_completed: 1 });
+    const events = text(await gateway.open('GET /watch?key=none'));
+    const waits = Promise.all([
+      gateway.json(`GET /queues/outage/jobs/${id}/result?wait_ms=${wait_ms}`),
+      gateway.json('POST /queues/empty/consume?timeout_ms=5000', { wait_ms }),
+      acquire('outage', { wait_ms }, gateway),
+    ]);
+    await until('the caller waits', async () => (await inspect('outage')).waiters === 1);
+    await gateway.json('GET /queues/outage/counts');
+    await shared().cluster.kill();
+    for (const { code } of await waits) expect(code).to.be.oneOf(['UNREACHABLE', 'NO_LEADER', 'TIMEOUT']);
+    expect(await events).to.match(/event: error\ndata: .*"UNREACHABLE"/);
+  });
 });

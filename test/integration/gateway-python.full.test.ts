@@ -104,7 +104,7 @@ describe('Python programs on the HTTP gateway', function () {
     expect(await firstGateway().json(`GET /queues/mail/jobs/${invalid.id}`)).to.include({ error: "KeyError('to')" });
   });
 
-  it('lock.py loses no increment if two copies run at once', async () => {
+  it('lock.py loses no increment if two copies run concurrently', async () => {
     const lines: string[] = [];
     await Promise.all([1, 2].map(() => runPython('configs/gateway/lock.py', [], (line) => lines.push(line)).ended));
     expect(lines).to.have.members(['counter is 1', 'counter is 2']);

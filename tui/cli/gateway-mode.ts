@@ -37,7 +37,7 @@ export async function runGateway(options: GlobalOptions & GatewayOptions): Promi
   if (certificate === undefined)
     checkExposure('secrets and data cross the network unencrypted', 'pass --cert and --key');
 
-  // After the first signal, a second one ends the process at once.
+  // After the first signal, a second one ends the process immediately.
   const stopped = createDeferred();
   void stopped.promise.then(onSignals(['SIGINT', 'SIGTERM'], () => stopped.resolve()));
   // Only the local cluster gets a handle, because a handle would log in with the credentials of this process.

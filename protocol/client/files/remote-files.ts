@@ -310,7 +310,7 @@ function conflictError(path: string, version: number, expected: number): Concord
   return new ConcordError('CONFLICT', message, { details: { version } });
 }
 
-function noSuchFileError(path: string, version: number): ConcordError {
+export function noSuchFileError(path: string, version: number): ConcordError {
   return new ConcordError(
     'NO_SUCH_FILE',
     `${version === 0 ? '' : `version ${version} of `}file ${path} does not exist`,

@@ -1,7 +1,6 @@
 /** Keeps one client per secret, so that the nodes check each request against the permissions of its own user. */
 import type { Client } from '../../../protocol/client/cluster.js';
 import { type ConnectOptions, connect } from '../../../protocol/client/index.js';
-
 import { LIMITS } from '../../../protocol/limits.js';
 import { realEnv } from '../../../protocol/platform/real-env.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';

@@ -43,7 +43,8 @@ export class Dispatcher {
     let requestCount = 0;
     return async (request, reply) => {
       const client = await this.#settings.pool.authenticate(request.headers.authorization);
-      if (this.#settings.isReadonly && route.method !== 'GET')
+      // A fenced read records its token, which can fence off other callers.
+      if (this.#settings.isReadonly && (route.method !== 'GET' || 'concord-fence' in request.headers))
         throw new HttpError(403, 'FORBIDDEN', 'this gateway runs with --readonly', 'Send changes to another gateway.');
       checkHeaders(route, request.headers);
       if (requestCount >= requests_max) throw overloaded(requests_max, 'concurrent requests on this route');
@@ -53,7 +54,7 @@ export class Dispatcher {
         await this.#send(reply, await run(request, client));
       } catch (error) {
         if (!(error instanceof ConcordError)) throw error;
-        // The library gives back a lock or job that it receives for a cancelled wait, so the wait had no effect.
+        // The library releases a lock or job that it receives for a cancelled wait, so the wait had no effect.
         if (error.code === 'CANCELLED') throw stopping();
         throw (error.code === 'CLOSED' && error.definite && client.refusal) || error;
       } finally {

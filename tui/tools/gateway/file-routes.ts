@@ -1,8 +1,8 @@
 /** The routes of files. Both directions are streamed. */
 import { once } from 'node:events';
 import * as z from 'zod';
+import { noSuchFileError } from '../../../protocol/client/files/remote-files.js';
 import type { StoredFile } from '../../../protocol/client/types.js';
-import { ConcordError } from '../../../protocol/errors.js';
 import { FILE_DURABILITY_LEVELS, FILE_SERVICE } from '../../../protocol/schema/services/files.js';
 import { BYTES_TYPE, FORM_TYPE, stringify } from './bodies.js';
 import {
@@ -61,8 +61,7 @@ export const FILE_ROUTES = [
     result: 'file',
     async run({ cluster, name, request, query, options }) {
       const file = await cluster.files.stat(name, { ...options, ...query });
-      if (file === undefined)
-        throw new ConcordError('NO_SUCH_FILE', `file ${name} does not exist${query.version ? ' in this version' : ''}`);
+      if (file === undefined) throw noSuchFileError(name, query.version ?? 0);
       const { version, size } = file;
       const notModified = checkReadConditions(request.headers, version);
       if (notModified !== undefined) return notModified;
@@ -109,7 +108,7 @@ export const FILE_ROUTES = [
       const { 'content-type': contentType = BYTES_TYPE } = request.headers;
       if (contentType.startsWith('multipart/form-data'))
         throw badRequest('a form is not a file: send the content as the body, as `curl -T` does', 415);
-      // The cluster limits the number of versions with a type, so a type that says nothing is not stored.
+      // The cluster limits the number of versions with a type, so a generic type is not stored.
       const type = contentType !== BYTES_TYPE && contentType !== FORM_TYPE && { contentType };
       const condition = await toWriteCondition(request.headers, () => cluster.files.stat(name, options));
       return withEtag(

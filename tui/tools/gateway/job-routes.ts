@@ -11,7 +11,7 @@ import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { delay } from '../../platform/control-flow.js';
 import { fromJson } from './bodies.js';
 import { badRequest, HttpError } from './problems.js';
-import { beginWait, defineRoute, FENCE_HEADER, integer, type RouteCall, VALUE, WAIT_MS } from './route.js';
+import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, VALUE, WAIT_MS } from './route.js';
 
 /** Leaves room in a deduplication id for the position of a job in its request. */
 const IDEMPOTENCY_KEY_LENGTH_MAX = 250;
@@ -75,11 +75,12 @@ async function awaitResult(call: RouteCall<{ wait_ms: number }, unknown>): Promi
   const { cluster, name, id, query, options, signal } = call;
   const isBullMQ = await isBullMQQueue(cluster, name, options);
   const end_ms = performance.now() + query.wait_ms;
-  beginWait(call, query.wait_ms);
   for (;;) {
     const wait_ms = Math.max(0, Math.floor(end_ms - performance.now()));
     try {
-      const result = await cluster.queue(name).awaitResult(id, { ...options, signal, wait_ms });
+      const result = await runWait(call, wait_ms, (waitOptions) =>
+        cluster.queue(name).awaitResult(id, { ...waitOptions, timeout_ms: options.timeout_ms, wait_ms }),
+      );
       return isBullMQ ? decodeJson(result) : result;
     } catch (error) {
       if (!(error instanceof ConcordError) || error.code !== 'INVALID') throw error;

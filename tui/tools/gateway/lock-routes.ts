@@ -3,7 +3,7 @@ import * as z from 'zod';
 import { LIMITS } from '../../../protocol/limits.js';
 import { LOCK_MODES, LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { GATEWAY_LIMITS } from './limits.js';
-import { beginWait, defineRoute, FENCE_HEADER, integer, WAIT_MS } from './route.js';
+import { defineRoute, FENCE_HEADER, integer, runWait, WAIT_MS } from './route.js';
 
 const LEASE = {
   lease: z.string().describe('Identifies the lease, on the gateway that granted it and for the same secret.'),
@@ -38,7 +38,7 @@ export const LOCK_ROUTES = [
     run(call) {
       const { client, name, body } = call;
       const mode = body.mode === 'shared' ? LOCK_MODES.s : LOCK_MODES.x;
-      return client.leases.acquire({ ...body, name, mode }, beginWait(call, body.wait_ms));
+      return runWait(call, body.wait_ms, (options) => client.leases.acquire({ ...body, name, mode }, options));
     },
   }),
   defineRoute({

@@ -2,7 +2,9 @@
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import * as z from 'zod';
 import type { Client } from '../../../protocol/client/cluster.js';
-import type { CallOptions } from '../../../protocol/client/types.js';
+import { onAbort } from '../../../protocol/client/session/abort.js';
+import type { CallOptions, OperationOptions } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { PooledClient } from './client-pool.js';
 import { GATEWAY_LIMITS } from './limits.js';
@@ -96,9 +98,29 @@ export const COMMON_QUERY = {
 
 export const parametersOf = ({ path }: Route) => Array.from(path.matchAll(/\{(\w+)\}/g), ([, name]) => name as string);
 
-/** Returns the options of a command that waits. The connection does not count as idle during the wait. */
-export function beginWait({ request, options, signal }: RouteCall<unknown, unknown>, wait_ms: number): CallOptions {
+/**
+ * Runs a command that waits. The connection does not count as idle during the wait. HTTP cannot report an outage and
+ * keep waiting, as the library does, so an outage ends the wait once the request's timeout has passed.
+ */
+export async function runWait<T>(
+  { request, options, signal }: RouteCall<unknown, unknown>,
+  wait_ms: number,
+  run: (options: OperationOptions) => Promise<T>,
+): Promise<T> {
   const timeout_ms = options.timeout_ms + wait_ms;
   request.socket.setTimeout(timeout_ms + GATEWAY_LIMITS.idle_ms_max);
-  return { ...options, timeout_ms, signal };
+  const retriesEnd_ms = performance.now() + options.timeout_ms;
+  const wait = new AbortController();
+  const unlisten = onAbort(signal, () => wait.abort());
+  if (signal.aborted) wait.abort();
+  const onError = (error: ConcordError) => {
+    if (performance.now() >= retriesEnd_ms) wait.abort(error);
+  };
+  try {
+    return await run({ ...options, timeout_ms, signal: wait.signal, onError });
+  } catch (error) {
+    throw wait.signal.reason instanceof ConcordError ? wait.signal.reason : error;
+  } finally {
+    unlisten();
+  }
 }

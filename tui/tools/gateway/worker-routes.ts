@@ -11,10 +11,9 @@ import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { formatReceipt, parseReceipt } from '../../../protocol/schema/receipt.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { fromJson } from './bodies.js';
-
 import { JOB_FIELDS, JOB_STATE } from './job-routes.js';
 import { badRequest, HttpError } from './problems.js';
-import { beginWait, defineRoute, FENCE_HEADER, integer, type RouteCall, VALUE, WAIT_MS } from './route.js';
+import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, VALUE, WAIT_MS } from './route.js';
 
 const { messages_per_command_max, visibility_ms_max, reason_length_max } = QUEUE_SERVICE.limits;
 /** The wait of a killed gateway still receives jobs, which delays them, so a long poll consists of short waits. */
@@ -44,11 +43,8 @@ async function takeJobs(call: RouteCall<unknown, { n: number; wait_ms: number; v
   for (let left_ms = body.wait_ms; ; left_ms -= WAIT_STEP_MS) {
     const wait_ms = Math.min(left_ms, WAIT_STEP_MS);
     const argument: ArgumentOf<'queue.work'> = [[], body.n, wait_ms, body.visibility_ms, false];
-    const jobs = await consumer.request(
-      'queue.work',
-      argument,
-      { ...beginWait(call, wait_ms), queue },
-      { confirmsEagerly: true },
+    const jobs = await runWait(call, wait_ms, (options) =>
+      consumer.request('queue.work', argument, { ...options, queue }, { confirmsEagerly: true }),
     );
     if (jobs.length > 0) client.lastJobAt_ms = performance.now();
     if (jobs.length > 0 || wait_ms === left_ms) return jobs;
