@@ -22,10 +22,16 @@ describe('client library examples', function () {
   this.timeout(240_000);
   let cluster: TestCluster;
   let project = '';
+  /** Describes the programs of the current test, because a timeout does not show which one has stopped responding. */
+  let describePrograms: (() => string) | undefined;
 
   before(async () => {
     project = createExampleProject();
     cluster = await startTestCluster();
+  });
+
+  afterEach(function () {
+    if (this.currentTest?.state === 'failed' && describePrograms) console.error(describePrograms());
   });
 
   after(async () => {
@@ -38,7 +44,9 @@ describe('client library examples', function () {
     const program = new ChildProgram(EXAMPLE_PROGRAM, cluster.addresses.join(), '0');
     await program.waitForOutput('http://');
     const [address = ''] = program.lines;
+    const requests: string[] = [];
     const request = async (method: string, path: string, body?: Buffer) => {
+      requests.push(`${new Date().toISOString()} ${method} /${path}`);
       const type = { 'content-type': 'image/png' };
       const response = await fetch(`${address}/${path}`, { method, headers: type, ...(body && { body }) });
       const bytes = Buffer.from(await response.arrayBuffer());
@@ -46,7 +54,7 @@ describe('client library examples', function () {
     };
     const requestJson = async (method: string, path: string, body?: Buffer) =>
       JSON.parse((await request(method, path, body)).bytes.toString());
-    return { program, request, requestJson };
+    return { program, request, requestJson, requests };
   }
 
   it('runs the worker, the producer and the test of the getting-started page', async () => {
@@ -109,6 +117,12 @@ describe('client library examples', function () {
       '--recordings',
       cluster.folder,
     );
+    describePrograms = () =>
+      [
+        `drill (exit code ${drill.process.exitCode}): ${drill.stdout}${drill.stderr}`,
+        `service (exit code ${first.program.process.exitCode}, signalled: ${first.program.process.killed}): ${first.program.stderr}`,
+        `last requests before ${new Date().toISOString()}: ${first.requests.slice(-5).join(', ')}`,
+      ].join('\n');
     const drillEnded = drill.ended.then(() => true);
     const jobs: number[] = [];
     while (!(await Promise.race([drillEnded, sleep(UPLOAD_INTERVAL_MS, false)])) || jobs.length <= 10) {
