@@ -1,11 +1,15 @@
 /** Derives a test of access control from each route of the gateway, on a cluster with users. */
+
+import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
+import { connect, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
+import { GATEWAY_LIMITS } from '../../tui/tools/gateway/limits.js';
 import type { Route } from '../../tui/tools/gateway/route.js';
 import { ROUTES_BY_TAG } from '../../tui/tools/gateway/routes.js';
 import { CertifiedCluster } from '../support/processes/certified-cluster.js';
@@ -140,6 +144,38 @@ describe('access to the HTTP gateway', function () {
       expect(await gateway.json(...toRequest(route), bearer(writer)), route.id).to.include({ status: 403 });
     const fenced = { ...bearer(writer), 'concord-fence': 'other:1' };
     expect((await gateway.call('GET /files', undefined, fenced)).status).to.equal(403);
+  });
+
+  it('refuses a further secret while all others hold leases, and then replaces an idle one', async () => {
+    const gateway = await start([]).ready();
+    const acquire = (secret: string) =>
+      gateway.json('POST /locks/crowded/acquire', { mode: 'shared', ttl_ms: 3_600_000 }, bearer(secret));
+    const { lease } = await acquire(writer);
+    for (let i = 1; i < GATEWAY_LIMITS.clients_max; i++)
+      expect(await acquire(await certified.createUser(`user${i}`, 'write all'))).to.have.property('lease');
+    const late = await certified.createUser('late', 'write all');
+    expect(await acquire(late)).to.include({ status: 429, code: 'OVERLOADED' });
+    await gateway.json('POST /locks/crowded/release', { lease }, bearer(writer));
+    expect(await acquire(late)).to.have.property('lease');
+    await gateway.stop();
+  });
+
+  it('closes a connection beyond its limit, logs the cause, and recovers', async () => {
+    const gateway = await start([]).ready();
+    const isServed = () => gateway.call('GET /health/live').then(Boolean, () => false);
+    const sockets: Socket[] = [];
+    while (sockets.length < GATEWAY_LIMITS.connections_max) {
+      const socket = connect(Number(new URL(gateway.url).port), '127.0.0.1');
+      sockets.push(socket);
+      // The response proves that the gateway has accepted the connection.
+      socket.write('GET /v1/health/live HTTP/1.1\r\nHost: localhost\r\n\r\n');
+      await once(socket, 'data');
+    }
+    const wasServed = await isServed();
+    for (const socket of sockets) socket.destroy();
+    expect(wasServed).to.equal(false);
+    await until('the gateway logs its limit', () => gateway.stderr.includes('refuses connections'));
+    await until('the gateway accepts connections', isServed);
   });
 
   it('serves HTTPS under the name in its certificate, and reloads the certificate', async () => {

@@ -144,9 +144,9 @@ describe('leases of the HTTP gateway', function () {
     const { id } = await gateway.json('POST /queues/outage/jobs', { body: 1, keep_completed: 1 });
     const events = text(await gateway.open('GET /watch?key=none'));
     const waits = Promise.all([
-      gateway.json(`GET /queues/outage/jobs/${id}/result?wait_ms=${wait_ms}`),
+      gateway.json(`GET /queues/outage/jobs/${id}/result?wait_ms=${wait_ms}&timeout_ms=5000`),
       gateway.json('POST /queues/empty/consume?timeout_ms=5000', { wait_ms }),
-      acquire('outage', { wait_ms }, gateway),
+      gateway.json('POST /locks/outage/acquire?timeout_ms=5000', { wait_ms }),
     ]);
     await until('the caller waits', async () => (await inspect('outage')).waiters === 1);
     await gateway.json('GET /queues/outage/counts');
