@@ -53,7 +53,7 @@ export class DiskFaults {
   #hooks: CallHook[] = [];
   #misdirections: { path: string; shift_bytes: number }[] = [];
   /**
-   * Number of successful syncs since a write was misdirected, or Infinity if none was. A node cannot detect the
+   * Number of successful log syncs since a write was misdirected, or Infinity if none was. A node cannot detect the
    * misdirected write before the second sync.
    */
   syncsSinceMisdirect = Number.POSITIVE_INFINITY;

@@ -367,7 +367,7 @@ class OpenFile implements File {
       const covered = this.#inode.unsyncedChanges();
       return () => {
         this.#inode.markSynced(covered);
-        this.#disk.faults.syncsSinceMisdirect++;
+        if (this.#inode.path.endsWith('.log')) this.#disk.faults.syncsSinceMisdirect++;
       };
     };
     this.#perform('sync', done, work, () => this.#inode.markSyncFailed());

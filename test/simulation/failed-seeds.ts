@@ -199,4 +199,14 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
     bug: 'checker bug: a candidacy that no peer saw still counted as a vote after a repair in the same term',
   },
   { seed: 150, bug: 'checker bug: an entry from the shutdown of a paused node was dated to the end of the pause' },
+  {
+    seed: 3000084,
+    work: 'users',
+    bug: "checker bug: a client can learn of its user's removal before the log expires its session",
+  },
+  {
+    seed: 4000149,
+    work: 'throttles',
+    bug: 'simulator bug: syncs of identity.json counted as log writes that reveal a misdirected write',
+  },
 ];
