@@ -97,7 +97,7 @@ async function main(args: readonly string[]): Promise<void> {
     };
     setTimeout(exit, SHUTDOWN_TIMEOUT_MS).unref();
     if (node === null) exit();
-    else node.stop(exit);
+    else node.stop(() => void log.whenIdle().then(exit));
   };
   let isStopping = false;
   const stopOnce = (reason: string) => {

@@ -34,6 +34,7 @@ export class LogFile {
   #buffered: Buffer[] = [];
   #unwrittenBytes = 0;
   #isWriting = false;
+  #lastWrite: Promise<void> = Promise.resolve();
   #timer: NodeJS.Timeout | null = null;
   #mustReopen: boolean;
   #onReopenFailure: ((error: Error) => void) | null = null;
@@ -66,6 +67,11 @@ export class LogFile {
     this.#scheduleWrite();
   }
 
+  /** Resolves when no background write is in flight. Until then, `flush` could overtake earlier lines. */
+  whenIdle(): Promise<void> {
+    return this.#lastWrite;
+  }
+
   /** Writes the buffered lines synchronously, as far as the destination accepts them. Called before process exit. */
   flush(): void {
     const bytes = this.#takeBuffered();
@@ -86,7 +92,10 @@ export class LogFile {
   }
 
   #scheduleWrite(): void {
-    if (!this.#isWriting) this.#timer ??= setTimeout(() => void this.#writeBuffered(), FLUSH_DELAY_MS).unref();
+    if (this.#isWriting) return;
+    this.#timer ??= setTimeout(() => {
+      this.#lastWrite = this.#writeBuffered();
+    }, FLUSH_DELAY_MS).unref();
   }
 
   async #writeBuffered(): Promise<void> {

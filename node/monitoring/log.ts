@@ -14,6 +14,7 @@ export interface NodeLog {
   error(error: Error, message: string): void;
   /** Reopens the log file after a tool such as logrotate has moved it. */
   reopen(): void;
+  whenIdle(): Promise<void>;
   flush(): void;
 }
 
@@ -64,6 +65,7 @@ export function openNodeLog(directory: string, node: string, settings: LogSettin
       (event === 'audit' ? audit : logger)[levelOf(event)]({ ...fields, ...droppedField() }, event),
     error: (error, message) => logger.error({ err: error, ...droppedField() }, message),
     reopen: () => file.reopen((error) => logger.warn({ error: error.message, ...droppedField() }, 'log not reopened')),
+    whenIdle: () => file.whenIdle(),
     flush: () => file.flush(),
   };
 }

@@ -10,6 +10,7 @@ import { expect } from 'chai';
 import { openNodeLog } from '../../../../node/monitoring/log.js';
 import { validateLogDestination } from '../../../../node/monitoring/log-destination.js';
 import type { LogWriterMode } from '../../../support/processes/log-writer.js';
+import { patch } from '../../../support/stub.js';
 import { until } from '../../../support/until.js';
 
 describe('node log output', () => {
@@ -46,6 +47,23 @@ describe('node log output', () => {
       .split('\n', 2)
       .map((line) => JSON.parse(line));
     expect([audit.target, failure.err.message]).to.deep.equal([target, target]);
+  });
+
+  it('keeps its lines in order if the node exits while a background write is in flight', async () => {
+    const log = openNodeLog(directory, 'n1');
+    const { write } = fs;
+    let resumeWrite: (() => void) | undefined;
+    const holdWrite = (...args: unknown[]) => {
+      resumeWrite = () => Reflect.apply(write, fs, args);
+    };
+    patch(fs, { write: holdWrite as typeof write });
+    log.event('role', {});
+    await until('the background write starts', () => resumeWrite !== undefined).finally(() => patch(fs, { write }));
+    setImmediate(() => resumeWrite?.());
+    await log.whenIdle();
+    log.event('stopped', {});
+    log.flush();
+    expect(loggedEvents('node.log')).to.deep.equal(['role', 'stopped']);
   });
 
   it('names the log_file setting in the error if the file cannot be opened', () => {
