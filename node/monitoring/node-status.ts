@@ -8,6 +8,7 @@ import type {
   MemberState,
   NodeState,
   QueueState,
+  ReplicaHistory,
   SlowState,
 } from '../../protocol/schema/node-state.js';
 import { OPERATIONS, type ResultOf } from '../../protocol/schema/operations.js';
@@ -84,6 +85,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
   const now = sources.now();
   const expiresAt = env.certificate?.expires_at ?? Number.POSITIVE_INFINITY;
   const states: Record<string, GroupState> = {};
+  const histories: Record<string, ReplicaHistory> = {};
   const ledReplicas: Replica[] = [];
   let leads = 0;
   for (const replica of groups.replicas()) {
@@ -92,6 +94,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
       replica.raft.view();
     if (role === 'leader') leads++;
     if (role === 'leader' && !replica.suspended) ledReplicas.push(replica);
+    histories[group] = replica.raft.history();
     states[group] = {
       role,
       term,
@@ -139,6 +142,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     shards: network.members.identity.shards,
     ...(groups.clusterMap.info && { replicas: groups.clusterMap.replicas }),
     groups: states,
+    histories,
     sessions: groups.sessions.size,
     clients: network.clients.applicationCount,
     space: sources.diskGuard.spaceStatus,

@@ -1,5 +1,6 @@
 /** Leader election (Raft paper 5.2, 5.4.1). PreVote (thesis 9.6) keeps a returning node from deposing a leader. */
 import { isHardStateDurable, sendWhenDurable } from './durability.js';
+import type { VoteRefusal } from './history.js';
 import { becomeLeader } from './leadership.js';
 import { isVoter, tallyVotes } from './quorum.js';
 import {
@@ -38,6 +39,7 @@ export function campaign(s: RaftState): void {
   s.out.hasStateChanged ||= s.role !== 'precandidate';
   s.role = 'precandidate';
   s.isTransferTarget = false;
+  s.history.onPreVote(campaignTerm(s));
   startVoteRound(s);
   // A replica's pre-vote for itself counts immediately. Its real vote counts only once it is durable.
   s.votes.set(s.self, true);
@@ -48,6 +50,7 @@ export function campaign(s: RaftState): void {
 export function campaignAsTransferTarget(s: RaftState): void {
   if (!canCampaign(s)) return;
   s.isTransferTarget = true;
+  s.history.onLeaderLost('transfer');
   becomeCandidate(s);
 }
 
@@ -109,6 +112,7 @@ export function onVoteRequest(s: RaftState, from: NodeId, request: VoteRequest):
     const granted = request.term > s.term && isLogUpToDate && !protectsLeader && s.repair === null;
     if (granted) send(s, from, makeReply(true, request.term));
     else refuse();
+    recordBallot(s, from, request, granted, protectsLeader);
     if (!isLogUpToDate && !protectsLeader) campaignForStaleCandidate(s);
     return;
   }
@@ -116,6 +120,7 @@ export function onVoteRequest(s: RaftState, from: NodeId, request: VoteRequest):
     becomeFollower(s, request.term, '', `a candidate of term ${request.term}`);
   const canVote = (s.vote === '' || s.vote === from) && s.role !== 'leader' && s.repair === null;
   const granted = request.term === s.term && canVote && isLogUpToDate;
+  recordBallot(s, from, request, granted, protectsLeader);
   if (!granted) {
     refuse();
     return;
@@ -128,6 +133,29 @@ export function onVoteRequest(s: RaftState, from: NodeId, request: VoteRequest):
   if (s.role === 'precandidate') becomeFollower(s, s.term, '', '');
   resetElectionTimer(s);
   sendWhenDurable(s, from, makeReply(true, s.term));
+}
+
+function recordBallot(
+  s: RaftState,
+  from: NodeId,
+  request: VoteRequest,
+  granted: boolean,
+  protectsLeader: boolean,
+): void {
+  const refusal = granted ? null : refusalOf(s, request, protectsLeader);
+  s.history.onBallot({ candidate: from, term: request.term, pre: request.pre, refusal });
+}
+
+/** Names the first rule that forbids a vote which this replica has refused. */
+function refusalOf(
+  s: RaftState,
+  { pre, term, lastTerm, lastIndex }: VoteRequest,
+  protectsLeader: boolean,
+): VoteRefusal {
+  if (s.repair !== null) return 'repairing';
+  if (term < s.term || (pre && term === s.term)) return 'term';
+  if (protectsLeader) return 'leader';
+  return isUpToDate(s, lastTerm, lastIndex) ? 'voted' : 'log';
 }
 
 export function onVoteReply(s: RaftState, from: NodeId, reply: VoteReply): void {
@@ -200,6 +228,7 @@ function becomeCandidate(s: RaftState): void {
   clearLeader(s);
   s.role = 'candidate';
   enterTerm(s, s.term + 1, s.self);
+  s.history.onCandidacy(s.term);
   s.out.hasStateChanged = true;
   s.votes.clear();
 }

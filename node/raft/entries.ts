@@ -19,6 +19,7 @@ export function truncateLog(s: RaftState, index: number): void {
     index > s.leaderMatchIndex,
     `entry ${index} matches the leader's log (${s.leaderMatchIndex}) and must not be truncated`,
   );
+  s.history.onTruncated(index, s.log.last, s.term);
   s.log.truncate(index);
   s.appendTimes.truncate(index);
   s.durableTimes.truncate(index);

@@ -49,6 +49,8 @@ import type { Configuration, GroupId, GroupMessage, Heartbeat, Members, NodeId, 
 import {
   type EntryTimes,
   entryTimesOf,
+  type HistoryView,
+  historyViewOf,
   matchIndexesOf,
   queueDepthsOf,
   type RaftQueueDepths,
@@ -334,6 +336,10 @@ export class RaftGroup {
 
   view(): RaftView {
     return raftViewOf(this.#state);
+  }
+
+  history(): HistoryView {
+    return historyViewOf(this.#state);
   }
 
   /** On a leader, returns the highest durable index of each member, including the leader. */

@@ -1,6 +1,7 @@
 /** The options of a Raft replica, and the initial state that is built from them. */
 
 import type { EntryBatch } from './entry-batch.js';
+import { RaftHistory } from './history.js';
 import { IndexTimeline } from './index-timeline.js';
 import { isQuorum } from './quorum.js';
 import { INITIAL_LOG_START, RaftLog } from './raft-log.js';
@@ -83,6 +84,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     isPeerBehind,
     thrift: options.thrift ?? new ThriftSchedule(settings.thrift_ms),
     log,
+    history: new RaftHistory(),
     term,
     vote: hardState.vote,
     commit: startIndex,

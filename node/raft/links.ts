@@ -36,6 +36,7 @@ export function onLinkDown(s: RaftState, peer: NodeId): void {
   retryIfElectionLost(s);
   if (peer === s.firstCandidate && s.term === 0) resetElectionTimer(s);
   if (s.leader !== peer) return;
+  s.history.onLeaderLost('disconnected');
   clearLeader(s);
   if (s.role !== 'follower') return;
   // An expired timer means that this node was paused, and the leader may only have replaced the silent link.

@@ -1,6 +1,7 @@
 /** The state of one Raft replica, and the basic transitions that the whole consensus core shares. */
 
 import type { EntryBatch } from './entry-batch.js';
+import type { RaftHistory } from './history.js';
 import type { IndexTimeline } from './index-timeline.js';
 import type { FollowerProgress } from './progress.js';
 import { allMembers, isVoter } from './quorum.js';
@@ -132,6 +133,7 @@ export interface RaftState {
   readonly isPeerBehind: (peer: NodeId) => boolean;
   readonly thrift: ThriftSchedule;
   readonly log: RaftLog;
+  readonly history: RaftHistory;
 
   term: number;
   vote: NodeId;
@@ -290,6 +292,7 @@ export function becomeFollower(s: RaftState, term: number, leader: NodeId, reaso
   if (term > s.term || role !== s.role || leader !== s.leader) s.out.hasStateChanged = true;
   if (wasLeader) {
     s.out.stepDownReason = reason;
+    s.history.onSteppedDown(s.term, reason);
     stepDown(s);
   }
   if (term > s.term) enterTerm(s, term, '');
@@ -298,7 +301,10 @@ export function becomeFollower(s: RaftState, term: number, leader: NodeId, reaso
   s.leader = leader;
   s.votes.clear();
   s.isTransferTarget = false;
-  if (leader !== '') s.leaderContactAt = s.now;
+  if (leader !== '') {
+    s.leaderContactAt = s.now;
+    s.history.onLeaderKnown(leader);
+  }
   resetElectionTimer(s);
 }
 

@@ -1,5 +1,7 @@
 /** Read-only views of a replica's state, for code outside the consensus core. */
+import type { RaftHistoryView } from './history.js';
 import { isVoter } from './quorum.js';
+import type { LogStart } from './raft-log.js';
 import { configurationOf, type RaftState } from './state.js';
 import type { Configuration, GroupId, Members, NodeId, Role } from './types.js';
 
@@ -41,6 +43,33 @@ export function raftViewOf(s: RaftState): RaftView {
     votersCatchingUp: targetMembers?.voters.filter((id) => !isVoter(configuration, id)) ?? [],
     repairing: s.repair !== null,
   };
+}
+
+/** The newest terms of the log that a history lists. Older ones are far from where logs can still differ. */
+const HISTORY_TERMS_MAX = 8;
+
+export interface HistoryView extends RaftHistoryView {
+  readonly vote: NodeId;
+  /** The first known index of each of the log's newest terms, oldest first. */
+  readonly terms: readonly LogStart[];
+}
+
+/** Does not change while entries are appended in one term, so a status subscriber rarely needs an update. */
+export function historyViewOf({ history, vote, log }: RaftState): HistoryView {
+  const terms: LogStart[] = [];
+  const oldest = Math.max(1, log.start.index);
+  for (let last = log.last; last >= oldest && terms.length < HISTORY_TERMS_MAX; ) {
+    const term = log.termAt(last) ?? 0;
+    let index = oldest;
+    while (index < last) {
+      const middle = Math.floor((index + last) / 2);
+      if (log.termAt(middle) === term) last = middle;
+      else index = middle + 1;
+    }
+    terms.unshift({ index, term });
+    last = index - 1;
+  }
+  return { ...history.view, vote, terms };
 }
 
 /** On a leader, returns the highest durable index of each member, including the leader. */

@@ -47,6 +47,56 @@ export interface GroupState {
   readonly differs?: ReplicaDifference;
 }
 
+/** The terms of a replica's log, and its part in elections since its node started. */
+export interface ReplicaHistory {
+  /** The first known index of each of the newest 8 terms in the log, oldest first. */
+  readonly terms: readonly { readonly index: number; readonly term: number }[];
+  /** The member that the replica has voted for in its current term, or `''`. */
+  readonly vote: string;
+  /** The last election in which the replica was a candidate, or null. */
+  readonly campaign: Campaign | null;
+  /** The pre-vote round that the replica has started since it last had a leader or was a candidate, or null. */
+  readonly pre_vote: Campaign | null;
+  /** The replica's last answer to each candidate's vote request and pre-vote request: at most 8, oldest first. */
+  readonly ballots: readonly Ballot[];
+  /** The last term in which the replica stopped being the leader, with the reason as text, or null. */
+  readonly step_down: { readonly term: number; readonly reason: string } | null;
+  /** The indexes of the last uncommitted entries that a leader has overwritten, and that leader's term, or null. */
+  readonly discarded: { readonly first: number; readonly last: number; readonly term: number } | null;
+}
+
+/** A replica's attempt to become the leader. */
+export interface Campaign {
+  /** The term that the replica wants to lead. */
+  readonly term: number;
+  /**
+   * `bootstrap`: the Raft group is new. `timeout`: the leader's heartbeats stopped. `disconnected`: the connection to
+   * the leader closed. `transfer`: the leader requested the campaign. `stepped-down`: the replica was the leader.
+   * `retry`: the replica's previous campaign elected no leader. `start`: the replica has had no leader since it started.
+   */
+  readonly cause: 'bootstrap' | 'timeout' | 'disconnected' | 'transfer' | 'stepped-down' | 'retry' | 'start';
+  /** The last leader that the replica knew before the campaign, or `''`. */
+  readonly previous_leader: string;
+  /** True if the replica was elected. */
+  readonly won: boolean;
+}
+
+/** A replica's answer to a vote request. */
+export interface Ballot {
+  /** The member that requested the vote. */
+  readonly candidate: string;
+  /** The term that the candidate wants to lead. */
+  readonly term: number;
+  /** True for a pre-vote, which asks whether the candidate could win and changes no term. */
+  readonly pre: boolean;
+  /**
+   * Null if the vote was granted. `leader`: the voter is in contact with a leader. `term`: the candidate's term is
+   * outdated. `voted`: the voter has voted for another candidate. `log`: the candidate's log is less up to date than
+   * the voter's. `repairing`: the voter is recovering from data loss.
+   */
+  readonly refusal: 'leader' | 'term' | 'voted' | 'log' | 'repairing' | null;
+}
+
 /** Why a replica has stopped applying entries. It keeps its log and its vote. */
 export interface ReplicaStop {
   /**
@@ -368,6 +418,8 @@ export interface NodeState {
   readonly near_limits?: readonly LimitWarning[];
   /** The 20 slowest commands served as leader in the last hour, slowest first. Absent in older releases. */
   readonly slowest?: readonly SlowCommand[];
+  /** The terms of each replica's log and its part in recent elections, by Raft group. Absent up to 0.5.0. */
+  readonly histories?: Readonly<Record<string, ReplicaHistory>>;
   /** The injected faults that are active on the node. Absent if fault injection is disabled. */
   readonly faults?: readonly Fault[];
 }

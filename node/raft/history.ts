@@ -1,0 +1,93 @@
+/** Remembers a replica's part in recent elections, for display. No decision of the consensus core depends on it. */
+import type { NodeId } from './types.js';
+
+/** Answers to vote requests that are remembered: enough for both rounds of four candidates. */
+const BALLOTS_MAX = 8;
+
+export type CampaignCause = 'bootstrap' | 'timeout' | 'disconnected' | 'transfer' | 'stepped-down' | 'retry' | 'start';
+export type VoteRefusal = 'leader' | 'term' | 'voted' | 'log' | 'repairing';
+
+export interface Campaign {
+  readonly term: number;
+  readonly cause: CampaignCause;
+  readonly previous_leader: NodeId;
+  readonly won: boolean;
+}
+
+export interface Ballot {
+  readonly candidate: NodeId;
+  readonly term: number;
+  readonly pre: boolean;
+  readonly refusal: VoteRefusal | null;
+}
+
+/** A snapshot of a `RaftHistory`. `ReplicaHistory` in the node status documents its fields. */
+export interface RaftHistoryView {
+  readonly campaign: Campaign | null;
+  readonly pre_vote: Campaign | null;
+  readonly ballots: readonly Ballot[];
+  readonly step_down: { readonly term: number; readonly reason: string } | null;
+  readonly discarded: { readonly first: number; readonly last: number; readonly term: number } | null;
+}
+
+export class RaftHistory {
+  #view: RaftHistoryView = { campaign: null, pre_vote: null, ballots: [], step_down: null, discarded: null };
+  /** Why the replica has no leader. This is the cause of its next campaign. */
+  #cause: CampaignCause = 'start';
+  #previousLeader: NodeId = '';
+
+  get view(): RaftHistoryView {
+    return this.#view;
+  }
+
+  onLeaderKnown(leader: NodeId): void {
+    this.#cause = 'timeout';
+    this.#previousLeader = leader;
+    this.#update({ pre_vote: null });
+  }
+
+  onLeaderLost(cause: 'disconnected' | 'transfer'): void {
+    this.#cause = cause;
+  }
+
+  /** `term` is the term that the replica would enter as a candidate. */
+  onPreVote(term: number): void {
+    this.#update({ pre_vote: this.#campaignFor(term) });
+  }
+
+  onCandidacy(term: number): void {
+    this.#update({ campaign: this.#campaignFor(term), pre_vote: null });
+    this.#cause = 'retry';
+  }
+
+  onElected(self: NodeId): void {
+    const { campaign } = this.#view;
+    this.#previousLeader = self;
+    this.#update({ campaign: campaign && { ...campaign, won: true } });
+  }
+
+  onSteppedDown(term: number, reason: string): void {
+    this.#cause = 'stepped-down';
+    this.#update({ step_down: { term, reason } });
+  }
+
+  onBallot(ballot: Ballot): void {
+    const others = this.#view.ballots.filter(
+      ({ candidate, pre }) => candidate !== ballot.candidate || pre !== ballot.pre,
+    );
+    this.#update({ ballots: [...others, ballot].slice(-BALLOTS_MAX) });
+  }
+
+  /** `term` is the term of the leader whose entries replace those from `first` to `last`. */
+  onTruncated(first: number, last: number, term: number): void {
+    this.#update({ discarded: { first, last, term } });
+  }
+
+  #campaignFor(term: number): Campaign {
+    return { term, cause: term === 1 ? 'bootstrap' : this.#cause, previous_leader: this.#previousLeader, won: false };
+  }
+
+  #update(changes: Partial<RaftHistoryView>): void {
+    this.#view = { ...this.#view, ...changes };
+  }
+}
