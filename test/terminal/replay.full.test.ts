@@ -92,7 +92,7 @@ describe('replaying a recording in the TUI', () => {
     terminal.sendKeys(LEFT);
     await terminal.until('n1 alive', (item) => /n1 ★ LEADER/.test(item.text()));
     terminal.sendKeys(`${UP}${UP}${F2}`);
-    await terminal.waitForText('the log was not recorded at this time');
+    await terminal.waitForText('the entries were not recorded at this time');
     terminal.sendKeys(F9);
     await terminal.waitForText('KILLED 5s ago');
     for (const code of ['\u202e', '\u0000', 'title\u0007', `${ESC}[31mred`])

@@ -78,7 +78,7 @@ describe('TUI rendering', () => {
       screen.store.dispatch({ kind: 'log', rows: [{ ...entry, index: 1043, command: 'enqueue(41)' }, entry] });
       const text = await screen.text();
       expectGolden(`raft-${name}`, text);
-      expect(text).to.match(/commit +1,100 +1,100 +1,100/);
+      expect(text.match(/term 7 .* commit 1,100/g)?.length).to.be.at.least(3);
       for (const panel of ['queues', 'locks', 'cache', 'events'] as const) {
         open(panel);
         expect(await screen.text(), panel).to.match(/╭─ (?:queues|locks|cache|events) ─.*Esc close ─╮/);

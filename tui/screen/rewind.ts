@@ -1,7 +1,6 @@
 /** Computes the state that the TUI displays, either live or rewound to a past time, and the steps of a rewind. */
 import type { Recording } from './recording/recording.js';
 import { type OutputEntry, pickUiState, type ScreenState } from './state/screen-state.js';
-import { focusedGroup, sortedNodes } from './state/selectors.js';
 
 /** Returns the state to display. While rewound, UI state stays live and new commands appear below the past output. */
 export function displayedState(state: ScreenState, recording: Recording, isReplay = false): ScreenState {
@@ -13,18 +12,9 @@ export function displayedState(state: ScreenState, recording: Recording, isRepla
     .filter(({ id }) => id >= past.since)
     .map((entry): OutputEntry => (entry.form === 'running' ? { ...entry, since: entry.since - offset_ms } : entry));
   const displayed = { ...pastState, ...pickUiState(state), output: [...pastState.output, ...newEntries] };
-  if (past.log !== null) displayed.log = raftLogAtRewindTime(displayed, past.log);
+  // The recorded entries can include some that a leader has since overwritten, so they are kept.
+  if (past.log !== null) displayed.log = [...displayed.log, ...past.log];
   return isReplay ? displayed : { ...displayed, past: { ...past, liveState: state } };
-}
-
-/** Keeps the log entries that existed at the rewound time, each with the nodes that had it then. */
-function raftLogAtRewindTime(pastState: ScreenState, rows: ScreenState['log']): ScreenState['log'] {
-  const group = focusedGroup(pastState);
-  const on = (index: number) =>
-    sortedNodes(pastState)
-      .filter(({ groups }) => (groups[group]?.last ?? 0) >= index)
-      .map(({ id }) => id);
-  return rows.map((row) => ({ ...row, on: on(Number(row['index'])) })).filter((row) => row.on.length > 0);
 }
 
 export function memoizeDisplayedState(

@@ -1,7 +1,7 @@
 /** Builders for a fake cluster in TUI tests: status events, command replies and a small grammar. */
 import type { Observation } from '../../../protocol/client/types.js';
 import { CODES, type ErrorCode } from '../../../protocol/errors.js';
-import type { GroupState, NodeState } from '../../../protocol/schema/node-state.js';
+import type { GroupState, NodeState, ReplicaHistory } from '../../../protocol/schema/node-state.js';
 import { type CompletionCandidate, parseCommand } from '../../../tui/commands/parser/index.js';
 import { cliHint } from '../../../tui/commands/runtime/execute.js';
 import type { Reply } from '../../../tui/commands/runtime/reply.js';
@@ -46,6 +46,12 @@ export function leaderState(id: string, overrides: Partial<GroupState> = {}): Gr
   return groupState({ role: 'leader', leader: id, match, ...overrides });
 }
 
+/** Builds the history of a replica whose log has only entries of `term`, and that has taken part in no election. */
+export function historyOf(term: number): ReplicaHistory {
+  const elections = { vote: '', campaign: null, pre_vote: null, ballots: [], step_down: null, discarded: null };
+  return { terms: [{ index: 1, term }], ...elections };
+}
+
 /** Builds a status event with a node's complete state. */
 export function statusEvent(
   id: string,
@@ -63,6 +69,7 @@ export function statusEvent(
     members: NODE_IDS.map((item) => ({ id: item, address: addressOf(item), connected: true, leaving: false })),
     shards: 1,
     groups,
+    histories: Object.fromEntries(Object.entries(groups).map(([group, { term }]) => [group, historyOf(term)])),
     sessions: 2,
     clients: 1,
     space: 'ok',

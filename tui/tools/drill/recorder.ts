@@ -2,6 +2,7 @@
 
 import { executeLine } from '../../commands/runtime/execute.js';
 import type { CommandContext } from '../../connection/command-call.js';
+import { entriesOf } from '../../screen/raft-log-poller.js';
 import type { TimedAction } from '../../screen/recording/action-codec.js';
 import { buildRecording, type Recording } from '../../screen/recording/recording.js';
 import type { RecordedAction } from '../../screen/state/reducer.js';
@@ -81,8 +82,8 @@ export class DrillRecorder {
   async #pollLog(context: CommandContext): Promise<void> {
     const { signal } = this.#stopped;
     while (!signal.aborted) {
-      const { ok, result } = await executeLine(RAFT_LOG_COMMAND, context, signal);
-      if (ok && Array.isArray(result)) this.#record({ kind: 'log', rows: result });
+      const rows = entriesOf(await executeLine(RAFT_LOG_COMMAND, context, signal));
+      if (rows.length > 0) this.#record({ kind: 'log', rows });
       await new Promise((resolve) => setTimeout(resolve, TICK_MS).unref());
     }
   }

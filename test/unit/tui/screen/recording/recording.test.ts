@@ -2,7 +2,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { expect } from 'chai';
-import type { GroupState } from '../../../../../protocol/schema/node-state.js';
 import { buildRecording, type Recording } from '../../../../../tui/screen/recording/recording.js';
 import { decodeRecording, encodeRecording } from '../../../../../tui/screen/recording/recording-file.js';
 import { displayedState, timeAfterStep } from '../../../../../tui/screen/rewind.js';
@@ -180,35 +179,6 @@ describe('TUI recording', () => {
     expect(timeAfterStep(state, recording, killed, 'end', -1)).to.equal(recording.startTime);
     expect(timeAfterStep(state, recording, recording.startTime, 10_000, -1)).to.equal(recording.startTime);
     expect(timeAfterStep(state, recording, killed, 'end', 1)).to.equal(state.now);
-  });
-
-  it('shows the Raft log as the nodes had it at the replayed moment, even if the entries are fetched later', () => {
-    const screen = healthyScreen();
-    const replica = { commit: 1044, applied: 1044, last: 1044 };
-    const sendStatus = (node: string, state: GroupState) =>
-      screen.observe({ kind: 'status', node, whole: false, state: { groups: { s0: state } } });
-    screen.advance(1000);
-    sendStatus('n1', leaderState('n1', replica));
-    screen.advance(1000);
-    sendStatus('n2', groupState(replica));
-    sendStatus('n3', groupState(replica));
-    screen.advance(1000);
-    const rows = [1042, 1043, 1044].map((index) => ({ index, term: 7, on: ['n1', 'n2', 'n3'] }));
-    const shownAt = (at: number) => {
-      screen.store.dispatch({ kind: 'stand', at });
-      screen.store.dispatch({ kind: 'earlier', rows });
-      return displayedState(screen.state, screen.recording).log.map(({ index, on }) => [index, on]);
-    };
-    const all = ['n1', 'n2', 'n3'];
-    expect(shownAt(1500)).to.deep.equal([[1042, all]]);
-    expect(shownAt(2500)).to.deep.equal([
-      [1042, all],
-      [1043, ['n1']],
-      [1044, ['n1']],
-    ]);
-    expect(shownAt(3500)).to.deep.equal([1042, 1043, 1044].map((index) => [index, all]));
-    screen.store.dispatch({ kind: 'view', use: 'auto', focus: 'c' });
-    expect(screen.state.past?.log, 'of another group').to.equal(null);
   });
 
   it('shows a past state during rewind, together with the output of commands typed since', () => {

@@ -1,13 +1,8 @@
 /** Tests that the panels of the home screen show whole figures, count hidden rows and mask session IDs. */
 import { expect } from 'chai';
-import { scrollRange } from '../../../../../tui/screen/view/console-rows.js';
 import { maskSessionIds } from '../../../../../tui/screen/view/masked-names.js';
-import { RAFT_PANEL } from '../../../../../tui/screen/view/raft-panel.js';
-import { rowText } from '../../../../../tui/screen/view/row.js';
-import { createTheme } from '../../../../../tui/screen/view/theme.js';
 import { truncateEnd } from '../../../../../tui/terminal/cells.js';
 import { healthyEvents } from '../../../../support/tui/fake-cluster.js';
-import { healthyScreen } from '../../../../support/tui/headless-screen.js';
 import { RenderedScreen } from '../../../../support/tui/rendered-screen.js';
 
 const SESSION_ID = 'Xk3fQ9zLm2-Vb7TnR4wYc8_HdJ5sPa6E';
@@ -70,29 +65,5 @@ describe('the panels of the home screen', () => {
     const sentence = 'the disk of n1 1,243.5ms, n1 26ms';
     for (let width = 16; width <= 24; width++) expect(truncateEnd(sentence, width)).to.equal('the disk of n1 …');
     expect(truncateEnd(sentence, 25)).to.equal('the disk of n1 1,243.5ms…');
-  });
-});
-
-describe('the Raft panel', () => {
-  const theme = createTheme({ ascii: false, colour: false });
-  const state = {
-    ...healthyScreen().observe(...healthyEvents(12_345_678_901)).state,
-    open: 'raft' as const,
-    size: { columns: 80, rows: 24 },
-  };
-  const lines = (width: number, offset = 0, rows = 100) =>
-    RAFT_PANEL.renderTable(state, { width, offset, rows }, theme).map((row) => rowText(row, theme));
-
-  it('shows a long commit index whole', () => {
-    expect(lines(76).join('\n')).to.match(/commit( +12,345,678,901){3}/);
-  });
-
-  it('counts the nodes that do not fit', () => {
-    expect(lines(45)[1]).to.match(/^2 of 3 +n1 +n2$/);
-  });
-
-  it('scrolls to its last row if the descriptions are below the values', () => {
-    const { page, max } = scrollRange(state, theme);
-    expect(lines(76, max, page + 2).at(-1)).to.equal(lines(76).at(-1));
   });
 });

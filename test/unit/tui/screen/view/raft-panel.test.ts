@@ -1,0 +1,204 @@
+/** Tests the Raft panel on the states that the replicas of a simulated Raft group go through. */
+import { expect } from 'chai';
+import { displayedState } from '../../../../../tui/screen/rewind.js';
+import type { ScreenState } from '../../../../../tui/screen/state/screen-state.js';
+import { scrollRange } from '../../../../../tui/screen/view/console-rows.js';
+import { RAFT_PANEL } from '../../../../../tui/screen/view/raft-panel.js';
+import { rowText } from '../../../../../tui/screen/view/row.js';
+import { createTheme } from '../../../../../tui/screen/view/theme.js';
+import { RaftCluster } from '../../../../support/raft/raft-cluster.js';
+import { groupState, healthyEvents, statusEvent, upEvent } from '../../../../support/tui/fake-cluster.js';
+import { HeadlessScreen, healthyScreen } from '../../../../support/tui/headless-screen.js';
+
+const THEME = createTheme({ ascii: false, colour: false });
+/** The inner width of the panel in a terminal of 80 columns. */
+const WIDTH = 76;
+
+function panelLines(state: ScreenState, width = WIDTH, offset = 0, rows = 1000): string[] {
+  return RAFT_PANEL.renderTable(state, { width, offset, rows }, THEME).map((row) => rowText(row, THEME));
+}
+
+/** A simulated Raft group whose replicas report to a screen as the shard s0. */
+class WatchedGroup {
+  readonly cluster: RaftCluster;
+  readonly screen = new HeadlessScreen();
+  readonly first: string;
+
+  constructor(seed = 1) {
+    this.cluster = new RaftCluster({ seed }).start();
+    this.cluster.until(() => this.cluster.hasConverged());
+    this.first = this.cluster.leader();
+    this.screen.observe(...this.cluster.ids.map(upEvent));
+  }
+
+  propose(id: string, count: number): void {
+    for (let entry = 0; entry < count; entry++) this.cluster.propose(id, 'x');
+    this.cluster.advance(200);
+  }
+
+  /** Commits entries, cuts off the leader, and appends entries on both sides. Returns the new leader. */
+  diverge(committed: number, lost: number, later: number): string {
+    const { cluster, first } = this;
+    this.propose(first, committed);
+    cluster.isolate(first);
+    this.propose(first, lost);
+    cluster.until(() => ![first, ''].includes(cluster.leader()));
+    this.propose(cluster.leader(), later);
+    cluster.advance(3000);
+    return cluster.leader();
+  }
+
+  heal(): void {
+    this.cluster.heal();
+    this.cluster.until(() => this.cluster.hasConverged());
+  }
+
+  /** Reports the state of the running replicas, and returns the panel's text. */
+  look(width = WIDTH): string {
+    this.screen.advance(100);
+    for (const id of this.cluster.runningIds) {
+      const raft = this.cluster.group(id);
+      const { role, term, leader, commit, last } = raft.view();
+      const s0 = groupState({ role, term, leader, commit, last });
+      this.screen.observe(statusEvent(id, { s0 }, { histories: { s0: raft.history() } }));
+    }
+    return panelLines(this.screen.state, width).join('\n');
+  }
+}
+
+/** Returns the cells of a node's row, separated by single spaces. */
+function cellsOf(text: string, id: string): string {
+  const [, cells = ''] = new RegExp(`^${id} .* term \\d+ (.*?) commit`, 'm').exec(text) ?? [];
+  return cells.match(/\[.+?]|[^\s[]+/g)?.join(' ') ?? '';
+}
+
+describe('the Raft panel', () => {
+  it("shows a cut-off leader's entries beside those of its successor, and then their replacement", () => {
+    const group = new WatchedGroup();
+    const [old, next] = [group.first, group.diverge(3, 2, 2)];
+    const divided = group.look();
+    expect(cellsOf(divided, old)).to.equal('1 1 1 1 [1] [1]');
+    expect(cellsOf(divided, next)).to.equal('1 1 1 1 2 2 2');
+    expect(divided).to.include(`${old} will discard its uncommitted entries 5-6 when leader ${next} reaches it.`);
+    expect(divided).to.include(`Term 2: ${next} campaigned because the heartbeats of leader ${old} stopped.`);
+    expect(divided).to.match(new RegExp(`${next} won: ${next} and n\\d voted for it; ${old} did not answer\\.`));
+    expect(divided).to.include(`${old} stepped down as leader of term 1: no majority answers.`);
+
+    group.heal();
+    const healed = group.look();
+    expect(cellsOf(healed, old)).to.equal('1 1 1 1 2 2 2');
+    expect(healed).to.include(`${old} discarded its uncommitted entries 5-6, and copied the leader's log.`);
+    expect(healed).not.to.match(/will discard|stepped down|pre-vote/);
+  });
+
+  it('says that entries cannot commit while no node has a majority', () => {
+    const group = new WatchedGroup();
+    for (const id of group.cluster.ids) group.cluster.isolate(id);
+    group.propose(group.first, 1);
+    group.cluster.advance(3000);
+    expect(group.look()).to.include(`${group.first} cannot commit entry 2: it reaches no majority.`);
+  });
+
+  it('keeps the point of divergence in view while the new leader appends many entries', () => {
+    const group = new WatchedGroup();
+    const next = group.diverge(150, 40, 900);
+    const text = group.look();
+    expect(text).to.match(/^log index +… +151 +152 .*191 .*1052$/m);
+    expect(cellsOf(text, group.first)).to.match(/^… 1 \[1] … \[1]$/);
+    expect(cellsOf(text, next)).to.match(/^… 1 2 … 2 …( 2)+$/);
+  });
+
+  it('names the voters that refuse, with their reason', () => {
+    const group = new WatchedGroup();
+    const [follower = ''] = group.cluster.followers();
+    group.cluster.block(group.first, follower);
+    group.cluster.advance(3000);
+    expect(group.look(116)).to.match(
+      new RegExp(
+        `${follower} asks if it could win term 2 \\(pre-vote\\): n\\d and n\\d refused \\(still has a leader\\)`,
+      ),
+    );
+  });
+
+  it('still tells a failover after the new leader has transferred its leadership', () => {
+    const group = new WatchedGroup();
+    const next = group.diverge(0, 0, 0);
+    const last = group.cluster.followers().find((id) => id !== group.first) ?? '';
+    group.cluster.transferLeadership(next, last);
+    group.cluster.advance(500);
+    expect(group.look()).to.match(
+      new RegExp(
+        `Term 2: ${next} campaigned .* stopped\\.\\n.*\\nTerm 3: ${last} campaigned because leader ${next} transferred`,
+      ),
+    );
+  });
+
+  it("shows each replica's true terms and commit index within its width, for random divergences", () => {
+    for (let seed = 1; seed <= 25; seed++) {
+      const group = new WatchedGroup(seed);
+      group.diverge((seed * 37) % 120, seed % 7, (seed * 11) % 30);
+      const width = 56 + ((seed * 13) % 80);
+      const text = group.look(width);
+      const indexes = text.split('\n')[0]?.match(/\d+/g)?.map(Number) ?? [];
+      expect(indexes, text).not.to.be.empty;
+      for (const id of group.cluster.ids) {
+        const { log, commit } = group.cluster.group(id);
+        const expected = indexes
+          .filter((index) => index <= log.last)
+          .map((index) => (index > commit ? `[${log.termAt(index)}]` : `${log.termAt(index)}`));
+        expect(cellsOf(text, id).match(/[^\s…]+/g) ?? [], text).to.deep.equal(expected);
+      }
+      expect(text.includes('will discard'), text).to.equal(seed % 7 > 0);
+      expect(Math.max(...text.split('\n').map((line) => line.length)), text).to.be.at.most(width);
+    }
+  });
+
+  it('shows the divergence in a rewind, and only the entries that existed then, even if they are read later', () => {
+    const group = new WatchedGroup();
+    const { screen, first } = group;
+    group.diverge(0, 1, 0);
+    group.look();
+    screen.store.dispatch({ kind: 'log', rows: [{ group: 's0', index: 2, term: 1, command: 'enqueue(1)' }] });
+    const dividedAt = screen.clock.now();
+    group.heal();
+    group.propose(group.cluster.leader(), 1);
+    group.look();
+    screen.store.dispatch({ kind: 'stand', at: dividedAt });
+    const rows = [
+      { group: 's0', index: 2, term: 2, command: 'a new leader begins its term' },
+      { group: 's0', index: 3, term: 2, command: 'enqueue(2)' },
+      { group: 'c', index: 1, term: 1, command: 'of another group' },
+    ];
+    screen.store.dispatch({ kind: 'earlier', rows });
+    const text = panelLines(displayedState(screen.state, screen.recording)).join('\n');
+    expect(cellsOf(text, first)).to.equal('1 [1]');
+    expect(text).to.match(
+      new RegExp(`2 +2 +a new leader begins its term +n\\d n\\d\\n +2 +1 +enqueue\\(1\\) +${first}$`),
+    );
+    expect(text).not.to.include('enqueue(2)');
+  });
+
+  it('shows the length and commit index of logs whose nodes report no history, as those of 0.5.0', () => {
+    const s0 = groupState({ commit: 2, last: 3 });
+    const event = statusEvent('n2', { s0 }, { histories: {} });
+    const text = panelLines(new HeadlessScreen().observe(upEvent('n2'), event).state).join('\n');
+    expect(cellsOf(text, 'n2')).to.equal('· · [·]');
+    expect(text).to.include('Term 7: n1 was elected.');
+  });
+
+  it('shows a long commit index whole', () => {
+    const { state } = healthyScreen().observe(...healthyEvents(12_345_678_901));
+    expect(
+      panelLines(state)
+        .join('\n')
+        .match(/commit 12,345,678,901/g),
+    ).to.have.length(3);
+  });
+
+  it('scrolls to its last row', () => {
+    const log = Array.from({ length: 40 }, (_, back) => ({ index: 1042 - back, term: 7, command: 'dequeue' }));
+    const state = { ...healthyScreen().state, open: 'raft' as const, size: { columns: 80, rows: 24 }, log };
+    const { page, max } = scrollRange(state, THEME);
+    expect(panelLines(state, WIDTH, max, page + 2).at(-1)).to.match(/1,?003 +7 +dequeue/);
+  });
+});

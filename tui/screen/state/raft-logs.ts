@@ -1,0 +1,50 @@
+/** Reconstructs each node's log of the displayed Raft group from its status, and finds where the logs conflict. Pure. */
+import type { ReplicaHistory } from '../../../protocol/schema/node-state.js';
+import type { NodeView, ReplicaView, ScreenState } from './screen-state.js';
+import { focusedGroup, sortedNodes } from './selectors.js';
+
+export interface NodeLog {
+  readonly node: NodeView;
+  readonly replica: ReplicaView;
+  /** Undefined for a node or a recording of release 0.5.0 or earlier. */
+  readonly history: ReplicaHistory | undefined;
+  /** The first index at which the log conflicts with the newest leader's, or null if it does not. */
+  readonly conflict: number | null;
+}
+
+type ReportedLog = Omit<NodeLog, 'conflict'>;
+
+/** Returns the last reported log of each node that has a replica of the displayed group, in the order of the nodes. */
+export function selectNodeLogs(state: ScreenState): NodeLog[] {
+  const group = focusedGroup(state);
+  const logs = sortedNodes(state).flatMap((node): ReportedLog[] => {
+    const replica = node.groups[group];
+    return replica === undefined ? [] : [{ node, replica, history: node.told.histories?.[group] }];
+  });
+  const leader = findNewestLeader(logs);
+  return logs.map((log) => ({ ...log, conflict: leader === undefined ? null : findConflict(log, leader) }));
+}
+
+/** Returns the log of the leader with the highest term. A cut-off leader of an earlier term can coexist with it. */
+export function findNewestLeader<T extends ReportedLog>(logs: readonly T[]): T | undefined {
+  return logs.filter(({ replica }) => replica.role === 'leader').sort((a, b) => b.replica.term - a.replica.term)[0];
+}
+
+/** Returns the term of a log entry. Undefined if the log ends before it, or the node has not reported its term. */
+export function termAt({ replica, history }: ReportedLog, index: number): number | undefined {
+  return index > replica.last ? undefined : history?.terms.findLast((start) => start.index <= index)?.term;
+}
+
+function findConflict(log: ReportedLog, leader: ReportedLog): number | null {
+  // Nodes report at different moments, so a node that has reached a later term can know a later leader.
+  if (log.replica.term > leader.replica.term) return null;
+  const { commit } = log.replica;
+  const termStarts = [log, leader].flatMap(({ history }) => history?.terms.map(({ index }) => index) ?? []);
+  const candidates = [commit + 1, ...termStarts.filter((index) => index > commit)].sort((a, b) => a - b);
+  const conflicts = (index: number) => {
+    const own = termAt(log, index);
+    const leaders = index > leader.replica.last ? leader.replica.term : termAt(leader, index);
+    return own !== undefined && leaders !== undefined && own !== leaders;
+  };
+  return candidates.find(conflicts) ?? null;
+}

@@ -1,0 +1,134 @@
+/** Explains the nodes' logs and the last election of a Raft group in sentences, in the Raft paper's terms. Pure. */
+import type { Ballot, Campaign } from '../../../protocol/schema/node-state.js';
+import { formatCount } from '../../format/format.js';
+import { formatList } from '../../syntax/names.js';
+import { findNewestLeader, type NodeLog } from './raft-logs.js';
+import type { ScreenState } from './screen-state.js';
+import { isLive, isPartitioned } from './selectors.js';
+
+export interface Sentence {
+  readonly text: string;
+  readonly isWarning: boolean;
+}
+
+const CAUSE_TEXTS: Readonly<Record<Campaign['cause'], (previousLeader: string) => string>> = {
+  bootstrap: () => 'the group was new',
+  timeout: (leader) => `the heartbeats of leader ${leader} stopped`,
+  disconnected: (leader) => `its connection to leader ${leader} closed`,
+  transfer: (leader) => `leader ${leader} transferred its leadership`,
+  'stepped-down': () => 'it had stepped down and found no new leader',
+  retry: () => 'its previous campaign elected no leader',
+  start: () => 'it found no leader after its start',
+};
+
+const REFUSAL_TEXTS: Readonly<Record<NonNullable<Ballot['refusal']>, string>> = {
+  leader: 'still has a leader',
+  term: 'is in a later term',
+  voted: 'voted for another',
+  log: 'has a newer log',
+  repairing: 'is repairing its data',
+};
+
+/** Returns what happens to uncommitted entries, then the last election, and then any attempts to start the next. */
+export function tellRaftStory(state: ScreenState, logs: readonly NodeLog[]): Sentence[] {
+  const term = Math.max(0, ...logs.map(({ replica }) => replica.term));
+  const warn = (text: string): Sentence => ({ text, isWarning: true });
+  const inform = (text: string): Sentence => ({ text, isWarning: false });
+  return [
+    ...logs.flatMap((log) => describeStuckEntries(state, log, logs)).map(warn),
+    ...logs.flatMap((log) => describeDiscardedEntries(log, term)).map(warn),
+    ...describeElection(logs, term).map(inform),
+    ...logs.flatMap((log) => describeLeaderless(state, log, logs)).map(inform),
+  ];
+}
+
+function formatEntries(first: number, last: number): string {
+  return first === last ? `entry ${formatCount(first)}` : `entries ${formatCount(first)}-${formatCount(last)}`;
+}
+
+function describeStuckEntries(state: ScreenState, log: NodeLog, logs: readonly NodeLog[]): string[] {
+  const { node, replica, history, conflict } = log;
+  const leader = findNewestLeader(logs)?.node.id;
+  if (conflict !== null)
+    return [
+      `${node.id} will discard its uncommitted ${formatEntries(conflict, replica.last)} when leader ${leader} reaches it.`,
+    ];
+  const hasLedTerm = history?.campaign?.won === true && history.campaign.term === replica.term;
+  // If there is a newer leader, it has the same entries, and has committed them or will do so.
+  const isStuck =
+    hasLedTerm && (leader ?? node.id) === node.id && (replica.role !== 'leader' || isPartitioned(state, node));
+  if (!isStuck || !isLive(state, node) || replica.last === replica.commit) return [];
+  return [`${node.id} cannot commit ${formatEntries(replica.commit + 1, replica.last)}: it reaches no majority.`];
+}
+
+function describeDiscardedEntries({ node, history }: NodeLog, term: number): string[] {
+  if (history?.discarded?.term !== term) return [];
+  const { first, last } = history.discarded;
+  return [`${node.id} discarded its uncommitted ${formatEntries(first, last)}, and copied the leader's log.`];
+}
+
+function describeElection(logs: readonly NodeLog[], term: number): string[] {
+  const leader = logs.find(({ replica }) => replica.term === term && replica.leader !== '')?.replica.leader;
+  const campaigns = findCampaigns(logs, term);
+  if (campaigns.length === 0) return leader === undefined ? [] : [`Term ${term}: ${leader} was elected.`];
+  const isDecided = leader !== undefined || campaigns.some(({ won }) => won);
+  // A failover is often followed by a transfer that balances the leaders, which must not hide the failover.
+  const failover = campaigns.every(({ cause }) => cause === 'transfer') ? findCampaigns(logs, term - 1) : [];
+  return [...failover.filter(({ won, cause }) => won && cause !== 'transfer'), ...campaigns].flatMap((campaign) => {
+    const { id, cause, previous_leader, won } = campaign;
+    const outcome = won || id === leader ? `${id} won` : isDecided ? `${id} lost` : 'No majority yet';
+    return [
+      `Term ${campaign.term}: ${id} campaigned because ${CAUSE_TEXTS[cause](previous_leader)}.`,
+      `${outcome}: ${describeVotes(logs, id, campaign.term, false)}.`,
+    ];
+  });
+}
+
+/** Returns the campaigns for a term that the nodes still remember, the winner's first. */
+function findCampaigns(logs: readonly NodeLog[], term: number): (Campaign & { readonly id: string })[] {
+  return logs
+    .flatMap(({ node: { id }, history }) => (history?.campaign?.term === term ? [{ id, ...history.campaign }] : []))
+    .sort((a, b) => Number(b.won) - Number(a.won));
+}
+
+/** Describes a replica that has no leader: why it stepped down, and whether the others would elect it. */
+function describeLeaderless(
+  state: ScreenState,
+  { node, replica, history }: NodeLog,
+  logs: readonly NodeLog[],
+): string[] {
+  if (history === undefined || replica.leader !== '' || !isLive(state, node)) return [];
+  const { step_down, pre_vote } = history;
+  return [
+    ...(step_down?.term === replica.term
+      ? [`${node.id} stepped down as leader of term ${replica.term}: ${step_down.reason}.`]
+      : []),
+    ...(pre_vote !== null && replica.role === 'precandidate'
+      ? [
+          `${node.id} asks if it could win term ${pre_vote.term} (pre-vote): ${describeVotes(logs, node.id, pre_vote.term, true)}.`,
+        ]
+      : []),
+  ];
+}
+
+/** Lists the voters by their answer to a candidate, as in `n1 and n3 voted for it; n2 did not answer`. */
+function describeVotes(logs: readonly NodeLog[], candidate: string, term: number, pre: boolean): string {
+  const granted = pre ? 'agreed' : 'voted for it';
+  const votersByAnswer = new Map<string, string[]>([[granted, pre ? [] : [candidate]]]);
+  for (const id of logs.find(({ node }) => node.id === candidate)?.replica.voters ?? []) {
+    if (id === candidate) continue;
+    const { history, replica } = logs.find(({ node }) => node.id === id) ?? {};
+    const ballot = history?.ballots.find(
+      (item) => item.candidate === candidate && item.term === term && item.pre === pre,
+    );
+    // A voter that has restarted has forgotten its ballots, but not its vote.
+    const hasVoted = !pre && replica?.term === term && history?.vote === candidate;
+    const refusal = ballot?.refusal == null ? 'did not answer' : `refused (${REFUSAL_TEXTS[ballot.refusal]})`;
+    const answer = hasVoted || ballot?.refusal === null ? granted : refusal;
+    votersByAnswer.set(answer, [...(votersByAnswer.get(answer) ?? []), id]);
+  }
+  return [...votersByAnswer]
+    .filter(([, voters]) => voters.length > 0)
+    .map(([answer, voters]) => `${formatList(voters)} ${answer}`)
+    .join('; ');
+}

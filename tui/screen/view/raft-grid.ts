@@ -1,0 +1,109 @@
+/** Draws the nodes' logs side by side, as in the Raft paper: a column per log index, and in each cell a term. */
+import { formatCount } from '../../format/format.js';
+import { fitToWidth } from '../../terminal/cells.js';
+import { type NodeLog, termAt } from '../state/raft-logs.js';
+import type { ScreenState } from '../state/screen-state.js';
+import { describeNode } from './node-display.js';
+import { dim, fadeRow, fitRow, rowWidth, type ScreenRow, span, type TextSpan } from './row.js';
+import type { Theme } from './theme.js';
+
+/** The width of the ellipsis that stands for omitted entries, with its padding. */
+const GAP_WIDTH = 2;
+/** The votes are omitted if they would leave room for fewer log entries. */
+const COLUMNS_BESIDE_VOTES_MIN = 8;
+
+export function raftGridRows(state: ScreenState, logs: readonly NodeLog[], width: number, theme: Theme): ScreenRow[] {
+  const [ids, roles, terms, commits, votes] = alignColumns(logs.map((log) => describeLog(state, log, theme)));
+  const labelWidth = rowWidth([ids, roles, terms].flatMap((column) => column?.[0] ?? []));
+  const highest = (figureOf: (log: NodeLog) => number) => Math.max(0, ...logs.map(figureOf));
+  const termWidth = String(highest(({ replica }) => replica.term)).length + 2;
+  const cellWidth = Math.max(termWidth, String(highest(({ replica }) => replica.last)).length + 1);
+  const freeWidth = width - labelWidth - rowWidth(commits?.[0] ?? []) - 1;
+  const widthBesideVotes = freeWidth - rowWidth(votes?.[0] ?? []);
+  const showsVotes = widthBesideVotes >= COLUMNS_BESIDE_VOTES_MIN * cellWidth;
+  const indexes = chooseIndexes(logs, cellWidth, showsVotes ? widthBesideVotes : freeWidth);
+  const cells = (cellAt: (index: number) => TextSpan, last: number): ScreenRow =>
+    indexes.flatMap((index, column) => {
+      const cell = cellAt(index);
+      const gap = dim(fitToWidth(index <= last ? theme.glyphs.more : '', GAP_WIDTH));
+      return [...(hasGapBefore(indexes, column) ? [gap] : []), { ...cell, text: cell.text.padStart(cellWidth) }];
+    });
+  const header = [
+    dim(fitToWidth('log index', labelWidth)),
+    ...cells((index) => dim(`${index} `), Number.POSITIVE_INFINITY),
+  ];
+  const rows = logs.map((log, row): ScreenRow => {
+    const label = [ids, roles, terms].flatMap((column) => column?.[row] ?? []);
+    const entries = cells((index) => entryCell(log, index, theme), log.replica.last);
+    const rest = [span(' '), ...(commits?.[row] ?? []), ...((showsVotes && votes?.[row]) || [])];
+    const { isStale } = describeNode(state, log.node, theme);
+    return [...label, ...(isStale ? fadeRow([...entries, ...rest]) : [...entries, ...rest])];
+  });
+  return [header, ...rows];
+
+  /** Transposes rows of cells into columns, and pads the cells of each column to one width. */
+  function alignColumns(table: readonly (readonly ScreenRow[])[]): ScreenRow[][] {
+    return (table[0] ?? []).map((_, position) => {
+      const column = table.map((row) => row[position] ?? []);
+      const columnWidth = Math.max(...column.map(rowWidth)) + 1;
+      return column.map((cell) => fitRow(cell, columnWidth, theme));
+    });
+  }
+}
+
+/** Returns a node's name, role, term, commit index and vote. */
+function describeLog(state: ScreenState, { node, replica, history }: NodeLog, theme: Theme): ScreenRow[] {
+  const { glyph, label, tone } = describeNode(state, node, theme);
+  const vote = history?.vote ?? '';
+  return [
+    [span(node.id, { bold: true })],
+    [span(`${glyph} ${label}`, { tone })],
+    [dim(' term '), span(formatCount(replica.term))],
+    [dim(' commit '), span(formatCount(replica.commit))],
+    vote === '' ? [] : [dim(` voted for ${vote === node.id ? 'itself' : vote}`)],
+  ];
+}
+
+function entryCell(log: NodeLog, index: number, { glyphs }: Theme): TextSpan {
+  const { replica, history, conflict } = log;
+  if (index > replica.last) return span('');
+  const term = termAt(log, index) ?? glyphs.dot;
+  if (index > replica.commit)
+    return span(`[${term}]`, { tone: conflict !== null && index >= conflict ? 'bad' : 'warn' });
+  const discarded = history?.discarded;
+  const wasReplaced = discarded?.term === replica.term && index >= discarded.first && index <= discarded.last;
+  return span(`${term} `, wasReplaced ? { tone: 'good', bold: true } : {});
+}
+
+function hasGapBefore(indexes: readonly number[], column: number): boolean {
+  return indexes[column] !== (indexes[column - 1] ?? 0) + 1;
+}
+
+/**
+ * Returns the log indexes to display, in ascending order. Under load, the place where logs diverge is soon far behind
+ * their end, so the indexes that explain the logs come first, and the newest entries fill the remaining width.
+ */
+function chooseIndexes(logs: readonly NodeLog[], cellWidth: number, width: number): number[] {
+  const end = Math.max(0, ...logs.map(({ replica }) => replica.last));
+  const divergences = logs.flatMap(({ conflict, replica, history }) => {
+    const first = conflict ?? (history?.discarded?.term === replica.term ? history.discarded.first : null);
+    return first === null ? [] : [first, first - 1];
+  });
+  const termStart = Math.max(0, ...logs.map(({ history }) => history?.terms.at(-1)?.index ?? 0));
+  const wanted = [
+    end,
+    ...divergences,
+    ...logs.map(({ replica }) => replica.last),
+    termStart,
+    termStart - 1,
+    ...logs.map(({ replica }) => replica.commit),
+    ...Array.from({ length: Math.max(0, Math.floor(width / cellWidth)) }, (_, back) => end - back),
+  ];
+  let chosen: number[] = [];
+  for (const index of new Set(wanted.filter((item) => item > 0))) {
+    const next = [...chosen, index].sort((a, b) => a - b);
+    const gaps = next.filter((_, column) => hasGapBefore(next, column)).length;
+    if (next.length * cellWidth + gaps * GAP_WIDTH <= width) chosen = next;
+  }
+  return chosen;
+}
