@@ -21,6 +21,7 @@ import { scrollRange, textScrollOffset } from './view/console-rows.js';
 import { helpScrollMax } from './view/Help.js';
 import { exitOutputLines } from './view/output-rows.js';
 import { createTheme } from './view/theme.js';
+import { ViewCommands } from './view-commands.js';
 
 /** Interval at which the TUI updates displayed ages. `FAST_TICK_MS` applies while a command runs. */
 const TICK_MS = 1000;
@@ -49,8 +50,9 @@ export async function runScreen(context: ScreenContext): Promise<number> {
     if (store.get().open !== null) store.dispatch({ kind: 'open', panel: null });
     store.dispatch({ kind: 'scroll', to: textScrollOffset(store.get(), id, theme) });
   };
-  const runner = new CommandRunner(context, store, () => exit.resolve(0), onReply);
-  const input = new InputHandler({
+  const viewCommands = new ViewCommands(store, (name) => input.onKeys([{ kind: 'key', name }]));
+  const runner = new CommandRunner(context, store, () => exit.resolve(0), onReply, viewCommands);
+  const input: InputHandler = new InputHandler({
     context,
     store,
     runner,

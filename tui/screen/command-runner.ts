@@ -1,7 +1,7 @@
 /** Runs the TUI's command lines one at a time, with a bounded queue, confirmation and cancellation. */
 import { ConcordError } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/util/records.js';
-import { isBlankLine } from '../commands/parser/index.js';
+import { isBlankLine, type ParsedCommand } from '../commands/parser/index.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { pluralize } from '../format/format.js';
 import { formatNames } from '../syntax/names.js';
@@ -10,6 +10,7 @@ import type { ScreenAction } from './state/reducer.js';
 import { SCREEN_LIMITS, type ScreenState } from './state/screen-state.js';
 import { isLive } from './state/selectors.js';
 import type { ReducerStore } from './state/store.js';
+import { addPanelHint, type ViewCommands } from './view-commands.js';
 
 interface QueuedLine {
   readonly id: number;
@@ -24,16 +25,24 @@ export class CommandRunner {
   readonly #store: ScreenStore;
   readonly #quit: () => void;
   readonly #onReply: (id: number) => void;
+  readonly #viewCommands: ViewCommands | undefined;
   #queue: QueuedLine[] = [];
   #running: { readonly id: number; readonly controller: AbortController } | null = null;
   #unconfirmedLine: QueuedLine | null = null;
 
   /** `onReply` is called with a reply's output entry ID, but only if no further command is queued. */
-  constructor(context: ScreenContext, store: ScreenStore, quit: () => void, onReply: (id: number) => void) {
+  constructor(
+    context: ScreenContext,
+    store: ScreenStore,
+    quit: () => void,
+    onReply: (id: number) => void,
+    viewCommands?: ViewCommands,
+  ) {
     this.#context = context;
     this.#store = store;
     this.#quit = quit;
     this.#onReply = onReply;
+    this.#viewCommands = viewCommands;
   }
 
   get isBusy(): boolean {
@@ -43,15 +52,13 @@ export class CommandRunner {
   /** Queues the lines, skipping blank lines and comments. If they do not all fit, none is queued. */
   submit(lines: readonly string[]): void {
     const nonBlank = lines.filter((line) => !isBlankLine(line));
+    // Like its key, a view command does not wait for the running command. Among pasted lines, it keeps its place.
+    if (nonBlank.length === 1 && this.#tryViewCommand(nonBlank[0] ?? '')) return;
     if (nonBlank.length + this.#queue.length > SCREEN_LIMITS.queued_lines_max) {
       this.#showWarning(`Too many commands: at most ${SCREEN_LIMITS.queued_lines_max} can be queued.`);
       return;
     }
-    for (const line of nonBlank) {
-      const id = this.#store.get().nextId;
-      this.#store.dispatch({ kind: 'output', change: { do: 'queued', id, line } });
-      this.#queue.push({ id, line, isConfirmed: false });
-    }
+    for (const line of nonBlank) this.#queue.push({ id: this.#addEntry(line), line, isConfirmed: false });
     this.#runNext();
   }
 
@@ -99,7 +106,8 @@ export class CommandRunner {
   #runNext(): void {
     // No command starts while a confirmation is open. `resolveConfirmation` resumes the queue.
     if (this.#running || this.#store.get().question) return;
-    const queued = this.#queue.shift();
+    let queued = this.#queue.shift();
+    while (queued && this.#tryViewCommand(queued.line, queued.id)) queued = this.#queue.shift();
     if (!queued) return;
     if (this.#context.isQuitCommand(queued.line)) {
       this.requestQuit(queued);
@@ -114,6 +122,27 @@ export class CommandRunner {
       return;
     }
     void this.#run(queued);
+  }
+
+  /** Starts `line` if it is a view command, and removes its output entry `queuedId`. Returns false otherwise. */
+  #tryViewCommand(line: string, queuedId?: number): boolean {
+    const command = this.#viewCommands?.parse(line);
+    if (!command) return false;
+    if (queuedId !== undefined) this.#store.dispatch({ kind: 'output', change: { do: 'taken-back', id: queuedId } });
+    void this.#runViewCommand(command);
+    return true;
+  }
+
+  async #runViewCommand(command: ParsedCommand): Promise<void> {
+    const reply = await this.#viewCommands?.run(command);
+    if (reply)
+      this.#store.dispatch({ kind: 'output', change: { do: 'replied', id: this.#addEntry(command.line), reply } });
+  }
+
+  #addEntry(line: string): number {
+    const id = this.#store.get().nextId;
+    this.#store.dispatch({ kind: 'output', change: { do: 'queued', id, line } });
+    return id;
   }
 
   /** The confirmation opens without the count, so that an unavailable shard does not block the prompt. */
@@ -134,7 +163,7 @@ export class CommandRunner {
       .execute(line, controller.signal, onProgress)
       .catch((error) => internalErrorReply(line, error));
     this.#running = null;
-    this.#store.dispatch({ kind: 'output', change: { do: 'replied', id, reply } });
+    this.#store.dispatch({ kind: 'output', change: { do: 'replied', id, reply: addPanelHint(reply) } });
     this.#store.dispatch({ kind: 'session', session: this.#context.session(), heldLocks: this.#context.heldLocks() });
     if (this.#queue.length === 0) this.#onReply(id);
     this.#runNext();

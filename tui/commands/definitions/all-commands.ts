@@ -20,6 +20,7 @@ import { NODE_COMMANDS } from './nodes.js';
 import { QUEUE_COMMANDS } from './queues.js';
 import { REPLICAS_COMMANDS } from './replicas.js';
 import { SCHEDULE_COMMANDS } from './schedules.js';
+import { SCREEN_COMMANDS } from './screen.js';
 import { SEMAPHORE_COMMANDS } from './semaphores.js';
 import { THROTTLE_COMMANDS } from './throttles.js';
 import { TRACE_COMMANDS } from './trace.js';
@@ -58,5 +59,6 @@ export const CLI_COMMANDS = {
   ...COMPACT_COMMANDS,
   ...NODE_COMMANDS,
   ...FAULT_COMMANDS,
+  ...SCREEN_COMMANDS,
   ...INTERACTIVE_COMMANDS,
 } as const;

@@ -41,6 +41,8 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   /** If true, the TUI shows the result's rows below the success message. */
   readonly showsResultRows?: true;
   screenResult?(result: NonNullable<R>): unknown;
+  /** The TUI runs the command itself. Everywhere else, `run` rejects it. */
+  readonly isScreenOnly?: true;
   /** The command can block. If it is cancelled, anything granted to it is released, so it has no effect. */
   readonly canBlock?: true;
   /** True if the command writes a binary stream to standard output. Its reply then goes to standard error. */

@@ -101,7 +101,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
   'Local cluster': ['up', 'down', 'start', 'stop', 'restart', 'kill', 'pause', 'resume'],
   'Fault injection': ['partition', 'slow', 'lose', 'fill', 'throw', 'rot', 'faults', 'heal', 'drill'],
   'Scripts and benchmarks': ['exec', 'run', 'bench'],
-  Terminal: ['use', 'focus', 'save', 'replay', 'completion', 'help', 'exit'],
+  Terminal: ['use', 'focus', 'panel', 'browse', 'rewind', 'clear', 'save', 'replay', 'completion', 'help', 'exit'],
 };
 
 export function isShellOnly(name: string): name is ShellOnlyName {

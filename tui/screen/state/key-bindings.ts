@@ -40,13 +40,16 @@ export interface KeyBinding {
   readonly scope: KeyScope;
   /** The text on the help screen; '' omits the binding from it. */
   readonly help: string;
+  /** The typed command that has the same effect, or ''. */
+  readonly command: string;
 }
 
-const createBinding = (scope: KeyScope, action: KeyAction, keys: string, help: string): KeyBinding => ({
+const createBinding = (scope: KeyScope, action: KeyAction, keys: string, help: string, command = ''): KeyBinding => ({
   scope,
   action,
   keys: keys.split(' '),
   help,
+  command,
 });
 
 export const KEY_BINDINGS: readonly KeyBinding[] = [
@@ -60,15 +63,15 @@ export const KEY_BINDINGS: readonly KeyBinding[] = [
   createBinding('line', 'output.up', 'pageup', 'scroll up'),
   createBinding('line', 'output.down', 'pagedown', 'scroll down'),
   createBinding('line', 'help', 'f1 ?', 'show help (? on an empty line)'),
-  createBinding('line', 'browse', BROWSER_KEY, 'browse jobs, locks, keys, files'),
-  createBinding('line', 'open', 'f2', 'show Raft state and log'),
-  createBinding('line', 'open', 'f3', 'show queues'),
-  createBinding('line', 'open', 'f4', 'show locks'),
-  createBinding('line', 'open', 'f5', 'show cached keys'),
-  createBinding('line', 'open', 'f6', 'show files'),
-  createBinding('line', 'open', 'f7', 'show events'),
-  createBinding('line', 'open', 'f8', 'show the slowest commands'),
-  createBinding('line', 'stand', 'f9', 'rewind, or return to live view'),
+  createBinding('line', 'browse', BROWSER_KEY, 'browse jobs, locks, keys, files', 'browse'),
+  createBinding('line', 'open', 'f2', 'show Raft state and log', 'panel raft'),
+  createBinding('line', 'open', 'f3', 'show queues', 'panel queues'),
+  createBinding('line', 'open', 'f4', 'show locks', 'panel locks'),
+  createBinding('line', 'open', 'f5', 'show cached keys', 'panel cache'),
+  createBinding('line', 'open', 'f6', 'show files', 'panel files'),
+  createBinding('line', 'open', 'f7', 'show events', 'panel events'),
+  createBinding('line', 'open', 'f8', 'show the slowest commands', 'panel slowest'),
+  createBinding('line', 'stand', 'f9', 'rewind, or return to live view', 'rewind'),
   createBinding('line', 'open', 'f10', ''),
   createBinding('past', 'step.event', 'up down', 'previous/next event'),
   createBinding('past', 'step.tenth', 'left right', 'back/forward 0.1 s'),

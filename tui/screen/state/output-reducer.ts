@@ -67,9 +67,12 @@ function addEntry(state: ScreenState, entry: OutputEntry): ScreenState {
   return { ...state, output, scroll: 0, nextId: Math.max(state.nextId, entry.id) + 1 };
 }
 
+export function isPending({ form }: OutputEntry): boolean {
+  return form === 'queued' || form === 'running';
+}
+
 /** Drops the oldest output entries beyond the limit, except queued and running commands, which await a reply. */
 function trimToEntryLimit(output: readonly OutputEntry[]): readonly OutputEntry[] {
-  const isPending = ({ form }: OutputEntry) => form === 'queued' || form === 'running';
   const first = output.findIndex(isPending);
   const settled = output.length - output.filter(isPending).length;
   const excess = Math.max(0, settled - SCREEN_LIMITS.output_entries_max);

@@ -9,7 +9,7 @@ import { appendEvent, deriveEvents, describeAllFaults } from './event-log.js';
 import { selectGroups } from './group-summaries.js';
 import { applyObservation, applyProcessList } from './node-views.js';
 import { updateOutages } from './outages.js';
-import { type OutputAction, reduceOutput } from './output-reducer.js';
+import { isPending, type OutputAction, reduceOutput } from './output-reducer.js';
 import { sampleQueues } from './queue-rows.js';
 import { sampleCommitProgress, sampleRequestRates } from './rate-samples.js';
 import {
@@ -28,6 +28,8 @@ export type RecordedAction =
   | { readonly kind: 'session'; readonly session: SessionInfo; readonly heldLocks: readonly string[] }
   | { readonly kind: 'tick' }
   | { readonly kind: 'output'; readonly change: OutputAction }
+  /** Removes the output, except for queued and running commands. */
+  | { readonly kind: 'clear' }
   | { readonly kind: 'log'; readonly rows: ScreenState['log'] }
   /** A message from one node to another. `ms` is its transit time; null if the message is lost. */
   | {
@@ -165,6 +167,8 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
       return { ...state, size: { columns: action.columns, rows: action.rows }, scroll: 0 };
     case 'output':
       return reduceOutput(state, action.change, stamp.at);
+    case 'clear':
+      return { ...state, output: state.output.filter(isPending), scroll: 0 };
     case 'scroll':
       return { ...state, scroll: Math.max(0, action.to) };
     case 'edit':
@@ -174,6 +178,8 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
     case 'help':
       return { ...state, help: action.open, scroll: 0 };
     case 'open':
+      // Only the simulator reports messages, so their panel would stay empty anywhere else.
+      if (action.panel === 'messages' && state.messages.length === 0) return state;
       return { ...state, open: action.panel, scroll: 0 };
     case 'browser':
       return { ...state, browser: reduceBrowser(state.browser, action.action, state) };

@@ -62,9 +62,10 @@ function helpRows(commands: readonly CompletionCandidate[], state: ScreenState, 
 }
 
 function keyHelpEntries(): (readonly [string, string])[] {
-  return KEY_BINDINGS.filter((binding) => binding.help !== '').map(
-    (binding) => [formatKeys(binding), binding.scope === 'past' ? `rewind: ${binding.help}` : binding.help] as const,
-  );
+  return KEY_BINDINGS.filter((binding) => binding.help !== '').map((binding) => [
+    binding.command === '' ? formatKeys(binding) : `${formatKeys(binding)} or ${binding.command}`,
+    binding.scope === 'past' ? `rewind: ${binding.help}` : binding.help,
+  ]);
 }
 
 function browserHelpEntries(isReadonly: boolean): (readonly [string, string])[] {

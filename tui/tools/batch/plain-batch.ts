@@ -1,7 +1,7 @@
 /** Parses a plain-text batch: one command per line and `#` comments. Commands run as in `concord < file`. */
 import { basename, extname } from 'node:path';
 import { ConcordError } from '../../../protocol/errors.js';
-import type { CommandName } from '../../commands/parser/command-lookup.js';
+import { type CommandName, getCommandDefinition } from '../../commands/parser/command-lookup.js';
 import { needsConfirmation } from '../../commands/parser/confirm.js';
 import { parseCommand } from '../../commands/parser/parse.js';
 import { isBlankLine } from '../../syntax/lexer.js';
@@ -48,6 +48,8 @@ export interface CommandProblem {
 export function checkCommand(line: string): { readonly commandName: CommandName } | CommandProblem {
   try {
     const command = parseCommand(line);
+    if (getCommandDefinition(command.word).isScreenOnly)
+      return { code: 'USAGE', message: `\`${command.word}\` cannot be used in a batch file`, position: null };
     if (!needsConfirmation(command)) return { commandName: command.word };
     return {
       code: 'CONFIRM',
