@@ -1,7 +1,7 @@
 /** Starts the TUI, which `concord` opens if no command is given. */
 import { join } from 'node:path';
 import type { GlobalOptions } from '../config/global-options.js';
-import { createClusterHandle } from '../line-mode/line-mode.js';
+import { createClusterHandle, INTERACTIVE_FAULT_MODE } from '../line-mode/line-mode.js';
 import { standardError } from '../line-mode/standard-streams.js';
 import { openHistory } from '../screen/history-file.js';
 import { createLiveContext } from '../screen/live-context.js';
@@ -13,7 +13,7 @@ const HISTORY_FILE = '.history';
 const WAIT_NOTICE_DELAY_MS = 700;
 
 export async function runTui(options: GlobalOptions): Promise<number> {
-  const handle = createClusterHandle(options);
+  const handle = createClusterHandle(options, INTERACTIVE_FAULT_MODE);
   handle.preconnect();
   let title: string;
   let noticeTimer: NodeJS.Timeout | undefined;

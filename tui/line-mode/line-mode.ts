@@ -14,12 +14,16 @@ import { splitLines } from './line-splitter.js';
 import { runLines } from './run-lines.js';
 import { standardError, standardOutput } from './standard-streams.js';
 
+/** Nodes that an interactive session starts accept faults: they listen on loopback, and stop when it ends. */
+export const INTERACTIVE_FAULT_MODE: FaultMode = 'on';
+
 export function runStdin(options: GlobalOptions): Promise<number> {
-  const handle = createClusterHandle(options);
+  const interactive = process.stdin.isTTY === true;
+  const handle = createClusterHandle(options, interactive ? INTERACTIVE_FAULT_MODE : undefined);
   // Start the local nodes without waiting for the first input line.
   handle.preconnect();
   const input = splitLines(process.stdin, LINE_BYTES_MAX);
-  return runAndDisconnect(handle, input, options, { interactive: process.stdin.isTTY === true, input: null });
+  return runAndDisconnect(handle, input, options, { interactive, input: null });
 }
 
 /** Runs the given command lines. Connects to the cluster only if a command needs it. */
