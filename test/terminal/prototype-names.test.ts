@@ -3,6 +3,7 @@
  */
 import { expect } from 'chai';
 import { buildMetricTable } from '../../tui/commands/definitions/metric-table.js';
+import { MergedLogView } from '../../tui/health/log-view.js';
 import type { Recording } from '../../tui/screen/recording/recording.js';
 import { decodeRecording, encodeRecording } from '../../tui/screen/recording/recording-file.js';
 import { selectQueues } from '../../tui/screen/state/queue-rows.js';
@@ -10,7 +11,6 @@ import { tableRows } from '../../tui/screen/view/table.js';
 import { createTheme } from '../../tui/screen/view/theme.js';
 import { getReplyField } from '../../tui/tools/batch/reply-fields.js';
 import { buildFrame } from '../../tui/tools/dashboard/dashboard.js';
-import { MergedLogView } from '../../tui/tools/dashboard/log-view.js';
 import { SimulatedCluster } from '../simulation/cluster.js';
 import { waitForLeader } from '../simulation/scenario-helpers.js';
 import { TuiRecorder } from '../simulation/tui-recorder.js';

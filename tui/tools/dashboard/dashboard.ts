@@ -4,6 +4,8 @@ import { join } from 'node:path';
 import type { Cluster } from '../../../protocol/client/types.js';
 import type { MetricRow } from '../../../protocol/schema/metrics.js';
 import { formatCountOrDash, formatSize } from '../../format/format.js';
+import { tailLog } from '../../health/log-tail.js';
+import { MergedLogView } from '../../health/log-view.js';
 import { summarizeHealth } from '../../screen/state/health-summary.js';
 import { reduceScreen } from '../../screen/state/reducer.js';
 import { initialScreenState, type ScreenState } from '../../screen/state/screen-state.js';
@@ -13,8 +15,6 @@ import { describeNode } from '../../screen/view/node-display.js';
 import { createTheme } from '../../screen/view/theme.js';
 import type { LocalNode, Supervisor } from '../../supervisor/types.js';
 import { type ChartBar, DashboardCanvas, type DashboardFrame, type DashboardTable } from './canvas.js';
-import { tailLog } from './log-tail.js';
-import { MergedLogView } from './log-view.js';
 import { CommitRates, MeanLatencies } from './series.js';
 
 export interface DashboardOptions {

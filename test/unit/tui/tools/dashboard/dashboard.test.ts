@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
+import { type LogLine, parseLogLine, tailLog } from '../../../../../tui/health/log-tail.js';
+import { MergedLogView } from '../../../../../tui/health/log-view.js';
 import { formatBars } from '../../../../../tui/tools/dashboard/canvas.js';
-import { type LogLine, parseLogLine, tailLog } from '../../../../../tui/tools/dashboard/log-tail.js';
-import { MergedLogView } from '../../../../../tui/tools/dashboard/log-view.js';
 import { CHART_SECONDS, MeanLatencies } from '../../../../../tui/tools/dashboard/series.js';
 
 const formatLogJson = (node: string, level: number, msg: string) =>

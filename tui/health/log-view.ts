@@ -1,5 +1,5 @@
 /** Merges the latest log lines of all nodes, and filters them by level and node. It performs no I/O. */
-import { formatTime } from '../../format/format.js';
+import { formatTime } from '../format/format.js';
 import type { LogLine } from './log-tail.js';
 
 /** More lines are kept than fit on the screen, so that a changed filter has lines to show. */

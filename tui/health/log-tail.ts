@@ -1,7 +1,7 @@
 /** Follows a node's log file like `tail -f`: reads its last lines, and then each new line. */
 import { open } from 'node:fs/promises';
 import split2 from 'split2';
-import { delay } from '../../platform/control-flow.js';
+import { delay } from '../platform/control-flow.js';
 
 export interface LogLine {
   readonly node: string;
