@@ -17,7 +17,10 @@ const POLL_BYTES_MAX = 256 << 10;
 const POLL_INTERVAL_MS = 250;
 const LINE_LENGTH_MAX = 64 << 10;
 
-/** Reports each line, and any skipped bytes, until `signal` is aborted. Never rejects: a missing file may appear. */
+/**
+ * Reports each line, and any skipped bytes, until `signal` is aborted. Reads at least once. Never rejects: a missing
+ * file may appear.
+ */
 export async function tailLog(
   path: string,
   node: string,
@@ -28,8 +31,9 @@ export async function tailLog(
   const buffer = Buffer.allocUnsafe(POLL_BYTES_MAX);
   let offset = -1;
   let lines = createSplitter(node, onLine);
-  while (!signal.aborted) {
-    const range = await readNewBytes(path, offset, buffer);
+  let inode = 0;
+  do {
+    const range = await readNewBytes(path, offset, inode, buffer);
     if (range === null) offset = Math.min(offset, 0);
     else {
       const { from, length } = range;
@@ -40,25 +44,27 @@ export async function tailLog(
       }
       lines.write(Buffer.from(buffer.subarray(0, length)));
       offset = from + length;
+      inode = range.inode;
     }
     await delay(POLL_INTERVAL_MS, signal);
-  }
+  } while (!signal.aborted);
 }
 
 /** Reads the new bytes after `offset`, which is -1 on the first call. Returns null if the file does not exist. */
 async function readNewBytes(
   path: string,
   offset: number,
+  previousInode: number,
   buffer: Buffer,
-): Promise<{ from: number; length: number } | null> {
+): Promise<{ from: number; length: number; inode: number } | null> {
   try {
     await using file = await open(path);
-    const { size } = await file.stat();
-    // A file that has become shorter has been replaced, so read it from the start.
-    const start = offset > size ? 0 : offset;
+    const { size, ino: inode } = await file.stat();
+    // Read a file that has been truncated, or replaced by a rotation, from the start.
+    const start = offset > size || (offset > 0 && inode !== previousInode) ? 0 : offset;
     const from = start < 0 ? Math.max(0, size - INITIAL_TAIL_BYTES) : Math.max(start, size - POLL_BYTES_MAX);
     const { bytesRead } = await file.read(buffer, 0, Math.min(buffer.length, size - from), from);
-    return { from, length: bytesRead };
+    return { from, length: bytesRead, inode };
   } catch {
     return null;
   }

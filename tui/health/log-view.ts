@@ -40,9 +40,19 @@ export class MergedLogView {
     const minLevel = LEVEL_FILTERS[this.#filterIndex]?.minLevel ?? 0;
     return this.#lines
       .filter((line) => line.level >= minLevel && (this.#nodeFilter === '' || line.node === this.#nodeFilter))
-      .map(
-        ({ time, node, level, text }) =>
-          `${formatTime(Date.parse(time))} ${node} ${level >= 50 ? 'ERROR ' : level >= 40 ? 'warning ' : ''}${text}`,
-      );
+      .map(formatLogLine);
   }
+
+  /** Removes and returns all lines, newest last. */
+  takeLines(): LogLine[] {
+    return this.#lines.splice(0);
+  }
+}
+
+export function formatLogLine(line: LogLine): string {
+  return `${formatTime(Date.parse(line.time))} ${line.node} ${formatLogMessage(line)}`;
+}
+
+export function formatLogMessage({ level, text }: LogLine): string {
+  return `${level >= 50 ? 'ERROR ' : level >= 40 ? 'warning ' : ''}${text}`;
 }

@@ -50,7 +50,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
     if (store.get().open !== null) store.dispatch({ kind: 'open', panel: null });
     store.dispatch({ kind: 'scroll', to: textScrollOffset(store.get(), id, theme) });
   };
-  const viewCommands = new ViewCommands(store, (name) => input.onKeys([{ kind: 'key', name }]));
+  const viewCommands = new ViewCommands(context, store, (name) => input.onKeys([{ kind: 'key', name }]));
   const runner = new CommandRunner(context, store, () => exit.resolve(0), onReply, viewCommands);
   const input: InputHandler = new InputHandler({
     context,
@@ -91,6 +91,7 @@ export async function runScreen(context: ScreenContext): Promise<number> {
     return await exit.promise;
   } finally {
     runner.cancel();
+    viewCommands.close();
     browserLoader?.close();
     for (const stop of cleanups) stop();
     store.close();

@@ -22,6 +22,7 @@ import { REPLICAS_COMMANDS } from './replicas.js';
 import { SCHEDULE_COMMANDS } from './schedules.js';
 import { SCREEN_COMMANDS } from './screen.js';
 import { SEMAPHORE_COMMANDS } from './semaphores.js';
+import { TAIL_COMMANDS } from './tail.js';
 import { THROTTLE_COMMANDS } from './throttles.js';
 import { TRACE_COMMANDS } from './trace.js';
 import { TRANSACTION_COMMANDS } from './transactions.js';
@@ -58,6 +59,7 @@ export const CLI_COMMANDS = {
   ...BACKUP_COMMANDS,
   ...COMPACT_COMMANDS,
   ...NODE_COMMANDS,
+  ...TAIL_COMMANDS,
   ...FAULT_COMMANDS,
   ...SCREEN_COMMANDS,
   ...INTERACTIVE_COMMANDS,

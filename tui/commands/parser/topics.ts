@@ -76,6 +76,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
     'groups',
     'ring',
     'log',
+    'tail',
     'metrics',
     'sessions',
     'trace',

@@ -119,7 +119,8 @@ export const KEY_BINDINGS: readonly KeyBinding[] = [
   createBinding('help', 'repaint', 'ctrl+l', ''),
 ];
 
-export const PANEL_KEYS: Readonly<Record<PanelName, string>> = {
+/** The panel `logs` has no key: the command `tail` opens it. */
+export const PANEL_KEYS: Readonly<Partial<Record<PanelName, string>>> = {
   raft: 'f2',
   queues: 'f3',
   locks: 'f4',

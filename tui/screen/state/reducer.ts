@@ -2,6 +2,7 @@
 
 import type { Observation, SessionInfo } from '../../../protocol/client/types.js';
 import { ownValue } from '../../../protocol/util/records.js';
+import type { LogLine } from '../../health/log-tail.js';
 import type { LocalNode } from '../../supervisor/types.js';
 import { type EditorCommand, reduceEditor } from '../editor/editor.js';
 import { type BrowserAction, reduceBrowser } from './browser-reducer.js';
@@ -52,6 +53,9 @@ export type UiAction =
   | { readonly kind: 'help'; readonly open: boolean }
   /** Opens a panel at full size; null closes it. */
   | { readonly kind: 'open'; readonly panel: PanelName | null }
+  /** Opens an empty panel for the log of a node, or of all nodes. */
+  | { readonly kind: 'tail'; readonly node: string | null }
+  | { readonly kind: 'log-lines'; readonly lines: readonly LogLine[] }
   | { readonly kind: 'browser'; readonly action: BrowserAction }
   /** Rewinds the display to the time `at`; null returns to the live view. */
   | { readonly kind: 'stand'; readonly at: number | null }
@@ -68,6 +72,8 @@ const UI_ACTION_KINDS: ReadonlySet<string> = new Set<UiAction['kind']>([
   'question',
   'help',
   'open',
+  'tail',
+  'log-lines',
   'browser',
   'stand',
   'earlier',
@@ -141,6 +147,13 @@ function updateLeaders(state: ScreenState): ScreenState['leaders'] {
     : { ...state.leaders, ...Object.fromEntries(changedGroups.map(({ id, leader }) => [id, leader])) };
 }
 
+function addLogLines(state: ScreenState, added: readonly LogLine[]): ScreenState {
+  const { log_lines_max, log_line_length_max } = SCREEN_LIMITS;
+  const shortened = added.map((line) => ({ ...line, text: line.text.slice(0, log_line_length_max) }));
+  const lines = [...state.logs.lines, ...shortened].sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
+  return { ...state, logs: { ...state.logs, lines: lines.slice(-log_lines_max) } };
+}
+
 function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime): ScreenState {
   switch (action.kind) {
     case 'observation':
@@ -181,6 +194,10 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
       // Only the simulator reports messages, so their panel would stay empty anywhere else.
       if (action.panel === 'messages' && state.messages.length === 0) return state;
       return { ...state, open: action.panel, scroll: 0 };
+    case 'tail':
+      return { ...state, open: 'logs', logs: { node: action.node, lines: [] }, scroll: 0 };
+    case 'log-lines':
+      return addLogLines(state, action.lines);
     case 'browser':
       return { ...state, browser: reduceBrowser(state.browser, action.action, state) };
     case 'log':

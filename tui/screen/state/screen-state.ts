@@ -2,6 +2,7 @@
 import type { SessionInfo } from '../../../protocol/client/types.js';
 import type { GroupState, NodeStateDelta, QueueState } from '../../../protocol/schema/node-state.js';
 import type { Reply } from '../../commands/runtime/reply.js';
+import type { LogLine } from '../../health/log-tail.js';
 import type { ProcessState } from '../../supervisor/types.js';
 import { type EditorState, emptyEditor } from '../editor/editor.js';
 import { type BrowserState, initialBrowserState } from './browser-state.js';
@@ -16,6 +17,9 @@ export const SCREEN_LIMITS = {
   /** Maximum number of command lines that wait to run. Further lines are rejected. */
   queued_lines_max: 1000,
   messages_max: 40,
+  log_lines_max: 500,
+  /** Maximum length of a node's log line, in characters. The rest is dropped. */
+  log_line_length_max: 1000,
 } as const;
 
 /** A replica of a Raft group, as its node last reported it. */
@@ -143,7 +147,7 @@ export interface PeerMessageView {
   readonly due: number | null;
 }
 
-export type PanelName = 'raft' | 'queues' | 'locks' | 'cache' | 'files' | 'events' | 'slowest' | 'messages';
+export type PanelName = 'raft' | 'queues' | 'locks' | 'cache' | 'files' | 'events' | 'slowest' | 'messages' | 'logs';
 
 export interface ScreenState {
   readonly title: string;
@@ -175,6 +179,8 @@ export interface ScreenState {
   readonly question: PendingConfirmation | null;
   readonly help: boolean;
   readonly open: PanelName | null;
+  /** The log lines that `tail` shows, oldest first. `node` is null for all nodes. */
+  readonly logs: { readonly node: string | null; readonly lines: readonly LogLine[] };
   readonly browser: BrowserState;
   /** The latest Raft log entries of the focused group, while the Raft panel is open. */
   readonly log: readonly Readonly<Record<string, unknown>>[];
@@ -195,6 +201,7 @@ const UI_FIELDS = [
   'question',
   'help',
   'open',
+  'logs',
   'browser',
   'past',
 ] as const;
@@ -234,6 +241,7 @@ export function initialScreenState(title: string, readonly: boolean, now: number
     question: null,
     help: false,
     open: null,
+    logs: { node: null, lines: [] },
     browser: initialBrowserState(),
     log: [],
     messages: [],

@@ -77,7 +77,9 @@ function keyHints(state: ScreenState): readonly KeyHint[] {
       ['Esc', 'close'],
     ];
   const isRunning = output.some((entry) => entry.form === 'running');
-  const panels = Object.values(PANELS).filter((panel) => panel.name !== open && panel.count(state) > 0);
+  const panels = Object.values(PANELS).filter(
+    (panel) => panel.name !== open && panel.name in PANEL_KEYS && panel.count(state) > 0,
+  );
   const rewindHints: readonly KeyHint[] = [
     ['Up Down', 'events'],
     ['Left Right', '0.1s'],
@@ -87,7 +89,7 @@ function keyHints(state: ScreenState): readonly KeyHint[] {
     ...(past !== null ? rewindHints : [isRunning ? (['^C', 'cancel'] as const) : (['Tab', 'complete'] as const)]),
     ...(open === null ? [] : [['Esc', 'close'] as const]),
     ...(past === null ? [[formatKey(BROWSER_KEY), 'browse'] as const] : []),
-    ...panels.map(({ name }) => [formatKey(PANEL_KEYS[name]), name === 'raft' ? 'Raft' : name] as const),
+    ...panels.map(({ name }) => [formatKey(PANEL_KEYS[name] ?? ''), name === 'raft' ? 'Raft' : name] as const),
     ...(past === null ? [[formatKey(REWIND_KEY), 'rewind'] as const] : []),
     ['?', 'help'],
     ['^D', 'quit'],

@@ -6,7 +6,7 @@ import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { Lines } from './Lines.js';
 import type { PanelBand, ScreenLayout } from './layout.js';
 import { type LivePanel, moreText, REPORTED_ENTRIES_MAX } from './live-panel.js';
-import { PANELS } from './panel-registry.js';
+import { hasWrappedEntries, PANELS } from './panel-registry.js';
 import { dim, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
 
@@ -71,11 +71,9 @@ function panelRows(
   while (rows.length < height - 2) rows.push([]);
   const borderStyle = isOpen ? { tone: 'command' as const } : { dim: true };
   const title = span(panel.title ?? panel.name, isOpen ? { bold: true } : { dim: true });
-  // An event can take several rows, of which only the first has its time.
-  const shown =
-    panel.name === 'events'
-      ? rows.filter(([time]) => time?.text.trim()).length
-      : Math.min(height - 3, panel.count(state) - offset);
+  const shown = hasWrappedEntries(panel.name)
+    ? rows.filter(([time]) => time?.text.trim()).length
+    : Math.min(height - 3, panel.count(state) - offset);
   const footer = hiddenText(state, panel, shown);
   return drawBox(rows, width, theme, {
     title: [title],
@@ -103,7 +101,7 @@ function hiddenText(state: ScreenState, panel: LivePanel, shown: number): string
   const isOpen = state.open === panel.name;
   const isRecentOnly = PANEL_COLLECTIONS[panel.name] !== undefined;
   const more = isRecentOnly ? moreText(count, shown) : `${count - shown} more`;
-  const parts = count > shown ? [`${more}: ${isOpen ? 'PgUp PgDn' : formatKey(PANEL_KEYS[panel.name])}`] : [];
+  const parts = count > shown ? [`${more}: ${isOpen ? 'PgUp PgDn' : formatKey(PANEL_KEYS[panel.name] ?? '')}`] : [];
   if (isRecentOnly && (isOpen || (count <= shown && count >= REPORTED_ENTRIES_MAX)))
     parts.push('recent only, ^G lists all');
   return parts.join('   ');

@@ -3,10 +3,11 @@
 import type { CursorPosition } from '../../terminal/frame-writer.js';
 import { formatKeys, REWIND_BINDINGS } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
+import { BOX_FRAME_WIDTH } from './box.js';
 import { browserCursor, isBrowserVisible } from './browser-rows.js';
 import { computeLayout, type ScreenLayout } from './layout.js';
 import { isTextReply, outputRows } from './output-rows.js';
-import { PANELS } from './panel-registry.js';
+import { hasWrappedEntries, PANELS } from './panel-registry.js';
 import { completionRows, confirmationRows } from './popup.js';
 import { confirmationPromptRow, type PromptRow, promptRow } from './prompt-row.js';
 import { type ScreenRow, span } from './row.js';
@@ -90,7 +91,13 @@ export function scrollRange(state: ScreenState, theme: Theme): { readonly page: 
   const layout = computeLayout(state);
   if (state.open !== null) {
     const visible = (layout.bands[0]?.height ?? 0) - PANEL_FRAME_ROWS;
-    return { page: Math.max(1, visible - 1), max: Math.max(0, PANELS[state.open].count(state) - visible) };
+    const panel = PANELS[state.open];
+    if (!hasWrappedEntries(state.open))
+      return { page: Math.max(1, visible - 1), max: Math.max(0, panel.count(state) - visible) };
+    const viewport = { width: layout.columns - BOX_FRAME_WIDTH, offset: state.scroll, rows: visible + 1 };
+    const shown = panel.renderTable(state, viewport, theme).filter(([time]) => time?.text.trim()).length;
+    // A page is the entries that are displayed, so that paging skips none.
+    return { page: Math.max(1, shown - 1), max: Math.max(0, panel.count(state) - shown) };
   }
   const height = Math.max(1, layout.outputHeight - popupRows(state, layout, theme).length);
   const all = outputRows(state.output, layout.outputWidth, theme, state.now).length;

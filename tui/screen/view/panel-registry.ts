@@ -5,6 +5,7 @@ import { EVENT_PANEL } from './event-panel.js';
 import { FILE_PANEL } from './file-panel.js';
 import type { LivePanel } from './live-panel.js';
 import { LOCK_PANEL } from './lock-panel.js';
+import { LOG_PANEL } from './log-panel.js';
 import { MESSAGE_PANEL } from './message-panel.js';
 import { QUEUE_PANEL } from './queue-panel.js';
 import { RAFT_PANEL } from './raft-panel.js';
@@ -23,4 +24,10 @@ export const PANELS: Readonly<Record<PanelName, LivePanel>> = {
   events: EVENT_PANEL,
   slowest: SLOWEST_PANEL,
   messages: MESSAGE_PANEL,
+  logs: LOG_PANEL,
 };
+
+/** True if the panel has no header row, and its entries can take several rows, of which only the first has a time. */
+export function hasWrappedEntries(name: PanelName): boolean {
+  return name === 'events' || name === 'logs';
+}
