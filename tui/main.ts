@@ -77,7 +77,12 @@ async function main(): Promise<number> {
       bench: (kind, options) => import('./cli/bench-mode.js').then(({ runBench }) => runBench(kind, options)),
       withLock: (lock, program, options) =>
         import('./cli/with-lock-mode.js').then(({ runWithLock }) => runWithLock(lock, program, options)),
-      drill: (files, options) => import('./cli/drill-mode.js').then(({ runDrills }) => runDrills(files, options)),
+      drill: async (files, options) => {
+        if (!options.watch) return (await import('./cli/drill-mode.js')).runDrills(files, options);
+        onLoginWarning(() => {});
+        await import('./screen/env.js');
+        return (await import('./cli/drill-watch-mode.js')).watchDrill(files, options);
+      },
       batch: (files, options) =>
         import('./cli/batch-mode.js').then(({ runBatchFiles }) => runBatchFiles(files, options)),
     });

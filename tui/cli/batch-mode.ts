@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { ConcordError } from '../../protocol/errors.js';
 import { errorReply } from '../commands/runtime/execute.js';
 import { type GlobalOptions, resolveAddresses } from '../config/global-options.js';
+import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';
 import { onInterrupt } from '../line-mode/line-mode.js';
 import { renderText } from '../line-mode/render.js';
@@ -132,9 +133,14 @@ export function listenForInterrupts(): { interrupt: AbortSignal; forceStop: Abor
   return { interrupt: interrupt.signal, forceStop: forceStop.signal, stopListening };
 }
 
-export function createSessions(batch: Batch, target: BatchTarget, options: GlobalOptions): BatchSessions {
+export function createSessions(
+  batch: Batch,
+  target: BatchTarget,
+  options: GlobalOptions,
+  borrowed?: ClusterHandle,
+): BatchSessions {
   const ttls = new Map(batch.clients.map(({ name, ttl_ms }) => [name, ttl_ms]));
-  return new BatchSessions(target, options, (client) => ttls.get(client) ?? null);
+  return new BatchSessions(target, options, (client) => ttls.get(client) ?? null, borrowed);
 }
 
 /** Connects to the target cluster, or returns early if `signal` aborts. @throws ConcordError */

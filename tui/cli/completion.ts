@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 import { getCommandDefinition, getSupportedFlags, resolveCommandName } from '../commands/parser/command-lookup.js';
 import { complete, NO_COMPLETION_NAMES } from '../commands/parser/complete.js';
+import { hasShellForm } from '../commands/parser/topics.js';
 
 export const SHELLS = ['bash', 'zsh', 'fish'] as const;
 export type Shell = (typeof SHELLS)[number];
@@ -17,6 +18,8 @@ interface OptionItem extends CompletionItem {
 
 interface SubcommandItem extends CompletionItem {
   readonly arguments: readonly CompletionItem[];
+  /** If true, file names are offered in addition to `arguments`. */
+  readonly takesFiles: boolean;
   /** The subcommand's own options, excluding the shared ones. */
   readonly options: readonly OptionItem[];
 }
@@ -41,6 +44,7 @@ function toSubcommandItems(command: Command, shared: ReadonlySet<string>): Subco
   const common = {
     help: command.description(),
     arguments: resolveCommandName(name) === undefined ? choices : getStaticChoices(name),
+    takesFiles: command.registeredArguments.some((argument) => argument.name() === 'file'),
     options: ownOptions.filter(({ text }) => !shared.has(text)),
   };
   return [name, ...command.aliases()].map((text) => ({ text, ...common }));
@@ -56,7 +60,7 @@ function toOptionItems({ options }: Command): OptionItem[] {
 
 function getCommandFlags(name: string): OptionItem[] {
   const commandName = resolveCommandName(name);
-  if (commandName === undefined) return [];
+  if (commandName === undefined || hasShellForm(name)) return [];
   const spec = getCommandDefinition(commandName);
   const choices = spec.arguments.flatMap((argument) => Object.values(argument.choices ?? {}));
   const isDestructive = [spec, ...choices, ...spec.flags].some(({ effect }) => effect === 'destroys');
@@ -83,11 +87,12 @@ function dedupeByText<T extends CompletionItem>(items: readonly T[]): T[] {
 function generateBashScript(subcommands: readonly SubcommandItem[], options: readonly OptionItem[]): string {
   const joinTexts = (items: readonly CompletionItem[]) => items.map(({ text }) => text).join(' ');
   const cases = subcommands.map(
-    (entry) => `    ${entry.text}) words='${joinTexts(entry.arguments)}' options='${joinTexts(entry.options)}' ;;`,
+    (entry) =>
+      `    ${entry.text}) words='${joinTexts(entry.arguments)}' options='${joinTexts(entry.options)}'${entry.takesFiles ? ' files=1' : ''} ;;`,
   );
   return `# Completion of concord for bash: source <(concord completion bash)
 _concord() {
-  local current=\${COMP_WORDS[COMP_CWORD]} word='' words='' options='' i
+  local current=\${COMP_WORDS[COMP_CWORD]} word='' words='' options='' files='' i
   for ((i = 1; i < COMP_CWORD; i++)); do
     case \${COMP_WORDS[i]} in
     ${valueOptionsPattern(options)})
@@ -108,6 +113,10 @@ ${cases.join('\n')}
   esac
   [[ $current == -* ]] && words="$options ${joinTexts(options)}"
   COMPREPLY=($(compgen -W "$words" -- "$current"))
+  if [[ $files && $COMPREPLY && $current != -* ]]; then
+    compopt -o filenames 2>/dev/null
+    while IFS= read -r word; do COMPREPLY+=("$word"); done < <(compgen -f -- "$current")
+  fi
 }
 complete -o default -F _concord concord
 `;
@@ -117,12 +126,13 @@ function generateZshScript(subcommands: readonly SubcommandItem[], options: read
   const list = (items: readonly CompletionItem[]) =>
     items.map(({ text, help }) => shellQuote(help === '' ? text : `${text}:${help}`)).join(' ');
   const cases = subcommands.map(
-    (entry) => `    ${entry.text}) words_=(${list(entry.arguments)}) options_=(${list(entry.options)}) ;;`,
+    (entry) =>
+      `    ${entry.text}) words_=(${list(entry.arguments)}) options_=(${list(entry.options)})${entry.takesFiles ? ' files=1' : ''} ;;`,
   );
   return `#compdef concord
 # Completion of concord for zsh: source <(concord completion zsh), after compinit
 _concord() {
-  local word='' i
+  local word='' files=0 i
   local -a words_ options_ shared
   shared=(${list(options)})
   for ((i = 2; i < CURRENT; i++)); do
@@ -143,6 +153,7 @@ ${cases.join('\n')}
     _describe option options_ -- shared
   elif (( $#words_ )); then
     _describe command words_
+    (( files )) && _files
   else
     _files
   fi
@@ -165,7 +176,7 @@ function generateFishScript(subcommands: readonly SubcommandItem[], options: rea
     ...subcommands.flatMap((entry) => {
       const seen = `__fish_seen_subcommand_from ${entry.text}`;
       return [
-        ...entry.arguments.map((item) => line(seen, '-f -a', item)),
+        ...entry.arguments.map((item) => line(seen, entry.takesFiles ? '-a' : '-f -a', item)),
         ...entry.options.map((item) => option(seen, item)),
       ];
     }),

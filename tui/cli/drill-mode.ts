@@ -15,9 +15,10 @@ import { RECORDING_FILE, savePrivateFile } from '../platform/private-file.js';
 import type { Recording } from '../screen/recording/recording.js';
 import { encodeRecording } from '../screen/recording/recording-file.js';
 import type { Batch } from '../tools/batch/batch.js';
-import { readBatch } from '../tools/batch/read.js';
-import { formatBatchHeader, formatCountOf, formatStep } from '../tools/batch/report-text.js';
-import { chooseTarget, describeTarget } from '../tools/batch/target.js';
+import { formatBatchHeader, formatCountOf, formatStep, type ReportStyle } from '../tools/batch/report-text.js';
+import type { StepResult } from '../tools/batch/step-result.js';
+import { type BatchSessions, chooseTarget, describeTarget } from '../tools/batch/target.js';
+import { readDrill } from '../tools/drill/included-drills.js';
 import type { DrillOptions } from '../tools/drill/options.js';
 import { DrillRecorder } from '../tools/drill/recorder.js';
 import {
@@ -29,7 +30,7 @@ import {
   hasPassed,
   listFailures,
 } from '../tools/drill/report.js';
-import { runDrill } from '../tools/drill/run-drill.js';
+import { type DrillEnvironment, runDrill } from '../tools/drill/run-drill.js';
 import {
   createSessions,
   detectReportStyle,
@@ -43,6 +44,11 @@ const RECORDER_CLIENT_NAME = 'witness';
 
 const TIME_COLUMN_WIDTH = 8;
 
+interface RecordedDrill {
+  readonly result: DrillResult;
+  readonly recording: Recording;
+}
+
 export async function runDrills(files: readonly string[], options: GlobalOptions & DrillOptions): Promise<number> {
   const [out, stderr] = [standardOutput(), standardError()];
   const reportError = async (error: unknown, file: string): Promise<number> => {
@@ -55,7 +61,7 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
   let code: number = EXIT.ok;
   for (const file of files) {
     try {
-      batches.push(readBatch(file, { set: new Map() }));
+      batches.push(readDrill(file));
     } catch (error) {
       code = Math.max(code, await reportError(error, file));
     }
@@ -73,7 +79,7 @@ export async function runDrills(files: readonly string[], options: GlobalOptions
       if (outcome === null) break;
       const { result, recording } = outcome;
       results.push(result);
-      const file = await saveRecording(recording, join(options.recordings, `${toFileName(batch.name)}.recording`));
+      const file = await saveRecording(recording, batch, options.recordings);
       if (file instanceof Error) await stderr.writeLine(`cannot save the recording of the drill: ${file.message}`);
       await out.writeLine(
         redactSecrets(
@@ -102,36 +108,23 @@ async function runOneDrill(
   options: GlobalOptions,
   interrupt: AbortSignal,
   forceStop: AbortSignal,
-): Promise<{ readonly result: DrillResult; readonly recording: Recording } | null> {
+): Promise<RecordedDrill | null> {
   const out = standardOutput();
   const target = chooseTarget(batch.target, options);
   const style = detectReportStyle(process.stdout, options.ascii);
-  const stepStyle = { ...style, columns: style.columns - TIME_COLUMN_WIDTH - 1 };
   const sessions = createSessions(batch, target, options);
-  const recorder = new DrillRecorder();
   if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
   try {
     await openSessions(sessions, target, interrupt);
     if (interrupt.aborted) return null;
-    await recorder.start(sessions.context(RECORDER_CLIENT_NAME));
-    const result = await runDrill(batch, {
-      sessions,
-      clock: realClock,
+    return await recordDrill(batch, sessions, {
       interrupt,
       forceStop,
-      onStepsStart: recorder.markStepsStart,
       report: (stepResult, at_ms) => {
-        if (stepResult.step.kind === 'sleep' && stepResult.outcome === 'held') return;
-        recorder.recordStep(stepResult.reply.command, stepResult.outcome === 'missed');
-        if (options.json) return;
-        void out.writeLine(
-          `${`${(at_ms / 1000).toFixed(1)} s`.padStart(TIME_COLUMN_WIDTH)} ${formatStep(stepResult, batch, stepStyle)}`,
-        );
+        if (!options.json) void out.writeLine(formatDrillStep(stepResult, at_ms, batch, style));
       },
     });
-    return result && { result, recording: recorder.finish(batch.name, listFailures(result)) };
   } finally {
-    recorder.close();
     await sessions
       .close()
       .catch((error: unknown) =>
@@ -140,8 +133,40 @@ async function runOneDrill(
   }
 }
 
+/** Runs and records a drill on open sessions. Returns null if it was interrupted. @throws ConcordError */
+export async function recordDrill(
+  batch: Batch,
+  sessions: BatchSessions,
+  env: Omit<DrillEnvironment, 'sessions' | 'clock' | 'onStepsStart'>,
+): Promise<RecordedDrill | null> {
+  const recorder = new DrillRecorder();
+  try {
+    await recorder.start(sessions.context(RECORDER_CLIENT_NAME));
+    const result = await runDrill(batch, {
+      ...env,
+      sessions,
+      clock: realClock,
+      onStepsStart: recorder.markStepsStart,
+      report: (stepResult, at_ms) => {
+        if (stepResult.step.kind === 'sleep' && stepResult.outcome === 'held') return;
+        recorder.recordStep(stepResult.reply.command, stepResult.outcome === 'missed');
+        env.report(stepResult, at_ms);
+      },
+    });
+    return result && { result, recording: recorder.finish(batch.name, listFailures(result)) };
+  } finally {
+    recorder.close();
+  }
+}
+
+export function formatDrillStep(stepResult: StepResult, at_ms: number, batch: Batch, style: ReportStyle): string {
+  const time = `${(at_ms / 1000).toFixed(1)} s`.padStart(TIME_COLUMN_WIDTH);
+  return `${time} ${formatStep(stepResult, batch, { ...style, columns: style.columns - TIME_COLUMN_WIDTH - 1 })}`;
+}
+
 /** Returns the file's path. Returns an error instead of throwing it, because a drill can pass without a recording. */
-async function saveRecording(recording: Recording, file: string): Promise<string | Error> {
+export async function saveRecording(recording: Recording, batch: Batch, directory: string): Promise<string | Error> {
+  const file = join(directory, `${toFileName(batch.name)}.recording`);
   try {
     const advice = 'remove it, or choose another directory with --recordings';
     const options = { kind: RECORDING_FILE, force: false, advice };

@@ -5,7 +5,7 @@ import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import { listCommands } from '../commands/parser/command-lookup.js';
 import { help } from '../commands/parser/help.js';
 import { joinShellArguments, tryParseCommand } from '../commands/parser/parse.js';
-import { isShellOnly } from '../commands/parser/topics.js';
+import { hasShellForm } from '../commands/parser/topics.js';
 import { addGlobalOptions, DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../config/global-options.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
 import { createRunCommand } from '../tools/batch/options.js';
@@ -139,6 +139,7 @@ export function createProgram(
     }, true),
   );
   for (const [name, spec] of listCommands()) {
+    if (hasShellForm(name)) continue;
     const command = new PassthroughCommand(name, spec.help, () => help(name));
     const aliases = (spec.aliases ?? []).filter((alias) => !alias.startsWith('-'));
     addSubcommand(command.aliases(aliases), (args, options) => {
@@ -199,7 +200,7 @@ export function createProgram(
   );
   for (const command of program.commands) {
     const name = command.name();
-    if (isShellOnly(name)) command.addHelpText('after', `\n${formatExamples(name)}`);
+    if (hasShellForm(name)) command.addHelpText('after', `\n${formatExamples(name)}`);
   }
   return { program, exitCode: () => code };
 }

@@ -37,7 +37,15 @@ export async function runTui(options: GlobalOptions): Promise<number> {
   }
   const { runScreen } = await appModule;
   const history = openHistory(await getHistoryPath(options));
-  return runScreen(createLiveContext(handle, { title, history, ascii: options.ascii, readonly: options.readonly }));
+  const screen = { title, history, ascii: options.ascii, readonly: options.readonly };
+  return runScreen({
+    ...createLiveContext(handle, screen),
+    async runBatch(command, console) {
+      // Imported lazily, because yaml and zod would delay the start of the TUI.
+      const { runAtPrompt } = await import('./screen-batches.js');
+      return runAtPrompt(command, console, { handle, options, screen });
+    },
+  });
 }
 
 /** Returns null for a temporary cluster, which must not leave any files behind. */

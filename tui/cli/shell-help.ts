@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { getCommandDefinition } from '../commands/parser/command-lookup.js';
 import { formatDefinitionList, wrapParagraph } from '../commands/parser/text-layout.js';
-import { HELP_TOPICS, type ShellOnlyName, type SubcommandName } from '../commands/parser/topics.js';
+import { HELP_TOPICS, type ShellFormName, type SubcommandName } from '../commands/parser/topics.js';
 
 const HELP_WIDTH = 80;
 
@@ -24,7 +24,7 @@ const COMMON_COMMANDS: readonly SubcommandName[] = [
   'backup',
 ];
 
-export const SHELL_EXAMPLES: Readonly<Record<ShellOnlyName, readonly string[]>> = {
+export const SHELL_EXAMPLES: Readonly<Record<ShellFormName, readonly string[]>> = {
   'with-lock': ['concord with-lock build --wait 30s -- echo "holding the lock"'],
   doctor: ['concord doctor'],
   dashboard: ['concord dashboard'],
@@ -34,7 +34,7 @@ export const SHELL_EXAMPLES: Readonly<Record<ShellOnlyName, readonly string[]>> 
   certs: ['concord certs ./certs', 'concord certs renew'],
   up: ['concord up', 'concord up --faults'],
   down: ['concord down'],
-  drill: ['concord drill configs/drills/leader-killed.yaml'],
+  drill: ['concord drill configs/drills/leader-killed.yaml', 'concord drill --watch leader-killed'],
   exec: ["concord exec 'enqueue(5)' 'dequeue --wait 5s'", 'concord exec enqueue 5'],
   run: ['concord run configs/batches/tour.yaml --check'],
   bench: ['concord bench queue --seconds 3'],
@@ -42,7 +42,7 @@ export const SHELL_EXAMPLES: Readonly<Record<ShellOnlyName, readonly string[]>> 
   completion: ['source <(concord completion bash)', 'concord completion fish | source'],
 };
 
-export function formatExamples(name: ShellOnlyName): string {
+export function formatExamples(name: ShellFormName): string {
   return ['Examples:', ...SHELL_EXAMPLES[name].map((example) => `  ${example}`)].join('\n');
 }
 

@@ -5,7 +5,7 @@ import { isBlankLine, type ParsedCommand } from '../commands/parser/index.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { pluralize } from '../format/format.js';
 import { formatNames } from '../syntax/names.js';
-import type { ScreenContext } from './screen-context.js';
+import type { ScreenContext, TaskControls } from './screen-context.js';
 import type { ScreenAction } from './state/reducer.js';
 import { SCREEN_LIMITS, type ScreenState } from './state/screen-state.js';
 import { isLive } from './state/selectors.js';
@@ -18,6 +18,21 @@ interface QueuedLine {
   readonly isConfirmed: boolean;
 }
 
+/** Runs a drill or batch. Never rejects. */
+export type RunnerTask = (controls: TaskControls) => Promise<Reply>;
+
+/** The commands that the TUI runs itself, instead of `ScreenContext.execute`. */
+export interface ScreenCommands {
+  readonly viewCommands: ViewCommands;
+  taskFor(line: string): RunnerTask | null;
+}
+
+interface RunningCommand {
+  readonly id: number;
+  readonly controller: AbortController;
+  readonly forceStop: AbortController;
+}
+
 export type ScreenStore = ReducerStore<ScreenState, ScreenAction>;
 
 export class CommandRunner {
@@ -25,9 +40,13 @@ export class CommandRunner {
   readonly #store: ScreenStore;
   readonly #quit: () => void;
   readonly #onReply: (id: number) => void;
-  readonly #viewCommands: ViewCommands | undefined;
+  readonly #screenCommands: ScreenCommands | undefined;
   #queue: QueuedLine[] = [];
-  #running: { readonly id: number; readonly controller: AbortController } | null = null;
+  #running: RunningCommand | null = null;
+  /** A task that does not block the queue. */
+  #beside: RunningCommand | null = null;
+  /** Resolves when all tasks so far have ended. */
+  #tasksEnded: Promise<unknown> = Promise.resolve();
   #unconfirmedLine: QueuedLine | null = null;
 
   /** `onReply` is called with a reply's output entry ID, but only if no further command is queued. */
@@ -36,17 +55,21 @@ export class CommandRunner {
     store: ScreenStore,
     quit: () => void,
     onReply: (id: number) => void,
-    viewCommands?: ViewCommands,
+    screenCommands?: ScreenCommands,
   ) {
     this.#context = context;
     this.#store = store;
     this.#quit = quit;
     this.#onReply = onReply;
-    this.#viewCommands = viewCommands;
+    this.#screenCommands = screenCommands;
   }
 
   get isBusy(): boolean {
-    return this.#running !== null;
+    return this.#running !== null || this.hasTaskBeside;
+  }
+
+  get hasTaskBeside(): boolean {
+    return this.#beside !== null;
   }
 
   /** Queues the lines, skipping blank lines and comments. If they do not all fit, none is queued. */
@@ -72,9 +95,27 @@ export class CommandRunner {
   /** Cancels the running command and drops the queued lines. The command's reply still reports its outcome. */
   cancel(): void {
     this.#clearQueue();
-    if (!this.#running) return;
-    this.#store.dispatch({ kind: 'output', change: { do: 'given-up', id: this.#running.id } });
-    this.#running.controller.abort();
+    const running = this.#running ?? this.#beside;
+    if (running?.controller.signal.aborted) running.forceStop.abort();
+    this.#abort(running);
+  }
+
+  /** Cancels all commands. Resolves when the tasks among them have cleaned up. */
+  async stop(): Promise<void> {
+    this.#clearQueue();
+    this.#abort(this.#running);
+    this.#abort(this.#beside);
+    await this.#tasksEnded;
+  }
+
+  /** Runs a task as the command `line`, while other commands can run too. */
+  async runBeside(line: string, task: RunnerTask): Promise<Reply> {
+    const id = this.#addEntry(line);
+    this.#beside = createRunningCommand(id);
+    const reply = await this.#runTask(task, this.#start(this.#beside));
+    this.#beside = null;
+    this.#finish(id, reply);
+    return reply;
   }
 
   /** Closes the confirmation prompt for a command. Runs `line` if confirmed; null drops all queued commands. */
@@ -126,7 +167,7 @@ export class CommandRunner {
 
   /** Starts `line` if it is a view command, and removes its output entry `queuedId`. Returns false otherwise. */
   #tryViewCommand(line: string, queuedId?: number): boolean {
-    const command = this.#viewCommands?.parse(line);
+    const command = this.#screenCommands?.viewCommands.parse(line);
     if (!command) return false;
     if (queuedId !== undefined) this.#store.dispatch({ kind: 'output', change: { do: 'taken-back', id: queuedId } });
     void this.#runViewCommand(command);
@@ -134,7 +175,7 @@ export class CommandRunner {
   }
 
   async #runViewCommand(command: ParsedCommand): Promise<void> {
-    const reply = await this.#viewCommands?.run(command);
+    const reply = await this.#screenCommands?.viewCommands.run(command);
     if (reply)
       this.#store.dispatch({ kind: 'output', change: { do: 'replied', id: this.#addEntry(command.line), reply } });
   }
@@ -154,19 +195,41 @@ export class CommandRunner {
   }
 
   async #run({ id, line }: QueuedLine): Promise<void> {
-    const controller = new AbortController();
-    this.#running = { id, controller };
+    this.#running = createRunningCommand(id);
+    const controls = this.#start(this.#running);
+    const task = this.#screenCommands?.taskFor(line);
+    const replied = task
+      ? this.#runTask(task, controls)
+      : this.#context.execute(line, controls.signal, controls.onProgress);
+    const reply = await replied.catch((error) => internalErrorReply(line, error));
+    this.#running = null;
+    this.#finish(id, reply);
+    this.#runNext();
+  }
+
+  #start({ id, controller, forceStop }: RunningCommand): TaskControls {
     this.#store.dispatch({ kind: 'output', change: { do: 'started', id } });
     const onProgress = (text: string) =>
       this.#store.dispatch({ kind: 'output', change: { do: 'progress', id, text } }, 'soon');
-    const reply = await this.#context
-      .execute(line, controller.signal, onProgress)
-      .catch((error) => internalErrorReply(line, error));
-    this.#running = null;
+    return { signal: controller.signal, forceStop: forceStop.signal, onProgress };
+  }
+
+  #runTask(task: RunnerTask, controls: TaskControls): Promise<Reply> {
+    const replied = task(controls);
+    this.#tasksEnded = this.#tasksEnded.then(() => replied);
+    return replied;
+  }
+
+  #finish(id: number, reply: Reply): void {
     this.#store.dispatch({ kind: 'output', change: { do: 'replied', id, reply: addPanelHint(reply) } });
     this.#store.dispatch({ kind: 'session', session: this.#context.session(), heldLocks: this.#context.heldLocks() });
     if (this.#queue.length === 0) this.#onReply(id);
-    this.#runNext();
+  }
+
+  #abort(running: RunningCommand | null): void {
+    if (running === null) return;
+    this.#store.dispatch({ kind: 'output', change: { do: 'given-up', id: running.id } });
+    running.controller.abort();
   }
 
   #clearQueue(): void {
@@ -181,6 +244,10 @@ export class CommandRunner {
   #showWarning(text: string): void {
     this.#store.dispatch({ kind: 'output', change: { do: 'note', text, tone: 'warn' } });
   }
+}
+
+function createRunningCommand(id: number): RunningCommand {
+  return { id, controller: new AbortController(), forceStop: new AbortController() };
 }
 
 /** Builds an INTERNAL error reply in case `execute` rejects, which it never should. */

@@ -1,10 +1,11 @@
 /** The interface between the TUI and its cluster connection, command grammar and history. */
 import type { Cluster, Observation, SessionInfo } from '../../protocol/client/types.js';
-import type { Completion, CompletionNames } from '../commands/parser/index.js';
+import type { Completion, CompletionNames, ParsedCommandOf } from '../commands/parser/index.js';
 import type { Reply } from '../commands/runtime/reply.js';
+import type { CommandOutcome } from '../connection/command-call.js';
 import type { LocalNode } from '../supervisor/types.js';
 import type { Recording } from './recording/recording.js';
-import type { Confirmation } from './state/screen-state.js';
+import type { Confirmation, NewEvent } from './state/screen-state.js';
 
 export interface PromptGrammar {
   /** Returns the completions at `cursor`, a UTF-16 index into `line`. An empty line yields all commands. */
@@ -27,8 +28,34 @@ export interface HistoryFile {
   add(line: string): void;
 }
 
+export type BatchCommand = ParsedCommandOf<'drill'> | ParsedCommandOf<'run'>;
+
+export interface TaskControls {
+  /** Aborted by the first Ctrl-C, and by quitting. */
+  readonly signal: AbortSignal;
+  /** Aborted by the second Ctrl-C. */
+  readonly forceStop: AbortSignal;
+  /** Replaces the text next to the spinner. */
+  onProgress(text: string): void;
+}
+
+/** The part of the TUI that a running drill or batch uses. */
+export interface BatchConsole extends TaskControls {
+  readonly isAscii: boolean;
+  /** Returns the width of the output, in cells. */
+  columns(): number;
+  print(text: string, tone: 'plain' | 'good' | 'warn'): void;
+  addEvent(event: NewEvent): void;
+  /** Displays the cluster of `context` while `job` runs, and then the previous cluster. Settles like `job`. */
+  showCluster(context: ScreenContext, job: BatchJob): Promise<CommandOutcome>;
+}
+
+export type BatchJob = (console: BatchConsole) => Promise<CommandOutcome>;
+
 export interface ScreenContext {
   readonly title: string;
+  /** The title of the output's frame. Default: `output`. */
+  readonly outputTitle?: string;
   readonly grammar: PromptGrammar;
   readonly history: HistoryFile;
   readonly view: ReadonlySelection;
@@ -54,6 +81,8 @@ export interface ScreenContext {
   isQuitCommand(line: string): boolean;
   /** Runs one command line. Never rejects: aborting `signal` cancels the command, which still replies. */
   execute(line: string, signal: AbortSignal, onProgress: (text: string) => void): Promise<Reply>;
+  /** Runs `drill` or `run`. Absent in a replay and in the view of a drill. @throws ConcordError */
+  runBatch?(command: BatchCommand, console: BatchConsole): Promise<CommandOutcome>;
   nodesStoppedOnExit(): readonly string[];
   /** Disconnects from the cluster and the supervisor. Called once, after the terminal is restored. */
   close(): Promise<void>;

@@ -11,8 +11,9 @@ import { describeParameters, formatFlag, formatUsage } from '../../../tui/comman
 import { wrapParagraph } from '../../../tui/commands/parser/text-layout.js';
 import {
   HELP_TOPICS,
+  hasShellForm,
   isShellOnly,
-  type ShellOnlyName,
+  type ShellFormName,
   type SubcommandName,
 } from '../../../tui/commands/parser/topics.js';
 import type { CliCommandSpec } from '../../../tui/syntax/command-spec.js';
@@ -62,7 +63,7 @@ Output to a terminal is the same as output to a pipe, unless the command's entry
 If several exit codes apply, the highest is used.`;
 
 /** The output of each shell-only command, and its exit codes unless its help text lists them. */
-const SHELL_COMMAND_OUTPUTS: Readonly<Record<ShellOnlyName, { readonly output: string; readonly codes?: string }>> = {
+const SHELL_COMMAND_OUTPUTS: Readonly<Record<ShellFormName, { readonly output: string; readonly codes?: string }>> = {
   'with-lock': { output: 'the output of the program' },
   doctor: { output: 'the findings, with a suggested fix for each problem' },
   dashboard: { output: 'a full-screen dashboard', codes: '0; 2 without a terminal' },
@@ -142,7 +143,7 @@ function renderTopic(title: string, names: readonly SubcommandName[], program: C
     PAGE_INTRODUCTION,
     wrapProse(renderLinks(names)),
     ...names.flatMap((name) =>
-      isShellOnly(name) ? renderShellCommand(name, commandOf(name), program) : renderPromptCommand(name),
+      hasShellForm(name) ? renderShellCommand(name, commandOf(name), program) : renderPromptCommand(name),
     ),
   ]);
 }
@@ -184,16 +185,17 @@ function renderPromptCommand(name: CommandName): string[] {
   ];
 }
 
-function renderShellCommand(name: ShellOnlyName, command: Command, program: Command): string[] {
+function renderShellCommand(name: ShellFormName, command: Command, program: Command): string[] {
   const { output, codes } = SHELL_COMMAND_OUTPUTS[name];
   const notes = trailingHelpText(command).replace(formatExamples(name), '');
   return [
     `## ${name}`,
-    wrapProse(`${toSentence(command.description())} Shell only.`),
+    wrapProse(`${toSentence(command.description())}${isShellOnly(name) ? ' Shell only.' : ''}`),
     codeBlock(SHELL_EXAMPLES[name].join('\n'), 'sh'),
     ...(name === 'exec' ? [codeBlock(command.helpInformation().trim())] : renderSyntax(name, command, program)),
     notes.trim() === '' ? '' : codeBlock(notes.trim()),
     renderBullets([`**Output:** ${output}`, ...(codes === undefined ? [] : [`**Exit codes:** ${codes}`])]),
+    ...(isShellOnly(name) ? [] : [`### ${name} in the TUI`, ...renderPromptCommand(name).slice(2, -1)]),
     ...command.commands.flatMap((subcommand) => [
       `### ${name} ${subcommand.name()}`,
       wrapProse(toSentence(subcommand.description())),
@@ -246,6 +248,7 @@ function effectsOf({ effect, arguments: parameters }: CliCommandSpec): (string |
 
 function describeExitCodes(name: CommandName, definition: CliCommandSpec): string {
   if (name === 'trace') return 'those of the traced command';
+  if (getCommandDefinition(name).isScreenOnly) return '2 outside the TUI';
   if (name === 'save') return '0, 1, 2';
   const effects = effectsOf(definition);
   const changes = effects.includes('changes') || effects.includes('destroys');

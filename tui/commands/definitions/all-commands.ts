@@ -1,5 +1,6 @@
 /** The table of all CLI commands. */
 import { BACKUP_COMMANDS } from './backup.js';
+import { BATCH_COMMANDS } from './batches.js';
 import { CACHE_COMMANDS } from './cache.js';
 import { CLUSTER_COMMANDS } from './cluster.js';
 import { COMPACT_COMMANDS } from './compact.js';
@@ -61,6 +62,7 @@ export const CLI_COMMANDS = {
   ...NODE_COMMANDS,
   ...TAIL_COMMANDS,
   ...FAULT_COMMANDS,
+  ...BATCH_COMMANDS,
   ...SCREEN_COMMANDS,
   ...INTERACTIVE_COMMANDS,
 } as const;

@@ -105,7 +105,9 @@ function wrapText(text: string): string {
 
 function formatArgument(argument: ArgumentSpec): string {
   const choices = Object.keys(argument.choices ?? {});
-  const name = choices.length > 0 ? choices.join('|') : (argument.placeholder ?? argument.name);
+  // The choices of a path are only suggestions.
+  const listsChoices = choices.length > 0 && argument.kind !== 'path';
+  const name = listsChoices ? choices.join('|') : (argument.placeholder ?? argument.name);
   const text = argument.default === undefined ? name : `${name}=${argument.default}`;
   return argument.optional === true ? `[${text}]` : text;
 }

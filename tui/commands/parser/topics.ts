@@ -12,15 +12,18 @@ export const SHELL_ONLY_COMMANDS = [
   'certs',
   'up',
   'down',
-  'drill',
   'exec',
-  'run',
   'bench',
   'replay',
   'completion',
 ] as const;
 
 export type ShellOnlyName = (typeof SHELL_ONLY_COMMANDS)[number];
+
+/** Commands of the prompt whose subcommands in a shell have their own arguments and options. */
+const COMMANDS_WITH_SHELL_FORM = ['drill', 'run'] as const;
+
+export type ShellFormName = ShellOnlyName | (typeof COMMANDS_WITH_SHELL_FORM)[number];
 export type SubcommandName = CommandName | ShellOnlyName;
 
 export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = {
@@ -104,6 +107,11 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
   'Scripts and benchmarks': ['exec', 'run', 'bench'],
   Terminal: ['use', 'focus', 'panel', 'browse', 'rewind', 'clear', 'save', 'replay', 'completion', 'help', 'exit'],
 };
+
+/** True if the subcommand is declared in `cli/`, and does not derive from a command's definition. */
+export function hasShellForm(name: string): name is ShellFormName {
+  return isShellOnly(name) || (COMMANDS_WITH_SHELL_FORM as readonly string[]).includes(name);
+}
 
 export function isShellOnly(name: string): name is ShellOnlyName {
   return (SHELL_ONLY_COMMANDS as readonly string[]).includes(name);

@@ -12,15 +12,20 @@ export type OutputAction =
   | { readonly do: 'replied'; readonly id: number; readonly reply: Reply }
   | { readonly do: 'taken-back'; readonly id: number }
   | { readonly do: 'dropped'; readonly ids: readonly number[] }
-  | { readonly do: 'note'; readonly text: string; readonly tone: 'plain' | 'good' | 'warn' };
+  /** `isStep` marks output of a running drill or batch, which goes above the pending commands and does not scroll. */
+  | { readonly do: 'note'; readonly text: string; readonly tone: 'plain' | 'good' | 'warn'; readonly isStep?: true };
 
 /** Applies a change to the output. A new entry scrolls the output to its end. */
 export function reduceOutput(state: ScreenState, change: OutputAction, at: number): ScreenState {
   switch (change.do) {
     case 'queued':
       return addEntry(state, { form: 'queued', id: change.id, line: change.line, asked: false });
-    case 'note':
-      return addEntry(state, { form: 'note', id: state.nextId, text: change.text, tone: change.tone });
+    case 'note': {
+      const added = addEntry(state, { form: 'note', id: state.nextId, text: change.text, tone: change.tone });
+      if (change.isStep === undefined) return added;
+      const output = [...added.output.filter((entry) => !isPending(entry)), ...added.output.filter(isPending)];
+      return { ...added, output, scroll: state.scroll };
+    }
     case 'asked':
       return updateEntry(state, change.id, (entry) => (entry.form === 'queued' ? { ...entry, asked: true } : entry));
     case 'started':

@@ -151,6 +151,7 @@ export type PanelName = 'raft' | 'queues' | 'locks' | 'cache' | 'files' | 'event
 
 export interface ScreenState {
   readonly title: string;
+  readonly outputTitle: string;
   readonly size: { readonly columns: number; readonly rows: number };
   /** The displayed time, from which ages are computed. */
   readonly now: number;
@@ -193,6 +194,7 @@ export interface ScreenState {
 
 /** The fields that the user controls. They stay live during a rewind, and are not recorded. */
 const UI_FIELDS = [
+  'outputTitle',
   'size',
   'view',
   'readonly',
@@ -219,6 +221,7 @@ export function pickRecordedState(state: ScreenState): Omit<ScreenState, keyof U
 export function initialScreenState(title: string, readonly: boolean, now: number): ScreenState {
   return {
     title,
+    outputTitle: 'output',
     size: { columns: 80, rows: 24 },
     now,
     wall: 0,

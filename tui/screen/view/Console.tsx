@@ -21,7 +21,7 @@ export function Console(props: { state: ScreenState; layout: ScreenLayout; hint:
   }
   const borderStyle = { dim: true };
   const framed = drawBox([...content, rows.prompt.row], columns, theme, {
-    title: [dim('output')],
+    title: [dim(state.outputTitle)],
     topRightText: scrollIndicator(rows.hiddenRowsAbove, rows.hiddenRowsBelow),
     footer: footerRow(state, columns),
     borderStyle,

@@ -9,11 +9,12 @@ import type { BatchClient, BatchStep, LeafStep, Repetition, RunStep } from './ba
 import { BATCH_LIMITS } from './limits.js';
 import { getReplyField } from './reply-fields.js';
 import { createSyntheticReply, type StepResult } from './step-result.js';
-import { interpolateText, MissingVariableError, parseTemplate, type VariableLookup } from './template.js';
+import { fillCommand, interpolateText, MissingVariableError, parseTemplate, type VariableLookup } from './template.js';
 
 export interface ClientEnvironment {
   context(client: string): CommandContext;
   vanish(client: string): void;
+  onStepStart?(line: string): void;
   report(stepResult: StepResult): void;
   readonly clock: BatchClock;
   readonly barriers: Barriers;
@@ -98,6 +99,7 @@ export class ClientRunner {
     let attempted: AttemptResult;
     try {
       const commandContext = context(step.asClient ?? this.#client.name);
+      this.#announce(step, () => fillCommand(step.command, lookup).text);
       attempted = await runWithRetries(step, lookup, commandContext, clock, iteration.signal);
     } catch (error) {
       // The step that captures the variable was skipped. Only `finally` steps can get this error.
@@ -132,15 +134,21 @@ export class ClientRunner {
       );
     };
     if (step.kind === 'barrier') {
+      this.#announce(step, () => `barrier ${step.name}`);
       const reason = await barriers.arrive(step.name, this.#client.name);
       return finish(`barrier ${step.name}`, reason === null, reason);
     }
     if (step.kind === 'sleep') {
+      this.#announce(step, () => `sleep ${step.ms}ms`);
       await clock.sleep(step.ms, iteration.signal);
       return finish(`sleep ${step.ms}ms`, !iteration.signal.aborted);
     }
     this.#env.vanish(step.client);
     return finish(`vanish ${step.client}`, true);
+  }
+
+  #announce(step: LeafStep, getLine: () => string): void {
+    if (!this.#tallyByStep.has(step)) this.#env.onStepStart?.(getLine());
   }
 
   /** Records one run of a step, and reports the step after its last run. Returns false if the client must stop. */

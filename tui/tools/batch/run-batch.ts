@@ -13,6 +13,8 @@ export interface BatchEnvironment {
   context(client: string): CommandContext;
   /** Disconnects a client abruptly, without closing its session. */
   vanish(client: string): void;
+  /** Called with a step's command when the step starts. A repeated step is announced once. */
+  onStepStart?(line: string): void;
   /** Called when a step ends. Returning false stops all steps except the `finally` steps. */
   report(result: StepResult): boolean;
   readonly clock: BatchClock;

@@ -16,10 +16,12 @@ import { createKillableEnv } from './killable-env.js';
 const STARTUP_TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 20;
 
+export const DEFAULT_TEMP_TARGET: BatchTarget = { kind: 'temp', nodes: 3 };
+
 /** Chooses the cluster for a batch. Command-line options take precedence over the batch file. */
 export function chooseTarget(target: BatchTarget, { temp, connect, config, data }: GlobalOptions): BatchTarget {
   if (connect.length > 0) return { kind: 'connect', addresses: connect };
-  if (temp) return target.kind === 'temp' ? target : { kind: 'temp', nodes: 3 };
+  if (temp) return target.kind === 'temp' ? target : DEFAULT_TEMP_TARGET;
   return config === null && data === null ? target : { kind: 'local' };
 }
 
@@ -42,41 +44,54 @@ interface BatchSession {
 
 /** The client sessions of a batch, each opened on first use. They share one handle to the cluster and supervisor. */
 export class BatchSessions {
-  readonly #handle: ClusterHandle;
+  readonly handle: ClusterHandle;
+  readonly #ownsHandle: boolean;
   readonly #options: GlobalOptions;
   readonly #getTtl: (client: string) => number | null;
   readonly #sessionByClient = new Map<string, BatchSession>();
   readonly #pendingCloses: Promise<void>[] = [];
+  #isClosed = false;
 
-  /** `getTtl` returns the TTL of a client's session in ms, or null for the client library's default. */
-  constructor(target: BatchTarget, options: GlobalOptions, getTtl: (client: string) => number | null) {
+  /**
+   * `getTtl` returns the TTL of a client's session in ms, or null for the client library's default. A `borrowed` handle
+   * replaces `target`, and stays open.
+   */
+  constructor(
+    target: BatchTarget,
+    options: GlobalOptions,
+    getTtl: (client: string) => number | null,
+    borrowed?: ClusterHandle,
+  ) {
+    this.#ownsHandle = borrowed === undefined;
     this.#options = options;
     this.#getTtl = getTtl;
     const { cluster, clientId, login, config, data: dataDirectory, follow, readonly, timeout } = options;
     const faults = faultModeOf(options) ?? (target.kind === 'temp' ? target.faults : undefined);
-    this.#handle = new ClusterHandle({
-      connect: target.kind === 'connect' ? target.addresses : [],
-      temp: target.kind === 'temp',
-      ...(target.kind === 'temp' ? { nodes: target.nodes } : {}),
-      ...(faults === undefined ? {} : { faults }),
-      ...{ cluster, clientId, login, config, dataDirectory, follow, readonly, timeout_ms: timeout },
-    });
+    this.handle =
+      borrowed ??
+      new ClusterHandle({
+        connect: target.kind === 'connect' ? target.addresses : [],
+        temp: target.kind === 'temp',
+        ...(target.kind === 'temp' ? { nodes: target.nodes } : {}),
+        ...(faults === undefined ? {} : { faults }),
+        ...{ cluster, clientId, login, config, dataDirectory, follow, readonly, timeout_ms: timeout },
+      });
   }
 
   /** Connects, and waits until a temporary cluster has all its nodes and leaders. @throws ConcordError */
   async open(target: BatchTarget, signal: AbortSignal): Promise<void> {
     // Await these in sequence: a supervisor error also fails the cluster connection, and must be raised only once.
-    const supervisor = await this.#handle.context.supervisor();
-    const cluster = await this.#handle.context.cluster();
+    const supervisor = await this.handle.context.supervisor();
+    const cluster = await this.handle.context.cluster();
     if (target.kind === 'temp') await waitUntilReady(cluster, supervisor, signal);
   }
 
   context(client: string): CommandContext {
     const existing = this.#sessionByClient.get(client);
     if (existing !== undefined) return existing.context;
-    const killable = createKillableEnv(this.#handle.loginEnv.env);
+    const killable = createKillableEnv(this.handle.loginEnv.env);
     const cluster = new Lazy(() => this.#connect(client, killable.env));
-    const shared = this.#handle.context;
+    const shared = this.handle.context;
     const context = { ...shared, view: new TargetSelection(), locks: new OwnLocks(), cluster: () => cluster.get() };
     this.#sessionByClient.set(client, { context, cluster, cutNetwork: killable.kill });
     return context;
@@ -94,16 +109,17 @@ export class BatchSessions {
 
   /** Closes all sessions, which also stops the local nodes unless another process is attached to them. */
   async close(): Promise<void> {
+    this.#isClosed = true;
     await Promise.all([...this.#pendingCloses, ...[...this.#sessionByClient.values()].map(closeSession)]);
-    await this.#handle.close();
+    if (this.#ownsHandle) await this.handle.close();
   }
 
   async #connect(client: string, env: Env): Promise<Cluster> {
-    const sharedClient = await this.#handle.context.cluster();
+    const sharedClient = await this.handle.context.cluster();
     const { cluster, clientId, follow, timeout } = this.#options;
     const nodes = sharedClient.members.map((member) => member.address);
     const ttl_ms = this.#getTtl(client);
-    return connect({
+    const connected = await connect({
       nodes,
       env,
       clientId: clientId === '' ? client : `${clientId}-${client}`,
@@ -112,6 +128,9 @@ export class BatchSessions {
       ...(cluster === '' ? {} : { cluster }),
       ...(ttl_ms === null ? {} : { ttl_ms }),
     });
+    // The TUI outlives a cancelled batch, so a connection that opens too late must not stay open.
+    if (this.#isClosed) await connected.close();
+    return connected;
   }
 }
 

@@ -7,7 +7,7 @@ import type { DrillSettings } from '../batch/batch.js';
 import { LOAD_OPERATIONS, type LoadCall, type LoadOperation } from './checker.js';
 
 /** The name of the load's queue, lock and key. A drill can use it to look up their leader or owner. */
-const RESOURCE_NAME = 'drill';
+export const RESOURCE_NAME = 'drill';
 const CALL_INTERVAL_MS = 20;
 /** The drill's load retries a call after this timeout, as an application would. */
 const CALL_TIMEOUT_MS = 1000;

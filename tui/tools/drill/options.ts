@@ -6,14 +6,17 @@ export interface DrillOptions {
   /** Path of the file for the results as JUnit XML; null writes no such file. */
   readonly junit: string | null;
   readonly recordings: string;
+  /** If true, the drill runs in the TUI. */
+  readonly watch: boolean;
 }
 
-export const DRILL_DEFAULTS: DrillOptions = { junit: null, recordings: '.' };
+export const DRILL_DEFAULTS: DrillOptions = { junit: null, recordings: '.', watch: false };
 
 export function createDrillCommand(): Command {
   const command = new Command('drill')
     .description('inject faults into a cluster under load, and check its guarantees')
-    .argument('<file...>', 'batch files that describe the faults: YAML or JSON')
+    .argument('<file...>', 'batch files that describe the faults: YAML or JSON, or names of included drills')
+    .option('--watch', 'show one drill in the TUI (default cluster: a temporary one); quitting returns its exit code')
     .option('--junit <file>', 'write the results to this file as JUnit XML')
     .option('--recordings <folder>', 'directory for the recordings of the drills (default: the current directory)')
     .addHelpText('after', `\n${DRILL_HELP}`);
@@ -26,5 +29,5 @@ const DRILL_HELP = [
   'outage, the failed and retried requests, and any violated guarantee.',
   '`concord replay` opens the recording of a drill at its first failure.',
   'Exit codes: 0 all drills passed, 1 a drill failed, 2 invalid file, 3 cluster',
-  'unreachable, 130 interrupted. See configs/drills/ for examples.',
+  'unreachable, 130 interrupted. `concord help drill` lists the included drills.',
 ].join('\n');

@@ -1,6 +1,7 @@
 /** Formats the result of a drill as text, JSON and JUnit XML. It performs no I/O. */
 
 import { renderJson } from '../../line-mode/render.js';
+import { wrapText } from '../../terminal/cells.js';
 import { formatElapsed } from '../batch/attempt.js';
 import { formatCountOf } from '../batch/report-text.js';
 import { createSyntheticReply, type StepResult } from '../batch/step-result.js';
@@ -35,6 +36,10 @@ export function listFailures({ outages, allowed_ms, promises, missed, missed_ms 
   ].sort((a, b) => a.at_ms - b.at_ms);
 }
 
+/** The width of `ok` or `FAIL`, and the space after it. */
+const MARK_WIDTH = 5;
+const DETAIL_WIDTH_MIN = 16;
+
 interface DrillCheck {
   readonly name: string;
   readonly passed: boolean;
@@ -45,8 +50,8 @@ export function hasPassed(result: DrillResult): boolean {
   return listChecks(result).every(({ passed }) => passed);
 }
 
-/** `recording` is the path of the drill's recording, or '' if there is none. */
-export function formatDrillText(result: DrillResult, recording = ''): string {
+/** `recording` is the path of the drill's recording, or '' if there is none. Details wrap at `columns`. */
+export function formatDrillText(result: DrillResult, recording = '', columns = Number.POSITIVE_INFINITY): string {
   const { drill, ms, calls, failed, retried, errors } = result;
   const codes = Object.entries(errors).map(([code, count]) => `${code} ${count}`);
   const failureSummary = failed === 0 ? '' : `, ${failed} failed (${codes.join(', ')}), ${retried} retried`;
@@ -56,7 +61,14 @@ export function formatDrillText(result: DrillResult, recording = ''): string {
   const replay = recording === '' ? [] : [['recording', `     concord replay ${recording}${firstFailure}`]];
   const rows = [['background requests', `     ${calls}${failureSummary}`], ...checks, ...replay];
   const width = Math.max(...rows.map(([name = '']) => name.length));
-  const lines = rows.map(([name = '', detail]) => `  ${name.padEnd(width)}  ${detail}`);
+  const lines = rows.flatMap(([name = '', detail = '']) => {
+    const prefix = `  ${name.padEnd(width)}  ${detail.slice(0, MARK_WIDTH)}`;
+    const available = columns - prefix.length;
+    if (available < DETAIL_WIDTH_MIN || detail.length - MARK_WIDTH <= available)
+      return [prefix + detail.slice(MARK_WIDTH)];
+    const wrapped = wrapText(detail.slice(MARK_WIDTH), available, Number.POSITIVE_INFINITY);
+    return wrapped.map((line, i) => (i === 0 ? prefix : ' '.repeat(prefix.length)) + line);
+  });
   return [`${drill}: ${hasPassed(result) ? 'passed' : 'FAILED'}, ${formatElapsed(ms)}`, ...lines].join('\n');
 }
 

@@ -18,12 +18,14 @@ export interface DrillEnvironment {
   /** Called when a step ends, with the time since the start of the drill's steps. */
   report(result: StepResult, at_ms: number): void;
   onStepsStart?(): void;
+  onStepStart?(line: string): void;
+  onStepsEnd?(): void;
 }
 
 /** Resolves to null if the drill is interrupted, because a partial drill proves nothing. @throws ConcordError */
 export async function runDrill(
   batch: Batch,
-  { sessions, clock, interrupt, forceStop, report, onStepsStart }: DrillEnvironment,
+  { sessions, clock, interrupt, forceStop, report, onStepsStart, onStepStart, onStepsEnd }: DrillEnvironment,
 ): Promise<DrillResult | null> {
   const { allowedOutage_ms } = batch.drill;
   const clients = await Promise.all(LOAD_CLIENTS.map((name) => sessions.context(name).cluster()));
@@ -38,6 +40,7 @@ export async function runDrill(
   const totals = await runBatch(batch, {
     context: (client) => sessions.context(client),
     vanish: (client) => sessions.vanish(client),
+    onStepStart: (line) => onStepStart?.(line),
     report: (result) => {
       const at_ms = clock.now() - from_ms;
       report(result, at_ms);
@@ -51,6 +54,7 @@ export async function runDrill(
     interrupt,
     forceStop,
   });
+  onStepsEnd?.();
   await load.waitForService(allowedOutage_ms, interrupt);
   const to_ms = clock.now();
   const isDrained = await load.stop(forceStop);

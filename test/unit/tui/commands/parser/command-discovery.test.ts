@@ -30,7 +30,7 @@ describe('help topics', () => {
     const extractTitles = (text: string) => text.split('\n').filter((line) => line.slice(0, -1) in HELP_TOPICS);
     const titles = Object.keys(HELP_TOPICS).map((title) => `${title}:`);
     expect(extractTitles(program.helpInformation())).to.deep.equal(titles);
-    expect(extractTitles(help())).to.deep.equal(titles.filter((title) => title !== 'Scripts and benchmarks:'));
+    expect(extractTitles(help())).to.deep.equal(titles);
   });
 });
 

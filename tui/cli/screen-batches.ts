@@ -1,0 +1,188 @@
+/** Runs drills and batch files in the TUI: from its prompt, and for `concord drill --watch`. */
+import { ConcordError } from '../../protocol/errors.js';
+import { redactSecrets } from '../../protocol/secrets/secret-text.js';
+import type { GlobalOptions } from '../config/global-options.js';
+import type { ClusterHandle } from '../connection/cluster-handle.js';
+import type { CommandOutcome } from '../connection/command-call.js';
+import { EXIT } from '../line-mode/exit-code.js';
+import { createLiveContext, type ScreenOptions } from '../screen/live-context.js';
+import type { BatchCommand, BatchConsole, ScreenContext } from '../screen/screen-context.js';
+import { createEvent } from '../screen/state/screen-state.js';
+import type { Batch, BatchTarget } from '../tools/batch/batch.js';
+import { readBatch } from '../tools/batch/read.js';
+import { formatBatchSummary, formatStep, formatStepNotes, type ReportStyle } from '../tools/batch/report-text.js';
+import { runBatch } from '../tools/batch/run-batch.js';
+import type { StepResult } from '../tools/batch/step-result.js';
+import { type BatchSessions, DEFAULT_TEMP_TARGET, describeTarget } from '../tools/batch/target.js';
+import { parseTypedValue } from '../tools/batch/template.js';
+import { readDrill } from '../tools/drill/included-drills.js';
+import { RESOURCE_NAME } from '../tools/drill/load.js';
+import { DRILL_DEFAULTS } from '../tools/drill/options.js';
+import { type DrillResult, formatDrillText, hasPassed } from '../tools/drill/report.js';
+import { createSessions, formatBatchError, realClock } from './batch-mode.js';
+import { formatDrillStep, recordDrill, saveRecording } from './drill-mode.js';
+
+/** The TUI indents the lines of a reply by this many cells. */
+const REPLY_INDENT = 4;
+
+/** The TUI at whose prompt the command was typed. */
+export interface PromptSetting {
+  readonly handle: ClusterHandle;
+  readonly options: GlobalOptions;
+  readonly screen: ScreenOptions;
+}
+
+/** @throws ConcordError */
+export async function runAtPrompt(
+  command: BatchCommand,
+  console: BatchConsole,
+  { handle, options, screen }: PromptSetting,
+): Promise<CommandOutcome> {
+  const batch = readForPrompt(command, console);
+  const isTemp = command.word === 'drill' ? command.flags.here !== true : batch.target.kind === 'temp';
+  const tempTarget = batch.target.kind === 'temp' ? batch.target : DEFAULT_TEMP_TARGET;
+  // The options that describe the TUI's own cluster must not apply to a temporary one.
+  const tempOptions = { ...options, config: null, data: null, cluster: '', faults: false, faultsHoldWrites: false };
+  const target: BatchTarget = isTemp ? tempTarget : { kind: 'local' };
+  const sessions = isTemp ? createSessions(batch, target, tempOptions) : createSessions(batch, target, options, handle);
+  const job = async (jobConsole: BatchConsole) => {
+    await openSessions(batch, sessions, target, isTemp ? describeTarget(target) : screen.title, jobConsole);
+    if (command.word === 'run') return showBatch(batch, sessions, jobConsole);
+    return (await showDrill(batch, sessions, DRILL_DEFAULTS.recordings, jobConsole)).outcome;
+  };
+  const { view } = handle.context;
+  const { focus } = view;
+  try {
+    if (!isTemp) return await job(console);
+    return await console.showCluster(await createBatchContext(command.word, batch, target, sessions, screen), job);
+  } finally {
+    if (command.word === 'drill' && !isTemp) view.select({ focus });
+    console.onProgress('cleaning up');
+    await sessions
+      .close()
+      .catch((error: unknown) => console.print(`cleanup failed: ${(error as Error).message}`, 'warn'));
+  }
+}
+
+function readForPrompt(command: BatchCommand, console: BatchConsole): Batch {
+  const { file } = command.arguments;
+  try {
+    if (command.word === 'drill') return readDrill(file);
+    const set = new Map((command.flags.set ?? []).map(([name, text]) => [name, parseTypedValue(text)]));
+    return readBatch(file, { set });
+  } catch (error) {
+    // The reply has room for only the first error of the file.
+    if (error instanceof ConcordError && Number(error.details['count']) > 1)
+      printLines(console, formatBatchError(error, file), 'warn');
+    throw error;
+  }
+}
+
+/** Returns the TUI's view of the cluster of `sessions`, whose title names the drill or batch. @throws ConcordError */
+export async function createBatchContext(
+  word: BatchCommand['word'],
+  batch: Batch,
+  target: BatchTarget,
+  { handle }: BatchSessions,
+  screen: Omit<ScreenOptions, 'title'>,
+): Promise<ScreenContext> {
+  await handle.context.supervisor();
+  const title = `${word} ${batch.name}`;
+  const context = createLiveContext(handle, { ...screen, title });
+  return {
+    ...context,
+    outputTitle: `${title} on ${describeTarget(target)}`,
+    // The header prefers the name that the nodes report to the title.
+    observe: (listener) =>
+      context.observe((news) =>
+        listener(
+          news.kind === 'status' && news.state.cluster ? { ...news, state: { ...news.state, cluster: title } } : news,
+        ),
+      ),
+    // The batch's own clients are no reason to ask before quitting.
+    nodesStoppedOnExit: () => (target.kind === 'temp' ? [] : context.nodesStoppedOnExit()),
+  };
+}
+
+/** Does not return early if it is cancelled, because a cluster that is still starting could not be closed. */
+export async function openSessions(
+  batch: Batch,
+  sessions: BatchSessions,
+  target: BatchTarget,
+  clusterName: string,
+  console: BatchConsole,
+): Promise<void> {
+  console.print(`${batch.name} on ${clusterName}`, 'plain');
+  for (const note of batch.notes ?? []) console.print(note, 'warn');
+  console.onProgress(target.kind === 'temp' ? 'starting the cluster' : 'connecting');
+  await sessions.open(target, console.signal);
+  if (console.signal.aborted) throw cancelledError();
+}
+
+/** Runs a drill on open sessions, with the Raft group of its queue selected. @throws ConcordError */
+export async function showDrill(
+  batch: Batch,
+  sessions: BatchSessions,
+  recordings: string,
+  console: BatchConsole,
+): Promise<{ readonly outcome: CommandOutcome; readonly result: DrillResult }> {
+  const { context } = sessions.handle;
+  context.view.select({ focus: (await context.cluster()).groupOf(RESOURCE_NAME) });
+  console.onProgress('starting the background load');
+  const drill = await recordDrill(batch, sessions, {
+    interrupt: console.signal,
+    forceStop: console.forceStop,
+    onStepStart: (line) => console.onProgress(redactSecrets(line)),
+    onStepsEnd: () => console.onProgress('checking the guarantees'),
+    report: (step, at_ms) => {
+      printStep(console, step, batch, formatDrillStep(step, at_ms, batch, reportStyle(console)));
+      console.addEvent(
+        createEvent(step.outcome === 'missed' ? 'warn' : 'process', `drill step: ${step.reply.command}`),
+      );
+    },
+  });
+  if (drill === null) throw cancelledError();
+  const { result, recording } = drill;
+  const file = await saveRecording(recording, batch, recordings);
+  if (file instanceof Error) console.print(`cannot save the recording of the drill: ${file.message}`, 'warn');
+  const text = formatDrillText(result, file instanceof Error ? '' : file, console.columns() - REPLY_INDENT);
+  return { outcome: toOutcome(text, hasPassed(result)), result };
+}
+
+async function showBatch(batch: Batch, sessions: BatchSessions, console: BatchConsole): Promise<CommandOutcome> {
+  const totals = await runBatch(batch, {
+    context: (client) => sessions.context(client),
+    vanish: (client) => sessions.vanish(client),
+    onStepStart: (line) => console.onProgress(redactSecrets(line)),
+    report: (step) => {
+      printStep(console, step, batch, formatStep(step, batch, reportStyle(console)));
+      return true;
+    },
+    clock: realClock,
+    interrupt: console.signal,
+    forceStop: console.forceStop,
+  });
+  return toOutcome(formatBatchSummary(batch, totals, reportStyle(console)), totals.code === EXIT.ok);
+}
+
+function printStep(console: BatchConsole, step: StepResult, batch: Batch, text: string): void {
+  printLines(console, text, step.outcome === 'held' ? 'good' : 'warn');
+  for (const note of formatStepNotes(step, batch)) console.print(note, 'warn');
+}
+
+function printLines(console: BatchConsole, text: string, tone: 'good' | 'warn'): void {
+  const shown = console.isAscii ? text.replaceAll('→', '>').replaceAll('×', 'x').replaceAll('…', '~') : text;
+  for (const line of shown.split('\n')) console.print(line, tone);
+}
+
+function reportStyle(console: BatchConsole): ReportStyle {
+  return { colour: false, usesGlyphs: !console.isAscii, columns: console.columns() };
+}
+
+function toOutcome(text: string, isPassed: boolean): CommandOutcome {
+  return { result: { text: redactSecrets(text) }, ...(isPassed ? {} : { unwell: true }) };
+}
+
+function cancelledError(): ConcordError {
+  return new ConcordError('CANCELLED', 'the command was cancelled', { definite: true });
+}

@@ -1,0 +1,58 @@
+/** The prompt's forms of `drill` and `run`. The TUI runs them itself, and a shell has subcommands of its own. */
+import { defineCommand } from './define-command.js';
+import { screenOnly } from './screen.js';
+
+/** The files in configs/drills. */
+export const INCLUDED_DRILLS = {
+  'leader-killed': { help: 'kill and restart the leader', effect: 'changes' },
+  'follower-killed': { help: 'kill and restart a follower', effect: 'changes' },
+  'leader-cut-off': { help: 'partition the leader from the other nodes', effect: 'changes' },
+  'leader-cut-one-way': { help: "drop the leader's outgoing messages", effect: 'changes' },
+  'minority-paused': { help: "pause and resume the leader's process", effect: 'changes' },
+  'rolling-restart': { help: 'restart every node, one at a time', effect: 'changes' },
+  'member-replaced': { help: 'kill a node permanently, and replace it', effect: 'changes' },
+  'cache-owner-killed': { help: "kill the node that has a key's unflushed value", effect: 'changes' },
+  'disk-full': { help: "fill the leader's disk", effect: 'changes' },
+  'power-cut': { help: 'cut the power of all nodes', effect: 'changes' },
+} as const;
+
+const CANCEL_HELP = 'After one Ctrl-C, the `finally` steps still run; a second Ctrl-C skips them.';
+
+export const BATCH_COMMANDS = {
+  drill: defineCommand({
+    ...screenOnly('drill', 'in a shell, use `concord drill FILE`'),
+    arguments: [
+      {
+        name: 'file',
+        kind: 'path',
+        placeholder: 'name|file',
+        help: 'a batch file that describes the faults, or the name of an included drill',
+        choices: INCLUDED_DRILLS,
+      },
+    ],
+    flags: [
+      {
+        name: 'here',
+        kind: 'switch',
+        help: "run on the TUI's cluster; empties the queue `drill` and deletes the key `drill`",
+        effect: 'destroys',
+      },
+    ],
+    effect: 'changes',
+    help: 'inject faults under load, and check the guarantees',
+    details: `The drill starts a temporary cluster. Until the drill ends, the screen shows that cluster, and your commands go to it. The drill's recording is saved in the current directory.\n${CANCEL_HELP}`,
+    examples: ['drill leader-killed', 'drill configs/drills/leader-cut-off.yaml --here'],
+  }),
+  run: defineCommand({
+    ...screenOnly('run', 'in a shell, use `concord run FILE`'),
+    arguments: [
+      { name: 'file', kind: 'path', help: 'a batch file: YAML, JSON, or plain text with one command per line' },
+    ],
+    flags: [{ name: 'set', kind: 'pairs', help: 'override a variable of the batch file (repeatable)' }],
+    // In read-only mode, each step that changes something is rejected.
+    effect: 'reads',
+    help: 'run the commands in a batch file and check their replies',
+    details: `The batch runs on the TUI's cluster, even if the file has \`connect\`. If the file has \`temp\`, the batch starts a temporary cluster, which the screen shows until the batch ends.\n${CANCEL_HELP}`,
+    examples: ['run configs/batches/tour.yaml'],
+  }),
+} as const;
