@@ -66,6 +66,8 @@ export function formatDrillText(result: DrillResult, recording = '', columns = N
     const available = columns - prefix.length;
     if (available < DETAIL_WIDTH_MIN || detail.length - MARK_WIDTH <= available)
       return [prefix + detail.slice(MARK_WIDTH)];
+    // The command that opens the recording must stay in one piece.
+    if (name === 'recording') return [`  ${name}  ${detail.slice(MARK_WIDTH)}`];
     const wrapped = wrapText(detail.slice(MARK_WIDTH), available, Number.POSITIVE_INFINITY);
     return wrapped.map((line, i) => (i === 0 ? prefix : ' '.repeat(prefix.length)) + line);
   });

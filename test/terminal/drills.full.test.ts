@@ -1,0 +1,125 @@
+/** Types the manual's commands for drills, batches and logs into the real TUI, on real nodes. */
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { stopLocalCluster } from '../../tui/supervisor/attach.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
+import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
+
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+const [CTRL_C, CTRL_D] = ['\u0003', '\u0004'];
+
+/** Returns the first code block of `language` after a heading of a page in tui/docs. */
+function readExample(page: string, heading: string, language: string): string {
+  const text = readFileSync(new URL(`../../../tui/docs/${page}`, import.meta.url), 'utf8');
+  const [, block] = new RegExp(`# ${heading}\\n[^]*?\`\`\`${language}\\n([^]*?)\\n\`\`\``).exec(text) ?? [];
+  return block ?? expect.fail(`${page} has no example under "${heading}"`);
+}
+
+describe('drills and batches in the TUI', function () {
+  this.timeout(180_000);
+  let directory: string;
+  let terminal: PseudoTerminal;
+  const temporaryClusters = () => readdirSync(join(directory, 'tmp')).filter((name) => name.startsWith('concord-temp'));
+  const open = (...args: string[]) => {
+    const env = { TMPDIR: join(directory, 'tmp'), CONCORD_CONNECT: '' };
+    terminal = new PseudoTerminal(CLI_PROGRAM, args, { columns: 80, rows: 24, cwd: directory, env });
+  };
+  const type = (line: string, expected: string) => {
+    terminal.sendKeys(`${line}\r`);
+    return terminal.waitForText(expected);
+  };
+  const writeBatch = (name: string, batch: object) =>
+    writeFileSync(join(directory, name), JSON.stringify({ version: 1, ...batch }));
+  const openLocalCluster = async (...args: string[]) => {
+    const [n1] = await findFreeAddresses(1);
+    writeBatch('local.yaml', { cluster: 'mine', data: './data', nodes: { n1 } });
+    open('--config', 'local.yaml', ...args);
+    await terminal.waitForText('AVAILABLE');
+  };
+
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'concord-watch-'));
+    mkdirSync(join(directory, 'tmp'));
+  });
+
+  afterEach(async () => {
+    await terminal.close();
+    await stopLocalCluster({ config: null, data: join(directory, 'data') });
+    rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+  });
+
+  it("shows the manual's drill on a temporary cluster, and then its report on the user's cluster", async () => {
+    const [drill = '', panel = '', tail = ''] = readExample('drills.md', 'Watching a drill', 'text').split('\n');
+    await openLocalCluster();
+    await type(drill, 'concord  drill leader-killed');
+    await terminal.waitForText('groups drill');
+    expect(temporaryClusters()).to.have.lengthOf(1);
+    // A rewind holds the drill's view, however slow this test is.
+    await type('rewind', 'now ');
+    await type(panel, '─ Raft');
+    await type(tail, 'node logs');
+    await terminal.until('a log line', () => /\d\d:\d\d:\d\d {2}n\d {2}\w/.test(terminal.text()));
+    await type('panel', 'Your own cluster returns');
+    await type('rewind', 'concord  mine');
+    await terminal.waitForText('concord replay leader-killed.recording');
+    expect(terminal.text()).to.match(/leader-killed: (passed|FAILED)[\s\S]*nothing lost +ok/);
+    expect(temporaryClusters()).to.deep.equal([]);
+  });
+
+  it("runs the manual's batch, with the difference of its failed step", async () => {
+    writeFileSync(join(directory, 'jobs.yaml'), readExample('batches.md', 'Batch files', 'yaml'));
+    await openLocalCluster();
+    await type(readExample('batches.md', 'Running a batch in the TUI', 'text'), 'concord  run jobs');
+    await terminal.until('the report', () => /concord {2}mine[\s\S]*5 of 6 steps/.test(terminal.text()));
+    expect(terminal.text()).to.include('+ 6');
+  });
+
+  it('injects faults without --faults, and runs the finally steps after Ctrl-C and after quitting', async () => {
+    writeBatch('slow.yaml', {
+      steps: ['slow n1 1ms --disk', { sleep: '5m' }],
+      finally: ['increment cleanups', 'heal'],
+    });
+    await openLocalCluster();
+    await type('run slow.yaml', 'sleep 300000ms');
+    terminal.sendKeys(CTRL_C);
+    await terminal.waitForText('slow: 3 of 4 steps passed');
+    terminal.sendKeys('clear\r');
+    await terminal.until('an empty output', () => !terminal.text().includes('sleep'));
+    await type('run slow.yaml', 'sleep 300000ms');
+    terminal.signal('SIGTERM');
+    await terminal.exited;
+    await terminal.close();
+    open('--config', 'local.yaml', 'read', 'cleanups', '--raw');
+    await terminal.until('the second cleanup', () => /^2$/m.test(terminal.text()));
+  });
+
+  it('rejects a drill and the changes of a batch with --readonly', async () => {
+    writeBatch('write.yaml', { steps: ['enqueue 5'] });
+    await openLocalCluster('--readonly');
+    await type('drill leader-killed', 'drill is not allowed in read-only mode');
+    await type('run write.yaml', '0 of 1 step passed');
+    expect(terminal.text()).to.include('NOT_ALLOWED');
+  });
+
+  it("exits --watch with the drill's exit code, and uses a temporary cluster if the file names none", async () => {
+    writeBatch('wrong.yaml', { steps: [{ run: 'size', expect: 7 }] });
+    open('drill', '--watch', 'wrong.yaml');
+    await terminal.waitForText('wrong: FAILED');
+    expect(temporaryClusters()).to.have.lengthOf(1);
+    terminal.sendKeys(CTRL_D);
+    expect(await terminal.exited).to.equal(1);
+    expect(temporaryClusters()).to.deep.equal([]);
+  });
+
+  it('leaves no temporary cluster if the user quits during a drill', async () => {
+    writeBatch('long.yaml', { temp: { nodes: 1 }, steps: [{ sleep: '5m' }] });
+    await openLocalCluster();
+    await type('drill long.yaml', 'sleep 300000ms');
+    terminal.sendKeys(CTRL_D);
+    expect(await terminal.exited).to.equal(0);
+    expect(temporaryClusters()).to.deep.equal([]);
+  });
+});
