@@ -73,7 +73,10 @@ export function addGlobalOptions(command: Command): Command {
     .option('--temp', 'start a temporary cluster on free ports, and delete it on exit')
     .option('--config <file>', 'use the local cluster that this configuration file describes')
     .option('--data <directory>', "store the local cluster's data in this directory")
-    .option('--faults', 'enable fault injection on local nodes (always enabled with --temp, and on nodes that an interactive session starts)')
+    .option(
+      '--faults',
+      'enable fault injection on local nodes (always enabled with --temp, and on nodes that an interactive session starts)',
+    )
     .option(
       '--faults-hold-writes',
       'enable fault injection and buffer writes until fsync, so that `kill` simulates a power failure',
