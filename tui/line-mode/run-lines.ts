@@ -2,6 +2,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import type { TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { getCommandDefinition, type ParsedCommand } from '../commands/parser/command-lookup.js';
+import { LineJoiner } from '../commands/parser/line-joiner.js';
 import { parseCommand } from '../commands/parser/parse.js';
 import { errorReply, executeCommand } from '../commands/runtime/execute.js';
 import type { Reply } from '../commands/runtime/reply.js';
@@ -17,6 +18,7 @@ import type { OutputWriter } from './output-writer.js';
 import { renderJson, renderMetadata, renderRaw, renderRawText, renderText } from './render.js';
 
 export interface LineModeOptions {
+  /** A list of commands, or a stream of lines, in which a command continues while its brackets are open. */
   readonly lines: Iterable<string> | AsyncIterable<string | TextDecodingError>;
   /** The writer for command replies only, normally standard output. */
   readonly out: OutputWriter;
@@ -36,6 +38,7 @@ export interface LineModeOptions {
 }
 
 const PROMPT = 'concord> ';
+const CONTINUATION_PROMPT = '    ...> ';
 
 /** Runs all lines. Resolves with the exit code; never rejects. */
 export async function runLines(options: LineModeOptions): Promise<number> {
@@ -66,7 +69,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
     ...(options.json ? {} : { printLine }),
     ...(options.showsMetadata ? { onMeter: createProgressLine(options.messageWriter) } : {}),
   };
-  const lines = toAsyncIterator(options.lines);
+  const lines = readCommands(options);
   try {
     for (;;) {
       if (options.interactive) await options.messageWriter.write(PROMPT);
@@ -99,7 +102,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
     stopListening();
     stopLockEvents();
     // Not awaited, because an iterator that is waiting for input finishes only when its next line arrives.
-    void lines.return?.()?.catch(() => {});
+    void lines.return().catch(() => {});
   }
   return code;
 }
@@ -127,10 +130,18 @@ function createProgressLine(notes: OutputWriter): (text: string) => void {
 
 const READING_STOPPED = Symbol('left');
 
-function toAsyncIterator(lines: LineModeOptions['lines']): AsyncIterator<string | TextDecodingError> {
-  if (Symbol.asyncIterator in lines) return lines[Symbol.asyncIterator]();
-  const iterator = lines[Symbol.iterator]();
-  return { next: async () => iterator.next() };
+async function* readCommands(options: LineModeOptions): AsyncGenerator<string | TextDecodingError, void> {
+  const { lines, interactive, messageWriter } = options;
+  if (!(Symbol.asyncIterator in lines)) return yield* lines;
+  const joiner = new LineJoiner({ isTyped: interactive });
+  for await (const input of lines) {
+    // A command must not run without one of its lines, so an undecodable line ends it.
+    const commands = typeof input === 'string' ? joiner.push(input) : joiner.flush();
+    for (const { line } of commands) yield line;
+    if (typeof input !== 'string') yield input;
+    else if (interactive && commands.length === 0) await messageWriter.write(CONTINUATION_PROMPT);
+  }
+  for (const { line } of joiner.flush()) yield line;
 }
 
 function parseLine(line: string | TextDecodingError, options: LineModeOptions): ParsedCommand | Reply {

@@ -1,4 +1,7 @@
-/** Parses JSON values on a command line. Object keys need no quotes. Invalid input throws a USAGE error. */
+/**
+ * Parses JSON values on a command line. Object keys need no quotes, and a string can have single quotes and contain
+ * tabs. Invalid input throws a USAGE error.
+ */
 import { LIMITS } from '../../protocol/limits.js';
 import { isLossless, parseJsonNumber } from './number.js';
 import { quoteTruncated, usageError } from './usage-error.js';
@@ -7,6 +10,13 @@ export interface JsonReadResult {
   readonly value: unknown;
   readonly end: number;
 }
+
+export const UNCLOSED_QUOTE_MESSAGE = 'missing closing quote';
+export const UNCLOSED_BRACKET_MESSAGE = 'missing closing bracket';
+export const TYPOGRAPHIC_QUOTE_MESSAGE = 'typographic quotes do not delimit a string: use straight quotes (")';
+
+/** An opening quote at the start or a closing quote at the end. A final ’ alone is an apostrophe. */
+export const TYPOGRAPHIC_QUOTE = /^[“”„‘’‚«»‹「＂＇]|^[^“„«]*[”»]$/;
 
 const SPACE = /\s*/y;
 const BARE_TOKEN = /[^\s"',:{}[\]]+/y;
@@ -19,6 +29,7 @@ const LITERALS = new Map<string, unknown>([
 export function readJson(line: string, at: number, depth = 0): JsonReadResult {
   switch (line[at]) {
     case '"':
+    case "'":
       return readString(line, at);
     case '{':
       return readObject(line, at, incrementDepth(depth, at));
@@ -39,16 +50,23 @@ export function parseJson(text: string): unknown {
 
 export function readString(line: string, at: number): JsonReadResult {
   let end = at + 1;
-  while (line[end] !== '"') {
-    if (end >= line.length) throw usageError('missing closing quote', at);
+  while (line[end] !== line[at]) {
+    if (end >= line.length) throw usageError(UNCLOSED_QUOTE_MESSAGE, at);
     end += line[end] === '\\' ? 2 : 1;
   }
   end++;
   try {
-    return { value: JSON.parse(line.slice(at, end)), end };
+    return { value: JSON.parse(toJsonString(line.slice(at, end))), end };
   } catch {
     throw usageError('this string contains a character or escape sequence that is not valid in JSON', at);
   }
+}
+
+const JSON_SPELLINGS: Readonly<Record<string, string>> = { '\t': '\\t', '"': '\\"', "\\'": "'" };
+
+function toJsonString(quoted: string): string {
+  if (quoted.startsWith('"') && !quoted.includes('\t')) return quoted;
+  return `"${quoted.slice(1, -1).replace(/\\.|["\t]/g, (text) => JSON_SPELLINGS[text] ?? text)}"`;
 }
 
 /** Returns the value of `null`, `true` or `false`, or undefined for any other text. */
@@ -94,14 +112,15 @@ function readItems(line: string, open: number, close: string, readItem: (start: 
 function readKey(line: string, at: number): { name: string; end: number } {
   let name: string;
   let end: number;
-  if (line[at] === '"') {
+  if (line[at] === '"' || line[at] === "'") {
     const quoted = readString(line, at);
     name = String(quoted.value);
     end = quoted.end;
   } else {
     name = matchAt(BARE_TOKEN, line, at);
     end = at + name.length;
-    if (name === '') throw usageError('expected an object key', at);
+    if (name === '') throw usageError(at >= line.length ? UNCLOSED_BRACKET_MESSAGE : 'expected an object key', at);
+    if (TYPOGRAPHIC_QUOTE.test(name) || name.startsWith('`')) throw usageError(TYPOGRAPHIC_QUOTE_MESSAGE, at);
   }
   if (name === '__proto__') throw usageError('__proto__ is not allowed as an object key', at);
   return { name, end };
@@ -114,7 +133,8 @@ function readScalar(line: string, at: number): JsonReadResult {
   if (number !== undefined) return { value: requireExactNumber(text, number, at), end };
   const value = readLiteral(text);
   if (value !== undefined) return { value, end };
-  if (text === '') throw usageError(at >= line.length ? 'missing closing bracket' : 'expected a value', at);
+  if (text === '') throw usageError(at >= line.length ? UNCLOSED_BRACKET_MESSAGE : 'expected a value', at);
+  if (TYPOGRAPHIC_QUOTE.test(text)) throw usageError(TYPOGRAPHIC_QUOTE_MESSAGE, at);
   throw usageError(`a string inside brackets must be quoted: write ${quoteTruncated(text)} with its quotes`, at);
 }
 
@@ -128,7 +148,7 @@ function requireExactNumber(text: string, number: number, at: number): number {
 }
 
 function unexpectedCharError(line: string, at: number, open: number, expected: string): Error {
-  if (at >= line.length) return usageError('missing closing bracket', open);
+  if (at >= line.length) return usageError(UNCLOSED_BRACKET_MESSAGE, open);
   return usageError(`expected ${expected}`, at);
 }
 

@@ -3,7 +3,7 @@
  * Never throws: an incomplete or invalid line yields the tokens so far and the error, as completion requires.
  */
 import { ConcordError } from '../../protocol/errors.js';
-import { readJson, readString } from './json.js';
+import { readJson, UNCLOSED_BRACKET_MESSAGE, UNCLOSED_QUOTE_MESSAGE } from './json.js';
 import { usageError } from './usage-error.js';
 
 export interface Token {
@@ -16,11 +16,13 @@ export interface Token {
   readonly value?: unknown;
   /** Set for a name that starts with a tag, such as `{shop}orders`. As a data value, it is a malformed object. */
   readonly valueError?: ConcordError;
+  /** The quoted value of a flag such as `--note="a b"`. */
+  readonly inlineValue?: Token;
 }
 
 export interface LexedLine {
   readonly nameToken: Token | null;
-  /** True for call syntax, as in `command(a, b)`. */
+  /** True for call syntax, as in `command(a, b)` or `command (a, b)`. */
   readonly isCall: boolean;
   /** The tokens inside the parentheses or, in plain syntax, all tokens after the command name. */
   readonly argumentTokens: readonly Token[];
@@ -52,6 +54,38 @@ export function lex(line: string): LexedLine {
   return result;
 }
 
+/** Returns the text of a token without its quotes. */
+export function textOf({ form, text, value }: Token): string {
+  return form === 'string' ? String(value) : text;
+}
+
+/** Returns the token that `text` is as an argument, or undefined if it is not exactly one valid token. */
+export function lexArgument(text: string): Token | undefined {
+  const { argumentTokens, error } = lex(`- ${text}`);
+  const [token] = argumentTokens;
+  return error === null && token?.text === text && token.valueError === undefined ? token : undefined;
+}
+
+/** Like `lexArgument`, for text from a shell, in which only JSON's own quotes and escapes have a meaning. */
+export function lexVerbatim(text: string): Token | undefined {
+  const token = lexArgument(text);
+  if (token === undefined || token.form === 'bare') return token;
+  return text.replace(/"(?:[^"\\\t]|\\.)*"/g, '').search(/["']/) === -1 ? token : undefined;
+}
+
+/** Splits `--name=value`. */
+export function splitInlineFlag(text: string): { readonly name: string; readonly value: string } | undefined {
+  const [prefix, name] = INLINE_FLAG.exec(text) ?? [];
+  return prefix === undefined || name === undefined ? undefined : { name, value: text.slice(prefix.length) };
+}
+
+/** Returns what is still open at the end of a line that has no other error. A parenthesis counts as a bracket. */
+export function findUnclosed(line: string): 'quote' | 'bracket' | null {
+  const message = lex(line).error?.message;
+  if (message === UNCLOSED_QUOTE_MESSAGE) return 'quote';
+  return message === UNCLOSED_BRACKET_MESSAGE || message === UNCLOSED_CALL_MESSAGE ? 'bracket' : null;
+}
+
 interface MutableLexedLine {
   nameToken: Token | null;
   isCall: boolean;
@@ -66,18 +100,22 @@ const COMMAND_NAME = /[^\s(]+/y;
 const PLAIN_TOKEN = /\S+/y;
 const CALL_TOKEN = /[^\s,()]+/y;
 const LEADING_TAG = /^\{[^{}"]+\}/;
+const INLINE_FLAG = /^--([a-z][a-z-]*)=/;
+/** A word such as '90s, unless a later quote could close it, or a tab shows that a string is being pasted. */
+const LEADING_APOSTROPHE = /'[\p{L}\p{N}][^'\t]*$/uy;
+
+const UNCLOSED_CALL_MESSAGE = 'missing closing parenthesis';
 
 function scanLine(line: string, result: MutableLexedLine): void {
   let at = skipSpace(line, 0);
   if (at === line.length) return;
   result.nameToken = readBareToken(COMMAND_NAME, line, at);
   if (result.nameToken === null) throw usageError('expected a command name', at);
-  at = result.nameToken.end;
+  at = skipSpace(line, result.nameToken.end);
   if (line[at] === '(') {
     result.isCall = true;
     at = scanCallArguments(line, at, result);
-    if (at < line.length && !/\s/.test(line[at] ?? ''))
-      throw usageError('expected a space after the closing parenthesis', at);
+    if (at < line.length && !/\s/.test(line[at] ?? '')) throw missingSpaceError('parenthesis', line, at);
   }
   const rest = result.isCall ? result.trailingTokens : result.argumentTokens;
   for (at = skipSpace(line, at); at < line.length; at = skipSpace(line, at)) {
@@ -97,13 +135,13 @@ function scanCallArguments(line: string, open: number, result: MutableLexedLine)
     return at + 1;
   }
   for (;;) {
-    if (at >= line.length) throw usageError('missing closing parenthesis', open);
+    if (at >= line.length) throw usageError(UNCLOSED_CALL_MESSAGE, open);
     const token = readToken(line, at, CALL_TOKEN);
     if (token === null) throw usageError('expected a value', at);
     result.argumentTokens.push(token);
     result.state = 'comma';
     at = skipSpace(line, token.end);
-    if (at >= line.length) throw usageError('missing closing parenthesis', open);
+    if (at >= line.length) throw usageError(UNCLOSED_CALL_MESSAGE, open);
     if (line[at] === ')') {
       result.state = 'closed';
       return at + 1;
@@ -117,7 +155,7 @@ function scanCallArguments(line: string, open: number, result: MutableLexedLine)
 
 function readToken(line: string, at: number, pattern: RegExp): Token | null {
   const first = line[at];
-  if (first !== '"' && first !== '{' && first !== '[') return readBareToken(pattern, line, at);
+  if (!startsString(line, at) && first !== '{' && first !== '[') return readWordOrFlag(line, at, pattern);
   try {
     return readDelimitedToken(line, at, pattern);
   } catch (error) {
@@ -127,12 +165,30 @@ function readToken(line: string, at: number, pattern: RegExp): Token | null {
   }
 }
 
+function startsString(line: string, at: number): boolean {
+  LEADING_APOSTROPHE.lastIndex = at;
+  return line[at] === '"' || (line[at] === "'" && !LEADING_APOSTROPHE.test(line));
+}
+
+function readWordOrFlag(line: string, at: number, pattern: RegExp): Token | null {
+  const word = readBareToken(pattern, line, at);
+  const prefix = word === null ? undefined : INLINE_FLAG.exec(word.text)?.[0];
+  if (prefix === undefined || !startsString(line, at + prefix.length)) return word;
+  const inlineValue = readDelimitedToken(line, at + prefix.length, pattern);
+  return { text: line.slice(at, inlineValue.end), start: at, end: inlineValue.end, form: 'bare', inlineValue };
+}
+
 function readDelimitedToken(line: string, at: number, pattern: RegExp): Token {
-  const first = line[at];
-  const { value, end } = first === '"' ? readString(line, at) : readJson(line, at);
-  if (readBareToken(pattern, line, end) !== null)
-    throw usageError('expected a space after the closing quote or bracket', end);
-  return { text: line.slice(at, end), start: at, end, form: first === '"' ? 'string' : 'brackets', value };
+  const { value, end } = readJson(line, at);
+  if (readBareToken(pattern, line, end) !== null) throw missingSpaceError('quote or bracket', line, end);
+  return { text: line.slice(at, end), start: at, end, form: typeof value === 'string' ? 'string' : 'brackets', value };
+}
+
+function missingSpaceError(closer: string, line: string, at: number): ConcordError {
+  if (line[at] === ';') return usageError('unexpected semicolon: write one command per line, without one', at);
+  if (line[at] === ',') return usageError('unexpected comma: outside parentheses, separate arguments with spaces', at);
+  const advice = line[at - 1] === "'" ? '; put double quotes around a string that contains an apostrophe' : '';
+  return usageError(`expected a space after the closing ${closer}${advice}`, at);
 }
 
 function readBareToken(pattern: RegExp, line: string, at: number): Token | null {

@@ -10,8 +10,8 @@ import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
 import { PRIORITY } from '../../protocol/schema/services/queue-model.js';
 import { findClosestName } from './closest-name.js';
 import type { ArgumentKinds, ArgumentSpec, FlagSpec, MessageArgument } from './command-spec.js';
-import { readLiteral } from './json.js';
-import type { Token } from './lexer.js';
+import { readLiteral, TYPOGRAPHIC_QUOTE } from './json.js';
+import { type Token, textOf } from './lexer.js';
 import {
   DAY_MS,
   DURATION_MS_MAX,
@@ -58,7 +58,7 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
     case 'pairs':
       return [readPair(token, parameter.name)];
     case 'texts':
-      return [token.text];
+      return [textOf(token)];
     case 'message':
       throw usageError(`${parameter.name} must be a queue followed by a value`, token.start);
     case 'command':
@@ -120,7 +120,7 @@ function readPair(token: Token, name: string): ArgumentKinds['pairs'][number] {
 }
 
 function readReceipt(token: Token): DeliveryReceipt {
-  const receipt = parseReceipt(token.form === 'brackets' ? '' : token.text);
+  const receipt = parseReceipt(token.form === 'brackets' ? '' : textOf(token));
   if (receipt !== undefined) return receipt;
   throw usageError(
     `expected a receipt from \`consume\`, such as s7.jobs.1042.1, got ${quoteTruncated(token.text)}`,
@@ -159,8 +159,6 @@ export function getValueWarnings({ form, text }: Pick<Token, 'form' | 'text'>): 
   return [`${text} is stored as the number ${number}; to store a string, quote it: "${text}"`];
 }
 
-export const TYPOGRAPHIC_QUOTE = /^[“”„]/;
-
 function readHex(digits: string, start: number): Buffer {
   if (!/^(?:[0-9a-fA-F]{2})*$/.test(digits))
     throw usageError('hex: must be followed by pairs of hexadecimal digits, as in hex:00ff', start);
@@ -170,7 +168,7 @@ function readHex(digits: string, start: number): Buffer {
 function readText(token: Token, name: string): string {
   if (token.form === 'brackets')
     throw usageError(`${name} must be a string: quote it if it starts with a bracket`, token.start);
-  const text = token.form === 'string' ? String(token.value) : token.text;
+  const text = textOf(token);
   if (text === '') throw usageError(`${name} must not be empty`, token.start);
   return text;
 }

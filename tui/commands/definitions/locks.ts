@@ -91,6 +91,7 @@ export const LOCK_COMMANDS = {
     help: 'release a lock',
     details: '`held`: how many more times this session must release the lock. At 0, the session no longer holds it.',
     examples: ['release build', 'release build --token 118'],
+    tooManyArgumentsMessage: '`release` takes one lock name and no mode: run `release <name>` for each lock',
     format: 'record',
     async run({ arguments: { lock }, flags: { token } }, call) {
       const cluster = await call.cluster();

@@ -13,4 +13,5 @@ export {
   NO_COMPLETION_NAMES,
 } from './complete.js';
 export { formatUsage, help, usageForLine } from './help.js';
+export { joinLines, LineJoiner } from './line-joiner.js';
 export { joinShellArguments, parseCommand, tryParseCommand } from './parse.js';

@@ -9,12 +9,14 @@ import {
   countValueTokens,
   isVariadic,
 } from '../../syntax/command-spec.js';
-import { isBlankLine, type LexedLine, lex, type Token } from '../../syntax/lexer.js';
+import { TYPOGRAPHIC_QUOTE, TYPOGRAPHIC_QUOTE_MESSAGE } from '../../syntax/json.js';
+import { isBlankLine, type LexedLine, lex, lexArgument, type Token, textOf } from '../../syntax/lexer.js';
 import { LINE_BYTES_MAX } from '../../syntax/limits.js';
 import { readLockNames } from '../../syntax/locks.js';
+import { findMisreadNotes, type TokenUse } from '../../syntax/misread-notes.js';
 import { readPartitionSides } from '../../syntax/partition-sides.js';
 import { usageError } from '../../syntax/usage-error.js';
-import { getValueWarnings, readMessage, readValue, TYPOGRAPHIC_QUOTE } from '../../syntax/value.js';
+import { readMessage, readValue } from '../../syntax/value.js';
 import {
   type CommandName,
   getCommandDefinition,
@@ -26,6 +28,8 @@ import { formatUsage } from './help.js';
 import { blankOutPrefixCommand, blankOutTokens, isPrefixCommand } from './prefix-commands.js';
 import { explainUnknownCommand } from './unknown-command.js';
 
+export { joinShellArguments } from './shell-arguments.js';
+
 /** @throws ConcordError UNKNOWN_WORD or USAGE, with `position` and optional `suggestion` and `usage` details */
 export function parseCommand(line: string): ParsedCommand {
   if (line.length > LINE_BYTES_MAX || Buffer.byteLength(line) > LINE_BYTES_MAX)
@@ -34,9 +38,9 @@ export function parseCommand(line: string): ParsedCommand {
   if (isBlankLine(line) || lexed.nameToken === null) throw lexed.error ?? usageError('the line contains no command', 0);
   const name = resolveCommandName(lexed.nameToken.text);
   if (name === undefined) throw explainUnknownCommand(lexed.nameToken.text, lexed.nameToken.start);
-  if (lexed.error !== null) throw lexed.error;
   const spec = getCommandDefinition(name);
   if (isPrefixCommand(spec)) return parsePrefixed(name, spec, lexed, line);
+  if (lexed.error !== null) throw lexed.error;
   const parts = classifyTokens(lexed, spec, formatUsage(name));
   const args = readArguments(parts, spec, formatUsage(name), line.length);
   const command = {
@@ -45,7 +49,7 @@ export function parseCommand(line: string): ParsedCommand {
     arguments: args,
     flags: parts.flags,
     node: parts.node,
-    notes: parts.dataTokens.flatMap(getValueWarnings),
+    notes: findMisreadNotes(parts.uses),
     effect: getMostSevereEffect(spec, args, parts.flags),
   };
   // The cast is safe because `readValue` returns the type that the command table declares for each kind.
@@ -57,13 +61,17 @@ function parsePrefixed(name: CommandName, spec: CliCommandSpec, lexed: LexedLine
   const usageLine = formatUsage(name);
   const flags: Record<string, unknown> = {};
   let rest = blankOutPrefixCommand(line, lexed);
-  const tokens = lexed.argumentTokens;
-  for (let i = 0; i < tokens.length && !isEndOfFlags(tokens[i]); i++) {
-    const token = tokens[i] as Token;
-    if (!isFlag(token) || !spec.flags.some((flag) => token.text.split('=')[0] === `--${flag.name}`)) continue;
-    i += readFlag(token, tokens.slice(i + 1), spec, flags, []);
-    rest = blankOutTokens(rest, token, tokens[i]);
-  }
+  const takeFlags = (tokens: readonly Token[]) => {
+    for (let i = 0; i < tokens.length && !isEndOfFlags(tokens[i]); i++) {
+      const token = tokens[i] as Token;
+      if (!isFlag(token) || !spec.flags.some((flag) => token.text.split('=')[0] === `--${flag.name}`)) continue;
+      i += readFlag(token, tokens.slice(i + 1), spec, flags, []);
+      rest = blankOutTokens(rest, token, tokens[i]);
+    }
+  };
+  takeFlags(lexed.argumentTokens);
+  // As plain tokens, a command in call syntax can be invalid, which hides the flags after its parenthesis.
+  takeFlags(lex(rest).trailingTokens);
   if (isBlankLine(rest))
     throw usageError(`missing the command to run; usage: ${usageLine}`, line.length, { usage: usageLine });
   const command = parseCommand(rest);
@@ -76,23 +84,12 @@ function isEndOfFlags(token: Token | undefined): boolean {
   return token?.form === 'bare' && token.text === '--';
 }
 
-/** Joins shell arguments into one command line, quoting them as needed so that each remains one token. */
-export function joinShellArguments(args: readonly string[]): string {
-  return args.map((arg, i) => (i === 0 || isSingleToken(arg) ? arg : JSON.stringify(arg))).join(' ');
-}
-
-function isSingleToken(arg: string): boolean {
-  const { argumentTokens, error } = lex(`- ${arg}`);
-  const [token] = argumentTokens;
-  return error === null && argumentTokens.length === 1 && token?.text === arg && token.valueError === undefined;
-}
-
 interface ClassifiedTokens {
   readonly positionals: readonly Token[];
   readonly flags: Readonly<Record<string, unknown>>;
   readonly node: string | null;
-  /** Tokens of the kind `value`, which are stored or sent as data. */
-  readonly dataTokens: Token[];
+  /** What each token was read as. `readArguments` adds the positional tokens. */
+  readonly uses: TokenUse[];
 }
 
 function classifyTokens(lexed: LexedLine, spec: CliCommandSpec, usageLine: string): ClassifiedTokens {
@@ -104,10 +101,10 @@ function classifyTokens(lexed: LexedLine, spec: CliCommandSpec, usageLine: strin
   const beforeDashes = dashesIndex === -1 ? tokens : tokens.slice(0, dashesIndex);
   const positionals: Token[] = [];
   const flags: Record<string, unknown> = {};
-  const dataTokens: Token[] = [];
+  const uses: TokenUse[] = [];
   for (let i = 0; i < beforeDashes.length; i++) {
     const token = beforeDashes[i] as Token;
-    if (isFlag(token)) i += readFlag(token, beforeDashes.slice(i + 1), spec, flags, dataTokens);
+    if (isFlag(token)) i += readFlag(token, beforeDashes.slice(i + 1), spec, flags, uses);
     else positionals.push(token);
   }
   const last = dashesIndex === -1 ? positionals.at(-1) : undefined;
@@ -121,12 +118,12 @@ function classifyTokens(lexed: LexedLine, spec: CliCommandSpec, usageLine: strin
   const [extra] = lexed.isCall ? positionals : [];
   if (extra !== undefined)
     throw usageError('only flags and @node can follow the closing parenthesis', extra.start, { usage: usageLine });
-  if (lexed.isCall) return { positionals: lexed.argumentTokens, flags, node, dataTokens };
+  if (lexed.isCall) return { positionals: lexed.argumentTokens, flags, node, uses };
   return {
     positionals: dashesIndex === -1 ? positionals : positionals.concat(tokens.slice(dashesIndex + 1)),
     flags,
     node,
-    dataTokens,
+    uses,
   };
 }
 
@@ -158,7 +155,7 @@ function readFlag(
   following: readonly Token[],
   spec: CliCommandSpec,
   flags: Record<string, unknown>,
-  dataTokens: Token[],
+  uses: TokenUse[],
 ): number {
   const knownFlags = getSupportedFlags(spec);
   const [name = '', ...rest] = token.text.slice(2).split('=');
@@ -191,18 +188,25 @@ function readFlag(
     if (isInline || next === undefined || second === undefined || isFlag(next))
       throw usageError(`--${name} needs a queue and a value, as in --${name} done 5`, token.end);
     flags[name] = readMessage(next, second);
-    dataTokens.push(second);
+    uses.push(
+      { token: next, parameter: { name, kind: 'queue' } },
+      { token: second, parameter: { name, kind: 'value' } },
+    );
     return countValueTokens(flag.kind);
   }
-  const value = isInline ? sliceToken(token, name.length + 3) : next;
+  const value = isInline ? readInlineValue(token, name.length + 3, flag.kind) : next;
   if (value === undefined || (!isInline && isFlag(value))) throw usageError(`--${name} needs a value`, token.end);
   const [earlier, parsed] = [flags[name], readValue(value, flag)];
   flags[name] = Array.isArray(earlier) ? earlier.concat(parsed) : parsed;
+  uses.push({ token: value, parameter: flag });
   return isInline ? 0 : 1;
 }
 
-function sliceToken(token: Token, from: number): Token {
-  return { text: token.text.slice(from), start: token.start + from, end: token.end, form: 'bare' };
+function readInlineValue(token: Token, from: number, kind: ArgumentKind): Token {
+  if (token.inlineValue !== undefined) return token.inlineValue;
+  const text = token.text.slice(from);
+  const data = kind === 'value' ? lexArgument(text) : undefined;
+  return { text, form: 'bare', ...data, start: token.start + from, end: token.end };
 }
 
 function readArguments(
@@ -221,10 +225,11 @@ function readArguments(
     if (token !== undefined && isVariadic(argument.kind)) {
       const rest = positionals.slice(used - 1);
       parsed[argument.name] = readVariadic(argument.kind, rest, end);
+      for (const item of rest) parts.uses.push({ token: item, parameter: argument });
       used = positionals.length;
     } else if (token !== undefined) {
       parsed[argument.name] = readArgument(token, argument);
-      if (argument.kind === 'value') parts.dataTokens.push(token);
+      parts.uses.push({ token, parameter: argument });
       // Check now that a choice such as `remove` has its argument, before the user is asked to confirm the command.
       const needs = argument.choices?.[token.text]?.needs;
       if (needs !== undefined && positionals[used] === undefined)
@@ -243,7 +248,7 @@ function readArguments(
   if (extra === undefined) return parsed;
   const typographic = positionals.find(({ form, text }) => form === 'bare' && TYPOGRAPHIC_QUOTE.test(text));
   if (typographic !== undefined)
-    throw usageError('typographic quotes do not delimit a string: use straight quotes (")', typographic.start, {
+    throw usageError(TYPOGRAPHIC_QUOTE_MESSAGE, typographic.start, {
       usage: usageLine,
     });
   throw usageError(spec.tooManyArgumentsMessage ?? `too many arguments; usage: ${usageLine}`, extra.start, {
@@ -274,7 +279,7 @@ function readVariadic(kind: ArgumentKind, rest: readonly Token[], end: number): 
   if (kind === 'sides') return readPartitionSides(rest, end);
   if (kind === 'locks') return readLockNames(rest);
   return rest.map((token) =>
-    kind === 'receipts' ? readValue(token, { ...RECEIPT_ARGUMENT, kind: 'receipt' }) : token.text,
+    kind === 'receipts' ? readValue(token, { ...RECEIPT_ARGUMENT, kind: 'receipt' }) : textOf(token),
   );
 }
 

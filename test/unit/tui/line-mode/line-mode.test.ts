@@ -114,6 +114,27 @@ describe('splitting a stream into lines', () => {
   });
 });
 
+describe('a command of several lines in line mode', () => {
+  const toStream = (text: string) => splitLines(Readable.from([Buffer.from(text)]), 100);
+
+  it('runs as one command, and an unfinished one fails at the end of the input', async () => {
+    const input = toStream('enqueue {\r\n\t"a": "x\ty"\r\n}\r\ndequeue\r\nenqueue [\r\n');
+    const { code, stdout, stderr } = await runLineMode(createQueueCluster(), input);
+    expect(stdout).to.contain('{"a":"x\\ty"}');
+    expect(stderr).to.contain('missing closing bracket');
+    expect(code).to.equal(2);
+  });
+
+  it('shows a continuation prompt', async () => {
+    const { stderr } = await runLineMode(createQueueCluster(), toStream('enqueue [\n1]\n'), { interactive: true });
+    expect(stderr).to.equal('concord>     ...> concord> ');
+  });
+
+  it('is not formed from the separate arguments of exec', async () => {
+    expect((await runLineMode(createQueueCluster(), ['enqueue [', '1]'])).code).to.equal(2);
+  });
+});
+
 describe('JSON rendering of a reply', () => {
   const reply = successReply('dequeue', { result: { a: [Buffer.from([0, 255])] }, node: 'n1' }, 2);
 
