@@ -5,6 +5,9 @@ export const PASTE_BYTES_MAX = 1 << 20;
 /** A longer control sequence is dropped as noise. */
 const SEQUENCE_BYTES_MAX = 256;
 
+/** On a slow link, the rest of a control sequence can follow this long after its ESC was reported as the Escape key. */
+const LATE_SEQUENCE_MS = 1000;
+
 const ESC = 0x1b;
 const CR = 13;
 const LF = 10;
@@ -17,27 +20,64 @@ interface DecodeStep {
 
 const INCOMPLETE_INPUT = 'wait';
 
+/** The start of a key's control sequence, and a whole one, both without the ESC. */
+const SEQUENCE_START = /^(?:O|\[\[?|\[[\d;:]+)$/;
+const KEY_SEQUENCE = /^(?:O|\[\[|\[[\d;:]*)[A-Z~u]/;
+
 export class TtyKeyReader {
   #buffered: Buffer = Buffer.alloc(0);
   #paste: { chunks: Buffer[]; bytes: number; isTruncated: boolean } | null = null;
   /** True if the last byte was a CR, so that an LF directly after it is skipped. */
   #isAfterCr = false;
+  readonly #now: () => number;
+  /** When `flush` reported a lone ESC as the Escape key, until the following bytes are known to be keys or not. */
+  #escapeAt: number | null = null;
 
-  /** The kind of incomplete input, if any. The caller must `flush` if no more bytes arrive in time. */
+  /** `now` returns the time in ms. */
+  constructor(now: () => number = () => performance.now()) {
+    this.#now = now;
+  }
+
+  /**
+   * The kind of incomplete input, if any. The caller must `flush` if no more bytes arrive in time: soon for a
+   * `sequence`, which can be a key by itself, and late for a `paste` or what can be the start of its marker. An
+   * incomplete UTF-8 character is never a key, so it waits without a timeout.
+   */
   get pending(): 'sequence' | 'paste' | null {
     if (this.#paste !== null) return 'paste';
-    return this.#buffered.length > 0 ? 'sequence' : null;
+    if (this.#buffered.length === incompleteCharacterLength(this.#buffered)) return null;
+    const sequence = this.#buffered.toString('latin1', this.#escapeAt === null ? 1 : 0);
+    return SEQUENCE_START.test(sequence) ? 'paste' : 'sequence';
   }
 
   push(chunk: Uint8Array): KeyEvent[] {
+    if (this.#escapeAt !== null && this.#buffered.length === 0 && this.#now() - this.#escapeAt > LATE_SEQUENCE_MS)
+      this.#escapeAt = null;
     this.#buffered = this.#buffered.length === 0 ? Buffer.from(chunk) : Buffer.concat([this.#buffered, chunk]);
+    if (this.#escapeAt !== null) {
+      const late = this.#buffered.toString('latin1', 0, SEQUENCE_BYTES_MAX);
+      if (SEQUENCE_START.test(late) && late.length < SEQUENCE_BYTES_MAX) return [];
+      this.#escapeAt = null;
+      const [sequence] = KEY_SEQUENCE.exec(late) ?? [];
+      if (sequence !== undefined && decodeSequence(sequence) !== null)
+        this.#buffered = Buffer.concat([Buffer.of(ESC), this.#buffered]);
+    }
     return this.#decodeBuffered(false);
   }
 
   /** Completes pending input after a timeout: a lone ESC is the Escape key, and an unterminated paste ends. */
   flush(): KeyEvent[] {
-    if (this.#paste === null) return this.#buffered.length > 0 ? this.#decodeBuffered(true) : [];
-    this.#buffered = Buffer.concat([this.#buffered, PASTE_END]);
+    const isLoneEscape = this.#paste === null && this.#buffered.length === 1 && this.#buffered[0] === ESC;
+    this.#escapeAt = isLoneEscape ? this.#now() : null;
+    if (this.#paste !== null) {
+      // The rest of a character or of the end marker can still arrive, so its start is not part of the text.
+      const pasted = Buffer.concat(this.#paste.chunks);
+      const end = pasted.length - incompleteCharacterLength(pasted);
+      this.#paste.chunks = [pasted.subarray(0, end)];
+      const rest = Buffer.concat([pasted.subarray(end), this.#buffered]);
+      this.#buffered = Buffer.concat([PASTE_END, rest]);
+      return this.#decodeBuffered(false);
+    }
     return this.#decodeBuffered(true);
   }
 
@@ -97,6 +137,17 @@ function partialMarkerLength(buffer: Buffer, from: number): number {
   return 0;
 }
 
+/** Returns the number of bytes at the end of `buffer` that start a UTF-8 character without completing it. */
+function incompleteCharacterLength(buffer: Buffer): number {
+  let length = 1;
+  while (length < 4 && isContinuation(buffer.at(-length) ?? 0)) length++;
+  return length < characterLength(buffer.at(-length) ?? 0) ? length : 0;
+}
+
+function characterLength(firstByte: number): number {
+  return firstByte >= 0xf0 ? 4 : firstByte >= 0xe0 ? 3 : firstByte >= 0xc2 ? 2 : 1;
+}
+
 function appendEvent(events: KeyEvent[], event: KeyEvent): void {
   const last = events.at(-1);
   if (event.kind === 'text' && last?.kind === 'text') {
@@ -110,7 +161,7 @@ function readNextEvent(buffer: Buffer, at: number, isFinal: boolean): DecodeStep
   const byte = buffer[at] ?? 0;
   if (byte === ESC) return readEscape(buffer, at, isFinal);
   if (byte < 0x20 || byte === 0x7f) return readControl(buffer, at);
-  return readText(buffer, at, isFinal);
+  return readText(buffer, at);
 }
 
 /** Control bytes with their own key names. Some terminals send ^H for Backspace and ^J for Enter. */
@@ -136,17 +187,17 @@ function readControl(buffer: Buffer, at: number): DecodeStep {
 }
 
 /** Reads a run of printable ASCII or one UTF-8 character. Invalid bytes become replacement characters. */
-function readText(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE_INPUT {
+function readText(buffer: Buffer, at: number): DecodeStep | typeof INCOMPLETE_INPUT {
   const byte = buffer[at] ?? 0;
   if (byte < 0x80) {
     let end = at + 1;
     while (end < buffer.length && isPrintable(buffer[end] ?? 0)) end++;
     return { consumed: end - at, event: { kind: 'text', text: buffer.toString('latin1', at, end) } };
   }
-  const length = byte >= 0xf0 ? 4 : byte >= 0xe0 ? 3 : byte >= 0xc2 ? 2 : 1;
+  const length = characterLength(byte);
   let end = at + 1;
   while (end < at + length && end < buffer.length && isContinuation(buffer[end] ?? 0)) end++;
-  if (end === buffer.length && end < at + length && !isFinal) return INCOMPLETE_INPUT;
+  if (end === buffer.length && end < at + length) return INCOMPLETE_INPUT;
   const text = buffer.toString('utf8', at, end);
   const isC1 = text >= '\u0080' && text <= '\u009f';
   return { consumed: end - at, event: isC1 ? null : { kind: 'text', text } };
@@ -177,7 +228,7 @@ function readEscape(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | 
 /** ESC followed by another key means Alt plus that key. */
 function readAlt(buffer: Buffer, at: number, isFinal: boolean): DecodeStep | typeof INCOMPLETE_INPUT {
   const step = readNextEvent(buffer, at + 1, isFinal);
-  if (step === INCOMPLETE_INPUT) return INCOMPLETE_INPUT;
+  if (step === INCOMPLETE_INPUT) return isFinal ? { consumed: 1, event: { kind: 'key', name: 'escape' } } : step;
   const { event } = step;
   if (event === null || event.kind === 'paste') return { consumed: 1, event: { kind: 'key', name: 'escape' } };
   if (event.kind === 'key') return { consumed: step.consumed + 1, event: { kind: 'key', name: withAlt(event.name) } };

@@ -73,12 +73,47 @@ describe('keyboard input tokenizer', () => {
   });
 
   it('waits for the rest of an escape sequence, and emits the Escape key on flush', () => {
-    const reader = new TtyKeyReader();
+    let now = 0;
+    const reader = new TtyKeyReader(() => now);
     expect(reader.push(Buffer.from(ESC))).to.deep.equal([]);
     expect(reader.pending).to.equal('sequence');
     expect(formatEvents(reader.flush())).to.equal('<escape>');
     expect(reader.pending).to.equal(null);
+    now += 1001;
     expect(formatEvents(reader.push(Buffer.from('[A')))).to.equal('[A');
+  });
+
+  /** Sends one byte at a time, with pauses that exceed the short timeout but not the long one. */
+  function tokenizeSlowly(text: string): string {
+    const reader = new TtyKeyReader(() => 0);
+    const events = [...Buffer.from(text)].flatMap((byte) => [
+      ...reader.push(Buffer.of(byte)),
+      ...(reader.pending === 'sequence' ? reader.flush() : []),
+    ]);
+    return formatEvents([...events, ...reader.flush()]);
+  }
+
+  it('keeps UTF-8 characters whose bytes arrive slowly', () => {
+    expect(tokenizeSlowly('é宽👩a')).to.equal('é宽👩a');
+  });
+
+  it('recognizes keys and paste markers whose bytes arrive slowly, after reporting their ESC', () => {
+    expect(tokenizeSlowly(`${ESC}[1;5Ca${ESC}OP`)).to.equal('<escape><ctrl+right>a<escape><f1>');
+    expect(tokenizeSlowly(`${ESC}[200~é\r宽${ESC}[201~x`)).to.equal('<escape>{é\n宽}x');
+  });
+
+  it('keeps text that is typed directly after the Escape key', () => {
+    for (const text of ['[1, 2]', 'Oslo', '[', 'O', 'log'])
+      expect(tokenizeSlowly(ESC + text)).to.equal(`<escape>${text}`);
+  });
+
+  it('keeps a character or end marker at which a paste stalls', () => {
+    const bytes = Buffer.from(`${ESC}[200~a宽${ESC}[201~`);
+    for (let cut = 7; cut < bytes.length; cut++) {
+      const reader = new TtyKeyReader();
+      const events = [...reader.push(bytes.subarray(0, cut)), ...reader.flush(), ...reader.push(bytes.subarray(cut))];
+      expect(formatEvents(events), `cut at ${cut}`).to.be.oneOf(['{a}宽', '{a宽}']);
+    }
   });
 
   it('ends an unterminated paste on flush', () => {
