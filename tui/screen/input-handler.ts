@@ -1,7 +1,11 @@
 /** Translates keyboard events into screen actions, according to the key bindings. */
 
-import { formatSize } from '../format/format.js';
+import { joinLines, LineJoiner } from '../commands/parser/index.js';
+import { formatSize, pluralize } from '../format/format.js';
 import { formatValue } from '../syntax/format-value.js';
+import { findUnclosed } from '../syntax/lexer.js';
+import { systemClock } from '../terminal/environment.js';
+import type { FrameClock } from '../terminal/frame-writer.js';
 import type { KeyEvent } from '../terminal/key-event.js';
 import { type ScrollRange, toBrowserAction } from './browser/browser-input.js';
 import type { CommandRunner, ScreenStore } from './command-runner.js';
@@ -22,6 +26,10 @@ import {
 } from './state/key-bindings.js';
 import { findUnsettledReceipts } from './state/receipts.js';
 import type { PanelName, PendingConfirmation, ScreenState } from './state/screen-state.js';
+import { TypedAnswer } from './typed-answer.js';
+
+/** How long the TUI waits for the next key of `yes` before it quits. The shell would run any key that comes later. */
+export const QUIT_ANSWER_WAIT_MS = 1000;
 
 export interface InputDependencies {
   readonly context: ScreenContext;
@@ -37,10 +45,18 @@ export interface InputDependencies {
 
 export class InputHandler {
   readonly #deps: InputDependencies;
+  readonly #clock: FrameClock;
+  readonly #joiner = new LineJoiner({ isTyped: true });
   #ctrlCCount = 0;
+  /** The answer to the last confirmation, while the next key can still belong to it. */
+  #answer: TypedAnswer | null = null;
+  /** The number of letters of the answer that the prompt shows, because they can also start a command. */
+  #echoedLength = 0;
+  #quitTimer: { cancel(): void } | null = null;
 
-  constructor(deps: InputDependencies) {
+  constructor(deps: InputDependencies, clock: FrameClock = systemClock) {
     this.#deps = deps;
+    this.#clock = clock;
   }
 
   readonly onKeys = (events: readonly KeyEvent[]): void => {
@@ -49,7 +65,9 @@ export class InputHandler {
 
   #onKey(event: KeyEvent): void {
     if (!(event.kind === 'key' && event.name === 'ctrl+c')) this.#ctrlCCount = 0;
-    if (this.#isBrowsing) this.#onBrowserEvent(event);
+    if (this.#quitTimer !== null) this.#onKeyBeforeQuit(event);
+    else if (this.#continueAnswer(event)) return;
+    else if (this.#isBrowsing) this.#onBrowserEvent(event);
     else if (event.kind === 'paste') this.#onPaste(event.text, event.isTruncated);
     else if (event.kind === 'text') this.#onText(event.text);
     else this.#performKeyAction(findKeyAction(event.name, activeKeyScopes(this.#state)), event.name);
@@ -72,6 +90,7 @@ export class InputHandler {
       return;
     }
     const action = toBrowserAction(this.#state.browser, event, () => this.#deps.scrollRange(this.#state));
+    if (action?.do === 'confirm' && event.kind === 'text') this.#answer = TypedAnswer.start(event.text);
     if (action !== null) this.#browse(action);
     else if (event.kind !== 'paste') this.#onScreenKeyInBrowser(event.kind === 'key' ? event.name : event.text);
   }
@@ -140,7 +159,7 @@ export class InputHandler {
 
   readonly #handlerByAction: Readonly<Record<ScreenKeyAction, (name: string) => void>> = {
     run: () => this.#submitLine(),
-    complete: () => this.#complete(false),
+    complete: () => this.#onTab(),
     'complete.accept': () => this.#acceptCandidate(),
     help: () => this.#showHelp(true),
     'help.close': () => this.#showHelp(false),
@@ -167,11 +186,44 @@ export class InputHandler {
     this.#deps.store.dispatch({ kind: 'edit', command });
   }
 
+  /** Runs the input line. If it continues, as in a paste without bracketed paste mode, it stays in the prompt. */
   #submitLine(): void {
-    const line = this.#state.editor.line.text;
-    if (line.trim() !== '') this.#deps.context.history.add(line);
-    this.#edit({ do: 'submitted' });
-    this.#deps.runner.submit([line]);
+    const { text } = this.#state.editor.line;
+    const continued = this.#continuedText;
+    if (continued === null) this.#joiner.flush();
+    const commands = this.#joiner.push(text.slice(continued?.length ?? 0));
+    for (const { line } of commands) {
+      this.#setLine(line);
+      if (line.trim() !== '') this.#deps.context.history.add(line);
+      this.#edit({ do: 'submitted' });
+      this.#deps.runner.submit([line]);
+    }
+    const { pending } = this.#joiner;
+    if (pending === null) return;
+    this.#setLine(`${pending.trimEnd()} `);
+    if (pending.length >= LINE_LENGTH_MAX) this.#warnOfTruncation();
+    else if (continued === null)
+      this.#showNote('The command continues until its brackets close. ^C discards it.', 'plain');
+  }
+
+  /** The start of the input line that earlier lines of the same command have left there, or null. */
+  get #continuedText(): string | null {
+    const { pending } = this.#joiner;
+    const text = pending === null ? null : `${pending.trimEnd()} `;
+    return text !== null && this.#state.editor.line.text.startsWith(text) ? text : null;
+  }
+
+  #setLine(text: string): void {
+    if (text === this.#state.editor.line.text) return;
+    this.#edit({ do: 'clear' });
+    this.#edit({ do: 'type', text });
+  }
+
+  /** Inside a string or a continued command, a tab is text: without bracketed paste mode, it can be a pasted one. */
+  #onTab(): void {
+    const { text, cursor } = this.#state.editor.line;
+    if (this.#continuedText === null && findUnclosed(`${text.slice(0, cursor)}\t`) !== 'quote') this.#complete(false);
+    else this.#edit({ do: 'type', text: '\t' });
   }
 
   /** Ctrl-C cancels the running command, or else clears the line. A repeat on an empty line shows how to quit. */
@@ -269,44 +321,98 @@ export class InputHandler {
     this.#deps.store.dispatch({ kind: 'scroll', to });
   }
 
-  /** Inserts a single pasted line into the prompt. Several lines need confirmation, and then run in order. */
+  /** Inserts a single pasted command into the prompt. Several commands need confirmation, and then run in order. */
   #onPaste(text: string, isTruncated: boolean): void {
     const { question, help, editor } = this.#state;
     if (question || help) return;
-    const lines = text.split('\n').map((line) => line.replace(/\p{Cc}+/gu, ' '));
+    const lines = text.split('\n');
     while (lines.length > 1 && lines.at(-1)?.trim() === '') lines.pop();
     if (isTruncated) this.#showNote('The pasted text was too long and has been truncated.', 'warn');
     if (lines.length === 1 || editor.search) this.#pasteLine(lines[0] ?? '');
-    else this.#confirmPaste([editor.line.text + lines[0], ...lines.slice(1)].filter((line) => line.trim() !== ''));
+    else this.#pasteLines(lines);
+  }
+
+  #pasteLines([first = '', ...rest]: readonly string[]): void {
+    const { text, cursor } = this.#state.editor.line;
+    const joinAfter = (typed: string) =>
+      joinLines([typed + first, ...rest]).flatMap(({ line }) => (line.trim() === '' ? [] : [line]));
+    const before = text.slice(0, cursor);
+    const [only = '', ...others] = joinAfter(before);
+    const fitsPrompt = others.length === 0 && only.length + text.length - cursor <= LINE_LENGTH_MAX;
+    if (fitsPrompt) this.#pasteLine(only.startsWith(before) ? only.slice(cursor) : only);
+    else this.#confirmPaste(joinAfter(text));
   }
 
   #pasteLine(line: string): void {
-    const isTooLong = this.#state.editor.line.text.length + line.length > LINE_LENGTH_MAX;
-    if (isTooLong) this.#showNote(`Input truncated: a line can have at most ${LINE_LENGTH_MAX} characters.`, 'warn');
+    if (this.#state.editor.line.text.length + line.length > LINE_LENGTH_MAX) this.#warnOfTruncation();
     this.#edit({ do: 'type', text: line });
     this.#refreshCompletions();
   }
 
+  #warnOfTruncation(): void {
+    this.#showNote(`Input truncated: a line can have at most ${LINE_LENGTH_MAX} characters.`, 'warn');
+  }
+
   #confirmPaste(lines: readonly string[]): void {
-    const text = `Run ${lines.length} pasted lines?`;
+    const text = `Run ${pluralize(lines.length, 'pasted line')}?`;
     const question: PendingConfirmation = { purpose: 'paste', text, line: '', lines };
     this.#deps.store.dispatch({ kind: 'question', question });
   }
 
   #onConfirmationKey(text: string): void {
+    this.#answer = TypedAnswer.start(text);
     // Any other text declines, so that a `y` within the next command does not confirm this one.
-    this.#resolveConfirmation(/^y(es)?$/i.test(text));
+    const isConfirmed = this.#answer?.isYes === true;
+    if (isConfirmed && this.#state.question?.purpose === 'leave') this.#quitAfterAnswer();
+    else this.#resolveConfirmation(isConfirmed);
+  }
+
+  /** Returns true if the event is the rest of the last answer, or the Enter after it, and so has been handled. */
+  #continueAnswer(event: KeyEvent): boolean {
+    const answer = this.#answer;
+    if (answer === null) return false;
+    if (event.kind === 'text' && answer.accept(event)) {
+      // `y` can be followed by `enqueue`, and `n` by `observe`, but no command starts with `es`.
+      if (answer.isYes && answer.isComplete) this.#eraseEcho();
+      else if (this.#state.question === null && !this.#state.browser.isOpen) {
+        this.#edit({ do: 'type', text: event.text });
+        this.#echoedLength += event.text.length;
+      }
+      return true;
+    }
+    // In the browser, Enter after a plain `y` or `n` opens the selected item.
+    const isEnd = event.kind === 'key' && event.name === 'enter' && !(this.#isBrowsing && answer.isFirstLetter);
+    if (isEnd) this.#eraseEcho();
+    this.#answer = null;
+    this.#echoedLength = 0;
+    return isEnd;
+  }
+
+  #eraseEcho(): void {
+    for (; this.#echoedLength > 0; this.#echoedLength--) this.#edit({ do: 'delete.left' });
+  }
+
+  #quitAfterAnswer(): void {
+    this.#quitTimer = this.#clock.after(QUIT_ANSWER_WAIT_MS, () => this.#quit());
+  }
+
+  #onKeyBeforeQuit(event: KeyEvent): void {
+    this.#quitTimer?.cancel();
+    if (this.#answer?.accept(event)) this.#quitAfterAnswer();
+    else this.#quit();
+  }
+
+  #quit(): void {
+    this.#quitTimer = null;
+    this.#answer = null;
+    this.#deps.store.dispatch({ kind: 'question', question: null });
+    this.#deps.quit();
   }
 
   #resolveConfirmation(isConfirmed: boolean): void {
     const { question } = this.#state;
     const { runner } = this.#deps;
     if (!question) return;
-    if (isConfirmed && question.purpose === 'leave') {
-      this.#deps.store.dispatch({ kind: 'question', question: null });
-      this.#deps.quit();
-      return;
-    }
     runner.resolveConfirmation(isConfirmed && question.purpose === 'run' ? question.line : null);
     if (!isConfirmed || question.purpose !== 'paste') return;
     this.#edit({ do: 'clear' });

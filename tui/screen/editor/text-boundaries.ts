@@ -32,8 +32,8 @@ export function wordEndAfter(text: string, at: number): number {
 /** Returns the start of the space-delimited token before `at`, which is what ^W cuts. */
 export function tokenStartBefore(text: string, at: number): number {
   let position = at;
-  while (position > 0 && text[position - 1] === ' ') position--;
-  while (position > 0 && text[position - 1] !== ' ') position--;
+  while (position > 0 && /\s/.test(text[position - 1] ?? '')) position--;
+  while (position > 0 && /\S/.test(text[position - 1] ?? '')) position--;
   return position;
 }
 

@@ -3,6 +3,7 @@
 import { displayWidth, fitToWidth, wrapText } from '../../terminal/cells.js';
 import type { CompletionList } from '../editor/editor.js';
 import type { PendingConfirmation } from '../state/screen-state.js';
+import { showControls } from './prompt-row.js';
 import { dim, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
 
@@ -32,7 +33,9 @@ const CONFIRMATION_ROWS_MAX = 3;
 
 export function confirmationRows(confirmation: PendingConfirmation, width: number, theme: Theme): ScreenRow[] {
   const text = wrapText(span(`${theme.glyphs.flag} ${confirmation.text}`).text, width, CONFIRMATION_ROWS_MAX);
-  const lines = confirmation.lines.slice(0, PASTE_LINES_SHOWN_MAX).map((line): ScreenRow => [dim('    '), span(line)]);
+  const lines = confirmation.lines
+    .slice(0, PASTE_LINES_SHOWN_MAX)
+    .map((line): ScreenRow => [dim('    '), span(showControls(line, theme))]);
   const hiddenCount = confirmation.lines.length - lines.length;
   const more: ScreenRow[] = hiddenCount > 0 ? [[dim(`    and ${hiddenCount} more`)]] : [];
   return [...text.map((line): ScreenRow => [span(line, { tone: 'warn', bold: true })]), ...lines, ...more];

@@ -1,6 +1,7 @@
 /** Renders the prompt row: the input line, the cursor, and the command's usage at the right. */
 
 import { AUTO_SELECTION } from '../../connection/selection.js';
+import { escapeHidden } from '../../syntax/format-value.js';
 import { displayWidth, truncateEnd, truncateStart } from '../../terminal/cells.js';
 import { sanitize } from '../../terminal/sanitize.js';
 import type { EditorState } from '../editor/editor.js';
@@ -36,6 +37,11 @@ function promptPrefix(editor: EditorState, use: string, theme: Theme): ScreenRow
   return [...node, span(`${theme.glyphs.prompt} `, { tone: 'good', bold: true })];
 }
 
+/** Makes the tabs and other control characters of a command visible, because they become part of its arguments. */
+export function showControls(text: string, theme: Theme): string {
+  return sanitize(text.replaceAll('\t', theme.ascii ? '^I' : '⇥').replace(/\p{Cc}/gu, escapeHidden));
+}
+
 /** Renders the input line, scrolled horizontally so that the cursor stays visible. */
 function inputRow(
   prefix: ScreenRow,
@@ -48,9 +54,9 @@ function inputRow(
   const fittedPrefix = rowWidth(prefix) > width / 2 ? fitRow(prefix, Math.floor(width / 2), theme) : prefix;
   const prefixWidth = rowWidth(fittedPrefix);
   const available = Math.max(1, width - prefixWidth - CURSOR_MARGIN);
-  const start = truncateStart(sanitize(before), available, theme.glyphs.more);
+  const start = truncateStart(showControls(before, theme), available, theme.glyphs.more);
   const cursor = prefixWidth + displayWidth(start);
-  const rest = truncateEnd(sanitize(after), Math.max(0, width - cursor), theme.glyphs.more);
+  const rest = truncateEnd(showControls(after, theme), Math.max(0, width - cursor), theme.glyphs.more);
   const input: ScreenRow = [...fittedPrefix, { text: start }, { text: rest }];
   const hintRow: ScreenRow = hint === '' ? [] : [dim(hint)];
   return { row: justify(input, hintRow, width), cursor: Math.min(cursor, width - 1) };

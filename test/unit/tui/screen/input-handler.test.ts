@@ -2,12 +2,15 @@
 import { expect } from 'chai';
 import type { Reply } from '../../../../tui/commands/runtime/reply.js';
 import { CommandRunner, type ScreenStore } from '../../../../tui/screen/command-runner.js';
-import { InputHandler } from '../../../../tui/screen/input-handler.js';
+import { InputHandler, QUIT_ANSWER_WAIT_MS } from '../../../../tui/screen/input-handler.js';
 import { Recording } from '../../../../tui/screen/recording/recording.js';
 import type { ScreenContext } from '../../../../tui/screen/screen-context.js';
 import { reduceScreen } from '../../../../tui/screen/state/reducer.js';
 import { initialScreenState, SCREEN_LIMITS, type ScreenState } from '../../../../tui/screen/state/screen-state.js';
 import { ReducerStore } from '../../../../tui/screen/state/store.js';
+import { promptRow } from '../../../../tui/screen/view/prompt-row.js';
+import { rowText } from '../../../../tui/screen/view/row.js';
+import { createTheme } from '../../../../tui/screen/view/theme.js';
 import { TtyKeyReader } from '../../../../tui/terminal/key-reader.js';
 import { FakeClock } from '../../../support/tui/fake-clock.js';
 import {
@@ -29,6 +32,7 @@ const [CTRL_A, CTRL_C, CTRL_D, CTRL_O, CTRL_R, CTRL_U, BACKSPACE] = [
   '\u0015',
   '\u007f',
 ];
+const THEME = createTheme({ colour: false, ascii: false });
 const bracketedPaste = (text: string) => `\u001b[200~${text}\u001b[201~`;
 
 /** Simulates a user at the keyboard. Commands that start with `wait` run until they are cancelled or finished. */
@@ -74,16 +78,19 @@ class TuiDriver {
     };
     const runner = new CommandRunner(context, this.store, quit, () => {});
     const scrollRange = () => ({ page: 10, max: 25 });
-    this.#input = new InputHandler({
-      context,
-      store: this.store,
-      runner,
-      quit,
-      repaint() {},
-      suspend() {},
-      copy: (text) => this.copiedTexts.push(text) > 0,
-      scrollRange,
-    });
+    this.#input = new InputHandler(
+      {
+        context,
+        store: this.store,
+        runner,
+        quit,
+        repaint() {},
+        suspend() {},
+        copy: (text) => this.copiedTexts.push(text) > 0,
+        scrollRange,
+      },
+      this.clock,
+    );
     this.store.dispatch({ kind: 'edit', command: { do: 'load', history } });
   }
 
@@ -305,12 +312,18 @@ describe('quitting the TUI', () => {
       expect([tui.exitCount, tui.state.question]).to.deep.equal([0, null]);
     }
     expect(tui.output).to.deep.equal(['dropped exit']);
-    expect((await tui.type(CTRL_D, 'y')).exitCount).to.equal(1);
+    await tui.type(CTRL_D, 'y');
+    tui.clock.advance(QUIT_ANSWER_WAIT_MS);
+    expect(tui.exitCount).to.equal(1);
+    await tui.type(CTRL_D);
+    for (const key of 'yes') (await tui.type(key)).clock.advance(QUIT_ANSWER_WAIT_MS - 1);
+    expect(tui.exitCount, 'the shell must not get the rest of the answer').to.equal(1);
+    expect((await tui.type(ENTER)).exitCount).to.equal(2);
     setClientCount(1);
-    expect((await tui.type(CTRL_D)).exitCount, 'only this TUI is connected').to.equal(2);
+    expect((await tui.type(CTRL_D)).exitCount, 'only this TUI is connected').to.equal(3);
     setClientCount(3);
     tui.nodesToStop = [];
-    expect((await tui.type(CTRL_D)).exitCount, 'the nodes keep running').to.equal(3);
+    expect((await tui.type(CTRL_D)).exitCount, 'the nodes keep running').to.equal(4);
   });
 
   it('quits on the `exit` command', async () => {
@@ -335,6 +348,35 @@ describe('confirmation prompts', () => {
     }
   });
 
+  it('does not run the rest of a typed yes or no', async () => {
+    for (const keys of [[...'yes'], [...'YES'], ['ye', 's'], ['y', 'es'], [...'ye'], [...'no'], ['no']]) {
+      const tui = await new TuiDriver().type(`kill n1${ENTER}`, ...keys, ENTER);
+      const executed = /^y/i.test(keys.join('')) ? ['kill n1 --yes'] : [];
+      expect([tui.executedLines, tui.savedHistory, tui.line], keys.join()).to.deep.equal([executed, ['kill n1'], '']);
+    }
+  });
+
+  it('runs a command that follows the answer, even if it starts like the rest of the word', async () => {
+    for (const [answer, line] of [
+      ['y', 'enqueue 5'],
+      ['yes', 'size'],
+      ['n', 'observe e'],
+    ] as const) {
+      const tui = await new TuiDriver().type(`kill n1${ENTER}`, ...answer, ...line, ENTER);
+      expect(tui.executedLines.at(-1)).to.equal(line);
+    }
+  });
+
+  it('does not answer the next confirmation with the rest of yes', async () => {
+    const tui = await new TuiDriver().type(bracketedPaste('kill n1\nkill n2'), ...'yes\ryes\ry\r');
+    expect(tui.executedLines).to.deep.equal(['kill n1 --yes', 'kill n2 --yes']);
+  });
+
+  it('does not run the text in the prompt after a typed no', async () => {
+    const tui = await new TuiDriver().type('en', bracketedPaste('queue(1)\nlog'), ...'no', ENTER);
+    expect([tui.executedLines, tui.line]).to.deep.equal([[], 'en']);
+  });
+
   it('shows multiple prompts one at a time', async () => {
     const tui = await new TuiDriver().type(`wait${ENTER}kill n1${ENTER}`, bracketedPaste('log\nnodes'));
     await tui.finishCommand();
@@ -356,7 +398,7 @@ describe('confirmation prompts', () => {
 describe('pasting', () => {
   it('inserts a single pasted line into the input without running it', async () => {
     const tui = await new TuiDriver().type('enqueue(', bracketedPaste('a\tb\n'), ')');
-    expect([tui.line, tui.executedLines]).to.deep.equal(['enqueue(a b)', []]);
+    expect([tui.line, tui.executedLines]).to.deep.equal(['enqueue(a\tb)', []]);
   });
 
   it('asks for confirmation before running several pasted lines in order', async () => {
@@ -380,6 +422,42 @@ describe('pasting', () => {
     const tui = await new TuiDriver().type(bracketedPaste('log\nkill n1\nnodes'), 'y');
     expect(tui.executedLines).to.deep.equal(['log']);
     expect((await tui.type('y')).executedLines).to.deep.equal(['log', 'kill n1 --yes', 'nodes']);
+  });
+
+  const ORDER = '{\r\n\t"id": 7,\r\n\r\n\t"note": "a\t\tb"\r\n}';
+  const ORDER_LINE = '{ "id": 7, "note": "a\t\tb" }';
+
+  it('inserts JSON of several lines at the cursor, as one line', async () => {
+    const tui = await new TuiDriver().type('write(k, )', '\u001b[D', bracketedPaste(`${ORDER}\r\n`), ENTER);
+    expect([tui.executedLines, tui.savedHistory]).to.deep.equal(Array(2).fill([`write(k, ${ORDER_LINE})`]));
+  });
+
+  it('counts a command of several lines once among other pasted commands', async () => {
+    const tui = await new TuiDriver().type(bracketedPaste(`log\nwrite k ${ORDER}\nnodes`), 'y');
+    expect(tui.executedLines).to.deep.equal(['log', `write k ${ORDER_LINE}`, 'nodes']);
+  });
+
+  it('runs pasted JSON that exceeds the prompt without truncating it, after confirmation', async () => {
+    const tui = await new TuiDriver().type(bracketedPaste(`enqueue [\n${'1,\n'.repeat(10_000)}1]`), 'y');
+    expect(tui.executedLines).to.deep.equal([`enqueue [ ${'1, '.repeat(10_000)}1]`]);
+  });
+
+  it('joins JSON and keeps tabs in strings without bracketed paste mode', async () => {
+    const tui = await new TuiDriver().type(`write k ${ORDER}\r\nwrite t 'a\tb'\r\n`);
+    expect(tui.executedLines).to.deep.equal([`write k ${ORDER_LINE}`, "write t 'a\tb'"]);
+  });
+
+  it('ends a continued command at the next command, or discards it on ^C', async () => {
+    const tui = await new TuiDriver().type('enqueue [\rlog\renqueue {\r', CTRL_C, 'nodes\renqueue(5\r');
+    expect(tui.executedLines).to.deep.equal(['enqueue [', 'log', 'nodes', 'enqueue(5']);
+  });
+
+  it('keeps pasted control characters, and shows them in the prompt with the cursor after them', async () => {
+    const tui = await new TuiDriver().type(bracketedPaste('a\t\u001b[1m\u0007'));
+    expect(tui.line).to.equal('a\t\u001b[1m\u0007');
+    const { row, cursor } = promptRow(tui.state.editor, 'auto', '', 80, THEME);
+    const shown = '› a⇥\\u001b[1m\\u0007';
+    expect([rowText(row, THEME), cursor]).to.deep.equal([shown, shown.length]);
   });
 
   it('truncates a paste of one megabyte', async () => {

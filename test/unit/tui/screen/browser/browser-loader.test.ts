@@ -89,6 +89,20 @@ describe('the browser within the TUI', () => {
     }
   });
 
+  it('takes a typed yes or no and its Enter as one answer', async () => {
+    for (const [answer, retries] of [
+      ['yes', 1],
+      ['no', 0],
+    ] as const) {
+      const { requests, clock, type } = await createScreen(forbidden);
+      for (const key of `r${answer}`) expect((await type(key)).browser.isIgnoringText, key).to.equal(false);
+      expect((await type('\r')).browser.opened).to.equal(null);
+      clock.advance(500);
+      await type('');
+      expect(requests.filter((name) => name === 'retry')).to.have.length(retries);
+    }
+  });
+
   it('sends no action in read-only mode, even if the state requests one', async () => {
     const { requests, clock, type } = await createScreen(forbidden, (state) => {
       const requested = {
