@@ -103,7 +103,7 @@ describe('punctuation in a command', () => {
 describe('text with punctuation', () => {
   const PIECES = [...`'"()[]{},;:=\\ \t\u00a0\u200b“”‘’\`#@-`, 'a', 'é', '5', 'shared', '--'];
   const text = fc.array(fc.constantFrom(...PIECES), { minLength: 1, maxLength: 6 }).map((pieces) => pieces.join(''));
-  const RUNS = { seed: 20_260_101, numRuns: 1500 };
+  const RUNS = { numRuns: 1500 };
 
   it('parses back from its printed form, in every syntax', () => {
     fc.assert(

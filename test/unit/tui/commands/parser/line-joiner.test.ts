@@ -17,7 +17,7 @@ describe('joining of lines', () => {
         expect([first, ...rest]).to.deep.equal(['size', 'log']);
         expect(parseCommand(command).arguments).to.deep.equal({ x: JSON.parse(json) });
       }),
-      { seed: 20_260_101, numRuns: 300 },
+      { numRuns: 300 },
     );
   });
 
