@@ -3,6 +3,7 @@ import { basename, extname } from 'node:path';
 import { ConcordError } from '../../../protocol/errors.js';
 import { type CommandName, getCommandDefinition } from '../../commands/parser/command-lookup.js';
 import { needsConfirmation } from '../../commands/parser/confirm.js';
+import { joinLines } from '../../commands/parser/line-joiner.js';
 import { parseCommand } from '../../commands/parser/parse.js';
 import { isBlankLine } from '../../syntax/lexer.js';
 import { type Batch, DEFAULT_DRILL_SETTINGS, type RunStep } from './batch.js';
@@ -15,7 +16,7 @@ export const DEFAULT_CLIENT_NAME = 'main';
 /** Ignores the lines after an `exit` command. */
 export function parsePlainBatch(text: string, file: string, errors: BatchErrors): Batch {
   const steps: RunStep[] = [];
-  for (const [i, line] of text.split(/\r?\n/).entries()) {
+  for (const { index: i, line } of joinLines(text.split(/\r?\n/))) {
     if (isBlankLine(line)) continue;
     const location = { line: i + 1, column: line.search(/\S/) + 1 };
     const checked = checkCommand(line);

@@ -1,7 +1,8 @@
 /** Templates: strings with `${name}` variables, which are parsed once and filled in for each run of a step. */
 import { tryOr } from '../../platform/control-flow.js';
 import { formatValue, toJson } from '../../syntax/format-value.js';
-import { lex } from '../../syntax/lexer.js';
+import { lexVerbatim } from '../../syntax/lexer.js';
+import { hasStrayPunctuation } from '../../syntax/misread-notes.js';
 import { readValue } from '../../syntax/value.js';
 
 export interface Template {
@@ -103,7 +104,7 @@ export function fillCommand({ parts }: Template, lookup: VariableLookup): Filled
     const next = nextPart === undefined ? '' : 'text' in nextPart ? (nextPart.text[0] ?? '') : '$';
     const isAlone = isTokenBoundary(text.at(-1)) && isTokenBoundary(next);
     const value = encodeVariable(requireVariable(part.name, lookup), scanner, isAlone);
-    needsQuotes ||= !isAlone && !scanner.isInQuotes && scanner.depth === 0 && /[\s(),]/.test(value);
+    needsQuotes ||= !isAlone && !scanner.isInQuotes && scanner.depth === 0 && /^'|[\s(),]/.test(value);
     text += value;
   });
   endArgument();
@@ -135,11 +136,8 @@ export function interpolateText(
 
 /** Parses a value like the CLI: as JSON, as bytes (`hex:00ff`), or else as a string. @throws ConcordError */
 export function parseTypedValue(text: string): unknown {
-  const { argumentTokens, error } = lex(`- ${text}`);
-  const [token] = argumentTokens;
-  if (error !== null || argumentTokens.length !== 1 || token?.text !== text || token.valueError !== undefined)
-    return text;
-  return readValue(token, { name: 'value', kind: 'value', help: '' });
+  const token = lexVerbatim(text);
+  return token === undefined ? text : readValue(token, { name: 'value', kind: 'value', help: '' });
 }
 
 function requireVariable(name: string, lookup: VariableLookup): unknown {
@@ -153,18 +151,28 @@ function asText(value: unknown): string {
 }
 
 class NestingScanner {
-  isInQuotes = false;
   depth = 0;
+  quote: string | null = null;
   #escaped = false;
 
+  get isInQuotes(): boolean {
+    return this.quote !== null;
+  }
+
   advance(text: string): void {
-    for (const character of text) {
+    for (const { 0: character, index } of text.matchAll(/./gs)) {
       if (this.#escaped) this.#escaped = false;
       else if (this.isInQuotes && character === '\\') this.#escaped = true;
-      else if (character === '"') this.isInQuotes = !this.isInQuotes;
-      else if (!this.isInQuotes && /[{[]/.test(character)) this.depth++;
-      else if (!this.isInQuotes && /[}\]]/.test(character)) this.depth--;
+      else if (this.isInQuotes) this.quote = character === this.quote ? null : this.quote;
+      else if (character === '"' || (character === "'" && this.#opensString(text, index))) this.quote = character;
+      else if (/[{[]/.test(character)) this.depth++;
+      else if (/[}\]]/.test(character)) this.depth--;
     }
+  }
+
+  /** A single quote inside a word is an apostrophe. */
+  #opensString(text: string, index: number): boolean {
+    return (this.depth > 0 ? /[\s,:[{]$/ : /(?:[\s(,]|\s--[a-z-]+=)$/).test(text.slice(0, index));
   }
 }
 
@@ -172,15 +180,18 @@ function isTokenBoundary(character: string | undefined): boolean {
   return character === undefined || character === '' || /[\s(),[\]{}:]/.test(character);
 }
 
-function encodeVariable(value: unknown, { isInQuotes, depth }: NestingScanner, isAlone: boolean): string {
-  if (isInQuotes) return JSON.stringify(asText(value)).slice(1, -1);
+function encodeVariable(value: unknown, { isInQuotes, quote, depth }: NestingScanner, isAlone: boolean): string {
+  if (isInQuotes)
+    return JSON.stringify(asText(value))
+      .slice(1, -1)
+      .replaceAll("'", quote === "'" ? "\\'" : "'");
   if (depth > 0 && isAlone) return JSON.stringify(toJson(value));
   return typeof value === 'string' && (!isAlone || canOmitQuotes(value)) ? value : formatValue(value);
 }
 
 /** True if the text parses as the same string without quotes, in either command syntax. */
 function canOmitQuotes(text: string): boolean {
-  if (!/^[^\s,()[\]{}"#@-][^\s,()]*$/.test(text)) return false;
+  if (!/^[^\s,()[\]{}"'#@-][^\s,()]*$/.test(text) || hasStrayPunctuation(text)) return false;
   // `parseTypedValue` throws for digits that are not a representable number.
   return tryOr(() => parseTypedValue(text) === text, false);
 }

@@ -79,6 +79,17 @@ describe('variable substitution in batch files', () => {
     expect(substitute(`enqueue("\${n}")`, { n: 3 })).to.equal('enqueue("3")');
   });
 
+  it('inserts a value unchanged inside single quotes, and keeps the single quotes of a value', () => {
+    const argumentsOf = (text: string, x: string) => parseCommand(substitute(text, { x })).arguments;
+    for (const x of ['a b', "it's", "'a'", '"a"']) {
+      for (const text of [`write O'Brien '\${x}'`, `write(O'Brien, \${x})`])
+        expect(argumentsOf(text, x), text).to.deep.equal({ key: "O'Brien", value: x });
+      expect(argumentsOf(`enqueue {a: '\${x}'}`, x)).to.deep.equal({ x: { a: x } });
+    }
+    expect(argumentsOf(`enqueue \${x}-1`, "'a'")).to.deep.equal({ x: "'a'-1" });
+    expect(["'a'", "['a']"].map(parseTypedValue)).to.deep.equal(["'a'", "['a']"]);
+  });
+
   it('quotes the whole argument if a variable inside it contains spaces', () => {
     const folder = '/my files (1)';
     expect(substitute(`put \${folder}/a.txt a.txt`, { folder })).to.equal('put "/my files (1)/a.txt" a.txt');

@@ -110,6 +110,16 @@ steps:
     ]);
   });
 
+  it('reads indented JSON in plain text as one command', () => {
+    const [client] = parseText('enqueue {\r\n  a: 1\r\n}\r\nsize\r\n', 'b.txt').clients;
+    expect(client?.steps.map((step) => step.kind === 'run' && [step.location.line, step.command.source])).to.deep.equal(
+      [
+        [1, 'enqueue { a: 1 }'],
+        [4, 'size'],
+      ],
+    );
+  });
+
   it('accepts plain text with one command per line, and stops at `exit`', () => {
     const batch = parseText(`# a comment\n\n  enqueue(5)\r\nenqueue(\${x})\nexit\nsize\n`, 'b.txt');
     expect(batch.continueOnFailure).to.equal(true);
