@@ -1,12 +1,32 @@
 /** The node and Raft group that the user has selected with `use` and `focus`. They persist between commands. */
 
 export const AUTO_SELECTION = 'auto';
+/** Stands for the leader of a Raft group wherever a node is named, unless a node has this ID. */
+export const LEADER_ALIAS = 'leader';
+
+/** The Raft group that serves a command, and what the command uses there, such as `queue jobs`; '' if unknown. */
+export interface CommandGroup {
+  readonly group: string;
+  readonly subject: string;
+}
+
+/** A screen that shows one Raft group at a time. */
+export interface GroupDisplay {
+  /** Returns the displayed Raft group; '' while that is unknown. */
+  group(): string;
+  /** Called with the Raft group of each data command, before the command is sent if possible. */
+  follow(followed: CommandGroup): void;
+}
 
 export class TargetSelection {
   /** The node that receives commands, or `AUTO_SELECTION`. */
   use = AUTO_SELECTION;
-  /** The Raft group to display, or `AUTO_SELECTION` for the group of the queue `default`. */
+  /** The pinned Raft group, or `AUTO_SELECTION` for the group of the display, or else of the queue `default`. */
   focus = AUTO_SELECTION;
+  /** Set by the TUI. Scripts have no display, so their default group does not depend on earlier commands. */
+  display?: GroupDisplay;
+  /** The nodes that failed through a command such as `kill leader`, oldest first, by the command that undoes it. */
+  readonly formerLeaders = new Map<string, string[]>();
   readonly #listeners = new Set<() => void>();
 
   select(choice: { readonly use?: string; readonly focus?: string }): void {
