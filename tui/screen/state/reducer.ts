@@ -27,6 +27,7 @@ export type RecordedAction =
   | { readonly kind: 'observation'; readonly news: Observation }
   | { readonly kind: 'processes'; readonly nodes: readonly LocalNode[] }
   | { readonly kind: 'session'; readonly session: SessionInfo; readonly heldLocks: readonly string[] }
+  | { readonly kind: 'follow'; readonly followed: ScreenState['followed'] }
   | { readonly kind: 'tick' }
   | { readonly kind: 'output'; readonly change: OutputAction }
   /** Removes the output, except for queued and running commands. */
@@ -168,6 +169,8 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
       };
     case 'session':
       return { ...state, session: action.session, heldLocks: action.heldLocks };
+    case 'follow':
+      return { ...state, followed: action.followed };
     case 'tick':
       return {
         ...state,

@@ -2,6 +2,7 @@
 import type { SessionInfo } from '../../../protocol/client/types.js';
 import type { GroupState, NodeStateDelta, QueueState } from '../../../protocol/schema/node-state.js';
 import type { Reply } from '../../commands/runtime/reply.js';
+import type { CommandGroup } from '../../connection/selection.js';
 import type { LogLine } from '../../health/log-tail.js';
 import type { ProcessState } from '../../supervisor/types.js';
 import { type EditorState, emptyEditor } from '../editor/editor.js';
@@ -171,6 +172,8 @@ export interface ScreenState {
   readonly faults: string;
   /** The last known leader of each Raft group, which may since have failed. */
   readonly leaders: Readonly<Record<string, string>>;
+  /** The Raft group of the last data command; null before the first. */
+  readonly followed: CommandGroup | null;
   readonly queues: Readonly<Record<string, QueueSample>>;
   readonly feed: readonly LoggedEvent[];
   readonly output: readonly OutputEntry[];
@@ -236,6 +239,7 @@ export function initialScreenState(title: string, readonly: boolean, now: number
     outages: {},
     faults: '',
     leaders: {},
+    followed: null,
     queues: {},
     feed: [],
     output: [],
