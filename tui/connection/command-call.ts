@@ -5,11 +5,13 @@ import { ConcordError } from '../../protocol/errors.js';
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';
 import type { SecretTemplate } from '../config/login.js';
 import { formatRetryNotice } from '../format/retry-notice.js';
+import { withTimeout } from '../platform/control-flow.js';
 import type { Supervisor } from '../supervisor/types.js';
 import { findClosestName } from '../syntax/closest-name.js';
 import { WAIT_MS_MAX } from '../syntax/limits.js';
 import { compareNames } from '../syntax/names.js';
 import { waitForBootstrap } from './bootstrap-wait.js';
+import { CONNECTION_WAIT_MS, waitForConnection } from './connection-wait.js';
 import type { OwnLocks } from './own-locks.js';
 import { AUTO_SELECTION, type TargetSelection } from './selection.js';
 
@@ -240,6 +242,23 @@ export class CommandCall {
       await this.awaitOrCancel(waitForBootstrap(cluster, onSlow, this.#signal, timeout_ms), true);
   }
 
+  /** Waits up to 2 s for a connection to a node that is probably running. The client may be backing off or dialing. */
+  async awaitConnection(node: string): Promise<void> {
+    const local = (await this.supervisor())?.nodes.find(({ id }) => id === node);
+    if (local !== undefined && local.state !== 'running') return;
+    // Nothing shows whether a remote node runs, so only a new process waits, for its first connection attempt.
+    const wait_ms = Math.min(this.timeout_ms, CONNECTION_WAIT_MS - (local === undefined ? performance.now() : 0));
+    // A connection error is ignored here, because the command that needs the cluster reports it.
+    const waiting = this.#context.cluster().then(
+      (cluster) => waitForConnection(cluster, node, wait_ms),
+      () => {},
+    );
+    await this.awaitOrCancel(
+      withTimeout(waiting, Math.max(0, wait_ms), () => {}),
+      true,
+    );
+  }
+
   supervisor(): Promise<Supervisor | null> {
     return this.awaitOrCancel(this.#context.supervisor(), true);
   }
@@ -303,9 +322,10 @@ export async function resolveGroup(name: string, call: CommandCall): Promise<str
   });
 }
 
-/** Resolves `name` to a Raft group. Without a name, uses the group set by `focus`, or else the default queue's. */
+/** Resolves `name` to a Raft group. Without a name, uses the pinned or displayed group, or the default queue's. */
 export async function resolveGroupOrFocus(name: string | undefined, call: CommandCall): Promise<string> {
-  const { focus } = call.view;
+  const { focus, display } = call.view;
   if (name !== undefined) return resolveGroup(name, call);
-  return focus === AUTO_SELECTION ? (await call.groups()).groupOf() : focus;
+  if (focus !== AUTO_SELECTION) return focus;
+  return display?.group() || (await call.groups()).groupOf();
 }

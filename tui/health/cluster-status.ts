@@ -148,7 +148,9 @@ export async function queryMembers(call: CommandCall, query: NodeQuery): Promise
   const responses = await Promise.all(
     ids.map((id) => {
       if (isStoppedOrPaused(local.get(id))) return new ConcordError('UNREACHABLE', `${id} is not running`);
-      const timeout_ms = Math.min(call.timeout_ms, statusTimeoutMs(connected.has(id), performance.now()));
+      // The client may not have reconnected yet to a local node that has just started.
+      const isExpected = connected.has(id) || local.get(id)?.state === 'running';
+      const timeout_ms = Math.min(call.timeout_ms, statusTimeoutMs(isExpected, performance.now()));
       return queryOrError(cluster, query, { ...call.callOptions(id), timeout_ms });
     }),
   );

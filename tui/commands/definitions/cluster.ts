@@ -25,11 +25,11 @@ import { buildMetricTable, fetchMetrics } from './metric-table.js';
 import { omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-summary.js';
 import { formatToleranceLines } from './tolerance-text.js';
 
-const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID' } as const;
+const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or `leader`' } as const;
 const GROUP_FLAG = {
   name: 'group',
   kind: 'group',
-  help: 'the Raft group: `c` (the coordination group) or a shard such as `s0` (default: the group selected with the `focus` command)',
+  help: 'the Raft group: `c` (the coordination group) or a shard such as `s0` (default: the displayed group; see `focus`)',
 } as const;
 
 export const CLUSTER_COMMANDS = {

@@ -6,9 +6,10 @@ import { pluralize } from '../../format/format.js';
 import { formatTable } from '../../format/table.js';
 import { type ClusterStatus, fetchClusterStatus, type MemberStatus } from '../../health/cluster-status.js';
 import { formatList } from '../../syntax/names.js';
+import type { PartitionSides } from '../../syntax/partition-sides.js';
 import { defineCommand } from './define-command.js';
 
-const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID' } as const;
+const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or `leader`' } as const;
 
 const FAULTS_FORMAT = { description: 'a table, or `no faults`', text: formatFaults } as const;
 const NEEDS_FAULTS_HELP =
@@ -23,7 +24,7 @@ export const FAULT_COMMANDS = {
         name: 'sides',
         kind: 'sides',
         placeholder: 'n1 | n2 n3',
-        help: 'the two sides of the network partition: two lists of node IDs, separated by |',
+        help: 'the two sides of the network partition: two lists of node IDs, separated by |; or one node, to isolate it from all others',
       },
     ],
     flags: [
@@ -37,23 +38,11 @@ export const FAULT_COMMANDS = {
     returns: '{faults}',
     help: 'simulate a network partition between nodes',
     details: `Drops all messages between the two sides. Existing connections stay open, and clients can still reach every node. In a shell, quote the |.\n${NEEDS_FAULTS_HELP}`,
-    examples: ['partition n1 | n2 n3', 'partition n1 n2 | n3 --one-way'],
+    examples: ['partition leader', 'partition n1 | n2 n3', 'partition n1 n2 | n3 --one-way'],
     format: FAULTS_FORMAT,
-    run({ arguments: { sides }, flags }, call) {
-      const { left, right } = sides;
-      const oneWay = flags['one-way'] === true;
-      const toRequest = (node: string, peers: readonly string[], way: string): FaultRequest => ({
-        node,
-        argument: { peers, way },
-      });
-      // Send the partition request to both sides, so that the nodes on each side report the fault.
-      return injectFault('partition', [...left, ...right], call, [
-        ...left.map((node) => toRequest(node, right, oneWay ? 'out' : 'both')),
-        ...right.map((node) => toRequest(node, left, oneWay ? 'in' : 'both')),
-      ]);
-    },
+    run: ({ arguments: { sides }, flags }, call) => injectPartition(sides, flags['one-way'] === true, call),
     successText(_, { arguments: { sides }, flags }) {
-      const [left, right] = [formatList(sides.left), formatList(sides.right)];
+      const [left, right] = [formatList(sides.left), formatList(sides.right) || 'all other nodes'];
       const summary = flags['one-way']
         ? `messages from ${left} to ${right} are dropped`
         : `${left} partitioned from ${right}`;
@@ -156,7 +145,8 @@ export const FAULT_COMMANDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'remove injected faults',
-    details: 'The result lists the faults that are still active.',
+    details:
+      'The result lists the faults that are still active. After a command such as `partition leader`, `heal leader` means the same node.',
     examples: ['heal', 'heal n2'],
     format: FAULTS_FORMAT,
     run: ({ arguments: { node } }, call) => healFaults(node, call),
@@ -239,13 +229,39 @@ async function findUnresponsiveNodes(status: ClusterStatus, call: CommandCall): 
     .map(({ id }) => id);
 }
 
+async function injectPartition(
+  { left, right }: PartitionSides,
+  isOneWay: boolean,
+  call: CommandCall,
+): Promise<CommandOutcome<ActiveFaults>> {
+  const named = [...left, ...right];
+  // The parser cannot detect this if one of the two is `leader`.
+  const repeated = named.find((node, i) => named.indexOf(node) !== i);
+  if (repeated !== undefined)
+    throw new ConcordError('INVALID', `node ${repeated} is listed twice: to isolate it, run \`partition ${repeated}\``);
+  const status = await fetchClusterStatus(call);
+  const others = status.members.filter(({ id }) => (right.length === 0 ? !left.includes(id) : right.includes(id)));
+  if (others.length === 0 && right.length === 0)
+    throw new ConcordError('INVALID', 'the partition has no second side, because the cluster has no other node');
+  const otherIds = right.length === 0 ? others.map(({ id }) => id) : right;
+  // The first side also drops the messages of a node that is down now.
+  const reporters = right.length === 0 ? others.filter(({ state }) => state !== null).map(({ id }) => id) : right;
+  // Send the partition request to both sides, so that the nodes on each side report the fault.
+  const requests = [
+    ...left.map((node) => ({ node, argument: { peers: otherIds, way: isOneWay ? 'out' : 'both' } })),
+    ...reporters.map((node) => ({ node, argument: { peers: left, way: isOneWay ? 'in' : 'both' } })),
+  ];
+  return injectFault('partition', [...left, ...reporters], call, requests, status);
+}
+
 async function injectFault(
   command: string,
   targets: readonly string[],
   call: CommandCall,
   requests: readonly FaultRequest[],
+  knownStatus?: ClusterStatus,
 ): Promise<CommandOutcome<ActiveFaults>> {
-  const status = await fetchClusterStatus(call);
+  const status = knownStatus ?? (await fetchClusterStatus(call));
   for (const node of targets) requireNode(node, status.members);
   for (const member of status.members) if (targets.includes(member.id)) requireFaultsEnabled(member);
   return { result: await sendFaultRequests(command, requests, status, call) };

@@ -14,7 +14,7 @@ export const INTERACTIVE_COMMANDS = {
       {
         name: 'node',
         kind: 'node',
-        help: 'the ID of the node to send commands to, or `auto` to send writes to the leader and other requests to any node',
+        help: 'the ID of the node to send commands to, `leader` for the node that leads now, or `auto` to send writes to the leader and other requests to any node',
         keywords: ['auto'],
       },
     ],
@@ -39,22 +39,25 @@ export const INTERACTIVE_COMMANDS = {
       {
         name: 'group',
         kind: 'group',
-        help: 'the Raft group to select: `c` (the coordination group), a shard such as `s0`, a queue name (selects its shard), or `auto` (the shard of the queue `default`)',
+        help: 'the Raft group to select: `c` (the coordination group), a shard such as `s0`, a queue name (selects its shard), or `auto`',
         keywords: ['auto'],
       },
     ],
     effect: 'none',
     returns: '{group}',
-    help: 'select the Raft group for `nodes`, `log` and `transfer`',
+    help: 'pin the Raft group that the screen and `log` show',
     details:
-      'The node cards and the Raft panel (F2) also show this group. A queue name selects the shard that stores the queue. `auto`, the default, selects the shard of the queue `default`.',
+      'The node cards, the Raft panel, `log`, `nodes`, `transfer` and the node name `leader` all refer to this group. With `auto`, the default, the interactive screen follows the group of the last command on a queue, lock, key or file, and scripts use the shard of the queue `default`.',
     examples: ['focus c', 'focus auto'],
     format: 'record',
     async run({ arguments: { group } }, call) {
       call.view.select({ focus: group === AUTO_SELECTION ? AUTO_SELECTION : await resolveGroup(group, call) });
       return { result: { group: await resolveGroupOrFocus(undefined, call) } };
     },
-    successText: ({ group }) => `the node cards, F2 and \`log\` now show group ${group}`,
+    successText: ({ group }, command) =>
+      command.arguments.group === AUTO_SELECTION
+        ? `the screen follows the group of your last command, now ${group}`
+        : `the screen and \`log\` show group ${group} until \`focus auto\``,
   }),
   save: defineCommand({
     section: 'terminal',

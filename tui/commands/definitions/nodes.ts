@@ -9,7 +9,8 @@ import { defineCommand } from './define-command.js';
 export const NODE_COMMANDS = {
   start: defineNodeCommand('start', {
     help: 'start a local node',
-    details: 'Returns when the node is ready to serve requests.',
+    details:
+      'Returns when the node is ready to serve requests. `start leader` starts the node that `kill leader` or `stop leader` ended in the same session.',
     successText: ({ node }) => `started ${node}`,
   }),
   stop: defineNodeCommand('stop', {
@@ -20,7 +21,8 @@ export const NODE_COMMANDS = {
   kill: defineNodeCommand('kill', {
     synonyms: ['crash'],
     help: 'kill a local node to simulate a crash',
-    details: 'Sends SIGKILL. No acknowledged data is lost.',
+    details:
+      'Sends SIGKILL. No acknowledged data is lost. `kill leader` causes an election in the displayed Raft group.',
     successText: ({ node }) => `killed ${node}: \`start ${node}\` restarts it`,
   }),
   restart: defineNodeCommand('restart', {
@@ -37,7 +39,7 @@ export const NODE_COMMANDS = {
   resume: defineNodeCommand('resume', {
     synonyms: ['unfreeze', 'unpause', 'continue'],
     help: 'resume a paused local node',
-    details: '',
+    details: '`resume leader` resumes the node that `pause leader` paused in the same session.',
     successText: ({ node }) => `resumed ${node}`,
   }),
 } as const;
@@ -50,7 +52,7 @@ function defineNodeCommand(
 ) {
   return defineCommand({
     section: 'nodes',
-    arguments: [{ name: 'node', kind: 'node', help: 'the node ID' }],
+    arguments: [{ name: 'node', kind: 'node', help: 'the node ID, or `leader`' }],
     effect: 'changes',
     returns: '{node, state, pid}',
     examples: [`${verb} n2`],
@@ -94,5 +96,7 @@ async function controlNode(verb: NodeAction, node: string, call: CommandCall) {
   const { id, state, pid } = await (explicit_timeout_ms === undefined
     ? pending
     : withTimeout(pending, explicit_timeout_ms, throwTimeout));
+  // The node has started, so a cancellation only ends the wait.
+  if (verb === 'start' || verb === 'restart') await call.awaitConnection(id).catch(() => {});
   return { result: { node: id, state, pid } };
 }

@@ -1,5 +1,6 @@
 /** Tab completion for a partially typed command line. */
 import { METRICS } from '../../../protocol/schema/metrics.js';
+import { LEADER_ALIAS } from '../../connection/selection.js';
 import {
   type ArgumentSpec,
   type CliCommandSpec,
@@ -88,7 +89,7 @@ function findCandidates(
   if (pendingFlag !== undefined) return completeArgument(pendingFlag, names);
   if (flags.some((flag) => preceding.at(-2)?.text === `--${flag.name}` && countValueTokens(flag.kind) === 2)) return [];
   if (prefix.startsWith('@'))
-    return names.nodes.map((id) => ({ text: `@${id}`, help: 'send the command to this node' }));
+    return completeNode(names, 'send the command to this node').map((node) => ({ ...node, text: `@${node.text}` }));
   const unusedFlags = flags.filter((flag) => !usedFlags.includes(`--${flag.name}`)).map(toFlagCandidate);
   if (prefix.startsWith('-')) return unusedFlags;
   const position = countPositionals(preceding, flags);
@@ -145,7 +146,7 @@ function completeByKind(kind: ArgumentSpec['kind'], names: CompletionNames): rea
     case 'word':
       return completeCommandName(false);
     case 'node':
-      return names.nodes.map((text) => ({ text, help: 'a node' }));
+      return completeNode(names);
     case 'group':
       return names.groups.map((text) => ({ text, help: 'a Raft group' }));
     case 'lock':
@@ -177,10 +178,7 @@ function completeByKind(kind: ArgumentSpec['kind'], names: CompletionNames): rea
     case 'metric':
       return Object.entries(METRICS).map(([text, { help }]) => ({ text, help }));
     case 'sides':
-      return [
-        ...names.nodes.map((text) => ({ text, help: 'a node' })),
-        { text: '|', help: 'separates the two sides of the partition' },
-      ];
+      return [...completeNode(names), { text: '|', help: 'separates the two sides of the partition' }];
     case 'percent':
       return ['1%', '10%', '30%'].map((text) => ({ text, help: 'a percentage' }));
     case 'duration':
@@ -190,6 +188,11 @@ function completeByKind(kind: ArgumentSpec['kind'], names: CompletionNames): rea
     default:
       return [];
   }
+}
+
+function completeNode({ nodes }: CompletionNames, help = 'a node'): CompletionCandidate[] {
+  const alias = { text: LEADER_ALIAS, help: 'the leader of the displayed Raft group' };
+  return [...nodes.map((text) => ({ text, help })), ...(nodes.includes(LEADER_ALIAS) ? [] : [alias])];
 }
 
 /** Keeps only names that need no quotes, because completion cannot insert an opening quote. */

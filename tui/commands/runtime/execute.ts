@@ -9,7 +9,9 @@ import { needsConfirmation } from '../parser/confirm.js';
 import { formatUsage, help } from '../parser/help.js';
 import { parseCommand } from '../parser/parse.js';
 import { runWithBullMQNames } from './bullmq-names.js';
+import { isDataCommand, runInGroup } from './command-group.js';
 import { rewordError } from './error-wording.js';
+import { namesLeader, withLeaderId } from './leader-alias.js';
 import type { Reply } from './reply.js';
 import { rawValuesOf } from './reply-presentation.js';
 import { withStoredUnicodeForms } from './stored-names.js';
@@ -27,20 +29,25 @@ export async function executeLine(line: string, context: CommandContext, signal:
 
 /** Runs a parsed command. Never rejects: errors are in the reply. */
 export async function executeCommand(
-  command: ParsedCommand,
+  typed: ParsedCommand,
   context: CommandContext,
   signal: AbortSignal,
 ): Promise<Reply> {
   const started = performance.now();
+  let command = typed;
   const elapsed = () => (command.effect === 'none' ? null : roundToMicroseconds(performance.now() - started));
-  const call = new CommandCall(command, context, signal, helpResult);
+  let call = new CommandCall({ ...command, node: null }, context, signal, helpResult);
   const traceField = () => (call.traceReport === undefined ? {} : { trace: call.traceReport });
   try {
     const rejection = findPreconditionError(command, context);
     if (rejection !== null) throw rejection;
+    if (namesLeader(command)) command = await withLeaderId(command, call);
+    if (command.node !== null) call = new CommandCall(command, context, signal, helpResult);
     const definition = getCommandDefinition(command.word);
     if (!SECTIONS_SKIPPING_BOOTSTRAP.has(definition.section)) await call.awaitBootstrap();
-    const invoke = async () => runWithBullMQNames(await withStoredUnicodeForms(command, call), call);
+    if (call.node !== undefined && isDataCommand(command)) await call.awaitConnection(call.node);
+    const invoke = () =>
+      runInGroup(command, call, async () => runWithBullMQNames(await withStoredUnicodeForms(command, call), call));
     const { ahead } = command;
     const outcome =
       ahead === undefined
