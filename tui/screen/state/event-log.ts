@@ -22,6 +22,7 @@ import type { ActionTime } from './store.js';
 export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   return [
     ...sortedNodes(after).flatMap((node) => nodeEvents(ownValue(before.nodes, node.id), node)),
+    ...joinEvents(before, after),
     ...departureEvents(before, after),
     ...faultEvents(before, after),
     ...outageEvents(before, after),
@@ -46,6 +47,17 @@ function nodeEvents(old: NodeView | undefined, node: NodeView): NewEvent[] {
 function startFailureEvents(old: NodeView | undefined, { id, heard, process }: NodeView): NewEvent[] {
   if (heard !== null || process?.state !== 'failed' || old?.process?.state === 'failed') return [];
   return [createEvent('down', `${id} failed to start: ${process.reason || 'process exited unexpectedly'}`)];
+}
+
+/** Reports a new member when another node first lists it. A node lists itself before the cluster has accepted it. */
+function joinEvents(before: ScreenState, after: ScreenState): NewEvent[] {
+  const peersOf = ({ id, told }: NodeView) =>
+    (told.members ?? []).map((member) => member.id).filter((peer) => peer !== id);
+  // The first list of a node shows no change.
+  const informed = sortedNodes(before).filter(({ told }) => told.members !== undefined);
+  const known = new Set(informed.flatMap(peersOf));
+  const added = informed.flatMap((old) => peersOf(ownValue(after.nodes, old.id) ?? old)).filter((id) => !known.has(id));
+  return [...new Set(added)].map((id) => createEvent('up', `${id} has joined the cluster`));
 }
 
 function departureEvents(before: ScreenState, after: ScreenState): NewEvent[] {
@@ -120,8 +132,11 @@ function diskStallEvents(old: NodeView | undefined, { id, told }: NodeView): New
 }
 
 /** Reports changes of injected faults, at most once per tick, because one command can affect several nodes. */
-function faultEvents({ faults: previous }: ScreenState, { faults: current }: ScreenState): NewEvent[] {
+function faultEvents({ faults: previous }: ScreenState, after: ScreenState): NewEvent[] {
+  const { faults: current } = after;
   if (previous === current) return [];
+  // The description omits a partition that isolates a node, but that fault has not ended.
+  if (current === '' && sortedNodes(after).some((node) => activeFaults(after, node).length > 0)) return [];
   return [
     current === ''
       ? createEvent('good', 'all injected faults have ended')
@@ -136,10 +151,18 @@ export function describeAllFaults(state: ScreenState): string {
   return nodes
     .flatMap((node) => {
       const isIsolated = (peer: string | null) => isolated.has(node.id) || isolated.has(peer ?? '');
-      const faults = activeFaults(state, node).filter(({ fault, peer }) => fault !== 'partition' || !isIsolated(peer));
+      const faults = activeFaults(state, node).filter(
+        ({ fault, peer }) => fault !== 'partition' || (!isIsolated(peer) && !isHalfReported(state, node, peer)),
+      );
       return faults.length === 0 ? [] : [`${node.id} ${describeFaults(faults).join(', ')}`];
     })
     .join('; ');
+}
+
+/** True if the peer reports no partition from the node, as while the updates of `partition` or `heal` arrive. */
+function isHalfReported(state: ScreenState, { id }: NodeView, peerId: string | null): boolean {
+  const faults = ownValue(state.nodes, peerId ?? '')?.told.faults;
+  return faults !== undefined && !faults.some(({ fault, peer }) => fault === 'partition' && peer === id);
 }
 
 function repairEvents(old: NodeView | undefined, { id, told }: NodeView): NewEvent[] {

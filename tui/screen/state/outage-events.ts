@@ -5,7 +5,7 @@ import { formatList } from '../../syntax/names.js';
 import { selectSafety } from './cluster-safety.js';
 import { selectGroups } from './group-summaries.js';
 import { createEvent, type NewEvent, type NodeView, type Outage, type ScreenState } from './screen-state.js';
-import { isLive, isPartitioned, sortedNodes } from './selectors.js';
+import { isLive, isPartitioned, isReachedByPeers, sortedNodes } from './selectors.js';
 
 export function outageEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   return Object.entries(after.outages).flatMap(([id, outage]) => {
@@ -51,6 +51,10 @@ function formatDurationRoundedUp(ms: number): string {
   return formatDuration(Math.ceil((ms + 1) / 100) * 100);
 }
 
+function isKnownToRun(state: ScreenState, { id, process }: NodeView): boolean {
+  return process?.state === 'running' || isReachedByPeers(state, id);
+}
+
 function describeCause(state: ScreenState, node: NodeView, { why }: Outage): string {
   const { id, reason, process } = node;
   switch (why) {
@@ -69,7 +73,7 @@ function describeCause(state: ScreenState, node: NodeView, { why }: Outage): str
         ? `${id} is isolated by an injected fault`
         : `${id} is isolated from the other nodes`;
     case 'down':
-      return `${id} is unreachable${reason === '' ? '' : ` (${reason})`}`;
+      return `${isKnownToRun(state, node) ? `this client has no connection to ${id}` : `${id} is unreachable`}${reason === '' ? '' : ` (${reason})`}`;
     // A transitional process state, such as stopping, gets no event. The final state that follows gets one.
     default:
       return '';

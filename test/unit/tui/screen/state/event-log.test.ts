@@ -81,7 +81,12 @@ describe('TUI event log', () => {
   it('logs why a node is unreachable, and that a node failed to start', () => {
     const screen = healthyScreen().advance(1000);
     screen.observe(downEvent('n3', 'ECONNRESET'), downEvent('n3', 'ECONNREFUSED'));
-    expect(screen.eventTexts(1)).to.deep.equal(['n3 is unreachable (ECONNRESET)']);
+    expect(screen.eventTexts(1)).to.deep.equal(['this client has no connection to n3 (ECONNRESET)']);
+    const lost = healthyScreen().advance(1000);
+    const members = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '', connected: id !== 'n3', leaving: false }));
+    for (const node of ['n1', 'n2']) lost.observe({ kind: 'status', node, whole: false, state: { members } });
+    lost.observe(downEvent('n3', 'ECONNRESET'));
+    expect(lost.eventTexts(1), 'no peer reaches it either').to.deep.equal(['n3 is unreachable (ECONNRESET)']);
     expect(
       new HeadlessScreen().setProcesses(['n1', 'starting']).setProcesses(['n1', 'failed']).eventTexts(),
     ).to.deep.equal(['n1 failed to start: process exited unexpectedly']);
@@ -147,6 +152,27 @@ describe('TUI event log', () => {
       'n1 is isolated by an injected fault. n2 took over its 2 groups within 0.9s',
       'n1 is back and caught up within 0.1s',
     ]);
+  });
+
+  it('logs no fault event while the nodes report the start or end of an isolation one by one', () => {
+    const { screen, newEvents } = createEventLogFixture();
+    const partition = (node: string, ...peers: string[]) => {
+      const faults = peers.map((peer) => ({ fault: 'partition', peer, way: 'both', ms: null, percent: null }) as const);
+      screen.observe({ kind: 'status', node, whole: false, state: { faults } }).advance(1000);
+    };
+    for (const id of ['n1', 'n2', 'n3']) partition(id);
+    partition('n2', 'n3');
+    partition('n3', 'n1', 'n2');
+    partition('n1', 'n3');
+    for (const id of ['n3', 'n1', 'n2']) partition(id);
+    expect(newEvents().filter((text) => /^injected|^all injected/.test(text))).to.deep.equal([]);
+  });
+
+  it('logs a join once, however many nodes list the new member', () => {
+    const { screen, newEvents } = createEventLogFixture();
+    const members = ['n1', 'n2', 'n3', 'n4'].map((id) => ({ id, address: '', connected: true, leaving: false }));
+    for (const node of ['n1', 'n2', 'n3']) screen.observe({ kind: 'status', node, whole: false, state: { members } });
+    expect(newEvents()).to.deep.equal(['n4 has joined the cluster']);
   });
 
   it('logs when a disk is nearly full, is full, and has free space again', () => {
