@@ -285,7 +285,7 @@ describe('the browser in a pseudo-terminal', function () {
     await openTerminal(80, 24);
     expect(terminal.text())
       .to.contain('read city')
-      .and.not.match(/@n2|kill n1/);
+      .and.not.match(/@n2|kill leader/);
     await press(F4, /Esc close/);
     await press(BROWSE, new RegExp(`▸ deploy +exclusive +${lock.token} +1 +0`));
     await press(ENTER, /shop +\d+ +exclusive .*release 7/);

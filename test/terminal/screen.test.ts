@@ -257,7 +257,7 @@ describe('TUI rendering', () => {
       const text = await screen.text();
       expectGolden(`members-${name}`, text);
       expect(text)
-        .to.match(/n5 .* leaving: \d+ groups to move/)
+        .to.match(size.columns < 120 ? /n5 .* leaving: \d+ groups to move/ : /leaving: \d+ +│\n.*groups to move +│$/m)
         .and.include('AVAILABLE, any one node can fail');
       screen.observe(downEvent('n3', 'connection closed')).advance(500);
       for (const id of ['n1', 'n2', 'n4', 'n5']) screen.observe(memberLostEvent(id, 'n3'));
@@ -407,8 +407,7 @@ describe('TUI rendering', () => {
       const screen = sessionScene(render(size)).observe(statusEvent('n2', replicas, { faults }));
       const headerRow = async () => (await screen.text()).split('\n')[0];
       expect(await headerRow()).to.match(size.columns > 50 ? /faults/ : /heal n2|faults/);
-      if (size.rows > 12)
-        expect(await screen.text()).to.match(/n2 .*fault: partitioned from|fault: partitioned from n1 n3/);
+      if (size.rows > 12) expect(await screen.text()).to.match(/cut off from n1 n3/);
       screen.observe(downEvent('n2', 'connection closed'));
       expect(await headerRow()).to.match(size.columns > 50 ? /faults/ : /heal n2|faults/);
       // Faults that were reported by a killed process are no longer active.

@@ -134,7 +134,7 @@ describe('the TUI in a pseudo-terminal', () => {
     const rows = terminal.rows();
     expect(rows.filter((row) => row.includes(' concord '))).to.have.lengthOf(1);
     expect(rows.filter((row) => row.includes('─ events '))).to.have.lengthOf(1);
-    for (const row of rows.slice(1)) expect(row, 'a row with both borders').to.match(/^[╭│├╰].*[╮│┤╯]$/u);
+    for (const row of rows.slice(2)) expect(row, 'a row with both borders').to.match(/^[╭│├╰].*[╮│┤╯]$/u);
     for (const row of rows.slice(1)) expect(row).to.have.lengthOf(120);
   });
 
@@ -143,7 +143,7 @@ describe('the TUI in a pseudo-terminal', () => {
     for (let sample = 0; sample < 300; sample++) {
       await new Promise((resolve) => setTimeout(resolve, 5));
       if (terminal.isPainting) continue;
-      const [header, ...rows] = terminal.rows();
+      const [header, , ...rows] = terminal.rows();
       expect(header).to.match(/^ concord {2}demo/);
       for (const row of rows) expect(row).to.match(/^[╭│├╰].{118}[╮│┤╯]$/u);
     }
@@ -153,7 +153,7 @@ describe('the TUI in a pseudo-terminal', () => {
     const terminal = await startFixture({ columns: 120, rows: 40 });
     terminal.sendKeys('evil\r');
     await terminal.waitForText('宽字');
-    for (const row of terminal.rows().slice(1)) expect(row).to.match(/^[╭│├╰].*[╮│┤╯]$/u);
+    for (const row of terminal.rows().slice(2)) expect(row).to.match(/^[╭│├╰].*[╮│┤╯]$/u);
     expect(terminal.rawOutput).not.to.include('\u202e');
   });
 

@@ -1,7 +1,8 @@
 /** Pure selectors that derive each node's liveness and condition from the screen state. */
 
 import type { Fault, GroupState } from '../../../protocol/schema/node-state.js';
-import { routeQueue } from '../../../protocol/schema/routing.js';
+import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
+import { COORDINATION_GROUP, routeQueue } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import { AUTO_SELECTION } from '../../connection/selection.js';
 import { compareNames } from '../../syntax/names.js';
@@ -33,12 +34,26 @@ export function shardCount(state: ScreenState): number {
   return Object.values(state.nodes).find((node) => node.told.shards)?.told.shards ?? 0;
 }
 
-/** Returns the Raft group that the TUI shows, by default that of the queue `default`; '' while that is unknown. */
+/** Returns the displayed Raft group: the pinned one, the last command's, or the default queue's; '' while unknown. */
 export function focusedGroup(state: ScreenState): string {
   const { focus } = state.view;
   if (focus !== AUTO_SELECTION) return focus;
+  return state.followed?.group ?? groupOfQueue(state, DEFAULT_QUEUE);
+}
+
+function groupOfQueue(state: ScreenState, queue: string): string {
   const shards = shardCount(state);
-  return shards === 0 ? '' : routeQueue('', shards).group;
+  return shards === 0 ? '' : routeQueue(queue, shards).group;
+}
+
+/** Names the displayed Raft group and what it stores, as in `s3 (queue default)`; '' while the group is unknown. */
+export function groupTitle(state: ScreenState): string {
+  const group = focusedGroup(state);
+  if (group === '') return '';
+  if (state.followed?.group === group && state.followed.subject !== '') return `${group} (${state.followed.subject})`;
+  if (group === COORDINATION_GROUP) return `${group} (locks)`;
+  const queue = [DEFAULT_QUEUE, ...Object.keys(state.queues)].find((name) => groupOfQueue(state, name) === group);
+  return `${group} (${queue === undefined ? 'queues and keys' : `queue ${queue}`})`;
 }
 
 export function conditionOf(state: ScreenState, node: NodeView): NodeCondition {

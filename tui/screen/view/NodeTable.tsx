@@ -1,9 +1,10 @@
 /** Renders one row per node, for terminals that have no space for node cards. */
-import { formatCount, formatCountOrDash, formatRate } from '../../format/format.js';
+import { formatCountOrDash, formatRate } from '../../format/format.js';
 import { fitToWidth } from '../../terminal/cells.js';
+import { ledGroupsRow, syncStatusSpan } from './group-row.js';
 import { Lines } from './Lines.js';
 import type { NodeDisplay } from './node-display.js';
-import { dim, type ScreenRow, span } from './row.js';
+import { dim, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
 
 export function NodeTable(props: { nodes: readonly NodeDisplay[]; hidden: number; width: number; theme: Theme }) {
@@ -12,17 +13,27 @@ export function NodeTable(props: { nodes: readonly NodeDisplay[]; hidden: number
   const labelWidth = Math.max(
     ...nodes.map(({ label, absenceText }) => label.length + (absenceText === '' ? 0 : absenceText.length + 1)),
   );
-  const rows = nodes.map((node) => nodeRow(node, idWidth, Math.min(LABEL_WIDTH_MAX, labelWidth), width, theme));
+  const commitWidth = Math.max(COMMIT_WIDTH_MIN, ...nodes.map(({ commit }) => formatCountOrDash(commit).length));
+  const widths = { idWidth, labelWidth: Math.min(LABEL_WIDTH_MAX, labelWidth), commitWidth };
+  const rows = nodes.map((node) => {
+    const row = nodeRow(node, widths, width, theme);
+    const led = node.isStale || node.ledGroups.length === 0 ? [] : ledGroupsRow(node, width - rowWidth(row) - 2);
+    return led.length === 0 ? row : [...row, span('  '), ...led];
+  });
   const overflowRows: ScreenRow[] = hidden > 0 ? [[dim(` and ${hidden} more: see \`nodes\``)]] : [];
   return <Lines rows={[...rows, ...overflowRows]} width={width} theme={theme} />;
 }
 
 const ID_WIDTH_MAX = 12;
 const LABEL_WIDTH_MAX = 20;
+const COMMIT_WIDTH_MIN = 3;
 /** From this table width, the labels `term` and `commit` are spelled out rather than abbreviated. */
 const FULL_LABELS_WIDTH_MIN = 76;
 
-function nodeRow(node: NodeDisplay, idWidth: number, labelWidth: number, width: number, theme: Theme): ScreenRow {
+type ColumnWidths = Readonly<Record<'idWidth' | 'labelWidth' | 'commitWidth', number>>;
+
+function nodeRow(node: NodeDisplay, widths: ColumnWidths, width: number, theme: Theme): ScreenRow {
+  const { idWidth, labelWidth, commitWidth } = widths;
   const { id, glyph, label, absenceText, tone, isStale, term, commit, missingEntries, rates, cache, warning } = node;
   const isWide = width >= FULL_LABELS_WIDTH_MIN;
   const state = fitToWidth(`${label}${absenceText === '' ? '' : ` ${absenceText}`}`, labelWidth);
@@ -37,16 +48,18 @@ function nodeRow(node: NodeDisplay, idWidth: number, labelWidth: number, width: 
     dim(`  ${termLabel}`),
     span(String(term ?? '-').padEnd(isWide ? 2 : 1), { dim: isStale }),
     dim(`  ${commitLabel}`),
-    span(formatCountOrDash(commit).padEnd(isWide ? 8 : 6), { dim: isStale }),
+    span(formatCountOrDash(commit).padEnd(commitWidth), { dim: isStale }),
   ];
   if (isStale)
     return [...prefix, ...indexes, span('  '), ...remedyRow(node), dim(node.failoverTexts.at(-1) ?? node.description)];
-  const rateRow: ScreenRow = [span(`${formatRate(rates.at(-1) ?? 0).padStart(isWide ? 6 : 5)}`), dim('/s  ')];
+  const rateRow: ScreenRow = [span(`${formatRate(rates.at(-1) ?? 0).padStart(6)}`), dim('/s  ')];
   const cacheRow: ScreenRow = cache === null ? [dim('-')] : [span(cache.lines, { bold: true })];
-  if (warning !== '')
-    return [...prefix, ...indexes, ...cacheRow, span(`  ${theme.glyphs.flag} ${warning}`, { tone: 'warn' })];
-  const syncRow: ScreenRow =
-    missingEntries === 0 ? [dim('  in sync')] : [span(`  ${formatCount(missingEntries)} behind`, { tone: 'warn' })];
+  if (warning !== '') {
+    const warningSpan = span(`  ${theme.glyphs.flag} ${warning}`, { tone: 'warn' });
+    const withCache = [...prefix, ...indexes, span('  '), ...cacheRow, warningSpan];
+    return rowWidth(withCache) <= width ? withCache : [...prefix, ...indexes, warningSpan];
+  }
+  const syncRow: ScreenRow = [span('  '), syncStatusSpan(node)];
   return [...prefix, ...indexes, ...rateRow, ...cacheRow, ...(isWide || missingEntries > 0 ? syncRow : [])];
 }
 

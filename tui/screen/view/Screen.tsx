@@ -5,10 +5,11 @@ import type { ScreenState } from '../state/screen-state.js';
 import { sortedNodes } from '../state/selectors.js';
 import { browserRows, isBrowserVisible } from './browser-rows.js';
 import { Console } from './Console.js';
+import { groupRow } from './group-row.js';
 import { Header } from './Header.js';
 import { Help } from './Help.js';
 import { Lines } from './Lines.js';
-import { computeLayout, type ScreenLayout } from './layout.js';
+import { computeLayout, type ScreenLayout, WIDE_CARD_WIDTH_MIN } from './layout.js';
 import { NodeCard } from './NodeCard.js';
 import { NodeTable } from './NodeTable.js';
 import { describeNode } from './node-display.js';
@@ -40,6 +41,7 @@ export function Screen({ state, theme, hint, commands }: ScreenProps) {
   return (
     <Box flexDirection="column" width={columns} height={rows}>
       <Header state={state} theme={theme} />
+      {layout.nodeRows > 0 ? <Lines rows={[groupRow(state, columns, theme)]} width={columns} theme={theme} /> : null}
       <Nodes state={state} layout={layout} theme={theme} />
       <Panels state={state} layout={layout} theme={theme} />
       <Box>
@@ -68,6 +70,7 @@ function Nodes({ state, layout, theme }: { state: ScreenState; layout: ScreenLay
           node={node}
           peakRate={peakRate}
           width={index < remainder ? width + 1 : width}
+          isNarrow={width < WIDE_CARD_WIDTH_MIN}
           theme={theme}
         />
       ))}

@@ -42,8 +42,12 @@ const CARDS_MODE_SIZE_MIN = { columns: 110, rows: 34 };
 const LINES_MODE_SIZE_MIN = { columns: 60, rows: 16 };
 const BARE_MODE_SIZE_MIN = { columns: 40, rows: 8 };
 
-const CARD_WIDTH_MIN = 36;
-const CARD_ROWS = 5;
+const CARD_WIDTH_MIN = 24;
+/** A narrower card has one more row, because two values do not fit side by side. */
+export const WIDE_CARD_WIDTH_MIN = 36;
+const CARD_ROWS = { wide: 5, narrow: 6 };
+/** The row above the nodes that names the displayed Raft group. */
+const GROUP_ROWS = 1;
 /** The minimum width of a panel that is displayed next to another panel, by layout mode. */
 const PANEL_WIDTH_MIN = { cards: 56, lines: 38 };
 /** The console's two borders, its divider and the prompt. */
@@ -63,7 +67,9 @@ export function computeLayout(state: ScreenState): ScreenLayout {
   const asCards = fits(CARDS_MODE_SIZE_MIN) && count > 0 && count <= Math.floor(columns / CARD_WIDTH_MIN);
   const mode = asCards ? 'cards' : 'lines';
   const nodeCount = asCards ? count : Math.min(count, Math.max(1, Math.floor(rows / 4)));
-  const nodeRows = asCards ? CARD_ROWS : nodeCount + (nodeCount < count ? 1 : 0);
+  const cardRows = columns >= count * WIDE_CARD_WIDTH_MIN ? CARD_ROWS.wide : CARD_ROWS.narrow;
+  const tableRows = nodeCount + (nodeCount < count ? 1 : 0);
+  const nodeRows = count === 0 ? 0 : GROUP_ROWS + (asCards ? cardRows : tableRows);
   const sideWidth =
     asCards && state.open !== 'events' && columns >= SIDE_PANEL_COLUMNS_MIN ? Math.floor(columns / 3) : 0;
   const all = state.open === null ? computeBands(state, mode) : [fullSizeBand(state.open, mode, rows - 1 - nodeRows)];

@@ -5,7 +5,7 @@ import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import { formatAge, formatDuration, pluralize } from '../../format/format.js';
 import { describeFaults, describeRepairWait } from '../../health/fault-text.js';
-import { formatList } from '../../syntax/names.js';
+import { compareNames, formatList, formatNames } from '../../syntax/names.js';
 import { selectSafety } from '../state/cluster-safety.js';
 import { isIsolated, selectGroup } from '../state/group-summaries.js';
 import { remedyFor } from '../state/health-summary.js';
@@ -77,6 +77,10 @@ export interface NodeDisplay {
   readonly rates: readonly number[];
   /** The number of Raft groups that the node leads; null if it is not live. */
   readonly ledCount: number | null;
+  /** The Raft groups in which the node last reported the role of leader, the displayed group first. */
+  readonly ledGroups: readonly string[];
+  /** How many entries of the focused group an isolated node has appended but cannot commit. */
+  readonly uncommitted: number;
   readonly replicaCount: number | null;
   /** Cache line counts by state, and the hit rate; null if the node has no cache or is not live. */
   readonly cache: { readonly lines: string; readonly hits: string } | null;
@@ -94,7 +98,8 @@ export interface NodeDisplay {
 /** Computes a node's display values. A node that is not live gets its last reported values and `isStale`. */
 export function describeNode(state: ScreenState, node: NodeView, theme: Theme): NodeDisplay {
   const condition = isIsolated(state, node) ? 'cut-off' : conditionOf(state, node);
-  const focusedReplica = node.groups[focusedGroup(state)];
+  const group = focusedGroup(state);
+  const focusedReplica = node.groups[group];
   // A node without a replica of the focused group shows its role in the coordination group instead.
   const replica = focusedReplica ?? node.groups[COORDINATION_GROUP];
   const showsCoordination = condition === 'no-replica' && replica !== undefined;
@@ -119,6 +124,10 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
     applied: replica?.applied ?? null,
     lag: focusedReplica ? lagOf(state, focusedReplica) : null,
     ledCount: ifLive(node.told.leads),
+    ledGroups: Object.keys(node.groups)
+      .filter((id) => node.groups[id]?.role === 'leader')
+      .sort((a, b) => Number(b === group) - Number(a === group) || compareNames(a, b)),
+    uncommitted: condition === 'cut-off' && focusedReplica ? focusedReplica.last - focusedReplica.commit : 0,
     replicaCount: node.heard === null ? null : Object.keys(node.groups).length,
     missingEntries: countMissingEntries(state, node),
     rates: ownValue(state.work, node.id)?.rates ?? [],
@@ -146,8 +155,8 @@ function describeCache(cache: CacheState | undefined): NodeDisplay['cache'] {
 function warningFor(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {
   const faults = describeFaults(activeFaults(state, node));
   if (node.told.stall != null) return 'disk stalled';
+  if (condition === 'cut-off') return describeCondition(state, node, condition);
   if (faults.length > 0) return `fault: ${faults.join(', ')}`;
-  if (condition === 'cut-off') return 'no contact with any leader';
   if (condition === 'repairing' || condition === 'installing') return describeCondition(state, node, condition);
   if (isLeaving(state, node.id)) return `leaving: ${pluralize(Object.keys(node.groups).length, 'group')} to move`;
   const { space = 'ok' } = node.told;
@@ -192,7 +201,7 @@ function describeCondition(state: ScreenState, node: NodeView, condition: NodeDi
     case 'no-replica':
       return `no replica of ${group}`;
     case 'cut-off':
-      return 'no contact with any leader';
+      return describeIsolation(state, node);
     case 'connecting':
       return 'no status received yet';
     case 'silent':
@@ -202,6 +211,11 @@ function describeCondition(state: ScreenState, node: NodeView, condition: NodeDi
     default:
       return describeProcess(state, node, condition);
   }
+}
+
+function describeIsolation(state: ScreenState, node: NodeView): string {
+  const peers = activeFaults(state, node).flatMap(({ fault, peer }) => (fault === 'partition' && peer ? [peer] : []));
+  return `cut off from ${peers.length === 0 ? 'every leader' : formatNames(peers)}`;
 }
 
 function describeResync(node: NodeView, replica: ReplicaView | undefined): string {
@@ -218,7 +232,7 @@ function describeFollower(state: ScreenState, leader: string): string {
     return `following ${leader} for ${formatAge(state.now - leaderSince)}`;
   // A live node may have just won or lost an election without having reported that yet.
   const node = ownValue(state.nodes, leader);
-  return node === undefined || isLive(state, node) ? `following ${leader}` : `its leader ${leader} is unreachable`;
+  return node === undefined || isLive(state, node) ? `following ${leader}` : `no status from its leader ${leader}`;
 }
 
 function describeProcess(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {

@@ -182,7 +182,7 @@ describe('cluster state in the TUI', () => {
     expect(selectGroup(screen.state, 's0')?.leader).to.equal('');
   });
 
-  it('shows which leader a node follows, and shows that leader as unreachable only if it is down', () => {
+  it("shows which leader a node follows, and reports that leader's missing status only if it is down", () => {
     const screen = healthyScreen();
     const line = () =>
       describeNode(screen.state, screen.node('n3'), createTheme({ ascii: false, colour: false })).description;
@@ -190,7 +190,7 @@ describe('cluster state in the TUI', () => {
     screen.observe(statusEvent('n3', { s0: groupState({ term: 8, leader: 'n2' }) }));
     expect(line(), 'n2 has not reported itself as leader').to.equal('following n2');
     screen.observe(downEvent('n2', 'ECONNRESET'));
-    expect(line()).to.equal('its leader n2 is unreachable');
+    expect(line()).to.equal('no status from its leader n2');
   });
 
   it('shows the ready, delayed and blocked jobs of a queue as separate counts', () => {
