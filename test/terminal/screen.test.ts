@@ -415,6 +415,15 @@ describe('TUI rendering', () => {
       expect(await headerRow()).not.to.match(/faults|heal/);
     });
 
+  for (const size of SCREEN_SIZES.slice(1, 3))
+    it(`shows that a cut-off leader has entries that it cannot commit, at ${size.columns}x${size.rows}`, async () => {
+      const none = { way: 'both', ms: null, percent: null } as const;
+      const faults = ['n2', 'n3'].map((peer) => ({ ...none, fault: 'partition', peer }) as const);
+      const s0 = leaderState('n1', { commit: 1100, last: 1102 });
+      const screen = sessionScene(render(size)).observe(statusEvent('n1', { s0 }, { faults }));
+      expect(await screen.text()).to.match(/n1 ✖ ISOLATED[\s\S]*2 uncommitted[\s\S]*cut off from n2 n3/);
+    });
+
   it('logs the start and end of injected faults in the event log', async () => {
     const screen = sessionScene(render({ columns: 120, rows: 40 }));
     const fill = { fault: 'fill', peer: null, way: null, ms: null, percent: null } as const;

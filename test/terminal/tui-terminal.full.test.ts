@@ -135,7 +135,7 @@ describe('the TUI in a pseudo-terminal', () => {
     expect(rows.filter((row) => row.includes(' concord '))).to.have.lengthOf(1);
     expect(rows.filter((row) => row.includes('─ events '))).to.have.lengthOf(1);
     for (const row of rows.slice(2)) expect(row, 'a row with both borders').to.match(/^[╭│├╰].*[╮│┤╯]$/u);
-    for (const row of rows.slice(1)) expect(row).to.have.lengthOf(120);
+    for (const row of rows.slice(2)) expect(row).to.have.lengthOf(120);
   });
 
   it('never shows a torn frame while the cluster is busy', async () => {

@@ -56,8 +56,14 @@ function nodeRow(node: NodeDisplay, widths: ColumnWidths, width: number, theme: 
   const cacheRow: ScreenRow = cache === null ? [dim('-')] : [span(cache.lines, { bold: true })];
   if (warning !== '') {
     const warningSpan = span(`  ${theme.glyphs.flag} ${warning}`, { tone: 'warn' });
-    const withCache = [...prefix, ...indexes, span('  '), ...cacheRow, warningSpan];
-    return rowWidth(withCache) <= width ? withCache : [...prefix, ...indexes, warningSpan];
+    const full = [
+      ...prefix,
+      ...indexes,
+      span('  '),
+      ...(node.uncommitted > 0 ? [syncStatusSpan(node)] : cacheRow),
+      warningSpan,
+    ];
+    return rowWidth(full) <= width ? full : [...prefix, ...indexes, warningSpan];
   }
   const syncRow: ScreenRow = [span('  '), syncStatusSpan(node)];
   return [...prefix, ...indexes, ...rateRow, ...cacheRow, ...(isWide || missingEntries > 0 ? syncRow : [])];
