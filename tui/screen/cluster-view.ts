@@ -15,6 +15,7 @@ import { memoizeDisplayedState } from './rewind.js';
 import type { BatchConsole, BatchJob, ScreenContext, TaskControls } from './screen-context.js';
 import { reduceScreen } from './state/reducer.js';
 import { initialScreenState, type ScreenState } from './state/screen-state.js';
+import { focusedGroup } from './state/selectors.js';
 import { ReducerStore } from './state/store.js';
 import { browserScrollRange } from './view/browser-rows.js';
 import { scrollRange, textScrollOffset } from './view/console-rows.js';
@@ -62,6 +63,10 @@ export class ClusterView {
     this.#host = host;
     this.store = store;
     this.getDisplayed = memoizeDisplayedState(store.get, recording, isReplay);
+    context.view.display = {
+      group: () => focusedGroup(this.getDisplayed()),
+      follow: (followed) => store.dispatch({ kind: 'follow', followed }),
+    };
     const viewCommands = new ViewCommands(context, store, (name) => this.input.onKeys([{ kind: 'key', name }]));
     this.#runner = new CommandRunner(context, store, host.quit, (id) => this.#showFromStart(id), {
       viewCommands,

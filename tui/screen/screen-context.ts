@@ -3,6 +3,7 @@ import type { Cluster, Observation, SessionInfo } from '../../protocol/client/ty
 import type { Completion, CompletionNames, ParsedCommandOf } from '../commands/parser/index.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import type { CommandOutcome } from '../connection/command-call.js';
+import type { GroupDisplay } from '../connection/selection.js';
 import type { LocalNode } from '../supervisor/types.js';
 import type { Recording } from './recording/recording.js';
 import type { Confirmation, NewEvent } from './state/screen-state.js';
@@ -17,8 +18,9 @@ export interface PromptGrammar {
 export interface ReadonlySelection {
   /** The node that receives this client's commands, or 'auto'. */
   readonly use: string;
-  /** The Raft group that node cards show: 'c', 's0', ... or 'auto' for the group of the default queue. */
+  /** The Raft group that node cards show: 'c', 's0', ... or 'auto' for the group of the last data command. */
   readonly focus: string;
+  display?: GroupDisplay;
   onChange(listener: () => void): () => void;
 }
 

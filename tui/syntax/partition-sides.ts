@@ -3,7 +3,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Token } from './lexer.js';
 import { usageError } from './usage-error.js';
 
-/** The node IDs on each side of a network partition. Neither side is empty, and no ID occurs twice. */
+/** The node IDs on each side of a network partition. An empty `right` means all other nodes. */
 export interface PartitionSides {
   readonly left: readonly string[];
   readonly right: readonly string[];
@@ -26,8 +26,10 @@ export function readPartitionSides(tokens: readonly Token[], end: number): Parti
       (hasSeparator ? right : left).push(text);
     }
   }
-  if (!hasSeparator) throw usageError('expected a | between the two sides of the partition, as in n1 | n2 n3', end);
-  if (right.length === 0) throw usageError('expected a node ID after the |', end);
+  // Several IDs without a | are more likely two sides than one.
+  if (!hasSeparator && left.length !== 1)
+    throw usageError('expected a | between the two sides of the partition, as in n1 | n2 n3', end);
+  if (hasSeparator && right.length === 0) throw usageError('expected a node ID after the |', end);
   return { left, right };
 }
 

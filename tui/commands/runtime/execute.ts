@@ -188,7 +188,8 @@ const CLI_HINTS: Partial<Record<ErrorCode, string>> = {
   NO_SUCH_FILE: 'Run `ls` to list files, or `versions PATH` for earlier versions. To read a cache key, use `read`.',
   TOO_FEW_COPIES: 'Run `nodes`: a majority of the nodes must be up and have free disk space.',
   TRANSFER_FAILED: 'Run `nodes`: the target node must be up and caught up.',
-  FAULTS_OFF: 'Start the nodes with --faults: `concord --temp`, or `concord down` and then `concord up --faults`.',
+  FAULTS_OFF:
+    'Restart the local cluster with `concord down` and then `concord up --faults`, or use `concord --temp`. A deployed node needs `faults: true`.',
   UNKNOWN_NODE: 'Run `nodes` to list the nodes.',
   REMOVAL_BLOCKED: 'For details, run `concord doctor`.',
   NOT_RUNNING: 'Start the node on its machine, or with `start NODE` if it belongs to the local cluster.',

@@ -55,7 +55,9 @@ function welcomeExamples({ nodes, readonly }: ScreenState): (readonly [string, s
       ? ['write city Oslo', 'read city', 'write a key, then read it']
       : ['write city Oslo', 'read city @n2', 'write a key, read it on another node'],
     // Only the supervisor of a local cluster can restart a node.
-    ...(nodes['n1']?.process ? [['kill n1', 'start n1', 'crash a node, then restart it'] as const] : []),
+    ...(nodes['n1']?.process
+      ? [['kill leader', 'start leader', 'watch an election, then restart the node'] as const]
+      : []),
   ];
 }
 
