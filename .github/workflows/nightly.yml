@@ -18,7 +18,7 @@ jobs:
       matrix:
         include:
           - name: Rolling upgrade
-            run: npm run upgrade -- b0681a1 bb9b011 1c86feaa 9ab543ee ba19ee70
+            run: npm run upgrade -- b0681a1 bb9b011 1c86feaa 9ab543ee ba19ee70 5c185bb0
           - name: Fixed simulator seeds
             run: npm run simulate -- --first 1 --seeds 198 && npm run simulate -- --failed
           - name: Packages

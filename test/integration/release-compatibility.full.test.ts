@@ -16,6 +16,7 @@ import {
 import { testContentsOfRelease020 } from '../support/released/contents-0.2.0.js';
 import { testContentsOfRelease030 } from '../support/released/contents-0.3.0.js';
 import { testContentsOfRelease040 } from '../support/released/contents-0.4.0.js';
+import { testContentsOfRelease050 } from '../support/released/contents-0.5.0.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 const [LEFT_ARROW, CTRL_D] = ['\u001b[D', '\u0004'];
@@ -104,10 +105,16 @@ describe('the data directories of release 0.3.0', () => {
   testContentsOfRelease030(useArchivedCluster('9ab543ee'));
 });
 
+describe('the data directories of release 0.4.0', () => {
+  // The BullMQ backend needs all members to run release 0.5.0 or later.
+  testContentsOfRelease040(useArchivedCluster('ba19ee70', ['n1', 'n2', 'n3']));
+});
+
 for (const { version, commit, testContents } of [
   { version: '0.2.0', commit: '1c86feaa', testContents: testContentsOfRelease020 },
   { version: '0.3.0', commit: '9ab543ee', testContents: testContentsOfRelease030 },
   { version: '0.4.0', commit: 'ba19ee70', testContents: testContentsOfRelease040 },
+  { version: '0.5.0', commit: '5c185bb0', testContents: testContentsOfRelease050 },
 ]) {
   describe(`the backup of release ${version}`, () => {
     testContents(useRestoredCluster(commit));
@@ -128,6 +135,12 @@ describe('the recording of release 0.3.0', () => {
   it('replays with its nodes, queues, files, events and command output, and rewinds', async () => {
     const panels = ['n1 ●', 'n2 ●', 'n3 ★', 'hooks', 'imports', 'notes/a.txt', 'n1 was killed'];
     await replayRecording('9ab543ee', [...panels, 'produce jobs 1', 'acquire deploy', 'kill n1'], 'started n1');
+  });
+});
+
+describe('the recording of release 0.5.0', () => {
+  it('replays a failover with its nodes and command output, and rewinds', async () => {
+    await replayRecording('5c185bb0', ['n1 ●', 'n2 ✖', 'n3 ★', 'term 2', 'dequeue'], '› size');
   });
 });
 

@@ -1,4 +1,4 @@
-/** Pins the order of the columns that release 0.3.0 printed, because scripts select columns by position. */
+/** Pins the order of the columns that releases up to 0.5.0 printed, because scripts select columns by position. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { CommandName } from '../../tui/commands/parser/command-lookup.js';
@@ -18,7 +18,7 @@ const RELEASED_COLUMNS = {
   'enqueue 1': 'queue id',
   'peek jobs': MESSAGE,
   queues: COUNTS,
-  'queue jobs': COUNTS,
+  'queue jobs': `${COUNTS} limitedFor completed`,
   'consume jobs': 'id body receipt deliveries failures',
   'ack RECEIPT': 'receipt late',
   'extend RECEIPT 1h': 'id state until',
@@ -26,7 +26,7 @@ const RELEASED_COLUMNS = {
   'nack RECEIPT --delay 1h': 'id state until',
   'completed jobs': 'id body result failures created started finished',
   'result jobs 2': 'id kind value reason replacedBy',
-  'dead jobs': MESSAGE,
+  'dead jobs': `${MESSAGE} stack`,
   'redrive jobs': 'queue count',
   'purge jobs --yes': 'queue count',
   'schedule jobs nightly 1 --every 1h': 'queue schedule next',
@@ -79,7 +79,7 @@ describe('the text output of CLI commands', () => {
     return (await cluster.queue('jobs').consume())[0]?.receipt ?? '';
   }
 
-  it('starts with the columns of release 0.3.0, in their order', async () => {
+  it('starts with the columns of release 0.5.0, in their order', async () => {
     const context = createCommandContext(cluster);
     const printed: Record<string, string> = {};
     for (const [line, columns] of Object.entries(RELEASED_COLUMNS)) {

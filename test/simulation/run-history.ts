@@ -32,9 +32,14 @@ export function currentRelease(): string {
   return (JSON.parse(readFileSync('package.json', 'utf8')) as { readonly version: string }).version;
 }
 
-/** Returns the totals of the current release's runs. Runs of other releases prove nothing about the current code. */
-export function readRecordedTotals(): SeedTotals {
-  return sumRecordedRuns(readFileSync(HISTORY_PATH, 'utf8'), currentRelease());
+/** Returns the totals of one release's runs. Runs of other releases prove nothing about its code. */
+export function readRecordedTotals(release = currentRelease()): SeedTotals {
+  return sumRecordedRuns(readFileSync(HISTORY_PATH, 'utf8'), release);
+}
+
+/** The release of the last recorded run. */
+export function lastSimulatedRelease(): string | undefined {
+  return (JSON.parse(readFileSync(HISTORY_PATH, 'utf8').trimEnd().split('\n').at(-1) ?? '') as RunRecord).release;
 }
 
 /** Sums the runs of one release. A seed that failed and then passed in a later run counts as passed. */

@@ -10,7 +10,7 @@ import type { BootOptions } from '../../../node/startup/boot.js';
 import { NodeRunner } from '../../../node/startup/node-runner.js';
 import { createRealEnvironment } from '../../../node/startup/real-environment.js';
 import { restoreBackup } from '../../../node/startup/restore-backup.js';
-import { type Cluster, connect } from '../../../protocol/client/index.js';
+import { type Cluster, type ConnectOptions, connect } from '../../../protocol/client/index.js';
 import type { Network } from '../../../protocol/platform/env.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import { projectRoot } from '../../mutations/project-files.js';
@@ -19,6 +19,7 @@ import { runBash } from '../processes/shell.js';
 /** `cluster` is connected only while the tests of the enclosing suite run. */
 export interface ReleasedCluster {
   readonly cluster: Cluster;
+  readonly connectOptions: ConnectOptions;
 }
 
 /** The members of the local clusters whose data directories are archived. Two of the three nodes are a majority. */
@@ -80,6 +81,7 @@ function useReleasedCluster(
   let directory: string;
   let nodes: NodeRunner[] = [];
   let cluster: Cluster;
+  let connectOptions: ConnectOptions;
 
   before(async () => {
     directory = mkdtempSync(join(tmpdir(), 'concord-released-'));
@@ -90,7 +92,8 @@ function useReleasedCluster(
     await fill(directory, env);
     nodes = started.map((id) => createNode(env, members, id, join(directory, 'local', id)));
     for (const node of nodes) node.start();
-    cluster = await connect({ nodes: [...members.values()], env, timeout_ms: 20_000 });
+    connectOptions = { nodes: [...members.values()], env, timeout_ms: 20_000 };
+    cluster = await connect(connectOptions);
   });
 
   after(async () => {
@@ -102,6 +105,9 @@ function useReleasedCluster(
   return {
     get cluster() {
       return cluster;
+    },
+    get connectOptions() {
+      return connectOptions;
     },
   };
 }

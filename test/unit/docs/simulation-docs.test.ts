@@ -1,15 +1,17 @@
 /** Checks the simulation results and the number of mutations in test/README.md. UPDATE=1 rewrites the results. */
 import { expect } from 'chai';
 import { MUTATIONS } from '../../mutations/all-mutations.js';
-import { currentRelease, readRecordedTotals } from '../../simulation/run-history.js';
+import { currentRelease, lastSimulatedRelease, readRecordedTotals } from '../../simulation/run-history.js';
 import { readGeneratedPage, replaceSection } from '../../support/docs/doc-pages.js';
 
 const formatNumber = (value: number) => value.toLocaleString('en');
 
 function formatSimulationResults(): string {
-  const totals = readRecordedTotals();
+  const release = lastSimulatedRelease();
+  const totals = readRecordedTotals(release);
   return [
-    `- Seeds of release ${currentRelease()}: ${formatNumber(totals.seeds)}, of which ${formatNumber(totals.void)} were inconclusive and ${totals.failed.length} failed.`,
+    ...(release === currentRelease() ? [] : [`- Release ${currentRelease()} has no recorded seeds yet.`]),
+    `- Seeds of release ${release}: ${formatNumber(totals.seeds)}, of which ${formatNumber(totals.void)} were inconclusive and ${totals.failed.length} failed.`,
     `- Simulated time in the seeds that passed: ${totals.simulated_hours.toFixed(1)} hours.`,
     `- Commands checked: ${formatNumber(totals.commands)}, of which ${formatNumber(totals.succeeded)} succeeded.`,
   ].join('\n');
