@@ -3,7 +3,7 @@
 // git installs.
 // `node .ci/packages.mjs <directory>` only writes the files of concord-client into that directory.
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ADAPTERS, toSubpath } from './adapters.mjs';
 import { commitTo } from './branch.mjs';
@@ -50,6 +50,24 @@ function writeClient(directory) {
   writeClientPages(directory);
 }
 
+/** Writes a tarball of each directory. npm lists every packed file, so its output is shown only if it fails. */
+function pack(directories) {
+  // `npm run --silent` would otherwise pass on its log level, and hide the reason of a failure.
+  const args = ['pack', '--ignore-scripts', '--loglevel=notice', '--pack-destination', OUT, ...directories];
+  const { status, error, stdout, stderr } = spawnSync('npm', args, { encoding: 'utf8', maxBuffer: Infinity });
+  if (error) throw error;
+  if (status !== 0) {
+    process.stdout.write(stdout);
+    process.stderr.write(stderr);
+    process.exitCode = status ?? 1;
+    return;
+  }
+  for (const name of readdirSync(OUT).filter((name) => name.endsWith('.tgz'))) {
+    const path = join(OUT, name);
+    console.log(`wrote ${path} (${Math.round(statSync(path).size / 1000).toLocaleString('en')} kB)`);
+  }
+}
+
 const [directory] = process.argv.slice(2);
 if (directory !== undefined) writeClient(directory);
 else {
@@ -57,6 +75,5 @@ else {
   rmSync(OUT, { recursive: true, force: true });
   writeClient(client);
   if (existsSync('.git')) commitTo('concord-client', client, 'Build the client package');
-  const args = ['pack', '--ignore-scripts', '--pack-destination', OUT, '.', `./${client}`];
-  process.exitCode = spawnSync('npm', args, { stdio: 'inherit' }).status ?? 1;
+  pack(['.', `./${client}`]);
 }
