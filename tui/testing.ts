@@ -2,6 +2,8 @@
 import { dirname } from 'node:path';
 import { type Cluster, type ConnectOptions, connect } from '../protocol/client/index.js';
 import { type KeysOf, OptionNames } from '../protocol/client/session/option-names.js';
+import { ConcordError } from '../protocol/errors.js';
+import { watchMochaTimeout } from './platform/mocha-timeout.js';
 import { attachTempCluster } from './supervisor/attach.js';
 import { LOCAL_NODES_MAX, type NodeAction } from './supervisor/types.js';
 
@@ -54,8 +56,10 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
   const { nodes = 3, faults = false } = OPTION_NAMES.check(options);
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > LOCAL_NODES_MAX)
     throw new RangeError(`\`nodes\` must be an integer from 1 to ${LOCAL_NODES_MAX}, got ${nodes}`);
+  const hasCallerTimedOut = watchMochaTimeout();
   const supervisor = await attachTempCluster({ config: null, temp: true, nodes, faults: faults ? 'on' : 'off' });
-  const clients: Cluster[] = [];
+  // Includes the clients that are still connecting, which would otherwise outlive `close()` and keep the process alive.
+  const clients: Promise<Cluster | null>[] = [];
   const nodeAction = (verb: NodeAction) => async (node: string) => {
     await supervisor.control(verb, node);
   };
@@ -65,8 +69,8 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
     nodes: supervisor.nodes.map(({ id }) => id),
     addresses,
     async connect(connectOptions = {}) {
-      const client = await connect({ ...connectOptions, nodes: addresses });
-      clients.push(client);
+      const client = connect({ ...connectOptions, nodes: addresses });
+      clients.push(client.catch(() => null));
       return client;
     },
     kill: nodeAction('kill'),
@@ -75,7 +79,7 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
     pause: nodeAction('pause'),
     resume: nodeAction('resume'),
     async close() {
-      await Promise.all(clients.splice(0).map((client) => client.close()));
+      await Promise.all(clients.splice(0).map(async (client) => (await client)?.close()));
       await supervisor.detach();
     },
     [Symbol.asyncDispose]: () => cluster.close(),
@@ -83,9 +87,15 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
   try {
     await Promise.all(cluster.nodes.map((node) => supervisor.control('start', node)));
     // The first request returns only after the nodes have connected and elected a leader.
-    const probe = await connect({ nodes: addresses, timeout_ms: BOOTSTRAP_TIMEOUT_MS });
+    const probe = await cluster.connect({ timeout_ms: BOOTSTRAP_TIMEOUT_MS });
     await probe.queue('first').counts();
     await probe.close();
+    // Mocha has already run the `after` hooks, so nothing would close the cluster, and the process would never exit.
+    if (hasCallerTimedOut())
+      throw new ConcordError(
+        'START_FAILED',
+        'the mocha hook or test timed out before the test cluster started; raise its limit with `this.timeout(60_000)`',
+      );
   } catch (error) {
     await cluster.close();
     throw error;
