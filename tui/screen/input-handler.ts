@@ -115,7 +115,7 @@ export class InputHandler {
     if (this.#deps.context.cluster === undefined) {
       this.#showNote('The browser needs a live cluster: a recording does not contain jobs or values.', 'warn');
     } else if (past !== null) {
-      this.#showNote('The browser cannot show the past. Press F9 to return to the live view first.', 'warn');
+      this.#showNote('The browser cannot show the past. Press F9 or type `rewind` to return to the live view.', 'warn');
     } else {
       this.#deps.store.dispatch({ kind: 'open', panel: null });
       this.#browse(collection === undefined ? { do: 'open' } : { do: 'open', collection });

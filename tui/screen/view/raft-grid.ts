@@ -13,10 +13,14 @@ const GAP_WIDTH = 2;
 const COLUMNS_BESIDE_VOTES_MIN = 8;
 
 export function raftGridRows(state: ScreenState, logs: readonly NodeLog[], width: number, theme: Theme): ScreenRow[] {
-  const [ids, roles, terms, commits, votes] = alignColumns(logs.map((log) => describeLog(state, log, theme)));
-  const labelWidth = rowWidth([ids, roles, terms].flatMap((column) => column?.[0] ?? []));
   const highest = (figureOf: (log: NodeLog) => number) => Math.max(0, ...logs.map(figureOf));
-  const termWidth = String(highest(({ replica }) => replica.term)).length + 2;
+  const newestTerm = highest(({ replica }) => replica.term);
+  const [ids, roles, terms, commits, votes] = alignColumns(
+    logs.map((log) => describeLog(state, log, newestTerm, theme)),
+    theme,
+  );
+  const labelWidth = rowWidth([ids, roles, terms].flatMap((column) => column?.[0] ?? []));
+  const termWidth = String(newestTerm).length + 2;
   const cellWidth = Math.max(termWidth, String(highest(({ replica }) => replica.last)).length + 1);
   const freeWidth = width - labelWidth - rowWidth(commits?.[0] ?? []) - 1;
   const widthBesideVotes = freeWidth - rowWidth(votes?.[0] ?? []);
@@ -40,21 +44,27 @@ export function raftGridRows(state: ScreenState, logs: readonly NodeLog[], width
     return [...label, ...(isStale ? fadeRow([...entries, ...rest]) : [...entries, ...rest])];
   });
   return [header, ...rows];
+}
 
-  /** Transposes rows of cells into columns, and pads the cells of each column to one width. */
-  function alignColumns(table: readonly (readonly ScreenRow[])[]): ScreenRow[][] {
-    return (table[0] ?? []).map((_, position) => {
-      const column = table.map((row) => row[position] ?? []);
-      const columnWidth = Math.max(...column.map(rowWidth)) + 1;
-      return column.map((cell) => fitRow(cell, columnWidth, theme));
-    });
-  }
+/** Transposes rows of cells into columns, and pads the cells of each column to one width. */
+function alignColumns(table: readonly (readonly ScreenRow[])[], theme: Theme): ScreenRow[][] {
+  return (table[0] ?? []).map((_, position) => {
+    const column = table.map((row) => row[position] ?? []);
+    const width = Math.max(...column.map(rowWidth)) + 1;
+    return column.map((cell) => fitRow(cell, width, theme));
+  });
 }
 
 /** Returns a node's name, role, term, commit index and vote. */
-function describeLog(state: ScreenState, { node, replica, history }: NodeLog, theme: Theme): ScreenRow[] {
+function describeLog(
+  state: ScreenState,
+  { node, replica, history }: NodeLog,
+  newestTerm: number,
+  theme: Theme,
+): ScreenRow[] {
   const { glyph, label, tone } = describeNode(state, node, theme);
-  const vote = history?.vote ?? '';
+  // A vote of an earlier term could be mistaken for one in the election that the panel tells.
+  const vote = replica.term === newestTerm ? (history?.vote ?? '') : '';
   return [
     [span(node.id, { bold: true })],
     [span(`${glyph} ${label}`, { tone })],
