@@ -4,6 +4,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { PseudoTerminal, type PseudoTerminalOptions } from '../support/tui/pseudo-terminal.js';
@@ -232,6 +233,37 @@ describe('the TUI in a pseudo-terminal', () => {
     );
     terminal.sendKeys('log\r');
     await terminal.until('the next command', () => loggedActions().includes('run log'));
+  });
+
+  /** Stalls the terminal, and runs commands whose output is due over several frames. */
+  async function runWhileStalled(terminal: PseudoTerminal): Promise<void> {
+    terminal.stallOutput();
+    for (const value of [1, 2, 3]) {
+      terminal.sendKeys(`enqueue(${value})\r`);
+      await terminal.until('the command', () => loggedActions().includes(`run enqueue(${value})`));
+      await sleep(100);
+    }
+    expect(terminal.text()).not.to.include('added message 3');
+  }
+
+  it('keeps running while the terminal is stalled, and then shows the newest frame', async () => {
+    const terminal = await startFixture();
+    await runWhileStalled(terminal);
+    terminal.resumeOutput();
+    await terminal.waitForText('added message 3');
+  });
+
+  it('suspends only after a stalled terminal has been restored, and paints nothing on the main screen', async () => {
+    const terminal = await startFixture({ env: { FIXTURE_BUSY: '1' } });
+    await runWhileStalled(terminal);
+    terminal.signal('SIGTSTP');
+    await sleep(300);
+    expect(terminal.isStopped).to.equal(false);
+    terminal.resumeOutput();
+    await terminal.until('the main screen', (screen) => !screen.isAlternateScreen && screen.isStopped);
+    expect(terminal.text().trim()).to.equal('');
+    terminal.signal('SIGCONT');
+    await terminal.waitForText('added message 3');
   });
 
   it('ignores Ctrl-Z if there is no shell with job control', async () => {

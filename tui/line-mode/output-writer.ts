@@ -1,5 +1,6 @@
 /** Writes replies to a stream in order, until its reader closes it or a write fails. */
 import type { Writable } from 'node:stream';
+import { STALL_TIMEOUT_MS, waitUnlessInterrupted } from '../platform/interrupts.js';
 
 export interface FailedWrite {
   readonly error: Error;
@@ -9,13 +10,22 @@ export interface FailedWrite {
 const READER_CLOSED_CODES: ReadonlySet<unknown> = new Set(['EPIPE', 'ECONNRESET']);
 
 export class OutputWriter {
-  readonly #stream: Writable;
+  #stream: Writable;
   #closed = false;
   #hasWritten = false;
   #failedWrite: FailedWrite | null = null;
+  readonly #backlog_max: number;
+  #backlog = 0;
+  #droppedCount = 0;
+  #lastWrite = Promise.resolve();
+  /** True from a write that timed out after an interrupt until the reader reads again. */
+  #isStalled = false;
+  #filter = (text: string) => text;
 
-  constructor(stream: Writable) {
+  /** While more than `backlog_max` characters wait for the reader, further writes are dropped and counted. */
+  constructor(stream: Writable, backlog_max = Number.POSITIVE_INFINITY) {
     this.#stream = stream;
+    this.#backlog_max = backlog_max;
     stream.on('error', (error) => this.#onError(error, ''));
   }
 
@@ -33,21 +43,57 @@ export class OutputWriter {
     return this.#failedWrite;
   }
 
-  /** Writes `text` and a newline, or nothing for ''. Resolves when the write completes or fails. */
+  /** Sends later writes to `stream`. */
+  redirect(stream: Writable): void {
+    this.#stream = stream.on('error', (error) => this.#onError(error, ''));
+  }
+
+  /** Passes the text of later `writeLine` calls through `filter`. */
+  filterLines(filter: (text: string) => string): void {
+    this.#filter = filter;
+  }
+
+  /** Writes `text` and a newline, or nothing for ''. Resolves like `flush`. */
   writeLine(text: string): Promise<void> {
-    return text === '' ? Promise.resolve() : this.write(`${text}\n`);
+    return text === '' ? Promise.resolve() : this.write(`${this.#filter(text)}\n`);
   }
 
   /** Writes `data` unchanged. If writing bytes fails, `describeBytes` supplies the text to report instead. */
   write(data: string | Uint8Array, describeBytes: () => string = () => ''): Promise<void> {
     if (this.#closed) return Promise.resolve();
     this.#hasWritten ||= data.length > 0;
-    return new Promise((resolve) =>
+    if (this.#backlog > this.#backlog_max) {
+      this.#droppedCount++;
+      return Promise.resolve();
+    }
+    this.#send(data, describeBytes);
+    return this.flush();
+  }
+
+  /** Resolves when all writes so far have completed or failed, or if they are stalled after an interrupt. */
+  flush(): Promise<void> {
+    return waitUnlessInterrupted(this.#lastWrite, this.#isStalled ? 0 : STALL_TIMEOUT_MS).then((isWritten) => {
+      this.#isStalled = !isWritten;
+    });
+  }
+
+  #send(data: string | Uint8Array, describeBytes: () => string): void {
+    this.#backlog += data.length;
+    this.#lastWrite = new Promise((resolve) =>
       this.#stream.write(data, (error) => {
         if (error) this.#onError(error, typeof data === 'string' ? data : describeBytes());
+        this.#backlog -= data.length;
+        this.#isStalled = false;
+        if (this.#backlog === 0) this.#reportDropped();
         resolve();
       }),
     );
+  }
+
+  #reportDropped(): void {
+    const count = this.#droppedCount;
+    this.#droppedCount = 0;
+    if (count > 0) void this.writeLine(`\nwarning: messages dropped while the output was not being read: ${count}`);
   }
 
   /** Records only the first error, because later errors are its consequences. */

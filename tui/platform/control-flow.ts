@@ -1,5 +1,6 @@
 /** Shared functions for waiting, timeouts, process signals and fallbacks. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { recordSignal } from './interrupts.js';
 
 export interface Deferred<T = void> {
   readonly promise: Promise<T>;
@@ -54,8 +55,12 @@ export function tryOr<T>(run: () => T, fallback: T): T {
 }
 
 export function onSignals(signals: readonly NodeJS.Signals[], listener: (signal: NodeJS.Signals) => void): () => void {
-  for (const signal of signals) process.on(signal, listener);
+  const handle = (signal: NodeJS.Signals) => {
+    recordSignal(signal);
+    listener(signal);
+  };
+  for (const signal of signals) process.on(signal, handle);
   return () => {
-    for (const signal of signals) process.off(signal, listener);
+    for (const signal of signals) process.off(signal, handle);
   };
 }

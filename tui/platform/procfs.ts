@@ -1,10 +1,13 @@
 /** Reads process information from /proc on Linux. */
 import { readFileSync } from 'node:fs';
-import { tryOr } from './control-flow.js';
 
 /** Reads a file under /proc. Returns '' if the process has exited or is another user's, or if not on Linux. */
 export function readProcFile(file: string): string {
-  return tryOr(() => readFileSync(`/proc/${file}`, 'latin1'), '');
+  try {
+    return readFileSync(`/proc/${file}`, 'latin1');
+  } catch {
+    return '';
+  }
 }
 
 /** Decodes /proc/<pid>/stat. Times are in clock ticks. Empty input is reported as a zombie process. */
@@ -13,5 +16,5 @@ export function parseProcStat(stat: string) {
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   const field = (number: number) => fields[number - 3] ?? '';
   const [parent, userTicks, systemTicks] = [Number(field(4)), Number(field(14)), Number(field(15))];
-  return { state: field(3) || 'Z', parent, userTicks, systemTicks, start: field(22) };
+  return { state: field(3) || 'Z', parent, userTicks, systemTicks, start: field(22), terminalDevice: Number(field(7)) };
 }

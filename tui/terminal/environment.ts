@@ -18,6 +18,16 @@ export function supportsColour(env: TerminalVariables): boolean {
   return !env['NO_COLOR'] && env['TERM'] !== 'dumb';
 }
 
+/** True if standard input and output are a terminal that can show the TUI, a replay or the dashboard. */
+export function hasFullScreenTerminal(): boolean {
+  return process.stdin.isTTY === true && process.stdout.isTTY === true && supportsFullScreen(process.env);
+}
+
+/** How a view draws on a terminal, given the `--ascii` option. */
+export function terminalStyle(ascii: boolean, env: TerminalVariables): { ascii: boolean; colour: boolean } {
+  return { ascii: ascii || !supportsUnicode(env), colour: supportsColour(env) };
+}
+
 export const systemClock = {
   now: () => performance.now(),
   wall: () => Date.now(),

@@ -5,15 +5,20 @@
 
 import { constants } from 'node:os';
 import { debounceSignal } from '../../protocol/platform/signal-debounce.js';
+import { recordInterrupt, STALL_TIMEOUT_MS } from '../platform/interrupts.js';
+import { writeFromChild } from './child-writer.js';
 import { suspendProcessGroup } from './environment.js';
 import type { FrameClock } from './frame-writer.js';
 import type { KeyEvent } from './key-event.js';
 import { TtyKeyReader } from './key-reader.js';
+import { flushTerminalOutputSync, unblockTerminalOutput } from './output-queue.js';
 
 const CSI = '\u001b[';
 /** Switches to the alternate screen, disables line wrapping and enables bracketed paste. */
 const ENTER_FULL_SCREEN = `${CSI}?1049h${CSI}?7l${CSI}?2004h${CSI}0m${CSI}2J`;
 const LEAVE_FULL_SCREEN = `${CSI}?2004l${CSI}?7h${CSI}?25h${CSI}0m${CSI}?1049l`;
+/** Cancels an unfinished escape sequence and ends synchronized output, after a frame was written only in part. */
+const ABANDON_FRAME = `\u0018${CSI}?2026l`;
 
 const ESCAPE_TIMEOUT_MS = 50;
 /** A bracketed paste is treated as complete if no more input arrives for this long. */
@@ -45,13 +50,19 @@ export class TtyMode {
   readonly #handlers: TtyHandlers;
   readonly #clock: FrameClock;
   #inputFlushTimer: { cancel(): void } | null = null;
-  #state: 'new' | 'open' | 'stopped' | 'closed' = 'new';
+  #state: 'new' | 'open' | 'suspended' | 'closed' = 'new';
   #bufferedStderr: string[] = [];
-  readonly #originalStderrWrite = process.stderr.write;
+  readonly #originalStdoutWrite: typeof process.stdout.write;
+  readonly #originalStderrWrite: typeof process.stderr.write;
+  /** The last switch to the main screen while the terminal has not read it; otherwise null. */
+  #pendingRestore: symbol | null = null;
 
   constructor(handlers: TtyHandlers, clock: FrameClock) {
     this.#handlers = handlers;
     this.#clock = clock;
+    unblockTerminalOutput();
+    this.#originalStdoutWrite = process.stdout.write;
+    this.#originalStderrWrite = process.stderr.write;
   }
 
   open(): void {
@@ -62,7 +73,7 @@ export class TtyMode {
     process.stdin.on('error', this.#onHangup);
     process.stdout.on('error', ignoreStdoutError);
     process.on('exit', this.#onExit);
-    process.on('uncaughtExceptionMonitor', this.#onExit);
+    process.on('uncaughtExceptionMonitor', this.#onCrash);
     process.on('SIGTSTP', this.#onSigtstp);
     process.on('SIGCONT', this.#onResume);
     process.on('SIGWINCH', this.#onResize);
@@ -72,13 +83,13 @@ export class TtyMode {
   /** Restores the terminal and prints the exit lines. Idempotent. */
   close(): void {
     if (this.#state === 'new' || this.#state === 'closed') return;
+    process.stdout.write = this.#originalStdoutWrite;
     if (this.#state === 'open') this.#restoreTerminal();
     this.#state = 'closed';
     this.#inputFlushTimer?.cancel();
     process.stdin.off('data', this.#onData);
     process.stdin.off('end', this.#onHangup);
-    process.off('exit', this.#onExit);
-    process.off('uncaughtExceptionMonitor', this.#onExit);
+    process.off('uncaughtExceptionMonitor', this.#onCrash);
     process.off('SIGTSTP', this.#onSigtstp);
     process.off('SIGCONT', this.#onResume);
     process.off('SIGWINCH', this.#onResize);
@@ -95,28 +106,37 @@ export class TtyMode {
   }
 
   /** Suspends the process as ^Z normally does, and restores the terminal until `fg`. */
-  readonly suspend = (): void => {
-    if (this.#state !== 'open') return;
-    this.#restoreTerminal();
-    process.off('SIGTSTP', this.#onSigtstp);
-    suspendProcessGroup();
-    process.on('SIGTSTP', this.#onSigtstp);
-    this.#onResume();
-  };
+  readonly suspend = (): void =>
+    this.#suspendWith(() => {
+      process.off('SIGTSTP', this.#onSigtstp);
+      suspendProcessGroup();
+      process.on('SIGTSTP', this.#onSigtstp);
+      this.#onResume();
+    });
 
   /** Handles a SIGTSTP from another process. */
-  readonly #onSigtstp = (): void => {
+  readonly #onSigtstp = (): void => this.#suspendWith(() => process.kill(process.pid, 'SIGSTOP'));
+
+  /** Calls `stop` when the terminal is restored. Until a stalled terminal reads again, the process keeps running. */
+  #suspendWith(stop: () => void): void {
     if (this.#state !== 'open') return;
-    this.#restoreTerminal();
-    this.#state = 'stopped';
-    process.kill(process.pid, 'SIGSTOP');
-  };
+    this.#state = 'suspended';
+    this.#restoreTerminal(() => {
+      if (this.#state === 'suspended') stop();
+    });
+    // Discard frames, which would be painted on the main screen.
+    if (this.#state === 'suspended') process.stdout.write = () => true;
+  }
 
   readonly #onResume = (): void => {
     if (this.#state === 'closed') return;
     this.#state = 'open';
+    this.#pendingRestore = null;
+    process.stdout.write = this.#originalStdoutWrite;
     this.#enterFullScreen();
     this.#handlers.repaint();
+    // If the terminal was resized meanwhile, only the shell got the signal.
+    process.kill(process.pid, 'SIGWINCH');
   };
 
   // Node.js emits no `resize` if the size changes and changes back, although the terminal loses rows.
@@ -130,6 +150,7 @@ export class TtyMode {
    */
   readonly #signalHandlers = TERMINATION_SIGNALS.map((signal) => {
     const handler = debounceSignal(() => {
+      recordInterrupt();
       // A closing terminal is reported twice: by the end of stdin, and by SIGHUP.
       if (this.#state === 'closed' && signal === 'SIGHUP') return;
       if (this.#state === 'closed') process.exit(signalExitCode(signal));
@@ -139,7 +160,18 @@ export class TtyMode {
     return [signal, handler] as const;
   });
 
-  readonly #onExit = (): void => this.close();
+  /** Node.js prints the error next, and it must appear on the main screen. */
+  readonly #onCrash = (): void => {
+    this.close();
+    flushTerminalOutputSync(STALL_TIMEOUT_MS);
+  };
+
+  /** If the terminal is still stalled, leaves a process behind that restores it when it reads again. */
+  readonly #onExit = (): void => {
+    this.close();
+    if (this.#pendingRestore === null || flushTerminalOutputSync(0)) return;
+    void writeFromChild(1, ABANDON_FRAME + LEAVE_FULL_SCREEN);
+  };
 
   /** Handles the loss of the terminal like SIGHUP, which usually accompanies it. */
   readonly #onHangup = (): void => {
@@ -174,11 +206,19 @@ export class TtyMode {
     };
   }
 
-  #restoreTerminal(): void {
+  #restoreTerminal(onRestored = () => {}): void {
     process.stderr.write = this.#originalStderrWrite;
-    process.stdout.write(LEAVE_FULL_SCREEN);
-    setRawMode(false);
     process.stdin.pause();
+    const restore = Symbol('restore');
+    // Changing the mode can block until the terminal has read all output, so it comes last. Node.js resets it at exit.
+    const finish = () => {
+      if (this.#pendingRestore !== restore) return;
+      this.#pendingRestore = null;
+      setRawMode(false);
+      onRestored();
+    };
+    this.#pendingRestore = restore;
+    if (process.stdout.write(LEAVE_FULL_SCREEN, finish)) finish();
   }
 }
 

@@ -1,4 +1,5 @@
 /** Runs a program in a pseudo-terminal, sends it keys, and reads the screen as a user would see it. */
+import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import pty from '@lydell/node-pty';
 import xterm from '@xterm/headless';
@@ -48,6 +49,16 @@ export class PseudoTerminal {
   /** Sends text as keyboard input, in a single write. */
   sendKeys(text: string): void {
     this.#process.write(text);
+  }
+
+  /** Makes the terminal accept no output until `resumeOutput`. It uses Ctrl-S, which it enables even in raw mode. */
+  stallOutput(): void {
+    execFileSync('stty', ['-F', `/proc/${this.pid}/fd/0`, 'ixon', '-ixany']);
+    this.sendKeys('\u0013');
+  }
+
+  resumeOutput(): void {
+    this.sendKeys('\u0011');
   }
 
   signal(name: NodeJS.Signals): void {

@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { constants } from 'node:os';
 import type { Lock } from '../../../protocol/client/types.js';
+import { shareStandardError } from '../../line-mode/standard-streams.js';
 import { ignoringSighup } from '../../platform/nohup.js';
 import { identifyProcess, ProcessTree } from './process-tree.js';
 import { Watchdog } from './watchdog.js';
@@ -75,6 +76,7 @@ export async function runGuarded(
     },
   });
   try {
+    shareStandardError();
     const child = spawn(file, args, { stdio: 'inherit', env: { ...options.environment, ...lockVariables } });
     const exited = waitForExit(child, file);
     if (child.pid !== undefined) {
