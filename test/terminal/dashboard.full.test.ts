@@ -43,6 +43,24 @@ describe('the dashboard in a terminal', () => {
     expect(terminal.text()).to.include("'::").and.not.to.include('?');
   });
 
+  it('writes no colours with NO_COLOR, and only ASCII in a non-Unicode locale', async () => {
+    const terminal = await startDashboard({ columns: 60, rows: 20, env: { NO_COLOR: '1', LANG: 'C' } });
+    expect([...terminal.foregroundColours]).to.deep.equal([null]);
+    expect(terminal.rawOutput).not.to.match(/\P{ASCII}/u);
+    expect(terminal.text()).to.include('+- nodes -').and.not.to.include('?');
+  });
+
+  for (const [name, end] of [
+    ['Ctrl-D', (terminal: PseudoTerminal) => terminal.sendKeys('\u0004')],
+    ['SIGHUP', (terminal: PseudoTerminal) => terminal.signal('SIGHUP')],
+  ] as const)
+    it(`restores the terminal and exits on ${name}`, async () => {
+      const terminal = await startDashboard({});
+      end(terminal);
+      await terminal.until('the main screen', (screen) => !screen.isAlternateScreen);
+      expect(await terminal.exited).to.equal(0);
+    });
+
   it('prints no warning of Node.js over its charts', async () => {
     const terminal = await startDashboard({});
     terminal.sendKeys('q');
@@ -50,7 +68,7 @@ describe('the dashboard in a terminal', () => {
     expect(terminal.rawOutput.match(/\w*Warning: .*/g)).to.equal(null);
   });
 
-  it('returns to the shell on Ctrl-Z and on quit, and never changes the window title', async () => {
+  it('returns to the shell on Ctrl-Z and on quit, resumes at the new size, and never changes the window title', async () => {
     const env = { PS1: 'READY> ', ENV: '' };
     const terminal = new PseudoTerminal('-i', [], { program: 'sh', columns: 100, env });
     terminals.push(terminal);
@@ -62,8 +80,9 @@ describe('the dashboard in a terminal', () => {
       'the shell',
       (screen) => !screen.isAlternateScreen && screen.text().trimEnd().endsWith('READY>'),
     );
+    terminal.resize(120, 40);
     terminal.sendKeys('fg\r');
-    await terminal.waitForText('n1 leads');
+    await terminal.until('the size that was set meanwhile', (screen) => screen.rows()[39]?.length === 120);
     terminal.sendKeys('q');
     await terminal.until(
       'the shell',

@@ -2,14 +2,15 @@
 
 import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT } from '../line-mode/exit-code.js';
-import { createClusterHandle, onInterrupt } from '../line-mode/line-mode.js';
+import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardError } from '../line-mode/standard-streams.js';
-import { supportsUnicode, systemClock } from '../terminal/environment.js';
+import { createTheme } from '../screen/view/theme.js';
+import { hasFullScreenTerminal, systemClock, terminalStyle } from '../terminal/environment.js';
 import { runDashboard } from '../tools/dashboard/dashboard.js';
 import { reportFailureAsText } from './run-and-report.js';
 
 export async function runDashboardCommand(options: GlobalOptions): Promise<number> {
-  if (!process.stdin.isTTY || !process.stdout.isTTY || process.env['TERM'] === 'dumb') {
+  if (!hasFullScreenTerminal()) {
     await standardError().writeLine(
       'error: the dashboard requires an interactive terminal; for plain text, use `concord status` and `concord metrics`',
     );
@@ -20,8 +21,8 @@ export async function runDashboardCommand(options: GlobalOptions): Promise<numbe
     const supervisor = await handle.context.supervisor();
     const cluster = await handle.context.cluster();
     const title = supervisor?.cluster ?? (options.cluster || options.connect.join(', '));
-    const ascii = options.ascii || !supportsUnicode(process.env);
-    await runDashboard({ title, ascii, cluster, supervisor, clock: systemClock, onInterrupt }, process.stdout);
+    const theme = createTheme(terminalStyle(options.ascii, process.env));
+    await runDashboard({ title, theme, cluster, supervisor, clock: systemClock });
     return EXIT.ok;
   } catch (error) {
     return reportFailureAsText(error);

@@ -1,17 +1,20 @@
-/** Fixture process that shows the dashboard with fixed data until `q` is pressed. */
-import { DashboardCanvas } from '../../../tui/tools/dashboard/canvas.js';
+/** Fixture process that shows the dashboard with fixed data until the user quits. */
+import { createTheme } from '../../../tui/screen/view/theme.js';
+import { terminalStyle } from '../../../tui/terminal/environment.js';
+import { DashboardTerminal } from '../../../tui/tools/dashboard/dashboard-terminal.js';
 
 const samplesPerSecond = Array.from({ length: 60 }, (_, second) => second % 10);
 const samplesByNode = new Map([
   ['n1', samplesPerSecond],
   ['n2', samplesPerSecond.toReversed()],
 ]);
-const canvas = new DashboardCanvas(process.stdout, process.argv.includes('--ascii'), (key) => {
-  if (key !== 'q') return;
-  canvas.close();
+const theme = createTheme(terminalStyle(process.argv.includes('--ascii'), process.env));
+const view = new DashboardTerminal(theme, quit, () => {});
+function quit(): void {
+  view.close();
   process.exit();
-});
-canvas.show({
+}
+view.show({
   title: 'concord demo   AVAILABLE',
   commits: samplesByNode,
   latencies: samplesByNode,

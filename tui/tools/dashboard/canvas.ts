@@ -1,12 +1,14 @@
 /** Draws the dashboard's charts, tables and logs with blessed, laid out for the current terminal size. */
+import { PassThrough } from 'node:stream';
 import blessed from 'blessed';
 import type contrib from 'blessed-contrib';
 // The package's index would add every widget to the bundle, including the map and its vulnerable dependency xml2js.
 // @ts-expect-error: only the index has type definitions.
 import lineChart from 'blessed-contrib/lib/widget/charts/line.js';
 import { formatCount } from '../../format/format.js';
+import type { Theme } from '../../screen/view/theme.js';
+import { toAsciiSymbols } from '../../terminal/ascii-symbols.js';
 import { fitToWidth, truncateEnd } from '../../terminal/cells.js';
-import { suspendProcessGroup } from '../../terminal/environment.js';
 import { sanitize } from '../../terminal/sanitize.js';
 import type { NodeSeries } from './series.js';
 
@@ -38,6 +40,7 @@ const NODE_COLOURS = [
 ] as const;
 const DEFAULT_COLOUR = 'normal';
 const BORDER_STYLE = { border: { type: 'line' }, style: { label: { bold: true } } } as const;
+const BAR_BLOCK = '▇';
 const AXIS_LABEL_INTERVAL_S = 15;
 const MESSAGES_BOX_SCREEN_WIDTH_MIN = 100;
 const MESSAGES_BOX_WIDTH = 24;
@@ -45,60 +48,45 @@ const CACHE_BOX_WIDTH = 20;
 /** One row for each MESI state, plus the border. */
 const CACHE_BOX_HEIGHT = 6;
 
+const ESC = '\u001b';
+/** Matches a style code, and captures its attributes such as bold, which blessed writes before the colours. */
+const STYLE_CODE = new RegExp(`${ESC}\\[((?:\\d\\b(?:;\\d\\b)*)?)[\\d;]*m`, 'g');
+
+/** Draws frames of one size as text. blessed never gets the terminal, because it ignores the terminal conventions. */
 export class DashboardCanvas {
   readonly #screen: blessed.Widgets.Screen;
-  #drawFrame: ((frame: DashboardFrame) => void) | null = null;
-  #lastFrame: DashboardFrame | null = null;
-  readonly #ascii: boolean;
+  readonly #drawFrame: (frame: DashboardFrame) => void;
+  readonly #theme: Theme;
 
-  constructor(output: NodeJS.WriteStream, ascii: boolean, onKey: (name: string) => void) {
-    this.#ascii = ascii;
-    // Prefer Unicode borders, because not every terminal has the alternate character set that blessed would use.
-    if (!ascii) process.env['NCURSES_NO_UTF8_ACS'] = '1';
+  constructor(columns: number, rows: number, theme: Theme) {
+    this.#theme = theme;
     // Always use xterm's terminfo: blessed cannot compile some other entries, and prints errors on the screen.
     this.#screen = blessed.screen({
-      output,
-      smartCSR: true,
+      input: new PassThrough(),
+      output: Object.assign(new PassThrough().resume(), { columns, rows }),
       fullUnicode: false,
-      forceUnicode: !ascii,
       terminal: 'xterm-256color',
       warnings: false,
     });
-    this.#screen.on('keypress', (_: string, { full }: { full: string }) =>
-      full === 'C-z' ? this.#suspend() : onKey(full),
-    );
-    // Charts cannot be resized, so rebuild them.
-    this.#screen.on('resize', () => {
-      this.#drawFrame = null;
-      if (this.#lastFrame !== null) this.show(this.#lastFrame);
-    });
+    this.#drawFrame = this.#buildLayout();
   }
 
-  show(frame: DashboardFrame): void {
-    this.#lastFrame = frame;
-    this.#drawFrame ??= this.#buildLayout();
+  /** Returns the rows of the screen with their style codes, separated by newlines. */
+  draw(frame: DashboardFrame): string {
     this.#drawFrame(frame);
     this.#screen.render();
+    // The type definitions wrongly declare no result.
+    const styled = (this.#screen.screenshot() as unknown as string).replace(/\n$/, '');
+    const text = this.#theme.colour ? styled : styled.replace(STYLE_CODE, `${ESC}[$1m`);
+    return this.#theme.ascii ? toAscii(text) : text;
   }
 
   close(): void {
     this.#screen.destroy();
   }
 
-  /** Handles Ctrl-Z: returns the terminal to the shell until `fg`. */
-  #suspend(): void {
-    const screen = this.#screen as blessed.Widgets.Screen & { leave(): void; enter(): void };
-    screen.leave();
-    process.stdin.setRawMode(false);
-    suspendProcessGroup();
-    process.stdin.setRawMode(true);
-    screen.enter();
-    screen.render();
-  }
-
   #buildLayout(): (frame: DashboardFrame) => void {
     const screen = this.#screen;
-    for (const child of [...screen.children]) child.destroy();
     const columns = Number(screen.width);
     const rows = Number(screen.height);
     if (columns < TERMINAL_SIZE_MIN.columns || rows < TERMINAL_SIZE_MIN.rows) {
@@ -120,7 +108,7 @@ export class DashboardCanvas {
 
     const title = blessed.box({ top: 0, height: 1 });
     const chart = (left: number, width: number, label: string) =>
-      createChart({ top: 1, left, width, height: chartHeight, label }, this.#ascii);
+      createChart({ top: 1, left, width, height: chartHeight, label });
     const commits = chart(0, halfWidth, ' commits/s by leader ');
     const latencies = chart(halfWidth, columns - halfWidth, ' mean command latency, ms ');
     const nodes = box({ top: middleTop, left: 0, width: nodesWidth, height: middleHeight }, 'nodes');
@@ -140,7 +128,6 @@ export class DashboardCanvas {
     for (const widget of [title, commits, latencies, nodes, logs]) screen.append(widget);
     if (isWide) screen.append(messages);
     if (hasCacheBox) screen.append(cacheLines);
-    const block = this.#ascii ? '#' : '▇';
     return (frame) => {
       const colours = new Map(frame.nodes.rows.map(([id = ''], i) => [id, NODE_COLOURS[i % NODE_COLOURS.length]]));
       title.setContent(truncateEnd(frame.title, columns));
@@ -148,9 +135,9 @@ export class DashboardCanvas {
       latencies.setData(toChartLines(frame.latencies, colours));
       nodes.setContent(formatTable(frame.nodes, nodesWidth - 2, colours));
       messages.setContent(
-        formatBars(frame.messagesByShard, MESSAGES_BOX_WIDTH - 2, block).join('\n') || 'all queues are empty',
+        formatBars(frame.messagesByShard, MESSAGES_BOX_WIDTH - 2, BAR_BLOCK).join('\n') || 'all queues are empty',
       );
-      cacheLines.setContent(formatBars(frame.cacheLinesByState, CACHE_BOX_WIDTH - 2, block).join('\n'));
+      cacheLines.setContent(formatBars(frame.cacheLinesByState, CACHE_BOX_WIDTH - 2, BAR_BLOCK).join('\n'));
       logs.setLabel(` ${frame.logs.label} `);
       const visible = frame.logs.lines.slice(-(rows - logTop - 2));
       logs.setContent(visible.map((line) => truncateEnd(sanitize(line), logsWidth - 4)).join('\n'));
@@ -160,11 +147,8 @@ export class DashboardCanvas {
 
 type NodeColours = ReadonlyMap<string, (typeof NODE_COLOURS)[number] | undefined>;
 
-function createChart(
-  bounds: { top: number; left: number; width: number; height: number; label: string },
-  ascii: boolean,
-) {
-  const line = (lineChart as typeof contrib.line)({
+function createChart(bounds: { top: number; left: number; width: number; height: number; label: string }) {
+  return (lineChart as typeof contrib.line)({
     ...BORDER_STYLE,
     ...bounds,
     // A longer label would overlap the chart.
@@ -177,13 +161,13 @@ function createChart(
     // The type definitions wrongly declare this option as a boolean.
     showNthLabel: AXIS_LABEL_INTERVAL_S as never,
   });
-  if (ascii)
-    line.on('attach', () => {
-      const { _canvas: canvas } = (line as unknown as { ctx: { _canvas: { frame(): string } } }).ctx;
-      const frame = canvas.frame.bind(canvas);
-      canvas.frame = () => frame().replace(/[\u2800-\u28ff]/g, brailleToAscii);
-    });
-  return line;
+}
+
+/** Like the TUI, draws a character without an ASCII form as a question mark. */
+function toAscii(text: string): string {
+  return toAsciiSymbols(text)
+    .replace(/[\u2800-\u28ff]/g, brailleToAscii)
+    .replace(/\P{ASCII}/gu, '?');
 }
 
 /** Approximates a chart's Braille character in ASCII, by whether its dots are high, low or both. */

@@ -12,20 +12,19 @@ import { initialScreenState, type ScreenState } from '../../screen/state/screen-
 import { clusterTitle, isLive, sortedNodes } from '../../screen/state/selectors.js';
 import { ReducerStore, type ScreenClock } from '../../screen/state/store.js';
 import { describeNode } from '../../screen/view/node-display.js';
-import { createTheme } from '../../screen/view/theme.js';
+import type { Theme } from '../../screen/view/theme.js';
 import type { LocalNode, Supervisor } from '../../supervisor/types.js';
-import { type ChartBar, DashboardCanvas, type DashboardFrame, type DashboardTable } from './canvas.js';
+import type { ChartBar, DashboardFrame, DashboardTable } from './canvas.js';
+import { DashboardTerminal } from './dashboard-terminal.js';
 import { CommitRates, MeanLatencies } from './series.js';
 
 export interface DashboardOptions {
   readonly title: string;
-  readonly ascii: boolean;
+  readonly theme: Theme;
   readonly cluster: Cluster;
   /** The supervisor of the local nodes, whose logs are shown; null if the cluster is not local. */
   readonly supervisor: Supervisor | null;
   readonly clock: ScreenClock;
-  /** Calls `listener` when a signal asks the process to exit. Returns a function that unsubscribes. */
-  onInterrupt(listener: () => void): () => void;
 }
 
 const METRICS_TIMEOUT_MS = 900;
@@ -33,26 +32,28 @@ const METRICS_TIMEOUT_MS = 900;
 const DRAW_INTERVAL_MS = 500;
 const SAMPLE_INTERVAL_MS = 1000;
 
-/** Shows the dashboard until `q`, Ctrl-C or a signal, and then restores the terminal. */
-export async function runDashboard(options: DashboardOptions, output: NodeJS.WriteStream): Promise<void> {
-  const { clock, cluster } = options;
+/** Shows the dashboard until `q`, Ctrl-C, Ctrl-D or a signal, and then restores the terminal. */
+export async function runDashboard(options: DashboardOptions): Promise<void> {
+  const { clock, cluster, theme } = options;
   const store = new ReducerStore(initialScreenState(options.title, true, clock.now()), reduceScreen, clock);
   const commits = new CommitRates();
   const latencies = new MeanLatencies();
   const logs = new MergedLogView();
   const exit = new AbortController();
-  const theme = createTheme({ ascii: options.ascii, colour: true });
   let messagesByShard: readonly ChartBar[] = [];
 
-  const canvas = new DashboardCanvas(output, options.ascii, (key) => {
-    if (key === 'q' || key === 'C-c') exit.abort();
-    if (key === 'l') logs.cycleLevel();
-    if (key === 'n') logs.cycleNode(sortedNodes(store.get()).map(({ id }) => id));
-    draw();
-  });
+  const view = new DashboardTerminal(
+    theme,
+    () => exit.abort(),
+    (key) => {
+      if (key === 'l') logs.cycleLevel();
+      if (key === 'n') logs.cycleNode(sortedNodes(store.get()).map(({ id }) => id));
+      draw();
+    },
+  );
   const draw = () => {
     if (!exit.signal.aborted)
-      canvas.show(
+      view.show(
         buildFrame(store.get(), theme, { commits: commits.series, latencies: latencies.series, messagesByShard, logs }),
       );
   };
@@ -79,7 +80,6 @@ export async function runDashboard(options: DashboardOptions, output: NodeJS.Wri
   const unsubscribers = [
     cluster.observe((news) => store.dispatch({ kind: 'observation', news }, 'soon')),
     options.supervisor?.watch(onProcesses),
-    options.onInterrupt(() => exit.abort()),
   ];
   const sample = async () => {
     store.dispatch({ kind: 'tick' });
@@ -100,7 +100,7 @@ export async function runDashboard(options: DashboardOptions, output: NodeJS.Wri
     for (const timer of timers) clearInterval(timer);
     for (const unsubscribe of unsubscribers) unsubscribe?.();
     store.close();
-    canvas.close();
+    view.close();
   }
 }
 
@@ -157,7 +157,7 @@ const NODE_COLUMNS = [
 
 export function buildFrame(
   state: ScreenState,
-  theme: ReturnType<typeof createTheme>,
+  theme: Theme,
   data: Pick<DashboardFrame, 'commits' | 'latencies' | 'messagesByShard'> & { logs: MergedLogView },
 ): DashboardFrame {
   const nodes = sortedNodes(state).map((node) => describeNode(state, node, theme));
