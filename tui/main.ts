@@ -8,14 +8,13 @@ import type { GlobalOptions } from './config/global-options.js';
 import { onLoginWarning } from './config/login.js';
 import { EXIT } from './line-mode/exit-code.js';
 import { runCommandLines, runStdin } from './line-mode/line-mode.js';
-import { finishOutput, standardError, standardOutput } from './line-mode/standard-streams.js';
+import { applyReportStyle, finishOutput, standardError, standardOutput } from './line-mode/standard-streams.js';
 import { tryOr } from './platform/control-flow.js';
-import { supportsFullScreen } from './terminal/environment.js';
+import { hasFullScreenTerminal } from './terminal/environment.js';
 
 /** Opens the TUI if both stdin and stdout are a TTY, and line mode otherwise. */
 async function runInteractive(options: GlobalOptions): Promise<number> {
-  const isTty = process.stdin.isTTY === true && process.stdout.isTTY === true;
-  if (!isTty || options.plain || options.json || !supportsFullScreen(process.env)) return runStdin(options);
+  if (options.plain || options.json || !hasFullScreenTerminal()) return runStdin(options);
   // Suppress login warnings, because text on stderr would garble the TUI.
   onLoginWarning(() => {});
   // Set `NODE_ENV` only for the TUI. A child of `with-lock` must not inherit it, or npm skips dev dependencies.
@@ -27,6 +26,12 @@ async function runInteractive(options: GlobalOptions): Promise<number> {
 async function runUpOrDown(verb: 'up' | 'down', options: GlobalOptions): Promise<number> {
   const upDown = await import('./cli/up-down.js');
   return upDown[verb](options, standardOutput());
+}
+
+/** Prepares standard output for a subcommand that prints a report, and returns `options`. */
+function forReport<T extends GlobalOptions>(options: T): T {
+  applyReportStyle(options);
+  return options;
 }
 
 function version(): string {
@@ -60,8 +65,8 @@ async function main(): Promise<number> {
       invite: (options) => import('./cli/invite-certs-mode.js').then(({ runInvite }) => runInvite(options)),
       createCerts: (directory, options) =>
         import('./cli/invite-certs-mode.js').then(({ runCerts }) => runCerts(directory, options)),
-      renewCerts: (options) => import('./cli/renew-mode.js').then(({ runRenew }) => runRenew(options)),
-      doctor: (options) => import('./cli/doctor-mode.js').then(({ runDoctor }) => runDoctor(options)),
+      renewCerts: (options) => import('./cli/renew-mode.js').then(({ runRenew }) => runRenew(forReport(options))),
+      doctor: (options) => import('./cli/doctor-mode.js').then(({ runDoctor }) => runDoctor(forReport(options))),
       importBullMQ: (url, options) => import('./cli/import-mode.js').then(({ runImport }) => runImport(url, options)),
       gateway: (options) => import('./cli/gateway-mode.js').then(({ runGateway }) => runGateway(options)),
       dashboard: async (options) => {
@@ -74,7 +79,8 @@ async function main(): Promise<number> {
         const { runReplay } = await import('./cli/replay-mode.js');
         return runReplay(file, options);
       },
-      bench: (kind, options) => import('./cli/bench-mode.js').then(({ runBench }) => runBench(kind, options)),
+      bench: (kind, options) =>
+        import('./cli/bench-mode.js').then(({ runBench }) => runBench(kind, forReport(options))),
       withLock: (lock, program, options) =>
         import('./cli/with-lock-mode.js').then(({ runWithLock }) => runWithLock(lock, program, options)),
       drill: async (files, options) => {
@@ -84,7 +90,7 @@ async function main(): Promise<number> {
         return (await import('./cli/drill-watch-mode.js')).watchDrill(files, options);
       },
       batch: (files, options) =>
-        import('./cli/batch-mode.js').then(({ runBatchFiles }) => runBatchFiles(files, options)),
+        import('./cli/batch-mode.js').then(({ runBatchFiles }) => runBatchFiles(files, forReport(options))),
     });
   } catch (error) {
     // Commander has already printed the error.

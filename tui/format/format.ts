@@ -75,6 +75,6 @@ export function isEmptyValue(value: unknown): boolean {
 }
 
 /** Shortens `text` to at most `length` UTF-16 units, and marks the cut with an ellipsis. */
-export function truncate(text: string, length: number): string {
-  return text.length > length ? `${text.slice(0, length - 1)}…` : text;
+export function truncate(text: string, length: number, ellipsis = '…'): string {
+  return text.length > length ? `${text.slice(0, length - ellipsis.length)}${ellipsis}` : text;
 }

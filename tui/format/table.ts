@@ -5,6 +5,8 @@ import { isEmptyValue, truncate } from './format.js';
 
 /** Table cells with more characters than this are not aligned, and are truncated on a terminal. */
 export const CELL_LENGTH_MAX = 100;
+/** ASCII, because line mode prints text unchanged in every locale. */
+const ELLIPSIS = '...';
 
 const DURATION_MS_COLUMNS: ReadonlySet<string> = new Set([
   'since',
@@ -27,7 +29,7 @@ export function formatTable(rows: readonly TableRow[], cell_max = Number.POSITIV
   const values = rows.map((row) => new Map<string, unknown>(Object.entries(row)));
   const lines = [
     columns,
-    ...values.map((row) => columns.map((column) => truncate(formatCell(column, row.get(column)), cell_max))),
+    ...values.map((row) => columns.map((column) => truncate(formatCell(column, row.get(column)), cell_max, ELLIPSIS))),
   ];
   const widths = columns.map((_, i) => Math.max(...lines.map((line) => widthForAlignment(line[i] ?? ''))));
   const alignsRight = columns.map((column) => values.every((row) => isRightAligned(column, row.get(column))));
@@ -59,7 +61,7 @@ export function formatTableOrNone(rows: readonly TableRow[], cell_max?: number):
 /** Formats one row on one line: `queue default  id 12`. */
 export function formatRecord(row: TableRow, cell_max = Number.POSITIVE_INFINITY): string {
   return Object.entries(row)
-    .map(([column, value]) => `${column} ${truncate(formatCell(column, value), cell_max)}`)
+    .map(([column, value]) => `${column} ${truncate(formatCell(column, value), cell_max, ELLIPSIS)}`)
     .join('  ');
 }
 
