@@ -42,10 +42,9 @@ describe('the CLI on a terminal or pipe', function () {
     expect(await pollUntil(isMet, 45_000, 20), String(isMet)).to.equal(true);
   }
 
-  /** Waits briefly for a held lock, so that its holder prints a notice. */
+  /** Announces the revocation of a lock, so that its holder prints a notice. */
   async function askFor(lock: string): Promise<void> {
-    const acquired = other.lock(lock).acquire({ wait_ms: 500 });
-    expect(await acquired.catch(() => null)).to.equal(null);
+    expect(await openCli(['revoke', lock, '--after', '5m', '--yes']).exited).to.equal(0);
   }
 
   it('ends the TUI on SIGTERM during a stall, and restores the terminal when it reads again', async () => {
