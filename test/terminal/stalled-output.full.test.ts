@@ -6,6 +6,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -45,6 +46,8 @@ describe('the CLI on a terminal or pipe', function () {
   /** Announces the revocation of a lock, so that its holder prints a notice. */
   async function askFor(lock: string): Promise<void> {
     expect(await openCli(['revoke', lock, '--after', '5m', '--yes']).exited).to.equal(0);
+    // The stalled notice cannot be observed. If it comes later than this, the test only checks less.
+    await sleep(500);
   }
 
   it('ends the TUI on SIGTERM during a stall, and restores the terminal when it reads again', async () => {
