@@ -110,7 +110,8 @@ describe('the CLI on a terminal or pipe', function () {
   });
 
   it('keeps with-lock running while its program fills standard error', async () => {
-    const program = ['sh', '-c', 'exec yes >&2'];
+    // The second writer fills the room that this process's first read makes, which is too little to wake the first.
+    const program = ['sh', '-c', 'yes >&2 & sleep 0.3; exec yes >&2'];
     const child = spawn(process.execPath, [
       CLI_PROGRAM,
       '--data',
