@@ -84,7 +84,7 @@ async function main(): Promise<number> {
       withLock: (lock, program, options) =>
         import('./cli/with-lock-mode.js').then(({ runWithLock }) => runWithLock(lock, program, options)),
       drill: async (files, options) => {
-        if (!options.watch) return (await import('./cli/drill-mode.js')).runDrills(files, options);
+        if (!options.watch) return (await import('./cli/drill-mode.js')).runDrills(files, forReport(options));
         onLoginWarning(() => {});
         await import('./screen/env.js');
         return (await import('./cli/drill-watch-mode.js')).watchDrill(files, options);

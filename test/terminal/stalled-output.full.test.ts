@@ -76,6 +76,17 @@ describe('the CLI on a terminal or pipe', function () {
     expect(await terminal.exited).to.equal(130);
   });
 
+  it('ends line mode on SIGTERM while a command is following a key', async () => {
+    const terminal = openCli(['--plain']);
+    await other.cache().set('followed', 1);
+    terminal.sendKeys('watch followed\r');
+    await terminal.waitForText('"key":"followed"');
+    terminal.stallOutput();
+    await other.cache().set('followed', 2);
+    terminal.signal('SIGTERM');
+    expect(await terminal.exited).to.equal(130);
+  });
+
   it('prints all replies in order after a stall, before it exits', async () => {
     const terminal = openCli(['--plain']);
     await terminal.waitForText('concord>');

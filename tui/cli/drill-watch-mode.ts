@@ -7,7 +7,7 @@ import { standardError } from '../line-mode/standard-streams.js';
 import { runScreen } from '../screen/app.js';
 import { openHistory } from '../screen/history-file.js';
 import type { BatchJob } from '../screen/screen-context.js';
-import { supportsFullScreen } from '../terminal/environment.js';
+import { hasFullScreenTerminal } from '../terminal/environment.js';
 import type { Batch } from '../tools/batch/batch.js';
 import { chooseTarget, DEFAULT_TEMP_TARGET, describeTarget } from '../tools/batch/target.js';
 import { readDrill } from '../tools/drill/included-drills.js';
@@ -55,6 +55,6 @@ function requireWatchable(
   if (json || plain || junit !== null)
     throw new ConcordError('USAGE', '--watch opens the TUI, so it cannot be combined with --json, --plain or --junit');
   if (readonly) throw new ConcordError('NOT_ALLOWED', 'drill is not allowed in read-only mode');
-  if (!process.stdin.isTTY || !process.stdout.isTTY || !supportsFullScreen(process.env))
+  if (!hasFullScreenTerminal())
     throw new ConcordError('USAGE', '--watch requires an interactive terminal; without it, the report is plain text');
 }

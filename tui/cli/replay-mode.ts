@@ -8,7 +8,7 @@ import { standardError } from '../line-mode/standard-streams.js';
 import type { Recording } from '../screen/recording/recording.js';
 import { decodeRecording } from '../screen/recording/recording-file.js';
 import { createReplayContext } from '../screen/replay-context.js';
-import { supportsFullScreen } from '../terminal/environment.js';
+import { hasFullScreenTerminal } from '../terminal/environment.js';
 import { reportFailureAsText } from './run-and-report.js';
 
 export async function runReplay(file: string, options: GlobalOptions): Promise<number> {
@@ -18,7 +18,7 @@ export async function runReplay(file: string, options: GlobalOptions): Promise<n
   } catch (error) {
     return reportFailureAsText(error);
   }
-  if (!process.stdin.isTTY || !process.stdout.isTTY || !supportsFullScreen(process.env)) {
+  if (!hasFullScreenTerminal()) {
     await standardError().writeLine('error: replay requires an interactive terminal that can display the TUI');
     return EXIT.usage;
   }

@@ -110,7 +110,8 @@ async function runUnderLock(
     onSignal: onDirectSignals,
   });
   stopLockEvents();
-  if (failure !== null) await stderr.writeLine(failure);
+  // Not awaited, because a stalled terminal must not delay the release.
+  if (failure !== null) void stderr.writeLine(failure);
   const lostError = await releaseLock(lock, timeout, reportError);
   if (lostError === null) return code;
   await reportError(lostError);

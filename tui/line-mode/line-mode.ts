@@ -99,10 +99,12 @@ function createStreams({ json }: GlobalOptions, input: Readable | null): Pick<Co
 
 const TERMINATION_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 
-export function onInterrupt(listener: () => void): () => void {
+export function onInterrupt(listener: (signal: NodeJS.Signals) => void): () => void {
   const ignoresHangup = shouldOutliveTerminal();
-  const notify = debounceSignal(listener);
+  let latest: NodeJS.Signals;
+  const notify = debounceSignal(() => listener(latest));
   const onSignal = (signal: NodeJS.Signals) => {
+    latest = signal;
     if (signal !== 'SIGHUP' || !ignoresHangup) notify();
   };
   return onSignals(TERMINATION_SIGNALS, onSignal);

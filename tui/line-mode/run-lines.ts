@@ -27,14 +27,14 @@ export interface LineModeOptions {
   readonly json: boolean;
   readonly raw: boolean;
   readonly stopOnError: boolean;
-  /** If true, show a prompt, and let an interrupt cancel only the running command. */
+  /** If true, show a prompt, and let Ctrl-C cancel only the running command. */
   readonly interactive: boolean;
   readonly showsMetadata: boolean;
   /** True if replies go to a terminal, in which case control characters are escaped and long cells truncated. */
   readonly isTty: boolean;
   readonly context: CommandContext;
   /** Registers a listener for interrupts such as Ctrl-C. Returns a function that removes it. */
-  onInterrupt(listener: () => void): () => void;
+  onInterrupt(listener: (signal?: NodeJS.Signals) => void): () => void;
 }
 
 const PROMPT = 'concord> ';
@@ -45,9 +45,9 @@ export async function runLines(options: LineModeOptions): Promise<number> {
   let code: number = EXIT.ok;
   let running: AbortController | null = null;
   let stopReading = () => {};
-  const stopListening = options.onInterrupt(() => {
+  const stopListening = options.onInterrupt((signal = 'SIGINT') => {
     running?.abort();
-    if (options.interactive && running !== null) return;
+    if (options.interactive && running !== null && signal === 'SIGINT') return;
     code = EXIT.interrupted;
     stopReading();
   });

@@ -2,7 +2,7 @@
 import './env.js';
 import { createDeferred, withTimeout } from '../platform/control-flow.js';
 import { formatNames } from '../syntax/names.js';
-import { supportsColour, supportsUnicode, systemClock } from '../terminal/environment.js';
+import { systemClock, terminalStyle } from '../terminal/environment.js';
 import { TtyFrameWriter } from '../terminal/frame-writer.js';
 import { signalExitCode, type TerminationSignal, TtyMode } from '../terminal/tty-mode.js';
 import { ClusterView } from './cluster-view.js';
@@ -23,10 +23,7 @@ export async function runScreen(
   context: ScreenContext,
   first?: { readonly line: string; readonly job: BatchJob },
 ): Promise<number> {
-  const theme = createTheme({
-    ascii: context.options.ascii || !supportsUnicode(process.env),
-    colour: supportsColour(process.env),
-  });
+  const theme = createTheme(terminalStyle(context.options.ascii, process.env));
   const { isReplay = false } = context;
   const out = new TtyFrameWriter(process.stdout, systemClock);
   const exit = createDeferred<number>();
