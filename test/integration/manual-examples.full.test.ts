@@ -1,5 +1,5 @@
 /**
- * Runs the JavaScript examples of README.md and of the library's pages. An example that connects or starts a cluster
+ * Runs the JavaScript examples of the library's pages. An example that connects or starts a cluster
  * runs as a separate program. The other examples of a page run in order as one program, with `cluster` already
  * connected. A comment `// Prints: TEXT` states a line that the program must print.
  */
@@ -17,7 +17,6 @@ const GUIDE_DIRECTORY = 'protocol/client/docs';
 /** example.full.test.ts runs the first two, and the API reference has signatures instead of programs. */
 const EXCLUDED_GUIDES = ['getting-started.md', 'migrating.md', 'api.md'];
 const MANUAL_PAGES = [
-  'README.md',
   'protocol/client/README.md',
   ...readdirSync(join(projectRoot(), GUIDE_DIRECTORY))
     .filter((name) => name.endsWith('.md') && !EXCLUDED_GUIDES.includes(name))

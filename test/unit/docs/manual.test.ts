@@ -63,6 +63,10 @@ describe('manual', () => {
     expect(PAGE_PATHS.filter((page) => !reached.has(page))).to.deep.equal([]);
   });
 
+  it('keeps the README within 150 lines', () => {
+    expect(readProjectFile('README.md').trimEnd().split('\n')).to.have.lengthOf.at.most(150);
+  });
+
   it('names the Node.js versions that package.json accepts', () => {
     const versions = [...engines.node.matchAll(/(\d+\.\d+)\.0/g)].map((match) => match[1]);
     expect(versions).to.have.lengthOf(2);
