@@ -50,7 +50,7 @@ export interface GroupState {
 /** The terms of a replica's log, and its part in elections since its node started. */
 export interface ReplicaHistory {
   /** The first known index of each of the newest 8 terms in the log, oldest first. */
-  readonly terms: readonly { readonly index: number; readonly term: number }[];
+  readonly terms: readonly TermStart[];
   /** The member that the replica has voted for in its current term, or `''`. */
   readonly vote: string;
   /** The last election in which the replica was a candidate, or null. */
@@ -59,10 +59,36 @@ export interface ReplicaHistory {
   readonly pre_vote: Campaign | null;
   /** The replica's last answer to each candidate's vote request and pre-vote request: at most 8, oldest first. */
   readonly ballots: readonly Ballot[];
-  /** The last term in which the replica stopped being the leader, with the reason as text, or null. */
-  readonly step_down: { readonly term: number; readonly reason: string } | null;
-  /** The indexes of the last uncommitted entries that a leader has overwritten, and that leader's term, or null. */
-  readonly discarded: { readonly first: number; readonly last: number; readonly term: number } | null;
+  /** The last time that the replica stopped being the leader, or null. */
+  readonly step_down: StepDown | null;
+  /** The last uncommitted entries of the replica that a leader has overwritten, or null. */
+  readonly discarded: DiscardedEntries | null;
+}
+
+/** The point in a replica's log from which its entries have one term. */
+export interface TermStart {
+  /** The index of the term's first entry, or of the last compacted entry if the term began before that. */
+  readonly index: number;
+  /** The Raft term of the entries. */
+  readonly term: number;
+}
+
+/** The end of a replica's leadership. */
+export interface StepDown {
+  /** The term that the replica led. */
+  readonly term: number;
+  /** Why the replica stepped down, as text. */
+  readonly reason: string;
+}
+
+/** Uncommitted log entries that a replica has removed, because they conflicted with the leader's log. */
+export interface DiscardedEntries {
+  /** The index of the first removed entry. */
+  readonly first: number;
+  /** The index of the last removed entry. */
+  readonly last: number;
+  /** The term of the leader whose log replaced the entries. */
+  readonly term: number;
 }
 
 /** A replica's attempt to become the leader. */
