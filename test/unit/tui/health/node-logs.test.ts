@@ -5,7 +5,9 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { executeLine } from '../../../../tui/commands/runtime/execute.js';
 import type { CommandContext } from '../../../../tui/connection/command-call.js';
-import { TargetSelection } from '../../../../tui/connection/selection.js';
+import type { Supervisor } from '../../../../tui/supervisor/types.js';
+import { stub } from '../../../support/stub.js';
+import { createCommandContext, FakeCluster } from '../../../support/tui/command-fakes.js';
 import { localNode } from '../../../support/tui/fake-cluster.js';
 
 describe('tail', () => {
@@ -13,11 +15,10 @@ describe('tail', () => {
   const logOf = (id: string) => join(directory, id, 'node.log');
   const entry = (second: number, msg: string) =>
     `${JSON.stringify({ level: 30, time: new Date(second * 1000).toISOString(), msg })}\n`;
-  const tail = (line: string, overrides: object = {}, signal = new AbortController().signal) => {
+  const tail = (line: string, overrides: Partial<CommandContext> = {}, signal = new AbortController().signal) => {
     const nodes = ['n1', 'n2'].map((id) => ({ ...localNode(id), data: join(directory, id) }));
-    const supervisor = async () => ({ nodes, watch: () => () => {} });
-    const context = { supervisor, view: new TargetSelection(), options: { timeout_ms: 1000 }, ...overrides };
-    return executeLine(line, context as unknown as CommandContext, signal);
+    const supervisor = async () => stub<Supervisor>({ nodes, watch: () => () => {} });
+    return executeLine(line, { ...createCommandContext(new FakeCluster()), supervisor, ...overrides }, signal);
   };
 
   beforeEach(() => {

@@ -2,7 +2,6 @@
 import { expect } from 'chai';
 import { complete, NO_COMPLETION_NAMES } from '../../../../tui/commands/parser/index.js';
 import { executeLine } from '../../../../tui/commands/runtime/execute.js';
-import type { CommandContext } from '../../../../tui/connection/command-call.js';
 import { ClusterView } from '../../../../tui/screen/cluster-view.js';
 import { createReplayContext } from '../../../../tui/screen/replay-context.js';
 import type { ScreenContext } from '../../../../tui/screen/screen-context.js';
@@ -12,6 +11,7 @@ import { LOG_PANEL } from '../../../../tui/screen/view/log-panel.js';
 import { rowText } from '../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../tui/screen/view/theme.js';
 import { checkCommand } from '../../../../tui/tools/batch/plain-batch.js';
+import { createCommandContext, FakeCluster } from '../../../support/tui/command-fakes.js';
 import { healthyScreen } from '../../../support/tui/headless-screen.js';
 
 const theme = createTheme({ ascii: false, colour: false });
@@ -97,7 +97,7 @@ describe('view commands', () => {
   });
 
   it('rejects the commands of the screen in line mode and in a batch file', async () => {
-    const context = { options: { readonly: false } } as CommandContext;
+    const context = createCommandContext(new FakeCluster());
     for (const line of ['panel raft', 'rewind', 'browse', 'clear', 'drill disk-full', 'run a.yaml']) {
       const { error } = await executeLine(line, context, new AbortController().signal);
       expect(error?.message, line).to.include('works only at the prompt of the TUI');
