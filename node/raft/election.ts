@@ -39,7 +39,7 @@ export function campaign(s: RaftState): void {
   s.out.hasStateChanged ||= s.role !== 'precandidate';
   s.role = 'precandidate';
   s.isTransferTarget = false;
-  s.history.onPreVote(campaignTerm(s));
+  s.history.onPreVote(campaignTerm(s), configurationOf(s));
   startVoteRound(s);
   // A replica's pre-vote for itself counts immediately. Its real vote counts only once it is durable.
   s.votes.set(s.self, true);
@@ -228,7 +228,7 @@ function becomeCandidate(s: RaftState): void {
   clearLeader(s);
   s.role = 'candidate';
   enterTerm(s, s.term + 1, s.self);
-  s.history.onCandidacy(s.term);
+  s.history.onCandidacy(s.term, configurationOf(s));
   s.out.hasStateChanged = true;
   s.votes.clear();
 }

@@ -1,5 +1,5 @@
 /** Remembers a replica's part in recent elections, for display. No decision of the consensus core depends on it. */
-import type { NodeId } from './types.js';
+import type { Configuration, NodeId } from './types.js';
 
 /** Answers to vote requests that are remembered: enough for both rounds of four candidates. */
 const BALLOTS_MAX = 8;
@@ -11,6 +11,8 @@ export interface Campaign {
   readonly term: number;
   readonly cause: CampaignCause;
   readonly previous_leader: NodeId;
+  readonly voters: readonly NodeId[];
+  readonly votes: readonly NodeId[];
   readonly won: boolean;
 }
 
@@ -51,19 +53,20 @@ export class RaftHistory {
   }
 
   /** `term` is the term that the replica would enter as a candidate. */
-  onPreVote(term: number): void {
-    this.#update({ pre_vote: this.#campaignFor(term) });
+  onPreVote(term: number, configuration: Configuration): void {
+    this.#update({ pre_vote: this.#campaignFor(term, configuration) });
   }
 
-  onCandidacy(term: number): void {
-    this.#update({ campaign: this.#campaignFor(term), pre_vote: null });
+  onCandidacy(term: number, configuration: Configuration): void {
+    this.#update({ campaign: this.#campaignFor(term, configuration), pre_vote: null });
     this.#cause = 'retry';
   }
 
-  onElected(self: NodeId): void {
+  onElected(self: NodeId, votes: ReadonlyMap<NodeId, boolean>): void {
     const { campaign } = this.#view;
     this.#previousLeader = self;
-    this.#update({ campaign: campaign && { ...campaign, won: true } });
+    const granted = [...votes.keys()].filter((id) => votes.get(id));
+    this.#update({ campaign: campaign && { ...campaign, votes: granted, won: true } });
   }
 
   onSteppedDown(term: number, reason: string): void {
@@ -83,8 +86,10 @@ export class RaftHistory {
     this.#update({ discarded: { first, last, term } });
   }
 
-  #campaignFor(term: number): Campaign {
-    return { term, cause: term === 1 ? 'bootstrap' : this.#cause, previous_leader: this.#previousLeader, won: false };
+  #campaignFor(term: number, configuration: Configuration): Campaign {
+    const cause = term === 1 ? 'bootstrap' : this.#cause;
+    const voters = [...new Set([...configuration.voters, ...configuration.outgoing])];
+    return { term, cause, previous_leader: this.#previousLeader, voters, votes: [], won: false };
   }
 
   #update(changes: Partial<RaftHistoryView>): void {

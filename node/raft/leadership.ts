@@ -33,7 +33,7 @@ export function becomeLeader(s: RaftState): void {
   invariant(s.role !== 'leader', 'a replica that is already the leader must not be elected again');
   s.role = 'leader';
   s.leader = s.self;
-  s.history.onElected(s.self);
+  s.history.onElected(s.self, s.votes);
   s.electionAttempts = 0;
   s.isTransferTarget = false;
   s.electionAt = Number.POSITIVE_INFINITY;

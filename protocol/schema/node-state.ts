@@ -103,6 +103,10 @@ export interface Campaign {
   readonly cause: 'bootstrap' | 'timeout' | 'disconnected' | 'transfer' | 'stepped-down' | 'retry' | 'start';
   /** The last leader that the replica knew before the campaign, or `''`. */
   readonly previous_leader: string;
+  /** The members that could vote when the campaign began. */
+  readonly voters: readonly string[];
+  /** The voters that elected the replica, including itself. Empty unless it has won. */
+  readonly votes: readonly string[];
   /** True if the replica was elected. */
   readonly won: boolean;
 }

@@ -17,12 +17,25 @@ type ReportedLog = Omit<NodeLog, 'conflict'>;
 /** Returns the last reported log of each node that has a replica of the displayed group, in the order of the nodes. */
 export function selectNodeLogs(state: ScreenState): NodeLog[] {
   const group = focusedGroup(state);
-  const logs = sortedNodes(state).flatMap((node): ReportedLog[] => {
+  const reported = sortedNodes(state).flatMap((node): ReportedLog[] => {
     const replica = node.groups[group];
     return replica === undefined ? [] : [{ node, replica, history: node.told.histories?.[group] }];
   });
+  const logs = reported.map((log) => (log.replica.role === 'leader' ? withFollowersProgress(log, reported) : log));
   const leader = findNewestLeader(logs);
   return logs.map((log) => ({ ...log, conflict: leader === undefined ? null : findConflict(log, leader) }));
+}
+
+/**
+ * Nodes report at different moments, so a follower could appear to be ahead of its leader. An entry of the leader's
+ * term, and the commit index that covers it, can only have come from that leader.
+ */
+function withFollowersProgress(leader: ReportedLog, logs: readonly ReportedLog[]): ReportedLog {
+  const { term } = leader.replica;
+  const followers = logs.filter((log) => log.replica.term === term && termAt(log, log.replica.last) === term);
+  const highest = (index: 'last' | 'commit') =>
+    Math.max(...[leader, ...followers].map(({ replica }) => replica[index]));
+  return { ...leader, replica: { ...leader.replica, last: highest('last'), commit: highest('commit') } };
 }
 
 /** Returns the log of the leader with the highest term. A cut-off leader of an earlier term can coexist with it. */

@@ -79,7 +79,7 @@ function describeElection(logs: readonly NodeLog[], term: number): string[] {
     const outcome = won || id === leader ? `${id} won` : isDecided ? `${id} lost` : 'No majority yet';
     return [
       `Term ${campaign.term}: ${id} campaigned because ${CAUSE_TEXTS[cause](previous_leader)}.`,
-      `${outcome}: ${describeVotes(logs, id, campaign.term, false)}.`,
+      `${outcome}: ${describeVotes(logs, id, campaign, false)}.`,
     ];
   });
 }
@@ -105,30 +105,35 @@ function describeLeaderless(
       : []),
     ...(pre_vote !== null && replica.role === 'precandidate'
       ? [
-          `${node.id} asks if it could win term ${pre_vote.term} (pre-vote): ${describeVotes(logs, node.id, pre_vote.term, true)}.`,
+          `${node.id} asks if it could win term ${pre_vote.term} (pre-vote): ${describeVotes(logs, node.id, pre_vote, true)}.`,
         ]
       : []),
   ];
 }
 
 /** Lists the voters by their answer to a candidate, as in `n1 and n3 voted for it; n2 did not answer`. */
-function describeVotes(logs: readonly NodeLog[], candidate: string, term: number, pre: boolean): string {
+function describeVotes(
+  logs: readonly NodeLog[],
+  candidate: string,
+  { term, voters, votes }: Campaign,
+  pre: boolean,
+): string {
   const granted = pre ? 'agreed' : 'voted for it';
   const votersByAnswer = new Map<string, string[]>([[granted, pre ? [] : [candidate]]]);
-  for (const id of logs.find(({ node }) => node.id === candidate)?.replica.voters ?? []) {
+  for (const id of voters) {
     if (id === candidate) continue;
     const { history, replica } = logs.find(({ node }) => node.id === id) ?? {};
     const ballot = history?.ballots.find(
       (item) => item.candidate === candidate && item.term === term && item.pre === pre,
     );
-    // A voter that has restarted has forgotten its ballots, but not its vote.
-    const hasVoted = !pre && replica?.term === term && history?.vote === candidate;
+    // A voter that has restarted has forgotten its ballots, and one that has left the group reports none.
+    const hasVoted = votes.includes(id) || (!pre && replica?.term === term && history?.vote === candidate);
     const refusal = ballot?.refusal == null ? 'did not answer' : `refused (${REFUSAL_TEXTS[ballot.refusal]})`;
     const answer = hasVoted || ballot?.refusal === null ? granted : refusal;
     votersByAnswer.set(answer, [...(votersByAnswer.get(answer) ?? []), id]);
   }
   return [...votersByAnswer]
-    .filter(([, voters]) => voters.length > 0)
-    .map(([answer, voters]) => `${formatList(voters)} ${answer}`)
+    .filter(([, ids]) => ids.length > 0)
+    .map(([answer, ids]) => `${formatList(ids)} ${answer}`)
     .join('; ');
 }

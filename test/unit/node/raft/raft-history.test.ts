@@ -20,7 +20,8 @@ describe("a Raft replica's history", () => {
 
   it('names the first election a bootstrap, and records the votes for its winner', () => {
     const { cluster, first, historyOf } = startCluster();
-    expect(historyOf(first).campaign).to.deep.equal({ term: 1, cause: 'bootstrap', previous_leader: '', won: true });
+    expect(historyOf(first).campaign).to.deep.include({ term: 1, cause: 'bootstrap', voters: cluster.ids, won: true });
+    expect(historyOf(first).campaign?.votes).to.include(first).and.have.length(2);
     for (const id of cluster.followers())
       expect(historyOf(id).ballots).to.deep.include({ candidate: first, term: 1, pre: false, refusal: null });
   });
@@ -31,7 +32,7 @@ describe("a Raft replica's history", () => {
       if (cause === 'disconnected') cluster.crash(first);
       else if (cause === 'timeout') cluster.isolate(first);
       else cluster.transferLeadership(first, follower);
-      expect(awaitSuccessor()).to.deep.equal({ term: 2, cause, previous_leader: first, won: true });
+      expect(awaitSuccessor()).to.include({ term: 2, cause, previous_leader: first, won: true });
     }
   });
 

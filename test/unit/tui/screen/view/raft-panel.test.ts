@@ -54,9 +54,9 @@ class WatchedGroup {
   }
 
   /** Reports the state of the running replicas, and returns the panel's text. */
-  look(width = WIDTH): string {
+  look(width = WIDTH, ids = this.cluster.runningIds): string {
     this.screen.advance(100);
-    for (const id of this.cluster.runningIds) {
+    for (const id of ids) {
       const raft = this.cluster.group(id);
       const { role, term, leader, commit, last } = raft.view();
       const s0 = groupState({ role, term, leader, commit, last });
@@ -106,6 +106,18 @@ describe('the Raft panel', () => {
     expect(text).to.match(/^log index +… +151 +152 .*191 .*1052$/m);
     expect(cellsOf(text, group.first)).to.match(/^… 1 \[1] … \[1]$/);
     expect(cellsOf(text, next)).to.match(/^… 1 2 … 2 …( 2)+$/);
+  });
+
+  it("names the winner's majority even if those voters do not report, as after they have left the group", () => {
+    const group = new WatchedGroup();
+    expect(group.look(WIDTH, [group.first])).to.match(/won: n\d and n\d voted for it; n\d did not answer/);
+  });
+
+  it('never shows a follower ahead of its leader, although the follower has reported later', () => {
+    const group = new WatchedGroup();
+    group.look();
+    group.propose(group.first, 2);
+    expect(cellsOf(group.look(WIDTH, group.cluster.followers()), group.first)).to.equal('1 1 1');
   });
 
   it('names the voters that refuse, with their reason', () => {
