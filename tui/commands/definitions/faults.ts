@@ -2,6 +2,7 @@
 import { ConcordError } from '../../../protocol/errors.js';
 import type { Fault } from '../../../protocol/schema/node-state.js';
 import { type CommandCall, type CommandOutcome, requireNode } from '../../connection/command-call.js';
+import { CONNECTION_WAIT_MS, waitForConnection } from '../../connection/connection-wait.js';
 import { pluralize } from '../../format/format.js';
 import { formatTable } from '../../format/table.js';
 import { type ClusterStatus, fetchClusterStatus, type MemberStatus } from '../../health/cluster-status.js';
@@ -277,7 +278,14 @@ async function sendFaultRequests(
   const cluster = await call.cluster();
   const faultsByNode = new Map<string, readonly Fault[]>();
   const send = async ({ node, argument }: FaultRequest) => {
-    const { value } = await cluster.admin(command, argument, call.callOptions(node));
+    const request = () => cluster.admin(command, argument, call.callOptions(node));
+    // A partition cuts this client's connection to a node if another node proxies it, as can happen after a start. The
+    // client then connects directly, and a fault request is idempotent.
+    const { value } = await request().catch(async (error: unknown) => {
+      if (!(error instanceof ConcordError) || error.code !== 'UNREACHABLE') throw error;
+      await waitForConnection(cluster, node, CONNECTION_WAIT_MS);
+      return request();
+    });
     faultsByNode.set(node, (value as { readonly faults: readonly Fault[] }).faults);
   };
   await Promise.all(requests.map(send));

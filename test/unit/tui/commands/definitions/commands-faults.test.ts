@@ -30,6 +30,8 @@ type ActiveFaults = readonly Fault[] | null | 'down';
 describe('CLI fault injection commands', () => {
   let cluster: FakeCluster;
   let activeFaults: Record<string, ActiveFaults>;
+  /** The nodes whose connection breaks during their next injection request. */
+  const proxiedNodes = new Set<string | undefined>();
 
   beforeEach(() => {
     activeFaults = { n1: [], n2: [], n3: [] };
@@ -40,7 +42,10 @@ describe('CLI fault injection commands', () => {
       return nodeState(id, faults === null ? {} : { faults });
     };
     // The fake response to every injection request is one fault that names the node that received the request.
-    const injectFault = ({ options }: RecordedRequest) => ({ faults: [partitionFrom(`of ${options?.node}`)] });
+    const injectFault = ({ options }: RecordedRequest) =>
+      proxiedNodes.delete(options?.node)
+        ? new ConcordError('UNREACHABLE')
+        : { faults: [partitionFrom(`of ${options?.node}`)] };
     const healed = () => ({ faults: [] });
     cluster = new FakeCluster({
       status,
@@ -73,6 +78,13 @@ describe('CLI fault injection commands', () => {
     expect(error?.definite).to.equal(true);
     return `${error?.code}: ${error?.message}`;
   }
+
+  it('repeats a request whose proxied connection the partition itself has cut', async () => {
+    proxiedNodes.add('n3');
+    expect((await sentRequests('partition n1 | n2 n3')).slice(2)).to.deep.equal(
+      Array(2).fill(['n3', 'partition', { peers: ['n1'], way: 'both' }]),
+    );
+  });
 
   it('sends `partition` to both sides, each with the peers of the other side', async () => {
     expect(await sentRequests('partition n1 | n2 n3')).to.deep.equal([
