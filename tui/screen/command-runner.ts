@@ -47,6 +47,7 @@ export class CommandRunner {
   #beside: RunningCommand | null = null;
   /** Resolves when all tasks so far have ended. */
   #tasksEnded: Promise<unknown> = Promise.resolve();
+  #taskCount = 0;
   #unconfirmedLine: QueuedLine | null = null;
 
   /** `onReply` is called with a reply's output entry ID, but only if no further command is queued. */
@@ -134,7 +135,7 @@ export class CommandRunner {
 
   /** Quits, asking first if quitting would stop nodes that other clients use. `line` is the `exit` command, if any. */
   requestQuit(line: QueuedLine | null = null): void {
-    const text = quitConfirmationText(this.#store.get(), this.#context.nodesStoppedOnExit());
+    const text = quitConfirmationText(this.#store.get(), this.#context.nodesStoppedOnExit(), this.#taskCount > 0);
     if (text === null) {
       this.#quit();
       return;
@@ -215,7 +216,8 @@ export class CommandRunner {
   }
 
   #runTask(task: RunnerTask, controls: TaskControls): Promise<Reply> {
-    const replied = task(controls);
+    this.#taskCount++;
+    const replied = task(controls).finally(() => this.#taskCount--);
     this.#tasksEnded = this.#tasksEnded.then(() => replied);
     return replied;
   }
@@ -258,9 +260,11 @@ function internalErrorReply(command: string, cause: unknown): Reply {
 }
 
 /** The last client to quit stops the local nodes. Returns a warning if other clients are connected to them, or null. */
-function quitConfirmationText(state: ScreenState, nodeIds: readonly string[]): string | null {
+function quitConfirmationText(state: ScreenState, nodeIds: readonly string[], isBatchRunning: boolean): string | null {
   const others = countOtherClients(state, nodeIds);
   if (others === 0) return null;
+  // The clients of a batch cannot be told apart from other clients.
+  if (isBatchRunning) return `Quitting cancels the running batch, and stops ${formatNames(nodeIds)}. Quit anyway?`;
   const clientsText = others === 1 ? '1 other client is' : `${pluralize(others, 'other client')} are`;
   return `Quitting stops ${formatNames(nodeIds)}, and ${clientsText} still connected. Quit anyway?`;
 }

@@ -57,7 +57,7 @@ export const INTERACTIVE_COMMANDS = {
     successText: ({ group }, command) =>
       command.arguments.group === AUTO_SELECTION
         ? `the screen follows the group of your last command, now ${group}`
-        : `the screen and \`log\` show group ${group} until \`focus auto\``,
+        : `the screen and \`log\` show group ${group}${command.arguments.group === group ? '' : `, the shard of the queue ${command.arguments.group},`} until \`focus auto\``,
   }),
   save: defineCommand({
     section: 'terminal',

@@ -103,7 +103,8 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
   // A node without a replica of the focused group shows its role in the coordination group instead.
   const replica = focusedReplica ?? node.groups[COORDINATION_GROUP];
   const showsCoordination = condition === 'no-replica' && replica !== undefined;
-  const style = CONDITION_STYLES[showsCoordination ? replica.role : condition];
+  // Its symbol and colour stay plain, so that it does not look like a second leader of the displayed group.
+  const style = CONDITION_STYLES[condition];
   const stale_ms = staleDuration(state, node);
   const ifLive = (value: number | undefined) => (stale_ms === null ? (value ?? null) : null);
   return {
@@ -111,7 +112,9 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
     address: node.address,
     condition,
     glyph: theme.glyphs[style.glyph],
-    label: showsCoordination ? `${style.label.toLowerCase()} in ${COORDINATION_GROUP}` : style.label,
+    label: showsCoordination
+      ? `${CONDITION_STYLES[replica.role].label.toLowerCase()} in ${COORDINATION_GROUP}`
+      : style.label,
     tone: style.tone,
     description: describeCondition(state, node, condition),
     absenceText:
