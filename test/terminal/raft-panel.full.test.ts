@@ -77,7 +77,7 @@ describe('the Raft panel on a real cluster', function () {
 
     terminal.sendKeys('rewind\r');
     await terminal.waitForText('rewound to');
-    for (let step = 0; step < 20 && cellAt(terminal, old, index) !== lost; step++) {
+    for (let step = 0; step < 20 && !CONFLICT.test(terminal.text()); step++) {
       const frames = terminal.frameCount;
       terminal.sendKeys(UP);
       await terminal.until('the previous event', () => terminal.frameCount > frames && !terminal.isPainting);

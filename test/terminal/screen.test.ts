@@ -74,7 +74,7 @@ describe('TUI rendering', () => {
       const screen = lockScene(queueScene(cacheScene(render(size))));
       const open = (panel: PanelName) => screen.store.dispatch({ kind: 'open', panel });
       open('raft');
-      const entry = { index: 1044, term: 7, kind: 'command', command: 'dequeue', on: ['n1', 'n2', 'n3'] };
+      const entry = { index: 1044, term: 1, kind: 'command', command: 'dequeue', on: ['n1', 'n2', 'n3'] };
       screen.store.dispatch({ kind: 'log', rows: [{ ...entry, index: 1043, command: 'enqueue(41)' }, entry] });
       const text = await screen.text();
       expectGolden(`raft-${name}`, text);

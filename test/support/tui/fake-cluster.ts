@@ -46,11 +46,11 @@ export function leaderState(id: string, overrides: Partial<GroupState> = {}): Gr
   return groupState({ role: 'leader', leader: id, match, ...overrides });
 }
 
-/** Builds the history of a replica whose log has only entries of `term`, and that has taken part in no election. */
-export function historyOf(term: number): ReplicaHistory {
-  const elections = { vote: '', campaign: null, pre_vote: null, ballots: [], step_down: null, discarded: null };
-  return { terms: [{ index: 1, term }], ...elections };
-}
+/** The history of a replica whose entries are all of term 1, and that has taken part in no election. */
+const UNEVENTFUL_HISTORY: ReplicaHistory = {
+  terms: [{ index: 1, term: 1 }],
+  ...{ vote: '', campaign: null, pre_vote: null, ballots: [], step_down: null, discarded: null },
+};
 
 /** Builds a status event with a node's complete state. */
 export function statusEvent(
@@ -69,7 +69,7 @@ export function statusEvent(
     members: NODE_IDS.map((item) => ({ id: item, address: addressOf(item), connected: true, leaving: false })),
     shards: 1,
     groups,
-    histories: Object.fromEntries(Object.entries(groups).map(([group, { term }]) => [group, historyOf(term)])),
+    histories: Object.fromEntries(Object.keys(groups).map((group) => [group, UNEVENTFUL_HISTORY])),
     sessions: 2,
     clients: 1,
     space: 'ok',
@@ -93,7 +93,11 @@ export function healthyEvents(commit = 1042): Observation[] {
   const s0 = { commit, applied: commit, last: commit };
   return [
     ...NODE_IDS.map(upEvent),
-    statusEvent('n1', { c: leaderState('n1', { term: 3, commit: 17 }), s0: leaderState('n1', s0) }, { served: commit }),
+    statusEvent(
+      'n1',
+      { c: leaderState('n1', { term: 3, commit: 17, last: 17 }), s0: leaderState('n1', s0) },
+      { served: commit },
+    ),
     ...['n2', 'n3'].map((id) =>
       statusEvent(
         id,

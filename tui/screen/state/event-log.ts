@@ -1,4 +1,5 @@
 /** Derives the entries of the TUI's event log by comparing two consecutive screen states. */
+
 import { ownValue } from '../../../protocol/util/records.js';
 import { formatDuration, formatSize, pluralize } from '../../format/format.js';
 import { describeFaults, describeRepair } from '../../health/fault-text.js';
@@ -8,6 +9,7 @@ import { selectGroups } from './group-summaries.js';
 import { OWN_CLIENT_LABEL, selectLocks } from './lock-rows.js';
 import { outageEvents } from './outage-events.js';
 import { deadLetterEvents } from './queue-rows.js';
+import { selectNodeLogs } from './raft-logs.js';
 import {
   createEvent,
   type LoggedEvent,
@@ -16,13 +18,14 @@ import {
   SCREEN_LIMITS,
   type ScreenState,
 } from './screen-state.js';
-import { activeFaults, isLeaving, isPartitioned, sortedNodes } from './selectors.js';
+import { activeFaults, isLeaving, isLive, isPartitioned, sortedNodes } from './selectors.js';
 import type { ActionTime } from './store.js';
 
 export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   return [
     ...sortedNodes(after).flatMap((node) => nodeEvents(ownValue(before.nodes, node.id), node)),
     ...joinEvents(before, after),
+    ...conflictEvents(before, after),
     ...departureEvents(before, after),
     ...faultEvents(before, after),
     ...outageEvents(before, after),
@@ -47,6 +50,21 @@ function nodeEvents(old: NodeView | undefined, node: NodeView): NewEvent[] {
 function startFailureEvents(old: NodeView | undefined, { id, heard, process }: NodeView): NewEvent[] {
   if (heard !== null || process?.state !== 'failed' || old?.process?.state === 'failed') return [];
   return [createEvent('down', `${id} failed to start: ${process.reason || 'process exited unexpectedly'}`)];
+}
+
+/** Marks the moment at which the Raft panel shows logs that have diverged, so that a rewind can step to it. */
+function conflictEvents(before: ScreenState, after: ScreenState): NewEvent[] {
+  const conflicting = (state: ScreenState, group: string) =>
+    selectNodeLogs(state, group).flatMap(({ node, conflict }) =>
+      conflict !== null && isLive(state, node) ? [node.id] : [],
+    );
+  return Object.keys(after.outages).flatMap((id) =>
+    (after.outages[id]?.led ?? [])
+      .filter((group) => conflicting(after, group).includes(id) && !conflicting(before, group).includes(id))
+      .map((group) =>
+        createEvent('warn', `${id} has uncommitted entries of ${group} that the new leader will overwrite`),
+      ),
+  );
 }
 
 /** Reports a new member when another node first lists it. A node lists itself before the cluster has accepted it. */

@@ -14,9 +14,8 @@ export interface NodeLog {
 
 type ReportedLog = Omit<NodeLog, 'conflict'>;
 
-/** Returns the last reported log of each node that has a replica of the displayed group, in the order of the nodes. */
-export function selectNodeLogs(state: ScreenState): NodeLog[] {
-  const group = focusedGroup(state);
+/** Returns the last reported log of each node that has a replica of the Raft group, in the order of the nodes. */
+export function selectNodeLogs(state: ScreenState, group = focusedGroup(state)): NodeLog[] {
   const reported = sortedNodes(state).flatMap((node): ReportedLog[] => {
     const replica = node.groups[group];
     return replica === undefined ? [] : [{ node, replica, history: node.told.histories?.[group] }];

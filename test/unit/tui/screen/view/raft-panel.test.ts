@@ -208,9 +208,9 @@ describe('the Raft panel', () => {
   });
 
   it('scrolls to its last row', () => {
-    const log = Array.from({ length: 40 }, (_, back) => ({ index: 1042 - back, term: 7, command: 'dequeue' }));
+    const log = Array.from({ length: 40 }, (_, back) => ({ index: 1042 - back, term: 1, command: 'dequeue' }));
     const state = { ...healthyScreen().state, open: 'raft' as const, size: { columns: 80, rows: 24 }, log };
     const { page, max } = scrollRange(state, THEME);
-    expect(panelLines(state, WIDTH, max, page + 2).at(-1)).to.match(/1,?003 +7 +dequeue/);
+    expect(panelLines(state, WIDTH, max, page + 2).at(-1)).to.match(/1,?003 +1 +dequeue/);
   });
 });
