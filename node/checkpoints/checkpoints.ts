@@ -8,6 +8,8 @@ import type { CheckpointView } from '../engine/tables/checkpoint-view.js';
 import type { StateStore, StoreTransaction } from '../environment/state-store.js';
 import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
+import type { CheckpointPhase } from '../snapshots/live-reader.js';
+import type { CheckpointObserver } from '../snapshots/sender.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import type { DiskReserve } from '../storage/disk-reserve.js';
 import type { SegmentPin } from '../storage/segment-inventory.js';
@@ -58,6 +60,9 @@ export const ENTRY_BATCHES_MAX = 200_000;
 /** The first log entry format version whose releases can read the stored row counts of paged tables. */
 const ROW_COUNTS_VERSION = 3;
 
+/** Key spaces are allocated from 1. */
+const NO_KEY_SPACE = 0;
+
 export interface CheckpointsHost {
   readonly reserve: Pick<DiskReserve, 'isRefusing' | 'hasBacklog' | 'logLimits' | 'canStore'>;
   now(): number;
@@ -65,6 +70,8 @@ export interface CheckpointsHost {
   replica(group: GroupId): Replica | undefined;
   /** Returns the index after which other members still need the entries of the group's log. */
   entriesNeededAfter(group: GroupId): number;
+  /** Called when a checkpoint begins. */
+  observe?(group: GroupId): CheckpointObserver | undefined;
   /** Called after a checkpoint was requested or has ended, or the log was compacted. */
   onProgress(): void;
   /** Called if the state store can no longer be written. */
@@ -80,6 +87,7 @@ interface RunningCheckpoint {
   readonly dirtyBytes: number;
   readonly view: CheckpointView;
   readonly transaction: StoreTransaction;
+  readonly observer: CheckpointObserver | undefined;
   bytes: number;
   hasAllRows: boolean;
   isCommitting: boolean;
@@ -140,8 +148,19 @@ export class Checkpoints {
     this.#highestKeySpace = Math.max(0, ...store.spaces(), ...[...metadata.values()].map(({ space }) => space));
   }
 
+  /** Returns the group's newest flushed checkpoint, unless it has none or has discarded the rows. */
   latestOf(group: GroupId): CheckpointMetadata | undefined {
-    return this.#latestFlushedByGroup.get(group);
+    return this.isDiscarded(group) ? undefined : this.#latestFlushedByGroup.get(group);
+  }
+
+  isDiscarded(group: GroupId): boolean {
+    return this.#latestFlushedByGroup.get(group)?.isDiscarded === true;
+  }
+
+  phaseOf(group: GroupId): CheckpointPhase {
+    const running = this.#running.get(group);
+    if (this.#installingGroups.has(group) || running?.isCommitting) return 'committing';
+    return running === undefined ? 'idle' : 'encoding';
   }
 
   /** Returns the index of the group's newest flushed checkpoint, or 0 if there is none. */
@@ -235,7 +254,24 @@ export class Checkpoints {
     const previous = this.#latestFlushedByGroup.get(group);
     this.#latestFlushedByGroup.set(group, metadata);
     this.#installingGroups.delete(group);
-    if (previous !== undefined) this.#dropSpace(previous.space);
+    if (previous !== undefined && !previous.isDiscarded) this.#dropSpace(previous.space);
+  }
+
+  /**
+   * Replaces the checkpoint of a suspended, idle replica by one without rows, and then deletes the rows. A crash in
+   * between leaves a key space that the next start drops. The replica's term must be durable, as for any checkpoint.
+   */
+  discard(replica: Replica, done: () => void): void {
+    const { id: group } = replica.raft;
+    const previous = this.#metadataOf(replica);
+    const metadata: CheckpointMetadata = { ...previous, space: NO_KEY_SPACE, isDiscarded: true };
+    this.#installingGroups.add(group);
+    this.#store.begin().commit({ group, bytes: encodeCheckpointMetadata(metadata) }, (error) => {
+      if (error !== null) return this.#host.fatal(error);
+      this.#latestFlushedByGroup.set(group, metadata);
+      this.#installingGroups.delete(group);
+      this.#dropSpace(previous.space, done);
+    });
   }
 
   /** Aborts all running checkpoints, except one that is being committed. */
@@ -243,11 +279,8 @@ export class Checkpoints {
     for (const { isCommitting, transaction } of this.#running.values()) if (!isCommitting) transaction.abort();
   }
 
-  #begin(replica: Replica, onFlushed?: CheckpointCallback): void {
-    const { raft, machine } = replica;
-    const index = replica.applied;
-    if (replica.findOutdatedMember(ROW_COUNTS_VERSION) === '') machine.enableRowCounts();
-    const metadata: CheckpointMetadata = {
+  #metadataOf({ raft, machine, applied: index }: Replica): CheckpointMetadata {
+    return {
       space: this.#latestFlushedByGroup.get(raft.id)?.space ?? this.allocateKeySpace(),
       index,
       term: raft.log.termAt(index) ?? 0,
@@ -255,6 +288,12 @@ export class Checkpoints {
       configuration: raft.configurationAt(index),
       rows: machine.rowsVersion,
     };
+  }
+
+  #begin(replica: Replica, onFlushed?: CheckpointCallback): void {
+    const { raft, machine } = replica;
+    if (replica.findOutdatedMember(ROW_COUNTS_VERSION) === '') machine.enableRowCounts();
+    const metadata = this.#metadataOf(replica);
     const startedAt = this.#host.now();
     this.#lastBegun.set(raft.id, { applied: replica.appliedBytes, at: startedAt });
     const transaction = this.#store.begin();
@@ -269,6 +308,7 @@ export class Checkpoints {
       dirtyBytes,
       view,
       transaction,
+      observer: this.#host.observe?.(raft.id),
       onFlushed,
       ...progress,
     });
@@ -285,7 +325,7 @@ export class Checkpoints {
     };
     this.#requests = this.#requests.filter((request) => !satisfied.includes(request) && !isUnreachable(request));
     for (const { group, done } of satisfied) {
-      const metadata = this.#latestFlushedByGroup.get(group);
+      const metadata = this.latestOf(group);
       if (metadata !== undefined) done(metadata);
     }
   }
@@ -385,6 +425,7 @@ export class Checkpoints {
       if (rows === undefined) return false;
       if (rows !== null && rows.length > 0) {
         checkpoint.bytes += rows.length;
+        checkpoint.observer?.onRows(rows);
         transaction.add(metadata.space, rows);
       }
       checkpoint.hasAllRows = rows === null;
@@ -417,6 +458,7 @@ export class Checkpoints {
   #onCommitted(group: GroupId, checkpoint: RunningCheckpoint): void {
     const { metadata, view, startedAt, bytes } = checkpoint;
     view.onFlushed();
+    checkpoint.observer?.onFlushed();
     this.writtenCount++;
     this.durations.recordMs(this.#host.now() - startedAt);
     this.sizes.record(bytes);
@@ -468,10 +510,8 @@ export class Checkpoints {
     return !canRetain || bytes > budgetBytes * RETAINED_LOG_FRACTION || this.entryBatchCount > ENTRY_BATCHES_MAX;
   }
 
-  #dropSpace(space: number): void {
-    this.#store.drop(space, (error) => {
-      if (error !== null) this.#host.fatal(error);
-    });
+  #dropSpace(space: number, done = () => {}): void {
+    this.#store.drop(space, (error) => (error === null ? done() : this.#host.fatal(error)));
   }
 }
 

@@ -7,6 +7,7 @@ import type { StateStore } from '../environment/state-store.js';
 import type { RecoveredStorage } from '../groups/create-raft-group.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
 import { lastIndexOf } from '../raft/entry-batch.js';
+import type { LogStart } from '../raft/raft-log.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { isConfinedToReplica } from '../replicas/stop.js';
@@ -119,6 +120,7 @@ export class StateStorage {
       reserve: this.reserve,
       replicas: () => groups.replicas(),
       replica: (group) => groups.replica(group),
+      observe: (group) => this.snapshotSender.observeCheckpoint(group),
       entriesNeededAfter: (group) =>
         Math.min(
           this.snapshotSender.logNeededAfter(group),
@@ -138,12 +140,16 @@ export class StateStorage {
       now,
       term: (group) => raftOf(group)?.term ?? 0,
       checkpoint: (group) => this.checkpoints.latestOf(group),
+      checkpointPhase: (group) => this.checkpoints.phaseOf(group),
       isNeeded: (group, to) => raftOf(group)?.needsSnapshot(to, now()) ?? false,
       send,
       onSent: (group, to, index, bytes, ms) => {
         event('snapshot sent', { group, to, index, bytes, ms: Math.round(ms) });
+        // If the member has requested the snapshot, the leader is backing off from appends that it has ignored.
+        if (raftOf(group)?.needsSnapshot(to, now()) === false) this.#resumeReplication(group, to);
         raftOf(group)?.onSnapshotSent(to, index, now());
       },
+      onAborted: (group, to, cause, bytes) => event('snapshot failed', { group, to, cause, bytes }),
       onFailed: (group, to) => {
         onStatusChanged();
         raftOf(group)?.onSnapshotFailed(to, now());
@@ -160,7 +166,10 @@ export class StateStorage {
         index >= (groups.replica(group)?.applied ?? 0) &&
         this.#isReplaceable(group),
       canInstall: (group, index, leaderTerm) => this.#canInstall(group, index, leaderTerm),
+      commitIndex: (group) => raftOf(group)?.commit ?? 0,
+      reserveBytes: () => this.reserve.space.reserveBytes,
       hasSpaceFor: (bytes) => this.reserve.canStoreSnapshot(bytes),
+      tryDiscardState: (group, offered, bytes, done) => this.#tryDiscardState(group, offered, bytes, done),
       onNoSpace: (group) => event('disk full', { waiting: 'snapshot', group }),
       newSpace: () => this.checkpoints.allocateKeySpace(),
       whenCheckpointIdle: (group, begins) =>
@@ -243,17 +252,20 @@ export class StateStorage {
     return this.#lastSnapshotByGroup.get(group) ?? null;
   }
 
+  /** True while the replica needs, receives or loads a snapshot. */
   isInstalling(group: GroupId): boolean {
     const replica = this.#groups.replica(group);
-    if (replica?.stopped != null) return false;
+    if (replica?.stopped != null) return replica.stopped.cause === 'discarded';
     const isLoadingSnapshot = replica?.suspended === true && !this.#loader.isPending(replica);
-    return isLoadingSnapshot || this.snapshotReceiver.isReceiving(group);
+    return isLoadingSnapshot || this.snapshotReceiver.progressOf(group) !== undefined;
   }
 
   /** Restores every state machine from its checkpoint, then calls `done`. Raft can run during the load. */
   load(done: () => void): void {
     const spaces = new Set<number>();
     for (const replica of this.#groups.replicas()) {
+      if (this.checkpoints.isDiscarded(replica.raft.id))
+        this.#stopWithoutState(replica, this.checkpoints.indexOf(replica.raft.id));
       const metadata = this.checkpoints.latestOf(replica.raft.id);
       if (metadata === undefined) continue;
       spaces.add(metadata.space);
@@ -395,10 +407,7 @@ export class StateStorage {
           : [],
       isLowOnSpace: this.#host.isPeerLowOnSpace,
       isSendingSnapshot: () => this.snapshotSender.activeCount > 0 || this.checkpoints.hasRequests,
-      resumeReplication: (group, to) => {
-        if (this.#host.isConnected(to)) this.#groups.replica(group)?.raft.onConnected(to, this.#env.scheduler.now());
-        this.#host.wake();
-      },
+      resumeReplication: (group, to) => this.#resumeReplication(group, to),
       sendSnapshot: (group, to) => {
         const replica = this.#groups.replica(group);
         this.checkpoints.request(group, replica?.applied ?? 0, () => {
@@ -406,6 +415,11 @@ export class StateStorage {
         });
       },
     });
+  }
+
+  #resumeReplication(group: GroupId, to: NodeId): void {
+    if (this.#host.isConnected(to)) this.#groups.replica(group)?.raft.onConnected(to, this.#env.scheduler.now());
+    this.#host.wake();
   }
 
   #checkInterval_ms(): number {
@@ -458,9 +472,46 @@ export class StateStorage {
     const replica = this.#groups.replica(group);
     if (replica === undefined || !this.#isReplaceable(group)) return false;
     const { raft, stopped, applied } = replica;
-    if (leaderTerm !== REBUILD_TERM) return raft.canInstall(index, leaderTerm);
     // A snapshot for a rebuild must qualify as this replica's own checkpoint: committed locally, and in a durable term.
-    return stopped !== null && applied <= index && index <= raft.commit && raft.durableTerm === raft.term;
+    const canRebuild = stopped !== null && applied <= index && index <= raft.commit && raft.durableTerm === raft.term;
+    if (leaderTerm === REBUILD_TERM) return canRebuild;
+    // The log of a stopped replica can overtake the leader's snapshot, whose state the replica still needs.
+    return raft.canInstall(index, leaderTerm) || (canRebuild && applied < index);
+  }
+
+  #tryDiscardState(group: GroupId, offered: LogStart, bytes: number, done: () => void): boolean {
+    const { reserveBytes } = this.reserve.space;
+    // Discard before the file grows into the last space, because the file never shrinks and the log needs that space.
+    if (this.reserve.canStore(bytes, reserveBytes / 2)) return false;
+    const replica = this.#groups.replica(group);
+    // The node cannot serve without the coordination group.
+    if (replica === undefined || replica === this.#groups.coordination) return false;
+    const { fileBytes, unusedBytes } = this.store.usage();
+    // If other data has filled the disk, deleting a small state would not help.
+    const wouldHelp = this.checkpoints.latestOf(group) !== undefined && fileBytes - unusedBytes > reserveBytes / 2;
+    const isReady = replica.stopped === null && !replica.suspended;
+    if (
+      !replica.raft.canDiscardState(offered) ||
+      !wouldHelp ||
+      !isReady ||
+      !this.isIdle(replica) ||
+      this.store.isDiskFull
+    )
+      return false;
+    this.#host.event('obsolete state discarded', { group, index: replica.applied, snapshot: offered.index });
+    this.checkpoints.discard(replica, () => {
+      this.reserve.measureSoon();
+      this.#host.wake();
+      done();
+    });
+    this.#stopWithoutState(replica, replica.applied);
+    return true;
+  }
+
+  #stopWithoutState(replica: Replica, index: number): void {
+    replica.resume(index);
+    replica.suspend(replica.machine);
+    replica.stop({ cause: 'discarded', index, term: replica.raft.log.termAt(index) ?? 0, operation: '', error: '' });
   }
 
   // The snapshot's rows are being written to the state store, so the state machine must not apply entries.

@@ -95,10 +95,23 @@ export class DiskSpaceGuard {
   shouldIgnore(message: WireMessage): boolean {
     if (KINDS_REQUIRING_WRITES.has(message.kind) && this.isFull) return true;
     if (message.kind !== 'append') return false;
+    if (this.#awaitsSnapshot(message)) return true;
     const isPaused = this.#shouldPause(message);
     if (isPaused) this.#pausedShards.add(message.group);
     else if (message.runs.length > 0) this.#pausedShards.delete(message.group);
     return isPaused;
+  }
+
+  /**
+   * A replica that has discarded its state cannot apply or compact entries, so they would take the space of its
+   * snapshot. It accepts them only from a leader that has committed none beyond its log, and so may need it to commit.
+   */
+  #awaitsSnapshot({ group, commit, previousIndex, runs: batches }: MessageOf<'append'>): boolean {
+    const replica = this.#groups.replica(group);
+    if (replica?.stopped?.cause !== 'discarded' || batches.length === 0) return false;
+    const { last } = replica.raft.log;
+    // An append after a gap is rejected, which shows the leader where the log ends.
+    return previousIndex <= last && commit > last;
   }
 
   /**

@@ -49,7 +49,7 @@ export class IntegrityManager {
   /** Returns the status fields that a replica has only while it is stopped or differs from its peers. */
   statusOf({ raft, stopped }: Replica): Pick<GroupState, 'stopped' | 'differs'> {
     const differs = this.comparer.differenceOf(raft.id);
-    return { ...(stopped && { stopped }), ...(differs && { differs }) };
+    return { ...(stopped && stopped.cause !== 'discarded' && { stopped }), ...(differs && { differs }) };
   }
 
   /** Skips the entry at which all replicas of a Raft group have stopped. Calls `done` once the skip is durable. */

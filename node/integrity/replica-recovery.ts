@@ -2,15 +2,15 @@
  * Recovers replicas that a software fault has stopped. A stopped replica keeps its log and its vote, and polls the
  * other replicas of its Raft group. If one of them has the state that it lacks, it transfers its leadership, saves a
  * copy of its checkpoint and installs that replica's snapshot. If all replicas have stopped at the same entry, they
- * wait until an operator skips that entry.
+ * wait until an operator skips that entry. A replica that has discarded its state requests a snapshot in the same way.
  */
 import { ConcordError } from '../../protocol/errors.js';
-import type { ReplicaStop } from '../../protocol/schema/node-state.js';
+import { ownValue } from '../../protocol/util/records.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import { isOutOfSpace } from '../environment/callbacks.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
-import { createReplicaStop, isConfinedToReplica } from '../replicas/stop.js';
+import { createReplicaStop, isConfinedToReplica, type StopReason } from '../replicas/stop.js';
 import type { SkippedEntry } from '../storage/identity.js';
 import { type IntegrityHost, otherMembers } from './host.js';
 import type { SkippedEntries } from './skipped-entries.js';
@@ -25,6 +25,7 @@ const PEER_REPORT_TTL_MS = 2000;
 const BACKOFF_MS_MIN = 1000;
 const BACKOFF_MS_MAX = 600_000;
 const STATE_COPY_RETRY_MS = 10_000;
+const SNAPSHOT_REQUEST_INTERVAL_MS = 2000;
 
 interface PeerReport extends MessageOf<'replica_state'> {
   readonly receivedAt: number;
@@ -32,7 +33,7 @@ interface PeerReport extends MessageOf<'replica_state'> {
 
 interface RecoveryState {
   readonly replica: Replica;
-  readonly stop: ReplicaStop;
+  readonly stop: StopReason;
   /** The only members from which the replica may be rebuilt. Undefined allows any member. */
   readonly allowedSources: readonly NodeId[] | undefined;
   readonly reports: Map<NodeId, PeerReport>;
@@ -81,10 +82,15 @@ export class ReplicaRecovery {
       copyStatus: 'due',
       source: '',
       nextPollAt: now,
-      nextRebuildAt: at + ms,
+      nextRebuildAt: stop.cause === 'discarded' ? now : at + ms,
     });
     this.#pendingRebuilds.delete(replica);
-    this.#host.logEvent('replica stopped', { group: raft.id, ...stop, ...(error instanceof Error && { err: error }) });
+    if (stop.cause !== 'discarded')
+      this.#host.logEvent('replica stopped', {
+        group: raft.id,
+        ...stop,
+        ...(error instanceof Error && { err: error }),
+      });
     this.#host.notifyChanged();
   }
 
@@ -98,8 +104,10 @@ export class ReplicaRecovery {
     const { id: group } = replica.raft;
     const recovery = this.#recoveries.get(group);
     if (recovery === undefined) return;
-    this.rebuildCount++;
-    this.#host.logEvent('replica rebuilt', { group, index: replica.applied, from: recovery.source });
+    if (recovery.stop.cause !== 'discarded') {
+      this.rebuildCount++;
+      this.#host.logEvent('replica rebuilt', { group, index: replica.applied, from: recovery.source });
+    }
     this.#finishRecovery(recovery);
   }
 
@@ -141,8 +149,12 @@ export class ReplicaRecovery {
   onRebuildRequest(from: NodeId, replica: Replica, index: number): void {
     const { checkpoints, snapshotSender } = this.#host.storage;
     const { id: group } = replica.raft;
-    if (replica.readableIndex >= index)
-      checkpoints.request(group, index, () => snapshotSender.start(group, from, true));
+    if (replica.readableIndex < index) return;
+    checkpoints.request(group, index, (checkpoint) => {
+      // A rebuild replaces only the state, so a member that lacks entries needs an ordinary snapshot.
+      const lacksEntries = (ownValue(replica.raft.matchIndexes(), from) ?? checkpoint.index) < checkpoint.index;
+      snapshotSender.start(group, from, !lacksEntries);
+    });
   }
 
   /** Returns the entry that an operator wants to skip. @throws ConcordError INVALID if skipping it is unsafe */
@@ -202,7 +214,19 @@ export class ReplicaRecovery {
     if (!groups.isMemberOf(replica)) return;
     for (const peer of otherMembers(replica, self)) this.#host.send(peer, { kind: 'replica_stopped', group });
     this.#transferLeadership(recovery);
-    if (now >= recovery.nextRebuildAt) this.#rebuild(recovery, now);
+    if (now < recovery.nextRebuildAt) return;
+    if (stop.cause === 'discarded') this.#requestLeaderSnapshot(recovery, now);
+    else this.#rebuild(recovery, now);
+  }
+
+  /** Only the leader can send a snapshot beyond this replica's log. If this replica leads, it first transfers that. */
+  #requestLeaderSnapshot(recovery: RecoveryState, now: number): void {
+    const { id: group, leader } = recovery.replica.raft;
+    if (!this.#hasNeededState(recovery, leader) || this.#host.storage.snapshotReceiver.isReceiving(group)) return;
+    recovery.source = leader;
+    recovery.nextRebuildAt = now + SNAPSHOT_REQUEST_INTERVAL_MS;
+    // An older checkpoint could contain data that was deleted to make the snapshot fit.
+    this.#host.send(leader, { kind: 'rebuild_request', group, index: recovery.reports.get(leader)?.applied ?? 0 });
   }
 
   #transferLeadership(recovery: RecoveryState): void {

@@ -34,6 +34,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'dropping job history',
   'entry skipped',
   'http server failed',
+  'obsolete state discarded',
   'peer down',
   'peer refused',
   'peer unreachable',
@@ -41,6 +42,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'removed',
   'schedule problem',
   'shards setting ignored',
+  'snapshot failed',
   'snapshot unreadable',
   'state not copied',
 ]);

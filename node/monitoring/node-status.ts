@@ -108,6 +108,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
       installing: stateStorage.isInstalling(group),
       installed: stateStorage.lastInstalledSnapshot(group),
       sending: stateStorage.snapshotSender.recipients(group),
+      ...snapshotFields(stateStorage, group),
       match: replica.raft.matchIndexes(),
       since_ms: Math.round(groups.roleDuration_ms(group)),
       voters: configuration.voters,
@@ -162,6 +163,14 @@ export function buildNodeState(sources: StatusSources): NodeState {
     slowest: slowestCommands(groups),
     ...(options.faults && { faults: options.faults.activeFaults() }),
   };
+}
+
+function snapshotFields(
+  { snapshotSender, snapshotReceiver }: StateStorage,
+  group: string,
+): Pick<GroupState, 'incoming' | 'outgoing'> {
+  const [incoming, outgoing] = [snapshotReceiver.progressOf(group), snapshotSender.progressOf(group)];
+  return { ...(incoming && { incoming }), ...(outgoing.length > 0 && { outgoing }) };
 }
 
 function linkFailureField({ peers }: NodeNetwork, id: string): Pick<MemberState, 'unreachable'> {
@@ -285,9 +294,10 @@ export function activeReplicas({ options, groups }: Pick<StatusSources, 'options
     const placement = groups.clusterMap.placement(raft.id);
     return placement?.settled === true && !placement.replicas.includes(options.id);
   };
-  // Ignore stopped replicas, because a node that is not ready gets no clients, even if its other Raft groups work.
+  // Ignore software faults, because a node that is not ready gets no clients, even if its other Raft groups work.
   return [...groups.replicas()].filter(
-    (replica) => groups.isMemberOf(replica) && !hasLeft(replica) && replica.stopped === null,
+    (replica) =>
+      groups.isMemberOf(replica) && !hasLeft(replica) && (replica.stopped?.cause ?? 'discarded') === 'discarded',
   );
 }
 

@@ -35,6 +35,8 @@ export function onAppend(s: RaftState, from: NodeId, message: AppendRequest): vo
   }
   const batches = decodeBatches(s, message);
   onLeaderContact(s, from, message.term);
+  // Also a rejected append shows how far behind this replica is.
+  s.knownCommit = Math.max(s.knownCommit, message.commit);
   const { start } = s.log;
   // Entries up to the log's start are committed, so they match the leader's without a check.
   if (message.previousIndex >= start.index && s.log.termAt(message.previousIndex) !== message.previousTerm) {
@@ -47,7 +49,6 @@ export function onAppend(s: RaftState, from: NodeId, message: AppendRequest): vo
   // Only the entries that this append covers are verified. The rest of the log may still differ from the leader's.
   const verified = Math.max(start.index, lastBatch === undefined ? message.previousIndex : lastIndexOf(lastBatch));
   s.leaderMatchIndex = Math.max(s.leaderMatchIndex, verified);
-  s.knownCommit = Math.max(s.knownCommit, message.commit);
   advanceCommit(s, Math.min(message.commit, verified));
   s.owesAckToLeader = true;
   if (s.log.durable >= s.leaderMatchIndex) acknowledgeEntries(s);

@@ -21,11 +21,12 @@ import {
 import { onLinkDown, onLinkUp } from './links.js';
 import { advanceMembership, informRemovedNode, setTargetMembers } from './membership.js';
 import { isQuorum, isVoter } from './quorum.js';
-import type { RaftLogView } from './raft-log.js';
+import type { LogStart, RaftLogView } from './raft-log.js';
 import { confirmReads, onReadIndex, onReadIndexReply, requestReadIndex } from './reads.js';
 import { checkRepairComplete, endRepair, enterRepairTerm } from './repair.js';
 import { appendAsLeader, commitQuorumIndex, onAppendReply, onBatchLoaded, replicateAll } from './replication.js';
 import {
+  canDiscardState,
   canInstallSnapshot,
   compactLog,
   configurationAt,
@@ -256,6 +257,11 @@ export class RaftGroup {
    */
   canInstall(index: number, leaderTerm: number): boolean {
     return canInstallSnapshot(this.#state, index, leaderTerm);
+  }
+
+  /** True if a majority without this replica has all that its state contains. `offered` is a leader's checkpoint. */
+  canDiscardState(offered: LogStart): boolean {
+    return canDiscardState(this.#state, offered);
   }
 
   /**

@@ -3,6 +3,7 @@
  * snapshot's rows are transferred outside the consensus core, so this file changes only the log.
  */
 import { advanceCommit } from './entries.js';
+import type { LogStart } from './raft-log.js';
 import { replicate, sendProbe } from './replication.js';
 import { adoptLeaderTime, configurationOf, onConfigurationChanged, type RaftState } from './state.js';
 import { type Configuration, invariant, type NodeId } from './types.js';
@@ -68,6 +69,17 @@ export function onSnapshotFailed(s: RaftState, to: NodeId): void {
  */
 export function canInstallSnapshot(s: RaftState, index: number, leaderTerm: number): boolean {
   return index > s.commit && s.role !== 'leader' && s.repair?.phase !== 'asking' && s.durableTerm >= leaderTerm;
+}
+
+/**
+ * True if this replica can delete its state to make space for the snapshot of a leader's checkpoint at `offered`. If its
+ * log lacks that entry, a majority without this replica has committed it, and so has everything that the state
+ * contains. Otherwise, this replica and the leader could be the only ones that do. The replica keeps its log and its
+ * vote, so elections are unaffected. Its term must be durable, as for any checkpoint.
+ */
+export function canDiscardState(s: RaftState, offered: LogStart): boolean {
+  const lacksEntry = s.log.termAt(offered.index) !== offered.term;
+  return lacksEntry && offered.index > s.commit && s.durableTerm === s.term;
 }
 
 /**

@@ -77,7 +77,9 @@ export class SurvivingNode {
       ...this.scratchStore.spaces(),
       ...[...checkpoints.values()].map((metadata) => metadata.space),
     );
-    for (const group of groups.filter((name) => !corrupt.includes(name))) {
+    const discarded = groups.filter((name) => checkpoints.get(name)?.isDiscarded);
+    if (discarded.length > 0) this.problems.push(`${describeGroups(discarded)} waiting for a snapshot, and not used`);
+    for (const group of groups.filter((name) => !corrupt.includes(name) && !discarded.includes(name))) {
       const checkpoint = checkpoints.get(group) ?? this.#emptyCheckpoint(++space);
       const batches = recovered.get(group)?.batches ?? [];
       const last = batches.at(-1);

@@ -6,7 +6,6 @@ import { encode } from '../../protocol/encoding/codec.js';
 import { clipText } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import type { ReplicaStop } from '../../protocol/schema/node-state.js';
 import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { readArgument } from '../engine/fast-codec.js';
@@ -28,7 +27,7 @@ import { PENDING_READS_MAX, PendingReads, type PendingReadsHost, type ReadCallba
 import { type LeaderLoad, ProposalBatcher } from './proposal-batcher.js';
 import { SessionConnections } from './session-connections.js';
 import { isForegroundOperation, longestWaits, type SlowCommandRecord } from './slow-command.js';
-import { createReplicaStop, isConfinedToReplica, replicaStoppedError } from './stop.js';
+import { createReplicaStop, isConfinedToReplica, replicaStoppedError, type StopReason } from './stop.js';
 import { type ClockReading, TimestampProposer } from './timestamp-proposer.js';
 
 /** Limits the entries applied per loop iteration, so that heartbeats are still handled during a long replay. */
@@ -112,7 +111,7 @@ export class Replica {
   /** True while the state is being replaced. The replica then applies no entries and serves no reads. */
   #isLoadingState = false;
   /** Set while the replica is stopped. It then applies no new entries, serves no reads and accepts no proposals. */
-  #stopInfo: ReplicaStop | null = null;
+  #stopInfo: StopReason | null = null;
   /** The applied index of a discarded state. The new state is unusable until it is replayed to this index. */
   #replayToIndex = 0;
   /** No entry is applied before this monotonic time. 0 if the replica is not paused. */
@@ -226,12 +225,12 @@ export class Replica {
     this.#host.wake();
   }
 
-  get stopped(): ReplicaStop | null {
+  get stopped(): StopReason | null {
     return this.#stopInfo;
   }
 
   /** Stops the state machine and fails all requests. The consensus core continues to replicate and to vote. */
-  stop(stop: ReplicaStop, error?: unknown): void {
+  stop(stop: StopReason, error?: unknown): void {
     this.#stopInfo = stop;
     this.#replayToIndex = this.applied;
     const definiteError = replicaStoppedError(this.raft.id, stop, true);

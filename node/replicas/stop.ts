@@ -10,6 +10,9 @@ import { StorageError } from '../storage/errors.js';
 /** Exception messages are truncated to this length in status and errors. The node's log has the full text. */
 const ERROR_LENGTH_MAX = 200;
 
+/** Why a replica has stopped: a software fault, or `discarded` if it has deleted its state to make space for a snapshot. */
+export type StopReason = ReplicaStop | (Omit<ReplicaStop, 'cause'> & { readonly cause: 'discarded' });
+
 /** Returns false for disk errors, corruption and violated Raft invariants, which make the whole node untrustworthy. */
 export function isConfinedToReplica(error: unknown): boolean {
   if (error instanceof ConcordError) return true;
@@ -33,7 +36,13 @@ export function createReplicaStop(
 }
 
 /** Creates the error for requests to a stopped replica. Clients of every release retry NO_LEADER on other nodes. */
-export function replicaStoppedError(group: string, { index, operation }: ReplicaStop, definite: boolean): ConcordError {
+export function replicaStoppedError(
+  group: string,
+  { cause, index, operation }: StopReason,
+  definite: boolean,
+): ConcordError {
+  if (cause === 'discarded')
+    return new ConcordError('NO_LEADER', `the replica of ${group} is waiting for a snapshot`, { definite });
   const entry = `entry ${index}${operation === '' ? '' : ` (${operation})`}`;
   const message = `the replica of ${group} is stopped at ${entry} by a software fault: run \`concord health\``;
   return new ConcordError('NO_LEADER', message, { definite });

@@ -1,26 +1,38 @@
 /** Splits state store rows into snapshot chunks and reassembles them. A row can span several chunks. */
 
 import { completeRowsLength, RowPacker, rowLengthAt } from '../environment/packed-rows.js';
-import type { RowReader } from '../environment/state-store.js';
 
 const CHUNK_BYTES = 128 << 10;
 
-/** Reads rows as snapshot chunks. Must be closed exactly once. */
+/** A row, or its deletion if `value` is null. */
+export interface ChangedRow {
+  readonly key: Buffer;
+  readonly value: Buffer | null;
+}
+
+interface RowSource {
+  next(bytes_max: number): readonly ChangedRow[];
+  close?(): void;
+}
+
+/** Reads rows as snapshot chunks. If its source is a reader of the state store, it must be closed exactly once. */
 export class SnapshotChunker {
-  readonly #reader: RowReader;
+  readonly #reader: RowSource;
   readonly #packer = new RowPacker(CHUNK_BYTES);
   /** The buffer of packed rows. `next` has already returned the bytes before `#offset`. */
   #packedRows: Buffer = Buffer.alloc(0);
   #offset = 0;
 
-  constructor(reader: RowReader) {
+  constructor(reader: RowSource) {
     this.#reader = reader;
   }
 
-  /** Returns the next snapshot chunk, or null at the end. @throws StorageError ROT */
+  /** Returns the next snapshot chunk, or null if the source returns no rows. @throws StorageError ROT */
   next(): Buffer | null {
     if (this.#offset === this.#packedRows.length) {
-      for (const { key, value } of this.#reader.next(CHUNK_BYTES)) this.#packer.put(key, value);
+      for (const { key, value } of this.#reader.next(CHUNK_BYTES))
+        if (value === null) this.#packer.delete(key);
+        else this.#packer.put(key, value);
       if (this.#packer.length === 0) return null;
       this.#packedRows = this.#packer.take();
       this.#offset = 0;
@@ -31,7 +43,7 @@ export class SnapshotChunker {
   }
 
   close(): void {
-    this.#reader.close();
+    this.#reader.close?.();
   }
 }
 

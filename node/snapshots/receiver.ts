@@ -1,11 +1,14 @@
 /**
  * Receives snapshots. Rows are written to a key space of the state store that no checkpoint refers to. The last
  * transaction also writes the checkpoint metadata, which atomically replaces the old state. A crash before that leaves
- * the old state and a key space to drop. A crash after it leaves the complete new state.
+ * the old state and a key space to drop. A crash after it leaves the complete new state. If the disk cannot hold both
+ * states, the replica discards the old one, where that is safe, and the transfer starts again.
  */
+import type { IncomingSnapshotState } from '../../protocol/schema/node-state.js';
 import { type MessageOf, SNAPSHOT_STATE, type WireMessage } from '../../protocol/wire/messages.js';
 import type { Callback } from '../environment/environment.js';
 import type { StateStore, StoreTransaction } from '../environment/state-store.js';
+import type { LogStart } from '../raft/raft-log.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import {
   type CheckpointMetadata,
@@ -15,7 +18,9 @@ import {
 import { RowAssembler } from './chunks.js';
 import { REBUILD_TERM } from './sender.js';
 
-const TRANSACTION_BYTES = 4 << 20;
+const TRANSACTION_BYTES_MAX = 4 << 20;
+/** Transactions need spare space, so on a small disk each has at most this fraction of the disk's reserve. */
+const TRANSACTION_RESERVE_FRACTION = 1 / 32;
 /** At this many concurrent transactions for a snapshot, the receiver withholds acks so that the sender pauses. */
 const PENDING_COMMITS_MAX = 2;
 /** After a snapshot did not fit on the disk, the receiver declines snapshots of that Raft group for this long. */
@@ -32,8 +37,17 @@ export interface SnapshotReceiverHost {
   wantsRebuild(group: GroupId, from: NodeId, index: number): boolean;
   /** Returns true if a fully received snapshot from the leader of `leaderTerm` can replace the replica's state. */
   canInstall(group: GroupId, index: number, leaderTerm: number): boolean;
+  /** Returns the commit index of the Raft group's replica. */
+  commitIndex(group: GroupId): number;
+  /** Returns the size of the disk's reserve, or 0 if it is unknown. */
+  reserveBytes(): number;
   /** Returns true if the disk has space for this many bytes of rows, in addition to the committed ones. */
   hasSpaceFor(bytes: number): boolean;
+  /**
+   * Discards the replica's state if these bytes of rows would leave the disk short of space, and if the leader's
+   * checkpoint at `offered` makes that state obsolete. Returns false otherwise. Calls `done` once the space is free.
+   */
+  tryDiscardState(group: GroupId, offered: LogStart, bytes: number, done: () => void): boolean;
   /** Called when a snapshot did not fit on the disk, unless the Raft group's previous snapshot did not fit either. */
   onNoSpace(group: GroupId): void;
   /** Returns the number of an empty key space in the state store. */
@@ -53,6 +67,7 @@ interface IncomingSnapshot {
   /** The term in which the sender leads, or `REBUILD_TERM`. */
   readonly term: number;
   readonly transferId: number;
+  readonly offered: LogStart;
   readonly space: number;
   readonly offeredAt: number;
   receivedChunks: number;
@@ -66,6 +81,14 @@ interface IncomingSnapshot {
   isAborted: boolean;
 }
 
+/** A snapshot that a leader has offered, and that the replica still needs. */
+interface NeededSnapshot {
+  from: NodeId;
+  index: number;
+  failures: number;
+  problem: IncomingSnapshotState['problem'];
+}
+
 export class SnapshotReceiver {
   installedCount = 0;
   abortedCount = 0;
@@ -75,6 +98,8 @@ export class SnapshotReceiver {
   readonly #incoming = new Map<GroupId, IncomingSnapshot>();
   /** For each Raft group whose last snapshot did not fit, the monotonic time at which it was aborted. */
   readonly #noSpaceAt = new Map<GroupId, number>();
+  readonly #discardingGroups = new Set<GroupId>();
+  readonly #neededByGroup = new Map<GroupId, NeededSnapshot>();
 
   constructor(store: StateStore, host: SnapshotReceiverHost) {
     this.#store = store;
@@ -95,7 +120,18 @@ export class SnapshotReceiver {
     return this.#incoming.has(group);
   }
 
-  onOffer(from: NodeId, { group, term, transfer: transferId, index }: MessageOf<'snapshot_offer'>): void {
+  /** Describes the snapshot that the replica needs, also between two attempts. Returns undefined if it needs none. */
+  progressOf(group: GroupId): IncomingSnapshotState | undefined {
+    const needed = this.#neededByGroup.get(group);
+    if (needed === undefined) return undefined;
+    const incoming = this.#incoming.get(group);
+    // Another leader may have had the missing entries in its log.
+    if (incoming === undefined && this.#host.commitIndex(group) >= needed.index) return undefined;
+    const { from, failures, problem } = needed;
+    return { from, bytes: incoming?.receivedBytes ?? 0, failures, problem };
+  }
+
+  onOffer(from: NodeId, { group, term, transfer: transferId, index, indexTerm }: MessageOf<'snapshot_offer'>): void {
     const isRebuild = term === REBUILD_TERM;
     if (!isRebuild && !this.#host.acceptLeader(group, from, term)) return;
     const existing = this.#incoming.get(group);
@@ -110,16 +146,19 @@ export class SnapshotReceiver {
       ? (existing?.term ?? REBUILD_TERM) === REBUILD_TERM && this.#host.wantsRebuild(group, from, index)
       : this.#host.wantsSnapshot(group, index);
     const retryAt = (this.#noSpaceAt.get(group) ?? Number.NEGATIVE_INFINITY) + NO_SPACE_BACKOFF_MS;
-    if (!isWanted || this.#host.now() < retryAt) {
+    if (isWanted && !isRebuild)
+      this.#neededByGroup.set(group, { failures: 0, problem: null, ...this.progressOf(group), from, index });
+    if (!isWanted || this.#host.now() < retryAt || this.#discardingGroups.has(group)) {
       this.#decline(from, group, transferId);
       return;
     }
-    if (existing !== undefined) this.#abort(existing, existing.from !== from);
+    if (existing !== undefined) this.#abort(existing, 'interrupted', existing.from !== from);
     const incoming: IncomingSnapshot = {
       group,
       from,
       term,
       transferId,
+      offered: { index, term: indexTerm },
       space: this.#host.newSpace(),
       offeredAt: this.#host.now(),
       receivedChunks: 0,
@@ -143,6 +182,8 @@ export class SnapshotReceiver {
     }
     // Ignore a retransmitted or out-of-order chunk.
     if (sequence !== incoming.receivedChunks + 1) return;
+    // A rebuild needs the log up to its checkpoint, which is about to arrive. The sender repeats an ignored chunk.
+    if (head.length > 0 && incoming.term === REBUILD_TERM && this.#isAheadOfLog(group, head)) return;
     incoming.receivedChunks = sequence;
     incoming.receivedBytes += rows.length;
     this.receivedBytes += rows.length;
@@ -153,13 +194,14 @@ export class SnapshotReceiver {
     const completeRows = incoming.assembler.add(rows);
     incoming.transactionBytes += completeRows.length;
     if (completeRows.length > 0) incoming.transaction.add(incoming.space, completeRows);
+    if (this.#tryDiscardState(incoming)) return;
     if (!this.#host.hasSpaceFor(this.#uncommittedBytes())) {
       if (!this.#noSpaceAt.has(group)) this.#host.onNoSpace(group);
       this.#noSpaceAt.set(group, this.#host.now());
-      this.#abort(incoming);
+      this.#abort(incoming, 'space');
       return;
     }
-    if (incoming.transactionBytes >= TRANSACTION_BYTES) this.#commit(incoming);
+    if (incoming.transactionBytes >= this.#transactionBytesMax()) this.#commit(incoming);
     if (incoming.pendingCommits < PENDING_COMMITS_MAX) this.#acknowledge(incoming, false);
     else incoming.isAckDeferred = true;
   }
@@ -167,13 +209,14 @@ export class SnapshotReceiver {
   /** Aborts a snapshot from the leader of an earlier term, because that leader will send nothing more. */
   onNewTerm(group: GroupId, term: number): void {
     const incoming = this.#incoming.get(group);
-    if (incoming !== undefined && incoming.term !== REBUILD_TERM && incoming.term < term) this.#abort(incoming, false);
+    if (incoming !== undefined && incoming.term !== REBUILD_TERM && incoming.term < term)
+      this.#abort(incoming, 'interrupted', false);
   }
 
   /** Discards a rebuild snapshot that is no longer needed. Its final transaction must not be in progress. */
   cancelRebuild(group: GroupId): void {
     const incoming = this.#incoming.get(group);
-    if (incoming?.term === REBUILD_TERM) this.#abort(incoming);
+    if (incoming?.term === REBUILD_TERM) this.#abort(incoming, null);
   }
 
   close(): void {
@@ -184,10 +227,35 @@ export class SnapshotReceiver {
     this.#incoming.clear();
   }
 
+  #isAheadOfLog(group: GroupId, head: Buffer): boolean {
+    try {
+      return decodeCheckpointMetadata(head).index > this.#host.commitIndex(group);
+    } catch {
+      // The install reports unreadable metadata.
+      return false;
+    }
+  }
+
+  #tryDiscardState(incoming: IncomingSnapshot): boolean {
+    const { group, term, offered } = incoming;
+    const onFreed = () => this.#discardingGroups.delete(group);
+    if (term === REBUILD_TERM || !this.#host.tryDiscardState(group, offered, this.#uncommittedBytes(), onFreed))
+      return false;
+    this.#discardingGroups.add(group);
+    this.#abort(incoming, null);
+    return true;
+  }
+
+  #transactionBytesMax(): number {
+    const share = this.#host.reserveBytes() * TRANSACTION_RESERVE_FRACTION;
+    return share === 0 ? TRANSACTION_BYTES_MAX : Math.min(share, TRANSACTION_BYTES_MAX);
+  }
+
   #uncommittedBytes(): number {
+    const bytes_max = this.#transactionBytesMax();
     let bytes = 0;
     for (const { transactionBytes, pendingCommits } of this.#incoming.values())
-      bytes += transactionBytes + pendingCommits * TRANSACTION_BYTES;
+      bytes += transactionBytes + pendingCommits * bytes_max;
     return bytes;
   }
 
@@ -215,13 +283,13 @@ export class SnapshotReceiver {
     } catch (error) {
       // The metadata may come from a newer release. Another member may have a snapshot that this release can read.
       this.#host.onUnreadable(group, incoming.from, error as Error);
-      this.#abort(incoming);
+      this.#abort(incoming, 'unreadable');
       return;
     }
     this.#host.whenCheckpointIdle(group, () => {
       if (incoming.isAborted) return false;
       if (!this.#host.canInstall(group, metadata.index, incoming.term)) {
-        this.#abort(incoming);
+        this.#abort(incoming, 'interrupted');
         return false;
       }
       incoming.transaction.commit({ group, bytes: encodeCheckpointMetadata(metadata) }, (error) => {
@@ -230,6 +298,7 @@ export class SnapshotReceiver {
         if (error !== null) return this.#host.fatal(error);
         this.installedCount++;
         this.#noSpaceAt.delete(group);
+        this.#neededByGroup.delete(group);
         this.#host.onInstalled(group, metadata, incoming.term, incoming.receivedBytes, incoming.offeredAt);
         this.#sendAck(incoming.from, incoming, SNAPSHOT_STATE.installed, false);
       });
@@ -237,7 +306,13 @@ export class SnapshotReceiver {
     });
   }
 
-  #abort(incoming: IncomingSnapshot, notifySender = true): void {
+  /** `problem` is null if the abort is no failure. */
+  #abort(incoming: IncomingSnapshot, problem: NeededSnapshot['problem'], notifySender = true): void {
+    const needed = this.#neededByGroup.get(incoming.group);
+    if (needed !== undefined && problem !== null) {
+      needed.failures++;
+      needed.problem = problem;
+    }
     incoming.isAborted = true;
     this.abortedCount++;
     this.#incoming.delete(incoming.group);

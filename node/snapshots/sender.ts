@@ -1,13 +1,16 @@
 /**
  * Sends a Raft group's latest checkpoint as a snapshot to a member that needs entries which the leader has compacted.
- * All rows are read as of the start of the transfer. Lost messages are retransmitted. After a leader change or a
- * restart, the transfer starts again from the beginning.
+ * The transfer follows the checkpoints that are written while it runs. Lost messages are retransmitted. After a leader
+ * change or a restart, the transfer starts again from the beginning.
  */
+import type { OutgoingSnapshotState } from '../../protocol/schema/node-state.js';
 import { type MessageOf, SNAPSHOT_STATE, type WireMessage } from '../../protocol/wire/messages.js';
+import { forEachPackedRow } from '../environment/packed-rows.js';
 import type { StateStore } from '../environment/state-store.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { SnapshotChunker } from './chunks.js';
+import { CHANGED_KEYS_MAX, type CheckpointPhase, LiveReader } from './live-reader.js';
 
 /** The term in a snapshot offer that responds to a `rebuild_request`. The sender need not be the leader. */
 export const REBUILD_TERM = 0;
@@ -21,16 +24,23 @@ const SEND_BURST_MS = 20;
 /** If a receiver stops responding, a message may be lost, so the sender probes it with exponential backoff. */
 const PROBE_BACKOFF_MS_MIN = 1000;
 const PROBE_BACKOFF_MS_MAX = 8000;
-/** Timeout for an unresponsive receiver, whose snapshot transfer holds a slot and blocks log compaction. */
+/** Timeout for an unresponsive receiver, whose snapshot transfer holds a slot. */
 const RECEIVER_TIMEOUT_MS = 30_000;
-/** Limits on a snapshot transfer's duration and on state store growth, as its reader retains overwritten rows. */
-const TRANSFER_MS_MAX = 600_000;
-const STORE_GROWTH_BYTES_MAX = 1 << 30;
+/** Timeout for a transfer whose receiver responds, but acknowledges no further chunk. */
+const PROGRESS_TIMEOUT_MS = 120_000;
+
+/** Receives the rows of a checkpoint, so that snapshot transfers can send those rows again. */
+export interface CheckpointObserver {
+  onRows(packed: Buffer): void;
+  onFlushed(): void;
+}
 
 export interface SnapshotSenderHost {
   now(): number;
   term(group: GroupId): number;
+  /** Returns the group's newest flushed checkpoint, if the state store has its rows. */
   checkpoint(group: GroupId): CheckpointMetadata | undefined;
+  checkpointPhase(group: GroupId): CheckpointPhase;
   /** True if the member responds, and still cannot catch up from the log. */
   isNeeded(group: GroupId, to: NodeId): boolean;
   send(to: NodeId, message: WireMessage): void;
@@ -38,6 +48,8 @@ export interface SnapshotSenderHost {
   onSent(group: GroupId, to: NodeId, index: number, bytes: number, ms: number): void;
   /** Called when a transfer has failed. If the member still needs a snapshot, `start` will be called again. */
   onFailed(group: GroupId, to: NodeId): void;
+  /** Called before `onFailed` if the transfer had begun. `bytes` is the size that was sent. */
+  onAborted(group: GroupId, to: NodeId, cause: string, bytes: number): void;
   /** Called if rows in this node's own state store are corrupt. */
   fatal(error: Error): void;
 }
@@ -47,10 +59,11 @@ interface OutgoingSnapshot {
   readonly group: GroupId;
   readonly to: NodeId;
   readonly isRebuild: boolean;
-  readonly metadata: CheckpointMetadata;
+  /** The checkpoint at the start of the transfer. The receiver installs this one or a later one. */
+  readonly offered: CheckpointMetadata;
+  readonly reader: LiveReader;
   readonly chunker: SnapshotChunker;
   readonly startedAt: number;
-  readonly initialStoreBytes: number;
   isOfferAccepted: boolean;
   /** The unacknowledged chunks. The first has the sequence number `ackedChunks` + 1. */
   unacknowledged: WireMessage[];
@@ -61,7 +74,10 @@ interface OutgoingSnapshot {
   isFullySent: boolean;
   nextProbeAt: number;
   probeBackoff_ms: number;
+  /** The number of chunks that were sent before the oldest unanswered probe; null if no probe is unanswered. */
+  chunksBeforeProbe: number | null;
   lastAckAt: number;
+  lastProgressAt: number;
 }
 
 export class SnapshotSender {
@@ -101,15 +117,42 @@ export class SnapshotSender {
   logNeededAfter(group: GroupId): number {
     let index = Number.POSITIVE_INFINITY;
     for (const transfer of this.#transfersByKey.values())
-      if (transfer.group === group) index = Math.min(index, transfer.metadata.index);
+      if (transfer.group === group) index = Math.min(index, transfer.reader.result?.index ?? index);
     return index;
+  }
+
+  progressOf(group: GroupId): OutgoingSnapshotState[] {
+    const transfers = [...this.#transfersByKey.values()].filter((transfer) => transfer.group === group);
+    return transfers.map(({ to, sentBytes, startedAt }) => {
+      const { fileBytes, unusedBytes, pinnedBytes = 0 } = this.#store.usage();
+      const store_bytes = fileBytes - unusedBytes - pinnedBytes;
+      return { to, bytes: sentBytes, store_bytes, since_ms: Math.round(this.#host.now() - startedAt) };
+    });
+  }
+
+  /** Must be called when a checkpoint begins. Returns undefined if no transfer needs to know its rows. */
+  observeCheckpoint(group: GroupId): CheckpointObserver | undefined {
+    const listeners = [...this.#transfersByKey.values()]
+      .filter((transfer) => transfer.group === group && transfer.reader.result === null)
+      .map(({ reader }) => reader.onCheckpointBegun());
+    if (listeners.length === 0) return undefined;
+    const keys: string[] = [];
+    return {
+      onRows: (packed) => forEachPackedRow(packed, (key) => keys.push(key.toString('latin1'))),
+      onFlushed: () => {
+        for (const listener of listeners) listener(keys);
+      },
+    };
   }
 
   /** Starts sending a snapshot to a member, or repeats the offer of an active transfer (after a reconnect). */
   start(group: GroupId, to: NodeId, isRebuild = false): void {
     const existing = this.#transfersByKey.get(transferKey(group, to));
-    if (existing !== undefined) {
-      this.#sendOffer(existing);
+    // A rebuild is of no use to a member that lacks the log up to the snapshot.
+    if (existing?.isRebuild && !isRebuild) this.#abort(existing);
+    else if (existing !== undefined) {
+      // A member repeats its request for a rebuild several times per second, which is no sign of a lost message.
+      if (!isRebuild) this.#probe(existing);
       return;
     }
     const metadata = this.#host.checkpoint(group);
@@ -124,15 +167,19 @@ export class SnapshotSender {
       return;
     }
     const now = this.#host.now();
+    const reader = new LiveReader(this.#store, metadata.space, {
+      checkpoint: () => this.#host.checkpoint(group),
+      checkpointPhase: () => this.#host.checkpointPhase(group),
+    });
     const transfer: OutgoingSnapshot = {
       id: ++this.#lastTransferId,
       group,
       to,
       isRebuild,
-      metadata,
-      chunker: new SnapshotChunker(this.#store.read(metadata.space, null)),
+      offered: metadata,
+      reader,
+      chunker: new SnapshotChunker(reader),
       startedAt: now,
-      initialStoreBytes: this.#store.bytes(),
       isOfferAccepted: false,
       unacknowledged: [],
       ackedChunks: 0,
@@ -140,7 +187,9 @@ export class SnapshotSender {
       isFullySent: false,
       nextProbeAt: now + PROBE_BACKOFF_MS_MIN,
       probeBackoff_ms: PROBE_BACKOFF_MS_MIN,
+      chunksBeforeProbe: null,
       lastAckAt: now,
+      lastProgressAt: now,
     };
     this.#transfersByKey.set(transferKey(group, to), transfer);
     this.#sendOffer(transfer);
@@ -152,8 +201,8 @@ export class SnapshotSender {
     if (state === SNAPSHOT_STATE.installed) {
       this.#remove(transfer);
       this.sentCount++;
-      const { metadata, sentBytes, startedAt } = transfer;
-      this.#host.onSent(group, from, metadata.index, sentBytes, this.#host.now() - startedAt);
+      const { reader, offered, sentBytes, startedAt } = transfer;
+      this.#host.onSent(group, from, (reader.result ?? offered).index, sentBytes, this.#host.now() - startedAt);
       return;
     }
     const newlyAcked = received - transfer.ackedChunks;
@@ -161,18 +210,23 @@ export class SnapshotSender {
     // member has restarted and lost the chunks.
     if (state === SNAPSHOT_STATE.coming && newlyAcked < 0 && !again) return;
     if (state === SNAPSHOT_STATE.declined || newlyAcked < 0 || newlyAcked > transfer.unacknowledged.length) {
-      this.#fail(transfer);
+      this.#fail(transfer, 'the receiver declined it: see the log of the receiver');
       return;
     }
     transfer.lastAckAt = this.#host.now();
     if (newlyAcked > 0 || !transfer.isOfferAccepted) {
+      transfer.lastProgressAt = transfer.lastAckAt;
       transfer.probeBackoff_ms = PROBE_BACKOFF_MS_MIN;
       transfer.nextProbeAt = transfer.lastAckAt + PROBE_BACKOFF_MS_MIN;
     }
     transfer.isOfferAccepted = true;
     transfer.ackedChunks = received;
     transfer.unacknowledged.splice(0, newlyAcked);
-    if (again) for (const message of transfer.unacknowledged) this.#host.send(from, message);
+    if (!again) return;
+    // Chunks that were sent after the probe can still be in flight. On a slow link, resending them would congest it.
+    const isLost = received < (transfer.chunksBeforeProbe ?? 0);
+    transfer.chunksBeforeProbe = null;
+    if (isLost) for (const message of transfer.unacknowledged) this.#host.send(from, message);
   }
 
   /** Aborts the Raft group's transfers, except those for rebuilds. */
@@ -195,18 +249,16 @@ export class SnapshotSender {
     this.#refilledAt = now;
     let next = Number.POSITIVE_INFINITY;
     for (const transfer of [...this.#transfersByKey.values()]) {
-      const { startedAt, lastAckAt, initialStoreBytes } = transfer;
-      const exceedsLimits =
-        now - startedAt > TRANSFER_MS_MAX || this.#store.bytes() - initialStoreBytes > STORE_GROWTH_BYTES_MAX;
-      if (exceedsLimits || now - lastAckAt > RECEIVER_TIMEOUT_MS) {
-        this.#fail(transfer);
+      const failure = findFailure(transfer, now);
+      if (failure !== null) {
+        this.#fail(transfer, failure);
         if (this.#queuedByKey.size > 0) next = now;
         continue;
       }
       if (now >= transfer.nextProbeAt) {
         transfer.probeBackoff_ms = Math.min(2 * transfer.probeBackoff_ms, PROBE_BACKOFF_MS_MAX);
         transfer.nextProbeAt = now + transfer.probeBackoff_ms;
-        this.#sendOffer(transfer);
+        this.#probe(transfer);
       }
       next = Math.min(next, this.#sendChunks(transfer) ? now + SEND_BURST_MS / 2 : transfer.nextProbeAt);
     }
@@ -229,11 +281,13 @@ export class SnapshotSender {
 
   // Returns true if only the rate limit prevented sending more chunks.
   #sendChunks(transfer: OutgoingSnapshot): boolean {
-    const { id, group, to, chunker, unacknowledged } = transfer;
+    const { id, group, to, reader, chunker, unacknowledged } = transfer;
     while (transfer.isOfferAccepted && !transfer.isFullySent && unacknowledged.length < UNACKED_CHUNKS_MAX) {
       if (this.#rateLimitAllowanceBytes <= 0) return true;
       const rows = this.#readChunk(chunker);
-      if (rows === undefined) return false;
+      const { result } = reader;
+      // If the reader waits for a checkpoint, the end of that checkpoint wakes the node.
+      if (rows === undefined || (rows === null && result === null)) return false;
       transfer.isFullySent = rows === null;
       const message: WireMessage = {
         kind: 'snapshot_rows',
@@ -241,7 +295,7 @@ export class SnapshotSender {
         transfer: id,
         sequence: transfer.ackedChunks + unacknowledged.length + 1,
         rows: rows ?? EMPTY,
-        head: rows === null ? encodeCheckpointMetadata(transfer.metadata) : EMPTY,
+        head: rows === null && result !== null ? encodeCheckpointMetadata(result) : EMPTY,
       };
       unacknowledged.push(message);
       this.#rateLimitAllowanceBytes -= message.rows.length;
@@ -261,8 +315,14 @@ export class SnapshotSender {
     }
   }
 
-  #sendOffer({ id, group, to, isRebuild, metadata }: OutgoingSnapshot): void {
-    const { index, term: indexTerm } = metadata;
+  /** Repeats the offer. The receiver's response shows whether chunks were lost. */
+  #probe(transfer: OutgoingSnapshot): void {
+    transfer.chunksBeforeProbe ??= transfer.ackedChunks + transfer.unacknowledged.length;
+    this.#sendOffer(transfer);
+  }
+
+  #sendOffer({ id, group, to, isRebuild, offered }: OutgoingSnapshot): void {
+    const { index, term: indexTerm } = offered;
     this.#host.send(to, {
       kind: 'snapshot_offer',
       group,
@@ -273,8 +333,9 @@ export class SnapshotSender {
     });
   }
 
-  #fail(transfer: OutgoingSnapshot): void {
+  #fail(transfer: OutgoingSnapshot, cause: string): void {
     this.#abort(transfer);
+    if (transfer.isOfferAccepted) this.#host.onAborted(transfer.group, transfer.to, cause, transfer.sentBytes);
     this.#host.onFailed(transfer.group, transfer.to);
   }
 
@@ -285,8 +346,16 @@ export class SnapshotSender {
 
   #remove(transfer: OutgoingSnapshot): void {
     this.#transfersByKey.delete(transferKey(transfer.group, transfer.to));
-    transfer.chunker.close();
   }
+}
+
+/** Returns why a transfer cannot continue, or null. A transfer that makes progress has no time limit. */
+function findFailure({ reader, lastAckAt, lastProgressAt }: OutgoingSnapshot, now: number): string | null {
+  if (now - lastAckAt > RECEIVER_TIMEOUT_MS)
+    return `the receiver has not responded for ${RECEIVER_TIMEOUT_MS / 1000} s`;
+  if (now - lastProgressAt > PROGRESS_TIMEOUT_MS) return `it has made no progress for ${PROGRESS_TIMEOUT_MS / 1000} s`;
+  if (reader.isObsolete) return "the sender's own state was replaced";
+  return reader.changedKeyCount > CHANGED_KEYS_MAX ? 'the data changes faster than the link can carry it' : null;
 }
 
 const EMPTY = Buffer.alloc(0);

@@ -16,9 +16,13 @@ export interface CheckpointMetadata {
   readonly time: number;
   readonly configuration: Configuration;
   readonly rows: number;
+  /** Set if the replica has discarded the rows to make space for a snapshot. Only the log position remains. */
+  readonly isDiscarded?: true;
 }
 
 export const FORMAT_VERSION = 1;
+/** A discarded checkpoint has its own version, so that no earlier release mistakes it for an empty state. */
+const DISCARDED_FORMAT_VERSION = 2;
 
 const NODE_IDS_FIELD = list(text(LIMITS.id_length_max), LIMITS.members_max);
 const METADATA_SCHEMA = tuple(u32, u53, u53, u53, u53, tuple(NODE_IDS_FIELD, NODE_IDS_FIELD, NODE_IDS_FIELD), u32);
@@ -26,12 +30,30 @@ const METADATA_SCHEMA = tuple(u32, u53, u53, u53, u53, tuple(NODE_IDS_FIELD, NOD
 export function encodeCheckpointMetadata(checkpoint: CheckpointMetadata): Buffer {
   const { space, index, term, time, configuration, rows } = checkpoint;
   const { voters, outgoing, learners } = configuration;
-  return encode([FORMAT_VERSION, space, index, term, time, [voters, outgoing, learners], rows]);
+  return encode([
+    checkpoint.isDiscarded ? DISCARDED_FORMAT_VERSION : FORMAT_VERSION,
+    space,
+    index,
+    term,
+    time,
+    [voters, outgoing, learners],
+    rows,
+  ]);
+}
+
+/** Like `decodeCheckpointMetadata`, for a node's own state store, where a checkpoint can also be discarded. */
+export function decodeStoredMetadata(bytes: Buffer): CheckpointMetadata {
+  const value: unknown = decode(bytes);
+  if (!Array.isArray(value) || value[0] !== DISCARDED_FORMAT_VERSION) return toMetadata(value);
+  return { ...toMetadata([FORMAT_VERSION, ...value.slice(1)]), isDiscarded: true };
 }
 
 /** @throws StorageError with code FORMAT if the version is unsupported, or ROT if the bytes are malformed */
 export function decodeCheckpointMetadata(bytes: Buffer): CheckpointMetadata {
-  const value: unknown = decode(bytes);
+  return toMetadata(decode(bytes));
+}
+
+function toMetadata(value: unknown): CheckpointMetadata {
   const [format] = Array.isArray(value) ? value : [FORMAT_VERSION];
   if (format !== FORMAT_VERSION) throw unsupportedFormatError('checkpoint', 0, 'checkpoint', format, FORMAT_VERSION);
   const [, space, index, term, time, [voters, outgoing, learners], rows] = METADATA_SCHEMA.check(value);
@@ -48,5 +70,5 @@ export function decodeCheckpointMetadata(bytes: Buffer): CheckpointMetadata {
 
 /** @throws StorageError FORMAT if any group's metadata cannot be read */
 export function readCheckpointMetadata(store: StateStore): Map<string, CheckpointMetadata> {
-  return new Map([...store.allMetadata()].map(([group, bytes]) => [group, decodeCheckpointMetadata(bytes)]));
+  return new Map([...store.allMetadata()].map(([group, bytes]) => [group, decodeStoredMetadata(bytes)]));
 }

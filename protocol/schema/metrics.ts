@@ -321,7 +321,7 @@ export const METRICS = {
   snapshots_unsent_total: counter(
     'snapshots',
     [],
-    'Outgoing snapshots aborted because the receiver disconnected, leadership was lost, or the transfer timed out.',
+    'Outgoing snapshots aborted because the receiver disconnected, leadership was lost, or the transfer stopped making progress.',
   ),
   snapshot_sent_bytes_total: counter('bytes', [], 'Total size of the snapshot data that this node sent.'),
   snapshots_receiving: limitedGauge(
@@ -333,7 +333,7 @@ export const METRICS = {
   snapshots_declined_total: counter(
     'snapshots',
     [],
-    'Incoming snapshots aborted because they were superseded or no longer usable.',
+    'Incoming snapshots aborted because they were superseded, did not fit on the disk or were no longer usable.',
   ),
   snapshot_received_bytes_total: counter('bytes', [], 'Total size of the snapshot data that this node received.'),
   damage_found_total: counter(

@@ -25,12 +25,16 @@ export interface GroupState {
   readonly checkpoint: number;
   /** True while the replica recovers from corruption. It does not vote until it has all entries it may have acked. */
   readonly repairing: boolean;
-  /** True while the replica receives a snapshot in place of compacted log entries. It serves no reads until then. */
+  /** True while the replica needs, receives or loads a snapshot in place of compacted entries. It serves no reads. */
   readonly installing: boolean;
   /** The last snapshot that the replica has installed since its node started, or null. */
   readonly installed: InstalledSnapshot | null;
   /** On a leader: the members to which it is sending a snapshot. */
   readonly sending: readonly string[];
+  /** Present from a leader's offer of a snapshot until the replica has caught up. Absent up to 0.5.0. */
+  readonly incoming?: IncomingSnapshotState;
+  /** Present while the replica sends snapshots. Absent up to 0.5.0. */
+  readonly outgoing?: readonly OutgoingSnapshotState[];
   /** On a leader: the highest log index known to be durable on each member, by node id. */
   readonly match: Readonly<Record<string, number>>;
   /** How long the replica has had its current role, in milliseconds. */
@@ -162,6 +166,33 @@ export interface ComparisonResult extends ReplicaDifference {
   readonly compared: readonly string[];
   /** The replicas that were not compared: they were down, stopped or busy, or have another digest version. */
   readonly absent: readonly string[];
+}
+
+/** A snapshot that a replica needs. */
+export interface IncomingSnapshotState {
+  /** The leader that has offered the snapshot. */
+  readonly from: string;
+  /** The size that the current transfer has delivered, in bytes; 0 between transfers. */
+  readonly bytes: number;
+  /** The number of transfers that have failed. */
+  readonly failures: number;
+  /**
+   * Why the last transfer failed, or null if none did. `space`: the snapshot does not fit on the disk. `unreadable`: it
+   * has the format of a newer release. `interrupted`: the sender aborted it, or lost its leadership.
+   */
+  readonly problem: 'space' | 'unreadable' | 'interrupted' | null;
+}
+
+/** A snapshot that a replica is sending. */
+export interface OutgoingSnapshotState {
+  /** The member that receives the snapshot. */
+  readonly to: string;
+  /** The size that has been sent, in bytes, including rows that were sent again because they changed. */
+  readonly bytes: number;
+  /** The size of all Raft groups in the sender's state store, in bytes. The snapshot's state is no larger. */
+  readonly store_bytes: number;
+  /** The time since the transfer began, in milliseconds. */
+  readonly since_ms: number;
 }
 
 /** A snapshot that a replica has installed. */

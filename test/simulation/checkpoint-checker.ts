@@ -10,7 +10,7 @@ import {
   type MachineLimits,
 } from '../../node/state-machine/create-machines.js';
 import type { GroupMachine } from '../../node/state-machine/group-machine.js';
-import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
+import { decodeStoredMetadata } from '../../node/storage/checkpoint-metadata.js';
 import { StorageError } from '../../node/storage/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { InvariantViolation } from './invariant-violation.js';
@@ -54,10 +54,10 @@ export class CheckpointChecker {
   /** Checks a checkpoint once its metadata and rows are on the disk of node `id`. @throws InvariantViolation */
   onCheckpointWritten(id: string, { group, bytes }: StoredMetadata, { spaces }: StoreContent): void {
     const reference = this.#referenceByGroup.get(group);
-    const metadata = decodeCheckpointMetadata(bytes);
+    const metadata = decodeStoredMetadata(bytes);
     // Replicas write checkpoints independently. The reference state machine cannot rewind, so skip a checkpoint that is
     // older than its state.
-    if (reference === undefined || metadata.index < reference.appliedIndex) return;
+    if (reference === undefined || metadata.isDiscarded || metadata.index < reference.appliedIndex) return;
     const rows = spaces.get(metadata.space) ?? [];
     const entries = this.#committedEntries(group, reference.appliedIndex, metadata.index);
     if (reference.rowBudget + ROWS_PER_ENTRY * entries.length < rows.length) return;

@@ -152,7 +152,8 @@ describe('the disk reserve', () => {
       for (let n = 0; n < (2 * DISK_BYTES) / BODY.length; n++) await cluster.result(enqueue());
       await cluster.advance(40_000);
       expect(appliedOf('n3')).to.be.below(appliedOf('n1'));
-      expect(spaceOf('n3')).to.equal('full');
+      expect(spaceOf('n3')).not.to.equal('ok');
+      expect(cluster.node('n3').state().groups['s0']?.incoming?.problem).to.equal('space');
       expect(cluster.disk('n3').faults.free_bytes).to.be.above(RESERVE_BYTES / 8);
     }
 

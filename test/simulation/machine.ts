@@ -5,7 +5,7 @@
 import type { Environment, FileError } from '../../node/environment/environment.js';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import type { Node } from '../../node/server/node.js';
-import { type CheckpointMetadata, decodeCheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
+import { type CheckpointMetadata, decodeStoredMetadata } from '../../node/storage/checkpoint-metadata.js';
 import type { Identity } from '../../node/storage/identity.js';
 import { parseSegmentName } from '../../node/storage/segment.js';
 import type { Random } from '../../protocol/platform/env.js';
@@ -167,13 +167,13 @@ export class SimulatedMachine {
   /** Returns the metadata of the Raft group's checkpoint that would survive a power failure. */
   checkpoint(group: string): CheckpointMetadata | undefined {
     const bytes = this.stores.flushedContent(this.#storePath).metadataByGroup.get(group);
-    return bytes && decodeCheckpointMetadata(bytes);
+    return bytes && decodeStoredMetadata(bytes);
   }
 
   /** Returns the number of key spaces in the state store that belong to no checkpoint. */
   countOrphanedSpaces(): number {
     const { metadataByGroup: checkpoints, spaces } = this.stores.flushedContent(this.#storePath);
-    const referenced = new Set([...checkpoints.values()].map((bytes) => decodeCheckpointMetadata(bytes).space));
+    const referenced = new Set([...checkpoints.values()].map((bytes) => decodeStoredMetadata(bytes).space));
     return [...spaces.keys()].filter((space) => !referenced.has(space)).length;
   }
 

@@ -16,7 +16,7 @@ import { bootNode } from '../../node/startup/boot.js';
 import { type JoinOptions, join } from '../../node/startup/join.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { NodeEvent } from '../../node/stats/node-event.js';
-import { decodeCheckpointMetadata } from '../../node/storage/checkpoint-metadata.js';
+import { decodeStoredMetadata } from '../../node/storage/checkpoint-metadata.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { shardGroupNames } from '../../protocol/schema/shards.js';
@@ -457,7 +457,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     const disk = new SimulatedDisk(scheduler);
     disk.faults.onFault = (fault) => this.count(fault);
     const onCheckpointWritten = (metadata: StoredMetadata, state: StoreContent) => {
-      this.raftChecker.checkCheckpoint(id, metadata.group, decodeCheckpointMetadata(metadata.bytes));
+      this.raftChecker.checkCheckpoint(id, metadata.group, decodeStoredMetadata(metadata.bytes));
       this.onCheckpointWritten(id, metadata, state);
     };
     return {

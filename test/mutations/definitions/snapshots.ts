@@ -162,6 +162,38 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
+    name: 'needed-state-discarded',
+    description: 'A replica discards its state although only it and the leader may have it, so one failure loses data.',
+    source: 'Raft paper, section 5.4: a committed entry must stay on a majority',
+    edits: [{ file: RAFT_SNAPSHOTS_FILE, before: 'return lacksEntry && offered.index', after: 'return offered.index' }],
+    caughtBy: {
+      file: 'test/unit/node/raft/raft-snapshots.test.ts',
+      title: 'can discard its state only if a majority without it has committed the offered entry',
+    },
+  },
+  {
+    name: 'discarded-state-not-recorded',
+    description: 'A replica deletes its rows without a durable mark, so after a restart it serves an empty state.',
+    source: 'Write-ahead rule: record an intent before the destructive step',
+    edits: [
+      { file: CHECKPOINTS_FILE, before: 'space: NO_KEY_SPACE, isDiscarded: true }', after: 'space: NO_KEY_SPACE }' },
+    ],
+    caughtBy: {
+      file: 'test/simulation/discarded-state.full.test.ts',
+      title: 'still has no state after a restart, and does not mistake that for an empty queue',
+    },
+  },
+  {
+    name: 'changed-rows-not-sent-again',
+    description: 'A snapshot omits the changes that a checkpoint makes to rows which were already sent.',
+    source: 'Fuzzy snapshots: a copy of changing data is valid only together with the changes',
+    edits: [{ file: CHECKPOINTS_FILE, before: '    checkpoint.observer?.onFlushed();\n', after: '' }],
+    caughtBy: {
+      file: 'test/simulation/discarded-state.full.test.ts',
+      title: 'catches up over a slow link while the queue keeps turning over, and is not ready until then',
+    },
+  },
+  {
     name: 'sessions-read-from-pre-snapshot-state',
     description:
       'After a snapshot of the coordination group, the node still reads sessions from the old state, so it removes live sessions and serves ended ones.',

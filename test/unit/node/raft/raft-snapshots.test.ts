@@ -316,6 +316,13 @@ describe('Raft follower that receives a snapshot', () => {
     expect(core.installSnapshot(9, 4, { leaderTerm: 5 })).to.equal(true);
   });
 
+  it('can discard its state only if a majority without it has committed the offered entry', () => {
+    const { raft } = createFollower('n2', { logTerms: [1, 1, 1] });
+    expect(raft.canDiscardState({ index: 3, term: 1 }), 'its copy may be one of only two').to.equal(false);
+    expect(raft.canDiscardState({ index: 4, term: 1 }), 'beyond its log').to.equal(true);
+    expect(raft.canDiscardState({ index: 3, term: 2 }), 'its entry is another one').to.equal(true);
+  });
+
   it('declines a snapshot if it is itself the leader', () => {
     expect(newLeader().raft.canInstall(9, 1)).to.equal(false);
   });

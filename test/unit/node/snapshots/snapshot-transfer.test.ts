@@ -16,19 +16,15 @@ const PAST_TRANSFER_TIMEOUT_MS = 40_000;
 const PAST_PROBE_DELAY_MS = 5000;
 
 /** A state store with a few rows that records which key spaces were written and dropped. */
-class FakeStore implements Pick<StateStore, 'bytes' | 'read' | 'begin' | 'drop'> {
+class FakeStore implements Pick<StateStore, 'read' | 'begin' | 'drop'> {
   readonly writtenSpaces: number[] = [];
   readonly droppedSpaces: number[] = [];
 
-  bytes(): number {
-    return 0;
-  }
-
-  read() {
+  read(_: number, after: Buffer | null) {
     const rows = Array.from(
       { length: ROW_COUNT },
       (_, i): StoredRow => ({ key: Buffer.from([i]), value: Buffer.alloc(ROW_BYTES, i) }),
-    );
+    ).slice((after?.[0] ?? -1) + 1);
     return { next: () => rows.splice(0, 1), close() {} };
   }
 
@@ -59,6 +55,8 @@ describe('snapshot transfer', () => {
       now: () => now,
       term: () => term,
       checkpoint: () => metadata,
+      checkpointPhase: () => 'idle',
+      onAborted: () => {},
       isNeeded: (group) => group !== 'caught up',
       send: (_, message) => toReceiver.push(message),
       onSent: (_, to, index) => events.push(`${to} has ${index}`),
@@ -85,7 +83,10 @@ describe('snapshot transfer', () => {
       wantsSnapshot: () => true,
       wantsRebuild: () => false,
       canInstall: () => true,
+      commitIndex: () => 0,
+      reserveBytes: () => 0,
       hasSpaceFor: () => true,
+      tryDiscardState: () => false,
       onNoSpace: () => {},
       newSpace: () => ++space,
       whenCheckpointIdle: (_, start) => start(),
@@ -153,12 +154,40 @@ describe('snapshot transfer', () => {
 
   it('fails after a long timeout if the receiver is unresponsive, so that other transfers can start', () => {
     sender.start('s0', 'n2');
-    exchangeMessages(() => true);
+    exchangeMessages((message) => message.kind === 'snapshot_rows' && message.head.length > 0);
     expect(sender.logNeededAfter('s0')).to.equal(9);
     now += PAST_TRANSFER_TIMEOUT_MS;
     sender.onIterationEnd();
     expect(events).to.deep.equal(['n2 failed']);
     expect(sender.logNeededAfter('s0')).to.equal(Number.POSITIVE_INFINITY);
+  });
+
+  it('completes on a link that takes minutes for each few chunks, and sends no chunk twice', () => {
+    const sequences: number[] = [];
+    sender.start('s0', 'n2');
+    // The link delivers in order, and a chunk takes so long that the sender probes several times meanwhile.
+    while (events.length < 2 && now < 3_600_000) {
+      const [message] = toReceiver.splice(0, 1);
+      for (let second = 0; second < (message?.kind === 'snapshot_rows' ? 25 : 1); second++) {
+        now += 1000;
+        sender.onIterationEnd();
+      }
+      if (message?.kind === 'snapshot_offer') receiver.onOffer('n1', message);
+      if (message?.kind === 'snapshot_rows') {
+        sequences.push(message.sequence);
+        receiver.onRows('n1', message);
+      }
+      for (const ack of toSender.splice(0)) sender.onAck('n2', ack as MessageOf<'snapshot_ack'>);
+    }
+    expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+    expect(sequences).to.deep.equal([1, 2, 3, 4, 5, 6]);
+  });
+
+  it('fails if the receiver responds to probes, but acknowledges no chunk for two minutes', () => {
+    sender.start('s0', 'n2');
+    while (events.length === 0 && now < 3_600_000) exchangeMessages((message) => message.kind === 'snapshot_rows');
+    expect(events).to.deep.equal(['n2 failed']);
+    expect(now).to.be.within(120_000, 121_000);
   });
 
   it('completes even if acknowledgements are reordered', () => {

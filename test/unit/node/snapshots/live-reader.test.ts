@@ -1,0 +1,104 @@
+/** Tests that the rows of a `LiveReader` equal a checkpoint, however checkpoints interleave with its reads. */
+import { expect } from 'chai';
+import { ROWS_VERSION } from '../../../../node/engine/tables/row-store.js';
+import type { StateStore } from '../../../../node/environment/state-store.js';
+import { type CheckpointPhase, LiveReader } from '../../../../node/snapshots/live-reader.js';
+import { seededRandom } from '../../../simulation/time.js';
+import { stub } from '../../../support/stub.js';
+
+const KEY_COUNT = 40;
+const CONFIGURATION = { voters: ['n1'], outgoing: [], learners: [] };
+
+/** A state store whose checkpoints pass through the same phases as real ones. */
+class ChangingStore {
+  rows = new Map<string, string>();
+  openReaders = 0;
+  index = 1;
+  space = 1;
+  phase: CheckpointPhase = 'idle';
+  readonly below: (limit: number) => number;
+  readonly rowsByIndex = new Map<number, Map<string, string>>();
+  #pending: Map<string, string | null> | null = null;
+  #onFlushed: ((keys: string[]) => void) | undefined;
+  #keys: string[] = [];
+
+  constructor(below: (limit: number) => number) {
+    this.below = below;
+    for (let key = 0; key < KEY_COUNT; key += 2) this.rows.set(this.#keyOf(key), 'first');
+    this.rowsByIndex.set(1, new Map(this.rows));
+  }
+
+  /** Advances the current checkpoint by one step. Its rows become readable before its end is reported. */
+  step(reader?: LiveReader): void {
+    if (this.phase === 'idle') {
+      const change = () => [this.#keyOf(this.below(KEY_COUNT)), this.below(3) === 0 ? null : `${this.index}`] as const;
+      this.#pending = new Map(Array.from({ length: this.below(8) }, change));
+      this.#keys = [...this.#pending.keys()];
+      this.#onFlushed = reader?.onCheckpointBegun();
+      this.phase = 'encoding';
+    } else if (this.phase === 'encoding') this.phase = 'committing';
+    else if (this.#pending !== null) {
+      for (const [key, value] of this.#pending)
+        if (value === null) this.rows.delete(key);
+        else this.rows.set(key, value);
+      this.#pending = null;
+    } else {
+      this.#onFlushed?.(this.#keys);
+      this.rowsByIndex.set(++this.index, new Map(this.rows));
+      this.phase = 'idle';
+    }
+  }
+
+  createReader(): LiveReader {
+    const toRow = ([key, value]: [string, string]) => ({ key: Buffer.from(key, 'latin1'), value: Buffer.from(value) });
+    const store = stub<StateStore>({
+      get: (_, key) => {
+        const value = this.rows.get(key.toString('latin1'));
+        return value === undefined ? undefined : Buffer.from(value);
+      },
+      read: (_, after) => {
+        this.openReaders++;
+        const rows = [...this.rows].map(toRow).filter(({ key }) => after === null || key.compare(after) > 0);
+        return { next: () => rows.sort((a, b) => a.key.compare(b.key)).slice(0, 2), close: () => this.openReaders-- };
+      },
+    });
+    const metadata = { term: 1, time: 0, configuration: CONFIGURATION, rows: ROWS_VERSION.oldest };
+    return new LiveReader(store, this.space, {
+      checkpoint: () => ({ ...metadata, space: this.space, index: this.index }),
+      checkpointPhase: () => this.phase,
+    });
+  }
+
+  /** Includes bytes above 127, whose order as text depends on the encoding. */
+  #keyOf(number: number): string {
+    return String.fromCharCode(6 * number);
+  }
+}
+
+describe('reading a snapshot while checkpoints change its rows', () => {
+  it('returns rows and deletions that add up to the last checkpoint, and keeps no reader open', () => {
+    for (let seed = 1; seed <= 500; seed++) {
+      const random = seededRandom(seed);
+      const store = new ChangingStore((limit) => random.uint32() % limit);
+      for (let steps = seed % 4; steps > 0; steps--) store.step();
+      const reader = store.createReader();
+      const received = new Map<string, string>();
+      while (reader.result === null) {
+        for (const { key, value } of reader.next(1))
+          if (value === null) received.delete(key.toString('latin1'));
+          else received.set(key.toString('latin1'), value.toString());
+        expect(store.openReaders).to.equal(0);
+        for (let steps = store.below(4); steps > 0; steps--) store.step(reader);
+      }
+      expect(received, `seed ${seed}`).to.deep.equal(store.rowsByIndex.get(reader.result.index));
+    }
+  });
+
+  it("is obsolete once the sender's own state has moved to another key space", () => {
+    const store = new ChangingStore(() => 0);
+    const reader = store.createReader();
+    expect(reader.isObsolete).to.equal(false);
+    store.space++;
+    expect(reader.isObsolete).to.equal(true);
+  });
+});
