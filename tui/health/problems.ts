@@ -15,6 +15,7 @@ import {
 } from './link-problems.js';
 import { computeQuorumHealth, diskFailureOf } from './quorum-health.js';
 import { describeRisk, type FragileGroup } from './risk.js';
+import { snapshotProblems } from './snapshot-problems.js';
 import { type GroupRow, groupRows } from './status-rows.js';
 
 export function describeProblems(status: ClusterStatus): string[] {
@@ -35,6 +36,7 @@ export function findProblems(status: ClusterStatus): HealthProblem[] {
         ? nodeProblems(status, member, rows, lostLeader.get(member.id) ?? [])
         : absentMemberProblem(status, member, hasQuorum),
     ),
+    ...status.groups.flatMap((group) => snapshotProblems(group, replicasOf(status, group))),
     ...clockProblems(status),
     ...certificateProblems(status),
     ...limitProblems(status.members.map(({ state }) => state)),
@@ -100,11 +102,7 @@ function nodeProblems(
 ): HealthProblem[] {
   const { id, state } = member;
   if (state === null) return [];
-  const { repair, groups, space, stall, pressure } = state;
-  // A snapshot is the normal way to fill a new replica, which has no vote yet.
-  const installing = rows
-    .filter(({ group, replicas }) => groups[group]?.installing === true && replicas.includes(id))
-    .map(({ group }) => group);
+  const { repair, space, stall, pressure } = state;
   const problems = linkProblems(status, member);
   const add = (description: string, remedy: string) => problems.push({ description, remedy });
   // A node under repair is expected to have no leader, so report only the repair.
@@ -117,11 +115,6 @@ function nodeProblems(
     add(
       `${id} has no contact with the leader of ${formatNames(lostLeader)}`,
       `check that the other nodes can reach ${id}`,
-    );
-  if (installing.length > 0)
-    add(
-      `${id} is far behind and is receiving a snapshot of ${formatNames(installing)}`,
-      `no action needed: ${id} catches up automatically`,
     );
   if (stall != null)
     add(
@@ -144,7 +137,8 @@ function nodeProblems(
       'purge dead letters or other messages, delete keys or files, or add disk space: deliveries then resume automatically',
     );
   // Without a leader, or with one of the problems above, the node cannot catch up, so only that cause is reported.
-  if (state.starting && problems.length === 0 && rows.every(({ leader }) => leader !== null))
+  const needsSnapshot = Object.values(state.groups).some(({ installing }) => installing);
+  if (state.starting && problems.length === 0 && !needsSnapshot && rows.every(({ leader }) => leader !== null))
     add(`${id} has just started and is catching up`, `stop no other node until ${id} has applied its log`);
   for (const fault of describeFaults(state.faults ?? []))
     add(`injected fault: ${id} ${fault}`, 'run `heal` to end all injected faults');

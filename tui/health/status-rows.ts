@@ -12,6 +12,7 @@ import {
   isUp,
   replicasOf,
 } from './cluster-status.js';
+import { describeSnapshotFailure, describeTransfer } from './snapshot-problems.js';
 
 export interface NodeRow {
   readonly id: string;
@@ -115,7 +116,12 @@ export function describeActivity(
   leader: GroupState | undefined,
 ): string {
   const resyncing = replicas.filter(({ state }) => state.repairing).map(({ id }) => `${id} resyncing`);
-  const installing = replicas.filter(({ state }) => state.installing).map(({ id }) => `${id} receiving a snapshot`);
+  const installing = replicas
+    .filter(({ state }) => state.installing)
+    .map(({ id, state }) => {
+      const [failure, transfer] = [describeSnapshotFailure(state), describeTransfer(id, replicas)];
+      return failure === '' ? `${id} receiving a snapshot${transfer && ` (${transfer})`}` : `${id}: ${failure}`;
+    });
   const stopped = replicas.filter(({ state }) => state.stopped !== undefined).map(({ id }) => `${id} is stopped`);
   return [
     ...(leader === undefined ? [] : describeMembershipChange(leader)),

@@ -1,4 +1,5 @@
 /** The steps of `remove` that can fail: checking that a member can leave, marking it, and waiting for it to leave. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { listMembers } from '../../../protocol/client/admin/listings.js';
 import type { Cluster } from '../../../protocol/client/types.js';
@@ -12,6 +13,7 @@ import {
   queryMembers,
   replicasOf,
 } from '../../health/cluster-status.js';
+import { describeSnapshotFailure } from '../../health/snapshot-problems.js';
 import { isLeaving } from '../../health/status-rows.js';
 import { formatList } from '../../syntax/names.js';
 import {
@@ -192,7 +194,7 @@ async function observeRemoval(node: string, isWaitingForFiles: boolean, call: Co
   );
   // Ignore fetched bytes while the removal is blocked, because nodes also fetch the files that clients upload.
   const fetched = isWaitingForFiles && obstacle === null ? await readFetchedFileBytes(call) : [];
-  const isTransferring = replicas.some(({ state }) => state.installing);
+  const isTransferring = replicas.some(({ state }) => state.installing && describeSnapshotFailure(state) === '');
   return { obstacle, isTransferring, fingerprint: JSON.stringify([positions, fetched]) };
 }
 

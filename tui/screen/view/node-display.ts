@@ -3,8 +3,9 @@
 import type { CacheState } from '../../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
-import { formatAge, formatDuration, pluralize } from '../../format/format.js';
+import { formatAge, formatDuration, formatSize, pluralize } from '../../format/format.js';
 import { describeFaults, describeRepairWait } from '../../health/fault-text.js';
+import { describeSnapshotFailure } from '../../health/snapshot-problems.js';
 import { compareNames, formatList, formatNames } from '../../syntax/names.js';
 import { selectSafety } from '../state/cluster-safety.js';
 import { isIsolated, selectGroup } from '../state/group-summaries.js';
@@ -200,7 +201,7 @@ function describeCondition(state: ScreenState, node: NodeView, condition: NodeDi
     case 'repairing':
       return describeResync(node, replica);
     case 'installing':
-      return `receiving ${group} snapshot${replica?.leader ? ` from ${replica.leader}` : ''}`;
+      return describeSnapshot(group, replica);
     case 'no-replica':
       return `no replica of ${group}`;
     case 'cut-off':
@@ -219,6 +220,14 @@ function describeCondition(state: ScreenState, node: NodeView, condition: NodeDi
 function describeIsolation(state: ScreenState, node: NodeView): string {
   const peers = activeFaults(state, node).flatMap(({ fault, peer }) => (fault === 'partition' && peer ? [peer] : []));
   return `cut off from ${peers.length === 0 ? 'every leader' : formatNames(peers)}`;
+}
+
+function describeSnapshot(group: string, replica: ReplicaView | undefined): string {
+  const failure = replica === undefined ? '' : describeSnapshotFailure(replica);
+  if (failure !== '') return failure;
+  const bytes = replica?.incoming?.bytes ?? 0;
+  if (bytes > 0) return `${group} snapshot: ${formatSize(bytes)} received`;
+  return `receiving ${group} snapshot${replica?.leader ? ` from ${replica.leader}` : ''}`;
 }
 
 function describeResync(node: NodeView, replica: ReplicaView | undefined): string {
