@@ -38,6 +38,8 @@ export interface StoreUsage {
   readonly unusedBytes: number;
   /** The size of the further pages that hold no rows, but cannot be reused yet. Default: 0. */
   readonly pinnedBytes?: number;
+  /** The space that closing all readers would make available, including a file that a compaction has replaced. */
+  readonly heldBytes?: number;
 }
 
 /** An open state store. Reads are synchronous, and return only flushed rows. */

@@ -81,13 +81,15 @@ export class ReplicaDigester {
 
   #tryStartCheckpoint(job: DigestJob): boolean {
     const { replica, index } = job;
-    const { checkpoints, store } = this.#host.storage;
+    const { checkpoints, longReaders } = this.#host.storage;
     const hasStarted =
       replica.applied === index &&
       checkpoints.tryBeginNow(replica, (metadata) => {
         if (this.#jobs.get(replica.raft.id) !== job) return;
-        if (metadata === null) this.#finishJob(job, null);
-        else job.reader = store.read(metadata.space, null);
+        const onAborted = () => this.#finishJob(job, null);
+        if (metadata === null) return onAborted();
+        const { space } = metadata;
+        job.reader = longReaders.open({ task: 'comparison', group: replica.raft.id, space, onAborted }).read(null);
       });
     if (hasStarted) job.pausedUntil = undefined;
     return hasStarted;

@@ -1,9 +1,11 @@
 /** The admin request `backup`: a Raft group's leader returns its state in pieces, and any node returns file chunks. */
+import type { ProbeResponse } from '../../protocol/backup/backup-requests.js';
 import { bytes, orNull, text, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { HASH_BYTES } from '../../protocol/schema/services/files.js';
 import type { BackupExporter } from '../checkpoints/backup-exporter.js';
 import type { NodeFiles } from '../files/node-files.js';
+import type { Replica } from '../replicas/replica.js';
 import { type AdminResponder, type ReplicaSource, requireLeader } from './admin.js';
 
 interface BackupHost extends ReplicaSource {
@@ -32,22 +34,37 @@ export class BackupHandler {
     deadline: number,
     done: AdminResponder,
   ): void {
-    if (probe !== undefined) this.#confirmReadIndex(groupField.check(probe), deadline, (error) => done(error, null));
+    if (probe !== undefined) this.#probe(groupField.check(probe), deadline, done);
     else if (group !== undefined) this.#begin(groupField.check(group), deadline, done);
     else if (chunk !== undefined) this.#host.files.readChunk(hashField.check(chunk), done);
     else done(null, this.#backups.next(u53.check(reading), orNull(u53).check(part ?? null)));
   }
 
-  #begin(group: string, deadline: number, done: AdminResponder): void {
-    this.#confirmReadIndex(group, deadline, (confirmError, applied) => {
-      if (confirmError !== null) done(confirmError, null);
-      else this.#backups.begin(group, applied, (error, id, head) => done(error, { reading: id, head }));
-    });
+  #probe(group: string, deadline: number, done: AdminResponder): void {
+    const replica = requireLeader(this.#host, group);
+    confirmReadIndex(replica, deadline, (error) =>
+      done(error, { lacks_space: this.#backups.lacksSpaceFor(replica) } satisfies ProbeResponse),
+    );
   }
 
-  /** `done` gets an applied index that covers every command which was acknowledged before the call. */
-  #confirmReadIndex(group: string, deadline: number, done: (error: Error | null, applied: number) => void): void {
-    const replica = requireLeader(this.#host, group);
-    replica.confirmRead(deadline, (confirmError) => done(confirmError, replica.applied));
+  #begin(group: string, deadline: number, done: AdminResponder): void {
+    confirmReadIndex(requireLeader(this.#host, group), deadline, (confirmError, index) => {
+      if (confirmError !== null) done(confirmError, null);
+      else this.#backups.begin(group, index, deadline, (error, id, head) => done(error, { reading: id, head }));
+    });
   }
+}
+
+/** `done` gets a committed index that covers every command which was acknowledged before the call. */
+function confirmReadIndex(
+  replica: Replica,
+  deadline: number,
+  done: (error: Error | null, index: number) => void,
+): void {
+  replica.confirmRead(deadline, (error) => {
+    // A running leader returns NO_LEADER only for a confirmed read index that it is slow to apply. A backup can wait.
+    const isApplying = error?.code === 'NO_LEADER' && replica.raft.isLeader && replica.stopped === null;
+    if (isApplying) done(null, replica.raft.commit);
+    else done(error, replica.applied);
+  });
 }

@@ -7,6 +7,7 @@
  */
 import type { FileSystem } from '../environment/environment.js';
 import type { StoreUsage } from '../environment/state-store.js';
+import type { ReaderLimits } from './long-readers.js';
 import { SEGMENT_BYTES_MIN } from './segment-preallocator.js';
 
 const RESERVE_DISK_FRACTION = 1 / 4;
@@ -27,6 +28,8 @@ const HEADROOM_DISK_FRACTION_MAX = 1 / 2;
 const HISTORY_RESERVE_FRACTION = 1 / 16;
 /** The data of finishing jobs that awaits a checkpoint can use this fraction of the reserve. */
 const FINISHING_RESERVE_FRACTION = 1 / 8;
+/** On a full disk, long readers can take this fraction of the reserve, or of twice the log's space if that is less. */
+const READER_RESERVE_FRACTION = 1 / 16;
 
 /** `low`: new work is refused. `overdrawn`: deliveries stop too. `exhausted`: jobs in flight can store little more. */
 export const PRESSURE = { none: 0, low: 1, overdrawn: 2, exhausted: 3 } as const;
@@ -41,6 +44,8 @@ const MEASURE_AFTER_FREE_FRACTION = 1 / 64;
 
 /** What a node stores, or is about to store, on its disk. */
 export interface NodeUsage extends Pick<StoreUsage, 'unusedBytes' | 'pinnedBytes'> {
+  /** The space that long readers hold. It counts as available, because they are aborted before it is needed. */
+  readonly reclaimableBytes?: number;
   /** The messages that are not dead letters. */
   readonly unfinished: { readonly messages: number; readonly bytes: number };
   /** Size of the rows that were changed since their last flushed checkpoint. */
@@ -107,6 +112,7 @@ export class DiskReserve {
   #freeBytes = Number.POSITIVE_INFINITY;
   #logFileBytes = 0;
   #pinnedBytes = 0;
+  #reclaimableBytes = 0;
   /** The space outside the reserve that new data must leave, because jobs grow when they finish. */
   #headroomBytes = 0;
   #leaderCount = 1;
@@ -192,6 +198,11 @@ export class DiskReserve {
       canRetain: this.#freeBytes >= this.#reserveBytes / 2,
       freeBytes: this.#freeBytes,
     };
+  }
+
+  get readerLimits(): ReaderLimits {
+    const toleratedBytes = Math.min(this.#reserveBytes, 2 * this.#logSpaceBytes) * READER_RESERVE_FRACTION;
+    return { spareBytes: this.#newDataMarginBytes, toleratedBytes };
   }
 
   /** True if every leader's node could add this many bytes that no leader admits, as flushes of its cache do. */
@@ -310,7 +321,9 @@ export class DiskReserve {
   get #storedMarginBytes(): number {
     // A fragmented state store grows although it has unused pages. It must not take the last space of the log.
     const hasLogSpace = this.#logSpaceBytes >= Math.min(this.#reserveBytes, this.#log_budget) / SEGMENTS_PER_RESERVE;
-    return this.#logSpaceBytes + (hasLogSpace ? this.#usage.unusedBytes : 0) - this.#reserveBytes;
+    return (
+      this.#logSpaceBytes + (hasLogSpace ? this.#usage.unusedBytes : 0) + this.#reclaimableBytes - this.#reserveBytes
+    );
   }
 
   /** Reads the usage first, so that a checkpoint that ends in between is counted twice instead of not at all. */
@@ -318,7 +331,7 @@ export class DiskReserve {
     this.#isMeasuring = true;
     this.#measuredAt = this.#host.now();
     this.#writtenBytes = 0;
-    const { unfinished, pinnedBytes = 0, ...usage } = this.#host.usage();
+    const { unfinished, pinnedBytes = 0, reclaimableBytes = 0, ...usage } = this.#host.usage();
     const before = { ...this.#totals };
     this.#files.totalBytes(this.#directory, (totalError, totalBytes) =>
       this.#files.freeBytes(this.#directory, (freeError, freeBytes) => {
@@ -332,6 +345,7 @@ export class DiskReserve {
           : Number.POSITIVE_INFINITY;
         this.#logFileBytes = this.#host.logFileBytes();
         this.#pinnedBytes = pinnedBytes;
+        this.#reclaimableBytes = reclaimableBytes;
         this.#headroomBytes = isKnown ? headroomBytesOf(totalBytes, unfinished) : 0;
         this.#leaderCount = this.#host.leaderCount();
         this.#usage = { ...usage, unappliedBytes: usage.unappliedBytes + commandBytes - before.commandBytes };

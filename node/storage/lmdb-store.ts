@@ -115,6 +115,7 @@ class LmdbStore implements StateStore {
   #db: Lmdb;
   /** The file that a compaction has replaced, while readers still use it. */
   #replacedDb: Lmdb | null = null;
+  #replacedFileBytes = 0;
   /** The read transaction that all reads share on a copy-on-write file system. Null on other file systems. */
   #pinnedTransaction: SharedReadTransaction | null = null;
   #hasPanicked = false;
@@ -171,12 +172,19 @@ class LmdbStore implements StateStore {
 
   usage(): StoreUsage {
     const fileBytes = this.#writer.databaseBytes;
-    // On a copy-on-write file system, a reused page needs as much free space as a new page.
-    let unusedBytes = this.#pinnedTransaction === null ? fileBytes - this.#writer.usedBytes : 0;
+    const emptyBytes = Math.max(0, fileBytes - this.#writer.usedBytes);
+    let unusedBytes = this.#reusableBytes;
     // No page that is freed while a reader is open can be reused before that reader is closed.
-    for (const limit of this.#readers.values()) unusedBytes = Math.min(unusedBytes, limit - this.#writtenBytes);
-    unusedBytes = Math.max(0, unusedBytes);
-    return { fileBytes, unusedBytes, pinnedBytes: Math.max(0, fileBytes - this.#writer.usedBytes - unusedBytes) };
+    for (const [{ db }, limit] of this.#readers)
+      if (db === this.#db) unusedBytes = Math.min(unusedBytes, Math.max(0, limit - this.#writtenBytes));
+    const heldBytes = this.#reusableBytes - unusedBytes + (this.#replacedDb === null ? 0 : this.#replacedFileBytes);
+    return { fileBytes, unusedBytes, pinnedBytes: emptyBytes - unusedBytes, heldBytes };
+  }
+
+  /** The size of the pages that writes could reuse if no reader were open. */
+  get #reusableBytes(): number {
+    // On a copy-on-write file system, a reused page needs as much free space as a new page.
+    return this.#pinnedTransaction === null ? Math.max(0, this.#writer.databaseBytes - this.#writer.usedBytes) : 0;
   }
 
   get(space: number, key: Buffer): Buffer | undefined {
@@ -195,7 +203,7 @@ class LmdbStore implements StateStore {
       // Deferred, because reopening the database calls the callbacks of writes.
       if (this.#hasPanicked) setImmediate(() => this.#reopenIfUnused());
     });
-    this.#readers.set(reader, this.#writtenBytes + this.usage().unusedBytes);
+    this.#readers.set(reader, this.#writtenBytes + this.#reusableBytes);
     return reader;
   }
 
@@ -276,6 +284,7 @@ class LmdbStore implements StateStore {
   /** Directs new reads to the compacted file. LMDB finds the writer thread's open database by the file's inode. */
   #openReplacement(): void {
     this.#replacedDb = this.#db;
+    this.#replacedFileBytes = this.#writer.databaseBytes;
     this.#db = openLmdb(this.#directory, { readOnly: true });
     this.#renewPinnedTransaction();
     this.#closeReplacedIfUnused();

@@ -1,5 +1,7 @@
 /** Tests that a running cluster compares its replicas, reports a difference, and repairs it only if that is safe. */
 import { expect } from 'chai';
+import { type LongRead, LongReaders } from '../../node/storage/long-readers.js';
+import type { ComparisonResult } from '../../protocol/schema/node-state.js';
 import { alterLastByte } from '../support/storage/stored-rows.js';
 import { SimulatedCluster } from './cluster.js';
 import {
@@ -90,6 +92,42 @@ describe('replica comparison', () => {
     expect(cluster.disk('n3').contents('/n3/replaced/s0.first.rows').includes('messages')).to.equal(true);
     await makeLeader(cluster, 'n3', 's0');
     expect(await drainQueue(cluster, queue())).to.deep.equal([20]);
+  });
+
+  /** Runs the cluster until a node opens a long reader for `task`, and aborts it as if it held too much space. */
+  async function abortLongReader(task: LongRead['task']): Promise<void> {
+    const { open } = LongReaders.prototype;
+    const openedBy: LongReaders[] = [];
+    LongReaders.prototype.open = function (request) {
+      if (request.task === task) openedBy.push(this);
+      return open.call(this, request);
+    };
+    try {
+      await faults.cluster.until(
+        () => openedBy[0]?.enforce({ spareBytes: -1, toleratedBytes: -1 }) === true,
+        6 * STEP_TIMEOUT_MS,
+      );
+    } finally {
+      LongReaders.prototype.open = open;
+    }
+  }
+
+  it('reports no difference for a replica whose digest was aborted, and compares it again', async () => {
+    faults = await SoftwareFaults.start();
+    await faults.cluster.result(queue().enqueue(20));
+    const comparison = faults.client.admin('compare', { group: 's0' }, { node: faults.client.leaderOf('s0') });
+    await abortLongReader('comparison');
+    const { nodes, compared } = (await faults.cluster.result(comparison)).value as ComparisonResult;
+    expect([nodes, compared.length]).to.deep.equal([[], 2]);
+    expect(await faults.compareReplicas('s0')).to.deep.include({ nodes: [], compared: ALL_NODES });
+  });
+
+  it('rebuilds a replica without a copy of its state if the copy is aborted', async () => {
+    await startWithAlteredRow(['n3']);
+    await faults.compareReplicas('s0');
+    await abortLongReader('state copy');
+    await waitUntilReplicasEqual();
+    expect(() => faults.cluster.disk('n3').contents('/n3/replaced/s0.first.rows')).to.throw();
   });
 
   it('reports but does not rebuild a leader that differs, until leadership is transferred', async () => {
