@@ -3,27 +3,17 @@ import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type FileRoot, readChunks } from '../../../protocol/backup/backup-chunks.js';
 import { BackupWriter, RECORD_KIND } from '../../../protocol/backup/backup-format.js';
-import type { Cluster, Receipt } from '../../../protocol/client/index.js';
+import type { Cluster } from '../../../protocol/client/index.js';
 import { encode } from '../../../protocol/encoding/codec.js';
-import { ConcordError, type ErrorCode } from '../../../protocol/errors.js';
+import { ConcordError } from '../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import type { CommandCall } from '../../connection/command-call.js';
+import { BackupError } from './backup-error.js';
+import { BackupRequester } from './backup-requester.js';
 import { ProgressMeter } from './progress-meter.js';
 
 /** Backups are throttled so that they do not slow down client commands. */
 const BACKUP_BYTES_PER_S_MAX = 24 << 20;
-const RETRY_DELAY_MS = 100;
-const UNAVAILABLE_CODES: ReadonlySet<ErrorCode> = new Set([
-  'NOT_LEADER',
-  'NO_LEADER',
-  'MOVED',
-  'UNREACHABLE',
-  'STOPPING',
-  'DEADLINE',
-  'TIMEOUT',
-]);
-/** An unanswered probe is resent after this time, because another node may have become the leader. */
-const LEADER_PROBE_TIMEOUT_MS = 2000;
 
 interface BackupStartResponse {
   readonly reading: number;
@@ -43,6 +33,7 @@ export class ClusterBackupReader {
   readonly unflushedNodes: string[] = [];
   readonly #cluster: Cluster;
   readonly #call: CommandCall;
+  readonly #requester: BackupRequester;
   readonly #allowsMissingShards: boolean;
   readonly #writer = new BackupWriter();
   readonly #takenAt = Date.now();
@@ -52,18 +43,22 @@ export class ClusterBackupReader {
   constructor(cluster: Cluster, call: CommandCall, allowsMissingShards: boolean) {
     this.#cluster = cluster;
     this.#call = call;
+    this.#requester = new BackupRequester(cluster, call);
     this.#allowsMissingShards = allowsMissingShards;
   }
 
   /** Flushes caches and probes all Raft groups concurrently, before any output. @throws ConcordError NO_LEADER */
   async prepare(): Promise<void> {
     const { groups, members } = this.#cluster;
-    const [isAvailable] = await Promise.all([
-      Promise.all(groups.map((group) => this.#isAvailable(group))),
-      Promise.all(members.map(({ id }) => this.#flushCache(id))),
+    const leaders = Promise.all(groups.map((group) => this.#requester.findLeader(group)));
+    const isServing = leaders.then((found) => !found.includes(null));
+    const [found, isFlushed] = await Promise.all([
+      leaders,
+      Promise.all(members.map(({ id }) => this.#requester.flushCache(id, isServing))),
+      isServing,
     ]);
-    this.unflushedNodes.sort();
-    this.#omitGroups(groups.filter((_, i) => !isAvailable[i]));
+    this.unflushedNodes.push(...members.flatMap(({ id }, i) => (isFlushed[i] ? [] : [id])).sort());
+    this.#omitGroups(groups.filter((_, i) => found[i] === null));
   }
 
   async *readArchive(): AsyncGenerator<Buffer, void, undefined> {
@@ -85,24 +80,6 @@ export class ClusterBackupReader {
     yield await this.#throttle(this.#writer.end());
   }
 
-  /** Makes the node write the cache values that it has only in memory to the Raft log. */
-  async #flushCache(node: string): Promise<void> {
-    await this.#cluster.admin('cache', { flush: true }, this.#call.callOptions(node)).catch((error: unknown) => {
-      if (!(error instanceof ConcordError) || error.code === 'CANCELLED' || error.code === 'FORBIDDEN') throw error;
-      this.unflushedNodes.push(node);
-    });
-  }
-
-  async #isAvailable(group: string): Promise<boolean> {
-    try {
-      return (await this.#callLeader(group, { probe: group }, LEADER_PROBE_TIMEOUT_MS)) !== null;
-    } catch (error) {
-      // Release 0.2.0 has no probes, so an unavailable Raft group is only detected when it is read.
-      if (error instanceof ConcordError && error.code === 'INVALID') return true;
-      throw error;
-    }
-  }
-
   /** Omits unavailable Raft groups from the backup. @throws ConcordError NO_LEADER if that is not allowed */
   #omitGroups(groups: readonly string[]): void {
     const hasCoordination = groups.includes(COORDINATION_GROUP);
@@ -111,15 +88,19 @@ export class ClusterBackupReader {
       return;
     }
     const advice = hasCoordination
-      ? 'No backup is possible while the coordination group (c) is unavailable: start the nodes that are down, or use `concord-node recover` if they are lost'
-      : 'Start the nodes that are down, or pass --allow-missing-shards to back up the other shards';
+      ? 'No backup is possible without the coordination group (c)'
+      : 'If they cannot be brought back, --allow-missing-shards saves only the other shards: write that backup to a new file, and keep your last complete one';
     const message = `cannot back up, because these Raft groups are unavailable: ${groups.join(', ')}. ${advice}`;
-    throw new ConcordError('NO_LEADER', message, { details: { groups } });
+    const hint = 'Run `concord health` for the cause, start the nodes that are down, and run the backup again.';
+    throw new BackupError('NO_LEADER', message, hint, { groups });
   }
 
   async *#readGroup(group: string, files: FileRoot[]): AsyncGenerator<Buffer, void, undefined> {
     const isMissing = this.missingShards.includes(group);
-    const response = isMissing ? null : await this.#callLeader(group, { group }, this.#call.timeout_ms);
+    const requestedAt = performance.now();
+    const response = isMissing ? null : await this.#requester.beginExport(group);
+    // The time of a long checkpoint must not be made up for by exceeding the rate limit.
+    this.#startedAt += performance.now() - requestedAt;
     if (response === null) {
       if (!isMissing) this.#omitGroups([group]);
       yield this.#writer.addMissingShard(group);
@@ -128,7 +109,10 @@ export class ClusterBackupReader {
     const { reading, head } = response.value as BackupStartResponse;
     yield this.#writer.add(RECORD_KIND.group, encode([group, head]));
     for (let part = 0; ; part++) {
-      const { rows, files: partFiles } = (await this.#callNode({ reading, part }, response.node)) as BackupPartResponse;
+      const { rows, files: partFiles } = (await this.#requester.read(
+        { reading, part },
+        response.node,
+      )) as BackupPartResponse;
       if (rows.length > 0) yield this.#writer.add(RECORD_KIND.rows, rows);
       else if (partFiles.length === 0) break;
       files.push(...partFiles);
@@ -136,38 +120,19 @@ export class ClusterBackupReader {
     this.groups++;
   }
 
-  /** Sends a backup request to a group's current leader. Null if no leader responds within the command's timeout. */
-  async #callLeader(group: string, argument: object, attempt_ms: number): Promise<Receipt | null> {
-    const deadline = performance.now() + this.#call.timeout_ms;
-    for (let left_ms = this.#call.timeout_ms; left_ms > 0; left_ms = Math.floor(deadline - performance.now())) {
-      const options = this.#call.callOptions(this.#cluster.leaderOf(group) || undefined);
-      try {
-        return await this.#cluster.admin('backup', argument, { ...options, timeout_ms: Math.min(left_ms, attempt_ms) });
-      } catch (error) {
-        if (!(error instanceof ConcordError) || !UNAVAILABLE_CODES.has(error.code)) throw error;
-      }
-      await sleep(RETRY_DELAY_MS);
-    }
-    return null;
-  }
-
   /** Returns null if no node has the chunk. Tries every member, because some may be unable to reach its holder. */
   async #fetchChunk(hash: Buffer): Promise<Buffer | null> {
     const members = this.#cluster.members.filter(({ connected }) => connected).map(({ id }) => id);
     for (const node of [undefined, ...members]) {
-      const data = (await this.#callNode({ chunk: hash }, node).catch((error: unknown) => {
+      const data = (await this.#requester.read({ chunk: hash }, node).catch((error: unknown) => {
         if (error instanceof ConcordError && error.code === 'NO_COPY') return null;
         throw error;
       })) as Buffer | null;
       if (data === null) continue;
       if (createHash('sha256').update(data).digest().equals(hash)) return data;
-      throw new ConcordError('NO_COPY', `file chunk ${hash.toString('hex')} arrived corrupt: run the backup again`);
+      throw new ConcordError('NO_COPY', `file chunk ${hash.toString('hex')} arrived corrupt`);
     }
     return null;
-  }
-
-  async #callNode(argument: object, node: string | undefined): Promise<unknown> {
-    return (await this.#cluster.admin('backup', argument, this.#call.callOptions(node))).value;
   }
 
   /** Delays `piece` of the archive as needed to stay below `BACKUP_BYTES_PER_S_MAX`, and reports progress. */

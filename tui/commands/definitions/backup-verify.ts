@@ -16,6 +16,7 @@ import { NODE_PROGRAM } from '../../supervisor/attach.js';
 /** The child inherits the opened backup, because a path such as /dev/fd/63 is invalid in another process. */
 const INHERITED_FD_PATH = '/dev/fd/3';
 const ERROR_PREFIX = 'concord-node verify-backup: ';
+const OUT_OF_SPACE_PATTERN = /ENOSPC|EDQUOT|no space|disk is full|quota/i;
 
 /** @throws ConcordError LOCAL_FILE if the backup does not restore */
 export async function verifyBackup(file: string, call: CommandCall): Promise<BackupContents> {
@@ -89,10 +90,14 @@ async function restoreInChild(
       .replace(/^(\/dev\/fd\/3|standard input): /, '');
     const name = isStandardInput(file) ? 'standard input' : file;
     if (reason.startsWith(ARCHIVE_ERROR_PREFIX)) throw new ArchiveError(`${name} does not restore: ${reason}`);
-    throw new ConcordError(
-      'LOCAL_FILE',
-      `${name} does not restore: ${reason || `the trial ended with ${signal ?? code}`}`,
-    );
+    const problem = reason || `the trial ended with ${signal ?? code}`;
+    // An operator who reads that a backup does not restore may delete it.
+    if (signal === 'SIGKILL' || OUT_OF_SPACE_PATTERN.test(reason))
+      throw new ArchiveError(
+        `${name} could not be verified: ${problem}`,
+        `The backup may be intact. Verify it again with enough memory, and more space in ${tmpdir()} (set TMPDIR to change it).`,
+      );
+    throw new ConcordError('LOCAL_FILE', `${name} does not restore: ${problem}`);
   } finally {
     if (isStream) source.destroy();
     // The scratch directory can be removed only once the child has stopped writing to it.

@@ -12,11 +12,13 @@ import { formatSize } from '../../format/format.js';
 import { resolveDestination } from '../../platform/local-file.js';
 import { BACKUP_FILE, savePrivateFile } from '../../platform/private-file.js';
 import { formatList } from '../../syntax/names.js';
+import { explainFailure } from './backup-error.js';
 import { ClusterBackupReader } from './backup-reader.js';
 import { verifyBackup } from './backup-verify.js';
 import { defineCommand } from './define-command.js';
 
 const CLOSED_PIPE_HINT = 'Check the program that reads the pipe, and run the backup again.';
+const INCOMPLETE_STREAM = 'No backup was produced: the output so far is incomplete and cannot be restored';
 
 interface BackupResult {
   readonly file: string;
@@ -32,6 +34,8 @@ type VerifyResult = { readonly file: string } & BackupContents;
 
 interface BackupTarget {
   readonly file: string;
+  /** What the destination contains if the backup fails after it has begun. */
+  readonly stateAfterFailure: string;
   write(pieces: AsyncIterable<Buffer>): Promise<void>;
   /** Cleans up after a failed backup, even if `write` was not called. Never rejects. */
   abort?(): Promise<void>;
@@ -65,7 +69,7 @@ export const BACKUP_COMMANDS = {
       '{file, bytes, groups, chunks, missing, missing_shards}; with --verify {file, date, bytes, shards, queues, messages, keys, files, users, missing_shards, missing_chunks}',
     help: 'back up all cluster data to a file, or verify a backup',
     details:
-      'The cluster keeps serving requests during the backup. To restore it into a new cluster, run `concord-node setup --from file`. The backup does not contain the private key of the cluster. Only its owner can read the file (mode 0600). If the file is -, the reply goes to standard error. --verify needs no cluster.\n`missing`: the number of file chunks that no node could supply.\n`bytes`: the size of the backup.',
+      'The cluster keeps serving requests during the backup, which waits for slow shards even beyond --timeout. A node aborts a backup that is so slow that it takes too much disk space. To restore it into a new cluster, run `concord-node setup --from file`. The backup does not contain the private key of the cluster. Only its owner can read the file (mode 0600). If the file is -, the reply goes to standard error. --verify needs no cluster.\n`missing`: the number of file chunks that no node could supply.\n`bytes`: the size of the backup.',
     examples: ['backup monday.backup', 'backup --verify monday.backup'],
     format: 'record',
     ownsOutput: ({ arguments: { file }, flags }) => flags.verify !== true && isStandardOutput(file),
@@ -100,6 +104,8 @@ async function runBackup(
   await reader.prepare();
   try {
     await target.write(reader.readArchive());
+  } catch (error) {
+    throw explainFailure(error, target.stateAfterFailure);
   } finally {
     call.updateMeter('');
   }
@@ -111,7 +117,7 @@ async function runBackup(
     );
   if (missing > 0)
     notes.push(
-      `no node could supply ${missing} of ${chunks + missing} file chunks, so the backup lacks them: run \`verify\` to list the affected files`,
+      `no node could supply ${missing} of ${chunks + missing} file chunks, so the backup lacks them: keep your last complete backup, start the nodes that are down, and run \`verify\` to list the affected files`,
     );
   if (missing === 0 && missingShards.length === 0) notes.push(...(await recordBackupTime(cluster, call)));
   return {
@@ -156,6 +162,7 @@ function createStdoutTarget({ output }: CommandCall): BackupTarget {
     );
   return {
     file: '-',
+    stateAfterFailure: INCOMPLETE_STREAM,
     async write(pieces) {
       for await (const piece of pieces) {
         await output.write(piece);
@@ -176,6 +183,9 @@ async function createFileTarget(file: string, force: boolean, call: CommandCall)
   const options = { kind: BACKUP_FILE, force, signal: call.callOptions(undefined).signal };
   return {
     file: destination.file,
+    stateAfterFailure: destination.isStream
+      ? INCOMPLETE_STREAM
+      : `No backup file was written${destination.existing === undefined ? '' : `, and ${destination.file} is unchanged`}`,
     write: (pieces) =>
       savePrivateFile(() => Readable.from(pieces, { objectMode: false }), destination, options).catch(
         (error: unknown) => {

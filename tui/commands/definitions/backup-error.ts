@@ -1,0 +1,36 @@
+/** The errors of `backup`. The default hints of their codes concern other commands, and would mislead here. */
+import { SLOW_BACKUP_ADVICE } from '../../../protocol/backup/backup-requests.js';
+import { ConcordError, type ErrorCode, type ErrorDetails } from '../../../protocol/errors.js';
+
+/** Errors with these codes already state their outcome and the next step. */
+const SELF_EXPLAINING_CODES: ReadonlySet<ErrorCode> = new Set(['LOCAL_FILE', 'CANCELLED', 'FORBIDDEN', 'INTERNAL']);
+
+export class BackupError extends ConcordError {
+  readonly #hint: string;
+
+  constructor(code: ErrorCode, message: string, hint: string, details: ErrorDetails = {}) {
+    super(code, message, { definite: true, details });
+    this.#hint = hint;
+  }
+
+  override get hint(): string {
+    return this.#hint;
+  }
+}
+
+/** Adds to the error of a backup that has begun what its destination now contains, and the next step. */
+export function explainFailure(error: unknown, destinationState: string): unknown {
+  if (!(error instanceof ConcordError) || SELF_EXPLAINING_CODES.has(error.code)) return error;
+  const { code, message, details } = error;
+  const { reason } = details;
+  if (typeof reason === 'string')
+    return new BackupError(
+      code,
+      `the node aborted the backup, because ${reason}. ${destinationState}`,
+      `${SLOW_BACKUP_ADVICE}. If a local file is too slow as well, back up under less load, or enlarge the node's disk.`,
+      details,
+    );
+  const hint =
+    error instanceof BackupError ? error.hint : 'Run the backup again. If it fails again, run `concord health`.';
+  return new BackupError(code, `${message}. ${destinationState}`, hint, details);
+}
