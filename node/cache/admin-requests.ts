@@ -49,15 +49,17 @@ export function parseCacheAdminRequest<R>(
   const key = flush === undefined || flush === true ? undefined : keyField.check(flush);
   const newCapacity = capacity === undefined ? undefined : u53.check(capacity);
   if (newCapacity === 0) throw new FieldError('the cache capacity must be at least 1');
+  let isFlushed = () => true;
   return {
     run(controller, now_ms) {
+      // Under steady writes, some cache line is always modified.
+      if (flush === true) isFlushed = controller.watchFlush();
       if (flush !== undefined) controller.flush(key, now_ms);
       if (newPolicy !== undefined) controller.setPolicy(newPolicy);
       if (newCapacity !== undefined) controller.resize(newCapacity, now_ms);
     },
     isDone: (controller) =>
-      flush === undefined ||
-      (key === undefined ? controller.history.linesByState.M === 0 : controller.stateOf(key) !== 'M'),
+      key === undefined ? controller.history.linesByState.M === 0 || isFlushed() : controller.stateOf(key) !== 'M',
     response: buildStatsResponse,
   };
 }

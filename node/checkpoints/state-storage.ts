@@ -17,6 +17,7 @@ import { StalledFollowers } from '../snapshots/stalled-followers.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { type Admission, DiskReserve, PRESSURE } from '../storage/disk-reserve.js';
+import { LongReaders } from '../storage/long-readers.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
 import { BackupExporter } from './backup-exporter.js';
 import { Checkpoints, type StorageBudgets } from './checkpoints.js';
@@ -78,6 +79,7 @@ export class StateStorage {
   readonly snapshotSender: SnapshotSender;
   readonly snapshotReceiver: SnapshotReceiver;
   readonly backupExporter: BackupExporter;
+  readonly longReaders: LongReaders;
   readonly #env: Environment;
   readonly #groups: Groups;
   readonly #host: StateStorageHost;
@@ -135,7 +137,13 @@ export class StateStorage {
       },
       fatal,
     });
-    this.backupExporter = new BackupExporter(store, this.checkpoints, { now, fatal });
+    this.longReaders = new LongReaders(store, (fields) => event('reader aborted', fields));
+    this.backupExporter = new BackupExporter(store, this.checkpoints, {
+      longReaders: this.longReaders,
+      now,
+      event,
+      fatal,
+    });
     this.snapshotSender = new SnapshotSender(store, {
       now,
       term: (group) => raftOf(group)?.term ?? 0,
@@ -377,6 +385,7 @@ export class StateStorage {
       now: () => this.#env.scheduler.now(),
       usage: () => ({
         ...this.store.usage(),
+        reclaimableBytes: this.longReaders.reclaimableBytes,
         unfinished: this.#unfinishedJobs.count(this.#groups, this.checkpoints, this.reserve.isRefusing),
         dirtyBytes: this.checkpoints.unflushedBytes,
         isCheckpointBlocked: this.checkpoints.isBlocked,
@@ -386,6 +395,7 @@ export class StateStorage {
       leaderCount: () => Math.min(peers().length + 1, LEADERS_MAX),
       onMeasured: () => {
         if (this.#isClosed) return;
+        if (this.longReaders.enforce(this.reserve.readerLimits)) this.reserve.measureSoon();
         this.#log.setFreeBytes(this.reserve.logLimits.freeBytes);
         // After a start without a free byte, do not wait for a checkpoint to fail: LMDB can crash on a failed write.
         hasSeenFreeSpace ||= this.reserve.logLimits.freeBytes > 0;

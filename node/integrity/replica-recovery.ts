@@ -264,8 +264,10 @@ export class ReplicaRecovery {
     recovery.copyStatus = metadata === undefined ? 'done' : 'running';
     if (metadata === undefined) return;
     this.#copyState(group, metadata, (error, path) => {
-      recovery.copyStatus = error === null ? 'done' : 'due';
-      recovery.nextRebuildAt = error === null ? 0 : this.#host.now() + STATE_COPY_RETRY_MS;
+      // The copy is only evidence, so a lack of space for it must not keep the replica stopped.
+      const canRebuild = error === null || isOutOfSpace(error);
+      recovery.copyStatus = canRebuild ? 'done' : 'due';
+      recovery.nextRebuildAt = canRebuild ? 0 : this.#host.now() + STATE_COPY_RETRY_MS;
       if (error === null) this.#host.logEvent('state copied', { group, index: metadata.index, path });
       else if (isOutOfSpace(error) || isConfinedToReplica(error))
         this.#host.logEvent('state not copied', { group, err: error });

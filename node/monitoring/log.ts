@@ -25,6 +25,7 @@ const ERROR_EVENTS: ReadonlySet<NodeEvent> = new Set(['replica stopped', 'replic
 
 /** Events that can require action by an operator. */
 const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
+  'backup aborted',
   'certificate locks users out',
   'certificate not taken',
   'damaged',
@@ -38,6 +39,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'peer down',
   'peer refused',
   'peer unreachable',
+  'reader aborted',
   'refusing new data',
   'removed',
   'schedule problem',

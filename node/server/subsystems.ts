@@ -320,7 +320,7 @@ export class Subsystems {
       send: (to, message) => isCurrent(to) && this.network.peers.send(to, message),
       fatal: (error) => this.isHalted || this.fatal(error),
     };
-    return new IntegrityManager(host, skipped, createStateCopier(this.env.files, this.#store, data), compare_ms);
+    return new IntegrityManager(host, skipped, createStateCopier(this.env.files, this.stateStorage, data), compare_ms);
   }
 
   #createCommands(): CommandHandler {

@@ -2,6 +2,7 @@
 export type NodeEvent =
   | 'accepting new data'
   | 'audit'
+  | 'backup aborted'
   | 'backup not restored: the data directory already holds a node'
   | 'backup restored'
   | 'certificate locks users out'
@@ -28,6 +29,7 @@ export type NodeEvent =
   | 'peer unreachable'
   | 'peer up'
   | 'quarantined data reinstated'
+  | 'reader aborted'
   | 'rebuild requested'
   | 'refusing new data'
   | 'removed'

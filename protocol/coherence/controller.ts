@@ -106,6 +106,14 @@ export class CacheController<R> {
       }
   }
 
+  /** Returns a test of whether the shards have all writes up to now, which later writes do not affect. */
+  watchFlush(): () => boolean {
+    const pending = [...this.#lines.values()]
+      .filter(({ state }) => state === 'M')
+      .map((line) => ({ line, version: line.newestRecord.version }));
+    return () => pending.every(({ line, version }) => line.state !== 'M' || line.flushedVersion >= version);
+  }
+
   get lines_max(): number {
     return this.#capacity.lines_max;
   }
