@@ -4,6 +4,7 @@ import { faultModeOf, type GlobalOptions } from '../config/global-options.js';
 import { formatTable } from '../format/table.js';
 import type { OutputWriter } from '../line-mode/output-writer.js';
 import { attachOrStartSupervisor, stopLocalCluster } from '../supervisor/attach.js';
+import { noNodeRunningError } from '../supervisor/no-node-running.js';
 import type { LocalNode, Supervisor } from '../supervisor/types.js';
 import { formatList } from '../syntax/names.js';
 import { runAndReport } from './run-and-report.js';
@@ -22,7 +23,7 @@ export function up(options: GlobalOptions, out: OutputWriter): Promise<number> {
     });
     const nodes = await awaitNodesStarted(supervisor);
     await supervisor.detach();
-    throwIfNodeFailed(nodes);
+    throwUnlessStarted(nodes);
     return nodes.map(({ id, address, state, pid, reason }) => ({ id, address, state, pid, reason }));
   };
   return runAndReport('up', options, out, start, formatTable);
@@ -42,12 +43,14 @@ export async function awaitNodesStarted(supervisor: Supervisor): Promise<readonl
   });
 }
 
-export function throwIfNodeFailed(nodes: readonly LocalNode[]): void {
+/** A node that the user has stopped, killed or paused is no failure, unless no other node is running. */
+export function throwUnlessStarted(nodes: readonly LocalNode[]): void {
   const failures = nodes.filter((node) => node.state === 'failed').map((node) => `${node.id}: ${node.reason}`);
-  if (failures.length === 0) return;
   const running = nodes.filter((node) => node.state === 'running').map((node) => node.id);
+  if (running.length === 0) throw noNodeRunningError(nodes);
+  if (failures.length === 0) return;
   const runningNote = `; ${formatList(running)} ${running.length === 1 ? 'keeps' : 'keep'} running until \`concord down\``;
-  throw new ConcordError('START_FAILED', `${failures.join('; ')}${running.length === 0 ? '' : runningNote}`);
+  throw new ConcordError('START_FAILED', `${failures.join('; ')}${runningNote}`);
 }
 
 /** Stops the local cluster, even if other clients are using it. */

@@ -2,10 +2,10 @@
 
 import { connect } from '../../protocol/client/index.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
-import { ConcordError } from '../../protocol/errors.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import { createLoginEnv, type LoginSource } from '../config/login.js';
 import { attachOrStartSupervisor, findSupervisor } from '../supervisor/attach.js';
+import { noNodeRunningError } from '../supervisor/no-node-running.js';
 import { ReconnectingSupervisor } from '../supervisor/reconnecting-supervisor.js';
 import type { FaultMode, LocalNode, Supervisor } from '../supervisor/types.js';
 import type { CommandContext } from './command-call.js';
@@ -170,8 +170,7 @@ function waitForRunningNode(supervisor: Supervisor): Promise<void> {
     const check = (nodes: readonly LocalNode[]) => {
       if (nodes.some((node) => node.state === 'running')) resolve();
       if (nodes.some((node) => node.state === 'starting')) return;
-      const reasons = nodes.map((node) => `${node.id} is ${node.state}${node.reason === '' ? '' : `: ${node.reason}`}`);
-      reject(new ConcordError('START_FAILED', `no node is running: ${reasons.join('; ')}`));
+      reject(noNodeRunningError(nodes));
     };
     unsubscribe = supervisor.watch(check);
     check(supervisor.nodes);

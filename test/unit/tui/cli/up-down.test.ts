@@ -1,7 +1,7 @@
 /** Tests that `concord up` and `concord down` affect only the local cluster, and only if it is the target. */
 import { Writable } from 'node:stream';
 import { expect } from 'chai';
-import { awaitNodesStarted, down, throwIfNodeFailed, up } from '../../../../tui/cli/up-down.js';
+import { awaitNodesStarted, down, throwUnlessStarted, up } from '../../../../tui/cli/up-down.js';
 import type { ReplyError } from '../../../../tui/commands/runtime/reply.js';
 import { DEFAULT_OPTIONS, type GlobalOptions } from '../../../../tui/config/global-options.js';
 import { OutputWriter } from '../../../../tui/line-mode/output-writer.js';
@@ -62,11 +62,22 @@ describe('concord up and down', () => {
 
     it('reports the failure together with the nodes that are still running', () => {
       const [n1, n2, n3] = [node('n1', 'running'), node('n2', 'running'), node('n3', 'failed', 'no space left')];
-      expect(() => throwIfNodeFailed([n1, n2])).to.not.throw();
-      expect(() => throwIfNodeFailed([n1, n2, n3])).to.throw(
+      expect(() => throwUnlessStarted([n1, n2])).to.not.throw();
+      expect(() => throwUnlessStarted([n1, n2, n3])).to.throw(
         'n3: no space left; n1 and n2 keep running until `concord down`',
       );
-      expect(() => throwIfNodeFailed([n3])).to.throw(/^n3: no space left$/);
+      expect(() => throwUnlessStarted([n3])).to.throw(/^no node is running: n3 is failed: no space left$/);
+    });
+
+    it('fails if no node is running, and names the command that starts one', () => {
+      expect(() => throwUnlessStarted([node('n1', 'killed'), node('n2', 'stopped')])).to.throw(
+        'no node is running: n1 is killed; n2 is stopped; run `concord start n1`',
+      );
+      expect(() => throwUnlessStarted([node('n1', 'paused')])).to.throw('n1 is paused; run `concord resume n1`');
+    });
+
+    it('succeeds if the user has stopped only some of the nodes', () => {
+      expect(() => throwUnlessStarted([node('n1', 'killed'), node('n2', 'running')])).to.not.throw();
     });
   });
 });
