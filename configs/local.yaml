@@ -42,9 +42,9 @@ http_offset: 10000
 stop_grace_ms: 5000
 
 # Memory per node for messages and for state that is not yet on disk, in bytes. Range: 1048576 to 68719476736. Default:
-# 268435456 (256 MiB). A node uses about 100 MB in addition. Message bodies beyond half of the budget are read from disk
-# on demand. The message index (16 bytes per message) always stays in memory.
-memory_budget: 268435456
+# 268435456 (256 MiB), or less if the nodes would not fit the memory limit of their container. Message bodies that do
+# not fit are read from disk on demand. See node/docs/sizing.md for the total memory of a node.
+#memory_budget: 268435456
 
 # Disk space per node for the Raft log, in bytes. Range: 67108864 to 1099511627776. Default: 536870912 (512 MiB). A node
 # that has missed less than half of this amount catches up from the log; otherwise it receives a full snapshot.
@@ -61,5 +61,5 @@ cache_flush_ms: 5000
 cache_lines: 50000
 
 # Maximum size of the keys and values in each node's cache, in bytes. Range: 1048576 to 68719476736. Default: 67108864
-# (64 MiB). Beyond that, the least recently used keys are evicted.
-cache_bytes: 67108864
+# (64 MiB), or less under a memory limit. Beyond that, the least recently used keys are evicted.
+#cache_bytes: 67108864

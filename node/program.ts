@@ -1,6 +1,7 @@
 /** The main program of a node process. Modules that only some nodes need are imported lazily, for a fast start. */
 import { readFileSync, writeSync } from 'node:fs';
 import { createServer, Socket } from 'node:net';
+import { logCacheBytesFor, memoryNeededFor } from '../protocol/config/memory-settings.js';
 import { ConcordError } from '../protocol/errors.js';
 import { parseAddress } from '../protocol/platform/address.js';
 import { lockDirectory } from '../protocol/platform/directory-lock.js';
@@ -26,8 +27,6 @@ const SHUTDOWN_TIMEOUT_MS = 4500;
 const EXIT_BAD_CONFIG = 2;
 /** Exit code of a node that was removed from its cluster. systemd does not restart the node. */
 const EXIT_REMOVED = 3;
-/** Size of the Raft log cache as a fraction of the memory budget. The cache is not counted in that budget. */
-const LOG_CACHE_FRACTION = 1 / 8;
 
 const { version } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')) as {
   version: string;
@@ -48,7 +47,7 @@ async function main(args: readonly string[]): Promise<void> {
     process.exitCode = EXIT_BAD_CONFIG;
     return;
   }
-  const { unknownVariables } = resolved;
+  const { unknownVariables, memoryLimit } = resolved;
   let { config } = resolved;
   if (unknownVariables.length > 0)
     process.stderr.write(
@@ -121,9 +120,10 @@ async function main(args: readonly string[]): Promise<void> {
     pid: process.pid,
   };
   transferDummyBuffer();
-  watchHeap(memory_budget);
+  watchHeap(memory_budget, memoryLimit - memoryNeededFor(config));
   const faultFields = faults ? { faults, faults_hold_writes } : {};
-  log.event('starting', { version, pid: process.pid, listen: config.listen, data: config.data, ...faultFields });
+  const memoryFields = Number.isFinite(memoryLimit) ? { memory_limit: memoryLimit, memory_budget, cache_bytes: bytes_max } : {};
+  log.event('starting', { version, pid: process.pid, listen: config.listen, data: config.data, ...memoryFields, ...faultFields });
   const setUpTls = async (credentials: Credentials) => {
     const network = new (await import('../protocol/tls/network.js')).TlsNetwork(credentials);
     const certificate = new CertificateReloader(config, network, {
@@ -225,11 +225,6 @@ function describeCertificate(credentials: Credentials): string {
 
 function formatExpiryDate({ expires_at }: Credentials): string {
   return new Date(expires_at).toISOString().slice(0, 10);
-}
-
-/** Returns how many bytes of the Raft log to cache in memory. Other entries are read from disk on demand. */
-function logCacheBytesFor(memory_budget: number): number {
-  return Math.min(DEFAULT_RAFT_SETTINGS.log_cache_bytes_max, Math.floor(memory_budget * LOG_CACHE_FRACTION));
 }
 
 /** The pipe to the supervisor. The node writes JSON lines to it, and it closes when the supervisor exits. */

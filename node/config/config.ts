@@ -4,6 +4,7 @@ import { isIPv4 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { Command } from 'commander';
 import { parse } from 'yaml';
+import { describeMemoryShortage, fitMemorySettings, MEMORY_SETTING_NAMES } from '../../protocol/config/memory-settings.js';
 import { baseUnitOfSetting, formatQuantity } from '../../protocol/config/quantity.js';
 import {
   findStrayPathText,
@@ -25,6 +26,7 @@ import {
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { formatAddress, isAddress, isLoopback, parseAddress } from '../../protocol/platform/address.js';
+import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import { defaultShardCount } from '../../protocol/schema/shards.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { decodeTextFile } from '../../protocol/util/text-decoding.js';
@@ -50,6 +52,8 @@ export interface ResolvedConfig {
   /** Environment variables that have Concord's prefix but match no setting. They are ignored. */
   readonly unknownVariables: readonly string[];
   readonly warnings: readonly string[];
+  /** The memory limit that the defaults were fitted to, in bytes. Infinity if there is none. */
+  readonly memoryLimit: number;
   /** True for `--check`: print the configuration without starting the node. */
   readonly isCheckOnly: boolean;
 }
@@ -58,6 +62,8 @@ export interface HostEnvironment {
   readonly variables: Readonly<Record<string, string | undefined>>;
   /** IP addresses at which other machines may be able to reach this machine. */
   readonly addresses: readonly string[];
+  /** The memory limit of this process's cgroup, in bytes. Default: none. */
+  readonly memoryLimit?: number;
 }
 
 export function readHostEnvironment(): HostEnvironment {
@@ -66,7 +72,7 @@ export function readHostEnvironment(): HostEnvironment {
   const addresses = interfaces
     .filter(({ internal, scopeid = 0 }) => !internal && scopeid === 0)
     .map(({ address }) => address);
-  return { variables: process.env, addresses };
+  return { variables: process.env, addresses, memoryLimit: readMemoryLimit() };
 }
 
 const EMPTY_HOST_ENVIRONMENT: HostEnvironment = { variables: {}, addresses: [] };
@@ -79,7 +85,7 @@ export function readConfig(argv: readonly string[], version: string, host = EMPT
 export function resolveConfig(
   argv: readonly string[],
   version: string,
-  { variables, addresses }: HostEnvironment,
+  { variables, addresses, memoryLimit = Number.POSITIVE_INFINITY }: HostEnvironment,
 ): ResolvedConfig {
   const flags = readFlags(argv, version);
   const file = flags.get('config') ?? (variables[toEnvVarName('config')] || undefined);
@@ -135,10 +141,21 @@ export function resolveConfig(
     );
   }
   if (!errors.isEmpty) throw errors.toError();
+  const explicitMemory = {
+    memory_budget: origins.memory_budget === 'default' ? null : config.memory_budget,
+    cache_bytes: origins.cache_bytes === 'default' ? null : config.cache_bytes,
+  };
+  const memory = fitMemorySettings(explicitMemory, memoryLimit);
+  for (const name of MEMORY_SETTING_NAMES)
+    if (memory[name] !== config[name])
+      origins[name] = `default for the memory limit of ${formatQuantity(memoryLimit, 'bytes')}`;
+  const shortage = describeMemoryShortage(explicitMemory, memoryLimit);
+  if (shortage !== null) warnings.push(shortage);
   const knownVariables = new Set([...ALL_SETTINGS.map(([name]) => toEnvVarName(name)), toEnvVarName('config')]);
   return {
     config: {
       ...config,
+      ...memory,
       advertise: advertise ?? '',
       faults: config.faults || config.faults_hold_writes,
       ...(origins.public_queue_metrics === 'default' && { public_queue_metrics: isOpenToScrapers(config) }),
@@ -152,6 +169,7 @@ export function resolveConfig(
       (name) => name.startsWith(ENV_VAR_PREFIX) && !knownVariables.has(name),
     ),
     warnings,
+    memoryLimit,
     isCheckOnly: flags.has('check'),
   };
 }

@@ -20,13 +20,16 @@ const BUSY_LOOP_UTILIZATION = 1 / 5;
 const HEAP_GROWTH_PERCENT = { idle: 30, busy: 300 } as const;
 /** A busy node allows faster heap growth only while its heap is smaller than this. */
 const FAST_GROWTH_HEAP_BYTES_MAX = 64 << 20;
+/** The most garbage that the faster growth can leave in the heap. */
+const FAST_GROWTH_GARBAGE_BYTES = (FAST_GROWTH_HEAP_BYTES_MAX * HEAP_GROWTH_PERCENT.busy) / 100;
 
 /** Must be called before compiling any code, because the V8 code cache is valid only for identical flags. */
 export function limitHeapGrowth(): void {
   setFlagsFromString(growthFlag(HEAP_GROWTH_PERCENT.idle));
 }
 
-export function watchHeap(memory_budget: number): void {
+/** `spareBytes` is the part of the memory limit that the node's settings leave unused; Infinity without a limit. */
+export function watchHeap(memory_budget: number, spareBytes: number): void {
   let isLarge = false;
   let currentGrowth: number = HEAP_GROWTH_PERCENT.idle;
   let previous: EventLoopUtilization = performance.eventLoopUtilization();
@@ -35,8 +38,7 @@ export function watchHeap(memory_budget: number): void {
     const now = performance.eventLoopUtilization();
     const isBusy = performance.eventLoopUtilization(now, previous).utilization > BUSY_LOOP_UTILIZATION;
     previous = now;
-    const targetGrowth =
-      isBusy && total_heap_size < FAST_GROWTH_HEAP_BYTES_MAX ? HEAP_GROWTH_PERCENT.busy : HEAP_GROWTH_PERCENT.idle;
+    const targetGrowth = heapGrowthPercent(isBusy, total_heap_size, spareBytes);
     if (targetGrowth !== currentGrowth) setFlagsFromString(growthFlag(targetGrowth));
     currentGrowth = targetGrowth;
     const fraction = isLarge ? SMALL_HEAP_FRACTION : LARGE_HEAP_FRACTION;
@@ -45,6 +47,11 @@ export function watchHeap(memory_budget: number): void {
     setFlagsFromString(isLarge ? '--optimize-for-size' : '--no-optimize-for-size');
   };
   setInterval(check, HEAP_CHECK_INTERVAL_MS).unref();
+}
+
+export function heapGrowthPercent(isBusy: boolean, heapBytes: number, spareBytes: number): number {
+  const canGrowFast = heapBytes < FAST_GROWTH_HEAP_BYTES_MAX && spareBytes >= FAST_GROWTH_GARBAGE_BYTES;
+  return isBusy && canGrowFast ? HEAP_GROWTH_PERCENT.busy : HEAP_GROWTH_PERCENT.idle;
 }
 
 function growthFlag(percent: number): string {

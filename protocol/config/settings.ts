@@ -143,7 +143,7 @@ export const SETTINGS = {
     max: LIMITS.shards_max,
     part: 'new clusters',
     meaning:
-      'number of shards that queues and keys are divided into, fixed at bootstrap; with over 4 initial members, the default is the next power of two, up to 32',
+      'number of shards that queues and keys are divided into, fixed at bootstrap; more shards use more nodes, but each shard holds less; with over 4 initial members, the default is the next power of two, up to 32',
   },
   replicas: {
     kind: 'number',
@@ -219,7 +219,7 @@ export const SETTINGS = {
     max: 2 ** 36,
     part: 'memory and disk',
     meaning:
-      'memory for messages and for changed state that is not yet checkpointed to disk; a node needs about 100 MB in addition',
+      'memory for messages and for changed state that is not yet checkpointed to disk; the default shrinks to fit the memory limit of a container or cgroup',
   },
   log_budget: {
     kind: 'number',
@@ -253,7 +253,7 @@ export const SETTINGS = {
     min: MIB,
     max: 2 ** 36,
     part: 'memory and disk',
-    meaning: "maximum total size of the keys and values in this node's cache",
+    meaning: "maximum total size of the keys and values in this node's cache; the default shrinks to fit the memory limit of a container or cgroup",
   },
   log_level: {
     kind: 'text',

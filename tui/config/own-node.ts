@@ -10,6 +10,8 @@ import {
   MEMBER_ADDRESSES_FILE,
   readMemberAddresses,
 } from '../../protocol/config/member-addresses.js';
+import { fitMemorySettings } from '../../protocol/config/memory-settings.js';
+import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import { parseQuantity } from '../../protocol/config/quantity.js';
 import { unquote } from '../../protocol/config/setting-text.js';
 import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../../protocol/config/settings.js';
@@ -39,6 +41,7 @@ export interface OwnNode {
   readonly certificatePaths: CertificatePaths;
   readonly resourceLimits: {
     readonly memory_budget: number;
+    readonly cache_bytes: number;
     readonly log_budget: number;
     readonly connections: number;
   };
@@ -69,8 +72,8 @@ export function readOwnNode(file: string, variables: NodeEnvVariables = process.
   const value = (name: string): unknown => variable(name) || (stored[name] ?? '');
   const text = (name: string) => String(value(name));
   const path = (name: string) => (text(name) === '' ? '' : resolve(variable(name) ? '.' : dirname(file), text(name)));
-  const number = (name: keyof OwnNode['resourceLimits']) =>
-    parseQuantity(text(name), 'bytes') ?? SETTINGS[name].default;
+  const explicit = (name: keyof OwnNode['resourceLimits']) => parseQuantity(text(name), 'bytes') ?? null;
+  const number = (name: keyof OwnNode['resourceLimits']) => explicit(name) ?? SETTINGS[name].default;
   const peers = parsePeers(value('peers'));
   const [id, listenAddress] = [text('id'), text('listen')];
   return {
@@ -85,7 +88,7 @@ export function readOwnNode(file: string, variables: NodeEnvVariables = process.
     logFile: text('log_file') === 'stdout' ? '' : path('log_file'),
     certificatePaths: { cert: path('cert'), key: path('key'), ca: path('ca'), tls_name: text('tls_name') },
     resourceLimits: {
-      memory_budget: number('memory_budget'),
+      ...fitMemorySettings({ memory_budget: explicit('memory_budget'), cache_bytes: explicit('cache_bytes') }, readMemoryLimit()),
       log_budget: number('log_budget'),
       connections: number('connections'),
     },

@@ -12,6 +12,8 @@ import { chooseSocketPath } from './socket-path.js';
 import { NodeSupervisor, type SupervisorOptions } from './supervisor.js';
 import { acquireSupervisorLock } from './supervisor-lock.js';
 import { removeAbandonedClusters } from './temp-directories.js';
+import { fitLocalMemorySettings } from '../../protocol/config/memory-settings.js';
+import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import { FAULT_MODES } from './types.js';
 
 /** Settings of a temporary cluster that has no configuration file. They match configs/local.yaml. */
@@ -47,7 +49,10 @@ try {
   }
   const options = await loadOptions(directory, socket);
   const shards = values.shards === undefined ? undefined : Number(values.shards);
-  const supervisor = new NodeSupervisor({ ...options, settings: { ...options.settings, shards } }, log);
+  // Left to its defaults, each node would take the whole limit for itself.
+  const limit = readMemoryLimit();
+  const memory = Number.isFinite(limit) ? fitLocalMemorySettings(options.settings, limit, options.nodes.length) : {};
+  const supervisor = new NodeSupervisor({ ...options, settings: { ...options.settings, ...memory, shards } }, log);
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT'] as const)
     process.on(signal, () => supervisor.shutDown(`received ${signal}`));
   await Promise.race([supervisor.open(), supervisor.stopped]);

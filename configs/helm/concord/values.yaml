@@ -17,7 +17,7 @@ clusterDomain: cluster.local
 # If true, pods with empty volumes never bootstrap a cluster, and only join one. Set it after you restore a backup.
 joinOnly: false
 
-# Node settings, for example { memory_budget: 512Mi, shards: 16 }: see node/docs/settings.md.
+# Node settings, for example { memory_budget: 512Mi, log_level: warn }: see node/docs/settings.md.
 settings: {}
 
 tls:
@@ -31,7 +31,8 @@ persistence:
   # Use a class with local disks, because every command waits for a disk sync. Empty: the default class.
   storageClass: ""
 
-# Resources of each node. If you raise settings.memory_budget or settings.cache_bytes, raise the memory too.
+# Resources of each node. The default memory settings shrink to fit the memory limit. If you set settings.memory_budget
+# or settings.cache_bytes, see node/docs/sizing.md for the memory that they need.
 resources:
   requests: { cpu: "1", memory: 512Mi }
   limits: { memory: 1Gi }

@@ -1,5 +1,6 @@
 /** Derives the problems of a machine or cluster, and their remedies, from collected facts. Pure. */
 
+import { memoryNeededFor } from '../../../protocol/config/memory-settings.js';
 import { formatLatency, formatSize } from '../../format/format.js';
 import type { ClusterStatus } from '../../health/cluster-status.js';
 import { CERT_RENEWAL_ADVICE, findProblems } from '../../health/problems.js';
@@ -36,6 +37,7 @@ export interface MachineFacts {
   readonly nodes: readonly NodeFacts[];
   readonly settings: {
     readonly memory_budget: number;
+    readonly cache_bytes: number;
     readonly log_budget: number;
     readonly connections: number;
   };
@@ -52,7 +54,6 @@ export interface MachineFacts {
 const MEDIAN_FSYNC_MS_MAX = 20;
 /** The p99 fsync latency threshold, which matches the monitoring alert. */
 const P99_SYNC_SECONDS_MAX = 0.1;
-const NODE_OVERHEAD_BYTES = 100 * 2 ** 20;
 /** File descriptors that a node needs besides established connections: files and pending handshakes. */
 const RESERVED_DESCRIPTORS = 384;
 const NTP_REMEDY = 'run `timedatectl set-ntp true`, or install chrony';
@@ -107,10 +108,10 @@ function checkDisk({ directory, free, total, kind, syncs_ms }: DiskFacts, requir
 }
 
 function checkMemory({ configPath, nodes, settings, memory }: MachineFacts): DoctorFinding[] {
-  const required = nodes.length * (settings.memory_budget + NODE_OVERHEAD_BYTES);
+  const required = nodes.length * memoryNeededFor(settings);
   if (required <= memory) return [];
-  const what = `with the current memory_budget, the nodes on this machine can use ${formatSize(required)} of memory, but it has only ${formatSize(memory)}`;
-  return [warningFinding(what, `lower memory_budget in ${configPath}`)];
+  const what = `with the current memory_budget and cache_bytes, the nodes on this machine can use ${formatSize(required)} of memory, but it has only ${formatSize(memory)}`;
+  return [warningFinding(what, `add memory, or lower memory_budget or cache_bytes in ${configPath}`)];
 }
 
 function checkOpenFileLimit({ id, openFileLimit }: NodeFacts, connections: number): DoctorFinding[] {

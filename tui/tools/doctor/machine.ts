@@ -4,6 +4,8 @@ import { closeSync, existsSync, fdatasyncSync, openSync, rmSync, statfsSync, sta
 import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
+import { fitLocalMemorySettings } from '../../../protocol/config/memory-settings.js';
+import { readMemoryLimit } from '../../../protocol/platform/memory-limit.js';
 import { SETTINGS } from '../../../protocol/config/settings.js';
 import { isDirectoryLocked } from '../../../protocol/platform/directory-lock.js';
 import { toDiskSpace } from '../../../protocol/platform/disk-space.js';
@@ -78,7 +80,7 @@ export async function inspectLocalClusterMachine(
       ),
     ),
     settings: {
-      memory_budget: settings.memory_budget ?? SETTINGS.memory_budget.default,
+      ...fitLocalMemorySettings(settings, readMemoryLimit(), nodes.length),
       log_budget: settings.log_budget ?? SETTINGS.log_budget.default,
       connections: SETTINGS.connections.default,
     },
@@ -87,9 +89,7 @@ export async function inspectLocalClusterMachine(
 }
 
 async function inspectSystem(data: string): Promise<Pick<MachineFacts, 'disk' | 'memory' | 'isClockSynced'>> {
-  // Without a memory limit, `constrainedMemory` returns 0 or a number larger than the total memory.
-  const limit = process.constrainedMemory() || Number.POSITIVE_INFINITY;
-  return { disk: inspectDisk(data), memory: Math.min(totalmem(), limit), isClockSynced: await isClockSynced() };
+  return { disk: inspectDisk(data), memory: Math.min(totalmem(), readMemoryLimit()), isClockSynced: await isClockSynced() };
 }
 
 /** True if a node's process holds the lock on this data directory, even if the process hangs. */

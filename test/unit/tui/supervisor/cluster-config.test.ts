@@ -247,7 +247,7 @@ describe('the default configuration file', () => {
     const text = readFileSync(resolveConfigFile(null), 'utf8');
     const settings = ['memory_budget', 'log_budget', 'cache_flush_ms', 'cache_lines', 'cache_bytes'];
     for (const option of ['version', 'cluster', 'data', 'nodes', 'http_offset', 'stop_grace_ms', ...settings]) {
-      expect(text).to.match(new RegExp(`^# .*\\n(?:# .*\\n)*${option}:`, 'm'));
+      expect(text).to.match(new RegExp(`^# .*\\n(?:# .*\\n)*#?${option}:`, 'm'));
     }
   });
 });

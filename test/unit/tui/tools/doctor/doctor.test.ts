@@ -32,7 +32,7 @@ const HEALTHY_MACHINE: MachineFacts = {
   configPath: '/etc/concord/node.yaml',
   configError: '',
   nodes: [HEALTHY_NODE],
-  settings: { memory_budget: GIB / 4, log_budget: GIB / 2, connections: 1024 },
+  settings: { memory_budget: GIB / 4, cache_bytes: GIB / 16, log_budget: GIB / 2, connections: 1024 },
   disk: HEALTHY_DISK,
   memory: 4 * GIB,
   isClockSynced: true,
@@ -85,7 +85,7 @@ describe('concord doctor', () => {
     ],
     memory: [
       { memory: GIB / 4 },
-      'warning: with the current memory_budget, the nodes on this machine can use 373 MB of memory, but it has only 268 MB',
+      'warning: with the current memory_budget and cache_bytes, the nodes on this machine can use 872 MB of memory, but it has only 268 MB',
     ],
     'a low open file limit': [
       { nodes: [{ ...HEALTHY_NODE, openFileLimit: 1024 }] },
@@ -164,7 +164,7 @@ describe('concord doctor', () => {
       expect(unfit).to.equal('');
       expect(nodes[0]?.portErrors).to.have.length(1);
       expect(nodes[0]?.portErrors[0]).to.match(/^Port \d+, which n1 needs, is in use by /);
-      expect(settings).to.deep.equal({ memory_budget: 2 ** 28, log_budget: 100_000_000, connections: 1024 });
+      expect(settings).to.deep.equal({ memory_budget: 2 ** 28, cache_bytes: 2 ** 26, log_budget: 100_000_000, connections: 1024 });
     });
   });
 
