@@ -47,7 +47,7 @@ ca: /etc/concord/ca.pem
 #connections: 1024
 
 # --- New clusters ---
-# Number of shards that queues and keys are divided into, fixed at bootstrap; with over 4 initial members, the default is the next power of two, up to 32. Range: 1 to 64.
+# Number of shards that queues and keys are divided into, fixed at bootstrap; more shards use more nodes, but each shard holds less; with over 4 initial members, the default is the next power of two, up to 32. Range: 1 to 64.
 #shards: 4
 # Initial replication factor: 3 tolerates one node failure, 5 tolerates two; change it later with `concord replicas`. Range: 1 to 9.
 #replicas: 3
@@ -69,7 +69,7 @@ ca: /etc/concord/ca.pem
 # --- Memory and disk ---
 # Size of each write-ahead log segment; smaller segments free disk space sooner, larger ones have less overhead. Range: 64KiB to 1GiB.
 #segment_bytes: 16MiB
-# Memory for messages and for changed state that is not yet checkpointed to disk; a node needs about 100 MB in addition. Range: 1MiB to 64GiB.
+# Memory for messages and for changed state that is not yet checkpointed to disk; the default shrinks to fit the memory limit of a container or cgroup. Range: 1MiB to 64GiB.
 #memory_budget: 256MiB
 # Disk space for the write-ahead log, at least four segments; half is retained so that members can catch up after a short outage. Range: 1MiB to 1TiB.
 #log_budget: 512MiB
@@ -77,7 +77,7 @@ ca: /etc/concord/ca.pem
 #cache_flush_ms: 1s
 # Maximum number of keys in this node's cache. Range: 1 to 10000000.
 #cache_lines: 50000
-# Maximum total size of the keys and values in this node's cache. Range: 1MiB to 64GiB.
+# Maximum total size of the keys and values in this node's cache; the default shrinks to fit the memory limit of a container or cgroup. Range: 1MiB to 64GiB.
 #cache_bytes: 64MiB
 
 # --- Monitoring ---

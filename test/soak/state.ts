@@ -43,6 +43,7 @@ import {
   evaluateClientChurn,
   runClientChurn,
 } from './short-lived-clients.js';
+import { measureSizing, SIZING_DEFAULTS, type SizingConfig } from './sizing.js';
 import { type CriterionResult, createProgressReporter, formatResultTable } from './soak-report.js';
 
 const program = new Command('soak').description(
@@ -123,6 +124,16 @@ program
   .action((config: Omit<BacklogConfig, 'memory_budget'>) =>
     runAndReport((report) => runBacklog({ ...BACKLOG_DEFAULTS, ...config }, report)),
   );
+
+program
+  .command('sizing')
+  .description('measure the memory and disk that a backlog needs on each node')
+  .option('--nodes <n>', 'number of nodes', parsePositiveInteger, SIZING_DEFAULTS.nodes)
+  .option('--jobs <n>', 'number of jobs in the backlog', parsePositiveInteger, SIZING_DEFAULTS.jobs)
+  .option('--bytes <n>', 'size of a job', parsePositiveInteger, SIZING_DEFAULTS.bytes)
+  .option('--bullmq', 'add the jobs through BullMQ')
+  .option('--memory-budget <MiB>', "memory budget of each node (default: the node's default)", parseMebibytes)
+  .action((config: SizingConfig) => measureSizing(config, console.log));
 
 program
   .command('disk')

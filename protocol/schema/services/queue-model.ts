@@ -23,15 +23,15 @@ export const QUEUE_LIMIT_DECLARATIONS = {
   job_key_bytes_max: limit(JOB_KEY_BYTES_MAX, 'Size of the key of a job, in UTF-8.'),
   queue_messages_max: limit(
     QUEUE_SETTINGS.max_messages.default,
-    'Messages in one queue. This is the default of the setting `max_messages`. Dead letters do not count, but a queue rejects new jobs at twice its limit including them. The limit for a whole shard is four times the default, multiplied by the capacity factor.',
+    'Messages in one queue. This is the default of the setting `max_messages`. Dead letters do not count, but a queue rejects new jobs at twice its limit including them. The limit for a whole shard is four times the default, multiplied by the capacity factor: 32,000,000 with 4 shards.',
   ),
   queue_bytes_max: limit(
     QUEUE_SETTINGS.max_bytes.default,
-    'Total size of the message bodies in one queue. This is the default of the setting `max_bytes`. Dead letters do not count, but a queue rejects new jobs at twice its limit including them. The limit for a whole shard is four times the default, multiplied by the capacity factor.',
+    'Total size of the message bodies in one queue. This is the default of the setting `max_bytes`. Dead letters do not count, but a queue rejects new jobs at twice its limit including them. The limit for a whole shard is four times the default, multiplied by the capacity factor: 32 GiB with 4 shards.',
   ),
   queue_waiters_max: limit(
     100_000,
-    'Commands that wait for messages of one queue. The limit for a whole shard is four times as high, multiplied by the capacity factor.',
+    'Commands that wait for messages of one queue. The limit for a whole shard is four times as high, multiplied by the capacity factor: 3,200,000 with 4 shards.',
   ),
   queues_max: scaledLimit(
     10_000,
@@ -47,7 +47,7 @@ export const QUEUE_LIMIT_DECLARATIONS = {
   ),
   dedup_bytes_max: limit(
     64 << 20,
-    'Total size of the deduplication IDs of one queue, counting 60 extra bytes per ID. The limit for a whole shard is four times as high, multiplied by the capacity factor.',
+    'Total size of the deduplication IDs of one queue, counting 60 extra bytes per ID. The limit for a whole shard is four times as high, multiplied by the capacity factor: 2 GiB with 4 shards.',
   ),
   dedup_ids_max: scaledLimit(
     200_000,

@@ -1,6 +1,8 @@
 /**
  * Generates sections of protocol/README.md and the protocol reference, preserving their hand-written descriptions.
  */
+import { UNSCALED_SHARD_COUNT } from '../../../node/state-machine/scaled-limits.js';
+import { SHARDS_DEFAULT } from '../../../protocol/schema/shards.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { Field } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
@@ -234,9 +236,14 @@ function renderLimits(content: string): string {
   );
   const serviceRows = Object.entries<LimitDeclaration>(mergeDeclarations('limits')).map(
     ([name, { value, description, isScaled }]) =>
-      renderRow(renderCode(name), value.toLocaleString('en-US') + (isScaled ? ' × capacity factor' : ''), description),
+      renderRow(renderCode(name), isScaled ? renderScaledLimit(value) : value.toLocaleString('en-US'), description),
   );
   return [renderTableHeader('Name', 'Value', 'What it limits'), ...rows, ...serviceRows].join('\n');
+}
+
+function renderScaledLimit(value: number): string {
+  const scaled = (value * Math.ceil(UNSCALED_SHARD_COUNT / SHARDS_DEFAULT)).toLocaleString('en-US');
+  return `${scaled} with ${SHARDS_DEFAULT} shards (${value.toLocaleString('en-US')} × capacity factor)`;
 }
 
 /** Returns the name and text of each subsection that begins with "## name". */

@@ -1,0 +1,71 @@
+/** Measures the figures of node/docs/sizing.md: a node's memory and disk while a backlog grows and after a restart. */
+import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Queue } from 'bullmq';
+import { createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
+import { QUEUE_SETTINGS } from '../../protocol/schema/services/queue-settings.js';
+import { TestCluster } from '../support/processes/cluster.js';
+import { formatCount, formatMib, MIB } from './measurements.js';
+import { diskUsageOf, PeakUsage } from './peak-usage.js';
+
+export interface SizingConfig {
+  readonly nodes: number;
+  readonly jobs: number;
+  readonly bytes: number;
+  /** If true, the jobs are added through BullMQ. */
+  readonly bullmq?: boolean;
+  /** Undefined: the node's default. */
+  readonly memoryBudget?: number;
+}
+
+export const SIZING_DEFAULTS: SizingConfig = { nodes: 3, jobs: 1_000_000, bytes: 1000 };
+
+const PRODUCERS = 8;
+const BATCH_JOBS_MAX = 500;
+const BATCH_BYTES_MAX = 500_000;
+/** Longer than the idle time after which a node checkpoints. */
+const SETTLE_MS = 10_000;
+/** The native name of the BullMQ queue `backlog` with the default prefix. */
+const QUEUE_NAME = '{bull}backlog';
+
+export async function measureSizing(config: SizingConfig, report: (line: string) => void): Promise<void> {
+  const { nodes, jobs, bytes, memoryBudget } = config;
+  const budgetFlags = memoryBudget === undefined ? [] : ['--memory-budget', `${memoryBudget}`];
+  const flags = ['--segment-bytes', `${16 * MIB}`, ...budgetFlags];
+  await using cluster = await TestCluster.make({ nodes, shards: null, flags });
+  using memory = PeakUsage.ofMemory(cluster);
+  using disk = PeakUsage.ofDisk(cluster);
+  await cluster.start();
+  const queue = (await cluster.client({ timeout_ms: 120_000 })).queue(QUEUE_NAME);
+  await queue.settings({ max_messages: Math.max(jobs, QUEUE_SETTINGS.max_messages.default), max_bytes: 2 ** 33 });
+  const bullQueue = config.bullmq
+    ? new Queue('backlog', { connection: {} }, createBullMQBackend({ nodes: cluster.addresses, timeout_ms: 120_000 }))
+    : null;
+  const body = randomBytes(bytes).toString('base64').slice(0, bytes);
+  const batchSize = Math.max(1, Math.min(BATCH_JOBS_MAX, Math.floor(BATCH_BYTES_MAX / bytes)));
+  let remaining = jobs;
+  const produce = async () => {
+    while (remaining > 0) {
+      const bodies = new Array<string>(Math.min(batchSize, remaining)).fill(body);
+      remaining -= bodies.length;
+      await (bullQueue?.addBulk(bodies.map((data) => ({ name: 'job', data }))) ?? queue.produceMany(bodies));
+    }
+  };
+  await Promise.all(Array.from({ length: PRODUCERS }, produce));
+  await bullQueue?.close();
+  report(`${formatCount(jobs)} jobs of ${formatCount(bytes)} B: peak RssAnon ${memory}; peak disk ${disk}`);
+
+  const storeBytes = () => Math.max(...[...cluster.nodes.values()].map(({ plan }) => diskUsageOf(`${plan.data}/base`)));
+  let settledBytes: number;
+  do {
+    settledBytes = storeBytes();
+    await sleep(SETTLE_MS);
+  } while (storeBytes() !== settledBytes || settledBytes < jobs * bytes);
+  report(`state store ${formatMib(settledBytes)}; peak RssAnon until then ${memory}`);
+
+  for (const id of cluster.nodes.keys()) await cluster.stop(id);
+  memory.clear();
+  await cluster.start();
+  await queue.dequeue();
+  report(`peak RssAnon during a restart ${memory}`);
+}

@@ -1,0 +1,64 @@
+/** Tests that the limits and memory settings which the manual prints are those of the code. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { RULES_V6 } from '../../../node/engine/rules.js';
+import { shardCapacityOf } from '../../../node/services/queues/core/limits.js';
+import { ScaledLimits } from '../../../node/state-machine/scaled-limits.js';
+import { fitMemorySettings, memoryNeededFor } from '../../../protocol/config/memory-settings.js';
+import { formatQuantity } from '../../../protocol/config/quantity.js';
+import { SHARDS_DEFAULT } from '../../../protocol/schema/shards.js';
+import { projectRoot } from '../../mutations/project-files.js';
+
+const MIB = 1 << 20;
+const readPage = (path: string) => readFileSync(join(projectRoot(), path), 'utf8').replace(/\s+/g, ' ');
+const count = (value: number) => value.toLocaleString('en-US');
+const size = (bytes: number) => formatQuantity(bytes, 'bytes').replace(/^\d+/, '$& ');
+const row = (...cells: string[]) => `| ${cells.join(' | ')} |`;
+
+function limitsWith(shards: number): ScaledLimits['queue'] {
+  const limits = new ScaledLimits(shards);
+  limits.setRulesVersion(RULES_V6);
+  return limits.queue;
+}
+
+describe('sizing figures in the manual', () => {
+  const page = readPage('node/docs/sizing.md');
+
+  it('give the limits of one prefix for each number of shards', () => {
+    const columns = [1, SHARDS_DEFAULT, 8, 16, 32].map(limitsWith);
+    const rows: Record<string, (limits: ScaledLimits['queue']) => string> = {
+      'Unfinished jobs': (limits) => count(shardCapacityOf(limits).messages),
+      'Bodies of unfinished jobs': (limits) => size(shardCapacityOf(limits).bytes),
+      'Per-job data, such as options and logs': (limits) => size(limits.job_data_bytes_max),
+      'Completed jobs': (limits) => count(limits.completed_jobs_max),
+      'Bodies and results of completed jobs': (limits) => size(limits.completed_bytes_max),
+      Queues: (limits) => count(limits.queues_max),
+      Schedules: (limits) => count(limits.schedules_max),
+    };
+    for (const [name, cell] of Object.entries(rows)) expect(page).to.include(row(name, ...columns.map(cell)));
+  });
+
+  it('give the default settings under each memory limit', () => {
+    const defaultsUnder = (limit: number) => fitMemorySettings({ memory_budget: null, cache_bytes: null }, limit);
+    for (const limit of [300 * MIB, 400 * MIB, 512 * MIB, memoryNeededFor(defaultsUnder(Infinity))]) {
+      const { memory_budget, cache_bytes } = defaultsUnder(limit);
+      expect(page).to.include(`${size(limit)} ${row(size(memory_budget), size(cache_bytes))}`);
+    }
+  });
+
+  it("give the default cluster's limits in the library's guides", () => {
+    const limits = limitsWith(SHARDS_DEFAULT);
+    const phrases = {
+      flows: `${count(limits.flow_children_max)} children`,
+      'job-events': `${count(limits.job_events_max)} events and ${size(limits.job_events_bytes_max)}`,
+      queues: row(count(shardCapacityOf(limits).messages)),
+      'rate-limits': `${count(limits.throttled_partitions_max)} partitions and ${count(limits.throttled_groups_max)}`,
+      retries: `${count(limits.reasons_max)} dead letters, and omits stack traces from ${count(limits.stacks_max)}`,
+      schedules: `${count(limits.schedules_max)} schedules`,
+      steps: `${size(limits.job_data_bytes_max)} of per-job data`,
+    };
+    for (const [name, phrase] of Object.entries(phrases))
+      expect(readPage(`protocol/client/docs/${name}.md`), name).to.include(phrase);
+  });
+});
