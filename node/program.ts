@@ -122,8 +122,17 @@ async function main(args: readonly string[]): Promise<void> {
   transferDummyBuffer();
   watchHeap(memory_budget, memoryLimit - memoryNeededFor(config));
   const faultFields = faults ? { faults, faults_hold_writes } : {};
-  const memoryFields = Number.isFinite(memoryLimit) ? { memory_limit: memoryLimit, memory_budget, cache_bytes: bytes_max } : {};
-  log.event('starting', { version, pid: process.pid, listen: config.listen, data: config.data, ...memoryFields, ...faultFields });
+  const memoryFields = Number.isFinite(memoryLimit)
+    ? { memory_limit: memoryLimit, memory_budget, cache_bytes: bytes_max }
+    : {};
+  log.event('starting', {
+    version,
+    pid: process.pid,
+    listen: config.listen,
+    data: config.data,
+    ...memoryFields,
+    ...faultFields,
+  });
   const setUpTls = async (credentials: Credentials) => {
     const network = new (await import('../protocol/tls/network.js')).TlsNetwork(credentials);
     const certificate = new CertificateReloader(config, network, {

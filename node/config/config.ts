@@ -4,7 +4,11 @@ import { isIPv4 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { Command } from 'commander';
 import { parse } from 'yaml';
-import { describeMemoryShortage, fitMemorySettings, MEMORY_SETTING_NAMES } from '../../protocol/config/memory-settings.js';
+import {
+  describeMemoryShortage,
+  fitMemorySettings,
+  MEMORY_SETTING_NAMES,
+} from '../../protocol/config/memory-settings.js';
 import { baseUnitOfSetting, formatQuantity } from '../../protocol/config/quantity.js';
 import {
   findStrayPathText,

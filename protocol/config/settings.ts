@@ -253,7 +253,8 @@ export const SETTINGS = {
     min: MIB,
     max: 2 ** 36,
     part: 'memory and disk',
-    meaning: "maximum total size of the keys and values in this node's cache; the default shrinks to fit the memory limit of a container or cgroup",
+    meaning:
+      "maximum total size of the keys and values in this node's cache; the default shrinks to fit the memory limit of a container or cgroup",
   },
   log_level: {
     kind: 'text',

@@ -11,12 +11,12 @@ import {
   readMemberAddresses,
 } from '../../protocol/config/member-addresses.js';
 import { fitMemorySettings } from '../../protocol/config/memory-settings.js';
-import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import { parseQuantity } from '../../protocol/config/quantity.js';
 import { unquote } from '../../protocol/config/setting-text.js';
 import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { formatAddress, isAddress, parseAddress } from '../../protocol/platform/address.js';
+import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import type { CertificatePaths } from '../../protocol/tls/certificate-files.js';
 import { decodeTextFile } from '../../protocol/util/text-decoding.js';
 import { tryOr } from '../platform/control-flow.js';
@@ -88,7 +88,10 @@ export function readOwnNode(file: string, variables: NodeEnvVariables = process.
     logFile: text('log_file') === 'stdout' ? '' : path('log_file'),
     certificatePaths: { cert: path('cert'), key: path('key'), ca: path('ca'), tls_name: text('tls_name') },
     resourceLimits: {
-      ...fitMemorySettings({ memory_budget: explicit('memory_budget'), cache_bytes: explicit('cache_bytes') }, readMemoryLimit()),
+      ...fitMemorySettings(
+        { memory_budget: explicit('memory_budget'), cache_bytes: explicit('cache_bytes') },
+        readMemoryLimit(),
+      ),
       log_budget: number('log_budget'),
       connections: number('connections'),
     },

@@ -6,6 +6,8 @@ const REMEDIES: Partial<Record<ProcessState, NodeAction>> = { stopped: 'start', 
 
 export function noNodeRunningError(nodes: readonly LocalNode[]): ConcordError {
   const states = nodes.map(({ id, state, reason }) => `${id} is ${state}${reason === '' ? '' : `: ${reason}`}`);
-  const [remedy = []] = nodes.flatMap(({ id, state }) => (state in REMEDIES ? `run \`concord ${REMEDIES[state]} ${id}\`` : []));
+  const [remedy = []] = nodes.flatMap(({ id, state }) =>
+    state in REMEDIES ? `run \`concord ${REMEDIES[state]} ${id}\`` : [],
+  );
   return new ConcordError('START_FAILED', `no node is running: ${states.concat(remedy).join('; ')}`);
 }

@@ -5,15 +5,15 @@
 import { closeSync, writeSync } from 'node:fs';
 import { basename } from 'node:path';
 import { parseArgs } from 'node:util';
+import { fitLocalMemorySettings } from '../../protocol/config/memory-settings.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import { serializeError } from './ipc.js';
 import { findFreeAddresses } from './ports.js';
 import { chooseSocketPath } from './socket-path.js';
 import { NodeSupervisor, type SupervisorOptions } from './supervisor.js';
 import { acquireSupervisorLock } from './supervisor-lock.js';
 import { removeAbandonedClusters } from './temp-directories.js';
-import { fitLocalMemorySettings } from '../../protocol/config/memory-settings.js';
-import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import { FAULT_MODES } from './types.js';
 
 /** Settings of a temporary cluster that has no configuration file. They match configs/local.yaml. */

@@ -2,13 +2,12 @@
  * Generates sections of protocol/README.md and the protocol reference, preserving their hand-written descriptions.
  */
 import { UNSCALED_SHARD_COUNT } from '../../../node/state-machine/scaled-limits.js';
-import { SHARDS_DEFAULT } from '../../../protocol/schema/shards.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { Field } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { LimitDeclaration, ServiceDeclaration } from '../../../protocol/schema/services/service.js';
 import { mergeDeclarations } from '../../../protocol/schema/services/services.js';
-import { hashedPart, hashName, shardOf } from '../../../protocol/schema/shards.js';
+import { hashedPart, hashName, SHARDS_DEFAULT, shardOf } from '../../../protocol/schema/shards.js';
 import { ENVELOPE_FIELDS } from '../../../protocol/wire/envelope.js';
 import { FrameWriter } from '../../../protocol/wire/frame.js';
 import { MESSAGES, type SenderRole } from '../../../protocol/wire/messages.js';

@@ -5,10 +5,10 @@ import { totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { fitLocalMemorySettings } from '../../../protocol/config/memory-settings.js';
-import { readMemoryLimit } from '../../../protocol/platform/memory-limit.js';
 import { SETTINGS } from '../../../protocol/config/settings.js';
 import { isDirectoryLocked } from '../../../protocol/platform/directory-lock.js';
 import { toDiskSpace } from '../../../protocol/platform/disk-space.js';
+import { readMemoryLimit } from '../../../protocol/platform/memory-limit.js';
 import { readCredentials } from '../../../protocol/tls/certificate-files.js';
 import { readOwnNode } from '../../config/own-node.js';
 import { tryOr } from '../../platform/control-flow.js';
@@ -89,7 +89,11 @@ export async function inspectLocalClusterMachine(
 }
 
 async function inspectSystem(data: string): Promise<Pick<MachineFacts, 'disk' | 'memory' | 'isClockSynced'>> {
-  return { disk: inspectDisk(data), memory: Math.min(totalmem(), readMemoryLimit()), isClockSynced: await isClockSynced() };
+  return {
+    disk: inspectDisk(data),
+    memory: Math.min(totalmem(), readMemoryLimit()),
+    isClockSynced: await isClockSynced(),
+  };
 }
 
 /** True if a node's process holds the lock on this data directory, even if the process hangs. */

@@ -6,7 +6,11 @@ import { parse } from 'yaml';
 import { formatConfig, resolveConfig } from '../../../../node/config/config.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../../../node/raft/types.js';
 import { heapGrowthPercent } from '../../../../node/runtime/heap.js';
-import { fitLocalMemorySettings, logCacheBytesFor, memoryNeededFor } from '../../../../protocol/config/memory-settings.js';
+import {
+  fitLocalMemorySettings,
+  logCacheBytesFor,
+  memoryNeededFor,
+} from '../../../../protocol/config/memory-settings.js';
 import { parseQuantity } from '../../../../protocol/config/quantity.js';
 import { readConfig as readLocalConfig } from '../../../../tui/supervisor/config.js';
 import { resolveConfigFile } from '../../../../tui/supervisor/locate.js';
@@ -55,8 +59,11 @@ describe('memory settings under a memory limit', () => {
   ])
     it(`keep ${flags.join(' ')}, and warn with two remedies that each end the warning`, () => {
       const { config, warnings } = resolveUnder(400, ...flags);
-      expect(config).to.include({ [String(flags[0]).slice(2).replace('-', '_')]: parseQuantity(String(flags[1]), 'bytes') });
-      const [, values = '', limit = ''] = /allows 400MiB.*: set (.*), or raise the limit to (\S+)$/.exec(warnings.join()) ?? [];
+      expect(config).to.include({
+        [String(flags[0]).slice(2).replace('-', '_')]: parseQuantity(String(flags[1]), 'bytes'),
+      });
+      const [, values = '', limit = ''] =
+        /allows 400MiB.*: set (.*), or raise the limit to (\S+)$/.exec(warnings.join()) ?? [];
       const advised = values.split(' and ').flatMap((pair) => `--${pair.replace('_', '-')}`.split(' '));
       expect(resolveUnder(400, ...advised).warnings).to.deep.equal([]);
       expect(resolveUnder(Number(parseQuantity(limit, 'bytes')) / MIB, ...flags).warnings).to.deep.equal([]);

@@ -164,7 +164,12 @@ describe('concord doctor', () => {
       expect(unfit).to.equal('');
       expect(nodes[0]?.portErrors).to.have.length(1);
       expect(nodes[0]?.portErrors[0]).to.match(/^Port \d+, which n1 needs, is in use by /);
-      expect(settings).to.deep.equal({ memory_budget: 2 ** 28, cache_bytes: 2 ** 26, log_budget: 100_000_000, connections: 1024 });
+      expect(settings).to.deep.equal({
+        memory_budget: 2 ** 28,
+        cache_bytes: 2 ** 26,
+        log_budget: 100_000_000,
+        connections: 1024,
+      });
     });
   });
 
