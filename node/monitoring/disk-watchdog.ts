@@ -5,6 +5,7 @@ import type { Timer } from '../../protocol/platform/env.js';
 import type { DiskStall } from '../../protocol/schema/node-state.js';
 import type { NodeHandlers } from '../config/node-options.js';
 import { type Environment, type FileError, isOutOfSpace } from '../environment/environment.js';
+import { DISK_PROBE_FILE } from '../storage/node-files.js';
 import type { PendingSync, PendingSyncs } from './pending-syncs.js';
 
 const CHECK_INTERVAL_MS = 1000;
@@ -13,7 +14,6 @@ const STALL_MS = 8000;
 const SLOWEST_BYTES_PER_SECOND = 2 << 20;
 /** The node writes the probe file if no sync has finished for this long. */
 const PROBE_IDLE_MS = 3000;
-const PROBE_FILE = 'disk-probe';
 const PROBE_BYTES = Buffer.alloc(512);
 
 export interface DiskWatchdogHandlers extends Pick<NodeHandlers, 'event' | 'fatal'> {
@@ -98,10 +98,14 @@ export class DiskWatchdog {
       // A full disk and a missing directory have their own reports. After any other error, the log would fail too.
       if (error !== null && !isOutOfSpace(error) && error.code !== 'ENOENT') this.#fail(error);
     };
-    this.#env.files.open(`${this.#directory}/${PROBE_FILE}`, { create: true, durable: true }, (openError, file) => {
-      if (openError) finish(openError);
-      else file.write(0, PROBE_BYTES, (writeError) => file.close((closeError) => finish(writeError ?? closeError)));
-    });
+    this.#env.files.open(
+      `${this.#directory}/${DISK_PROBE_FILE}`,
+      { create: true, durable: true },
+      (openError, file) => {
+        if (openError) finish(openError);
+        else file.write(0, PROBE_BYTES, (writeError) => file.close((closeError) => finish(writeError ?? closeError)));
+      },
+    );
   }
 
   #fail(error: Error): void {

@@ -1,4 +1,5 @@
 /** The destination of the archive from `recover`: standard output, a pipe, or a file that appears atomically. */
+
 import { createWriteStream, existsSync, realpathSync, statSync } from 'node:fs';
 import { open, rename } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -11,6 +12,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { isStandardOutput } from '../../protocol/platform/standard-paths.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { usageError } from '../startup/load-identity.js';
+import { identityPath } from '../storage/identity.js';
 
 const MAGIC_PROBE_BYTES = 16;
 
@@ -40,9 +42,7 @@ export class ArchiveOutput {
     if (this.isStandardOutput && isatty(1)) throw terminalError();
     const scratch = realpathSync(this.scratchParent);
     const isInside = (directory: string) => relative(realpathSync(directory), scratch).split(sep)[0] !== '..';
-    const enclosing = dataDirectories.find(
-      (directory) => existsSync(`${directory}/identity.json`) && isInside(directory),
-    );
+    const enclosing = dataDirectories.find((directory) => existsSync(identityPath(directory)) && isInside(directory));
     if (enclosing !== undefined)
       throw usageError(`recover does not write to the data directory ${enclosing}: choose another --output`);
     if (this.file === null || !existsSync(this.file)) return;

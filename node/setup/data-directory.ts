@@ -1,4 +1,5 @@
 /** Checks and clears the data directory for setup and reset. It can be a mount point that also holds other files. */
+
 import { existsSync, lchownSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
@@ -7,13 +8,9 @@ import { fromCallback } from '../startup/join.js';
 import { usageError } from '../startup/load-identity.js';
 import { restoreMarkerPath } from '../startup/restore-marker.js';
 import { type Identity, identityPath, readIdentity } from '../storage/identity.js';
+import { classifyNodeFile } from '../storage/node-files.js';
 import type { FileOwner } from './config-files.js';
 
-/** Matches the names of the directories that hold a node's state, including quarantined ones. */
-const STATE_DIRECTORY_PATTERN = /^(base|log|files|replaced)(\.(damaged|unused)-[\w-]+)*$/;
-/** Matches the names of the files that a node creates in its data directory, other than its state directories. */
-const NON_STATE_FILE_PATTERN =
-  /^(identity\.json(\.tmp|\.deleted)?|node\.log(\.old)?|node\.\w+\.(lock|draft|lock\.draft)|room|second-cluster|\.backup-\w+)$/;
 const LOST_AND_FOUND = 'lost+found';
 
 export function readStoredIdentity(data: string): Promise<Identity | null> {
@@ -34,8 +31,9 @@ export function checkDirectoryUnused(data: string): void {
   if (!existsSync(data)) return;
   const conflict = readdirSync(data, { withFileTypes: true }).find((entry) => {
     const { name } = entry;
-    if (STATE_DIRECTORY_PATTERN.test(name)) return !entry.isDirectory() || readdirSync(join(data, name)).length > 0;
-    return name !== LOST_AND_FOUND && !NON_STATE_FILE_PATTERN.test(name);
+    const kind = classifyNodeFile(name);
+    if (kind === 'state') return !entry.isDirectory() || readdirSync(join(data, name)).length > 0;
+    return name !== LOST_AND_FOUND && kind === null;
   })?.name;
   if (conflict !== undefined)
     throw usageError(`${data} already contains ${conflict}: name a new or empty directory with --data`);
@@ -62,7 +60,7 @@ export function isNodeDirectory(data: string, isClaimed: boolean): boolean {
   if ([identityPath(data), deletedIdentityPath(data)].some(isIdentityFile)) return true;
   if (existsSync(restoreMarkerPath(data))) return true;
   const names = readdirSync(data).filter((name) => name !== LOST_AND_FOUND);
-  return names.every((name) => isClaimed && (STATE_DIRECTORY_PATTERN.test(name) || NON_STATE_FILE_PATTERN.test(name)));
+  return names.every((name) => isClaimed && classifyNodeFile(name) !== null);
 }
 
 /** Deletes only the node's files. Setup must have claimed the directory, or `isNodeDirectory` must accept it. */
@@ -88,7 +86,5 @@ function isIdentityFile(path: string): boolean {
 }
 
 function listNodeEntries(data: string) {
-  return readdirSync(data, { withFileTypes: true }).filter(
-    ({ name }) => STATE_DIRECTORY_PATTERN.test(name) || NON_STATE_FILE_PATTERN.test(name),
-  );
+  return readdirSync(data, { withFileTypes: true }).filter(({ name }) => classifyNodeFile(name) !== null);
 }

@@ -2,8 +2,8 @@
  * Records what `concord-node setup` creates, before it creates it. A later run can then finish or undo an interrupted
  * setup, and `reset` preserves what was there before. Machines that release 0.2.0 set up have no record.
  */
-import { existsSync, mkdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
 import { MEMBER_ADDRESSES_FILE } from '../../protocol/config/member-addresses.js';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
@@ -38,14 +38,20 @@ export async function undoSetup({ data, directories, createsUser }: Omit<SetupRe
     await checkNodeStopped(data);
     deleteNodeFiles(data);
   }
-  const addresses = [MEMBER_ADDRESSES_FILE, `${MEMBER_ADDRESSES_FILE}.draft`];
-  for (const path of [...Object.values(pemPathsIn(CERTIFICATE_DIRECTORY)), ...addresses]) rmSync(path, { force: true });
+  deleteCertificateFiles(CERTIFICATE_DIRECTORY);
   for (const directory of directories) removeIfEmpty(directory);
   // Keep the service user while its files remain, because the next user with the same uid would own them.
   if (createsUser && data !== null && !existsSync(data)) removeServiceUser();
   for (const path of [NODE_CONFIG_FILE, RECORD_FILE])
     for (const file of [`${path}.tmp`, path]) rmSync(file, { force: true });
   for (const directory of [CERTIFICATE_DIRECTORY, dirname(NODE_CONFIG_FILE)]) removeIfEmpty(directory);
+}
+
+/** Also deletes the temporary files of a node that crashed while it replaced one. They can hold the private key. */
+export function deleteCertificateFiles(directory: string): void {
+  const names = [...Object.values(pemPathsIn(directory)), MEMBER_ADDRESSES_FILE].map((path) => basename(path));
+  for (const name of existsSync(directory) ? readdirSync(directory) : [])
+    if (names.includes(name.replace(/\.(draft|[0-9a-f]{8})$/, ''))) rmSync(join(directory, name));
 }
 
 function removeIfEmpty(directory: string): void {

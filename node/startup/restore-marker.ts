@@ -5,11 +5,11 @@
 
 import type { File, FileSystem } from '../environment/environment.js';
 import { makeDurableDirectory } from '../storage/durable-directory.js';
+import { REPLICA_DIRECTORIES } from '../storage/node-files.js';
 import { fromCallback } from './join.js';
 import { startError } from './load-identity.js';
 
 const RESTORE_MARKER = 'restore-in-progress';
-const DATA_SUBDIRECTORIES = ['base', 'files', 'log'];
 
 export function restoreMarkerPath(data: string): string {
   return `${data}/log/${RESTORE_MARKER}`;
@@ -18,7 +18,7 @@ export function restoreMarkerPath(data: string): string {
 /** @throws ConcordError START_FAILED if the directory has data that is not from an interrupted restore */
 export async function requireRestorable(files: FileSystem, data: string): Promise<void> {
   if ((await listOrEmpty(files, `${data}/log`)).includes(RESTORE_MARKER)) return;
-  for (const subdirectory of DATA_SUBDIRECTORIES)
+  for (const subdirectory of REPLICA_DIRECTORIES)
     if ((await listOrEmpty(files, `${data}/${subdirectory}`)).length > 0)
       throw startError(
         `cannot restore the backup: ${data} contains data but no node identity; empty the directory first`,
@@ -42,7 +42,7 @@ export async function unmarkRestoring(files: FileSystem, data: string): Promise<
 
 /** Deletes everything that a restore has written, and the marker last. */
 export async function discardRestore(files: FileSystem, data: string): Promise<void> {
-  for (const subdirectory of DATA_SUBDIRECTORIES) {
+  for (const subdirectory of REPLICA_DIRECTORIES) {
     const names = await listOrEmpty(files, `${data}/${subdirectory}`);
     for (const name of names.toSorted((a, b) => Number(a === RESTORE_MARKER) - Number(b === RESTORE_MARKER)))
       await fromCallback<void>((done) => files.remove(`${data}/${subdirectory}/${name}`, done));

@@ -2,6 +2,7 @@
  * Detects that a node has bootstrapped a second cluster while its original one is running. This is the last defence for
  * a manual start with unchanged settings: only surviving members know its past, and they connect within seconds.
  */
+
 import { existsSync, writeFileSync } from 'node:fs';
 import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -12,12 +13,12 @@ import type { NodeConfig } from '../config/config.js';
 import type { Environment } from '../environment/environment.js';
 import { clusterName } from '../network/bootstrap.js';
 import type { Identity } from '../storage/identity.js';
+import { SECOND_CLUSTER_FILE } from '../storage/node-files.js';
 import { lostDataError } from './bootstrap-guard.js';
 
 /** How long after startup a second cluster is stopped. Later it may hold data, so former peers are only rejected. */
 const SECOND_CLUSTER_WINDOW_MS = 60_000;
 const FRAME_LENGTH_BYTES = 4;
-export const SECOND_CLUSTER_FILE = 'second-cluster';
 
 type NodeDataLocation = Pick<NodeConfig, 'id' | 'data'>;
 export type BootstrappedIdentity = Pick<Identity, 'node' | 'incarnation' | 'cluster'>;

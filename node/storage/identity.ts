@@ -1,4 +1,5 @@
 /** Reads and atomically replaces a node's identity file, which is in its data directory. */
+
 import { crc32 } from 'node:zlib';
 import { type Field, FieldError, flag, list, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -7,6 +8,7 @@ import { runInSeries } from '../environment/callbacks.js';
 import type { Callback, FileSystem } from '../environment/environment.js';
 import { BOOT_IDS_MAX } from './boot-ids.js';
 import { StorageError, unsupportedFormatError } from './errors.js';
+import { IDENTITY_FILE } from './node-files.js';
 
 export interface Identity {
   readonly cluster: string;
@@ -36,7 +38,6 @@ export interface Identity {
 
 export type SkippedEntry = readonly [group: string, index: number, term: number];
 
-const IDENTITY_FILE = 'identity.json';
 export const FORMAT_VERSION = 4;
 const IDENTITY_BYTES_MAX = 128 << 10;
 const BOOT_ID_LENGTH_MAX = 32;

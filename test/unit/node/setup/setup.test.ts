@@ -11,6 +11,7 @@ import { formatConfigFile } from '../../../../node/setup/config-files.js';
 import { checkDirectoryUnused, deleteNodeFiles, isNodeDirectory } from '../../../../node/setup/data-directory.js';
 import { addClusterToYaml } from '../../../../node/setup/operator.js';
 import { chooseAddress, validateOptions } from '../../../../node/setup/plan.js';
+import { deleteCertificateFiles } from '../../../../node/setup/record.js';
 import { renderUnit, type UnitOptions } from '../../../../node/setup/systemd-unit.js';
 import { formatJoinInstructions } from '../../../../protocol/client/admin/invitation.js';
 import { SETTINGS } from '../../../../protocol/config/settings.js';
@@ -74,7 +75,7 @@ describe('concord-node setup', () => {
 
     it('accepts the leftovers of a node that stored no data, and rejects other files', () => {
       mkdirSync(join(data, 'log'));
-      writeDataFile('node.log');
+      for (const path of ['node.log', 'disk-probe', '.doctor-7', '.unnamed/1']) writeDataFile(path);
       checkDirectoryUnused(data);
       writeDataFile('notes.txt');
       expect(() => checkDirectoryUnused(data)).to.throw(/already contains notes.txt/);
@@ -90,6 +91,13 @@ describe('concord-node setup', () => {
         deleteNodeFiles(data);
         expect(readdirSync(data).sort()).to.deep.equal(['lost+found', 'notes.txt']);
       });
+
+    it('deletes the certificate files with their temporary copies, and no other file', () => {
+      for (const path of ['key.pem', 'key.pem.0a1b2c3d', 'ca.pem', 'members.txt.draft', 'key.pem.saved'])
+        writeDataFile(path);
+      deleteCertificateFiles(data);
+      expect(readdirSync(data).sort()).to.deep.equal(['key.pem.saved', 'lost+found']);
+    });
 
     it('deletes nothing if the directory never held a node', () => {
       for (const path of ['log/syslog', 'files/photo', 'lib/state']) writeDataFile(path);
