@@ -1,7 +1,7 @@
 /**
  * Disaster scenarios. Each applies the manual's recovery steps under a checking client, and returns its report line.
  */
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { type AuditResult, CheckingClient } from './checking-client.js';
@@ -168,26 +168,10 @@ async function loseZone(site: SimulatedSite): Promise<string> {
   return runLosslessAudit(client);
 }
 
-async function wipeFirstNode(site: SimulatedSite): Promise<string> {
-  const [m1, m2, m3] = await setUpThreeNodes(site);
-  const client = await startClient(site, [m1, m2, m3]);
-  await m1.stop('SIGKILL');
-  rmSync(m1.hostPathOf(DATA_DIRECTORY), { recursive: true });
-  mkdirSync(m1.hostPathOf(DATA_DIRECTORY), { mode: 0o700 });
-  const startError = await m1.run([NODE_SCRIPT, '--config', NODE_CONFIG_FILE]).catch((error: Error) => error.message);
-  verify(/ended with 2: .*has no data/s.test(startError), `the wiped node refuses to start: ${startError.trim()}`);
-  await runConcord(m2, 'remove', 'n1', '--force', '--yes');
-  await m1.run([NODE_SCRIPT, 'reset', '--yes']);
-  await addNode(m1, m2);
-  await awaitOutput(m1, ['health'], /^healthy/);
-  return runLosslessAudit(client);
-}
-
 export const DISASTERS = {
   partition: partitionAllNodes,
   addresses: changeAllAddresses,
   'two-of-three': loseTwoOfThreeNodes,
   'two-of-five': loseTwoOfFiveNodes,
   zone: loseZone,
-  wiped: wipeFirstNode,
 };

@@ -3,19 +3,35 @@
  * home directories. They cannot reach the host's network, and are removed when the test ends.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import { cpSync, mkdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { accessSync, constants, cpSync, lstatSync, mkdirSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const DIST_DIRECTORY = fileURLToPath(new URL('../..', import.meta.url));
 const SWITCH_NAMESPACE = `cc${process.pid}sw`;
 /** A network that RFC 5737 reserves for documentation, so no real host uses it. */
-const NETWORK_PREFIX = '192.0.2';
+export const NETWORK_PREFIX = '192.0.2';
 const PRIVATE_MOUNTS = [
   ['etc', '/etc'],
   ['lib', '/var/lib'],
   ['home', '/root'],
 ] as const;
+
+/** Node.js and the checkout must stay visible, even if they are inside a directory that a machine has for itself. */
+const SHARED_DIRECTORIES = [dirname(process.execPath), join(DIST_DIRECTORY, '..')];
+
+/** A machine gets neither the host's own node, nor the files that only the host's root can read. */
+function isCopiedFromHost(path: string): boolean {
+  if (path === '/etc/concord' || path === '/etc/systemd') return false;
+  try {
+    const stats = lstatSync(path);
+    if (stats.isSymbolicLink()) return true;
+    accessSync(path, constants.R_OK);
+    return stats.isFile() || stats.isDirectory();
+  } catch {
+    return false;
+  }
+}
 
 const runIp = (...args: string[]) => void execFileSync('ip', args, { stdio: ['ignore', 'ignore', 'inherit'] });
 
@@ -40,20 +56,22 @@ export function connectToSwitch(): string {
 export class SimulatedMachine {
   readonly name: string;
   #address: string;
+  readonly #networkPrefix: string;
   readonly #namespace: string;
   readonly #switchPort: string;
   readonly #directory: string;
   readonly #runningProcesses = new Set<ChildProcess>();
 
-  /** `directory` is the parent directory that all machines share. */
-  constructor(number: number, directory: string) {
+  /** `directory` is the parent directory that all machines share. `networkPrefix` has the first three octets. */
+  constructor(number: number, directory: string, networkPrefix: string) {
+    this.#networkPrefix = networkPrefix;
     this.name = `m${number}`;
-    this.#address = `${NETWORK_PREFIX}.${10 + number}`;
+    this.#address = `${networkPrefix}.${10 + number}`;
     this.#namespace = `cc${process.pid}m${number}`;
     this.#switchPort = `p${number}`;
     this.#directory = join(directory, this.name);
     for (const subdirectory of ['lib', 'home']) mkdirSync(join(this.#directory, subdirectory), { recursive: true });
-    cpSync('/etc', join(this.#directory, 'etc'), { recursive: true, verbatimSymlinks: true });
+    cpSync('/etc', join(this.#directory, 'etc'), { recursive: true, verbatimSymlinks: true, filter: isCopiedFromHost });
     runIp('netns', 'add', this.#namespace);
     runIp(
       '-n',
@@ -92,7 +110,12 @@ export class SimulatedMachine {
 
   /** Starts any program on this machine, in its own mount namespace, and writes `input` to its standard input. */
   startProgram(command: readonly string[], input: string | null, env: NodeJS.ProcessEnv = {}): ChildProcess {
-    const binds = PRIVATE_MOUNTS.map(([, mountPoint]) => `mount --bind "${this.hostPathOf(mountPoint)}" ${mountPoint}`);
+    const binds = PRIVATE_MOUNTS.flatMap(([, mountPoint]) => [
+      ...SHARED_DIRECTORIES.filter((path) => path.startsWith(`${mountPoint}/`)).map(
+        (path) => `mkdir -p "${this.hostPathOf(path)}" && mount --rbind "${path}" "${this.hostPathOf(path)}"`,
+      ),
+      `mount --rbind "${this.hostPathOf(mountPoint)}" ${mountPoint}`,
+    ]);
     const script = [...binds, 'exec "$@"'].join(' && ');
     const child = spawn(
       'ip',
@@ -147,7 +170,7 @@ export class SimulatedMachine {
 
   /** Drops this machine's packets to all addresses except `address`. `null` ends the partition. */
   setOnlyReachableAddress(address: string | null): void {
-    const network = `${NETWORK_PREFIX}.0/24`;
+    const network = `${this.#networkPrefix}.0/24`;
     if (address !== null) runIp('-n', this.#namespace, 'route', 'replace', address, 'dev', 'eth');
     runIp('-n', this.#namespace, 'route', 'replace', ...(address ? ['blackhole', network] : [network, 'dev', 'eth']));
   }
@@ -174,7 +197,7 @@ export class SimulatedMachine {
   /** Gives this machine another address in the same network. Open connections are not closed. */
   changeAddress(host: number): void {
     runIp('-n', this.#namespace, 'addr', 'del', `${this.#address}/24`, 'dev', 'eth');
-    this.#address = `${NETWORK_PREFIX}.${host}`;
+    this.#address = `${this.#networkPrefix}.${host}`;
     runIp('-n', this.#namespace, 'addr', 'add', `${this.#address}/24`, 'dev', 'eth');
   }
 

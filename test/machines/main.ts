@@ -1,32 +1,25 @@
 /**
- * Runs routine operations and disaster scenarios on machines simulated with network namespaces, using the commands from
- * the manual. Needs root: `npm run machines [-- scenario...]`.
+ * Runs the manual's runbooks, routine operations and disaster scenarios on machines that are simulated with namespaces:
+ * `npm run machines [-- scenario...]`.
  */
-import { DISASTERS } from './disasters.js';
-import { runRoutineOperations } from './routine.js';
-import { print, SimulatedSite } from './site.js';
+import { canSimulateMachines, MACHINE_REQUIREMENTS, runIsolated } from './isolation.js';
+import { SCENARIOS } from './scenarios.js';
+import { print } from './site.js';
 
-/** A scenario can return a line for the final report. */
-const SCENARIOS: Readonly<Record<string, (site: SimulatedSite) => Promise<unknown>>> = {
-  routine: runRoutineOperations,
-  ...DISASTERS,
-};
+if (!canSimulateMachines()) {
+  process.stderr.write(`cannot simulate machines: this needs ${MACHINE_REQUIREMENTS}\n`);
+  process.exit(2);
+}
 
-const names = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(SCENARIOS);
 const report: string[] = [];
-let site: SimulatedSite | undefined;
-for (const signal of ['SIGTERM', 'SIGINT'] as const)
-  process.once(signal, () => void (site?.remove() ?? Promise.resolve()).then(() => process.exit(1)));
-
-for (const name of names) {
-  const runScenario = SCENARIOS[name];
-  if (runScenario === undefined) throw new Error(`unknown scenario ${name}: use ${Object.keys(SCENARIOS).join(', ')}`);
+for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys(SCENARIOS)) {
   print(`\n== ${name}`);
-  site = new SimulatedSite();
-  try {
-    report.push(`${name.padEnd(14)}${(await runScenario(site)) ?? 'passed'}`);
-  } finally {
-    await site.remove();
-  }
+  let output = '';
+  const hasPassed = await runIsolated(name, (text) => {
+    output += text;
+    process.stdout.write(text);
+  });
+  if (!hasPassed) process.exitCode = 1;
+  report.push(hasPassed ? (output.trimEnd().split('\n').at(-1) ?? '') : `${name.padEnd(14)}FAILED`);
 }
 print(`\n${report.join('\n')}`);

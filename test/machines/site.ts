@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createSwitch, DIST_DIRECTORY, SimulatedMachine } from './machine.js';
+import { createSwitch, DIST_DIRECTORY, NETWORK_PREFIX, SimulatedMachine } from './machine.js';
 
 export const NODE_SCRIPT = join(DIST_DIRECTORY, 'node/main.js');
 export const CLI_SCRIPT = join(DIST_DIRECTORY, 'tui/main.js');
@@ -54,10 +54,15 @@ export class SimulatedSite {
   readonly #directory = mkdtempSync(join(tmpdir(), 'concord-machines-'));
   readonly #removeSwitch = createSwitch();
   readonly #machines: SimulatedMachine[] = [];
+  readonly #networkPrefix: string;
   #removal: Promise<void> | undefined;
 
+  constructor(networkPrefix = NETWORK_PREFIX) {
+    this.#networkPrefix = networkPrefix;
+  }
+
   addMachine(): SimulatedMachine {
-    const machine = new SimulatedMachine(this.#machines.length + 1, this.#directory);
+    const machine = new SimulatedMachine(this.#machines.length + 1, this.#directory, this.#networkPrefix);
     this.#machines.push(machine);
     return machine;
   }

@@ -1,0 +1,67 @@
+/** The procedures of node/docs/backup.md. */
+import { DISK_PROBE_FILE } from '../../../node/storage/node-files.js';
+import { verify } from '../site.js';
+import { DATA_DIRECTORY, HOME, type Operator } from './operator.js';
+import type { Runbook, Section } from './section.js';
+
+/** The number of rounds of data in monday.backup. */
+let backedUpRounds = 0;
+
+async function takeBackup(operator: Operator, section: Section): Promise<void> {
+  await section.run(operator.m1);
+  backedUpRounds = operator.storedRounds;
+  await operator.checkCluster(operator.m1);
+}
+
+/** `setup` succeeds without restoring anything on a machine that is still set up. */
+function verifyRestored(output: string): void {
+  verify(output.includes('started the cluster'), 'setup has started a new cluster from the backup');
+}
+
+/** Restores on the unused machine m4, and leaves the original cluster for the next section. */
+async function backUpThroughPipe(operator: Operator, section: Section): Promise<void> {
+  const { m1, m4 } = operator;
+  await section.run(m1, section.remaining.length - 1);
+  await operator.run(m4, `cp ${m1.hostPathOf(HOME)}/*.gz .`);
+  verifyRestored(await section.run(m4));
+  await operator.checkCluster(m4);
+  await operator.reset(m4);
+}
+
+async function restore(operator: Operator, section: Section): Promise<void> {
+  const { m1, m2, m3 } = operator;
+  for (const machine of [m1, m2, m3]) {
+    await section.run(machine, 2);
+    await operator.checkIsReset(machine);
+    if (machine !== m3) section.rewind(2);
+  }
+  const output = await section.run(m1);
+  verifyRestored(output);
+  await operator.join(output, m2, m3);
+  operator.storedRounds = backedUpRounds;
+  await operator.checkCluster(m3);
+}
+
+async function recover(operator: Operator, section: Section): Promise<void> {
+  const { m1, m2, m3 } = operator;
+  // The survivor has only what was replicated to it, so wait until it is idle again.
+  await operator.run(m3, `sudo rm ${DATA_DIRECTORY}/${DISK_PROBE_FILE}`);
+  await operator.awaitIdle(m3);
+  for (const machine of [m1, m2]) await operator.crash(machine);
+  const output = await section.run(m3);
+  verifyRestored(output);
+  await operator.reset(m1, '--yes --force');
+  await operator.join(output, m1);
+  await operator.checkCluster(m1);
+}
+
+export const BACKUP: Runbook = {
+  page: 'backup',
+  prepare: (operator) => operator.setUpCluster(),
+  procedures: {
+    'Backup, restore and disaster recovery': takeBackup,
+    'Backups through a pipe': backUpThroughPipe,
+    'Restoring a backup': restore,
+    'Recovering from a lost majority': recover,
+  },
+};

@@ -1,0 +1,14 @@
+/** All scenarios that run on simulated machines. */
+import { DISASTERS } from './disasters.js';
+import { runRoutineOperations } from './routine.js';
+import { followRunbook, RUNBOOKS } from './runbooks/runbooks.js';
+import { SimulatedSite } from './site.js';
+
+/** A scenario can return a line for the final report. */
+export const SCENARIOS: Readonly<Record<string, () => Promise<unknown>>> = Object.fromEntries([
+  ...RUNBOOKS.map((runbook) => [runbook.page, () => followRunbook(runbook)]),
+  ...Object.entries({ routine: runRoutineOperations, ...DISASTERS }).map(([name, run]) => [
+    name,
+    () => run(new SimulatedSite()),
+  ]),
+]);
