@@ -30,4 +30,6 @@ jobs:
           cache: npm
       - name: Install Redis and PostgreSQL for the BullMQ oracle and comparison
         run: sudo apt-get update && sudo apt-get install --yes redis-server postgresql
+      - name: Allow user namespaces for the runbook test
+        run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
