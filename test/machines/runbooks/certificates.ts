@@ -18,7 +18,9 @@ async function rotate(operator: Operator, section: Section): Promise<void> {
   const readCertificate = () => readFileSync(m3.hostPathOf('/etc/concord/certificates/cert.pem'), 'utf8');
   const oldCertificate = readCertificate();
   const resizerFile = m4.hostPathOf(`${HOME}/resizer.secret`);
-  writeFileSync(resizerFile, parseSecret(await operator.run(m1, 'sudo concord user resizer write all')), { mode: 0o600 });
+  writeFileSync(resizerFile, parseSecret(await operator.run(m1, 'sudo concord user resizer write all')), {
+    mode: 0o600,
+  });
 
   await section.run(m1, 1);
   appendFileSync(resizerFile, parseSecret(await section.run(m1, 1)));

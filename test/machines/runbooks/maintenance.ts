@@ -41,7 +41,10 @@ async function replaceNode(operator: Operator, section: Section): Promise<void> 
   await operator.crash(m2);
   const output = await section.run(m1);
   // The wiped machine serves as the new one, because the next section runs commands on m2.
-  await operator.run(m2, `sudo rm -r /etc/concord /etc/systemd/system/concord-node.service ${DATA_DIRECTORY} ${HOME}/.config`);
+  await operator.run(
+    m2,
+    `sudo rm -r /etc/concord /etc/systemd/system/concord-node.service ${DATA_DIRECTORY} ${HOME}/.config`,
+  );
   await operator.join(output, m2);
   await operator.checkCluster(m2);
 }
