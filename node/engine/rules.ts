@@ -19,6 +19,8 @@ export const RULES_V5 = 5;
 
 /** The state machine behaviour of release 0.5.0. */
 export const RULES_V6 = 6;
+/** The state machine behaviour of release 0.6.0. */
+export const RULES_V7 = 7;
 
 const RULES_ROW_KEY = 0;
 

@@ -1,6 +1,6 @@
 /** Random sequences keep queues short, so this test exceeds the sizes at which work is split or indexes overflow. */
 import { expect } from 'chai';
-import { RULES_V3, RULES_V4, RULES_V6 } from '../../node/engine/rules.js';
+import { RULES_V3, RULES_V4, RULES_V7 } from '../../node/engine/rules.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
 import type { JobOptionEntry } from '../../protocol/schema/services/job-options.js';
@@ -45,7 +45,7 @@ function times<T>(length: number, create: (position: number) => T): T[] {
 }
 
 describe('a replica that is rebuilt while it has large backlogs', () => {
-  for (const rules of [RULES_V3, RULES_V4, RULES_V6]) {
+  for (const rules of [RULES_V3, RULES_V4, RULES_V7]) {
     it(`delivers a long message group in order, under rules ${rules}`, () => {
       const { send, finishDueWork } = createShard(rules);
       send('queue.line', ['g', times(80, (i) => [encode(i), 0, 4, `d${i}`, 0] as const)]);

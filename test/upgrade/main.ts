@@ -29,7 +29,7 @@ const UPGRADE_STEP_MS = 2000;
  */
 const NEWER_FORMAT_ERROR = /run a newer version of Concord|rows (are )?of version \d+, .* or a newer one/;
 /** The oldest release that can read everything that this test stores. It must be raised when a format changes. */
-const OLDEST_RELEASE_WITH_SAME_FORMATS = '0.5.0';
+const OLDEST_RELEASE_WITH_SAME_FORMATS = '0.6.0';
 const print = (text: string) => void process.stdout.write(`${text}\n`);
 
 function verify(condition: boolean, description: string): void {

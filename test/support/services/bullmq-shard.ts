@@ -1,6 +1,6 @@
 /** Two replicas of a shard, with helpers for the BullMQ operations. Each log entry must keep to the work budget. */
 import { encodeSweepEntry, encodeTickEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
-import { RULES_V6 } from '../../../node/engine/rules.js';
+import { RULES_V7 } from '../../../node/engine/rules.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
@@ -20,7 +20,7 @@ export class BullMQShard {
 
   constructor(limits: MachineLimits = {}) {
     this.pair = new ReplicaPair('s0', limits);
-    this.pair.rulesVersion = RULES_V6;
+    this.pair.rulesVersion = RULES_V7;
     this.#clients = new SimulatedClients(this.pair, () => {});
     for (const _ of [CLIENT, OTHER_CLIENT]) this.#clients.openSession();
     this.#clients.propose(encodeTimestampEntry(NOW, false), () => 'date');

@@ -1,5 +1,5 @@
 /** A shard with helpers for named options, listings and events, all on the queue `jobs`. */
-import { RULES_V6 } from '../../../node/engine/rules.js';
+import { RULES_V7 } from '../../../node/engine/rules.js';
 import type { QueueLimits } from '../../../node/services/queues/core/limits.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
@@ -14,7 +14,7 @@ type Fields<N extends 'queue.jobs' | 'queue.follow' | 'queue.clean'> = ValuesByN
 export function createKeyedShard(
   settings: QueueSettingsChange = {},
   limits: Partial<QueueLimits> = {},
-  rules = RULES_V6,
+  rules = RULES_V7,
 ) {
   const shard = createQueueShard(limits);
   const send = <N extends OperationName>(name: N, argument: ArgumentOf<N>) => shard.ask(PRODUCER, name, argument);

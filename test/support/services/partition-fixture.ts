@@ -1,5 +1,5 @@
 /** A shard whose queue `jobs` has partitions. The body of each job is the name of its partition, or '' for none. */
-import { RULES_V6 } from '../../../node/engine/rules.js';
+import { RULES_V7 } from '../../../node/engine/rules.js';
 import type { QueueLimits } from '../../../node/services/queues/core/limits.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import { encode } from '../../../protocol/encoding/codec.js';
@@ -16,7 +16,7 @@ const JOBS_PER_COMMAND = 1000;
 export function createPartitionShard(
   settings: QueueSettingsChange = {},
   limits: Partial<QueueLimits> = {},
-  rulesVersion = RULES_V6,
+  rulesVersion = RULES_V7,
 ) {
   const shard = createQueueShard(limits);
   const { ask, replica } = shard;
