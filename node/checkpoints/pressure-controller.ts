@@ -15,6 +15,8 @@ import { STATE_MASKS } from '../services/queues/core/state-names.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import { type Admission, PRESSURE } from '../storage/disk-reserve.js';
+import { divideDrops } from './drop-shares.js';
+import { EarlyDropLog } from './early-drop-log.js';
 import type { StateStorage } from './state-storage.js';
 
 const POLL_INTERVAL_MS = 50;
@@ -26,6 +28,8 @@ const IN_FLIGHT_RESERVE_FRACTION = 1 / 4;
 const IN_FLIGHT_JOB_BYTES = 32 << 10;
 /** Commands wait for history to be dropped only if that frees at least this fraction of the reserve. */
 const AWAITED_RESERVE_FRACTION = 1 / 32;
+/** The number of queues per shard whose sizes decide how much the shard must drop. */
+const COMPARED_QUEUES = 32;
 
 export interface PressureHost {
   gossip(): Gossip;
@@ -55,6 +59,7 @@ export class PressureController {
   readonly #host: PressureHost;
   readonly #progressByShard = new Map<Replica, DropProgress>();
   readonly #lastProposals = new Map<Replica, { readonly index: number; readonly at: number }>();
+  readonly #earlyDropLog = new EarlyDropLog((fields) => this.#host.event('dropping job history', fields));
   #nextPollAt = 0;
   #isActive = false;
   #isFreeingSpace = false;
@@ -96,6 +101,8 @@ export class PressureController {
     this.#nextPollAt = now + POLL_INTERVAL_MS;
     const gossip = this.#host.gossip();
     const shards = this.#shards();
+    for (const { replica, queues } of shards)
+      this.#earlyDropLog.poll(replica.raft.id, queues.lifecycle.retention.earlyDrops.list(replica.time), now);
     const { pressure: level, reserve } = this.#storage;
     const reserve_bytes = level === PRESSURE.none ? 0 : reserve.space.reserveBytes;
     const report: PressureReport = { kind: 'pressure', level, reserve_bytes, targets: this.#planDrops(shards) };
@@ -105,7 +112,10 @@ export class PressureController {
     const hasDropped = this.#droppedCount > this.#droppedBefore;
     if (hasDropped && !this.#hasLoggedDrop) this.#host.event('dropping job history', {});
     this.#hasLoggedDrop = hasDropped;
-    if (!this.#isActive) return;
+    if (!this.#isActive) {
+      this.#progressByShard.clear();
+      return;
+    }
     for (const shard of shards) {
       this.#trackProgress(shard);
       if (this.#canPropose(shard.replica, now)) this.#decide(shard, report, now);
@@ -133,7 +143,7 @@ export class PressureController {
     });
   }
 
-  /** Divides the missing space among all shards by the size of their history, if the jobs of any shard need it. */
+  /** Divides the missing space among the shards with the largest queues, if the jobs of any shard need it. */
   #planDrops(shards: readonly Shard[]): [group: string, dropTarget: number][] {
     const { reserve, store, checkpoints } = this.#storage;
     this.#isFreeingSpace = false;
@@ -145,16 +155,28 @@ export class PressureController {
       Math.min(bytes, historyBytes) > reserve.space.reserveBytes * AWAITED_RESERVE_FRACTION &&
       !store.isDiskFull &&
       !checkpoints.isBlocked;
-    return shards
-      .filter(({ queues }) => queues.history.bytes > 0)
-      .map(({ replica, queues }) => {
-        const { storedBytes = 0 } = this.#progressByShard.get(replica) ?? {};
-        return [replica.raft.id, storedBytes + Math.ceil((bytes * queues.history.bytes) / historyBytes)];
-      });
+    const histories = shards.map((shard) => {
+      const { history, lifecycle } = shard.queues;
+      const { storedBytes } = this.#progressOf(shard);
+      const pendingBytes = lifecycle.pressure.state.droppedBytes - storedBytes;
+      return { bytes: history.bytes, largestSizes: history.largestSizes(COMPARED_QUEUES), pendingBytes, storedBytes };
+    });
+    const shares = divideDrops(histories, bytes);
+    return histories.flatMap(({ pendingBytes, storedBytes }, i) => {
+      const share = shares[i] as number;
+      return share > pendingBytes ? [[(shards[i] as Shard).replica.raft.id, storedBytes + share]] : [];
+    });
   }
 
-  #trackProgress({ replica, queues }: Shard): void {
-    const { index = 0, appliedBytes: storedBytes = 0 } = this.#progressByShard.get(replica) ?? {};
+  /** What a shard has dropped before the present lack of space counts as stored. */
+  #progressOf({ replica, queues }: Shard): DropProgress {
+    const { droppedBytes } = queues.lifecycle.pressure.state;
+    return this.#progressByShard.get(replica) ?? { index: 0, appliedBytes: droppedBytes, storedBytes: droppedBytes };
+  }
+
+  #trackProgress(shard: Shard): void {
+    const { replica, queues } = shard;
+    const { index, appliedBytes: storedBytes } = this.#progressOf(shard);
     if (this.#storage.checkpoints.indexOf(replica.raft.id) < index) return;
     const appliedBytes = queues.lifecycle.pressure.state.droppedBytes;
     this.#progressByShard.set(replica, { index: replica.applied, appliedBytes, storedBytes });

@@ -4,6 +4,7 @@ import type { GroupResourceUsage, ResourceName } from '../engine/service.js';
 import type { Groups } from '../groups/groups.js';
 import type { Replica } from '../replicas/replica.js';
 import { ShardQueueService } from '../services/queues/queues.js';
+import { earlyDropWarningsOf } from './limit-drops.js';
 import { LIMIT_REMEDIES } from './limit-remedies.js';
 
 const WARNING_SHARE = 0.8;
@@ -26,10 +27,11 @@ export function usageOf({ machine, applied, time, suspended, raft }: Replica): G
 
 /** Covers the Raft groups that the node leads, so that the cluster reports each limit once. */
 export function findLimitWarnings(groups: Groups): LimitWarning[] {
-  return [...groups.replicas()]
-    .flatMap((replica) => (replica.raft.isLeader && !replica.suspended ? warningsOf(replica) : []))
-    .sort((a, b) => b.held / b.limit - a.held / a.limit)
-    .slice(0, WARNINGS_MAX);
+  const led = [...groups.replicas()].filter((replica) => replica.raft.isLeader && !replica.suspended);
+  const nearLimits = led.flatMap(warningsOf).sort((a, b) => b.held / b.limit - a.held / a.limit);
+  // Neither kind of warning must hide the other.
+  const drops = led.flatMap(earlyDropWarningsOf).slice(0, Math.max(WARNINGS_MAX / 2, WARNINGS_MAX - nearLimits.length));
+  return [...nearLimits.slice(0, WARNINGS_MAX - drops.length), ...drops];
 }
 
 function warningsOf(replica: Replica): LimitWarning[] {

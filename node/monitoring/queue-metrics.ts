@@ -1,6 +1,7 @@
 /** Queue metrics. Message gauges cover the shards that this node leads, and counters all shards that it replicates. */
 
 import { SETTINGS } from '../../protocol/config/settings.js';
+import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queue-metrics.js';
 import { MESSAGE_STATES } from '../../protocol/schema/services/queue-model.js';
 import type { NodeOptions } from '../config/node-options.js';
 import type { Groups } from '../groups/groups.js';
@@ -85,7 +86,7 @@ export function addPerQueueMetrics(
     'queue_usage_ratio',
     () =>
       findLimitWarnings(groups).flatMap(({ queue, metric, held, limit }) =>
-        queue === undefined ? [] : [[{ queue, of: metric }, held / limit] as const],
+        queue === undefined || metric === EARLY_DROP_METRIC ? [] : [[{ queue, of: metric }, held / limit] as const],
       ),
     traits,
   );

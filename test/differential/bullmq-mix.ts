@@ -31,7 +31,7 @@ const IDS = ['x', 'y'];
 const LEVELS = [0, 0, 5, 9, 10, 2000];
 const PAGES_MAX = 2000;
 const JOB_TABLES =
-  /^(bullmq|transactions|queues\.(positions(?!\.counter)|flows|successors|results|states|logs|windows|unique|identities|finished(?!\.sequences)|produced))/;
+  /^(bullmq|transactions|queues\.(positions(?!\.counter)|flows|successors|results|states|logs|windows|unique|identities|finished(?!\.sequences)|produced|retained|dead_errors|retry_errors))/;
 
 /** Returns the operations and actions that have succeeded or waited. @throws DifferentialFailure */
 export function runBullMQMix(seed: number): ReadonlySet<string> {

@@ -21,7 +21,7 @@ import { LimiterWindows } from './throttling/limiter-windows.js';
 export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, consumers: Consumers, limits: QueueLimits) {
   const flows = new Flows(tables, lifecycle, limits);
   const schedules = new Schedules(tables, lifecycle.messages, limits);
-  const records = new JobRecords(tables, lifecycle.jobTables);
+  const records = new JobRecords(tables, lifecycle.jobTables, lifecycle.counts);
   lifecycle.deadLetterReasons.savedStackOf = (queue, id) =>
     lifecycle.rules.version >= RULES_V6 ? records.stackOf(queue, id) : undefined;
   const history = new JobHistory(lifecycle, records);
@@ -59,6 +59,10 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
     lifecycle.retention,
     new TaskProperties(lifecycle),
     lifecycle.lifecycleEvents,
+    // After a rules switch, these count rows with the work budget that the other features leave.
+    lifecycle.retention.completed.totals,
+    flows.children.totals,
+    ...lifecycle.deadLetterReasons.totals,
   ];
   lifecycle.features.register(features);
   return { flows, schedules, records, history, trims, windows, successors };

@@ -48,11 +48,11 @@ const limits = {
   ),
   completed_jobs_max: scaledLimit(
     FINISHED_JOBS_MAX,
-    'Completed jobs that a shard retains. At the limit, the oldest are dropped, which frees their keys.',
+    'Completed jobs that a shard retains. At the limit, the queue with the most loses its oldest, which frees their keys.',
   ),
   completed_bytes_max: scaledLimit(
     256 << 20,
-    'Total size of the bodies and results of the completed jobs that a shard retains. At the limit, the oldest jobs are dropped.',
+    'Total size of the bodies and results of the completed jobs that a shard retains. At the limit, the queue that stores the most loses its oldest jobs.',
   ),
   completed_body_bytes_max: limit(
     65_536,
@@ -99,7 +99,7 @@ export const JOB_ADMIN_SERVICE = {
     queue_completed_jobs: limitedGauge(
       'jobs',
       ['group'],
-      'Completed jobs that the shard retains. At the limit, the oldest are dropped.',
+      'Completed jobs that the shard retains. At the limit, the queue with the most loses its oldest.',
     ),
     queue_completed_bytes: limitedGauge(
       'bytes',

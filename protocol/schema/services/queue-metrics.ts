@@ -123,3 +123,6 @@ export const QUEUE_METRICS = {
     'Receipts that workers presented after the message had been redelivered. Counted by every replica of a shard.',
   ),
 } as const;
+
+/** The `metric` of a `LimitWarning` about a queue that has lost completed jobs before their retention ended. */
+export const EARLY_DROP_METRIC = 'queue_completed_dropped_total';

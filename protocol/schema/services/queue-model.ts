@@ -61,7 +61,7 @@ export const QUEUE_LIMIT_DECLARATIONS = {
   reason_length_max: limit(255, 'Length of the failure reason of a job.'),
   reasons_max: scaledLimit(
     1_000_000,
-    'Dead letters of a shard whose last error is stored. Further dead letters have no reason. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 10,000, and only dead letters have a reason.',
+    'Dead letters of a shard whose last error is stored. At the limit, the queue that stores the most errors loses one. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 10,000, and only dead letters have a reason.',
   ),
   stack_length_max: limit(2000, 'Length of the stack trace that a worker reports with a failure.'),
   job_value_bytes_max: limit(65_536, 'Size of a job result or a progress value.'),
@@ -81,7 +81,7 @@ export const QUEUE_LIMIT_DECLARATIONS = {
   schedules_max: scaledLimit(10_000, 'Schedules of all queues in a shard.'),
   stacks_max: scaledLimit(
     100_000,
-    'Stored errors of dead letters in a shard, beyond which further errors are stored without their stack trace. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 2,000.',
+    'Stack traces of dead letters in a shard. At the limit, the queue that stores the most stack traces loses one. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 2,000.',
   ),
 };
 

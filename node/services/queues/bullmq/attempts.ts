@@ -149,6 +149,7 @@ export class Attempts {
 
   #complete(queue: string, id: number, fields: SettlementFields, at: Instant): void {
     this.#lifecycle.complete(queue, this.#locate(queue, id), fields.result ?? null, at, true, fields.keep !== 0);
+    this.#lifecycle.retention.noteRequest(queue, id, fields.keep, fields.keep_ms, at);
     this.#trim(queue, 'completed', fields, at);
   }
 

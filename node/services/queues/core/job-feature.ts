@@ -80,8 +80,6 @@ export interface JobFeature {
   blockReasonOf?(queue: string, id: number): BlockReason | undefined;
   /** The lowest ID of the jobs in the same queue that were added with this job and wait for it, or else its own ID. */
   lowestDependentId?(queue: string, id: number): number;
-  /** True if a table outside the job tables, in which retained jobs have rows, will soon reject new jobs. */
-  isNearLimit?(): boolean;
   /** Runs due work at the end of a queue command, which otherwise needs a further log entry. */
   afterCommand?(at: Instant): void;
   /** The shard has switched from `previousVersion` to the rules of `at`. */
@@ -194,11 +192,6 @@ export class JobFeatures {
     return false;
   }
 
-  isNearLimit(): boolean {
-    for (const feature of this.#with.isNearLimit) if (feature.isNearLimit()) return true;
-    return false;
-  }
-
   afterCommand(at: Instant): void {
     for (const feature of this.#with.afterCommand) feature.afterCommand(at);
   }
@@ -256,7 +249,6 @@ function groupByHook(features: readonly JobFeature[]): FeaturesByHook {
     onDeleted: having('onDeleted'),
     onDiscarded: having('onDiscarded'),
     hasDeliveryProperties: having('hasDeliveryProperties'),
-    isNearLimit: having('isNearLimit'),
     afterCommand: having('afterCommand'),
     onRulesChanged: having('onRulesChanged'),
     onDead: having('onDead'),

@@ -8,6 +8,7 @@ import { numberRow, type RowCodec, recordRow } from '../../../engine/tables/stor
 import type { RowObserver, Table } from '../../../engine/tables/table.js';
 import { stringKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import { FirstJobs } from './first-jobs.js';
 import { JobRowBlocks } from './job-row-blocks.js';
 import { historyShareOf, type QueueLimits } from './limits.js';
 
@@ -57,6 +58,7 @@ export class JobTables {
   readonly #deletedWithJob: JobRowOwner[] = [];
   readonly #rules: StateMachineRules;
   readonly #bytesByQueue = new Map<string, number>();
+  readonly #listeners: ((queue: string) => void)[] = [];
 
   constructor(tables: Tables, limits: Pick<QueueLimits, 'job_data_bytes_max'>) {
     this.#tables = tables;
@@ -77,6 +79,7 @@ export class JobTables {
     usageByQueue.observe((queue, { bytes: oldBytes } = NO_USAGE, { bytes } = NO_USAGE) => {
       this.bytes += bytes - oldBytes;
       addCount(this.#bytesByQueue, queue, bytes - oldBytes);
+      for (const listener of this.#listeners) listener(queue);
     });
     const table = new JobTable(this.#tables, name, codec, usageByQueue, since);
     if (!outlivesJob) this.#deletedWithJob.push(table);
@@ -92,13 +95,26 @@ export class JobTables {
     return this.#bytesByQueue.size > 0 && this.#bytesByQueue.has(queue);
   }
 
+  bytesOf(queue: string): number {
+    return this.#bytesByQueue.get(queue) ?? 0;
+  }
+
+  /** Calls `listener` after each change of `bytesOf`. */
+  observe(listener: (queue: string) => void): void {
+    this.#listeners.push(listener);
+  }
+
   hasCapacity(bytes: number): boolean {
     return this.bytes + bytes <= this.bytes_max;
   }
 
+  get isOverdrawn(): boolean {
+    return this.bytes > OVERDRAFT_FACTOR * this.bytes_max;
+  }
+
   /** True if the rows are far above their limit, and the queue has some of them. */
   isOverdrawnBy(queue: string): boolean {
-    return this.bytes > OVERDRAFT_FACTOR * this.bytes_max && this.hasRowsOf(queue);
+    return this.isOverdrawn && this.hasRowsOf(queue);
   }
 
   /** Visits each queue that has rows. Replicas can break a tie differently. */
@@ -128,6 +144,7 @@ export class JobTable<V> {
   readonly #rows: PagedIndex<JobKey, V> | JobRowBlocks<V>;
   readonly #usageByQueue: Table<string, Usage>;
   readonly #codec: JobRowCodec<V>;
+  #firstJobs: FirstJobs<V> | undefined;
 
   constructor(tables: Tables, name: string, codec: JobRowCodec<V>, usageByQueue: Table<string, Usage>, since: number) {
     const open = <R>(row: PagedRowCodec<JobKey, R>) => openPagedV5(tables, name, JOB_KEY, { ...row, since });
@@ -147,6 +164,21 @@ export class JobTable<V> {
   /** Returns the lowest job that has a row. The table must not be dense. */
   firstJob(): JobKey | undefined {
     return (this.#rows as PagedIndex<JobKey, V>).first()?.[0];
+  }
+
+  /** Returns the lowest ID of the queue's jobs that have a row. The table must not be dense. */
+  firstIdOf(queue: string): number | undefined {
+    this.#firstJobs ??= new FirstJobs(this.#rows as PagedIndex<JobKey, V>);
+    return this.#firstJobs.of(queue);
+  }
+
+  bytesOfQueue(queue: string): number {
+    return (this.#usageByQueue.get(queue) ?? NO_USAGE).bytes;
+  }
+
+  /** Calls `listener` after each change of `bytesOfQueue`. */
+  observeUsage(listener: (queue: string) => void): void {
+    this.#usageByQueue.observe((queue) => listener(queue));
   }
 
   /** Reports each change, for an index in a derived table (see `maintainIndex`). */

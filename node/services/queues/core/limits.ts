@@ -29,7 +29,7 @@ export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
   readonly dedup_bytes_max: number;
   /** Maximum deduplication IDs of recurring messages (of all messages, until the shard uses wall-clock time). */
   readonly dedup_ids_max: number;
-  /** Maximum number of stored errors of dead letters, and separately of retried jobs. Further errors are dropped. */
+  /** Maximum number of stored errors of dead letters, and separately of retried jobs. See `FailureTable`. */
   readonly reasons_max: number;
   /** Number of stored errors of dead letters, and separately of retried jobs, from which stack traces are dropped. */
   readonly stacks_max: number;
@@ -40,7 +40,7 @@ export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
   readonly job_events_bytes_max: number;
   /** Maximum number of rows with job times. Jobs that need a further row have no times. */
   readonly job_time_rows_max: number;
-  /** Maximum number of retained completed jobs, and their maximum total size. The oldest are dropped. */
+  /** Maximum number of retained completed jobs, and their maximum total size. See `HistoryLimits`. */
   readonly completed_jobs_max: number;
   readonly completed_bytes_max: number;
   /** Maximum total size of the large bodies of completed jobs. The oldest are dropped. */
@@ -56,7 +56,7 @@ export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
 }
 
 /**
- * Above this share of a limit that their rows count towards, the oldest completed jobs are dropped. It is below the
+ * Above this share of a limit that their rows count towards, completed jobs are dropped. It is below the
  * share at which monitoring warns, so that completed jobs never cause a warning.
  */
 export function historyShareOf(rulesVersion: number): number {

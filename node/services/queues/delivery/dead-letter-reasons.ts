@@ -2,18 +2,20 @@
  * Stores the last failure of each dead letter, and of each job that is being retried. The two kinds have separate
  * tables and limits, so that the many retries of an outage cannot displace the errors of dead letters.
  */
-import { text, u53 } from '../../../../protocol/encoding/fields.js';
+import { text } from '../../../../protocol/encoding/fields.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
-import { plainRow, recordRow } from '../../../engine/tables/stored-table.js';
+import { plainRow } from '../../../engine/tables/stored-table.js';
 import type { SortedIndex } from '../../../engine/tables/table.js';
 import { type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { failuresOf, STATES, stateOf } from '../../messages/state-bits.js';
+import type { JobFeature } from '../core/job-feature.js';
 import type { QueueLimits } from '../core/limits.js';
+import { FailureTable } from './failure-table.js';
 
 export interface FailureDetails {
   readonly reason: string;
@@ -30,19 +32,12 @@ export interface StoredFailure extends FailureDetails {
 
 const MESSAGE_KEY = tupleKey('string', 'number');
 type MessageKey = TupleKey<readonly ['string', 'number']>;
-type FailureTable = SortedIndex<MessageKey, Required<StoredFailure>>;
 
 const { reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
 /** The limits of release 0.2.0, which apply to the entries before `RULES_V4`. */
 const LIMITS_V3 = { reasons_max: 10_000, stacks_max: 2000 };
 /** Stored in place of a stack trace that the job's saved state already contains. */
 const IN_SAVED_STATE = '\0saved';
-
-const FAILURE_ROW: PagedRowCodec<MessageKey, Required<StoredFailure>> = {
-  ...recordRow({ failedAt: u53, reason: text(reason_length_max.value), stack: text(stack_length_max.value) }),
-  since: 5,
-  bytesOf: ([queue], { reason, stack }) => queue.length + 2 * (reason.length + stack.length),
-};
 
 function createTextRowCodec(length_max: number, since: number): PagedRowCodec<MessageKey, string> {
   return { ...plainRow(text(length_max)), since, bytesOf: ([queue], value) => queue.length + 2 * value.length };
@@ -59,8 +54,8 @@ export class DeadLetterReasons {
   readonly #limits: QueueLimits;
 
   constructor(tables: Tables, limits: QueueLimits) {
-    this.#dead = openPagedV5(tables, 'queues.dead_errors', MESSAGE_KEY, FAILURE_ROW);
-    this.#retried = openPagedV5(tables, 'queues.retry_errors', MESSAGE_KEY, FAILURE_ROW);
+    this.#dead = new FailureTable(tables, 'queues.dead_errors', limits);
+    this.#retried = new FailureTable(tables, 'queues.retry_errors', limits);
     this.#reasonsV3 = openPagedV5(
       tables,
       'queues.reasons',
@@ -71,6 +66,10 @@ export class DeadLetterReasons {
     this.#limits = limits;
   }
 
+  get totals(): JobFeature[] {
+    return [this.#dead.totals, this.#retried.totals];
+  }
+
   /** Stores the failure of a dead letter, in place of any earlier failure of the job. */
   record(queue: string, id: number, details: FailureDetails, at: Instant): void {
     if (at.rulesVersion < RULES_V4) {
@@ -79,12 +78,13 @@ export class DeadLetterReasons {
     }
     this.remove(queue, id);
     const isSaved = details.stack !== '' && details.stack === this.savedStackOf(queue, id);
-    this.#add(this.#dead, [queue, id], isSaved ? { ...details, stack: IN_SAVED_STATE } : details, at);
+    const { reason, stack } = details;
+    this.#dead.add([queue, id], { failedAt: at.date, reason, stack: isSaved ? IN_SAVED_STATE : stack });
   }
 
   /** Runs `changeState`. If the job's saved state then lacks the dead letter's stack trace, stores a copy of it. */
   preserveStack(queue: string, id: number, changeState: () => void): void {
-    const failure = getRow(this.#dead, queue, id);
+    const failure = this.#dead.get([queue, id]);
     const stack = failure?.stack === IN_SAVED_STATE ? this.savedStackOf(queue, id) : undefined;
     changeState();
     if (failure !== undefined && stack !== undefined && stack !== this.savedStackOf(queue, id))
@@ -92,10 +92,10 @@ export class DeadLetterReasons {
   }
 
   /** Stores the failure of a job that will be retried, in place of the job's previous failure. */
-  recordRetry(queue: string, id: number, details: FailureDetails, at: Instant): void {
+  recordRetry(queue: string, id: number, { reason, stack }: FailureDetails, at: Instant): void {
     if (at.rulesVersion < RULES_V4) return;
-    deleteRow(this.#retried, queue, id);
-    this.#add(this.#retried, [queue, id], details, at);
+    this.#retried.delete([queue, id]);
+    this.#retried.add([queue, id], { failedAt: at.date, reason, stack });
   }
 
   /** Returns the job's last failure, or undefined if no error was reported or the shard's limit was reached. */
@@ -106,7 +106,7 @@ export class DeadLetterReasons {
   }
 
   #rowOf(queue: string, id: number): StoredFailure | undefined {
-    const failure = getRow(this.#dead, queue, id) ?? getRow(this.#retried, queue, id);
+    const failure = this.#dead.get([queue, id]) ?? this.#retried.get([queue, id]);
     if (failure !== undefined) return failure;
     const reason = getRow(this.#reasonsV3, queue, id) ?? '';
     const stack = getRow(this.#stacksV3, queue, id) ?? '';
@@ -128,8 +128,8 @@ export class DeadLetterReasons {
 
   /** Call when a job's failure count is reset, or `onJobDeleted` would leave its failure behind. */
   remove(queue: string, id: number): void {
-    deleteRow(this.#retried, queue, id);
-    deleteRow(this.#dead, queue, id);
+    this.#retried.delete([queue, id]);
+    this.#dead.delete([queue, id]);
     deleteRow(this.#reasonsV3, queue, id);
     deleteRow(this.#stacksV3, queue, id);
   }
@@ -137,14 +137,6 @@ export class DeadLetterReasons {
   /** Call when a job with the state bits `bits` is deleted. A job that has never failed costs no lookup. */
   onJobDeleted(queue: string, id: number, bits: number): void {
     if (stateOf(bits) === STATES.dead || failuresOf(bits) > 0) this.remove(queue, id);
-  }
-
-  /** Omits the stack trace, or the whole failure, if the table has reached the limit for it. */
-  #add(table: FailureTable, key: MessageKey, details: FailureDetails, { date }: Instant): void {
-    const { reason } = details;
-    const stack = table.size < this.#limits.stacks_max ? details.stack : '';
-    if (table.size < this.#limits.reasons_max && (reason !== '' || stack !== ''))
-      table.put(key, { failedAt: date, reason, stack });
   }
 
   #recordV3(key: MessageKey, { reason, stack }: FailureDetails): void {

@@ -42,11 +42,11 @@ import type { JobFeature } from '../core/job-feature.js';
 import type { JobIdentity } from '../core/job-identities.js';
 import { type JobTimeline, JobTimes } from '../core/job-times.js';
 import type { QueueLimits } from '../core/limits.js';
+import { UsageRanking } from '../core/usage-ranking.js';
 import type { RetainedJob } from '../retention/retained-jobs.js';
 import { INLINE_BODY_BYTES_MAX, LargeBodies } from './completed-jobs.js';
 import { EventListeners, type JobEventListener } from './event-listeners.js';
 import { JobEventLog, rangeSpanOf, type StoredEvent } from './event-log.js';
-import { UsageRanking } from './usage-ranking.js';
 
 /** Maximum total size of the event values in one response, unless a single value is larger. */
 export const EVENT_BYTES_PER_PAGE_MAX = 500_000;
@@ -115,11 +115,8 @@ export class JobEvents implements JobFeature {
   readonly #formerQueues: ReadonlyIndex<string, unknown>;
   /** The queues by the wall-clock time at which their oldest job event expires. */
   readonly #queuesByExpiry: SortedIndex<readonly [number, string], null> = createIndex(compareExpiryKeys);
-  readonly #queuesByEventCount = new UsageRanking((queue) => {
-    const { firstEventNumber, lastEventNumber } = this.eventRangeOf(queue);
-    return lastEventNumber - firstEventNumber + 1;
-  });
-  readonly #queuesByEventBytes = new UsageRanking((queue) => this.#log.valueBytesOf(queue));
+  readonly #queuesByEventCount = new UsageRanking((queue) => this.#eventCountOf(queue));
+  readonly #queuesByEventBytes = new UsageRanking((queue) => this.#log.valueBytesOf(queue), { isPaged: true });
 
   constructor(tables: Tables, limits: QueueLimits, host: EventHost) {
     this.#host = host;
@@ -432,12 +429,32 @@ export class JobEvents implements JobFeature {
     return this.#storedBytes + this.#log.size * EVENT_ROW_BYTES;
   }
 
+  diskBytesOf(queue: string): number {
+    return this.#log.valueBytesOf(queue) + this.#eventCountOf(queue) * EVENT_ROW_BYTES;
+  }
+
+  #eventCountOf(queue: string): number {
+    const { firstEventNumber, lastEventNumber } = this.eventRangeOf(queue);
+    return lastEventNumber - firstEventNumber + 1;
+  }
+
+  /** Returns the queue with the largest event values, and the queue with the most events. */
+  findLargestQueues(): string[] {
+    return [this.#queuesByEventBytes.largest(), this.#queuesByEventCount.largest()].filter(
+      (queue) => queue !== undefined,
+    );
+  }
+
   /** Removes the oldest event of one queue, preferably the largest. Returns false if it finds none before `date`. */
   dropOneBefore(date: number): boolean {
     const [[, nextToExpire]] = this.#queuesByExpiry.first() ?? [[]];
-    return [this.#queuesByEventBytes.largest(), this.#queuesByEventCount.largest(), nextToExpire].some(
-      (queue) => queue !== undefined && (this.#log.oldestTimestamp(queue) ?? date) < date && this.#removeOldest(queue),
+    return [...this.findLargestQueues(), nextToExpire].some(
+      (queue) => queue !== undefined && this.dropOldestBefore(queue, date),
     );
+  }
+
+  dropOldestBefore(queue: string, date: number): boolean {
+    return (this.#log.oldestTimestamp(queue) ?? date) < date && this.#removeOldest(queue);
   }
 
   /** Removes a queue's oldest events down to `kept`, as far as the work budget allows. */

@@ -15,6 +15,7 @@ import type { Table } from '../../../engine/tables/table.js';
 import { numberKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobKey } from '../core/job-feature.js';
+import { QueueTotals } from '../core/queue-totals.js';
 
 export interface ChildRecord {
   readonly queue: string;
@@ -40,6 +41,7 @@ const CHILD_FIELDS = tuple(
   text(reason_length_max.value),
 );
 const OPEN_FIELDS = tuple(CHILD_FIELDS, text(JOB_KEY_BYTES_MAX), oneOf(...CHILD_STANDINGS));
+const CHILD_KEY = tupleKey('string', 'number', 'number');
 const CHILD_ROW: PagedRowCodec<ChildKey, ChildRecord> = {
   since: 5,
   bytesOf: ([parentQueue], { queue, result, error, key = '' }) =>
@@ -74,21 +76,28 @@ const DELETED_BYTES_PER_ENTRY_MAX = 4 << 20;
 const RECORD_COST_BYTES = 2048;
 
 export class ChildRecords {
+  /** By the parent's queue. The amount is the size of the results. */
+  readonly totals: QueueTotals<ChildKey, ChildRecord>;
   /** The key is [parent's queue, parent's ID, position among the parent's children]. */
   readonly #records: PagedIndex<ChildKey, ChildRecord>;
   /** For each parent that is gone, the number of its records that are not deleted yet. */
   readonly #discarded: PagedIndex<JobKey, number>;
-  readonly #totals: Table<number, number>;
+  readonly #resultTotal: Table<number, number>;
   readonly #deletionBudget = new EntryBudget(DELETED_BYTES_PER_ENTRY_MAX);
 
   constructor(tables: Tables) {
-    this.#records = openPagedV5(tables, 'queues.flows.children', tupleKey('string', 'number', 'number'), CHILD_ROW);
+    this.#records = openPagedV5(tables, 'queues.flows.children', CHILD_KEY, CHILD_ROW);
+    this.totals = new QueueTotals(tables, 'queues.flows.children', {
+      rows: this.#records,
+      key: CHILD_KEY,
+      amountOf: ({ result }) => result?.length ?? 0,
+    });
     this.#discarded = openPagedV5(tables, 'queues.flows.discarded', tupleKey('string', 'number'), {
       ...numberRow,
       since: 5,
       bytesOf: ([queue]) => queue.length,
     });
-    this.#totals = tables.open('queues.flows.totals', numberKey, { ...numberRow, since: 5 });
+    this.#resultTotal = tables.open('queues.flows.totals', numberKey, { ...numberRow, since: 5 });
   }
 
   get size(): number {
@@ -96,7 +105,7 @@ export class ChildRecords {
   }
 
   get resultBytes(): number {
-    return this.#totals.get(RESULT_BYTES_KEY) ?? 0;
+    return this.#resultTotal.get(RESULT_BYTES_KEY) ?? 0;
   }
 
   get hasDiscarded(): boolean {
@@ -109,6 +118,7 @@ export class ChildRecords {
 
   /** The record that this call replaces must have no result. */
   put(parent: JobKey, position: number, record: ChildRecord, isNew = false): void {
+    this.totals.count([...parent, position], isNew ? undefined : this.get(parent, position), record);
     this.#records.put([...parent, position], record, isNew);
     this.#addResultBytes(record.result?.length ?? 0);
   }
@@ -117,6 +127,7 @@ export class ChildRecords {
   replace(parent: JobKey, position: number, record: ChildRecord): ChildRecord | undefined {
     const previous = this.get(parent, position);
     this.#records.put([...parent, position], record, previous === undefined);
+    this.totals.count([...parent, position], previous, record);
     this.#addResultBytes((record.result?.length ?? 0) - (previous?.result?.length ?? 0));
     return previous;
   }
@@ -132,7 +143,9 @@ export class ChildRecords {
       const [parent, count] = this.#discarded.first() as [JobKey, number];
       let remaining = count;
       while (remaining > 0 && this.#deletionBudget.isAvailable(at)) {
-        const length = this.get(parent, --remaining)?.result?.length ?? 0;
+        const record = this.get(parent, --remaining);
+        const length = record?.result?.length ?? 0;
+        this.totals.count([...parent, remaining], record, undefined);
         this.#records.delete([...parent, remaining]);
         this.#addResultBytes(-length);
         this.#deletionBudget.spend(RECORD_COST_BYTES + length);
@@ -145,7 +158,7 @@ export class ChildRecords {
   #addResultBytes(delta: number): void {
     if (delta === 0) return;
     const total = this.resultBytes + delta;
-    if (total === 0) this.#totals.delete(RESULT_BYTES_KEY);
-    else this.#totals.put(RESULT_BYTES_KEY, total);
+    if (total === 0) this.#resultTotal.delete(RESULT_BYTES_KEY);
+    else this.#resultTotal.put(RESULT_BYTES_KEY, total);
   }
 }

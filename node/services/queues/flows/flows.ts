@@ -18,8 +18,10 @@ import type { MessageLocation } from '../../messages/backlog.js';
 import type { AddOptions, BlockReason, JobFeature, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
 import { JOB_NUMBER_ROW, type JobTable, jobRowBytes } from '../core/job-table.js';
 import { historyShareOf, type QueueLimits } from '../core/limits.js';
+import type { QueueTotal } from '../core/queue-totals.js';
 import { stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
+import type { DropCause } from '../retention/early-drops.js';
 import { type ChildRecord, ChildRecords } from './child-records.js';
 import { ChildSweeps } from './child-sweeps.js';
 import { checkFlow } from './flow-check.js';
@@ -63,6 +65,18 @@ export class Flows implements JobFeature, FlowTables {
     this.failures = new ParentFailures(tables, lifecycle, (...call) => this.#examineChildren(...call));
     this.open = new OpenFlows(lifecycle, this);
     this.sweeps = new ChildSweeps(tables, lifecycle, this, (job, at) => this.remove(job, 'removed', at));
+    this.#shareLimit(
+      'queue_flow_children',
+      'rows',
+      () => this.children.size,
+      () => limits.flow_children_max,
+    );
+    this.#shareLimit(
+      'queue_flow_result_bytes',
+      'amount',
+      () => this.children.resultBytes,
+      () => limits.flow_result_bytes_max,
+    );
   }
 
   childCountOf(queue: string, id: number): number {
@@ -153,15 +167,18 @@ export class Flows implements JobFeature, FlowTables {
     if (!this.sweeps.adoptRecords([queue, id], childCount)) this.children.discard([queue, id], childCount, at);
   }
 
-  isNearLimit(): boolean {
-    const { flow_children_max, flow_result_bytes_max } = this.#limits;
-    const { size, resultBytes, hasDiscarded } = this.children;
-    // Records that only wait for their deletion must not cause further jobs to be dropped.
-    return (
-      !hasDiscarded &&
-      Math.max(size / flow_children_max, resultBytes / flow_result_bytes_max) >
-        historyShareOf(this.#lifecycle.rules.version)
-    );
+  /** A completed parent keeps the records of its children. */
+  #shareLimit(cause: DropCause, measure: keyof QueueTotal, held: () => number, max: () => number): void {
+    const { totals } = this.children;
+    this.#lifecycle.retention.historyLimits.addShared({
+      cause,
+      max,
+      // Records that only wait for their deletion must not cause further jobs to be dropped.
+      isNear: () => !this.children.hasDiscarded && held() / max() > historyShareOf(this.#lifecycle.rules.version),
+      isCounted: () => totals.isComplete,
+      usageOf: (queue) => totals.of(queue)[measure],
+      observe: (listener) => totals.observe(listener),
+    });
   }
 
   onDead(queue: string, id: number, at: Instant, reason: string): void {

@@ -1,12 +1,15 @@
 /**
- * Drops history until the shard has reached the target of the last `pressure` entry: first job events, and then the
- * oldest completed jobs with their progress and logs. The logs of other jobs go only while deliveries are stopped.
+ * Drops history until the shard has reached the target of the last `pressure` entry. The queue that stores the most
+ * loses its job events first, and then its oldest completed jobs with their progress and logs. The logs of other jobs
+ * go only while deliveries are stopped.
  */
-import { hasBudget } from '../../../engine/entry-budget.js';
+import { firstItems, hasBudget } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import type { HistoryKind } from '../core/counts.js';
-import type { JobFeature } from '../core/job-feature.js';
+import type { JobFeature, JobKey } from '../core/job-feature.js';
+import type { UsageRanking } from '../core/usage-ranking.js';
 import type { QueueStores } from '../lifecycle/queue-stores.js';
+import { OLDEST } from '../retention/finished-lists.js';
 import type { JobRecords } from '../state/job-records.js';
 
 /** What the rows of a completed job take in the state store, without its body, result, state and log. */
@@ -17,10 +20,13 @@ const EVENT_AGE_MS_MIN = 2000;
 export class JobHistory implements JobFeature {
   readonly #stores: QueueStores;
   readonly #records: JobRecords;
+  readonly #byCompletedBytes: UsageRanking;
 
   constructor(stores: QueueStores, records: JobRecords) {
     this.#stores = stores;
     this.#records = records;
+    this.#byCompletedBytes = stores.retention.historyLimits.rankBy((queue) => this.#completedBytesOf(queue));
+    stores.jobTables.observe(this.#byCompletedBytes.invalidate);
   }
 
   /** Estimates the disk space that the shard can free. Completed jobs count with their share of the job tables. */
@@ -31,6 +37,13 @@ export class JobHistory implements JobFeature {
     return this.#eventAndJobBytes + Math.max(rowBytes, pressure.isStopped ? this.#records.logBytes : 0);
   }
 
+  /** Returns the sizes of the history of about `count` of the largest queues, largest first. Empty if unknown. */
+  largestSizes(count: number): number[] {
+    if (!this.#stores.retention.completed.totals.isComplete) return [];
+    const queues = new Set([...this.#findLargestQueues(count), ...this.#findLargestLogQueue()]);
+    return [...queues].map((queue) => Math.max(this.#bytesOf(queue), this.#logBytesOf(queue))).sort((a, b) => b - a);
+  }
+
   deadline(): number {
     const { droppedBytes, dropTarget } = this.#stores.pressure.state;
     return droppedBytes < dropTarget ? 0 : Number.POSITIVE_INFINITY;
@@ -38,11 +51,11 @@ export class JobHistory implements JobFeature {
 
   advance(at: Instant): void {
     if (this.deadline() > 0) return;
-    const { pressure, jobTables, counts } = this.#stores;
+    const { pressure, jobTables, counts, retention } = this.#stores;
     let { droppedBytes, dropTarget } = pressure.state;
     for (let count = 0; droppedBytes < dropTarget && hasBudget(at, count); count++) {
       const bytesBefore = this.#eventAndJobBytes + jobTables.bytes;
-      const kind = this.#dropOldest(at);
+      const kind = retention.completed.totals.isComplete ? this.#dropFromLargestQueue(at) : this.#dropOldest(at);
       if (kind === undefined) dropTarget = droppedBytes;
       else counts.droppedHistory[kind]++;
       droppedBytes += Math.max(0, bytesBefore - this.#eventAndJobBytes - jobTables.bytes);
@@ -55,14 +68,56 @@ export class JobHistory implements JobFeature {
     return events.diskBytes + retention.completed.bytes + retention.completed.size * COMPLETED_JOB_BYTES;
   }
 
+  /** Includes the job data of the queue's unfinished jobs, which is not counted separately. */
+  #completedBytesOf(queue: string): number {
+    const { rows, amount } = this.#stores.retention.completed.totals.of(queue);
+    return rows === 0 ? 0 : amount + rows * COMPLETED_JOB_BYTES + this.#stores.jobTables.bytesOf(queue);
+  }
+
+  #bytesOf(queue: string): number {
+    return this.#completedBytesOf(queue) + this.#stores.events.diskBytesOf(queue);
+  }
+
+  #logBytesOf(queue: string): number {
+    return this.#stores.pressure.isStopped ? this.#records.logBytesOf(queue) : 0;
+  }
+
+  /** Returns the `count` queues that have the most completed jobs by size, and those with the most events. */
+  #findLargestQueues(count: number): string[] {
+    return [...firstItems(this.#byCompletedBytes.queues(), count), ...this.#stores.events.findLargestQueues()];
+  }
+
+  #findLargestLogQueue(): string[] {
+    const queue = this.#stores.pressure.isStopped ? this.#records.findLargestLogQueue() : undefined;
+    return queue === undefined ? [] : [queue];
+  }
+
+  /** Drops nothing if the largest queue has only young events, because a later `pressure` entry can drop those. */
+  #dropFromLargestQueue(at: Instant): HistoryKind | undefined {
+    const { events, retention } = this.#stores;
+    const [queue] = this.#findLargestQueues(1).sort((a, b) => this.#bytesOf(b) - this.#bytesOf(a));
+    const [logQueue] = this.#findLargestLogQueue();
+    if (logQueue !== undefined && (queue === undefined || this.#logBytesOf(logQueue) > this.#bytesOf(queue)))
+      return this.#records.dropFirstLogOf(logQueue) ? 'log' : undefined;
+    if (queue === undefined) return undefined;
+    if (events.dropOldestBefore(queue, at.date - EVENT_AGE_MS_MIN)) return 'event';
+    const id = retention.lists.idAt(queue, 'completed', OLDEST);
+    return id === 0 ? undefined : this.#dropCompleted([queue, id], at);
+  }
+
+  /** The order before `RULES_V7`, which also applies until the completed jobs of each queue are counted. */
   #dropOldest(at: Instant): HistoryKind | undefined {
     const { events, retention, pressure } = this.#stores;
     if (events.dropOneBefore(at.date - EVENT_AGE_MS_MIN)) return 'event';
     const job = retention.completed.oldest();
     if (job === undefined) return pressure.isStopped && this.#records.dropFirstLog() ? 'log' : undefined;
+    return this.#dropCompleted(job, at);
+  }
+
+  #dropCompleted(job: JobKey, at: Instant): HistoryKind {
     // A large state or log would otherwise be deleted later, and not count towards the target.
     this.#records.apply(...job, { state: null, log: null });
-    retention.dropCompleted(...job, at);
+    this.#stores.retention.evict(job, 'disk', at);
     return 'completed';
   }
 }

@@ -5,6 +5,7 @@
  */
 import { FINISHED_JOBS_MAX, type QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
 import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
+import { RULES_V7 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import { maintainIndex } from '../../../engine/tables/indexes.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
@@ -17,6 +18,7 @@ import type { MessageLocation } from '../../messages/backlog.js';
 import type { AddOptions, JobFeature, JobFeatures, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
 import { type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
 import type { QueueLimits } from '../core/limits.js';
+import { type DropCause, EarlyDrops } from './early-drops.js';
 import {
   CLASS_KEY_ELEMENTS,
   classOf,
@@ -28,6 +30,13 @@ import {
   OLDEST,
   type RetentionClass,
 } from './finished-lists.js';
+import { HistoryLimits } from './history-limits.js';
+import {
+  type BullMQSettings,
+  hasBullMQSettings,
+  openRequestedRetentions,
+  type RequestedRetention,
+} from './requested-retentions.js';
 import { bytesOf, type RetainedJob, RetainedJobs } from './retained-jobs.js';
 import { hasRetentionOptions, OPTIONS_ROW, pickRetentionOptions, type RetentionOptions } from './retention-options.js';
 
@@ -38,7 +47,7 @@ interface RetentionHost {
   readonly jobTables: JobTables;
   readonly features: JobFeatures;
   readonly events: { retentionOf(queue: string): number };
-  readonly settings: { get(queue: string): Readonly<Record<keyof RetentionOptions, number>> };
+  readonly settings: { get(queue: string): Readonly<Record<keyof RetentionOptions, number>> & BullMQSettings };
   locate(queue: string, id: number): MessageLocation | undefined;
   cancel(queue: string, location: MessageLocation, at: Instant): void;
 }
@@ -54,7 +63,10 @@ const BYTES_PER_DROP = 4096;
 export class JobRetention implements JobFeature {
   readonly lists: FinishedLists;
   readonly completed: RetainedJobs;
+  readonly historyLimits: HistoryLimits;
+  readonly earlyDrops = new EarlyDrops();
   readonly #host: RetentionHost;
+  readonly #requested: Table<string, RequestedRetention>;
   readonly #options: JobTable<RetentionOptions>;
   /** The last sequence number at each end of the lists. */
   readonly #sequences: Table<number, number>;
@@ -67,6 +79,8 @@ export class JobRetention implements JobFeature {
     this.#host = host;
     this.lists = new FinishedLists(tables);
     this.completed = new RetainedJobs(tables);
+    this.historyLimits = new HistoryLimits(this.lists, this.completed, host.jobTables, host.limits);
+    this.#requested = openRequestedRetentions(tables);
     this.#options = host.jobTables.open('queues.retention_options', OPTIONS_ROW, { since: 6 });
     this.#sequences = tables.open('queues.finished.sequences', numberKey, { ...numberRow, since: 6 });
     const row = { ...numberRow, since: 6, bytesOf: () => 120 };
@@ -136,15 +150,41 @@ export class JobRetention implements JobFeature {
     if (size > this.#limitsOf(retentionClass).count && oldestId !== id) this.dropCompleted(queue, oldestId, at);
     else this.#updateDueTime(retentionClass);
     // A large acknowledgement leaves `afterCommand` no budget, and a series of them would outrun the shard's limits.
-    if (at.work?.isSpent && end === NEWEST && this.completed.size > 1 && this.#isAtShardLimit()) {
-      this.#host.counts.droppedCompletedJobs++;
-      this.dropCompleted(...(this.completed.oldest() as JobKey), at);
+    // The new job stays, because the caller still adds rows for it.
+    if (at.work?.isSpent && end === NEWEST) this.#dropExcess(at, [queue, id]);
+  }
+
+  /** Notes the `removeOnComplete` with which a BullMQ worker has completed a job. */
+  noteRequest(queue: string, id: number, count: number | undefined, age_ms: number | undefined, at: Instant): void {
+    if (at.rulesVersion < RULES_V7 || (count ?? age_ms) === undefined) return;
+    const sequence = this.lists.get(queue, id)?.sequence;
+    if (sequence !== undefined) this.#requested.put(queue, { count: count ?? null, age_ms: age_ms ?? null, sequence });
+  }
+
+  /** Drops a completed job because the shard lacks space. Returns the cost of that, in jobs. */
+  evict([queue, id]: JobKey, cause: DropCause, at: Instant): number {
+    if (this.#isWithinSetRetention(queue, id, at)) this.earlyDrops.record(queue, cause, at.time);
+    return this.dropCompleted(queue, id, at);
+  }
+
+  /** The job must be the oldest completed job of its queue. */
+  #isWithinSetRetention(queue: string, id: number, { date }: Instant): boolean {
+    const job = this.lists.get(queue, id) as FinishedJob;
+    const requested = this.#requested.get(queue);
+    if (requested !== undefined && job.sequence <= requested.sequence) {
+      const isCounted = this.lists.countOf(queue, 'completed') <= (requested.count ?? UNLIMITED);
+      return isCounted && date < job.finishedAt + (requested.age_ms ?? UNLIMITED);
     }
+    const retentionClass = classOf(queue, job);
+    const { count, age_ms } = this.#limitsOf(retentionClass);
+    if (count === FINISHED_JOBS_MAX && age_ms === 0 && hasBullMQSettings(this.#host.settings.get(queue))) return false;
+    return this.lists.summaryOf(retentionClass).size <= count && date < job.finishedAt + (age_ms || UNLIMITED);
   }
 
   /** Returns a retained job, which stops being one. Its rows in job tables stay. */
   takeCompleted(queue: string, id: number): RetainedJob {
     const { sequence } = this.remove(queue, id) as FinishedJob;
+    if (this.#requested.size > 0 && this.lists.idAt(queue, 'completed', OLDEST) === 0) this.#requested.delete(queue);
     return this.completed.remove(queue, id, sequence);
   }
 
@@ -188,7 +228,7 @@ export class JobRetention implements JobFeature {
   }
 
   deadline(): number {
-    return this.#isAtShardLimit() ? 0 : Number.POSITIVE_INFINITY;
+    return this.historyLimits.isExceeded ? 0 : Number.POSITIVE_INFINITY;
   }
 
   dateDeadline(): number {
@@ -196,37 +236,31 @@ export class JobRetention implements JobFeature {
   }
 
   advance(at: Instant): void {
-    for (let job = this.#findDue(at); job !== undefined && this.#budget.isAvailable(at); job = this.#findDue(at)) {
-      const [queue, id] = job;
-      if (this.dateDeadline() > at.date) this.#host.counts.droppedCompletedJobs++;
-      const deadLetter = this.#host.locate(queue, id);
-      if (deadLetter !== undefined) this.#host.cancel(queue, deadLetter, at);
-      this.#budget.spend(deadLetter === undefined ? this.dropCompleted(queue, id, at) : 1);
-    }
+    while ((this.dateDeadline() <= at.date || this.historyLimits.isExceeded) && this.#budget.isAvailable(at))
+      this.#budget.spend(this.dateDeadline() <= at.date ? this.#dropDue(at) : this.#dropExcess(at));
   }
 
   afterCommand(at: Instant): void {
     this.advance(at);
   }
 
-  #findDue({ date }: Instant): JobKey | undefined {
-    if (this.dateDeadline() > date) return this.#isAtShardLimit() ? this.completed.oldest() : undefined;
+  /** Returns the cost of the drop, in jobs. */
+  #dropDue(at: Instant): number {
     const [[, ...retentionClass]] = this.#classesByDueTime.first() as [readonly [number, ...RetentionClass], number];
-    return [retentionClass[0], this.lists.summaryOf(retentionClass).oldestId];
+    const [queue] = retentionClass;
+    const id = this.lists.summaryOf(retentionClass).oldestId;
+    const deadLetter = this.#host.locate(queue, id);
+    if (deadLetter === undefined) return this.dropCompleted(queue, id, at);
+    this.#host.cancel(queue, deadLetter, at);
+    return 1;
   }
 
-  /** Retained jobs also keep rows in other tables. They give way before those tables would reject a new job. */
-  #isAtShardLimit(): boolean {
-    const { size, bytes } = this.completed;
-    if (size === 0) return false;
-    const { limits, jobTables, features } = this.#host;
-    return (
-      size > limits.completed_jobs_max ||
-      bytes > limits.completed_bytes_max ||
-      this.lists.queuesWith('completed').size > limits.queues_max ||
-      jobTables.isNearLimit() ||
-      features.isNearLimit()
-    );
+  /** Returns the cost of the drop, in jobs. */
+  #dropExcess(at: Instant, [sparedQueue, sparedId]: JobKey = ['', 0]): number {
+    const excess = this.historyLimits.findExcess();
+    if (excess === undefined || (excess.job[0] === sparedQueue && excess.job[1] === sparedId)) return 0;
+    this.#host.counts.droppedCompletedJobs++;
+    return this.evict(excess.job, excess.cause, at);
   }
 
   #addToLists(queue: string, id: number, state: FinishedState, priority: number, finishedAt: number, end: ListEnd) {

@@ -10,6 +10,7 @@ import { numberKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobTimeline } from '../core/job-times.js';
+import { QueueTotals } from '../core/queue-totals.js';
 
 export interface RetainedJob extends JobTimeline {
   /** Null only if the job completed under release 0.3.0, which dropped large bodies. */
@@ -22,18 +23,21 @@ export interface RetainedJob extends JobTimeline {
 }
 
 const NAME = text(LIMITS.name_length_max);
+const JOB_KEY = tupleKey('string', 'number');
 const BYTES_KEY = 0;
 
 export class RetainedJobs {
   /** The total of `bytesOf`. It is a copy of a row, because each log entry reads it. */
   bytes = 0;
+  /** The amount is the total of `bytesOf`. */
+  readonly totals: QueueTotals<JobKey, RetainedJob>;
   readonly #jobs: PagedIndex<JobKey, RetainedJob>;
   /** The jobs of all queues, by their sequence numbers. */
   readonly #order: PagedIndex<number, JobKey>;
-  readonly #totals: Table<number, number>;
+  readonly #byteTotal: Table<number, number>;
 
   constructor(tables: Tables) {
-    this.#jobs = openPagedV5(tables, 'queues.retained', tupleKey('string', 'number'), {
+    this.#jobs = openPagedV5(tables, 'queues.retained', JOB_KEY, {
       ...recordRow({
         body: orNull(bytes(LIMITS.body_bytes_max)),
         result: orNull(bytes(QUEUE_SERVICE.limits.job_value_bytes_max.value)),
@@ -49,13 +53,14 @@ export class RetainedJobs {
       since: 6,
       bytesOf: ([queue], job) => 350 + queue.length + bytesOf(job),
     });
+    this.totals = new QueueTotals(tables, 'queues.retained', { rows: this.#jobs, key: JOB_KEY, amountOf: bytesOf });
     this.#order = openPagedV5(tables, 'queues.retained.order', numberKey, {
       ...plainRow<JobKey>(tuple(NAME, u53)),
       since: 6,
       bytesOf: (_, [queue]) => 40 + queue.length,
     });
-    this.#totals = tables.open('queues.retained.totals', numberKey, { ...numberRow, since: 6, isSummary: true });
-    this.#totals.observe((_, __, total = 0) => {
+    this.#byteTotal = tables.open('queues.retained.totals', numberKey, { ...numberRow, since: 6, isSummary: true });
+    this.#byteTotal.observe((_, __, total = 0) => {
       this.bytes = total;
     });
   }
@@ -79,12 +84,15 @@ export class RetainedJobs {
     this.#jobs.put(key, job, true);
     this.#order.put(sequence, key, true);
     this.#addBytes(bytesOf(job));
+    this.totals.count(key, undefined, job);
   }
 
   /** Copies the body. */
   setBody(queue: string, id: number, body: Buffer): void {
     const job = this.#jobs.get([queue, id]) as RetainedJob;
-    this.#jobs.put([queue, id], { ...job, body: Buffer.from(body) });
+    const changed = { ...job, body: Buffer.from(body) };
+    this.#jobs.put([queue, id], changed);
+    this.totals.count([queue, id], job, changed);
     this.#addBytes(body.length - (job.body?.length ?? 0));
   }
 
@@ -93,12 +101,13 @@ export class RetainedJobs {
     this.#jobs.delete([queue, id]);
     this.#order.delete(sequence);
     this.#addBytes(-bytesOf(job));
+    this.totals.count([queue, id], job, undefined);
     return job;
   }
 
   #addBytes(delta: number): void {
-    if (this.bytes + delta === 0) this.#totals.delete(BYTES_KEY);
-    else this.#totals.put(BYTES_KEY, this.bytes + delta);
+    if (this.bytes + delta === 0) this.#byteTotal.delete(BYTES_KEY);
+    else this.#byteTotal.put(BYTES_KEY, this.bytes + delta);
   }
 }
 

@@ -57,6 +57,20 @@ export class JobBlobs {
     return this.#heads.firstJob();
   }
 
+  firstIdOf(queue: string): number | undefined {
+    return this.#heads.firstIdOf(queue);
+  }
+
+  bytesOf(queue: string): number {
+    return this.#heads.bytesOfQueue(queue) + this.#large.bytesOfQueue(queue);
+  }
+
+  /** Calls `listener` after each change of `bytesOf`. */
+  observeUsage(listener: (queue: string) => void): void {
+    this.#heads.observeUsage(listener);
+    this.#large.observeUsage(listener);
+  }
+
   get(queue: string, id: number): Buffer | undefined {
     const small = this.getIfSmall(queue, id);
     return small === null ? this.#large.get(queue, id) : small;

@@ -7,17 +7,21 @@ import {
   type JobUpdate,
   type SavedStateField,
 } from '../../../../protocol/schema/services/job-updates.js';
-import { RULES_V6 } from '../../../engine/rules.js';
+import { RULES_V6, RULES_V7 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import { queueFullError } from '../core/capacity.js';
+import type { ShardQueueCounts } from '../core/counts.js';
 import type { JobFeature, JobProperty } from '../core/job-feature.js';
 import type { JobTables } from '../core/job-table.js';
+import { UsageRanking } from '../core/usage-ranking.js';
 import { saturatingAdd } from '../lifecycle/message-lifecycle.js';
 import { JobBlobs, SMALL_BLOB_BYTES_MAX } from './job-blobs.js';
 import { findSavedStack } from './saved-stack.js';
 
 const { job_state_bytes_max, job_state_entries_max, job_log_lines_max, job_log_bytes_max } = JOB_UPDATE_SERVICE.limits;
+/** Bounds the work of one update. Many small logs can therefore free less than a large line takes. */
+const DISPLACED_LOGS_MAX = 8;
 
 /** The new values of a job. An absent value stays unchanged, and null deletes it. */
 export interface RecordChange {
@@ -26,6 +30,8 @@ export interface RecordChange {
   readonly lineCount?: number | undefined;
   /** The lines that the log loses because the shard is at its limit of job data. */
   readonly droppedLineCount?: number;
+  /** The queue whose first logs make space for this change, and the bytes that they must free. */
+  readonly displaces?: { readonly queue: string; readonly bytes: number };
 }
 
 export class JobRecords implements JobFeature {
@@ -34,15 +40,19 @@ export class JobRecords implements JobFeature {
   readonly #states: JobBlobs;
   /** Each value is an encoded list of lines. */
   readonly #logs: JobBlobs;
+  readonly #queuesByLogBytes = new UsageRanking((queue) => this.logBytesOf(queue));
+  readonly #counts: ShardQueueCounts;
   /** The large results of retained jobs. */
   readonly #results: JobBlobs;
   /** A command usually reads a job's state and then changes it. Holds only a small state. */
   #lastDecoded: { readonly blob: Buffer; readonly fields: SavedStateField[] } | undefined;
 
-  constructor(tables: Tables, jobTables: JobTables) {
+  constructor(tables: Tables, jobTables: JobTables, counts: ShardQueueCounts) {
+    this.#counts = counts;
     this.#jobTables = jobTables;
     this.#states = new JobBlobs(tables, jobTables, 'queues.states');
     this.#logs = new JobBlobs(tables, jobTables, 'queues.logs');
+    this.#logs.observeUsage(this.#queuesByLogBytes.invalidate);
     this.#results = new JobBlobs(tables, jobTables, 'queues.results', 7);
   }
 
@@ -81,11 +91,21 @@ export class JobRecords implements JobFeature {
     const growth = stateGrowth + (log === undefined ? 0 : this.#logs.growthOf(queue, id, log));
     if (growth <= 0 || this.#jobTables.hasCapacity(growth)) return { state, log, lineCount: lines?.length };
     if (at.rulesVersion >= RULES_V6 && (canOverdraw || stateGrowth <= 0 || this.#jobTables.hasCapacity(stateGrowth)))
-      return { state, ...(lines && this.#rotateLog(queue, id, lines)) };
+      return { state, ...(lines && this.#fitLog(queue, id, lines, log ?? null, at)) };
     return queueFullError(
       queue,
       `cannot update job ${id} of queue ${queue}: the shard's job data has reached its limit of ${this.#jobTables.bytes_max} bytes; complete or remove jobs`,
     );
+  }
+
+  /** At the limit of job data, a log grows only at the expense of a queue that stores more logs. */
+  #fitLog(queue: string, id: number, lines: string[], log: Buffer | null, at: Instant): RecordChange {
+    const canDisplace = at.rulesVersion >= RULES_V7 && !this.#jobTables.isOverdrawn;
+    const largest = canDisplace ? this.findLargestLogQueue() : undefined;
+    const bytes = Math.max(0, this.#logs.growthOf(queue, id, log));
+    if (largest === undefined || this.logBytesOf(largest) - bytes <= this.logBytesOf(queue) + bytes)
+      return this.#rotateLog(queue, id, lines);
+    return { log, lineCount: lines.length, displaces: { queue: largest, bytes } };
   }
 
   /** Keeps the newest of `lines` that fit into the log's present size, and at least one. */
@@ -95,9 +115,35 @@ export class JobRecords implements JobFeature {
     return { log: encodeList(kept), lineCount: kept.length, droppedLineCount: lines.length - kept.length };
   }
 
-  apply(queue: string, id: number, { state, log }: RecordChange): void {
+  apply(queue: string, id: number, { state, log, displaces }: RecordChange): void {
+    if (displaces !== undefined) this.#displaceLogs(displaces.queue, displaces.bytes);
     if (state !== undefined) this.#states.set(queue, id, state);
     if (log !== undefined) this.#logs.set(queue, id, log);
+  }
+
+  #displaceLogs(queue: string, bytes: number): void {
+    const target = this.logBytesOf(queue) - bytes;
+    for (let i = 0; i < DISPLACED_LOGS_MAX && this.logBytesOf(queue) > target; i++) {
+      const id = this.#logs.firstIdOf(queue);
+      if (id === undefined) return;
+      this.#counts.droppedLogLines += this.linesOf(queue, id).length;
+      this.#logs.set(queue, id, null);
+    }
+  }
+
+  logBytesOf(queue: string): number {
+    return this.#logs.bytesOf(queue);
+  }
+
+  findLargestLogQueue(): string | undefined {
+    return this.#queuesByLogBytes.largest();
+  }
+
+  /** Returns false if no job of the queue has a log. */
+  dropFirstLogOf(queue: string): boolean {
+    const id = this.#logs.firstIdOf(queue);
+    if (id !== undefined) this.#logs.set(queue, id, null);
+    return id !== undefined;
   }
 
   get logBytes(): number {

@@ -14,6 +14,7 @@ import { rejection } from '../../../engine/service.js';
 import type { NewJob } from '../core/job-feature.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { priorityOfLevel } from '../order/job-positions.js';
+import { hasBullMQSettings } from '../retention/requested-retentions.js';
 
 /** A job of a command. `now` is the client's Unix time when it sent the command. */
 export interface IncomingJob extends NewJob {
@@ -93,8 +94,8 @@ export function insertJob(
 
 /** Gives a queue the settings with which it follows BullMQ's rules. The native failure count then counts only stalls. */
 export function adoptQueue({ settings }: MessageLifecycle, queue: string, at: Instant): Outcome | undefined {
-  const { reposition, max_deliver, keep_completed, keep_completed_ms } = settings.get(queue);
-  if (reposition && max_deliver === 0) return undefined;
+  if (hasBullMQSettings(settings.get(queue))) return undefined;
+  const { keep_completed, keep_completed_ms } = settings.get(queue);
   const retention = keep_completed + keep_completed_ms === 0 && { keep_completed: FINISHED_JOBS_MAX };
   return settings.update(queue, { reposition: true, max_deliver: 0, quarantine: false, ...retention }, at);
 }
