@@ -1,12 +1,13 @@
 /**
  * Limits how long a client (not a node's cache) can keep a recalled cache line. Runs on each shard's leader.
  *
- * A near cache serves hits until its session may have expired, so reclaiming earlier would allow stale reads. Instead,
- * the coordination leader stops renewing the session (`RenewalGate`), and expiry frees the cache lines. If a session's
- * TTL is longer than a cache's, `line.reclaim` takes its cache lines, and the session stays open.
+ * A cache serves hits until its session may have expired, so reclaiming earlier would allow stale reads. Instead, the
+ * coordination leader stops renewing the session (`RenewalGate`), and expiry frees the cache lines. That takes one TTL,
+ * so a session with a long TTL is granted no cache line (`requests/commands.ts`). It can still have lines from before
+ * an upgrade, and a writer must then wait.
  */
 
-import { CACHE_SERVICE, CACHE_SESSION_TTL_MS } from '../../protocol/schema/services/cache.js';
+import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import { OVERDUE_SESSIONS_MAX } from '../../protocol/wire/messages.js';
 import type { Replica } from '../replicas/replica.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
@@ -14,7 +15,6 @@ import type { SessionsProvider } from '../services/sessions/sessions.js';
 
 /** A client is overdue this long after a recall. Adding its session TTL and the commits, a writer waits under 3 s. */
 const RECALL_GRACE_MS = 200;
-const RECLAIM_AFTER_MS = RECALL_GRACE_MS + CACHE_SESSION_TTL_MS;
 const RECALL_CHECK_INTERVAL_MS = 50;
 
 const { lines_per_command_max } = CACHE_SERVICE.limits;
@@ -28,7 +28,7 @@ interface RecallLimitGroups extends SessionsProvider {
 export interface RecallLimitHost {
   /** Sends the overdue sessions of all shards that this node leads to the leader of the coordination group. */
   reportOverdue(sessions: number[]): void;
-  reclaimLines(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void;
+  freeOrphanedLines(group: string, backup: number, done: (lines: number) => void): void;
 }
 
 export class RecallLimit {
@@ -74,40 +74,36 @@ export class RecallLimit {
     const lines = shard.machine.service(CoherenceService);
     if (lines === undefined) return;
     for (const [session, recalledAt] of lines.oldestRecalls()) {
-      const ttl_ms = this.#ttlOfClient(session);
-      if (ttl_ms === undefined) continue;
+      if (!this.#isClient(session)) continue;
       this.#hasOpenRecalls = true;
-      const age_ms = shard.time - recalledAt;
-      if (ttl_ms <= CACHE_SESSION_TTL_MS) {
-        if (age_ms >= RECALL_GRACE_MS) overdue.add(session);
-      } else if (age_ms >= RECLAIM_AFTER_MS) this.#reclaim(shard, session, false);
+      if (shard.time - recalledAt >= RECALL_GRACE_MS) overdue.add(session);
     }
     // Only a node's cache receives an owner's writes, so a client named as backup replica has nothing to recover.
     for (const backup of lines.watchedSessions()) {
-      if (this.#ttlOfClient(backup) === undefined) continue;
+      if (!this.#isClient(backup)) continue;
       this.#hasOpenRecalls = true;
-      this.#reclaim(shard, backup, true);
+      this.#freeOrphanedLines(shard, backup);
     }
   }
 
-  /** Returns a client session's TTL; undefined if it has ended, or is a node's cache, which can hold acked writes. */
-  #ttlOfClient(session: number): number | undefined {
+  /** False if the session has ended, or is a node's cache, which can hold acknowledged writes. */
+  #isClient(session: number): boolean {
     const { sessions } = this.#groups;
     const isNodeCache = sessions.nodeOf(session) !== undefined && sessions.userOf(session) === '';
-    return isNodeCache ? undefined : sessions.find(session)?.ttl_ms;
+    return !isNodeCache && sessions.isOpen(session);
   }
 
-  #reclaim(shard: Replica, session: number, asBackup: boolean): void {
-    const id = `${shard.raft.id} ${session} ${asBackup}`;
+  #freeOrphanedLines(shard: Replica, backup: number): void {
+    const id = `${shard.raft.id} ${backup}`;
     if (
       this.#reclaimsInFlight.has(id) ||
       shard.findOutdatedMember(CACHE_SERVICE.operations['line.reclaim'].since) !== ''
     )
       return;
     this.#reclaimsInFlight.add(id);
-    this.#host.reclaimLines(shard.raft.id, session, asBackup, (count) => {
+    this.#host.freeOrphanedLines(shard.raft.id, backup, (count) => {
       this.#reclaimsInFlight.delete(id);
-      if (count === lines_per_command_max.value) this.#reclaim(shard, session, asBackup);
+      if (count === lines_per_command_max.value) this.#freeOrphanedLines(shard, backup);
     });
   }
 }

@@ -2,7 +2,8 @@
 
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
-import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
+import { CACHE_SESSION_TTL_MS } from '../../protocol/schema/services/cache.js';
+import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { PressureController } from '../checkpoints/pressure-controller.js';
 import { NULL_VALUE, readArgument } from '../engine/fast-codec.js';
@@ -13,6 +14,7 @@ import { validateArgument } from '../engine/validate.js';
 import type { Groups } from '../groups/groups.js';
 import { type Requester, sendFailure } from '../network/client.js';
 import { type CommandWaiter, type Replica, toProposal } from '../replicas/replica.js';
+import { LINE_PEEK } from '../services/cache/line-request.js';
 import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/sessions.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import type { Admission } from '../storage/disk-reserve.js';
@@ -29,6 +31,7 @@ import { WorkBudget } from './work-budget.js';
 const SESSION_OPEN = OPERATIONS['session.open'].number;
 const SESSION_CLOSE = OPERATIONS['session.close'].number;
 const LINE_TAKE = OPERATIONS['line.take'].number;
+const LINE_PEEK_SINCE = OPERATIONS['line.peek'].since;
 const LINE_GIVE = OPERATIONS['line.give'].number;
 const LANE_CONFIRM = OPERATIONS['lane.confirm'].number;
 const QUEUE_BATCH = OPERATIONS['queue.batch'].number;
@@ -243,7 +246,8 @@ export class CommandHandler {
     const requiredSession = Math.max(
       closedSession > 0 ? Math.min(closedSession, this.#coordination.raft.log.last) : backupSessionOf(envelope),
       // Only the user who opened a session can use it, so this node must know the session to check its owner.
-      client.user === undefined ? 0 : session,
+      // The session's TTL determines whether it can take a cache line.
+      client.user === undefined && operation !== LINE_TAKE ? 0 : session,
     );
     const needsSpace = canUseSpace(envelope);
     const command = {
@@ -270,7 +274,7 @@ export class CommandHandler {
     const requiredIndex = this.#tryPropose(command, arrivedAt);
     if (requiredIndex === REJECTED_INDEX) return;
     if (requiredIndex === 0) {
-      replica.recallLinesEarly(envelope);
+      replica.recallLinesEarly(this.#mustPeek(command) ? { ...envelope, ...LINE_PEEK } : envelope);
       return;
     }
     if (this.#parked.length >= PARKED_MAX || this.parkedBytes + bytes.length > PARKED_BYTES_MAX)
@@ -417,6 +421,10 @@ export class CommandHandler {
       return rejectCommand(command, new ConcordError('DEADLINE', message));
     }
     if (requiredIndex > knownIndex) return requiredIndex;
+    if (this.#mustPeek(command)) {
+      const peek = encodeEnvelope({ ...decodeEnvelope(bytes), ...LINE_PEEK });
+      return this.#tryPropose({ ...command, operation: LINE_PEEK.operation, bytes: peek }, now);
+    }
     if (client.user !== undefined && session > 0 && this.#groups.sessions.userOf(session) !== client.user)
       return rejectCommand(command, this.#ownershipError(session, client.user));
     const spaceError = needsSpace ? this.#admit(command) : undefined;
@@ -428,6 +436,18 @@ export class CommandHandler {
       replica.propose(toProposal(encodeFirstCommandEntry(knownIndex, bytes), version), waiter);
     else return rejectCommand(command, new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
     return 0;
+  }
+
+  /**
+   * True for a `line.take` that must not be granted. A cache that misses a recall serves its copy until its lease ends,
+   * so a writer would wait for the session's whole TTL. Only group `c` stores the TTL, so the shard cannot decide this.
+   */
+  #mustPeek({ operation, session, replica }: PendingCommand): boolean {
+    return (
+      operation === LINE_TAKE &&
+      (this.#groups.sessions.find(session)?.ttl_ms ?? 0) > CACHE_SESSION_TTL_MS &&
+      replica.findOutdatedMember(LINE_PEEK_SINCE) === ''
+    );
   }
 
   /** Accounts for the command's disk space, or returns an error. Its effect matters only if new data would not fit. */

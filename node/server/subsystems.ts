@@ -425,7 +425,7 @@ export class Subsystems {
         else if (this.#members.features.supports(leader, RULES_V4))
           this.network.peers.send(leader, { kind: 'overdue', sessions });
       },
-      reclaimLines: (group, session, asBackup, done) => this.cache.host.reclaimLines(group, session, asBackup, done),
+      freeOrphanedLines: (group, backup, done) => this.cache.host.freeOrphanedLines(group, backup, done),
     });
   }
 

@@ -183,7 +183,7 @@ export class CacheWorkload implements ClientWorkload {
     };
   }
 
-  /** Takes a cache line and ignores its recalls, so later calls succeed only if the shard reclaims the line. */
+  /** Takes a cache line and ignores its recalls, so later calls succeed only if it is refused or the session ends. */
   #takeLineAndIgnoreRecalls(client: Cluster, key: string): void {
     const mode = this.#actionCount % (2 * ACTIONS_PER_IGNORED_RECALL) === 0 ? TAKE_MODE.X : TAKE_MODE.S;
     this.#cluster.note(`${client.clientId} takes cache line ${key} in mode ${mode} and never relinquishes it`);

@@ -14,12 +14,16 @@ const LONG_WAIT_MS = 60_000;
 const EXPIRING_ID = { dedup: 'id', ttl_ms: 10 * LONG_WAIT_MS };
 const { s: S, x: X } = LOCK_MODES;
 
-/** The resource name (queue, lock, semaphore or key) and the two clients of one test case. */
+/** The resource name (queue, lock, semaphore or key) and the clients of one test case. */
 export interface PermissionCaseContext {
   readonly resourceName: string;
   /** The client of the user whose permissions change. */
   readonly userClient: Cluster;
+  /** The client with which that user sends `line.take`. With a long session TTL, it is logged as `line.peek`. */
+  readonly userCacheClient: Cluster;
   readonly otherClient: Cluster;
+  /** A client of the other user whose session TTL is short enough to own cache lines. */
+  readonly lineOwner: Cluster;
 }
 
 export interface WaitCase {
@@ -89,13 +93,11 @@ const createEventCase = (wait: WaitCase['wait']): WaitCase => ({
 
 /** Builds a case in which the other user owns the cache line and ignores the recall until `unblock`. */
 const createCacheLineCase = (wait: WaitCase['wait']): WaitCase => ({
-  block: async ({ otherClient, resourceName }) =>
-    (
-      (await otherClient.command('line.take', [TAKE_MODE.X, 0], keyOptions(resourceName))).value as readonly number[]
-    )[0],
+  block: async ({ lineOwner, resourceName }) =>
+    ((await lineOwner.command('line.take', [TAKE_MODE.X, 0], keyOptions(resourceName))).value as readonly number[])[0],
   wait,
-  unblock: ({ otherClient, resourceName }, grant) =>
-    otherClient.command(
+  unblock: ({ lineOwner, resourceName }, grant) =>
+    lineOwner.command(
       'line.give',
       [[resourceName, grant as number, HELD_LINE_STATE.I, 0, null]],
       keyOptions(resourceName),
@@ -175,8 +177,11 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
     unblock: ({ otherClient, resourceName }) => otherClient.command('sem.release', [1, resourceName, 1]),
     isStillAvailable: isPermitFree,
   },
-  'line.take': createCacheLineCase(({ userClient, resourceName }) =>
-    userClient.command('line.take', [TAKE_MODE.S, 0], keyOptions(resourceName)),
+  'line.take': createCacheLineCase(({ userCacheClient, resourceName }) =>
+    userCacheClient.command('line.take', [TAKE_MODE.S, 0], keyOptions(resourceName)),
+  ),
+  'line.peek': createCacheLineCase(({ userClient, resourceName }) =>
+    userClient.command('line.peek', [], keyOptions(resourceName)),
   ),
   'line.read': createCacheLineCase(({ userClient, resourceName }) =>
     userClient.command('line.read', [], keyOptions(resourceName)),

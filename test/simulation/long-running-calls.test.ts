@@ -1,6 +1,7 @@
 /** Tests that no operation that is declared as lasting or as a subscription leaves its caller waiting silently. */
 import { expect } from 'chai';
 import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { CACHE_SESSION_TTL_MS } from '../../protocol/schema/services/cache.js';
 import { casesOf } from './long-running-cases.js';
 import {
   ALL_PERMISSIONS,
@@ -30,6 +31,7 @@ function runCases(disrupt: (cluster: DisruptedCluster) => unknown, asOperator = 
     // A revoked lock completes every `lock.news` of its session, and the library's lock owners have the commands' ids.
     const [newsClient, commandClient, libraryClient] = [await connect(), await connect(), await connect()];
     const otherClients = [await cluster.connect(), await cluster.connect()] as const;
+    const lineOwner = await cluster.connect(undefined, CACHE_SESSION_TTL_MS);
     for (const [i, [title, item]] of CASES.entries()) {
       const isCommand = title.startsWith('the command');
       const { onError } = logByTitle.get(title) as ErrorLog;
@@ -37,6 +39,8 @@ function runCases(disrupt: (cluster: DisruptedCluster) => unknown, asOperator = 
         resourceName: `resource${i}/`,
         userClient: item.revocationCode === null ? newsClient : isCommand ? commandClient : libraryClient,
         otherClient: otherClients[isCommand ? 0 : 1],
+        userCacheClient: commandClient,
+        lineOwner,
         onError,
       };
       if (item.prepare !== undefined) await cluster.result(item.prepare(context));

@@ -39,9 +39,9 @@ export class DisruptedCluster extends SimulatedCluster {
     return cluster;
   }
 
-  /** Connects with a node's certificate, unless `identity` is set. The session outlasts every test. */
-  connect(identity?: ClientIdentity): Promise<Cluster> {
-    return this.result(this.client(`client${this.#clientCount++}`, { ttl_ms: 60_000 }, identity));
+  /** Connects with a node's certificate, unless `identity` is set. By default, the session outlasts every test. */
+  connect(identity?: ClientIdentity, ttl_ms = 60_000): Promise<Cluster> {
+    return this.result(this.client(`client${this.#clientCount++}`, { ttl_ms }, identity));
   }
 
   connectAsAnn(): Promise<Cluster> {

@@ -8,13 +8,14 @@ import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { type Permission, parsePermissions } from '../../protocol/schema/primitives/permissions.js';
-import { HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
+import { CACHE_SESSION_TTL_MS, HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { packPermissions } from '../../protocol/schema/services/users.js';
 import { hashSecret } from '../../protocol/secrets/secret.js';
 import { SimulatedCluster } from './cluster.js';
 import { expectFailure, makeLeader, STEP_TIMEOUT_MS, waitForConvergence } from './scenario-helpers.js';
 
 const RECALL_LIMIT_MS = 3000;
+const CACHE_SESSION = { ttl_ms: CACHE_SESSION_TTL_MS };
 const KEY = 'conf:limit';
 
 let cluster: SimulatedCluster;
@@ -57,7 +58,9 @@ async function timeWrite(value: number, key = KEY): Promise<number> {
 /** Takes a cache line like a cache that never responds to a recall. Returns the grant number. */
 async function takeCacheLine(holder: Cluster, mode: number, backup = 0, key = KEY): Promise<number> {
   const { value } = await cluster.result(holder.command('line.take', [mode, backup], { key }));
-  return (value as [number])[0];
+  const [grant] = value as [number];
+  expect(grant).to.be.above(0);
+  return grant;
 }
 
 describe('cache line recall timeout', () => {
@@ -72,30 +75,28 @@ describe('cache line recall timeout', () => {
     expect(await cluster.result(reader.nearCache().get(KEY))).to.equal(1);
   });
 
-  it('revokes all cache lines of an unresponsive holder with a long TTL, without ending its session', async () => {
-    const holder = await login('read key=conf:*', { ttl_ms: 60_000 });
+  it('frees all cache lines of an unresponsive holder', async () => {
+    const holder = await login('read key=conf:*', CACHE_SESSION);
     const keys = Array.from({ length: 1100 }, (_, i) => `conf:${i}`);
     await cluster.result(Promise.all(keys.map((key) => holder.command('line.take', [TAKE_MODE.S, 0], { key }))));
-    const { id } = holder.session;
-    expect(await timeWrite(2, 'conf:999')).to.be.within(2500, RECALL_LIMIT_MS);
+    expect(await timeWrite(2, 'conf:999')).to.be.within(1000, RECALL_LIMIT_MS);
     expect(await timeWrite(2, 'conf:998')).to.be.below(500);
-    expect(holder.session).to.include({ id, state: 'open' });
     expect(await waitForConvergence(cluster)).to.equal(true);
   });
 
   it("ends the session of an unresponsive holder that uses the client name of a node's cache", async () => {
-    const holder = await login('read key=conf:*', { ttl_ms: 2500 }, 'cache:n3');
+    const holder = await login('read key=conf:*', CACHE_SESSION, 'cache:n3');
     await takeCacheLine(holder, TAKE_MODE.S);
     expect(await timeWrite(2)).to.be.below(RECALL_LIMIT_MS);
   });
 
   it('does not restart the timeout if the holder downgrades the cache line or takes it again', async () => {
-    const holder = await login('write key=conf:*');
+    const holder = await login('write key=conf:*', CACHE_SESSION);
     const grant = await takeCacheLine(holder, TAKE_MODE.X);
     const startedAt = cluster.time.now();
     const written = operator.cache().set(KEY, 2, { durability: 'quorum' });
     for (const keep of [HELD_LINE_STATE.E, HELD_LINE_STATE.S]) {
-      await cluster.advance(1000);
+      await cluster.advance(600);
       await cluster.result(holder.command('line.give', [[KEY, grant, keep, 0, null]] as never, { key: KEY }));
       holder.command('line.take', [TAKE_MODE.X, 0], { key: KEY }).catch(() => {});
     }
@@ -104,23 +105,23 @@ describe('cache line recall timeout', () => {
   });
 
   it("frees a closed owner's cache line without revoking the lines of the client that is its backup replica", async () => {
-    const backup = await login('write key=conf:*', {}, 'backup');
+    const backup = await login('write key=conf:*', CACHE_SESSION, 'backup');
     await takeCacheLine(backup, TAKE_MODE.S, 0, 'conf:other');
-    const owner = await login('write key=conf:*');
+    const owner = await login('write key=conf:*', CACHE_SESSION);
     await takeCacheLine(owner, TAKE_MODE.X, backup.session.id);
     await cluster.result(owner.close());
     expect(await timeWrite(2)).to.be.below(RECALL_LIMIT_MS);
-    expect(await timeWrite(2, 'conf:other')).to.be.above(2500);
+    expect(await timeWrite(2, 'conf:other')).to.be.above(1000);
   });
 
   it("frees a cache line if its owner is unresponsive and its backup replica is a node's cache", async () => {
-    const holder = await login('write key=conf:*', { ttl_ms: 2500 });
+    const holder = await login('write key=conf:*', CACHE_SESSION);
     await takeCacheLine(holder, TAKE_MODE.X, cluster.node('n3').cache.host.session.id);
     expect(await timeWrite(2)).to.be.below(RECALL_LIMIT_MS);
   });
 
   it("revokes an unresponsive holder's cache line even if the shard's leader fails during the recall", async () => {
-    await takeCacheLine(await login('read key=conf:*'), TAKE_MODE.S);
+    await takeCacheLine(await login('read key=conf:*', CACHE_SESSION), TAKE_MODE.S);
     const written = operator.cache().set(KEY, 2, { durability: 'quorum', timeout_ms: 8000 });
     await cluster.advance(1000);
     cluster.kill('n2');

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
 import type { Cache, Cluster, Message, TransactionSpec } from '../../protocol/client/types.js';
-import { TAKE_MODE } from '../../protocol/schema/services/cache.js';
+import { CACHE_SESSION_TTL_MS, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import type { SimulatedCluster } from './cluster.js';
 import { expectFailure, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
@@ -201,7 +201,7 @@ describe('transactions', () => {
   });
 
   it('fails with a definite error if a read of the function times out', async () => {
-    const blocked = await run(cluster.client('blocked'));
+    const blocked = await run(cluster.client('blocked', { ttl_ms: CACHE_SESSION_TTL_MS }));
     await run(blocked.command('line.take', [TAKE_MODE.X, 0], { key: name('a') }));
     const reading = client.transaction((transaction) => transaction.get(name('a')), { timeout_ms: 200 });
     const error = await expectFailure(cluster, reading);

@@ -7,6 +7,7 @@ import type { Cluster, Task } from '../../protocol/client/types.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { RESOURCE_KINDS } from '../../protocol/schema/primitives/permissions.js';
+import { CACHE_SESSION_TTL_MS } from '../../protocol/schema/services/cache.js';
 import type { LastingEffect } from '../../protocol/schema/services/service.js';
 import type { PackedPermission } from '../../protocol/schema/services/users.js';
 import { hashSecret } from '../../protocol/secrets/secret.js';
@@ -37,9 +38,9 @@ class RevocationFixture {
     return this;
   }
 
-  login(user: string): Promise<Cluster> {
+  login(user: string, ttl_ms = 60_000): Promise<Cluster> {
     const secret = () => Buffer.from(user === 'ann' ? this.annSecret : secretOf(user));
-    const options = { ttl_ms: 60_000 };
+    const options = { ttl_ms };
     return this.cluster.result(
       this.cluster.client(`${user}${this.#clientCount++}`, options, { user, secret, trust: null }),
     );
@@ -79,6 +80,8 @@ async function runRevocationCases(change: (fixture: RevocationFixture) => Promis
     await fixture.login('ann'),
     await fixture.login('ann'),
   ];
+  const userCacheClient = await fixture.login('ann', CACHE_SESSION_TTL_MS);
+  const lineOwner = await fixture.login('bob', CACHE_SESSION_TTL_MS);
   const expandCases = <C>(
     cases: Readonly<Record<string, C>>,
     kind: LastingEffect,
@@ -89,7 +92,9 @@ async function runRevocationCases(change: (fixture: RevocationFixture) => Promis
         const context: PermissionCaseContext = {
           resourceName: `${side}:${kind}${i}`,
           userClient: userOf(title),
+          userCacheClient,
           otherClient,
+          lineOwner,
         };
         return { key: `${side} ${kind} ${title}`, item, context };
       }),

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { Cluster, KeyRegistration, WriteResult } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { TAKE_MODE } from '../../protocol/schema/services/cache.js';
+import { CACHE_SESSION_TTL_MS, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import type { SimulatedCluster } from './cluster.js';
 import { expectFailure, leaderOf, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
@@ -49,7 +49,8 @@ describe('watches in edge cases', () => {
 
   it('time out while a listing is blocked, even if listed keys keep changing', async () => {
     await run(writer.cache().set('a', 0, { durability: 'quorum' }));
-    await run(writer.command('line.take', [TAKE_MODE.X, 0], { key: 'b' }));
+    const owner = await run(cluster.client('owner', { ttl_ms: CACHE_SESSION_TTL_MS }));
+    await run(owner.command('line.take', [TAKE_MODE.X, 0], { key: 'b' }));
     let code = '';
     watcher
       .cache()

@@ -77,6 +77,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   readonly readers: ArgumentReaders<typeof CACHE_SERVICE> = { 'line.find': () => [] };
   readonly handlers: Handlers<typeof CACHE_SERVICE> = {
     'line.take': (argument, ...rest) => this.arbiter.request(toLineRequest['line.take'](argument), ...rest),
+    'line.peek': (_, ...rest) => this.arbiter.request(toLineRequest['line.peek'](), ...rest),
     'line.write': (argument, ...rest) => this.arbiter.request(toLineRequest['line.write'](argument), ...rest),
     'line.update': (argument, ...rest) => this.arbiter.request(toLineRequest['line.update'](argument), ...rest),
     'line.read': (_, ...rest) => this.arbiter.request(toLineRequest['line.read'](), ...rest),
@@ -251,7 +252,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     return this.#directory.oldestRecalls();
   }
 
-  /** Takes cache lines from an unresponsive cache, even unrecalled ones, as each would stall its next user. */
+  /** Takes cache lines from a session, even unrecalled ones. The logs of releases 0.3.0 to 0.5.0 have such entries. */
   #reclaimLines(session: number, at: Position, effects: Effects): number {
     const count_max = this.#limits.lines_per_command_max;
     const keys = new Set([

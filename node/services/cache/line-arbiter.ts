@@ -11,7 +11,7 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { getOrInsert } from '../../../protocol/util/maps.js';
-import { RULES_V4 } from '../../engine/rules.js';
+import { RULES_V4, RULES_V7 } from '../../engine/rules.js';
 import {
   type CacheNotice,
   type Command,
@@ -31,10 +31,12 @@ import type { CacheLineLimits } from './limits.js';
 import {
   decodeLineRequest,
   isConflicting,
+  LINE_PEEK,
   type LineRequest,
   recallLevelOf,
   stateAfterRecall,
   takeModeOf,
+  toLineRequest,
 } from './line-request.js';
 import {
   EXPIRY_RECALL_OPERATION,
@@ -52,7 +54,7 @@ export const TOO_MANY_KEYS = rejection(
   'KEY_LIMIT',
   'this shard has reached its limit of keys or of cached copies: delete keys that are no longer needed',
 );
-/** The result of `line.take` that tells a cache to send its writes through the log. It has no value. */
+/** Before `RULES_V7`, the result of `line.take` in mode X for a write-through key. It lacks the key's value. */
 const OWNERSHIP_REFUSED = result(encode([0, HELD_LINE_STATE.S, [null, 0, 0, NO_WRITERS], 0]));
 
 /** Runs a waiting transaction if it is first in the wait queues of all its keys. Returns those keys if it has run. */
@@ -79,7 +81,10 @@ export class LineArbiter {
   /** Serves a request immediately, or queues it behind earlier requests and the recall of conflicting copies. */
   request(request: LineRequest, command: Command, at: Position, effects: Effects): Outcome {
     const { name, session, lane, operation } = command;
-    if ('take' in request && this.#refusesOwnership(name, request.take)) return OWNERSHIP_REFUSED;
+    if ('take' in request && this.#refusesOwnership(name, request.take))
+      return at.rulesVersion < RULES_V7
+        ? OWNERSHIP_REFUSED
+        : this.request(toLineRequest['line.peek'](), { ...command, ...LINE_PEEK }, at, effects);
     if (!this.mustWait(name, session, request, at, effects)) {
       const outcome = this.#serveRequest(name, session, request, at, effects);
       this.directory.deleteIfUnused(name);
@@ -221,7 +226,8 @@ export class LineArbiter {
 
   #serveRequest(key: string, session: number, request: LineRequest, at: Position, effects: Effects): Outcome {
     this.prepareKey(key, at, effects);
-    if ('take' in request) return this.#grantLine(key, session, request.take, at);
+    if ('take' in request)
+      return request.peeks ? this.#resultWithoutGrant(key, at) : this.#grantLine(key, session, request.take, at);
     if ('write' in request) return this.#applyWrite(key, request.write, request.binds ? session : 0, at);
     const { value, version } = this.#keys.stateOf(key);
     if ('read' in request && request.read === 'ttl') return result(encode(value && this.#keys.ttlOf(key, at.date)));
@@ -233,7 +239,8 @@ export class LineArbiter {
   }
 
   #grantLine(key: string, session: number, take: ArgumentOf<'line.take'>, at: Position): Outcome {
-    if (this.#refusesOwnership(key, take)) return OWNERSHIP_REFUSED;
+    if (this.#refusesOwnership(key, take))
+      return at.rulesVersion < RULES_V7 ? OWNERSHIP_REFUSED : this.#resultWithoutGrant(key, at);
     const [mode, backup] = take;
     const { cache_keys_max, cache_holds_max, sharers_max } = this.limits;
     const existing = this.#lines.get(key);
@@ -245,7 +252,7 @@ export class LineArbiter {
       (!isHeld && this.directory.holdCount >= cache_holds_max) ||
       (this.#keys.size >= cache_keys_max && this.#keys.find(key) === undefined);
     if (isFull && mode === TAKE_MODE.X) return TOO_MANY_KEYS;
-    if (isFull || (!isExclusive && others >= sharers_max)) return this.#grantResult(key, 0, HELD_LINE_STATE.S, 0, at);
+    if (isFull || (!isExclusive && others >= sharers_max)) return this.#resultWithoutGrant(key, at);
     const line = existing ?? newLine();
     if (existing === undefined) this.#lines.put(key, line);
     else this.#lines.touch(key);
@@ -257,6 +264,10 @@ export class LineArbiter {
     line.backup = isExclusive ? backup : 0;
     this.directory.updateExpiry(key);
     return this.#grantResult(key, at.index, isExclusive ? HELD_LINE_STATE.E : HELD_LINE_STATE.S, line.backup, at);
+  }
+
+  #resultWithoutGrant(key: string, at: Position): Outcome {
+    return this.#grantResult(key, 0, HELD_LINE_STATE.S, 0, at);
   }
 
   #grantResult(key: string, grant: number, state: number, backup: number, at: Position): Outcome {

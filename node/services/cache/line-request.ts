@@ -1,17 +1,22 @@
 /** Decodes what a command needs from a cache line, and determines which caches must relinquish their copies. */
 import type { CacheWrite } from '../../../protocol/coherence/cache-write.js';
 import { toCacheWrite } from '../../../protocol/coherence/wire.js';
+import { encode } from '../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS } from '../../../protocol/schema/operations.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { readArgument } from '../../engine/fast-codec.js';
 import { EXPIRY_RECALL_OPERATION, type LineRow, RECALL_LEVEL, type WaitingRequest } from './rows.js';
+
+/** The envelope fields that turn a `line.take` into a `line.peek`. */
+export const LINE_PEEK = { operation: OPERATIONS['line.peek'].number, body: encode([]) };
 
 export const TRANSACTION_OPERATION = OPERATIONS['transaction.commit'].number;
 /** A transaction is stored once, and not in the wait queue of each key. There, its body only names the access. */
 export const TRANSACTION_ACCESS_BODIES = { check: Buffer.from([0]), write: Buffer.from([1]) } as const;
 
 export type LineRequest =
-  | { readonly take: ArgumentOf<'line.take'> }
+  /** With `peeks`, the result has the key's record, but no grant. */
+  | { readonly take: ArgumentOf<'line.take'>; readonly peeks?: true }
   /** With `binds`, the key becomes an ephemeral key of the requesting session. */
   | { readonly write: CacheWrite; readonly binds?: true }
   | { readonly read: 'value' | 'ttl' }
@@ -22,6 +27,7 @@ export type LineRequest =
 /** The request that each operation on one key makes. */
 export const toLineRequest = {
   'line.take': (take: ArgumentOf<'line.take'>): LineRequest => ({ take }),
+  'line.peek': (): LineRequest => ({ take: [TAKE_MODE.S, 0], peeks: true }),
   'line.write': (argument: ArgumentOf<'line.write'>): LineRequest => ({ write: toCacheWrite['line.write'](argument) }),
   'line.update': (argument: ArgumentOf<'line.update'>): LineRequest => ({
     write: toCacheWrite['line.update'](argument),

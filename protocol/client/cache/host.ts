@@ -284,9 +284,9 @@ export class CacheHost<R> implements ClientService {
     this.#submit(COORDINATION_GROUP, { operation, body, mustRun: true }, done);
   }
 
-  /** Sends `line.reclaim` to a shard. `done` gets the number of reclaimed cache lines, or 0 if the command failed. */
-  reclaimLines(group: string, session: number, asBackup: boolean, done: (lines: number) => void): void {
-    this.#submit(group, { operation: LINE_OPERATIONS.reclaim, body: encode([session, asBackup]) }, (lines) =>
+  /** Sends `line.reclaim` for a backup replica. `done` gets the number of freed cache lines, or 0 after a failure. */
+  freeOrphanedLines(group: string, backup: number, done: (lines: number) => void): void {
+    this.#submit(group, { operation: LINE_OPERATIONS.reclaim, body: encode([backup, true]) }, (lines) =>
       done(Number(lines ?? 0)),
     );
   }

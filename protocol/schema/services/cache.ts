@@ -77,7 +77,10 @@ export const LINE_OWNERSHIP = { free: 0, shared: 1, owned: 2, orphan: 3 } as con
 /** Client name prefixes of node caches and near caches. Closed by another client, their sessions end only by TTL. */
 export const CACHE_CLIENT_PREFIX = { node: 'cache:', near: 'near:' } as const;
 
-/** How long a crashed cache blocks its cache lines. An election in `c` restarts the TTL; the total is under 5 s. */
+/**
+ * How long a crashed cache blocks its cache lines. An election in `c` restarts the TTL; the total is under 5 s. A
+ * session with a longer TTL is granted no cache line.
+ */
 export const CACHE_SESSION_TTL_MS = 2500;
 
 export function isCacheClient(name: string): boolean {
@@ -220,8 +223,19 @@ export const CACHE_SERVICE = {
       malformedMessage: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
       result: tuple(u53, u32, record, session),
       description:
-        "Acquires a cache line: the right of the sending cache to keep a copy of a key. Argument: `[mode, backup]`. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. `backup` is the session of the backup replica, the second cache that keeps the owner's unflushed writes. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. In mode 3, `grant` is 0 if the key is watched or bound to a session: `record` is then empty, and the cache must send its writes through the log. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
+        "Acquires a cache line: the right of the sending cache to keep a copy of a key. Argument: `[mode, backup]`. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. `backup` is the session of the backup replica, the second cache that keeps the owner's unflushed writes. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. `grant` is 0 in every mode if the session's TTL is above 2,500 ms, and in mode 3 if the key is watched or bound to a session. The cache must then send its writes through the log. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
       text: ([mode], name) => `take ${name} ${stateLetterOf(TAKE_MODE, mode)}`,
+    }),
+    'line.peek': command(90, {
+      lasting: ['wait'],
+      since: 7,
+      needs: { fromName: (name) => readAccess('key', name) },
+      nameRule: KEY_NAMING,
+      argument: tuple(),
+      result: tuple(u53, u32, record, session),
+      description:
+        'Reads a cache key like `line.take` in mode 1, but grants no cache line. The leader logs it in place of a `line.take` whose session has a TTL above 2,500 ms. Argument: `[]`. Result: `[0, 1, record, 0]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
+      text: (_, name) => `peek ${name}`,
     }),
     'line.give': command(81, {
       since: 2,
@@ -277,7 +291,7 @@ export const CACHE_SERVICE = {
       argument: tuple(session, flag),
       result: u53,
       description:
-        'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. The leader of a shard sends it if a cache does not relinquish a line in time. Argument: `[session, as backup]`. Result: the number of cache lines. If `as backup` is true, the command instead frees the lines whose owner has ended and whose backup replica is that session.',
+        'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. A cache that still serves those lines then returns stale values, so only the leaders of releases 0.3.0 to 0.5.0 send this form. Argument: `[session, as backup]`. Result: the number of cache lines. If `as backup` is true, the command instead frees the lines whose owner has ended and whose backup replica is that session. The leader of a shard sends that form if the backup replica is a client.',
       text: ([sessionId, asBackup]) => `reclaim lines ${asBackup ? 'with backup' : 'of'} ${sessionId}`,
     }),
     'line.write': command(83, {

@@ -368,6 +368,29 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: BACKUP_RECORDS_FILE, before: ' || existing.version > version) return;', after: ') return;' }],
   },
   {
+    name: 'cache-line-reclaimed-during-lease',
+    description:
+      'A session with a long TTL is granted a cache line, and loses it after a missed recall while its lease lasts, so its cache serves the old value.',
+    caughtBy: {
+      file: 'test/simulation/cache-foreign.full.test.ts',
+      title: 'reads no stale value if its TTL is long, because it gets no copies',
+    },
+    source: 'a past Concord bug',
+    edits: [
+      {
+        file: 'node/requests/commands.ts',
+        before: '?.ttl_ms ?? 0) > CACHE_SESSION_TTL_MS',
+        after: '?.ttl_ms ?? 0) < 0',
+      },
+      {
+        file: 'node/cache/recall-limit.ts',
+        before: 'if (shard.time - recalledAt >= RECALL_GRACE_MS) overdue.add(session);',
+        after: 'if (shard.time - recalledAt >= 2700) this.#freeOrphanedLines(shard, session);',
+      },
+      { file: CACHE_HOST_FILE, before: 'encode([backup, true])', after: 'encode([backup, false])' },
+    ],
+  },
+  {
     name: 'cache-version-reused-after-recovery',
     description:
       'A cache line that is recovered from its last flush continues from that version, so a version that a client has seen gets a different value.',

@@ -8,7 +8,7 @@ import { QUEUE_LIMITS } from '../../../../node/services/queues/core/limits.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { METRIC_PREFIX, METRICS, type MetricName } from '../../../../protocol/schema/metrics.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
-import { TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
+import { CACHE_SESSION_TTL_MS, TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
 import { FileClient, sha256 } from '../../../simulation/file-client.js';
 import type { SimulationOptions } from '../../../simulation/nodes.js';
 import {
@@ -321,7 +321,8 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       const client = await cluster.result(cluster.client('a'));
       await cluster.result(client.cache().set('here', 1, { ephemeral: true }));
       await cluster.result(client.cache().watch('here').ready);
-      await cluster.result(client.command('line.take', [TAKE_MODE.X, 0], { key: 'held' }));
+      const owner = await cluster.result(cluster.client('owner', { ttl_ms: CACHE_SESSION_TTL_MS }));
+      await cluster.result(owner.command('line.take', [TAKE_MODE.X, 0], { key: 'held' }));
       await expectFailure(cluster, client.transaction({ delete: ['held'] }, { timeout_ms: 500 }));
     },
     increasedMetrics: ['cache_watches', 'cache_ephemeral_keys', 'transaction_waiting_bytes'],

@@ -8,7 +8,7 @@ import { CommandHandler } from '../../../../node/requests/commands.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ErrorCode } from '../../../../protocol/errors.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
-import { TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
+import { CACHE_SESSION_TTL_MS, TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
 import { encodeEnvelope } from '../../../../protocol/wire/envelope.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 import { commandEnvelope, encodeArgument, responseOf } from '../../../support/services/test-replica.js';
@@ -142,7 +142,7 @@ describe('command submission', () => {
   });
 
   it('proposes a request for a cache line only once the session of the named backup replica is known', () => {
-    const [cache, backup] = [fixture.openSession('n2'), fixture.openSession('n2')];
+    const [cache, backup] = [fixture.openSession('n2', CACHE_SESSION_TTL_MS), fixture.openSession('n2')];
     fixture.advance(200);
     const withUnknownBackup = send(cache, 1, 'line.take', [TAKE_MODE.X, 1_000_000], { name: 'city', deadline_ms: 50 });
     fixture.advance(60);
