@@ -393,7 +393,10 @@ export interface RecentFile {
 
 /** A limit on stored data of which at least 80 % is used. */
 export interface LimitWarning {
-  /** The metric that reports the usage, without the prefix `concord_`. It ends in `bytes` if the limit is a size. */
+  /**
+   * The metric that reports the usage, without the prefix `concord_`. It ends in `bytes` if the limit is a size. With
+   * `queue_completed_dropped_total`, `held` and `limit` are the jobs that the queue has lost before their retention ended.
+   */
   readonly metric: string;
   /** The Raft group that stores the data. */
   readonly group: string;

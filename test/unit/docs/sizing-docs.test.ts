@@ -54,7 +54,7 @@ describe('sizing figures in the manual', () => {
       'job-events': `${count(limits.job_events_max)} events and ${size(limits.job_events_bytes_max)}`,
       queues: row(count(shardCapacityOf(limits).messages)),
       'rate-limits': `${count(limits.throttled_partitions_max)} partitions and ${count(limits.throttled_groups_max)}`,
-      retries: `${count(limits.reasons_max)} dead letters, and omits stack traces from ${count(limits.stacks_max)}`,
+      retries: `${count(limits.reasons_max)} dead letters, and ${count(limits.stacks_max)} stack traces`,
       schedules: `${count(limits.schedules_max)} schedules`,
       steps: `${size(limits.job_data_bytes_max)} of per-job data`,
     };
