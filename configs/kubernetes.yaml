@@ -3,7 +3,7 @@
 # registry that Kubernetes can pull from. Before you apply it to an existing cluster, read node/docs/containers.md.
 #
 # `npm run chart` generates this file from the Helm chart in configs/helm/concord.
-# Digest of the chart and of this file: 7e8a3c1f8cc964c1
+# Digest of the chart and of this file: 6fceef4af1f301cf
 ---
 # Evict one node at a time, and only while all other nodes are ready.
 apiVersion: policy/v1

@@ -40,9 +40,9 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CHECKPOINTS_FILE,
-        before: 'bytes: encodeCheckpointMetadata(metadata) }',
+        before: 'id, bytes: encodeCheckpointMetadata(metadata) }',
         after:
-          'bytes: encodeCheckpointMetadata({ ...metadata, index: replica.applied, term: replica.raft.log.termAt(replica.applied) ?? 0 }) }',
+          'id, bytes: encodeCheckpointMetadata({ ...metadata, index: replica.applied, term: replica.raft.log.termAt(replica.applied) ?? 0 }) }',
       },
     ],
     caughtBy: { workload: 'queue', seed: 1 },

@@ -52,7 +52,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: CHECKPOINTS_FILE,
-        before: '    if (previous !== undefined) this.#dropSpace(previous.space);\n',
+        before: '    if (previous !== undefined && !previous.isDiscarded) this.#dropSpace(previous.space);\n',
         after: '',
       },
     ],

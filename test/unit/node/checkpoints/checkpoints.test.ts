@@ -21,7 +21,12 @@ describe("a Raft group's checkpoint", () => {
       begin: () => ({ add() {}, commit: (_, done) => done(null), abort() {} }),
       drop: (space) => void droppedSpaces.push(space),
     });
-    const host = stub<CheckpointsHost>({ reserve: stub({ canStore: () => true }), now: () => 0, onProgress() {} });
+    const host = stub<CheckpointsHost>({
+      reserve: stub({ canStore: () => true }),
+      now: () => 0,
+      observe: () => undefined,
+      onProgress() {},
+    });
     checkpoints = new Checkpoints(store, new Map(), stub(), stub(), host);
     // The replica has applied entry 5, and entry 6 changes the configuration.
     replica = stub<Replica>({

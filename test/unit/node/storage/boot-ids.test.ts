@@ -24,7 +24,7 @@ describe('boot IDs of a node', () => {
   it('are numbered, and only the most recent are kept', () => {
     const many = bootIdsAfterStarts(BOOT_IDS_MAX + 5);
     expect(many).to.have.length(BOOT_IDS_MAX);
-    expect(many[0]).to.match(/^6-[0-9a-f]{8}-6$/);
+    expect(many[0]).to.match(/^6-[0-9a-f]{8}-7$/);
   });
 
   it('do not mark the newest copy of the data directory as outdated, however many starts a peer has missed', () => {
@@ -52,7 +52,7 @@ describe('boot IDs of a node', () => {
   });
 
   it('encode the log entry format version that the node supports, which defaults to 2 for older releases', () => {
-    expect([lastSeenBootId, '7-12345678'].map(versionOfBootId)).to.deep.equal([6, 2]);
+    expect([lastSeenBootId, '7-12345678'].map(versionOfBootId)).to.deep.equal([7, 2]);
   });
 
   it('are not treated as outdated if they restart from 1 because an older release has used the data directory', () => {

@@ -264,8 +264,8 @@ describe('CLI cluster commands', () => {
       ['up', 'repairing', 35],
     ]);
     const problems = [
-      'n2 is far behind and is receiving a snapshot of s0',
       'n3 has corrupt data and cannot vote until it has resynced: log quarantined as log.damaged-1; waiting for n2',
+      'n2 is far behind and is receiving a snapshot of s0',
       'losing any of n1 n2 stops locks (c), queues (s0)',
     ];
     expect(await runForResult(context, 'health')).to.deep.equal({ healthy: false, problems });
