@@ -100,6 +100,8 @@ export class SnapshotReceiver {
   readonly #noSpaceAt = new Map<GroupId, number>();
   readonly #discardingGroups = new Set<GroupId>();
   readonly #neededByGroup = new Map<GroupId, NeededSnapshot>();
+  /** The size of the rows that the store has yet to write, also of aborted snapshots. */
+  #committingBytes = 0;
 
   constructor(store: StateStore, host: SnapshotReceiverHost) {
     this.#store = store;
@@ -184,6 +186,8 @@ export class SnapshotReceiver {
     if (sequence !== incoming.receivedChunks + 1) return;
     // A rebuild needs the log up to its checkpoint, which is about to arrive. The sender repeats an ignored chunk.
     if (head.length > 0 && incoming.term === REBUILD_TERM && this.#isAheadOfLog(group, head)) return;
+    // A write needs spare space only while it lasts, so a nearly full disk takes the rows at a slower pace.
+    if (this.#committingBytes > 0 && !this.#host.hasSpaceFor(this.#uncommittedBytes() + rows.length)) return;
     incoming.receivedChunks = sequence;
     incoming.receivedBytes += rows.length;
     this.receivedBytes += rows.length;
@@ -252,21 +256,21 @@ export class SnapshotReceiver {
   }
 
   #uncommittedBytes(): number {
-    const bytes_max = this.#transactionBytesMax();
-    let bytes = 0;
-    for (const { transactionBytes, pendingCommits } of this.#incoming.values())
-      bytes += transactionBytes + pendingCommits * bytes_max;
+    let bytes = this.#committingBytes;
+    for (const { transactionBytes } of this.#incoming.values()) bytes += transactionBytes;
     return bytes;
   }
 
   #commit(incoming: IncomingSnapshot): void {
-    const { transaction } = incoming;
+    const { transaction, transactionBytes } = incoming;
+    this.#committingBytes += transactionBytes;
     incoming.transaction = this.#store.begin();
     incoming.transactionBytes = 0;
     incoming.pendingCommits++;
     const done: Callback = (error) => {
       if (error !== null) this.#host.fatal(error);
       incoming.pendingCommits--;
+      this.#committingBytes -= transactionBytes;
       if (incoming.isAborted || !incoming.isAckDeferred) return;
       incoming.isAckDeferred = false;
       this.#acknowledge(incoming, false);
