@@ -131,15 +131,18 @@ export function describeActivity(
   ].join(', ');
 }
 
-function describeMembershipChange({ aim, voters, match, commit }: GroupState): string[] {
+function describeMembershipChange({ aim, voters, match, commit, outgoing }: GroupState): string[] {
   if (aim === null) return [];
   const joining = aim.filter((id) => !voters.includes(id));
   const leaving = voters.filter((id) => !aim.includes(id));
   // The group is in joint consensus, or the change affects only learners.
   if (joining.length + leaving.length === 0) return ['membership changing'];
   // Cap the percentage, because the replica can already have uncommitted entries.
-  const percentCaughtUp = (id: string) =>
-    commit === 0 ? 100 : Math.floor((100 * Math.min(ownValue(match, id) ?? 0, commit)) / commit);
+  const percentCaughtUp = (id: string) => {
+    const snapshot = outgoing?.find(({ to }) => to === id);
+    if (snapshot !== undefined) return Math.min(99, Math.floor((100 * snapshot.bytes) / (snapshot.store_bytes || 1)));
+    return commit === 0 ? 100 : Math.floor((100 * Math.min(ownValue(match, id) ?? 0, commit)) / commit);
+  };
   return [
     ...joining.map((id) => `${id} catching up (${percentCaughtUp(id)}%)`),
     ...leaving.map((id) => `${id} leaving`),

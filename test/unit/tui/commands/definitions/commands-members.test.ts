@@ -259,4 +259,10 @@ describe('status of a cluster during a membership change', () => {
     });
     expect(describeActivity([], leader)).to.equal('n3 catching up (100%)');
   });
+
+  it("measures a new member's progress in bytes while it receives a snapshot", () => {
+    const outgoing = [{ to: 'n3', bytes: 300, store_bytes: 1000, since_ms: 5000 }];
+    const leader = groupState({ role: 'leader', commit: 2, voters: ['n1'], aim: ['n1', 'n3'], outgoing });
+    expect(describeActivity([], leader)).to.equal('n3 catching up (30%)');
+  });
 });
