@@ -124,8 +124,8 @@ describe('an exception while a log entry is applied', () => {
 
   it('rejects a request to skip the entry if any replica has applied it', async () => {
     faults.makeOperationThrow('queue.produce', 'n2');
-    // With a full disk, the rebuild of n2's replica cannot save a copy of the old state, so the replica stays stopped.
-    faults.cluster.disk('n2').faults.setFreeSpace(0);
+    // The rebuild of n2's replica waits for the copy of the old state, so the replica stays stopped.
+    faults.cluster.disk('n2').faults.slow({ operation: 'open', path: 'replaced', ms: 5000 });
     void sendThrowingCommand();
     await faults.waitUntilStopped('s0', 'n2');
     expect((await expectFailure(faults.cluster, faults.skipFailedEntry('s0', 'n2', true))).message).to.contain(
