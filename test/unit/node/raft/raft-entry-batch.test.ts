@@ -50,8 +50,9 @@ describe('memory of Raft entry batches', () => {
   it('is shared only within one Raft group, because each log frees its oldest entries first', () => {
     const memoryOf = (group: string) =>
       encodeEntryBatch(group, 1, 1, 0, [{ kind: 1, payload: Buffer.alloc(9) }]).bytes?.buffer;
-    const [item, other] = [memoryOf('s1'), memoryOf('s2')];
-    expect([memoryOf('s1') === item, memoryOf('s2') === other, item === other]).to.deep.equal([true, true, false]);
+    // No other test uses these groups, so their slabs start empty.
+    const [item, other] = [memoryOf('x1'), memoryOf('x2')];
+    expect([memoryOf('x1') === item, memoryOf('x2') === other, item === other]).to.deep.equal([true, true, false]);
   });
 });
 
