@@ -202,7 +202,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
   },
   backups: { seeds: [193, 218], checks: ['restored backup', 'fencing token from before a restore'] },
   retries: {
-    seeds: [189, 193],
+    seeds: [2, 189, 193],
     checks: [
       'fixed backoff',
       'exponential backoff',
