@@ -111,19 +111,21 @@ export function checkReadsEqual(name: string, replayed: Outcome, rebuilt: Outcom
   const commonLength = Math.max(1, Math.min(a.length, b.length));
   if (name === 'queue.look' || name === 'queue.peek')
     checkEqual(name, a.slice(0, commonLength), b.slice(0, commonLength));
-  else if (name === 'queue.jobs') checkJobPagesEqual(a, b);
   else checkEqual(name, a, b);
 }
 
-/** A shorter page must have the first jobs of the longer one, and a cursor with which the client gets the rest. */
-function checkJobPagesEqual(replayed: unknown[], rebuilt: unknown[]): void {
-  const toPage = (pairs: unknown[]) =>
-    Object.fromEntries(pairs as [string, unknown][]) as { jobs: unknown[]; cursor?: unknown };
-  const [a, b] = [toPage(replayed), toPage(rebuilt)];
-  const { jobs, cursor } = a.jobs.length < b.jobs.length ? a : b;
-  if (a.jobs.length === b.jobs.length || jobs.length === 0 || cursor === undefined)
-    checkEqual('queue.jobs', replayed, rebuilt);
-  else checkEqual('queue.jobs', a.jobs.slice(0, jobs.length), b.jobs.slice(0, jobs.length));
+/** Follows the cursor of `queue.jobs` to the end, because the length of each page is local to the replica. */
+export function listAllJobs(read: (argument: Buffer) => Outcome, argument: Buffer): unknown[] {
+  const jobs: unknown[] = [];
+  const fieldsOf = (bytes: Buffer) => Object.fromEntries(decode(bytes) as [string, unknown][]);
+  for (let selection = fieldsOf(argument); ; ) {
+    const outcome = read(encode(Object.entries(selection)));
+    if (outcome.form !== 'result') return [...jobs, outcome];
+    const { jobs: page, ...position } = fieldsOf(outcome.bytes);
+    jobs.push(...(page as unknown[]));
+    if (position['cursor'] === undefined) return jobs;
+    selection = { ...selection, ...position };
+  }
 }
 
 /** Sets the age of each queue's oldest message to 0 in the result of a read, because a replica only estimates it. */

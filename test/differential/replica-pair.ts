@@ -3,6 +3,7 @@
  * its stored rows.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import { RULES_V3, RULES_V6 } from '../../node/engine/rules.js';
 import type { LogPosition, Outcome } from '../../node/engine/service.js';
 import { createRowTransform, initialRows, RESTORE_COUNTER_OFFSET } from '../../node/startup/new-cluster.js';
@@ -10,7 +11,15 @@ import type { MachineLimits } from '../../node/state-machine/create-machines.js'
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import type { DeclaredOperation } from '../../protocol/schema/operations.js';
 import { findExcessWork } from '../support/services/work-check.js';
-import { checkEqual, checkReadsEqual, checkRowsEqual, derivedStateOf, formatOutcome, formatValue } from './checks.js';
+import {
+  checkEqual,
+  checkReadsEqual,
+  checkRowsEqual,
+  derivedStateOf,
+  formatOutcome,
+  formatValue,
+  listAllJobs,
+} from './checks.js';
 import { TestReplica } from './replica.js';
 import type { Row } from './row-store.js';
 
@@ -94,9 +103,15 @@ export class ReplicaPair {
   ): Outcome {
     this.#recordEvent(() => `read ${describe()}`);
     this.#observer?.onRead(operation.number, name, body, this.time);
-    const outcome = this.machine.read(operation.number, body, name, this.time);
-    const rebuiltOutcome = this.#rebuiltReplica?.machine.read(operation.number, body, name, this.time);
-    if (rebuiltOutcome !== undefined) checkReadsEqual(operationName, outcome, rebuiltOutcome);
+    const readerOf = (machine: GroupMachine) => (argument: Buffer) =>
+      machine.read(operation.number, argument, name, this.time);
+    const outcome = readerOf(this.machine)(body);
+    if (this.#rebuiltReplica === undefined) return outcome;
+    const readRebuilt = readerOf(this.#rebuiltReplica.machine);
+    const rebuiltOutcome = readRebuilt(body);
+    if (operationName === 'queue.jobs' && outcome.form === 'result' && !isDeepStrictEqual(outcome, rebuiltOutcome))
+      checkEqual(operationName, listAllJobs(readerOf(this.machine), body), listAllJobs(readRebuilt, body));
+    else checkReadsEqual(operationName, outcome, rebuiltOutcome);
     return outcome;
   }
 
