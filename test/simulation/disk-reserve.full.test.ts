@@ -152,7 +152,9 @@ describe('the disk reserve', () => {
       for (let n = 0; n < (2 * DISK_BYTES) / BODY.length; n++) await cluster.result(enqueue());
       await cluster.advance(40_000);
       expect(appliedOf('n3')).to.be.below(appliedOf('n1'));
-      expect(spaceOf('n3')).not.to.equal('ok');
+      // The follower has discarded its obsolete state, so the disk is not full, but the snapshot does not fit.
+      expect(cluster.machine('n3').checkpoint('s0')?.isDiscarded).to.equal(true);
+      expect(spaceOf('n3')).to.equal('low');
       expect(cluster.node('n3').state().groups['s0']?.incoming?.problem).to.equal('space');
       expect(cluster.disk('n3').faults.free_bytes).to.be.above(RESERVE_BYTES / 8);
     }
