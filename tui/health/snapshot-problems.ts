@@ -41,7 +41,7 @@ export function describeTransfer(id: string, replicas: ReportedReplicas): string
   const { bytes, store_bytes, since_ms } = transfer;
   const rate = `${formatSize(Math.round((1000 * bytes) / Math.max(1000, since_ms)))}/s`;
   return bytes > store_bytes
-    ? `${formatSize(bytes)} sent, ${rate}; now sending the data that has changed meanwhile`
+    ? `${formatSize(bytes)} sent, ${rate}; now sending the data that changed during the transfer`
     : `${formatSize(bytes)} of at most ${formatSize(store_bytes)} sent, ${rate}`;
 }
 
