@@ -14,7 +14,13 @@ import { validateLogDestination } from './monitoring/log-destination.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
 import { transferDummyBuffer } from './runtime/buffer-transfer.js';
 import { watchHeap } from './runtime/heap.js';
-import { checkBootstrap, explainLostData, recordRestore, wouldBootstrap } from './startup/bootstrap-guard.js';
+import {
+  checkBootstrap,
+  explainIgnoredBackup,
+  explainLostData,
+  recordRestore,
+  wouldBootstrap,
+} from './startup/bootstrap-guard.js';
 import { CertificateReloader, describeLockout, readCertificates } from './startup/certificate-reloader.js';
 import { MemberAddressWriter } from './startup/member-addresses.js';
 import { NodeRunner, type NodeRunnerHandlers } from './startup/node-runner.js';
@@ -209,7 +215,8 @@ async function main(args: readonly string[]): Promise<void> {
         restored === null ? 'backup not restored: the data directory already holds a node' : 'backup restored',
         { from },
       );
-      if (restored !== null) process.stderr.write(`concord-node ${id}: ${describeRestore(restored)}\n`);
+      const outcome = restored === null ? explainIgnoredBackup(config) : describeRestore(restored);
+      if (outcome !== undefined) process.stderr.write(`concord-node ${id}: ${outcome}\n`);
       if (!recordRestore(config)) {
         const risk = `otherwise, if ${data} is lost, ${from} will be restored again as a second cluster`;
         process.stderr.write(`concord-node ${id}: replace the setting \`from\` with \`join\` now: ${risk}\n`);

@@ -28,8 +28,8 @@ export function checkBootstrap({ config, origins }: Pick<ResolvedConfig, 'config
     throw lostDataError(config, 'its cluster was already bootstrapped by `concord-node setup`');
   if (!config.bootstrap) throw lostDataError(config, 'the setting `bootstrap` is false');
   if (config.from !== '' && wasRestored(config)) {
-    const advice = `To restore the backup again as a new cluster, delete ${restoreLogPath(config.from)}.`;
-    throw lostDataError(config, `${config.from} was already restored there`, advice);
+    const advice = `To restore the backup as a new cluster, delete ${restoreLogPath(config.from)}.`;
+    throw lostDataError(config, `it was started there with ${config.from} before`, advice);
   }
 }
 
@@ -57,7 +57,13 @@ export function explainLostData(error: Error, location: NodeIdAndDirectory & Pic
   return isLost ? lostDataError(location, `the cluster rejects it (${error.message})`) : error;
 }
 
-/** Records next to the backup that it was restored, so a restart cannot restore it again. False if that fails. */
+/** Returns the warning for a backup that the node ignores, or undefined if this is a restart with the same backup. */
+export function explainIgnoredBackup(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): string | undefined {
+  if (wasRestored(config)) return undefined;
+  return `${config.from} was not restored, because ${config.data} already holds a node. To restore it, stop all nodes, and start this one with a new, empty data directory`;
+}
+
+/** Records next to the backup that a node has started with it, so a lost disk cannot restore it. False if that fails. */
 export function recordRestore(config: NodeIdAndDirectory & Pick<NodeConfig, 'from'>): boolean {
   try {
     // A pipe cannot be restored twice by accident, and a deleted backup cannot be restored at all.

@@ -5,7 +5,12 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { resolveConfig } from '../../../../node/config/config.js';
 import { Bootstrap } from '../../../../node/network/bootstrap.js';
-import { checkBootstrap, explainLostData, recordRestore } from '../../../../node/startup/bootstrap-guard.js';
+import {
+  checkBootstrap,
+  explainIgnoredBackup,
+  explainLostData,
+  recordRestore,
+} from '../../../../node/startup/bootstrap-guard.js';
 import { chooseRejoinId } from '../../../../node/startup/rejoin.js';
 import { isFromFormerCluster } from '../../../../node/startup/second-cluster.js';
 import { newIdentity } from '../../../../node/storage/identity.js';
@@ -52,8 +57,17 @@ describe('a node with an empty data directory', () => {
     const resolved = loadSettings(`from: ${backup}\n`);
     checkBootstrap(resolved);
     expect(recordRestore(resolved.config)).to.equal(true);
-    expect(() => checkBootstrap(resolved)).to.throw(/was already restored/);
+    expect(() => checkBootstrap(resolved)).to.throw(/was started there with .* before/);
     checkBootstrap({ ...resolved, config: { ...resolved.config, data: join(directory, 'other') } });
+  });
+
+  it('warns that a backup is ignored on a used directory, but not at each restart with that backup', () => {
+    const backup = join(directory, 'tuesday.backup');
+    writeFileSync(backup, '');
+    const { config } = loadSettings(`from: ${backup}\n`);
+    expect(explainIgnoredBackup(config)).to.match(/tuesday.backup was not restored, because .* already holds a node/);
+    recordRestore(config);
+    expect(explainIgnoredBackup(config)).to.equal(undefined);
   });
 
   it("stops if a peer that joined after the bootstrap knows this node's ID with a different incarnation", () => {
