@@ -1,4 +1,4 @@
-/** Runs one full-length seed of each workload that `features/seeds.full.test.ts` does not cover. */
+/** Runs one full-length seed of each basic workload. The other workloads have their own tests. */
 import { expect } from 'chai';
 import { omitStackTraces } from '../support/stack-traces.js';
 import type { FeatureName, WorkloadName } from './seed-config.js';
@@ -8,7 +8,7 @@ import { generateSeedConfig, runSeed } from './seed-run.js';
 const TEST_TIMEOUT_MS = 600_000;
 
 /** The fastest seed of each workload, on 3 or 4 nodes. */
-const FASTEST_SEED_BY_WORKLOAD: Readonly<Record<Exclude<WorkloadName, FeatureName>, number>> = {
+const FASTEST_SEED_BY_WORKLOAD: Readonly<Record<Exclude<WorkloadName, FeatureName | 'small-disks'>, number>> = {
   queue: 12,
   locks: 65,
   caches: 16,

@@ -19,7 +19,7 @@ import {
 } from './fault-context.js';
 import { MEMBERSHIP_FAULTS } from './membership-faults.js';
 import { SHUTDOWN_FAULTS } from './shutdown-faults.js';
-import { STORAGE_FAULTS } from './storage-faults.js';
+import { DISCARD_FAULTS, STORAGE_FAULTS } from './storage-faults.js';
 import { ZONE_FAULTS } from './zone-faults.js';
 
 /** Interval between checks of whether an isolated leader has a successor, in ms. */
@@ -288,6 +288,7 @@ export const CLUSTER_FAULTS = {
   ...WALL_CLOCK_FAULTS,
   ...SKEW_FAULTS,
   ...ZONE_FAULTS,
+  ...DISCARD_FAULTS,
 };
 
 export type FaultName = keyof typeof CLUSTER_FAULTS;

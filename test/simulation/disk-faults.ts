@@ -48,6 +48,8 @@ export class DiskFaults {
   free_bytes = Number.POSITIVE_INFINITY;
   /** The size that the disk reports, from which a node derives its reserve. It does not limit `free_bytes`. */
   total_bytes = Number.POSITIVE_INFINITY;
+  /** The space that `setFreeSpace` has taken from a disk with a capacity, or null if the disk has no capacity. */
+  #withheld_bytes: number | null = null;
   #failures: InjectedFailure[] = [];
   #delays: InjectedDelay[] = [];
   #hooks: CallHook[] = [];
@@ -74,9 +76,22 @@ export class DiskFaults {
     this.#delays = [];
   }
 
+  /** Gives an empty disk a fixed size, beyond which neither `setFreeSpace` nor `heal` can add space. */
+  setCapacity(bytes: number): void {
+    this.total_bytes = bytes;
+    this.free_bytes = bytes;
+    this.#withheld_bytes = 0;
+  }
+
   /** Sets the free disk space. A write that needs more stores the part that fits, and fails with ENOSPC. */
   setFreeSpace(bytes: number): void {
-    this.free_bytes = bytes;
+    if (this.#withheld_bytes === null) {
+      this.free_bytes = bytes;
+      return;
+    }
+    const unused_bytes = this.free_bytes + this.#withheld_bytes;
+    this.free_bytes = Math.min(bytes, unused_bytes);
+    this.#withheld_bytes = unused_bytes - this.free_bytes;
   }
 
   /** Runs `action` once, just after a matching call has started. The first `skip` matching calls are ignored. */
@@ -95,13 +110,13 @@ export class DiskFaults {
     this.#misdirections.push({ path, shift_bytes });
   }
 
-  /** Clears all injected faults, and makes the free space unlimited. */
+  /** Clears all injected faults, and makes the free space unlimited unless the disk has a capacity. */
   heal(): void {
     this.#failures = [];
     this.#delays = [];
     this.#hooks = [];
     this.#misdirections = [];
-    this.free_bytes = Number.POSITIVE_INFINITY;
+    this.setFreeSpace(Number.POSITIVE_INFINITY);
   }
 
   /** Returns the error to inject into this call, or null. */

@@ -21,6 +21,7 @@ export const FAULT_LABELS: Readonly<Record<string, string>> = {
   'client stands still': 'client paused',
   'clogged link': 'link congested',
   'connection cut': 'connection closed',
+  'crash after a discard': 'crash scheduled after a discard of state',
   'cut between two': 'partition between two nodes',
   damaged: 'corruption detected',
   'end about a commit': 'crash scheduled around a state store commit',

@@ -56,6 +56,8 @@ export interface SimulationOptions {
   readonly probesQuorum?: boolean;
   /** Approximate latency of a disk call, in ms. */
   readonly disk_ms?: number;
+  /** Returns the capacity of a node's disk, in bytes. Default: unlimited. */
+  readonly diskBytesOf?: (id: string) => number | undefined;
   /** Settings of the nodes' caches. Default: those of a real node. */
   readonly cache?: CacheSettings;
   /** Settings of the nodes' file storage. Default: those of a real node. */
@@ -105,6 +107,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
   protected readonly machines = new Map<string, SimulatedMachine>();
   readonly #retiredNodes = new Set<string>();
   readonly #snapshotListeners: SnapshotListener[] = [];
+  readonly #discardListeners: ((id: string) => void)[] = [];
   readonly #wallTimeSkips: { readonly at: number; readonly ms: number }[] = [];
   readonly raftChecker: RaftChecker;
   protected failure: Error | null = null;
@@ -212,6 +215,11 @@ export class SimulatedNodes extends SimulatedEnvironment {
   /** Calls `action` once, when the next snapshot chunk is sent. */
   onSnapshot(action: SnapshotListener): void {
     this.#snapshotListeners.push(action);
+  }
+
+  /** Calls `action` once, when a node next writes that it has discarded a shard's state, before that is flushed. */
+  onDiscard(action: (id: string) => void): void {
+    this.#discardListeners.push(action);
   }
 
   /** Kills a node and prevents its restart, to simulate its permanent loss. */
@@ -455,10 +463,16 @@ export class SimulatedNodes extends SimulatedEnvironment {
       defer: (task) => void this.time.schedule(disk_ms * (0.5 + this.network.randomFraction()), task, null),
     };
     const disk = new SimulatedDisk(scheduler);
+    const capacity_bytes = this.options.diskBytesOf?.(id);
+    if (capacity_bytes !== undefined) disk.faults.setCapacity(capacity_bytes);
     disk.faults.onFault = (fault) => this.count(fault);
     const onCheckpointWritten = (metadata: StoredMetadata, state: StoreContent) => {
-      this.raftChecker.checkCheckpoint(id, metadata.group, decodeStoredMetadata(metadata.bytes));
+      const checkpoint = decodeStoredMetadata(metadata.bytes);
+      this.raftChecker.checkCheckpoint(id, metadata.group, checkpoint);
       this.onCheckpointWritten(id, metadata, state);
+      if (!checkpoint.isDiscarded) return;
+      this.count('state discarded');
+      this.#discardListeners.shift()?.(id);
     };
     return {
       disk,

@@ -47,7 +47,16 @@ export const FEATURE_NAMES = [
 ] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 
-export const WORKLOAD_NAMES = ['queue', 'locks', 'caches', 'workers', 'files', ...FEATURE_NAMES] as const;
+/** No seed draws `small-disks`. It runs only with `--work` or `--each-work`, so that no seed changes its workload. */
+export const WORKLOAD_NAMES = [
+  'queue',
+  'locks',
+  'caches',
+  'workers',
+  'files',
+  ...FEATURE_NAMES,
+  'small-disks',
+] as const;
 export type WorkloadName = (typeof WORKLOAD_NAMES)[number];
 
 /** The complete configuration of a seed, generated before the run starts. */
@@ -57,6 +66,8 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly segment_bytes: number;
   /** Approximate latency of a disk call, in ms. */
   readonly disk_ms: number;
+  /** Returns the capacity of a node's disk, in bytes. Default: unlimited. */
+  readonly diskBytesOf?: (id: string) => number | undefined;
   readonly clock: () => ProcessClock;
   readonly networkDelay_ms: { readonly min: number; readonly spread: number };
   readonly writeSplitProbability: number;

@@ -59,6 +59,7 @@ import {
   type SeedConfig,
   type WorkloadName,
 } from './seed-config.js';
+import { addSmallDisks, SmallDiskWorkload } from './small-disk-workload.js';
 import { seededRandom } from './time.js';
 import { WorkerWorkload } from './worker-workload.js';
 import { type ClientWorkload, WorkloadRunner } from './workload-runner.js';
@@ -115,6 +116,7 @@ const WORKLOADS = {
   caches: CacheWorkload,
   workers: WorkerWorkload,
   files: FileWorkload,
+  'small-disks': SmallDiskWorkload,
 };
 const FEATURE_WORKLOADS = {
   jobs: JobFeatureWorkload,
@@ -185,7 +187,8 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
   const withFeatures = isFeatureWorkload(workload)
     ? drawFeatureConfig(dice(FEATURE_CONFIG_SALT), withClocks)
     : withClocks;
-  return drawZones(seed, dice(ZONES_SALT), withFeatures);
+  const withZones = drawZones(seed, dice(ZONES_SALT), withFeatures);
+  return workload === 'small-disks' ? addSmallDisks(withZones) : withZones;
 }
 
 interface SeedOptions {

@@ -4,6 +4,7 @@ import { CLUSTER_FAULTS } from './cluster-faults.js';
 import { FAILED_SEEDS } from './failed-seeds.js';
 import { runSeeds, type SeedOutcome, type SeedRequest } from './seed-pool.js';
 import { generateSeedConfig } from './seed-run.js';
+import { DISCARD_FAULTS } from './storage-faults.js';
 
 /** Timeout for all seeds on a busy machine, in ms. */
 const TEST_TIMEOUT_MS = 3_600_000;
@@ -11,8 +12,11 @@ const TEST_TIMEOUT_MS = 3_600_000;
 /** Seeds with many of the faults that `FAILED_SEEDS` rarely or never inject: zone faults, corruption and clock skew. */
 const RARE_FAULT_SEEDS = [30, 99, 187].map((seed) => ({ seed }));
 
+/** `small-disks.full.test.ts` covers the faults that only its workload has. */
+const FAULT_NAMES = Object.keys(CLUSTER_FAULTS).filter((name) => !(name in DISCARD_FAULTS));
+
 const findMissingFaults = (outcomes: readonly SeedOutcome[]) =>
-  Object.keys(CLUSTER_FAULTS).filter((name) => !outcomes.some((outcome) => !outcome.void && outcome.faults.has(name)));
+  FAULT_NAMES.filter((name) => !outcomes.some((outcome) => !outcome.void && outcome.faults.has(name)));
 
 /** Yields the seed that injects the missing faults most often, until `outcomes` lacks no kind of fault. */
 function* coverAllFaults(outcomes: readonly SeedOutcome[]): Generator<SeedRequest> {

@@ -223,6 +223,30 @@ export const STORAGE_FAULTS = {
   },
 } satisfies Record<string, FaultInjector>;
 
+/** Faults of the `small-disks` workload. They are not in `STORAGE_FAULTS`, from which every seed chooses. */
+export const DISCARD_FAULTS = {
+  // A crash without delay precedes the flush of the discarded checkpoint. A later one can interrupt the deletion of the
+  // rows, or the snapshot. The crash of another node can remove the sender, or the only other complete replica.
+  'crash after a discard': (context) => {
+    const { cluster, dice, after } = context;
+    const crash = (id: string, eventName: string) =>
+      after(dice.happens(0.3) ? 0 : dice.between(0, 1500), () => {
+        if (!cluster.isUp(id)) return;
+        cluster.count(eventName);
+        if (dice.happens(0.7)) cluster.cutPower(id);
+        else cluster.kill(id);
+        after(dice.between(20, 3000), () => cluster.start(id));
+      });
+    cluster.onDiscard((id) => {
+      const victims = dice.pick(['self', 'self', 'other', 'both']);
+      const others = cluster.ids.filter((other) => other !== id);
+      if (victims !== 'other') crash(id, 'node crashed after its discard');
+      if (victims !== 'self') crash(others[dice.below(others.length)] ?? id, 'other node crashed after a discard');
+    });
+    return noCleanup;
+  },
+} satisfies Record<string, FaultInjector>;
+
 /** True if all other members have recorded the node's current boot ID. */
 function isBootKnownToAll(cluster: SimulatedCluster, id: string): boolean {
   const bootId = cluster.machine(id).identity()?.starts.at(-1);

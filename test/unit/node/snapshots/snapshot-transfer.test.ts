@@ -19,6 +19,8 @@ const PAST_PROBE_DELAY_MS = 5000;
 class FakeStore implements Pick<StateStore, 'read' | 'begin' | 'drop'> {
   readonly writtenSpaces: number[] = [];
   readonly droppedSpaces: number[] = [];
+  /** If not null, commits do not complete, and their callbacks are collected here. */
+  heldCommits: (() => void)[] | null = null;
 
   read(_: number, after: Buffer | null) {
     const rows = Array.from(
@@ -29,7 +31,11 @@ class FakeStore implements Pick<StateStore, 'read' | 'begin' | 'drop'> {
   }
 
   begin(): StoreTransaction {
-    return { add: (space) => this.writtenSpaces.push(space), commit: (_, done) => done(null), abort() {} };
+    return {
+      add: (space) => this.writtenSpaces.push(space),
+      commit: (_, done) => (this.heldCommits === null ? done(null) : void this.heldCommits.push(() => done(null))),
+      abort() {},
+    };
   }
 
   drop(space: number): void {
@@ -40,6 +46,9 @@ class FakeStore implements Pick<StateStore, 'read' | 'begin' | 'drop'> {
 describe('snapshot transfer', () => {
   let now: number;
   let term: number;
+  let reserveBytes: number;
+  /** The space for rows that are not committed yet. */
+  let spareBytes: number;
   let events: string[];
   let receiverStore: FakeStore;
   let sender: SnapshotSender;
@@ -70,6 +79,8 @@ describe('snapshot transfer', () => {
   beforeEach(() => {
     now = 0;
     term = 1;
+    reserveBytes = 0;
+    spareBytes = Number.POSITIVE_INFINITY;
     events = [];
     toReceiver = [];
     toSender = [];
@@ -84,8 +95,8 @@ describe('snapshot transfer', () => {
       wantsRebuild: () => false,
       canInstall: () => true,
       commitIndex: () => 0,
-      reserveBytes: () => 0,
-      hasSpaceFor: () => true,
+      reserveBytes: () => reserveBytes,
+      hasSpaceFor: (bytes) => bytes <= spareBytes,
       tryDiscardState: () => false,
       onNoSpace: () => {},
       newSpace: () => ++space,
@@ -188,6 +199,34 @@ describe('snapshot transfer', () => {
     while (events.length === 0 && now < 3_600_000) exchangeMessages((message) => message.kind === 'snapshot_rows');
     expect(events).to.deep.equal(['n2 failed']);
     expect(now).to.be.within(120_000, 121_000);
+  });
+
+  it('waits for a pending commit instead of aborting if the disk has spare space for only one write', () => {
+    // With so small a reserve, each chunk gets its own transaction.
+    reserveBytes = ROW_BYTES;
+    spareBytes = 1.5 * ROW_BYTES;
+    const heldCommits: (() => void)[] = [];
+    receiverStore.heldCommits = heldCommits;
+    sender.start('s0', 'n2');
+    exchangeMessages();
+    expect(heldCommits).to.have.length(1);
+    expect(receiver.isReceiving('s0')).to.equal(true);
+    while (events.length < 2 && now < PAST_TRANSFER_TIMEOUT_MS) {
+      for (const complete of heldCommits.splice(0)) complete();
+      exchangeMessages();
+    }
+    expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+    expect(receiver.abortedCount).to.equal(0);
+    expect(receiverStore.writtenSpaces, 'one write for each row').to.have.length(ROW_COUNT);
+  });
+
+  it('aborts if a chunk does not fit on the disk although no commit is pending', () => {
+    spareBytes = ROW_BYTES / 2;
+    sender.start('s0', 'n2');
+    exchangeMessages();
+    expect(events).to.deep.equal(['n2 failed']);
+    expect(receiver.progressOf('s0')).to.include({ problem: 'space' });
+    expect(receiverStore.droppedSpaces).to.deep.equal([1]);
   });
 
   it('completes even if acknowledgements are reordered', () => {
