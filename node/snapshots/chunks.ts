@@ -52,6 +52,11 @@ export class RowAssembler {
   #bufferedBytes = 0;
   #nextRowBytes = 0;
 
+  /** The size of the incomplete row that a later chunk will complete. */
+  get bufferedBytes(): number {
+    return this.#bufferedBytes;
+  }
+
   /** Adds a snapshot chunk, and returns the rows that it completes in a new buffer, which can be empty. */
   add(chunk: Buffer): Buffer {
     // Copy the chunk, because the connection reuses the frame's memory.

@@ -187,7 +187,8 @@ export class SnapshotReceiver {
     // A rebuild needs the log up to its checkpoint, which is about to arrive. The sender repeats an ignored chunk.
     if (head.length > 0 && incoming.term === REBUILD_TERM && this.#isAheadOfLog(group, head)) return;
     // A write needs spare space only while it lasts, so a nearly full disk takes the rows at a slower pace.
-    if (this.#committingBytes > 0 && !this.#host.hasSpaceFor(this.#uncommittedBytes() + rows.length)) return;
+    const addedBytes = incoming.assembler.bufferedBytes + rows.length;
+    if (this.#committingBytes > 0 && !this.#host.hasSpaceFor(this.#uncommittedBytes() + addedBytes)) return;
     incoming.receivedChunks = sequence;
     incoming.receivedBytes += rows.length;
     this.receivedBytes += rows.length;

@@ -9,6 +9,8 @@ import type { MessageOf, WireMessage } from '../../../../protocol/wire/messages.
 import { stub } from '../../../support/stub.js';
 
 const ROW_BYTES = 100_000;
+/** A row of this size spans two snapshot chunks. */
+const LARGE_ROW_BYTES = 200_000;
 const ROW_COUNT = 5;
 /** A delay after which the sender has failed a transfer to an unresponsive receiver. */
 const PAST_TRANSFER_TIMEOUT_MS = 40_000;
@@ -19,13 +21,14 @@ const PAST_PROBE_DELAY_MS = 5000;
 class FakeStore implements Pick<StateStore, 'read' | 'begin' | 'drop'> {
   readonly writtenSpaces: number[] = [];
   readonly droppedSpaces: number[] = [];
+  rowBytes = ROW_BYTES;
   /** If not null, commits do not complete, and their callbacks are collected here. */
   heldCommits: (() => void)[] | null = null;
 
   read(_: number, after: Buffer | null) {
     const rows = Array.from(
       { length: ROW_COUNT },
-      (_, i): StoredRow => ({ key: Buffer.from([i]), value: Buffer.alloc(ROW_BYTES, i) }),
+      (_, i): StoredRow => ({ key: Buffer.from([i]), value: Buffer.alloc(this.rowBytes, i) }),
     ).slice((after?.[0] ?? -1) + 1);
     return { next: () => rows.splice(0, 1), close() {} };
   }
@@ -50,6 +53,7 @@ describe('snapshot transfer', () => {
   /** The space for rows that are not committed yet. */
   let spareBytes: number;
   let events: string[];
+  let senderStore: FakeStore;
   let receiverStore: FakeStore;
   let sender: SnapshotSender;
   let receiver: SnapshotReceiver;
@@ -60,7 +64,7 @@ describe('snapshot transfer', () => {
   function newSender(): SnapshotSender {
     const configuration = { voters: ['n1', 'n2', 'n3'], outgoing: [], learners: [] };
     const metadata = { space: 1, index: 9, term: 1, time: 0, configuration, rows: ROWS_VERSION.oldest };
-    return new SnapshotSender(stub(new FakeStore()), {
+    return new SnapshotSender(stub(senderStore), {
       now: () => now,
       term: () => term,
       checkpoint: () => metadata,
@@ -84,6 +88,7 @@ describe('snapshot transfer', () => {
     events = [];
     toReceiver = [];
     toSender = [];
+    senderStore = new FakeStore();
     receiverStore = new FakeStore();
     let space = 0;
     sender = newSender();
@@ -201,24 +206,27 @@ describe('snapshot transfer', () => {
     expect(now).to.be.within(120_000, 121_000);
   });
 
-  it('waits for a pending commit instead of aborting if the disk has spare space for only one write', () => {
-    // With so small a reserve, each chunk gets its own transaction.
-    reserveBytes = ROW_BYTES;
-    spareBytes = 1.5 * ROW_BYTES;
-    const heldCommits: (() => void)[] = [];
-    receiverStore.heldCommits = heldCommits;
-    sender.start('s0', 'n2');
-    exchangeMessages();
-    expect(heldCommits).to.have.length(1);
-    expect(receiver.isReceiving('s0')).to.equal(true);
-    while (events.length < 2 && now < PAST_TRANSFER_TIMEOUT_MS) {
-      for (const complete of heldCommits.splice(0)) complete();
+  // A chunk can complete a row that an earlier chunk began, and then adds more than its own size.
+  for (const rowCount of [1.2, 1.8])
+    it(`waits for pending commits instead of aborting if the disk has spare space for ${rowCount} rows`, () => {
+      // With so small a reserve, each chunk gets its own transaction.
+      reserveBytes = ROW_BYTES;
+      senderStore.rowBytes = LARGE_ROW_BYTES;
+      spareBytes = rowCount * LARGE_ROW_BYTES;
+      const heldCommits: (() => void)[] = [];
+      receiverStore.heldCommits = heldCommits;
+      sender.start('s0', 'n2');
       exchangeMessages();
-    }
-    expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
-    expect(receiver.abortedCount).to.equal(0);
-    expect(receiverStore.writtenSpaces, 'one write for each row').to.have.length(ROW_COUNT);
-  });
+      expect(heldCommits).to.have.length(1);
+      expect(receiver.isReceiving('s0')).to.equal(true);
+      while (events.length < 2 && now < PAST_TRANSFER_TIMEOUT_MS) {
+        for (const complete of heldCommits.splice(0)) complete();
+        exchangeMessages();
+      }
+      expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+      expect(receiver.abortedCount).to.equal(0);
+      expect(receiverStore.writtenSpaces, 'one write for each row').to.have.length(ROW_COUNT);
+    });
 
   it('aborts if a chunk does not fit on the disk although no commit is pending', () => {
     spareBytes = ROW_BYTES / 2;
