@@ -9,8 +9,11 @@ import { QueueWorkload } from './queue-workload.js';
 import type { SeedConfig } from './seed-config.js';
 
 const DISK_BYTES = 3 << 20;
-/** This queue keeps its messages until the end of the run. They take 52 % of each disk. */
-const BACKLOG_QUEUE = 'backlog';
+/**
+ * This queue keeps its messages until the end of the run. They take 52 % of each disk. The hash tag puts them in the
+ * shard of the queue `default`, because only a shard with traffic leaves a follower behind.
+ */
+const BACKLOG_QUEUE = 'backlog{default}';
 const BACKLOG_MESSAGES = 204;
 const BACKLOG_BODY_BYTES = 8000;
 /** With so short a log, the other nodes compact the entries that an isolated follower needs within seconds. */

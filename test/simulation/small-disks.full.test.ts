@@ -6,7 +6,7 @@ import { runSeed } from './seed-run.js';
 /** Timeout for all seeds on a busy machine, in ms. */
 const TEST_TIMEOUT_MS = 600_000;
 /** Fast seeds that together have all of `EVENT_NAMES`. */
-const SEEDS = [2];
+const SEEDS = [5, 19];
 const EVENT_NAMES = ['state discarded', 'node crashed after its discard', 'other node crashed after a discard'];
 
 describe('seeds with disks that cannot hold two copies of a shard', function () {
