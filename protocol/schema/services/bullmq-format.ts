@@ -68,6 +68,11 @@ export function bullMQKeyOf(queue: string, kind: BullMQKeyKind, id = ''): string
     : start + hashIfLonger(escapeText(id), LIMITS.name_length_max - start.length);
 }
 
+/** Returns the id of the worker that has generated a lock token, or undefined for a token of the application. */
+export function workerIdOf(token: string): string | undefined {
+  return /^[0-9a-f-]{36}:\d{1,16}$/.test(token) ? token.slice(0, 36) : undefined;
+}
+
 /**
  * Returns the job's counters. Only a failed attempt writes them, so that a job that succeeds needs no further write.
  * A failed job has saved its final values.

@@ -1,8 +1,9 @@
 /** Sends the jobs that one event loop iteration adds to the queues of a prefix as one command. */
 
 import type { ArgumentOf } from '../../../schema/operations.js';
-import { BULLMQ_SERVICE, type BullMQJob } from '../../../schema/services/bullmq.js';
+import type { BullMQJob } from '../../../schema/services/bullmq.js';
 import { isUnavailable } from './failures.js';
+import { COMMAND_BYTES_MAX, COMMAND_JOBS_MAX } from './pipeline.js';
 
 // An application's tests may replace the global with a fake.
 const { setImmediate } = globalThis;
@@ -22,9 +23,6 @@ interface Part {
   readonly jobs: BullMQJob[];
   resolve(verdicts: Verdict[] | Promise<Verdict[]>): void;
 }
-
-export const COMMAND_BYTES_MAX = 256 << 10;
-const JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 
 /** A job's other fields repeat parts of its body, and stay within the room that a command has to spare. */
 export const bytesOf = ([body]: BullMQJob) => body.length + 256;
@@ -48,7 +46,11 @@ export class AddBatcher {
     if (queue.connection.failsFast) return sendAlone(queue, jobs);
     const bytes = jobs.reduce((sum, job) => sum + bytesOf(job), 0);
     let batch = this.#batchByTag.get(queue.tag);
-    if (batch === undefined || batch.count + jobs.length > JOBS_MAX || batch.bytes + bytes > COMMAND_BYTES_MAX) {
+    if (
+      batch === undefined ||
+      batch.count + jobs.length > COMMAND_JOBS_MAX ||
+      batch.bytes + bytes > COMMAND_BYTES_MAX
+    ) {
       batch = { parts: [], count: 0, bytes: 0 };
       this.#batchByTag.set(queue.tag, batch);
       process.nextTick((parts: Part[]) => {

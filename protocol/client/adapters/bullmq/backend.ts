@@ -11,6 +11,7 @@ import { ignoring, toBullMQError, unsupported } from './failures.js';
 import { parseNodeKey } from './job-format.js';
 import { createJobMethods } from './jobs.js';
 import { createBulkMethods, createListingMethods } from './listings.js';
+import { METHOD_RULES, type MethodName, type MethodRule } from './method-table.js';
 import { JobMetrics } from './metrics.js';
 import { NativeQueue } from './native-queue.js';
 import { createProducer } from './producer.js';
@@ -23,22 +24,11 @@ import { createWorkerMethods } from './worker.js';
 
 type Options = Partial<WorkerOptions & Pick<QueueEventsOptions, 'lastEventId'>>;
 type Role = 'queue' | 'worker' | 'listener';
-type AsyncMethod = (...args: never[]) => Promise<unknown>;
+type Methods = Pick<IQueueBackend, MethodName>;
 
 /** How often a worker looks for the settings that workers of 0.4.0 have left behind. */
 const UPGRADE_CHECK_MS = 5000;
 const SIBLINGS_MAX = 256;
-
-const READ_METHODS = /^(get|is|has|paginate)/;
-/** The methods that can need several requests. */
-const LONG_METHODS =
-  /^(setQueueMeta|removeQueueMetaFields|retryFinishedJobs|promoteJobs|cleanJobsByState|drain|obliterate)$/;
-/** The methods whose command can wait for a cached key, so that a later command would overtake it. */
-const KEY_METHODS = /^(add|remove|delete)(JobScheduler|DeduplicationKey)$/;
-
-/** The methods that wait for the cluster by themselves, or do not need it. */
-const UNGATED_METHODS =
-  /^(waitUntilReady|setName|readEvents|moveToActive|waitForJob|isFinished|moveStalledJobsToWait|disconnect(Blocking)?|reconnectBlocking)$/;
 
 function openConnection(
   shared: SharedState,
@@ -98,7 +88,7 @@ export function createBackend(
         registration.open(clientName(options.name ? `:w:${options.name}` : '')),
       ]);
     starting ??= connection
-      .run(() => shared.calls.run(queue.tag, start), true)
+      .run(() => queue.pipeline.run('change', start), true)
       .catch((error: unknown) => {
         starting = undefined;
         throw error;
@@ -119,32 +109,16 @@ export function createBackend(
     await connection.close();
   }
 
-  const ordered = {
+  const methods: Methods = {
+    ...createProducer(queue),
+    ...worker,
     ...createJobMethods(queue),
     ...createChildMethods(queue),
     ...createListingMethods(queue),
     ...createBulkMethods(queue),
     ...createSchedulerMethods(queue),
     ...createSettingsMethods(queue),
-  };
-  const methods = {
-    ...createProducer(queue),
-    ...worker,
-    ...wrapMethods(ordered, (name) =>
-      READ_METHODS.test(name)
-        ? (call) => queue.readInOrder(call)
-        : (call) => queue.changeInOrder(call, LONG_METHODS.test(name) || KEY_METHODS.test(name)),
-    ),
     getMetrics: metrics.getMetrics,
-    /** `waitUntilFinished()` does not catch a failure of this call, which would therefore end the process. */
-    async isFinished(jobId, withValue) {
-      const read = () => queue.readInOrder(() => ordered.isFinished(jobId, withValue));
-      if (!withValue) return await connection.track(read);
-      const status = await persist(read).catch((error: Error): [number, string] => [-1, error.message]);
-      return status ?? [-1, `queue ${name} is closed`];
-    },
-    moveStalledJobsToWait: async () =>
-      (await persist(() => shared.calls.run(queue.tag, worker.moveStalledJobsToWait))) ?? [],
     async waitUntilReady() {
       // BullMQ calls this before each completion.
       if (wasReady && connection.problem === undefined) return;
@@ -182,7 +156,7 @@ export function createBackend(
     // Concord has neither orphaned jobs nor this key.
     removeOrphanedJobs: async () => 0,
     removeDeprecatedPriorityKey: async () => 0,
-  } satisfies Partial<IQueueBackend>;
+  };
 
   const identity = {
     /** Shows that a queue uses this backend, and its name in Concord. */
@@ -208,21 +182,27 @@ export function createBackend(
     },
   };
   const rethrow = (error: unknown) => Promise.reject(toBullMQError(shared.library, error));
-  const guarded = wrapMethods(methods, (name) =>
-    UNGATED_METHODS.test(name) ? (call) => call().catch(rethrow) : (call) => connection.track(call).catch(rethrow),
-  );
-  const backend = Object.assign(emitter, guarded, identity);
+  function applyRule({ order, outage }: MethodRule, call: () => Promise<unknown>): Promise<unknown> {
+    const inOrder = order === undefined ? call : () => queue.pipeline.run(order, call);
+    return outage === 'fail' ? connection.track(inOrder) : outage === 'retry' ? persist(inOrder) : inOrder();
+  }
+  const guarded = Object.fromEntries(
+    Object.entries(methods).map(([name, method]: [string, (...args: never[]) => Promise<unknown>]) => {
+      const rule = METHOD_RULES[name as MethodName];
+      return [name, (...args: never[]) => applyRule(rule, () => method(...args)).catch(rethrow)];
+    }),
+  ) as Methods;
+  const backend = Object.assign(emitter, guarded, identity, {
+    moveStalledJobsToWait: async () => (await guarded.moveStalledJobsToWait()) ?? [],
+    /** `waitUntilFinished()` does not catch a failure of this call, which would therefore end the process. */
+    async isFinished(jobId, withValue) {
+      const status = await guarded
+        .isFinished(jobId, true)
+        .catch((error: Error): [number, string] => [-1, error.message]);
+      const [code, value] = (status as [number, string] | undefined) ?? [-1, `queue ${name} is closed`];
+      return withValue ? [code, value] : code;
+    },
+  } satisfies Partial<Methods>);
   return Object.defineProperty(backend, 'closing', { get: () => closing }) as typeof backend &
     Pick<IQueueBackend, 'closing'>;
-}
-
-function wrapMethods<Methods extends Record<string, AsyncMethod>>(
-  methods: Methods,
-  wrapperOf: (name: string) => (call: () => Promise<unknown>) => Promise<unknown>,
-): Methods {
-  const entries = Object.entries(methods).map(([name, method]) => {
-    const wrap = wrapperOf(name);
-    return [name, (...args: never[]) => wrap(() => method(...args))];
-  });
-  return Object.fromEntries(entries) as Methods;
 }

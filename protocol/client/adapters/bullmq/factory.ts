@@ -5,8 +5,8 @@ import type { Cluster, ConnectOptions } from '../../types.js';
 import { checkDuration, describeValue, emitStoreWarning, OptionNames, throwInvalid } from '../key-space.js';
 import { AddBatcher } from './add-batcher.js';
 import { createBackend } from './backend.js';
-import { CallLimiter } from './call-limiter.js';
 import type { BullMQLibrary } from './failures.js';
+import { Pipelines } from './pipeline.js';
 import { SharedClient } from './shared-client.js';
 import type { SharedState } from './shared-state.js';
 
@@ -50,10 +50,11 @@ export function createFactory(
     throwInvalid(`\`priority\` must be a function, got ${describeValue(priority)}`);
   const given_ms = checkDuration('timeout_ms', timeout_ms);
   const warnings = new Set<string>();
+  const client = new SharedClient('queue' in source ? source : toConnectOptions(source));
   const shared: SharedState = {
     library,
-    client: new SharedClient('queue' in source ? source : toConnectOptions(source)),
-    calls: new CallLimiter(),
+    client,
+    pipelines: new Pipelines(client),
     adds: new AddBatcher(),
     mapPriority: priority,
     timeout_ms: given_ms || DEFAULT_TIMEOUT_MS,

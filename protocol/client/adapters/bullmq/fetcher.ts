@@ -8,10 +8,10 @@ import { encodeValue } from '../../../encoding/user-value.js';
 import type { ArgumentOf, ResultOf } from '../../../schema/operations.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, FetchFields } from '../../../schema/services/bullmq.js';
-import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
+import { workerIdOf } from '../../../schema/services/bullmq-format.js';
 import { hasCode } from './failures.js';
 import type { NativeQueue } from './native-queue.js';
-import { nextChunk } from './native-queue.js';
+import { type Batcher, COMMAND_JOBS_MAX } from './pipeline.js';
 import { WorkerSlots } from './slots.js';
 
 export type Delivered = ResultOf<'queue.work'>[number];
@@ -43,14 +43,11 @@ const WAIT_MS_PER_BACKEND = 12;
 /** BullMQ adds a scheduler's next job before it asks for another job. Fetched jobs wait for that for up to this time. */
 const SCHEDULING_MS_MAX = 1000;
 const SCHEDULING_POLL_MS = 10;
-const JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 /** The cluster redelivers a job whose arrival is not confirmed within 30 s, so the jobs of a later response must not start. */
 const RESPONSE_MS_MAX = 20_000;
 
-/** The tokens that BullMQ's worker generates for itself. They never leave its process, so the cluster need not store them. */
-const OWN_TOKEN = /^[0-9a-f-]{36}:\d+$/;
-
-export const isManual = (token: string | undefined) => token !== undefined && !OWN_TOKEN.test(token);
+/** The fetch of a job stores a manual token. It does not store those that BullMQ's worker generates. */
+export const isManual = (token: string | undefined) => token !== undefined && workerIdOf(token) === undefined;
 
 function bytesOf({ settlement, token }: Request): number {
   // A stored token is for one job, and a release must return the time of the limiter's window.
@@ -62,8 +59,17 @@ function bytesOf({ settlement, token }: Request): number {
 export class Fetcher {
   readonly #queue: NativeQueue;
   readonly #options: () => FetchFields;
-  readonly #unsent: Request[] = [];
-  #sending: Promise<void> | undefined;
+  readonly #batcher: Batcher<Request> = {
+    order: 'change',
+    bytesOf,
+    // The handlers of one response finish after different numbers of microtasks.
+    untilDue: () => this.#sending.then(() => new Promise(process.nextTick)),
+    send: (requests) => {
+      this.#sending = this.#send(requests);
+      return this.#sending;
+    },
+  };
+  #sending = Promise.resolve();
   #isManual = false;
 
   readonly #slots: WorkerSlots;
@@ -88,7 +94,13 @@ export class Fetcher {
 
   settle(settlement: BullMQSettlement, endedToken: string, fetchNext: boolean): Promise<Fetched> {
     const token = fetchNext ? endedToken : undefined;
-    return new Promise((resolve, reject) => this.#enqueue({ settlement, endedToken, token, resolve, reject }));
+    return new Promise((resolve, reject) => {
+      const fail = (error: unknown) => {
+        this.#slots.onEnded(endedToken, performance.now());
+        reject(error);
+      };
+      this.#enqueue({ settlement, endedToken, token, resolve, reject: fail });
+    });
   }
 
   /** Resolves when a job may be ready. */
@@ -129,9 +141,11 @@ export class Fetcher {
 
   /** Returns the jobs that BullMQ has not asked for yet, including those of a command in flight. */
   async interrupt(): Promise<void> {
-    const returned = Promise.resolve(this.#sending).then(() => {
+    // A read starts after all earlier commands have ended.
+    const untilSent = () => this.#queue.pipeline.run('read', async () => {}).catch(() => {});
+    const returned = untilSent().then(() => {
       this.#return(this.#received.splice(0));
-      return this.#sending;
+      return untilSent();
     });
     if (this.#queue.connection.problem === undefined) await returned;
   }
@@ -139,7 +153,7 @@ export class Fetcher {
   #receive(jobs: readonly Delivered[], requested: number, sent_ms: number): void {
     if (performance.now() - sent_ms > RESPONSE_MS_MAX) this.#return(jobs);
     else this.#received.push(...jobs);
-    this.#isQueueEmpty = jobs.length < Math.min(requested, JOBS_MAX);
+    this.#isQueueEmpty = jobs.length < Math.min(requested, COMMAND_JOBS_MAX);
   }
 
   /** BullMQ asks for the jobs that it has room for within this event loop iteration. */
@@ -178,17 +192,7 @@ export class Fetcher {
   }
 
   #enqueue(request: Request): void {
-    this.#unsent.push(request);
-    this.#sending ??= this.#sendAll();
-  }
-
-  async #sendAll(): Promise<void> {
-    while (this.#unsent.length > 0) {
-      // The handlers of one response finish after different numbers of microtasks.
-      await new Promise(process.nextTick);
-      await this.#send(this.#unsent.splice(0, nextChunk(this.#unsent, 0, bytesOf).length));
-    }
-    this.#sending = undefined;
+    this.#queue.pipeline.join(this.#batcher, request);
   }
 
   async #send(requests: readonly Request[]): Promise<void> {
@@ -214,13 +218,9 @@ export class Fetcher {
       if (isOwn) this.#awaitTakers();
     } catch (error) {
       // One lock or result can fail the whole command, so each job gets a command of its own.
-      const isOneJobsFault = requests.length > 1 && hasCode(error, 'WRONG_STATE', 'NO_SPACE', 'INVALID');
-      for (const request of requests)
-        if (isOneJobsFault) void this.#send([request]);
-        else {
-          this.#slots.onEnded(request.endedToken ?? '', performance.now());
-          request.reject(error);
-        }
+      if (requests.length > 1 && hasCode(error, 'WRONG_STATE', 'NO_SPACE', 'INVALID'))
+        await Promise.all(requests.map((request) => this.#send([request])));
+      else for (const { reject } of requests) reject(error);
     }
   }
 

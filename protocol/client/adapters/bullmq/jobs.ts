@@ -81,7 +81,7 @@ export function createJobMethods(queue: NativeQueue) {
     getJobData: (jobId) => getJobData(queue, jobId),
     getState,
     isJobInState: async (state, jobId) => (await getState(jobId)) === toJobState(state),
-    async isFinished(jobId, withValue) {
+    async isFinished(jobId) {
       const job = await readJob(queue, jobId, ['result']);
       let status: [number, string] = [0, ''];
       if (job === undefined)
@@ -92,7 +92,7 @@ export function createJobMethods(queue: NativeQueue) {
         ];
       else if (job.state === 'completed') status = [1, toReturnValue(decodeResult(job.parts[0] ?? null).value)];
       else if (job.state === 'failed') status = [2, (await getJobData(queue, jobId))?.failedReason ?? job.reason ?? ''];
-      return withValue ? status : status[0];
+      return status;
     },
     async getJobLogs(jobId, start, end, isAscending) {
       const [bytes] = (await readJob(queue, jobId, ['log']))?.parts ?? [];

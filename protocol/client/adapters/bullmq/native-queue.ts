@@ -1,4 +1,4 @@
-/** The native queue and the cache keys behind one BullMQ queue. Its calls take effect in their order. */
+/** The native queue and the cache keys behind one BullMQ queue. */
 
 import { decodeBody } from '../../../encoding/body-value.js';
 import { ConcordError } from '../../../errors.js';
@@ -6,16 +6,18 @@ import type { ArgumentOf, OperationName, ResultOf } from '../../../schema/operat
 import type { ValuesByName } from '../../../schema/primitives/named-values.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { ChangeFields } from '../../../schema/services/bullmq.js';
-import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../schema/services/bullmq-format.js';
 import type { Cache, Cluster, Queue } from '../../types.js';
-import { COMMAND_BYTES_MAX } from './add-batcher.js';
 import type { Connection } from './connection.js';
-import { isUnavailable, unsupported } from './failures.js';
+import { unsupported } from './failures.js';
+import { COMMAND_BYTES_MAX, COMMAND_JOBS_MAX, type Pipeline } from './pipeline.js';
 import type { SharedState } from './shared-state.js';
 
 type Options = { readonly timeout_ms: number; readonly signal?: AbortSignal };
+
+/** Redis runs other calls after this many jobs of a bulk call. The commands limit a call that skips most jobs. */
+const BULK_TURN = { jobs: 1000, commands: 32 };
 
 export class NativeQueue {
   readonly shared: SharedState;
@@ -26,11 +28,7 @@ export class NativeQueue {
   readonly name: string;
   readonly connection: Connection;
   readonly tag: string;
-  /** Counts the calls of `inOrder`, so that a batch can tell whether it is still the last call. */
-  callCount = 0;
-  /** Resolves when the calls that later ones must wait for have ended. */
-  #barrier: Promise<unknown> | undefined;
-  #lastChange: Promise<void> | undefined;
+  readonly pipeline: Pipeline;
   #sharedStatus: Promise<ResultOf<'bullmq.status'>> | undefined;
 
   constructor(connection: Connection, prefix: string, name: string) {
@@ -40,6 +38,7 @@ export class NativeQueue {
     this.qualifiedName = `${prefix}:${name}`;
     this.tag = connection.tagOf(prefix);
     this.name = this.tag + name;
+    this.pipeline = this.shared.pipelines.of(connection, this.tag);
   }
 
   /** @throws ConcordError CLOSED */
@@ -101,48 +100,6 @@ export class NativeQueue {
     return keys;
   }
 
-  /**
-   * Starts `call` after the earlier calls. Commands keep their order anyway, so later calls wait for the end of this one
-   * only if it `isLong`, that is, if it can need further requests. An outage fails the waiting calls too.
-   */
-  inOrder<T>(call: () => Promise<T>, isLong = false): Promise<T> {
-    this.callCount++;
-    const run = (error: unknown) => {
-      if (!isUnavailable(error)) return this.shared.calls.run(this.tag, call);
-      throw new ConcordError(error.code, `it waited for an earlier call, which failed (${error.message})`, {
-        definite: true,
-      });
-    };
-    const result = this.#barrier?.then(run) ?? this.shared.calls.run(this.tag, call);
-    if (!isLong) return result;
-    const barrier = result.then(
-      () => {},
-      (error: unknown) => error,
-    );
-    this.#barrier = barrier;
-    void barrier.then(() => {
-      if (this.#barrier === barrier) this.#barrier = undefined;
-    });
-    return result;
-  }
-
-  /** Like `inOrder`. A read does not pass through the log, so it could overtake the commands in flight. */
-  readInOrder<T>(read: () => Promise<T>): Promise<T> {
-    return this.inOrder(() => this.#lastChange?.then(read) ?? read());
-  }
-
-  changeInOrder<T>(change: () => Promise<T>, isLong: boolean): Promise<T> {
-    return this.inOrder(() => {
-      const result = change();
-      const forget = () => {
-        if (this.#lastChange === ended) this.#lastChange = undefined;
-      };
-      const ended: Promise<void> = result.then(forget, forget);
-      this.#lastChange = ended;
-      return result;
-    }, isLong);
-  }
-
   async command<N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
@@ -186,24 +143,24 @@ export class NativeQueue {
   /** Runs all pages of a bulk call. */
   async manage(action: ArgumentOf<'bullmq.manage'>[0], fields: ValuesByName<ArgumentOf<'bullmq.manage'>[1][number]>) {
     const jobIds: string[] = [];
-    for (let cursor: number[] | undefined; ; ) {
+    const { endBulkTurn } = this.pipeline;
+    for (let cursor: number[] | undefined, commands = 1; ; commands++) {
       const [count, next, ids] = await this.command('bullmq.manage', [
         action,
         toPairs<ArgumentOf<'bullmq.manage'>[1][number]>({ ...fields, cursor }),
       ]);
       jobIds.push(...ids);
       if (next.length === 0) return { count, jobIds };
+      if (count >= BULK_TURN.jobs || commands >= BULK_TURN.commands) endBulkTurn?.();
       cursor = next;
     }
   }
 }
 
-const JOBS_PER_COMMAND_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
-
 /** Returns the items from `start` that fit into one command, and at least one. */
 export function nextChunk<T>(items: readonly T[], start: number, bytesOf: (item: T) => number): T[] {
   let bytes = 0;
-  return items.slice(start, start + JOBS_PER_COMMAND_MAX).filter((item, i) => {
+  return items.slice(start, start + COMMAND_JOBS_MAX).filter((item, i) => {
     bytes += bytesOf(item);
     return i === 0 || bytes <= COMMAND_BYTES_MAX;
   });

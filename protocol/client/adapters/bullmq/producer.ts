@@ -14,6 +14,7 @@ import type { Connection } from './connection.js';
 import { hasCode, isUnavailable, toRefusalError } from './failures.js';
 import { checkSize, DATA_BYTES_MAX, toMs, toNativeName, toPlacement, toReference } from './job-format.js';
 import { NativeQueue, nextChunk } from './native-queue.js';
+import type { Batcher } from './pipeline.js';
 
 type FlowEntry = Parameters<IQueueBackend['addFlow']>[0][number];
 
@@ -28,27 +29,14 @@ const TEXT_BYTES_MAX = BULLMQ_SERVICE.limits.bullmq_text_length_max.value;
 const LISTED_CHILDREN_MAX = 1000;
 
 export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob' | 'addJobs' | 'addFlow'> {
-  let open: { readonly additions: Addition[]; readonly call: number } | undefined;
-
-  function add(job: BullMQJob): Promise<Verdict> {
-    if (open?.call !== queue.callCount) {
-      const additions: Addition[] = [];
-      const seal = () => {
-        if (open?.additions === additions) open = undefined;
-      };
-      const send = async () => {
-        await queue.shared.adds.untilIterationEnd();
-        seal();
-        await sendAll(queue, additions);
-      };
-      queue.inOrder(send, true).catch((error: unknown) => {
-        seal();
-        for (const { reject } of additions) reject(error);
-      });
-      open = { additions, call: queue.callCount };
-    }
-    return new Promise((resolve, reject) => open?.additions.push({ job, resolve, reject }));
-  }
+  const batcher: Batcher<Addition> = {
+    order: 'exclusive',
+    bytesOf: ({ job }) => bytesOf(job),
+    untilDue: () => queue.shared.adds.untilIterationEnd(),
+    send: (additions) => sendAll(queue, additions),
+  };
+  const add = (job: BullMQJob) =>
+    new Promise<Verdict>((resolve, reject) => queue.pipeline.join(batcher, { job, resolve, reject }));
 
   function toJobId(verdict: Verdict, { parentKey }: JobJson): string {
     if (typeof verdict === 'number') throw toRefusalError(verdict, { parentKey, command: 'addJob' });
@@ -69,7 +57,10 @@ export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob'
       return await Promise.all(adding);
     },
     async addFlow(entries) {
-      const verdicts = entries.length === 0 ? [] : await queue.inOrder(() => addFlows(queue.connection, entries), true);
+      if (entries[0] === undefined) return [];
+      const { connection, shared } = queue;
+      const pipeline = shared.pipelines.of(connection, connection.tagOf(entries[0].prefix));
+      const verdicts = await pipeline.run('exclusive', () => addFlows(connection, entries));
       return verdicts.map((verdict) => [null, typeof verdict === 'number' ? -verdict : verdict]);
     },
   };
@@ -77,7 +68,7 @@ export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob'
 
 async function sendAll(queue: NativeQueue, additions: readonly Addition[]): Promise<void> {
   for (let start = 0; start < additions.length; ) {
-    const jobs = nextChunk(additions, start, ({ job }) => bytesOf(job)).map(({ job }) => job);
+    const jobs = additions.slice(start).map(({ job }) => job);
     try {
       for (const verdict of await queue.shared.adds.send(queue, jobs)) additions[start++]?.resolve(verdict);
     } catch (error) {

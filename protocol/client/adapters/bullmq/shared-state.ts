@@ -1,7 +1,7 @@
 /** The state of a backend factory. */
 import type { AddBatcher } from './add-batcher.js';
-import type { CallLimiter } from './call-limiter.js';
 import type { BullMQLibrary } from './failures.js';
+import type { Pipelines } from './pipeline.js';
 import type { SharedClient } from './shared-client.js';
 
 /** A job that a worker of this process has received. */
@@ -15,7 +15,7 @@ export interface JobLock {
 export interface SharedState {
   readonly library: BullMQLibrary;
   readonly client: SharedClient;
-  readonly calls: CallLimiter;
+  readonly pipelines: Pipelines;
   readonly adds: AddBatcher;
   readonly mapPriority: ((priority: number) => number) | undefined;
   readonly timeout_ms: number;

@@ -1,0 +1,126 @@
+import { setImmediate } from 'node:timers/promises';
+import { expect } from 'chai';
+import {
+  type Batcher,
+  type Order,
+  type Pipeline,
+  Pipelines,
+} from '../../../protocol/client/adapters/bullmq/pipeline.js';
+import type { Cluster } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import { routeQueue } from '../../../protocol/schema/routing.js';
+
+const GROUPS = ['c', 's0', 's1', 's2', 's3'];
+const range = (length: number) => [...Array(length).keys()];
+const shardOf = (tag: string) => routeQueue(tag, GROUPS.length - 1).group;
+const TAG = '{bull}';
+const TAGS = range(32).map((i) => `{p${i}}`);
+const NEIGHBOUR_TAG = TAGS.find((tag) => shardOf(tag) === shardOf(TAG)) as string;
+const DISTANT_TAG = TAGS.find((tag) => shardOf(tag) !== shardOf(TAG)) as string;
+
+describe('the pipeline of a BullMQ connection', () => {
+  let pipelines: Pipelines;
+  let pipeline: Pipeline;
+  /** The calls that have started and not ended, each with the function that ends it. */
+  let running: Map<string, (error?: unknown) => void>;
+
+  beforeEach(() => {
+    pipelines = new Pipelines({ cluster: { groups: GROUPS } as unknown as Cluster });
+    pipeline = pipelines.of({}, TAG);
+    running = new Map();
+  });
+
+  const start = (name: string) =>
+    new Promise<void>((resolve, reject) => running.set(name, (error) => (error ? reject(error) : resolve())));
+  const call = (order: Order, name: string, target = pipeline) =>
+    target.run(order, () => start(name)).catch((error: ConcordError) => error);
+
+  /** Ends these calls, and returns the calls that run afterwards. */
+  async function end(names: readonly string[], error?: unknown): Promise<string[]> {
+    for (const name of names) {
+      running.get(name)?.(error);
+      running.delete(name);
+    }
+    await setImmediate();
+    return [...running.keys()];
+  }
+
+  function createBatcher(untilDue: () => Promise<unknown>) {
+    const batcher: Batcher<{ name: string; bytes: number; reject(): void }> = {
+      order: 'change',
+      bytesOf: ({ bytes }) => bytes,
+      untilDue,
+      send: (items) => start(items.map(({ name }) => name).join('+')),
+    };
+    return (name: string, bytes = 1) => pipeline.join(batcher, { name, bytes, reject() {} });
+  }
+
+  it('overlaps only consecutive reads and consecutive changes', async () => {
+    for (const [i, order] of (
+      ['change', 'change', 'read', 'read', 'change', 'exclusive', 'exclusive'] as const
+    ).entries())
+      void call(order, `${order} ${i}`);
+    const phases = [await end([])];
+    while (running.size > 0) phases.push(await end([...running.keys()]));
+    expect(phases).to.eql([
+      ['change 0', 'change 1'],
+      ['read 2', 'read 3'],
+      ['change 4'],
+      ['exclusive 5'],
+      ['exclusive 6'],
+      [],
+    ]);
+  });
+
+  it('starts later calls once a bulk call has ended its turn', async () => {
+    void call('bulk', 'clean');
+    void call('exclusive', 'add');
+    void call('read', 'count');
+    expect(await end([])).to.eql(['clean']);
+    pipeline.endBulkTurn?.();
+    expect(await end([])).to.eql(['clean', 'add']);
+    expect(await end(['clean'])).to.eql(['add']);
+  });
+
+  it('keeps a batch behind the calls that wait for a free slot', async () => {
+    const logs = range(600).map((i) => `log ${i}`);
+    for (const name of logs) void call('change', name);
+    createBatcher(async () => {})('complete');
+    expect(await end([])).to.eql(logs.slice(0, 512));
+    expect(await end(logs.slice(0, 512))).to.eql([...logs.slice(512), 'complete']);
+  });
+
+  it('sends a batch early if another call follows it, or if it is full', async () => {
+    const join = createBatcher(() => new Promise(() => {}));
+    for (const name of 'ab') join(name);
+    expect(await end([])).to.eql([]);
+    void call('change', 'log');
+    join('c');
+    join('d', 1 << 20);
+    expect(await end([])).to.eql(['a+b', 'log', 'c']);
+  });
+
+  it("lets the connections of a shard take turns at the shard's limit", async () => {
+    for (const i of range(2000)) void call('read', `burst ${i}`);
+    void call('read', 'other', pipelines.of({}, NEIGHBOUR_TAG));
+    expect(await end([])).not.to.include('other');
+    expect(await end(['burst 0', 'burst 1'])).to.include('other');
+  });
+
+  it('neither delays nor fails the calls to other shards while a shard has no leader', async () => {
+    const burst = range(1000).map((i) => call('change', `burst ${i}`));
+    const neighbour = call('read', 'neighbour', pipelines.of({}, NEIGHBOUR_TAG));
+    void call('read', 'distant', pipelines.of({}, DISTANT_TAG));
+    expect(await end([])).to.include('distant');
+    await end(['burst 0'], new ConcordError('NO_LEADER'));
+    for (const error of await Promise.all([...burst.slice(512), neighbour]))
+      expect(error).to.include({ code: 'NO_LEADER', definite: true });
+    expect(running.size).to.equal(512);
+  });
+
+  it('continues after a call that the cluster has refused', async () => {
+    void call('exclusive', 'add');
+    void call('read', 'count');
+    expect(await end(['add'], new ConcordError('QUEUE_FULL'))).to.eql(['count']);
+  });
+});
