@@ -62,6 +62,10 @@ export class DirectKeys {
     return tryDecode(value);
   }
 
+  isBoundTo(key: string, session: number): boolean {
+    return this.#arbiter.directory.bindings.isBoundTo(key, session);
+  }
+
   findBlock(key: string): BlockedKey | undefined {
     const line = key === this.heldKey ? undefined : this.#arbiter.directory.lines.get(key);
     const isBlocked =

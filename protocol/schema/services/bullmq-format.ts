@@ -58,7 +58,7 @@ export interface StoredScheduler {
   readonly endDate?: number | undefined;
 }
 
-export type BullMQKeyKind = 'scheduler' | 'deduplication' | 'meta' | 'metrics' | 'client';
+export type BullMQKeyKind = 'scheduler' | 'deduplication' | 'meta' | 'metrics' | 'client' | 'worker';
 
 /** Returns a cache key of a queue. Without `id`, the result is the start of all keys of that kind. */
 export function bullMQKeyOf(queue: string, kind: BullMQKeyKind, id = ''): string {

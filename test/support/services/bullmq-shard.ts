@@ -18,9 +18,9 @@ export class BullMQShard {
   readonly pair: ReplicaPair;
   readonly #clients: SimulatedClients;
 
-  constructor(limits: MachineLimits = {}) {
+  constructor(limits: MachineLimits = {}, rulesVersion = RULES_V7) {
     this.pair = new ReplicaPair('s0', limits);
-    this.pair.rulesVersion = RULES_V7;
+    this.pair.rulesVersion = rulesVersion;
     this.#clients = new SimulatedClients(this.pair, () => {});
     for (const _ of [CLIENT, OTHER_CLIENT]) this.#clients.openSession();
     this.#clients.propose(encodeTimestampEntry(NOW, false), () => 'date');

@@ -4,8 +4,9 @@ import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQSettlement, FetchFields, SettlementFields } from '../../../../protocol/schema/services/bullmq.js';
 import { BULLMQ_SERVICE, type REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
-import { countersOf } from '../../../../protocol/schema/services/bullmq-format.js';
+import { bullMQKeyOf, countersOf, workerIdOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { RULES_V7 } from '../../../engine/rules.js';
 import type { Command, Effects, Instant, Outcome, Position } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { MessageLocation } from '../../messages/backlog.js';
@@ -39,7 +40,7 @@ const TOKEN_ROW: JobRowCodec<{ readonly delivery: number; readonly token: string
 export class Attempts {
   readonly #jobs: StoredJobs;
   readonly #lifecycle: MessageLifecycle;
-  /** The tokens of manually fetched jobs. */
+  /** The tokens of manually fetched jobs, and of the jobs whose processor has extended its lock. */
   readonly #tokens;
 
   constructor(jobs: StoredJobs) {
@@ -59,10 +60,24 @@ export class Attempts {
     const isProven = (delivery ?? token) !== undefined;
     if (location?.page.stateAt(location.slot) !== STATES.taken) return isProven ? 'missingLock' : 'wrongState';
     if (isProven && !this.#jobs.isLocked(queue, id, at)) return 'missingLock';
-    const current = this.#lifecycle.deliveryNumbers.lastNumber(queue, id, location.page.recordAt(location.slot).bits);
+    const { bits, holder } = location.page.recordAt(location.slot);
+    const current = this.#lifecycle.deliveryNumbers.lastNumber(queue, id, bits);
     if (!isProven || delivery === current) return undefined;
     const stored = this.#tokens.get(queue, id);
-    return stored?.delivery === current && stored.token === token ? undefined : 'lockMismatch';
+    if (stored?.delivery === current) return stored.token === token ? undefined : 'lockMismatch';
+    // A worker fetches jobs before BullMQ generates their tokens, so only the token's worker can be verified.
+    const worker = at.rulesVersion >= RULES_V7 && delivery === undefined ? workerIdOf(token ?? '') : undefined;
+    return worker && this.#jobs.keys.isBoundTo(bullMQKeyOf(queue, 'worker', worker), holder)
+      ? undefined
+      : 'lockMismatch';
+  }
+
+  /** Makes a processor's token the only valid one of the current delivery. `checkLock` must have accepted it. */
+  storeToken(queue: string, id: number, token: string | undefined, at: Instant): void {
+    if (at.rulesVersion < RULES_V7 || token === undefined || workerIdOf(token) === undefined) return;
+    const { page, slot } = this.#locate(queue, id);
+    const delivery = this.#lifecycle.deliveryNumbers.lastNumber(queue, id, page.recordAt(slot).bits);
+    if (this.#tokens.get(queue, id)?.delivery !== delivery) this.#tokens.put(queue, id, { delivery, token });
   }
 
   /** Settles all jobs, or none and returns why. */

@@ -184,6 +184,7 @@ export class JobChanges {
 
   #extendLock(id: number, fields: ChangeFields, { queue, session, at }: BullMQContext): number {
     if (this.#attempts.checkLock(queue, id, fields, at) !== undefined) return 0;
+    this.#attempts.storeToken(queue, id, fields.token, at);
     const until = at.time + visibilityOfLock(fields.value ?? 0);
     this.#lifecycle.extendDelivery(queue, this.#lifecycle.locate(queue, id) as MessageLocation, session, until);
     return 1;

@@ -96,7 +96,7 @@ export function createBackend(
     await starting;
   }
 
-  const worker = createWorkerMethods(queue, options, metrics, startWorker, new Retries(onTemporaryError));
+  const worker = createWorkerMethods(queue, options, metrics, registration, startWorker, new Retries(onTemporaryError));
 
   async function disconnect(force = false): Promise<void> {
     stream?.close();

@@ -92,7 +92,9 @@ export function createBulkMethods(queue: NativeQueue) {
       if (!force && counts[BULLMQ_STATES.indexOf('active')])
         throw toRefusalError(REFUSALS.activeJobs, { command: 'obliterate' });
       // The schedulers go first, so that none adds a job to the deleted queue. Connected clients stay registered.
-      const keys = (await queue.keysFrom(`${queue.name}:`)).filter((key) => !key.startsWith(queue.keyOf('client')));
+      const keys = (await queue.keysFrom(`${queue.name}:`)).filter(
+        (key) => !key.startsWith(queue.keyOf('client')) && !key.startsWith(queue.keyOf('worker')),
+      );
       await queue.cache.deleteMany(keys, queue.writeOptions);
       await queue.manage('obliterate', { force: Boolean(force) }).catch(rethrowRefusal({ command: 'obliterate' }));
       return 0;

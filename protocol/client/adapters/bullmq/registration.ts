@@ -1,6 +1,8 @@
-/** Lists workers and listeners for `getWorkers()`. Each has a cache key that ends with its client's session. */
+/** The cache keys of workers and listeners, which end with their client's session. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
+import { getOrInsert } from '../../../util/maps.js';
 import type { KeyRegistration } from '../../types.js';
 import { isUnavailable } from './failures.js';
 import type { NativeQueue } from './native-queue.js';
@@ -11,35 +13,49 @@ const CLOSE_WAIT_MS = 1000;
 
 export class ClientRegistration {
   readonly #queue: NativeQueue;
-  #key: Promise<KeyRegistration | undefined> | undefined;
+  readonly #keys = new Map<BullMQKeyKind, Promise<KeyRegistration | undefined>>();
+  #workerId: string | undefined;
   #isClosed = false;
 
   constructor(queue: NativeQueue) {
     this.#queue = queue;
   }
 
-  /** Only `getWorkers()` depends on the key, so a refusal is no error. The caller must retry after an outage. */
+  /** Lists the client in `getWorkers()`. The caller must retry after an outage. */
   async open(name: string): Promise<void> {
     if (this.#isClosed) return;
-    const { cache, cluster, shared } = this.#queue;
-    const client: RegisteredClient = { sendsOptions: true, name, id: cluster.clientId, since: Date.now() };
-    this.#key ??= cache
-      .register(this.#queue.keyOf('client', randomUUID()), client, { timeout_ms: shared.timeout_ms, onError() {} })
-      .catch((error: Error) => {
-        if (!isUnavailable(error))
-          return void shared.warnOnce(`queue ${this.#queue.name} does not list this client: ${error.message}`);
-        this.#key = undefined;
-        throw error;
-      });
-    await this.#key;
+    const client: RegisteredClient = { sendsOptions: true, name, id: this.#queue.cluster.clientId, since: Date.now() };
+    await this.#register('client', randomUUID(), client, 'does not list this client');
+  }
+
+  /** Lets other processes use the lock tokens of the worker. Returns the id of the first call. */
+  async publishWorkerId(id: string): Promise<string> {
+    this.#workerId ??= id;
+    if (!this.#isClosed)
+      await this.#register('worker', this.#workerId, true, "may reject this worker's tokens in other processes");
+    return this.#workerId;
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    // If the cluster is unreachable, the key expires with the session.
-    const deletion = this.#key?.then((key) => key?.close()).catch(() => {});
-    if (deletion !== undefined && this.#queue.connection.problem === undefined)
-      await Promise.race([deletion, sleep(CLOSE_WAIT_MS, 0, { ref: false })]);
+    // If the cluster is unreachable, the keys expire with the session.
+    const deletions = Array.from(this.#keys.values(), (key) => key.then((key) => key?.close()).catch(() => {}));
+    if (deletions.length > 0 && this.#queue.connection.problem === undefined)
+      await Promise.race([Promise.all(deletions), sleep(CLOSE_WAIT_MS, 0, { ref: false })]);
+  }
+
+  /** Jobs run without the key, so a refusal is only a warning. */
+  #register(kind: BullMQKeyKind, id: string, value: unknown, consequence: string): Promise<unknown> {
+    const { cache, shared, name } = this.#queue;
+    return getOrInsert(this.#keys, kind, () =>
+      cache
+        .register(this.#queue.keyOf(kind, id), value, { timeout_ms: shared.timeout_ms, onError() {} })
+        .catch((error: Error) => {
+          if (!isUnavailable(error)) return void shared.warnOnce(`queue ${name} ${consequence}: ${error.message}`);
+          this.#keys.delete(kind);
+          throw error;
+        }),
+    );
   }
 }
 

@@ -6,7 +6,7 @@ import { encodeValue } from '../../../encoding/user-value.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, SettlementFields } from '../../../schema/services/bullmq.js';
 import { REFUSALS } from '../../../schema/services/bullmq.js';
-import type { BullMQState } from '../../../schema/services/bullmq-format.js';
+import { type BullMQState, workerIdOf } from '../../../schema/services/bullmq-format.js';
 import { hasCode, isRefusal, rethrowRefusal } from './failures.js';
 import type { Fetched } from './fetcher.js';
 import { Fetcher, isManual } from './fetcher.js';
@@ -22,6 +22,7 @@ import {
 import { describeFailedChild, readJob } from './jobs.js';
 import type { JobMetrics } from './metrics.js';
 import type { NativeQueue } from './native-queue.js';
+import type { ClientRegistration } from './registration.js';
 import type { Retries } from './retries.js';
 
 /** The fields that BullMQ stores after a failed attempt. `tm` is the telemetry metadata. */
@@ -52,18 +53,21 @@ export function createWorkerMethods(
   queue: NativeQueue,
   options: Partial<WorkerOptions>,
   metrics: JobMetrics,
+  registration: ClientRegistration,
   whenReady: () => Promise<void>,
   retries: Retries,
 ) {
   const { locks } = queue.shared;
   const { maxStalledCount = 1, name: workerName } = options;
+  const lock_ms = () => toVisibility(options.lockDuration ?? 30_000);
   const fetcher = new Fetcher(queue, options.concurrency, () => ({
-    lock_ms: toVisibility(options.lockDuration ?? 30_000),
+    lock_ms: lock_ms(),
     worker: workerName ? clipText(String(workerName), 255) : undefined,
     limiter:
       options.limiter?.max === undefined ? undefined : [toMs(options.limiter.max), toMs(options.limiter.duration)],
   }));
   const stalledIds: string[] = [];
+  let publishedId: string | undefined;
   const keyOf = (jobId: string) => `${queue.name}:${jobId}`;
 
   async function start(job: Fetched, token: string): Promise<NextJob> {
@@ -72,7 +76,15 @@ export function createWorkerMethods(
     const { name, key: jobId = String(id), state, failed_child } = fromPairs(propertyList) as Properties;
     // A large state is not delivered with its job.
     const saved = decodeSavedState(state === null ? (await readJob(queue, jobId, ['saved']))?.parts[0] : state);
-    if (!isManual(token)) locks.set(keyOf(jobId), { token, id, delivery });
+    const workerId = workerIdOf(token);
+    if (workerId !== undefined) {
+      locks.set(keyOf(jobId), { token, id, delivery });
+      // The next job repeats a failed call.
+      publishedId ??= await registration.publishWorkerId(workerId).catch(() => undefined);
+      // The extension stores the token, so that the token of an earlier attempt in this worker becomes invalid.
+      if (delivery > 1 || workerId !== publishedId)
+        queue.pipeline.run('change', () => extendLock(jobId, token, lock_ms())).catch(() => {});
+    }
     const json = toJobJson(jobId, parseBody(decodeBody(body), name), 'active', failures, saved);
     json.processedOn = Date.now();
     if (workerName) json.processedBy = workerName;
@@ -93,7 +105,10 @@ export function createWorkerMethods(
   ): [job: number | string, proof: { delivery?: number; token?: string }] {
     const lock = locks.get(keyOf(jobId));
     if (lock !== undefined && lock.token === token) return [lock.id, { delivery: lock.delivery }];
-    return [toReference(jobId), (token ?? ANY_TOKEN) === ANY_TOKEN ? {} : { token: String(token) }];
+    if (token === undefined || token === null || token === ANY_TOKEN) return [toReference(jobId), {}];
+    // The cluster might accept any token of the job's worker. With the suffix, it rejects this one.
+    const isOtherSlot = lock !== undefined && workerIdOf(String(token)) === workerIdOf(lock.token);
+    return [toReference(jobId), { token: isOtherSlot ? `${token}!` : String(token) }];
   }
 
   /** Resolves with undefined if the job need not wait for children, and so stays active. */
@@ -131,7 +146,11 @@ export function createWorkerMethods(
 
   function extendLock(jobId: string, token: string, duration_ms: number): Promise<number> {
     const [job, proof] = prove(jobId, token);
-    return queue.change(job, 'extend', { token: '', ...proof, value: toMs(duration_ms) });
+    return queue.change(job, 'extend', {
+      token: token === ANY_TOKEN ? '' : String(token ?? ''),
+      ...proof,
+      value: toMs(duration_ms),
+    });
   }
 
   return {
