@@ -9,7 +9,7 @@ import type { ChangeFields } from '../../../schema/services/bullmq.js';
 import { REFUSALS } from '../../../schema/services/bullmq.js';
 import { JOB_UPDATE_SERVICE } from '../../../schema/services/job-updates.js';
 import type { RefusedCall } from './failures.js';
-import { rethrowRefusal, toRefusalError } from './failures.js';
+import { isRefusal, rethrowRefusal, toRefusalError } from './failures.js';
 import {
   checkSize,
   DATA_BYTES_MAX,
@@ -117,7 +117,14 @@ export function createJobMethods(queue: NativeQueue) {
       }),
     changeDelay: (jobId, delay) =>
       update({ jobId, command: 'changeDelay', state: 'delayed' }, 'delay', { value: toMs(delay) }),
-    promote: (jobId) => update({ jobId, command: 'promote', state: 'delayed' }, 'promote'),
+    async promote(jobId) {
+      const call = { jobId, command: 'promote', state: 'delayed' };
+      await queue.change(toReference(jobId), 'promote').catch((error: unknown) => {
+        // Redis looks for the job only among the delayed ones.
+        if (isRefusal(error, REFUSALS.missingJob)) throw toRefusalError(REFUSALS.wrongState, call);
+        rethrowRefusal(call)(error);
+      });
+    },
     retryFinishedJob: ({ id: jobId, opts }, state, reset) =>
       update({ jobId, command: 'reprocessJob', state }, 'retry', {
         state: state === 'completed' || state === 'failed' ? state : undefined,
