@@ -72,6 +72,20 @@ describe('the pipeline of a BullMQ connection', () => {
     ]);
   });
 
+  it("lets only the changes of other jobs overtake a worker's read", async () => {
+    const change = (job: string, name: string) => {
+      pipeline.awaitReadsOf(job);
+      void call('change', `${name} ${job}`);
+    };
+    change('a', 'log');
+    void pipeline.readBeside('a', () => start('read a'));
+    change('b', 'complete');
+    change('a', 'complete');
+    expect(await end([])).to.eql(['log a', 'complete b']);
+    expect(await end(['log a', 'complete b'])).to.eql(['read a']);
+    expect(await end(['read a'])).to.eql(['complete a']);
+  });
+
   it('starts later calls once a bulk call has ended its turn', async () => {
     void call('bulk', 'clean');
     void call('exclusive', 'add');

@@ -182,14 +182,26 @@ export function createBackend(
     },
   };
   const rethrow = (error: unknown) => Promise.reject(toBullMQError(shared.library, error));
-  function applyRule({ order, outage }: MethodRule, call: () => Promise<unknown>): Promise<unknown> {
-    const inOrder = order === undefined ? call : () => queue.pipeline.run(order, call);
-    return outage === 'fail' ? connection.track(inOrder) : outage === 'retry' ? persist(inOrder) : inOrder();
+  function runInOrder({ order, subjectAt = 0 }: MethodRule, args: unknown[], call: () => Promise<unknown>) {
+    if (role === 'worker') {
+      // The argument is a job, or the id of a job or scheduler.
+      const subject = Object(args[subjectAt]).id ?? args[subjectAt];
+      if (order === 'read') return queue.pipeline.readBeside(subject, call);
+      queue.pipeline.awaitReadsOf(subject);
+    }
+    return order === undefined ? call() : queue.pipeline.run(order, call);
   }
   const guarded = Object.fromEntries(
     Object.entries(methods).map(([name, method]: [string, (...args: never[]) => Promise<unknown>]) => {
       const rule = METHOD_RULES[name as MethodName];
-      return [name, (...args: never[]) => applyRule(rule, () => method(...args)).catch(rethrow)];
+      const { outage } = rule;
+      const guard = (...args: never[]) => {
+        const call = () => runInOrder(rule, args, () => method(...args));
+        return (outage === 'fail' ? connection.track(call) : outage === 'retry' ? persist(call) : call()).catch(
+          rethrow,
+        );
+      };
+      return [name, guard];
     }),
   ) as Methods;
   const backend = Object.assign(emitter, guarded, identity, {

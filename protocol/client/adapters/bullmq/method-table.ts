@@ -17,6 +17,8 @@ export interface MethodRule {
    * backend closes, and then returns undefined. Absent if the method waits for the cluster itself, or does not need it.
    */
   readonly outage?: 'fail' | 'retry';
+  /** The position of the argument that names the call's job. Default: 0. */
+  readonly subjectAt?: number;
 }
 
 const READ = { order: 'read', outage: 'fail' } as const;
@@ -79,7 +81,7 @@ export const METHOD_RULES: Readonly<Record<MethodName, MethodRule>> = {
 
   getJobData: READ,
   getState: READ,
-  isJobInState: READ,
+  isJobInState: { ...READ, subjectAt: 1 },
   isFinished: { order: 'read', outage: 'retry' },
   getJobLogs: READ,
   getDeduplicationJobId: READ,

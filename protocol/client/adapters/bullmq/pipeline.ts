@@ -40,6 +40,7 @@ export interface Batcher<Item extends Rejectable> {
 
 interface Call extends Rejectable {
   readonly order: Order;
+  readonly isBeside?: true;
   start(): Promise<unknown>;
   resolve?(value: unknown): void;
   readonly batch?: { readonly batcher: Batcher<never>; readonly items: Rejectable[]; bytes: number; isDue?: boolean };
@@ -84,6 +85,9 @@ export class Pipeline {
   #last: Call | undefined;
   #runningCount = 0;
   #runningOrder: Order = 'read';
+  #lastChange: Promise<unknown> = Promise.resolve();
+  /** For each subject, the last read of `readBeside` that has not ended. */
+  readonly #readsBySubject = new Map<unknown, Promise<unknown>>();
 
   constructor(findShard: () => Shard) {
     this.#findShard = findShard;
@@ -91,6 +95,25 @@ export class Pipeline {
 
   run<T>(order: Order, start: () => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => this.#push({ order, start, resolve, reject }));
+  }
+
+  /**
+   * Reads after the earlier changes, but lets later changes start, unless `awaitReadsOf(subject)` precedes them. In
+   * strict order, the handlers of a worker would alternate between reads and changes, at one commit per turn.
+   */
+  readBeside<T>(subject: unknown, read: () => Promise<T>): Promise<T> {
+    const start = () => this.#lastChange.then(read);
+    const result = new Promise<T>((resolve, reject) =>
+      this.#push({ order: 'change', isBeside: true, start, resolve, reject }),
+    );
+    const forget = () => this.#readsBySubject.get(subject) === ended && this.#readsBySubject.delete(subject);
+    const ended: Promise<unknown> = Promise.allSettled([result, this.#readsBySubject.get(subject)]).then(forget);
+    this.#readsBySubject.set(subject, ended);
+    return ended.then(() => result);
+  }
+
+  awaitReadsOf(subject: unknown): void {
+    if (this.#readsBySubject.has(subject)) this.#push({ order: 'exclusive', start: async () => {}, reject() {} });
   }
 
   /** Adds `item` to the last call, if that is a waiting batch with space for it. */
@@ -162,7 +185,7 @@ export class Pipeline {
       this.#advance();
     };
     if (call.order === 'bulk') this.endBulkTurn = endTurn;
-    tryAsync(call.start).then(
+    const ended = tryAsync(call.start).then(
       (value) => {
         call.resolve?.(value);
         endTurn();
@@ -175,6 +198,7 @@ export class Pipeline {
         endTurn();
       },
     );
+    if (call.order === 'change' && !call.isBeside) this.#lastChange = ended;
   }
 
   #rejectWaiting({ code, message }: ConcordError): void {
