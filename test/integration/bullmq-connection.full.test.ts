@@ -6,6 +6,7 @@ import { Redis } from 'ioredis';
 import { createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { errorOf, HOUR_MS, namesOf, ScenarioApp } from '../support/client/bullmq/scenario.js';
+import { captureWarnings } from '../support/client/warnings.js';
 import { ChildProgram } from '../support/processes/program.js';
 import { until } from '../support/until.js';
 
@@ -64,7 +65,7 @@ describe('the connection of the BullMQ backend', () => {
   it('separates the queues and flows of Redis databases, however the option is given', async () => {
     const staging = createApp({ db: 1 });
     await staging.flows().add(staging.node('parent', {}, [staging.node('child')]));
-    const connections = [{}, { db: 2 }, { url: 'redis://cache/1' }, new Redis({ db: 1, lazyConnect: true })];
+    const connections = [{}, { db: 2 }, { url: 'redis://localhost/1' }, new Redis({ db: 1, lazyConnect: true })];
     const counts = await Promise.all(
       connections.map((connection) => createApp(connection, staging.name).queue.count()),
     );
@@ -72,6 +73,33 @@ describe('the connection of the BullMQ backend', () => {
     expect(counts).to.eql([0, 0, 2, 2]);
     expect(await (await staging.take()).getChildrenValues()).to.eql({ [`bull:${staging.name}:child`]: 7 });
     expect(staging.queue.getBackend()).to.include({ concordQueue: `{bull@1}${staging.name}` });
+  });
+
+  it('warns if a queue or a flow merges the queues of two Redis servers, unless their prefixes differ', async () => {
+    const europe = createApp({ host: 'europe' });
+    const america = createApp({ host: 'america' });
+    expect(await captureWarnings(() => america.openQueue(europe.name, { prefix: 'us' }))).to.eql([]);
+    const warnings = await captureWarnings(async () => {
+      america.openQueue(europe.name);
+      await europe.flows().add(america.node('a'));
+    });
+    expect(warnings).to.have.lengthOf(2);
+    expect(warnings[0]).to.include(`europe:6379 and america:6379 are one queue on Concord, {bull}${europe.name}`);
+  });
+
+  it('rejects waitUntilFinished(), and reports an idle worker, if the application closes its client', async () => {
+    const client = await nodes.connect({ timeout_ms: 30_000 });
+    const app = createApp({}, undefined, createBullMQBackend(client));
+    const { events } = await app.listen([]);
+    const worker = app.worker(async () => {});
+    await once(worker, 'drained');
+    const job = await app.add('a', { delay: HOUR_MS });
+    const outcome = errorOf(job.waitUntilFinished(events));
+    await job.getState();
+    const [[error]] = await Promise.all([once(worker, 'error'), client.close()]);
+    expect(error.message).to.include('close queues and workers first');
+    expect(await outcome).to.include('closed');
+    expect(await errorOf(job.waitUntilFinished(events))).to.include('close queues and workers first');
   });
 
   it("keeps the queue names of the application's own client, and warns of a database and of the option repeat", async () => {

@@ -2,17 +2,22 @@
 import { ConcordError } from '../../../errors.js';
 import { onAbort } from '../../session/abort.js';
 import { tryAsync } from '../../session/arguments.js';
-import { isUnavailable, unsupported } from './failures.js';
+import { hasCode, isUnavailable, unsupported } from './failures.js';
+import { findMerge, listRedisAddresses } from './redis-servers.js';
 import type { ClientUser } from './shared-client.js';
 import type { SharedState } from './shared-state.js';
 
 /** A failover ends sooner than this. */
 const OUTAGE_AFTER_MS = 3000;
 const REPORT_INTERVAL_MS = 10_000;
+const REPLACED_TEXT = 'the cluster was replaced, as by a restore, and later calls use the new cluster';
+
+const isRefused = (problem: unknown) => hasCode(problem, 'WRONG_CLUSTER', 'LOGIN_FAILED');
 
 export interface RedisOptions {
   readonly db: number;
   readonly failsFast: boolean;
+  readonly addresses: readonly string[];
 }
 
 /** Reads BullMQ's option `connection`: the options of ioredis, or an instance of ioredis or node-redis. */
@@ -25,11 +30,12 @@ export function parseRedisOptions(connection: unknown): RedisOptions {
   const number = Number(inPath ?? inQuery ?? (db || database || 0));
   if (!Number.isSafeInteger(number) || number < 0)
     unsupported(`the database ${db ?? database}`, 'set connection.db to an integer of at least 0');
-  return { db: number, failsFast: enableOfflineQueue === false || disableOfflineQueue === true };
+  const failsFast = enableOfflineQueue === false || disableOfflineQueue === true;
+  return { db: number, failsFast, addresses: listRedisAddresses(connection) };
 }
 
 interface Waiter {
-  /** A call needs only a client, which then waits for a leader itself. */
+  /** A call needs only a connected client, which then waits for a leader itself. */
   readonly needsLeader: boolean;
   left_ms: number;
   start(): void;
@@ -47,6 +53,9 @@ export class Connection implements ClientUser {
   readonly shared: SharedState;
   readonly db: number;
   readonly failsFast: boolean;
+  /** Runs after a restore, to register a worker or listener again. */
+  restore = () => {};
+  readonly #addresses: readonly string[];
   readonly #queue: string;
   readonly #onError: (error: unknown) => void;
   readonly #waiters = new Set<Waiter>();
@@ -57,10 +66,11 @@ export class Connection implements ClientUser {
   #callCount = 0;
   #onIdle = () => {};
 
-  constructor(shared: SharedState, prefix: string, { db, failsFast }: RedisOptions, onError: (error: unknown) => void) {
+  constructor(shared: SharedState, prefix: string, options: RedisOptions, onError: (error: unknown) => void) {
     this.shared = shared;
-    this.db = db;
-    this.failsFast = failsFast;
+    this.db = options.db;
+    this.failsFast = options.failsFast;
+    this.#addresses = options.addresses;
     this.#queue = this.tagOf(prefix);
     this.#onError = onError;
   }
@@ -78,11 +88,47 @@ export class Connection implements ClientUser {
     return this.db === 0 ? `{${prefix}}` : `{${prefix}@${this.db}}`;
   }
 
+  /** Warns if this process has opened the same native queue for another Redis server. */
+  checkServer(queue: string): void {
+    const warning = findMerge(this.shared.client.clusterKey, queue, this.#addresses);
+    if (warning !== undefined) this.shared.warnOnce(warning);
+  }
+
+  /** Returns the error to report for a failed call. If a new client takes over after a restore, that is an outage. */
+  async explain(error: unknown): Promise<unknown> {
+    if (!hasCode(error, 'WRONG_CLUSTER', 'CANCELLED', 'CLOSED')) return error;
+    const { client } = this.shared;
+    // The client fails its calls before its listeners learn of the refusal.
+    await new Promise(process.nextTick);
+    const { replacing } = client;
+    await replacing;
+    const { problem } = this;
+    if (isRefused(problem)) return problem;
+    if (replacing === undefined) return error;
+    return new ConcordError('UNREACHABLE', REPLACED_TEXT, { definite: error.definite });
+  }
+
+  /** Emits the error of a call that BullMQ or the backend repeats, unless `check` reports its cause. */
+  report(error: ConcordError): void {
+    const { problem } = this;
+    if (problem?.code === 'CLOSED') this.#onError(problem);
+    else if (problem === undefined && error.code !== 'CLOSED' && error.message !== REPLACED_TEXT) this.#onError(error);
+  }
+
+  onReplaced(): void {
+    // The restored cluster can have given the same job, with the same delivery number, to another worker.
+    this.shared.locks.clear();
+    this.#requests = createController();
+    this.restore();
+  }
+
   /** Starts `call` once there is a client, in the order of the calls. `close` waits for it. */
   async track<T>(call: () => Promise<T>, needsLeader = false): Promise<T> {
     this.#callCount++;
     try {
       return await this.#start(call, needsLeader);
+    } catch (error) {
+      throw await this.explain(error);
     } finally {
       if (--this.#callCount === 0) this.#onIdle();
     }
@@ -97,19 +143,24 @@ export class Connection implements ClientUser {
     const { problem } = this;
     this.#problem_ms = problem === undefined ? 0 : this.#problem_ms + elapsed_ms;
     const isOutage = this.#problem_ms >= OUTAGE_AFTER_MS;
-    if (isOutage && this.failsFast) this.#requests.abort();
+    const { cluster, replacing } = this.shared.client;
+    if ((isOutage && this.failsFast) || (cluster && isRefused(problem))) this.#requests.abort();
     else if (this.signal.aborted) this.#requests = createController();
-    const givesUp = !isUnavailable(problem) || (isOutage && (this.failsFast || this.#state !== 'open'));
+    if (replacing !== undefined) return;
+    const isClosed = problem?.code === 'CLOSED';
+    const givesUp = !isUnavailable(problem) || isClosed || (isOutage && this.failsFast);
+    const isClosingInOutage = isOutage && this.#state !== 'open';
     for (const waiter of this.#waiters) {
       waiter.left_ms -= elapsed_ms;
       const canStart = this.#canStart(waiter.needsLeader);
-      if (!canStart && !givesUp && waiter.left_ms > 0) continue;
+      const isAbandoned = isClosingInOutage && (waiter.needsLeader || cluster === undefined);
+      if (!canStart && !givesUp && !isAbandoned && waiter.left_ms > 0) continue;
       this.#waiters.delete(waiter);
       if (canStart) waiter.start();
       else waiter.reject(problem);
     }
-    if (elapsed_ms > 0 && this.#problem_ms % REPORT_INTERVAL_MS === OUTAGE_AFTER_MS && this.#state === 'open')
-      this.#onError(problem);
+    const isDue = elapsed_ms > 0 && this.#problem_ms % REPORT_INTERVAL_MS === OUTAGE_AFTER_MS;
+    if (isDue && !isClosed && this.#state === 'open') this.#onError(problem);
   }
 
   /** Resolves when no tracked call is in flight. */
@@ -144,14 +195,14 @@ export class Connection implements ClientUser {
   }
 
   #canStart(needsLeader: boolean): boolean {
-    return needsLeader ? this.problem === undefined : this.shared.client.cluster !== undefined;
+    return needsLeader ? this.problem === undefined : this.shared.client.acceptsCalls;
   }
 
   #start<T>(call: () => Promise<T>, needsLeader: boolean): Promise<T> {
     const { client, timeout_ms, connectTimeout_ms } = this.shared;
     client.attach(this);
     if (this.signal.aborted) this.check(0);
-    if (this.signal.aborted) return Promise.reject(this.problem);
+    if (this.signal.aborted && client.replacing === undefined) return Promise.reject(this.problem);
     if (this.#canStart(needsLeader)) return call();
     const left_ms = client.cluster === undefined ? connectTimeout_ms : timeout_ms;
     return new Promise((resolve, reject) =>

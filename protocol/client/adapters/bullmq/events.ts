@@ -2,8 +2,9 @@
 import type { StreamReadRaw } from 'bullmq';
 import { ConcordError } from '../../../errors.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
-import type { JobEvent, LifecycleEvent } from '../../types.js';
+import type { Cluster, JobEvent, LifecycleEvent } from '../../types.js';
 import { hasCode } from './failures.js';
+import { FinishWaits } from './finish-waits.js';
 import { toReturnValue } from './job-format.js';
 import { getJobData } from './jobs.js';
 import type { NativeQueue } from './native-queue.js';
@@ -15,6 +16,7 @@ type Fields = Readonly<Record<string, unknown>>;
 const RETENTION_MS = 3_600_000;
 /** The length to which workers of 0.4.0 clip the reason in an event. */
 const CLIPPED_REASON_LENGTH = 255;
+const ENDING_EVENTS: ReadonlySet<unknown> = new Set(['completed', 'failed', 'removed']);
 const BULLMQ_STATE_NAMES: Readonly<Record<string, string>> = {
   ready: 'wait',
   blocked: 'waiting-children',
@@ -37,6 +39,9 @@ export async function enableEvents({ handle, options }: NativeQueue): Promise<bo
 export class EventStream {
   readonly #queue: NativeQueue;
   readonly #onError: (error: unknown) => void;
+  readonly #waits: FinishWaits;
+  /** The client of the last subscription. Event numbers are valid only in its cluster. */
+  #cluster: Cluster | undefined;
   #after: number | undefined;
   #subscription: Promise<() => void> | undefined;
   #events: NativeEvent[] = [];
@@ -46,6 +51,7 @@ export class EventStream {
   constructor(queue: NativeQueue, lastEventId: string | undefined, onError: (error: unknown) => void) {
     this.#queue = queue;
     this.#onError = onError;
+    this.#waits = FinishWaits.open(queue);
     this.#after = lastEventId && lastEventId !== '$' ? Number.parseInt(lastEventId, 10) : undefined;
   }
 
@@ -64,6 +70,7 @@ export class EventStream {
   }
 
   close(): void {
+    if (!this.#isClosed) this.#waits.close(this.#queue);
     this.#isClosed = true;
     this.#wake();
     this.#subscription?.then(
@@ -84,16 +91,26 @@ export class EventStream {
     const entries: [string, string[]][] = [];
     for (const event of this.#isClosed ? [] : this.#events.splice(0)) {
       const fields = await this.#translate(event);
+      if (ENDING_EVENTS.has(fields?.['event'])) this.#waits.onJobEnded(String(fields?.['jobId']));
       if (fields !== undefined) entries.push([`${event.number}-0`, Object.entries(fields).flat().map(String)]);
     }
     return [[this.#queue.qualifiedName, entries]];
   }
 
   async #subscribe(): Promise<() => void> {
+    const { cluster } = this.#queue;
     const wasEnabled = await enableEvents(this.#queue);
+    if (this.#cluster !== undefined && this.#cluster !== cluster) {
+      this.#after = undefined;
+      const message = `the cluster of queue ${this.#queue.name} was replaced, so this QueueEvents can have missed events`;
+      this.#onError(new ConcordError('TOO_SLOW', message));
+    }
+    this.#cluster = cluster;
     if (this.#after !== undefined) await this.#checkCursor(this.#after, wasEnabled);
     const options = { after: this.#after, lifecycle: true, onError: () => {} };
-    return await this.#queue.handle.listen((event) => this.#receive(event), options);
+    const unsubscribe = await this.#queue.handle.listen((event) => this.#receive(event), options);
+    this.#waits.recheck();
+    return unsubscribe;
   }
 
   /** Reports once if the listener asks for events that were not recorded, such as those after an id from Redis. */
@@ -111,15 +128,23 @@ export class EventStream {
       // Obliterating the queue turns its events off, and restarts their numbers. The next read turns them on again.
       this.#subscription = undefined;
       if (hasCode(event.error, 'INVALID')) this.#after = undefined;
-      else if (!hasCode(event.error, 'CLOSED')) this.#onError(event.error);
+      else void this.#queue.connection.explain(event.error).then((error) => this.#onEnded(error));
     } else if (event.kind !== 'missed') {
       this.#after = event.number;
       this.#events.push(event);
     } else if (this.#after !== 0) {
+      this.#waits.recheck();
       const message = `${event.count} events of queue ${this.#queue.name} were discarded before this QueueEvents read them: check the states of the jobs that it waits for`;
       this.#onError(new ConcordError('TOO_SLOW', message));
     }
     this.#wake();
+  }
+
+  #onEnded(error: unknown): void {
+    // The stream continues on a restored cluster.
+    if (hasCode(error, 'UNREACHABLE') || this.#isClosed) return;
+    this.#waits.fail(`cannot receive the events of queue ${this.#queue.name}: ${(error as Error).message}`);
+    if (!hasCode(error, 'CLOSED')) this.#onError(error);
   }
 
   async #translate(event: NativeEvent): Promise<Fields | undefined> {

@@ -4,17 +4,18 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { onAbort } from '../../session/abort.js';
+import type { Connection } from './connection.js';
 import { isUnavailable } from './failures.js';
 
 const BACKOFF_MS = { first: 100, max: 5000 };
 
 export class Retries {
-  readonly #onTemporaryError: (error: unknown) => void;
+  readonly #connection: Connection;
   #interruption = new AbortController();
   #backoff_ms = 0;
 
-  constructor(onTemporaryError: (error: unknown) => void) {
-    this.#onTemporaryError = onTemporaryError;
+  constructor(connection: Connection) {
+    this.#connection = connection;
   }
 
   /** Retries during an outage, and backs off after a refusal. Resolves with undefined as soon as it is interrupted. */
@@ -39,11 +40,13 @@ export class Retries {
         const result = await call(signal);
         this.#backoff_ms = 0;
         return result;
-      } catch (error) {
+      } catch (failure) {
+        const error = signal.aborted || (await this.#connection.explain(failure));
         if (signal.aborted) return undefined;
         this.#backoff_ms = Math.min(2 * this.#backoff_ms || BACKOFF_MS.first, BACKOFF_MS.max);
-        if (!isUnavailable(error) || error.code === 'CLOSED') throw error;
-        this.#onTemporaryError(error);
+        if (!isUnavailable(error)) throw error;
+        this.#connection.report(error);
+        if (error.code === 'CLOSED') throw error;
       }
   }
 }
