@@ -52,6 +52,10 @@ const FILES = {
   'old/package.json': JSON.stringify({ name: 'bullmq', version: '5.80.0' }),
   'old/dist/cjs/classes/queue-base.js': '',
   'exit.cjs': 'process.exit();',
+  'node_modules/jest-runtime/build/index.js': '',
+  'node_modules/vitest/vitest.mjs': '',
+  'node_modules/pm2/lib/Daemon.js': '',
+  'node_modules/pm2/lib/ProcessContainerFork.js': '',
   'package.json': JSON.stringify({
     scripts: { start: 'cd / && CONCORD_NODES=$NODES node "$INIT_CWD/app/backend.cjs"' },
   }),
@@ -138,6 +142,24 @@ describe('the BullMQ preload', function () {
     const { failed, stderr } = await run(['--import', PRELOAD, 'exit.cjs']);
     expect(stderr).to.include('has found no BullMQ');
     expect(failed).to.equal(false);
+  });
+
+  it("warns once, with the recipe, if Jest's module loader bypasses it", async () => {
+    const { stderr } = await run(['--import', PRELOAD, 'node_modules/jest-runtime/build/index.js']);
+    expect(stderr.match(/ConcordWarning.*/g)?.join('\n')).to.match(/^.*tests in Jest.*setupFiles.*$/);
+  });
+
+  it('warns in a VM pool of Vitest', async () => {
+    const { stderr } = await run(['--experimental-vm-modules', '--import', PRELOAD, 'exit.cjs'], { VITEST: 'true' });
+    expect(stderr).to.include("tests in Vitest's pools");
+  });
+
+  it("is silent in Vitest, its workers and pm2's daemon, but not in an application of pm2", async () => {
+    const start = (file: string, variables = {}) => run(['--import', PRELOAD, file], variables);
+    expect(await start('node_modules/vitest/vitest.mjs')).to.deep.equal(success(''));
+    expect(await start('exit.cjs', { VITEST: 'true' })).to.deep.equal(success(''));
+    expect(await start('node_modules/pm2/lib/Daemon.js')).to.deep.equal(success(''));
+    expect((await start('node_modules/pm2/lib/ProcessContainerFork.js')).stderr).to.include('has found no BullMQ');
   });
 
   it('names a bundle that contains BullMQ, even if another copy is loaded', async () => {

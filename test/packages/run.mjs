@@ -6,6 +6,8 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { startTestCluster } from '../../dist/tui/testing.js';
+import { BULLMQ_CASES, BULLMQ_TOOLS } from './bullmq-cases.mjs';
 
 const TOOLS = [
   'jest@30.5.2',
@@ -14,10 +16,9 @@ const TOOLS = [
   'typescript@5.9.3',
   'typescript7@npm:typescript@7.0.2',
   '@types/node@20.19.43',
-  // One supported and one unsupported library, for the adapters' version check.
-  'express-session@1.19.0',
-  'bullmq@5.1.0',
 ];
+/** One supported and one unsupported library, for the adapters' version check. */
+const ADAPTED_LIBRARIES = ['express-session@1.19.0', 'bullmq@5.1.0'];
 const PACKAGES = ['concord', 'concord-client'];
 const TIMEOUT_MS = 180_000;
 
@@ -99,9 +100,12 @@ const CASES = {
 };
 
 /** Returns the output of a command that failed, and undefined if it succeeded. */
-function failureOf(program, words, cwd) {
-  const { status, stdout, stderr } = spawnSync(program, words, { cwd, encoding: 'utf8', timeout: TIMEOUT_MS });
-  return status === 0 ? undefined : `${[program, ...words].join(' ')}\n${stdout}${stderr}`;
+function failureOf(program, words, cwd, variables = {}, isExpected = () => true) {
+  const env = { ...process.env, ...variables };
+  const { status, stdout, stderr } = spawnSync(program, words, { cwd, env, encoding: 'utf8', timeout: TIMEOUT_MS });
+  return status === 0 && isExpected(stdout + stderr)
+    ? undefined
+    : `${[program, ...words].join(' ')}\n${stdout}${stderr}`;
 }
 
 function mustRun(program, words, cwd) {
@@ -109,37 +113,61 @@ function mustRun(program, words, cwd) {
   if (failure !== undefined) throw new Error(failure);
 }
 
-function install(root) {
+function install(root, tools) {
   const client = join(root, 'client');
   mustRun(process.execPath, ['.ci/packages.mjs', client], '.');
   mustRun('npm', ['pack', '--ignore-scripts', '--pack-destination', root, '.', client], '.');
   const tarballs = readdirSync(root).filter((file) => file.endsWith('.tgz'));
   writeFileSync(join(root, 'package.json'), '{ "private": true }\n');
-  mustRun('npm', ['install', '--ignore-scripts', ...tarballs.map((file) => `./${file}`), ...TOOLS], root);
+  mustRun('npm', ['install', '--ignore-scripts', ...tarballs.map((file) => `./${file}`), ...tools], root);
 }
 
-function runCase(root, name, { file, text, commands }) {
+/** Each command must print `warning`, or else no warning of Concord. */
+function runCase(root, { files, commands, env, warning }) {
   const project = join(root, 'project');
   rmSync(project, { recursive: true, force: true });
   mkdirSync(project);
-  writeFileSync(join(project, 'package.json'), '{ "private": true }\n');
-  writeFileSync(join(project, file), text(name));
-  return commands.reduce((failure, words) => failure ?? failureOf(process.execPath, words, project), undefined);
+  for (const [file, text] of Object.entries({ 'package.json': '{ "private": true }\n', ...files }))
+    writeFileSync(join(project, file), text);
+  const isExpected = (output) => (warning ? output.includes(warning) : !output.includes('ConcordWarning'));
+  const run = (words) => failureOf(process.execPath, words, project, env, isExpected);
+  return commands.reduce((failure, words) => failure ?? run(words), undefined);
+}
+
+/** Installs `tools` in a new directory, and runs each case for each package. */
+function runCases(tools, cases) {
+  if (cases.length === 0) return;
+  const root = mkdtempSync(join(tmpdir(), 'concord-packages-'));
+  try {
+    install(root, tools);
+    for (const name of PACKAGES)
+      for (const [title, createCase] of cases) {
+        const failure = runCase(root, createCase(name));
+        process.stdout.write(`${failure === undefined ? 'ok    ' : 'FAILED'} ${name}: ${title}\n${failure ?? ''}`);
+        if (failure !== undefined) process.exitCode = 1;
+      }
+  } finally {
+    rmSync(root, { recursive: true, force: true });
+  }
 }
 
 const { only } = parseArgs({ options: { only: { type: 'string', default: '' } } }).values;
-const cases = Object.entries(CASES).filter(([title]) => new RegExp(only, 'i').test(title));
-if (cases.length === 0) throw new Error(`--only ${only} matches no case: use ${Object.keys(CASES).join('; ')}`);
+const select = (cases) => Object.entries(cases).filter(([title]) => new RegExp(only, 'i').test(title));
+const titles = Object.keys({ ...CASES, ...BULLMQ_CASES });
+if (select({ ...CASES, ...BULLMQ_CASES }).length === 0)
+  throw new Error(`--only ${only} matches no case: use ${titles.join('; ')}`);
 
-const root = mkdtempSync(join(tmpdir(), 'concord-packages-'));
+runCases(
+  [...TOOLS, ...ADAPTED_LIBRARIES],
+  select(CASES).map(([title, { file, text, commands }]) => [
+    title,
+    (name) => ({ files: { [file]: text(name) }, commands }),
+  ]),
+);
+const cluster = await startTestCluster({ nodes: 1 });
 try {
-  install(root);
-  for (const name of PACKAGES)
-    for (const [title, testCase] of cases) {
-      const failure = runCase(root, name, testCase);
-      process.stdout.write(`${failure === undefined ? 'ok    ' : 'FAILED'} ${name}: ${title}\n${failure ?? ''}`);
-      if (failure !== undefined) process.exitCode = 1;
-    }
+  process.env.CONCORD_NODES = cluster.addresses.join();
+  runCases([...TOOLS, ...BULLMQ_TOOLS], select(BULLMQ_CASES));
 } finally {
-  rmSync(root, { recursive: true, force: true });
+  await cluster.close();
 }

@@ -6,14 +6,15 @@ import { basename } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
 import type { ConnectOptions } from '../types.js';
 import { createFactory } from './bullmq/factory.js';
-import { watchCopies } from './bullmq/preload/copies.js';
+import { type CopyListener, loadCopy, watchCopies } from './bullmq/preload/copies.js';
 import { pinNodeOptions, preloadSandboxes } from './bullmq/preload/inheritance.js';
 import { throwInvalid } from './key-space.js';
 
 const REGISTERED = Symbol.for('concord.bullmq.register');
 /** Programs that inherit NODE_OPTIONS, but only start the application. */
 const LAUNCHER =
-  /[\\/](node_modules[\\/](\.bin[\\/])?|bin[\\/]|releases[\\/])(p?np[mx]|yarn|corepack|cross-env|dotenvx?|nodemon|tsx|turbo|concurrently)([\\/]|(-[\d.]+)?(\.[cm]?js)?$)/;
+  /[\\/](node_modules[\\/](\.bin[\\/])?|bin[\\/]|releases[\\/])(p?np[mx]|yarn|corepack|cross-env|dotenvx?|nodemon|tsx|turbo|concurrently|vitest|ts-node(-\w+)?)([\\/]|(-[\d.]+)?(\.[cm]?js)?$)/;
+const PM2_LAUNCHER = /[\\/](\.?bin[\\/]pm2(-\w+)?|pm2[\\/]lib[\\/]Daemon\.js)$/;
 const LOAD_TIMEOUT_MS = 10_000;
 const BUNDLE_ADVICE =
   "Mark bullmq as external in the bundler (Next.js: `serverExternalPackages: ['bullmq']`), or replace the preload " +
@@ -51,23 +52,43 @@ function scheduleNotFoundWarning(): () => void {
   return cancel;
 }
 
+function warnOfTestRunner(runner: string): void {
+  warn(
+    `has no effect on tests in ${runner} if Node.js loads it, so their queues stay on Redis. Instead of \`--import\`, ` +
+      "`--require` or NODE_OPTIONS, set `setupFiles: ['concord-client/bullmq/register']` in the runner's configuration.",
+  );
+}
+
 function register(): void {
   // The CommonJS build has no `import.meta`.
   const location = import.meta.url ?? __filename;
   if (basename(location) !== 'bullmq-register.js')
     throwInvalid("Concord's BullMQ preload cannot be bundled: load it with `node --import` instead");
-  const isApplication = isMainThread && !LAUNCHER.test(process.argv[1] ?? '');
+  // Jest, and Vitest's VM pools, run a setup file in a context that has its own `Function`, but shares core modules.
+  const isInTestContext = !(basename instanceof Function);
+  const isInVitest = process.env['VITEST'] !== undefined;
+  const isInJestWorker = process.env['JEST_WORKER_ID'] !== undefined && process.send !== undefined;
+  const isLauncher = [LAUNCHER, PM2_LAUNCHER].some((pattern) => pattern.test(process.argv[1] ?? ''));
+  const isApplication = isMainThread && !isLauncher && !isInTestContext && !isInVitest;
   // A launcher can still set the address. A thread or a forked helper needs it only if it loads BullMQ.
   if (isApplication && process.send === undefined) readConnectOptions();
   const cancelWarning = isApplication ? scheduleNotFoundWarning() : () => {};
   pinNodeOptions(location);
-  watchCopies({
+  const listener: CopyListener = {
     onFound: cancelWarning,
     onBackendModule: (backends, errors) =>
       backends.setDefaultBackendFactory(createFactory(errors, readConnectOptions())),
     onSandboxModule: ({ Child }) => preloadSandboxes(Child.prototype, location),
     onBundle: (file) => warn(`cannot reach the BullMQ bundled in ${file}: its queues stay on Redis. ${BUNDLE_ADVICE}`),
-  });
+    onJest() {
+      cancelWarning();
+      if (!isInJestWorker) warnOfTestRunner('Jest');
+    },
+  };
+  if (isInTestContext) loadCopy(location, listener);
+  else watchCopies(listener);
+  if (isInVitest && !isInTestContext && process.execArgv.includes('--experimental-vm-modules'))
+    warnOfTestRunner("Vitest's pools vmThreads and vmForks");
 }
 
 // A process can load several builds or installations of the preload.

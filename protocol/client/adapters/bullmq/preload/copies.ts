@@ -1,12 +1,12 @@
 /** Finds each copy of BullMQ that the process loads. Node.js loads BullMQ as CommonJS, also for `import`. */
 import { existsSync, readFileSync } from 'node:fs';
 import { createRequire, Module } from 'node:module';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type * as BullMQ from 'bullmq';
 import { throwInvalid } from '../../key-space.js';
 import type { Sandbox } from './inheritance.js';
 
-interface CopyListener {
+export interface CopyListener {
   /** Called for any part of BullMQ, including a bundle and the main module of a sandbox. */
   onFound(): void;
   onBackendModule(
@@ -16,6 +16,8 @@ interface CopyListener {
   onSandboxModule(exports: { Child: { prototype: Sandbox } }): void;
   /** Called for a CommonJS file that contains its own BullMQ. */
   onBundle(file: string): void;
+  /** Called for Jest's module loader, which bypasses that of Node.js. */
+  onJest(): void;
 }
 
 /** Node.js 20 has no public synchronous hook for `require`. */
@@ -26,6 +28,7 @@ interface CompilingModule extends Module {
 /** The directory can have any name, because of package aliases. */
 const WATCHED_FILE =
   /^(.*)[\\/]dist[\\/](?:cjs|esm)[\\/](?:classes|utils)[\\/](create-backend|queue-base|child|child-processor)\.js$/;
+const JEST_LOADER = /[\\/]jest-runtime[\\/]build[\\/]index\.js$/;
 /** An error message of `QueueBase`, which survives minification. The pattern does not match its own source. */
 const BUNDLED_QUEUE = /Queue name must be\sprovided/;
 
@@ -38,12 +41,22 @@ export function watchCopies(listener: CopyListener): void {
       listener.onFound();
       listener.onBundle(file);
     }
+    if (JEST_LOADER.test(file)) listener.onJest();
     const result = compile.call(this, source, file, ...rest);
     inspectModule(this, file, listener);
     return result;
   };
   for (const [file, cached] of Object.entries(createRequire(process.execPath).cache))
     if (cached?.loaded) inspectModule(cached, file, listener);
+}
+
+/** Reports the copy that `location` resolves. Use it under a test runner's module loader, which has no hook. */
+export function loadCopy(location: string, listener: CopyListener): void {
+  const require = createRequire(location);
+  const library = require('bullmq');
+  checkVersion(require('bullmq/package.json').version, dirname(require.resolve('bullmq/package.json')));
+  listener.onBackendModule(library, library);
+  listener.onSandboxModule(library);
 }
 
 function inspectModule(loaded: Module, file: string, listener: CopyListener): void {
@@ -53,11 +66,15 @@ function inspectModule(loaded: Module, file: string, listener: CopyListener): vo
   const { name, version } = JSON.parse(existsSync(manifest) ? readFileSync(manifest, 'utf8') : '{}');
   if (name !== 'bullmq') return;
   listener.onFound();
+  checkVersion(version, directory);
+  if (part === 'create-backend') listener.onBackendModule(loaded.exports, loaded.require('../classes/errors'));
+  if (part === 'child') listener.onSandboxModule(loaded.exports);
+}
+
+function checkVersion(version: string, directory: string): void {
   if (!version.startsWith('6.'))
     throwInvalid(
       `Concord's preload needs BullMQ 6, but found ${version} in ${directory}, whose queues would stay on Redis: ` +
         'run `npm install bullmq@6 ioredis`, or set `overrides` in package.json if a dependency installs that copy',
     );
-  if (part === 'create-backend') listener.onBackendModule(loaded.exports, loaded.require('../classes/errors'));
-  if (part === 'child') listener.onSandboxModule(loaded.exports);
 }
