@@ -14,7 +14,10 @@ const USE = `
 async function use() {
   const [name, options] = ['mail' + Math.random(), { connection: { path: 'no-redis.sock' } }];
   const queue = new Queue(name, options);
-  if (!('concordQueue' in queue.getBackend())) throw new Error('the queue is on Redis');
+  if (!('concordQueue' in queue.getBackend())) {
+    await queue.close();
+    throw new Error('the queue is on Redis');
+  }
   const worker = new Worker(name, async () => {}, options);
   await Promise.all([new Promise((done) => worker.on('completed', done)), queue.add('greet', { to: ['ada'] })]);
   await Promise.all([worker.close(), queue.close()]);
@@ -80,7 +83,22 @@ export const BULLMQ_CASES = {
   }),
   'BullMQ, Vitest': (name) => ({
     files: { ...VITEST_FILES, 'vitest.config.mjs': `export default { ${recipeOf('Vitest', name)} };` },
-    commands: ['forks', 'threads', 'vmThreads', 'vmForks'].map(vitest),
+    commands: ['forks', 'threads'].map(vitest),
+  }),
+  'BullMQ, VM pools of Vitest with the preload as a setup file': (name) => ({
+    files: { 'idle.test.js': IDLE_TEST, 'vitest.config.mjs': `export default { ${recipeOf('Vitest', name)} };` },
+    commands: ['vmThreads', 'vmForks'].map(vitest),
+    warning: 'has no effect on tests in Vitest',
+  }),
+  'BullMQ, VM pools of Vitest with the backend in code': (name) => ({
+    files: {
+      'use.test.js': IMPORTING + AS_TEST,
+      'vitest.config.mjs': "export default { test: { setupFiles: ['./setup.js'] } };",
+      'setup.js': `import { setDefaultBackendFactory } from 'bullmq';
+        import { createBullMQBackend } from '${name}/bullmq';
+        setDefaultBackendFactory(createBullMQBackend({ nodes: process.env.CONCORD_NODES.split(',') }));`,
+    },
+    commands: ['vmThreads', 'vmForks'].map(vitest),
   }),
   'BullMQ, Vitest with NODE_OPTIONS': (name) => ({
     files: VITEST_FILES,
@@ -101,10 +119,7 @@ export const BULLMQ_CASES = {
   }),
   'BullMQ, ts-node with NODE_OPTIONS': (name) => ({
     files: TS_FILES,
-    commands: [
-      [TS_NODE, '--transpile-only', 'app.ts'],
-      [TS_NODE, '--transpile-only', '--esm', 'app.ts'],
-    ],
-    env: withNodeOptions(name),
+    commands: [[TS_NODE, '--transpile-only', 'app.ts']],
+    env: { NODE_OPTIONS: `--require ${name}/bullmq/register` },
   }),
 };

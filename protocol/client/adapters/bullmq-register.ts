@@ -20,6 +20,16 @@ const BUNDLE_ADVICE =
   "Mark bullmq as external in the bundler (Next.js: `serverExternalPackages: ['bullmq']`), or replace the preload " +
   'with `setDefaultBackendFactory(createBullMQBackend({ nodes }))`.';
 
+const JEST_WARNING =
+  'has no effect on tests in Jest if Node.js loads it, so their queues stay on Redis. Instead of `--import`, ' +
+  "`--require` or NODE_OPTIONS, set `setupFiles: ['concord-client/bullmq/register']` in Jest's configuration.";
+const VITEST_WARNING =
+  "has no effect on tests in Vitest's pools vmThreads and vmForks, so their queues stay on Redis. Use the pool " +
+  'forks or threads, or call `setDefaultBackendFactory(createBullMQBackend({ nodes }))` in a setup file.';
+
+/** Jest, and Vitest's VM pools, run a setup file in a context that has its own `Function`, but shares core modules. */
+const isInTestContext = !(basename instanceof Function);
+
 function readConnectOptions(): ConnectOptions {
   const nodes = process.env['CONCORD_NODES']?.match(/[^\s,]+/g);
   const secret = process.env['CONCORD_SECRET'];
@@ -52,20 +62,11 @@ function scheduleNotFoundWarning(): () => void {
   return cancel;
 }
 
-function warnOfTestRunner(runner: string): void {
-  warn(
-    `has no effect on tests in ${runner} if Node.js loads it, so their queues stay on Redis. Instead of \`--import\`, ` +
-      "`--require` or NODE_OPTIONS, set `setupFiles: ['concord-client/bullmq/register']` in the runner's configuration.",
-  );
-}
-
 function register(): void {
   // The CommonJS build has no `import.meta`.
   const location = import.meta.url ?? __filename;
   if (basename(location) !== 'bullmq-register.js')
     throwInvalid("Concord's BullMQ preload cannot be bundled: load it with `node --import` instead");
-  // Jest, and Vitest's VM pools, run a setup file in a context that has its own `Function`, but shares core modules.
-  const isInTestContext = !(basename instanceof Function);
   const isInVitest = process.env['VITEST'] !== undefined;
   const isInJestWorker = process.env['JEST_WORKER_ID'] !== undefined && process.send !== undefined;
   const isLauncher = [LAUNCHER, PM2_LAUNCHER].some((pattern) => pattern.test(process.argv[1] ?? ''));
@@ -82,17 +83,16 @@ function register(): void {
     onBundle: (file) => warn(`cannot reach the BullMQ bundled in ${file}: its queues stay on Redis. ${BUNDLE_ADVICE}`),
     onJest() {
       cancelWarning();
-      if (!isInJestWorker) warnOfTestRunner('Jest');
+      if (!isInJestWorker) warn(JEST_WARNING);
     },
   };
-  if (isInTestContext) loadCopy(location, listener);
+  if (isInVitest && process.execArgv.includes('--experimental-vm-modules')) warn(VITEST_WARNING);
+  if (isInTestContext && !isInVitest) loadCopy(location, listener);
   else watchCopies(listener);
-  if (isInVitest && !isInTestContext && process.execArgv.includes('--experimental-vm-modules'))
-    warnOfTestRunner("Vitest's pools vmThreads and vmForks");
 }
 
-// A process can load several builds or installations of the preload.
-if (!(REGISTERED in globalThis)) {
+// A process can load several builds or installations of the preload. A test can reset its modules, and load it again.
+if (isInTestContext || !(REGISTERED in globalThis)) {
   Object.defineProperty(globalThis, REGISTERED, { value: true });
   register();
 }

@@ -50,11 +50,12 @@ export function watchCopies(listener: CopyListener): void {
     if (cached?.loaded) inspectModule(cached, file, listener);
 }
 
-/** Reports the copy that `location` resolves. Use it under a test runner's module loader, which has no hook. */
+/** Reports the copy that `location` resolves. Use it under Jest's module loader, which has no hook. */
 export function loadCopy(location: string, listener: CopyListener): void {
-  const require = createRequire(location);
-  const library = require('bullmq');
-  checkVersion(require('bullmq/package.json').version, dirname(require.resolve('bullmq/package.json')));
+  // In Jest 29, the CommonJS build gets the real `createRequire`, whose modules the tests do not see.
+  const load = typeof require === 'function' ? require : createRequire(location);
+  const library = load('bullmq');
+  checkVersion(load('bullmq/package.json').version, dirname(load.resolve('bullmq/package.json')));
   listener.onBackendModule(library, library);
   listener.onSandboxModule(library);
 }
