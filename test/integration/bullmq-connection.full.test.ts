@@ -97,9 +97,9 @@ describe('the connection of the BullMQ backend', () => {
     const outcome = errorOf(job.waitUntilFinished(events));
     await job.getState();
     const [[error]] = await Promise.all([once(worker, 'error'), client.close()]);
-    expect(error.message).to.include('close queues and workers first');
+    expect(error.message).to.include('close the workers before the cluster');
     expect(await outcome).to.include('closed');
-    expect(await errorOf(job.waitUntilFinished(events))).to.include('close queues and workers first');
+    expect(await errorOf(job.waitUntilFinished(events))).to.include('close the workers before the cluster');
   });
 
   it("keeps the queue names of the application's own client, and warns of a database and of the option repeat", async () => {

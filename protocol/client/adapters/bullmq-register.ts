@@ -8,7 +8,7 @@ import type { ConnectOptions } from '../types.js';
 import { createFactory } from './bullmq/factory.js';
 import { type CopyListener, loadCopy, watchCopies } from './bullmq/preload/copies.js';
 import { pinNodeOptions, preloadSandboxes } from './bullmq/preload/inheritance.js';
-import { throwInvalid } from './key-space.js';
+import { emitStoreWarning, throwInvalid } from './key-space.js';
 
 const REGISTERED = Symbol.for('concord.bullmq.register');
 /** Programs that inherit NODE_OPTIONS, but only start the application. */
@@ -43,7 +43,10 @@ function readConnectOptions(): ConnectOptions {
 /** Warns synchronously, because `process.emitWarning()` prints nothing while the process exits. */
 function warn(text: string): void {
   const warning = new Error(`Concord's preload ${text}`);
-  process.emit('warning', Object.assign(warning, { name: 'ConcordWarning', code: 'CONCORD_BULLMQ_PRELOAD' }));
+  const code = 'CONCORD_BULLMQ_PRELOAD';
+  // Node.js does not print an `Error` of another context.
+  if (isInTestContext) emitStoreWarning(code, warning.message);
+  else process.emit('warning', Object.assign(warning, { name: 'ConcordWarning', code }));
 }
 
 /** Warns after LOAD_TIMEOUT_MS or at exit. Returns a function that cancels the warning. */

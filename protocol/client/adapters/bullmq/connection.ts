@@ -2,7 +2,7 @@
 import { ConcordError } from '../../../errors.js';
 import { onAbort } from '../../session/abort.js';
 import { tryAsync } from '../../session/arguments.js';
-import { hasCode, isUnavailable, unsupported } from './failures.js';
+import { ClientClosedError, hasCode, isUnavailable, unsupported } from './failures.js';
 import { findMerge, listRedisAddresses } from './redis-servers.js';
 import type { ClientUser } from './shared-client.js';
 import type { SharedState } from './shared-state.js';
@@ -110,6 +110,8 @@ export class Connection implements ClientUser {
 
   /** Emits the error of a call that BullMQ or the backend repeats, unless `check` reports its cause. */
   report(error: ConcordError): void {
+    // BullMQ emits this error itself.
+    if (error instanceof ClientClosedError) return;
     const { problem } = this;
     if (problem?.code === 'CLOSED') this.#onError(problem);
     else if (problem === undefined && error.code !== 'CLOSED' && error.message !== REPLACED_TEXT) this.#onError(error);

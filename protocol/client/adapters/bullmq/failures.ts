@@ -13,6 +13,15 @@ const UNAVAILABLE: readonly ErrorCode[] = [
 /** Becomes BullMQ's `UnrecoverableError`. */
 class FinalRefusal extends Error {}
 
+/** Does not become a connection error, which a worker would retry silently and forever. */
+export class ClientClosedError extends ConcordError {
+  constructor() {
+    const message =
+      'the Concord client is closed, so running jobs will run again: close the workers before the cluster';
+    super('CLOSED', message, { definite: true });
+  }
+}
+
 /** A worker retries a connection error. It recognizes the `code` also if it uses another copy of BullMQ's classes. */
 export function toBullMQError(library: BullMQLibrary, error: unknown, isCall = true): unknown {
   if (error instanceof FinalRefusal) return Object.assign(new library.UnrecoverableError(error.message), error);
@@ -21,7 +30,7 @@ export function toBullMQError(library: BullMQLibrary, error: unknown, isCall = t
       'UNKNOWN_COMMAND',
       `the BullMQ backend needs Concord 0.5.0 on all nodes: upgrade the cluster before the application (${error.message})`,
     );
-  if (!isUnavailable(error)) return error;
+  if (!isUnavailable(error) || error instanceof ClientClosedError) return error;
   const outcome = error.definite ? 'had no effect' : 'may have taken effect';
   const message = `the Concord cluster is unavailable${isCall ? `, and the call ${outcome}` : ''}: ${error.message}`;
   return Object.assign(new library.ConnectionClosedError(message, error), { code: 'ECONNREFUSED' });

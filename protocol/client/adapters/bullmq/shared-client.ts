@@ -6,7 +6,7 @@ import type { Client } from '../../cluster.js';
 import { connect } from '../../index.js';
 import type { Cluster, ConnectOptions } from '../../types.js';
 import { emitStoreWarning } from '../key-space.js';
-import { hasCode } from './failures.js';
+import { ClientClosedError, hasCode } from './failures.js';
 
 // An application's tests may replace the globals with fakes.
 const { setInterval, clearInterval } = globalThis;
@@ -63,8 +63,7 @@ export class SharedClient {
     const { cluster } = this;
     if (cluster === undefined) return this.#connectError;
     const { state, error } = cluster.connection;
-    if (state === 'closed')
-      return new ConcordError('CLOSED', 'the client is closed: close queues and workers first', { definite: true });
+    if (state === 'closed') return new ClientClosedError();
     if (state !== 'connected') return error;
     if (this.#route?.name !== queue) this.#route = routeQueue(queue, cluster.groups.length - 1);
     // The application's client can come from an older copy of the library.
