@@ -8,6 +8,7 @@ import { createChildMethods } from './children.js';
 import { Connection, parseRedisOptions } from './connection.js';
 import { EventStream, enableEvents } from './events.js';
 import { ignoring, toBullMQError, unsupported } from './failures.js';
+import { awaitFinish } from './finish-waits.js';
 import { parseNodeKey } from './job-format.js';
 import { createJobMethods } from './jobs.js';
 import { createBulkMethods, createListingMethods } from './listings.js';
@@ -36,13 +37,18 @@ function openConnection(
   role: Role,
   onError: (error: unknown) => void,
 ): Connection {
-  const { db, failsFast } = parseRedisOptions(connection);
+  const { db, failsFast, addresses } = parseRedisOptions(connection);
   const { isOwned } = shared.client;
   if (db !== 0 && !isOwned)
     shared.warnOnce(
       `createBullMQBackend(cluster) ignores connection.db ${db}, so all databases share their queues: use the option prefix. createBullMQBackend({ nodes }) separates databases, but does not move existing jobs.`,
     );
-  return new Connection(shared, prefix, { db: isOwned ? db : 0, failsFast: failsFast && role === 'queue' }, onError);
+  return new Connection(
+    shared,
+    prefix,
+    { db: isOwned ? db : 0, failsFast: failsFast && role === 'queue', addresses },
+    onError,
+  );
 }
 
 /** `borrowed` is the connection of the flow producer that has asked for this backend. */
@@ -61,11 +67,10 @@ export function createBackend(
   };
   const connection = borrowed ?? openConnection(shared, options, role, onError);
   const queue = new NativeQueue(connection, prefix, name);
+  if (name !== '') connection.checkServer(queue.name);
   const metrics = new JobMetrics(queue, options.metrics?.maxDataPoints ?? 0, onError);
   const registration = new ClientRegistration(queue);
-  // The connection reports the outages that it detects.
-  const onTemporaryError = (error: unknown) => void (connection.problem ?? onError(error));
-  const untilClosed = new Retries(onTemporaryError);
+  const untilClosed = new Retries(connection);
   const persist = <T>(call: () => Promise<T>) => untilClosed.run(() => connection.run(call, true));
   const clientName = (suffix = '') => `${prefix}:${Buffer.from(name).toString('base64')}${suffix}`;
   const siblings = new Map<string, IQueueBackend>();
@@ -96,7 +101,7 @@ export function createBackend(
     await starting;
   }
 
-  const worker = createWorkerMethods(queue, options, metrics, registration, startWorker, new Retries(onTemporaryError));
+  const worker = createWorkerMethods(queue, options, metrics, registration, startWorker, new Retries(connection));
 
   async function disconnect(force = false): Promise<void> {
     stream?.close();
@@ -206,13 +211,13 @@ export function createBackend(
   ) as Methods;
   const backend = Object.assign(emitter, guarded, identity, {
     moveStalledJobsToWait: async () => (await guarded.moveStalledJobsToWait()) ?? [],
-    /** `waitUntilFinished()` does not catch a failure of this call, which would therefore end the process. */
     async isFinished(jobId, withValue) {
-      const status = await guarded
-        .isFinished(jobId, true)
-        .catch((error: Error): [number, string] => [-1, error.message]);
-      const [code, value] = (status as [number, string] | undefined) ?? [-1, `queue ${name} is closed`];
-      return withValue ? [code, value] : code;
+      // `waitUntilFinished()` does not catch a failure of this call, which would therefore end the process.
+      const poll = async () => {
+        const status = await guarded.isFinished(jobId, true).catch((error: Error) => [-1, error.message]);
+        return (status ?? [-1, `queue ${name} is closed`]) as [number, string];
+      };
+      return withValue ? await awaitFinish(queue, jobId, poll) : (await poll())[0];
     },
   } satisfies Partial<Methods>);
   return Object.defineProperty(backend, 'closing', { get: () => closing }) as typeof backend &

@@ -24,6 +24,10 @@ export class ClientRegistration {
   /** Lists the client in `getWorkers()`. The caller must retry after an outage. */
   async open(name: string): Promise<void> {
     if (this.#isClosed) return;
+    this.#queue.connection.restore = () => {
+      this.#keys.clear();
+      Promise.all([this.open(name), this.#workerId && this.publishWorkerId(this.#workerId)]).catch(() => {});
+    };
     const client: RegisteredClient = { sendsOptions: true, name, id: this.#queue.cluster.clientId, since: Date.now() };
     await this.#register('client', randomUUID(), client, 'does not list this client');
   }
