@@ -56,7 +56,7 @@ export async function compareSeed(concord: Server, redis: Server, seed: number):
   return `seed ${seed}, ${describeRun(actual, index)}\n${text}`;
 }
 
-function listDifferences(redis: unknown, concord: unknown, path = ''): string[] {
+export function listDifferences(redis: unknown, concord: unknown, path = ''): string[] {
   if (isDeepStrictEqual(redis, concord)) return [];
   if (!isRecord(redis) || !isRecord(concord))
     return [`${path}: Redis ${JSON.stringify(redis)}; Concord ${JSON.stringify(concord)}`];
