@@ -64,6 +64,8 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly nodeIds: readonly string[];
   readonly raft: Partial<RaftSettings>;
   readonly segment_bytes: number;
+  /** True if the clients of the `bullmq` workload also call the real backend. Default: false. */
+  readonly usesBullMQBackend?: boolean;
   /** Approximate latency of a disk call, in ms. */
   readonly disk_ms: number;
   /** Returns the capacity of a node's disk, in bytes. Default: unlimited. */

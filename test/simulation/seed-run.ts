@@ -185,7 +185,7 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
     compare_ms: drawComparisonInterval(dice(COMPARISONS_SALT)),
   });
   const withFeatures = isFeatureWorkload(workload)
-    ? drawFeatureConfig(dice(FEATURE_CONFIG_SALT), withClocks)
+    ? drawFeatureConfig(seed, dice(FEATURE_CONFIG_SALT), withClocks)
     : withClocks;
   const withZones = drawZones(seed, dice(ZONES_SALT), withFeatures);
   return workload === 'small-disks' ? addSmallDisks(withZones) : withZones;

@@ -15,7 +15,7 @@ export const SCHEDULER_ID = 'tick';
 /** The check of positions and flows reads all jobs, so it runs once in this many log entries. */
 const FULL_CHECK_INTERVAL = 25;
 
-function ensure(condition: unknown, violation: string): asserts condition {
+export function ensure(condition: unknown, violation: string): asserts condition {
   if (!condition) throw new InvariantViolation(`BullMQ: ${violation}`);
 }
 

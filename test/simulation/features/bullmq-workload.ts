@@ -9,7 +9,9 @@ import { bullMQKeyOf, type JobBody } from '../../../protocol/schema/services/bul
 import { bullMQJob, childOf, STALLED_CHECK, settlement } from '../../support/services/bullmq-jobs.js';
 import type { CallChecker } from '../call-checker.js';
 import { InvariantViolation } from '../invariant-violation.js';
+import type { SeedConfig } from '../seed-config.js';
 import type { ClientWorkload } from '../workload-runner.js';
+import { BullMQBackendWorkload } from './bullmq-backend-workload.js';
 import { BullMQChecker, QUEUES, SCHEDULER_ID } from './bullmq-check.js';
 import { readMachine } from './command-replay.js';
 import { type FeatureCallLimits, type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
@@ -23,21 +25,25 @@ const KEYS = [
 const DRAINED_QUEUES = [QUEUES.jobs, QUEUES.limited];
 const PROBE_QUEUE = '{bull}probes';
 const KILL_PROBABILITY = 0.04;
+const BACKEND_ACTION_SHARE = 0.5;
 
 export class BullMQWorkload implements ClientWorkload {
   readonly calls: CallChecker;
   readonly concurrency_max = 8;
   killClient?: (client: Cluster) => void;
   readonly #context: FeatureContext;
+  readonly #backend: BullMQBackendWorkload | undefined;
   #lastNumber = 0;
 
-  constructor(context: FeatureContext) {
+  constructor(context: FeatureContext, { usesBullMQBackend }: SeedConfig) {
+    this.#backend = usesBullMQBackend ? new BullMQBackendWorkload(context) : undefined;
     this.#context = context;
     this.calls = context.calls;
   }
 
   runRandomAction(client: Cluster): Promise<unknown> {
     const { dice } = this.#context;
+    if (this.#backend && dice.happens(BACKEND_ACTION_SHARE)) return this.#backend.runRandomAction(client);
     const roll = dice.fraction();
     if (roll < 0.04) return this.#addFlow(client);
     if (roll < 0.08)
@@ -70,6 +76,7 @@ export class BullMQWorkload implements ClientWorkload {
   }
 
   async drain(client: Cluster, timeout_ms: number): Promise<void> {
+    await this.#backend?.drain(client, timeout_ms);
     const deadline = this.#now + timeout_ms;
     for (const queue of DRAINED_QUEUES)
       for (;;) {
@@ -101,7 +108,11 @@ export class BullMQWorkload implements ClientWorkload {
     const checker = new BullMQChecker((description) => context.recordCoverage(description));
     let last: GroupMachine;
     context.completedCommands(context.groupOf(QUEUES.jobs), (at, completed, machine) => {
-      checker.visit(at, completed, machine);
+      checker.visit(
+        at,
+        completed.filter(({ name }) => Object.values<string>(QUEUES).includes(name)),
+        machine,
+      );
       last = machine;
     });
     const stateOf = (queue: string, jobId: string) =>

@@ -46,7 +46,7 @@ export function pickFeatureWorkload(dice: Dice): FeatureName | undefined {
 }
 
 /** Extends a seed's configuration with what a feature workload needs: several shards, a small queue, a skewed clock. */
-export function drawFeatureConfig(dice: Dice, config: SeedConfig): SeedConfig {
+export function drawFeatureConfig(seed: number, dice: Dice, config: SeedConfig): SeedConfig {
   const { workload, newcomers, astray, faults } = config;
   const names = Object.keys(SKEW_FAULTS) as [FaultName];
   const skews = Array.from({ length: Math.ceil(faults.length * SKEW_FAULT_RATIO) }, () => dice.pick(names));
@@ -55,6 +55,8 @@ export function drawFeatureConfig(dice: Dice, config: SeedConfig): SeedConfig {
     ...(newcomers === 0 && { shards: dice.pick([1, 1, 2, 3]) }),
     ...(workload === 'batches' && { limits: { queue: { ...QUEUE_LIMITS, messages_max: dice.pick([10, 30]) } } }),
     ...(workload === 'bullmq' && { limits: { work_rows_max: dice.pick([20, 100]) } }),
+    // A change of the backend then cannot affect what the odd seeds do.
+    ...(workload === 'bullmq' && { usesBullMQBackend: seed % 2 === 0 }),
     ...(workload === 'watches' && dice.happens(0.5) && { limits: { cacheLines: LOW_WATCH_LIMITS } }),
     ...(astray !== '' &&
       dice.happens(SKEWED_SEED_SHARE) && { wrongClockError_ms: drawSkew(dice), faults: [...faults, ...skews] }),
