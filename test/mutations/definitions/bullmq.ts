@@ -1,8 +1,12 @@
-/** Mutations of the operations of the BullMQ backend. */
+/** Mutations of the BullMQ backend and its operations. */
 import type { Mutation } from '../mutation.js';
 
 const SOURCE = 'Analysis of Concord: the BullMQ operations';
 const COMMANDS_TEST = 'test/unit/node/services/queues/bullmq-commands.test.ts';
+const LOAD_TEST = {
+  file: 'test/integration/bullmq-oracle.full.test.ts',
+  title: 'gets the same answers from Concord and from Redis under load',
+};
 
 export const BULLMQ_MUTATIONS: readonly Mutation[] = [
   {
@@ -70,5 +74,31 @@ export const BULLMQ_MUTATIONS: readonly Mutation[] = [
       file: COMMANDS_TEST,
       title: 'loses no job if two flows have waited for one key, which a cache takes again before they continue',
     },
+  },
+  {
+    name: 'bullmq-job-end-overtakes-calls',
+    description: "A job's end bypasses the pipeline, so that its handler's unawaited calls find the job removed.",
+    source: 'A bug of Concord 0.5.0',
+    edits: [
+      {
+        file: 'protocol/client/adapters/bullmq/fetcher.ts',
+        before: 'this.#queue.pipeline.join(this.#batcher, request);',
+        after: 'void this.#batcher.send([request]);',
+      },
+    ],
+    caughtBy: LOAD_TEST,
+  },
+  {
+    name: 'bullmq-bulk-call-blocks-queue',
+    description: 'A bulk call keeps its turn until its last page, so that all later calls of its queue wait.',
+    source: 'A bug of Concord 0.5.0',
+    edits: [
+      {
+        file: 'protocol/client/adapters/bullmq/pipeline.ts',
+        before: "if (call.order === 'bulk') this.endBulkTurn = endTurn;",
+        after: '',
+      },
+    ],
+    caughtBy: LOAD_TEST,
   },
 ];

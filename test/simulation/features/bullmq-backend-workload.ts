@@ -5,8 +5,8 @@ import { ConcordError } from '../../../protocol/errors.js';
 import { getOrInsert } from '../../../protocol/util/maps.js';
 import { stub } from '../../support/stub.js';
 import { type CallRecord, checkJobEnd, checkOrder, type JobRecord, type Outcome } from './bullmq-backend-check.js';
-import { ensure } from './bullmq-check.js';
 import { loadBackend } from './bullmq-backend-loader.js';
+import { ensure } from './bullmq-check.js';
 import type { FeatureContext } from './context.js';
 
 const PREFIX = 'app';

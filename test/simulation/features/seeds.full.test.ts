@@ -75,7 +75,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     ],
   },
   bullmq: {
-    seeds: [239],
+    seeds: [218, 239],
     checks: [
       'completion of a redelivered job',
       'duplicate within a TTL',
@@ -86,6 +86,8 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'parent of a staged flow',
       'staged flow that was never committed',
       'full window of a limiter',
+      'read between unawaited changes',
+      'job that the backend ran again',
     ],
   },
   flows: {
