@@ -75,7 +75,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     ],
   },
   bullmq: {
-    seeds: [218, 239],
+    seeds: [239, 248],
     checks: [
       'completion of a redelivered job',
       'duplicate within a TTL',
