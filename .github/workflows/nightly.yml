@@ -30,7 +30,7 @@ jobs:
           - name: Cache model
             run: npm run test:models
           - name: Mutations
-            run: npm run mutations
+            run: sudo apt-get update && sudo apt-get install --yes redis-server && npm run mutations
           - name: Throughput with a suspended TUI
             run: node dist/test/bench/stopped-terminal.js
           - name: Latency during a flood
@@ -46,7 +46,8 @@ jobs:
           - name: New seeds of the BullMQ oracle
             run: >-
               sudo apt-get update && sudo apt-get install --yes redis-server &&
-              npm run oracle -- --seeds 1000 --first "$FIRST_SEED"
+              npm run oracle -- --seeds 1000 --first "$FIRST_SEED" &&
+              npm run oracle -- --load --seeds 100 --first "$FIRST_SEED"
           - name: New property test seeds
             run: PROPERTY_SEED="$FIRST_SEED" npx mocha 'dist/test/unit/**/*.test.js'
     steps:
