@@ -48,6 +48,8 @@ export interface PagedRowCodec<K, V> extends RowCodec<K, V> {
 export interface PagedIndex<K, V> extends SortedIndex<K, V> {
   /** With `isNew`, the caller guarantees that the key is absent, which saves a read of the state store. */
   put(key: K, value: V, isNew?: boolean): void;
+  /** With `current`, the caller guarantees that the row exists and has that value, which saves a read of the state store. */
+  delete(key: K, current?: V): boolean;
   /**
    * Reports all later changes, for maintaining derived tables. Loaded rows are reported only if the state store has no
    * derived tables yet, so call this before any row is loaded.
@@ -122,9 +124,9 @@ export class PagedTable<K, V> implements PagedIndex<K, V>, RowStore {
     this.#observers.push(observer);
   }
 
-  delete(key: K): boolean {
+  delete(key: K, current?: V): boolean {
     const existing = this.#recent.get(key);
-    const value = existing === undefined ? this.#getOlder(key, false) : existing.value;
+    const value = existing === undefined ? (current ?? this.#getOlder(key, false)) : existing.value;
     if (value === TOMBSTONE) return false;
     this.size--;
     const change = existing ?? this.#addToRecent(key, value);

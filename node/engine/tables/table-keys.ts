@@ -70,6 +70,13 @@ function selectCompare(elements: readonly KeyElementType[]): Compare<Tuple> {
       return (a, b) => compareStrings(a[0] as string, b[0] as string) || (a[1] as number) - (b[1] as number);
     case 'string,string':
       return (a, b) => compareStrings(a[0] as string, b[0] as string) || compareStrings(a[1] as string, b[1] as string);
+    case 'string,number,number,number,number':
+      return (a, b) =>
+        compareStrings(a[0] as string, b[0] as string) ||
+        (a[1] as number) - (b[1] as number) ||
+        (a[2] as number) - (b[2] as number) ||
+        (a[3] as number) - (b[3] as number) ||
+        (a[4] as number) - (b[4] as number);
     default:
       return compareTuples;
   }

@@ -18,7 +18,7 @@ export class BullMQShard {
   readonly pair: ReplicaPair;
   readonly #clients: SimulatedClients;
 
-  constructor(limits: MachineLimits = {}, rulesVersion = RULES_V7) {
+  constructor(limits: MachineLimits = {}, rulesVersion: number = RULES_V7) {
     this.pair = new ReplicaPair('s0', limits);
     this.pair.rulesVersion = rulesVersion;
     this.#clients = new SimulatedClients(this.pair, () => {});

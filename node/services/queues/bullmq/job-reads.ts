@@ -16,6 +16,7 @@ import type { JobKey } from '../core/job-feature.js';
 import type { ChildRecord } from '../flows/child-records.js';
 import { saturatingAdd } from '../lifecycle/message-lifecycle.js';
 import { findDedupHolder } from './dedup-ids.js';
+import { seekOffset } from './list-offsets.js';
 import { countDueBefore, countInState, listState } from './state-lists.js';
 import type { StoredJobs } from './stored-jobs.js';
 
@@ -63,10 +64,11 @@ function findFailedChild(jobs: StoredJobs, parent: JobKey, reason: string, now: 
 export function readList(jobs: StoredJobs, queue: string, [state, pairs]: ArgumentOf<'bullmq.list'>): Outcome {
   const { offset = 0, most = PAGE_MAX, reverse = false, cursor = [] } = fromPairs(pairs);
   const page = new ResponsePage<string>(Math.max(1, Math.min(most, PAGE_MAX)));
-  const skipped_max = state === 'completed' || state === 'failed' ? SKIPPED_MAX.finished : SKIPPED_MAX.queued;
-  let last: readonly number[] = cursor;
-  let skipped = 0;
-  for (const position of listState(jobs.lifecycle, queue, state, cursor, reverse)) {
+  let [last, skipped] =
+    cursor.length > 0 ? [cursor as readonly number[], 0] : seekOffset(jobs.lifecycle, queue, state, offset, reverse);
+  const skipped_max =
+    skipped + (state === 'completed' || state === 'failed' ? SKIPPED_MAX.finished : SKIPPED_MAX.queued);
+  for (const position of listState(jobs.lifecycle, queue, state, last, reverse)) {
     if (skipped < offset ? skipped === skipped_max : !page.add(jobs.jobIdOf(queue, position[3])))
       return encodeResult([page.rows, offset - skipped, last]);
     if (skipped < offset) skipped++;

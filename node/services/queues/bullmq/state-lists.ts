@@ -24,13 +24,20 @@ export function countInState(
   return state === 'prioritized' ? count - positions.countOf(queue, 0) : count;
 }
 
-const MASKS = {
+export const MASKS = {
   prioritized: STATE_MASKS.ready,
   delayed: STATE_MASKS.delayed,
   active: 1 << STATES.taken,
   'waiting-children': STATE_MASKS.blocked,
   failed: STATE_MASKS.dead,
 };
+
+/** The levels of a state's jobs are from the first number, and below the second. */
+export const LEVELS = {
+  waiting: [0, 1],
+  prioritized: [1, DELAYED_LEVEL],
+  delayed: [DELAYED_LEVEL, DELAYED_LEVEL + 1],
+} as const;
 
 /** Yields the positions after `after`, or with `isReverse` those before it. The queue must not change meanwhile. */
 export function* listState(
@@ -44,8 +51,8 @@ export function* listState(
   const start = given ?? (isReverse ? LAST_POSITION : FIRST_POSITION);
   if (state === 'completed' || state === 'failed')
     yield* listFinished(lifecycle, queue, state === 'failed' ? 'dead' : state, given, isReverse);
-  else if (state === 'waiting') yield* listLevels(lifecycle, queue, [0, 1], start, isReverse);
-  else if (state === 'prioritized') yield* listLevels(lifecycle, queue, [1, DELAYED_LEVEL], start, isReverse);
+  else if (state === 'waiting' || state === 'prioritized')
+    yield* listLevels(lifecycle, queue, LEVELS[state], start, isReverse);
   else if (state === 'delayed') yield* listDelayed(lifecycle, queue, start, isReverse);
   else yield* listPages(lifecycle, queue, MASKS[state], start, isReverse);
 }
@@ -55,15 +62,18 @@ export function countDueBefore({ positions }: MessageLifecycle, queue: string, d
   return positions.index.count(queue, startOfLevel(DELAYED_LEVEL), [DELAYED_LEVEL, date, 0, 0]);
 }
 
+export function areDelayedIndexed(lifecycle: MessageLifecycle, queue: string): boolean {
+  return lifecycle.positions.index.countDelayed(queue) === countInState(lifecycle, queue, 'delayed');
+}
+
 function listDelayed(
   lifecycle: MessageLifecycle,
   queue: string,
   start: JobPosition,
   isReverse: boolean,
 ): Iterable<JobPosition> {
+  if (areDelayedIndexed(lifecycle, queue)) return listLevels(lifecycle, queue, LEVELS.delayed, start, isReverse);
   const count = countInState(lifecycle, queue, 'delayed');
-  if (lifecycle.positions.index.countDelayed(queue) === count)
-    return listLevels(lifecycle, queue, [DELAYED_LEVEL, DELAYED_LEVEL + 1], start, isReverse);
   // A listing that began by ID must also end so.
   const isById = start[3] > 0 && start[0] < DELAYED_LEVEL;
   if (isById || count > SORTED_JOBS_MAX) return listPages(lifecycle, queue, MASKS.delayed, start, isReverse);
@@ -78,7 +88,7 @@ function listDelayed(
 function* listLevels(
   lifecycle: MessageLifecycle,
   queue: string,
-  [low, high]: [number, number],
+  [low, high]: readonly [number, number],
   from: JobPosition,
   isReverse: boolean,
 ): Generator<JobPosition> {
@@ -96,7 +106,7 @@ function* listLevels(
 }
 
 /** Lists by priority and ID. Without a mask, lists the ready jobs that are not in the index. */
-function* listPages(
+export function* listPages(
   { messages }: MessageLifecycle,
   queue: string,
   mask: number | undefined,

@@ -58,7 +58,7 @@ export class FailureTable {
       key: JOB_KEY,
       amountOf: ({ stack }) => (stack === '' ? 0 : 1),
       onCounted: (key, previous, row) => {
-        if (previous?.stack) this.#withStack.delete(key);
+        if (previous?.stack) this.#withStack.delete(key, 0);
         if (row?.stack) this.#withStack.put(key, 0, true);
       },
     });
@@ -90,7 +90,7 @@ export class FailureTable {
   delete(key: JobKey): void {
     const previous = this.get(key);
     if (previous === undefined) return;
-    this.#rows.delete(key);
+    this.#rows.delete(key, previous);
     this.totals.count(key, previous, undefined);
   }
 

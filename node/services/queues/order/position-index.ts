@@ -22,7 +22,7 @@ export const DELAYED_LEVEL = 2 ** 40;
 export const FIRST_POSITION: JobPosition = [0, 0, 0, 0];
 export const LAST_POSITION: JobPosition = [MAX, MAX, MAX, MAX];
 export const POSITION_FIELD = tuple(u53, u53, u53, u53);
-const BLOCK_POSITIONS_MAX = 64;
+export const BLOCK_POSITIONS_MAX = 64;
 const BLOCK_KEY = tupleKey('string', 'number', 'number', 'number', 'number');
 
 export function comparePositions(a: JobPosition, b: JobPosition): number {
@@ -105,6 +105,14 @@ export class PositionIndex {
     let count = countBelow(to) - countBelow(from);
     for (const [, size] of this.#sizes.scan([queue, ...from], [queue, ...to])) count += size;
     return count;
+  }
+
+  /** Returns the bound and the size of each block whose bound is from `from`, and below `to`. Reads no block. */
+  blockSizes(queue: string, from: JobPosition, to: JobPosition): [bound: JobPosition, size: number][] {
+    return Array.from(this.#sizes.scan([queue, ...from], [queue, ...to]), ([key, size]) => [
+      [key[1], key[2], key[3], key[4]],
+      size,
+    ]);
   }
 
   #blockAt(queue: string, position: JobPosition): readonly [BlockKey, readonly JobPosition[]] {

@@ -12,6 +12,7 @@ import type { Table } from '../../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobKey } from '../core/job-feature.js';
+import { ListSegments } from './list-segments.js';
 
 export type FinishedState = 'completed' | 'dead';
 
@@ -61,6 +62,7 @@ export class FinishedLists {
   readonly #jobs: PagedIndex<JobKey, LinkedJob>;
   readonly #queueLists: Readonly<Record<FinishedState, Table<string, QueueList>>>;
   readonly #classLists: PagedIndex<RetentionClass, ClassList>;
+  readonly #segments: Readonly<Record<FinishedState, ListSegments>>;
 
   constructor(tables: Tables) {
     this.#jobs = openPagedV5(tables, 'queues.finished', tupleKey('string', 'number'), {
@@ -90,6 +92,10 @@ export class FinishedLists {
       since: 6,
       bytesOf: ([queue]) => 120 + queue.length,
     });
+    this.#segments = {
+      completed: new ListSegments(tables, 'queues.finished.completed.segments'),
+      dead: new ListSegments(tables, 'queues.finished.dead.segments'),
+    };
   }
 
   get(queue: string, id: number): FinishedJob | undefined {
@@ -116,6 +122,21 @@ export class FinishedLists {
     return this.#jobs.get([queue, id])?.links[QUEUE_LINKS + direction] ?? 0;
   }
 
+  /**
+   * Finds a job among the first `count` jobs from one end of a list, as far from that end as is possible without following
+   * links. Returns its ID and the number of jobs up to and including it, or undefined.
+   */
+  seek(queue: string, state: FinishedState, end: ListEnd, count: number): [id: number, count: number] | undefined {
+    const size = this.countOf(queue, state);
+    let found: [id: number, count: number] | undefined;
+    for (const [id, olderCount] of this.#segments[state].landmarksOf(queue)) {
+      if (end === NEWEST && size - olderCount <= count) return [id, size - olderCount];
+      if (end === OLDEST && olderCount >= count) break;
+      if (end === OLDEST) found = [id, olderCount + 1];
+    }
+    return found;
+  }
+
   summaryOf(retentionClass: RetentionClass): { readonly oldestId: number; readonly size: number } {
     const { ends, size } = this.#classLists.get(retentionClass) ?? EMPTY_CLASS_LIST;
     return { oldestId: ends[OLDEST] as number, size };
@@ -131,13 +152,15 @@ export class FinishedLists {
     });
     this.#relinkNeighbours(queue, links, end === NEWEST ? OLDEST : NEWEST, [id, id, id, id]);
     this.#jobs.put([queue, id], withLinks(job, links), true);
+    if (end === OLDEST) this.#segments[job.state].onOldestAdded(queue);
+    else this.#segments[job.state].onNewestAdded(queue, id, job.sequence, this.countOf(queue, job.state));
   }
 
   /** Returns the removed job, or undefined if it is in no list. */
   remove(queue: string, id: number): FinishedJob | undefined {
     const job = this.#jobs.size === 0 ? undefined : this.#jobs.get([queue, id]);
     if (job === undefined) return undefined;
-    this.#jobs.delete([queue, id]);
+    this.#jobs.delete([queue, id], job);
     this.#relinkNeighbours(queue, job.links, OLDEST, job.links);
     this.#relinkNeighbours(queue, job.links, NEWEST, job.links);
     this.#changeLists(queue, job, -1, (ends, offset) => {
@@ -145,6 +168,8 @@ export class FinishedLists {
       const newer = job.links[offset + NEWEST] as number;
       return [older === 0 ? newer : (ends[OLDEST] as number), newer === 0 ? older : (ends[NEWEST] as number)];
     });
+    const olderId = job.links[QUEUE_LINKS + OLDEST] as number;
+    this.#segments[job.state].onRemoved(queue, id, job.sequence, olderId, this.countOf(queue, job.state));
     return job;
   }
 

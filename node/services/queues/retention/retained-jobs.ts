@@ -98,8 +98,8 @@ export class RetainedJobs {
 
   remove(queue: string, id: number, sequence: number): RetainedJob {
     const job = this.#jobs.get([queue, id]) as RetainedJob;
-    this.#jobs.delete([queue, id]);
-    this.#order.delete(sequence);
+    this.#jobs.delete([queue, id], job);
+    this.#order.delete(sequence, [queue, id]);
     this.#addBytes(-bytesOf(job));
     this.totals.count([queue, id], job, undefined);
     return job;

@@ -133,6 +133,14 @@ describe('paged table (rows kept in the state store)', () => {
     expect(fixture.store.readCount).to.equal(2);
   });
 
+  it('deletes a stored row without reading it if the caller supplies its value', () => {
+    const fixture = new TableFixture();
+    fixture.table.put('a', 0);
+    fixture.checkpoint();
+    expect((fixture.table as PagedTable<string, number>).delete('a', 0)).to.equal(true);
+    expect([fixture.store.readCount, fixture.table.size, fixture.checkpoint()]).to.eql([0, 0, ['-a']]);
+  });
+
   it('empties the read caches of all tables when they exceed their shared budget', () => {
     const budget = new ReadBudget(1000);
     const [one, other] = [new TableFixture(), new TableFixture()];
