@@ -15,10 +15,11 @@ import { until } from '../support/until.js';
 
 const PROGRAM = fileURLToPath(new URL('../bench/bullmq/main.js', import.meta.url));
 const WARM_UP_TIMEOUT_MS = 120_000;
+const QUICK = ['--seconds', '0.05', '--warm-up', '1'];
 
 describe('comparison with BullMQ', () => {
   function runWithoutInstalledServers(systems: string) {
-    const args = [PROGRAM, '--systems', systems, '--only', 'add, one', '--runs', '1', '--seconds', '0.05'];
+    const args = [PROGRAM, '--systems', systems, '--only', 'add, one', '--runs', '1', ...QUICK];
     return spawnSync(process.execPath, args, { env: { PATH: '/nowhere' }, encoding: 'utf8' });
   }
 
@@ -75,12 +76,12 @@ describe('comparison with BullMQ', () => {
     }
 
     it('prints a result for every load on every system, and leaves no server or data behind', async () => {
-      const { output, exitCode } = startBenchmark('--runs', '1', '--seconds', '0.05');
+      const { output, exitCode } = startBenchmark('--runs', '1', ...QUICK);
       expect(await exitCode, output.stderr).to.equal(0);
       for (const { title, excludes } of THROUGHPUT_LOADS) {
         const rates = SYSTEM_IDS.map((system) => (system === excludes ? '-' : '[1-9][\\d,.]*')).join(' \\| ');
         const ratio = excludes ? '([\\d.]+|-)' : '[\\d.]+';
-        expect(output.stdout).to.match(new RegExp(`^\\| ${title} \\| ${rates}( \\| ${ratio}){5} \\|$`, 'm'));
+        expect(output.stdout).to.match(new RegExp(`^\\| ${title} \\| ${rates}( \\| ${ratio}){6} \\|$`, 'm'));
       }
       for (const { title } of ARRIVAL_LOADS)
         expect(output.stdout).to.match(
@@ -93,7 +94,7 @@ describe('comparison with BullMQ', () => {
       it(`stops the servers and deletes their data if its ${receiver} gets SIGINT during a load`, async () => {
         const { pid, output, exitCode } = startBenchmark(
           '--systems',
-          'concord-single,bullmq-postgres,bullmq-redis',
+          'concord-single,bullmq-postgres,bullmq-redis-replicated',
           '--only',
           'concurrency 10',
           '--seconds',
@@ -110,9 +111,8 @@ describe('comparison with BullMQ', () => {
         const commands = listServerCommands().join('\n');
         process.kill(receiver === 'process' ? pid : -pid, 'SIGINT');
         expect(await exitCode, output.stderr).to.equal(130);
-        expect(commands)
-          .to.include('redis-server')
-          .and.to.match(/postgres: walreceiver/);
+        expect(commands.match(/^\S*redis-server/gm)).to.have.length(3);
+        expect(commands).to.match(/postgres: walreceiver/);
         await expectNoServersOrData();
       });
   });

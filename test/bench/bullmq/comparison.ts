@@ -1,6 +1,7 @@
 /** Warms up the systems, and measures the selected loads on each of them. */
 import { withTimeout } from '../../../tui/platform/control-flow.js';
 import { measureInTurns } from '../comparisons.js';
+import type { Latency } from './arrival-loads.js';
 import type { BenchQueue, JobSystem } from './job-system.js';
 import type { Load, LoadRun } from './load.js';
 import type { ComparisonOptions } from './options.js';
@@ -36,8 +37,13 @@ export class Comparison {
   /** Returns a Markdown table for each kind of load that is selected. */
   async run(): Promise<string[]> {
     await this.#warmUp();
-    const throughputs = await this.#measureLoads(this.#options.throughputLoads);
-    const latencies = await this.#measureLoads(this.#options.arrivalLoads);
+    const throughputs: LoadResults<number>[] = [];
+    for (const load of this.#options.throughputLoads) {
+      if (load.isSequential) await this.#warmUpSequential(load);
+      throughputs.push(await this.#measureLoad(load));
+    }
+    const latencies: LoadResults<Latency>[] = [];
+    for (const load of this.#options.arrivalLoads) latencies.push(await this.#measureLoad(load));
     return [
       ...(throughputs.length > 0 ? [formatThroughputTable(this.#systemIds, throughputs)] : []),
       ...(latencies.length > 0 ? [formatLatencyTable(this.#systemIds, latencies)] : []),
@@ -60,17 +66,25 @@ export class Comparison {
       );
   }
 
-  async #measureLoads<Result>(loads: readonly Load<Result>[]): Promise<LoadResults<Result>[]> {
+  /**
+   * A lone command takes other code paths than a batch does, and V8 optimizes them only after thousands of calls. A slow
+   * system needs longer for those, so this warm-up counts jobs.
+   */
+  async #warmUpSequential(load: Load<number>): Promise<void> {
+    this.#onProgress(`Warming up: ${load.title}`);
+    const { seconds, warmUpJobs } = this.#options;
+    for (const system of this.#systemsFor(load))
+      for (let jobs = 0; jobs < warmUpJobs; )
+        jobs += seconds * (await this.#measure(load, system, { duration_ms: seconds * 1000, seed: 0 }));
+  }
+
+  async #measureLoad<Result>(load: Load<Result>): Promise<LoadResults<Result>> {
+    this.#onProgress(`Measuring: ${load.title}`);
     const duration_ms = this.#options.seconds * 1000;
-    const results: LoadResults<Result>[] = [];
-    for (const load of loads) {
-      this.#onProgress(`Measuring: ${load.title}`);
-      const runs = await measureInTurns(this.#systemsFor(load), this.#options.runs, (system, run) =>
-        this.#measure(load, system, { duration_ms, seed: run + 1 }),
-      );
-      results.push({ title: load.title, runs });
-    }
-    return results;
+    const runs = await measureInTurns(this.#systemsFor(load), this.#options.runs, (system, run) =>
+      this.#measure(load, system, { duration_ms, seed: run + 1 }),
+    );
+    return { title: load.title, runs };
   }
 
   /** Does not close the load's queues after a failure, because the servers are then stopped. */

@@ -1,7 +1,7 @@
 /** Detects the optional servers, Redis and PostgreSQL, and leaves out the systems whose server is missing. */
 import { detectServerVersion } from '../../../tui/tools/bench/compare/server-host.js';
 import { readPostgresVersion } from './postgres-servers.js';
-import { REDIS_PROGRAM } from './servers.js';
+import { REDIS_PROGRAM } from './redis-servers.js';
 import type { SystemId } from './systems.js';
 
 interface OptionalServer {
@@ -17,7 +17,7 @@ const OPTIONAL_SERVERS: readonly OptionalServer[] = [
   { name: 'PostgreSQL', systems: ['bullmq-postgres'], packageName: 'postgresql', readVersion: readPostgresVersion },
   {
     name: 'Redis',
-    systems: ['bullmq-redis', 'bullmq-redis-memory'],
+    systems: ['bullmq-redis', 'bullmq-redis-replicated', 'bullmq-redis-memory'],
     packageName: 'redis',
     readVersion: () => detectServerVersion({ versionCommand: [REDIS_PROGRAM, '--version'] }),
   },

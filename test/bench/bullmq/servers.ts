@@ -2,16 +2,14 @@
 import { createPostgresBackend, createRedisBackend } from 'bullmq';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../../protocol/client/index.js';
-import { parseAddress } from '../../../protocol/platform/address.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
 import { createBullmqSystem } from './bullmq-system.js';
 import { createConcordSystem } from './concord-system.js';
 import type { JobSystem } from './job-system.js';
 import { PostgresServers } from './postgres-servers.js';
+import { SYNC_EVERY_WRITE, startRedis } from './redis-servers.js';
 import type { SystemId } from './systems.js';
-
-export const REDIS_PROGRAM = 'redis-server';
 
 export class BenchServers {
   readonly #redisProcesses = new ServerProcesses();
@@ -36,6 +34,10 @@ export class BenchServers {
   }
 
   async #startSystem(id: SystemId, onError: (error: Error) => void): Promise<JobSystem> {
+    const startOnRedis = async (args: readonly string[], replicaCount = 0) => {
+      const { address } = await startRedis(this.#redisProcesses, id, args, replicaCount);
+      return createBullmqSystem(createRedisBackend, address, onError);
+    };
     switch (id) {
       case 'concord':
         return createConcordSystem(await this.#connectToConcord(3));
@@ -46,12 +48,12 @@ export class BenchServers {
       case 'bullmq-postgres':
         this.#postgres = new PostgresServers();
         return createBullmqSystem(createPostgresBackend, await this.#postgres.start(onError), onError);
-      case 'bullmq-redis': {
-        const syncEveryWrite = ['--appendonly', 'yes', '--appendfsync', 'always'];
-        return createBullmqSystem(createRedisBackend, await this.#startRedis(id, syncEveryWrite), onError);
-      }
+      case 'bullmq-redis':
+        return await startOnRedis(SYNC_EVERY_WRITE);
+      case 'bullmq-redis-replicated':
+        return await startOnRedis(SYNC_EVERY_WRITE, 2);
       case 'bullmq-redis-memory':
-        return createBullmqSystem(createRedisBackend, await this.#startRedis(id, ['--appendonly', 'no']), onError);
+        return await startOnRedis(['--appendonly', 'no']);
     }
   }
 
@@ -59,22 +61,5 @@ export class BenchServers {
     const cluster = this.#clusters.get(nodes) ?? (await startTestCluster({ nodes }));
     this.#clusters.set(nodes, cluster);
     return await cluster.connect();
-  }
-
-  /** Returns the server's address. */
-  async #startRedis(id: string, persistenceArgs: readonly string[]): Promise<{ host: string; port: number }> {
-    const { addresses } = await this.#redisProcesses.start({
-      id,
-      name: 'Redis',
-      program: REDIS_PROGRAM,
-      nodes: 1,
-      portsPerNode: 1,
-      createSettings({ addresses, directory }) {
-        const { host, port } = parseAddress(addresses[0]?.[0] ?? '');
-        // Snapshots are disabled, because one could start during any measurement.
-        return { args: ['--bind', host, '--port', `${port}`, '--dir', directory, '--save', '', ...persistenceArgs] };
-      },
-    });
-    return parseAddress(addresses[0] ?? '');
   }
 }

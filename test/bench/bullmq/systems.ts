@@ -7,6 +7,7 @@ export const SYSTEM_TITLES = {
   'bullmq-concord': 'BullMQ on Concord',
   'bullmq-postgres': 'BullMQ on PostgreSQL',
   'bullmq-redis': 'BullMQ on Redis, synced',
+  'bullmq-redis-replicated': 'BullMQ on Redis, synced, 2 replicas',
   'bullmq-redis-memory': 'BullMQ on Redis, no persistence',
 } as const;
 

@@ -8,14 +8,20 @@ const CONCURRENT_REQUESTS = 64;
 const PRIORITY = 5;
 const BACKLOG_BATCH_SIZE = 1000;
 
-export const THROUGHPUT_LOADS: readonly Load<number>[] = [
-  { title: 'Add, one at a time', measure: addSequentially },
+export interface ThroughputLoad extends Load<number> {
+  /** True if the load handles one job at a time, on BullMQ at least. */
+  readonly isSequential?: true;
+}
+
+export const THROUGHPUT_LOADS: readonly ThroughputLoad[] = [
+  { title: 'Add, one at a time', isSequential: true, measure: addSequentially },
   { title: 'Add, 64 concurrent requests', measure: (run) => addConcurrently(run, 1) },
   { title: 'Add with ID and priority, 64 concurrent requests', measure: addWithOptions },
   { title: 'Add to 16 queues, 64 concurrent requests', measure: (run) => addConcurrently(run, 16) },
-  { title: 'Work, concurrency 1', measure: (run) => drainBacklog(run, 2000, { concurrency: 1 }) },
+  { title: 'Work, concurrency 1', isSequential: true, measure: (run) => drainBacklog(run, 2000, { concurrency: 1 }) },
   {
     title: 'Work, concurrency 1 with prefetch',
+    isSequential: true,
     measure: (run) => drainBacklog(run, 5000, { concurrency: 1, prefetch: 64 }),
   },
   { title: 'Work, concurrency 10', measure: (run) => drainBacklog(run, 5000, { concurrency: 10 }) },
@@ -24,7 +30,7 @@ export const THROUGHPUT_LOADS: readonly Load<number>[] = [
     title: 'Work, concurrency 64, results kept',
     measure: (run) => drainBacklog(run, 10_000, { concurrency: 64 }, 'kept'),
   },
-  { title: 'Add and wait for the result, one at a time', measure: (run) => addAndWait(run, 1) },
+  { title: 'Add and wait for the result, one at a time', isSequential: true, measure: (run) => addAndWait(run, 1) },
   {
     title: 'Add and wait for the result, 64 at a time',
     // Some calls of `waitUntilFinished()` time out on that backend.

@@ -1,8 +1,10 @@
 /** Tests that the loads of the comparison with BullMQ make the calls that their titles name. */
 import { expect } from 'chai';
 import { planArrivals } from '../../bench/bullmq/arrival-loads.js';
+import { Comparison } from '../../bench/bullmq/comparison.js';
 import type { BenchQueue, ResultMode, WorkerSettings } from '../../bench/bullmq/job-system.js';
-import { JOB } from '../../bench/bullmq/load.js';
+import { JOB, type LoadRun } from '../../bench/bullmq/load.js';
+import { parseOptions } from '../../bench/bullmq/options.js';
 import { THROUGHPUT_LOADS } from '../../bench/bullmq/throughput-loads.js';
 
 /** Records the calls of a load. Its worker handles one job. */
@@ -63,6 +65,32 @@ describe('loads of the BullMQ comparison', () => {
       const [queue] = await runOnce(title);
       expect(queue).to.deep.include({ results, worker });
     });
+
+  it('warms up each system with 5,000 jobs before it measures a load with one job at a time', async () => {
+    const jobs = { concord: 0, 'bullmq-redis': 0 };
+    const jobsPerSecond = { concord: 1000, 'bullmq-redis': 2500 };
+    let jobsBeforeMeasuring = {};
+    const options = parseOptions(['--only', 'add, one', '--seconds', '1']);
+    const systems = new Map(
+      (['concord', 'bullmq-redis'] as const).map((system) => [
+        system,
+        { openQueue: async () => Object.assign(new RecordingQueue('dropped'), { system }) },
+      ]),
+    );
+    const throughputLoads = options.throughputLoads.map((load) => ({
+      ...load,
+      async measure({ openQueue }: LoadRun) {
+        const { system } = (await openQueue('dropped')) as BenchQueue & { system: keyof typeof jobs };
+        jobs[system] += jobsPerSecond[system];
+        return jobsPerSecond[system];
+      },
+    }));
+    await new Comparison(systems, { ...options, throughputLoads }, (progress) => {
+      if (progress.startsWith('Warming up:')) Object.assign(jobs, { concord: 0, 'bullmq-redis': 0 });
+      else jobsBeforeMeasuring = { ...jobs };
+    }).run();
+    expect(jobsBeforeMeasuring).to.deep.equal({ concord: 5000, 'bullmq-redis': 5000 });
+  });
 
   it('plans arrivals at the requested rate, with exponentially distributed gaps', () => {
     const times = planArrivals(10_000, 200, 1);

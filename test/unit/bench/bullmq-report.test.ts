@@ -31,6 +31,8 @@ describe('options of the BullMQ comparison', () => {
     '--seconds=0',
     '--seconds=6',
     '--seconds=1s',
+    '--warm-up=-1',
+    '--warm-up=',
     '--systems=',
     '--systems=concord,etcd',
   ])
@@ -58,10 +60,11 @@ describe('tables of the BullMQ comparison', () => {
       'bullmq-concord': [9000],
       'bullmq-postgres': [3000],
       'bullmq-redis': [10_000, 9000, 99_999],
+      'bullmq-redis-replicated': [6000],
       'bullmq-redis-memory': [1, 99_999, 50_000],
     };
     expect(formatThroughputTable(SYSTEM_IDS, [{ title: 'Add', runs }]).split('\n')[2]).to.equal(
-      '| Add | 12,300 | 20,000 | 9,000 | 3,000 | 10,000 | 50,000 | 1.23 | 2.00 | 0.25 | 3.00 | 0.90 |',
+      '| Add | 12,300 | 20,000 | 9,000 | 3,000 | 10,000 | 6,000 | 50,000 | 1.23 | 2.00 | 0.25 | 3.00 | 0.90 | 1.50 |',
     );
   });
 
