@@ -31,7 +31,7 @@ import {
 } from './state-bits.js';
 import { type StoreContext, TIMER_CLOCKS, type TimerClock } from './store-context.js';
 
-const PAGE_MESSAGES_MAX = 256;
+export const PAGE_MESSAGES_MAX = 256;
 /**
  * A page that is this full when it is stored accepts no more messages. A higher ratio makes checkpoints rewrite more
  * bytes for a few new messages. A lower ratio leaves small pages in a queue that fills slowly.

@@ -1,7 +1,7 @@
 /** Finds where a listing with a large offset can start, from the sizes of pages, blocks and segments. */
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
-import type { MessagePage } from '../../messages/message-page.js';
+import { type MessagePage, PAGE_MESSAGES_MAX } from '../../messages/message-page.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { priorityOfLevel, startOfLevel } from '../order/job-positions.js';
 import { BLOCK_POSITIONS_MAX, comparePositions, type JobPosition } from '../order/position-index.js';
@@ -48,12 +48,14 @@ function seekUnfinished(
   const pages = measurePages(lifecycle, queue, low, high, mask);
   const blocks = mask === undefined ? index.blockSizes(queue, startOfLevel(low), startOfLevel(high)) : [];
   const runs = [...pages, ...blocks].sort((a, b) => comparePositions(a[0], b[0]));
-  const bound = estimateBound(isReverse ? runs.reverse() : runs, offset);
+  // The margin is for the page and the block that a bound can divide, and for a block at the end of the levels.
+  const margin = blocks.length === 0 ? 0 : 2 * BLOCK_POSITIONS_MAX + (pages.length === 0 ? 0 : PAGE_MESSAGES_MAX);
+  const bound = findLastBound(isReverse ? runs.reverse() : runs, offset - margin);
   if (bound === undefined) return FROM_THE_END;
 
   const countBelow = (end: JobPosition) => {
     let count = mask === undefined ? index.count(queue, startOfLevel(low), end) : 0;
-    const earlier = pages.filter(([start]) => comparePositions(start, end) < 0);
+    const earlier = pages.filter(([start]) => comparePositions(start, end) <= 0);
     const last = earlier.pop();
     for (const [, size] of earlier) count += size;
     for (const position of last === undefined ? [] : listPages(lifecycle, queue, mask, last[0], false)) {
@@ -69,13 +71,13 @@ function seekUnfinished(
   return skipped <= offset ? [bound, skipped] : FROM_THE_END;
 }
 
-/** The margin is for the page and the block that the bound divides, and for a block at the end of the levels. */
-function estimateBound(runs: readonly Run[], offset: number): JobPosition | undefined {
-  let count = runs.reduce((largest, [, size]) => Math.max(largest, size), 0) + 2 * BLOCK_POSITIONS_MAX;
+/** Returns the bound of the last run up to which the sizes total at most `count_max`. */
+function findLastBound(runs: readonly Run[], count_max: number): JobPosition | undefined {
+  let count = 0;
   let found: JobPosition | undefined;
   for (const [bound, size] of runs) {
     count += size;
-    if (count > offset) break;
+    if (count > count_max) break;
     found = bound;
   }
   return found;

@@ -12,7 +12,7 @@ import { BullMQShard, NOW, QUEUE } from '../../../../support/services/bullmq-sha
 const JOB_COUNT = 1500;
 const BATCH = 250;
 /** The most jobs that a listing may visit before its offset. */
-const VISITED_MAX = 900;
+const VISITED_MAX = 700;
 
 const lifecycleOf = ({ pair }: BullMQShard) => (pair.machine.service(ShardQueueService) as ShardQueueService).lifecycle;
 
