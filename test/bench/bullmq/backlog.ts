@@ -11,7 +11,7 @@ import { startRedis } from './redis-servers.js';
 
 const QUEUE = 'backlog';
 const JOB_BYTES = 10_000;
-const BACKLOGS = [50_000, 100_000, 200_000];
+const BACKLOGS = [50_000, 100_000];
 const BATCH_JOBS = 100;
 const SAMPLE_INTERVAL_MS = 25;
 
@@ -45,11 +45,11 @@ async function fillRedis(): Promise<string[]> {
   return await fill(pid, address, createRedisBackend as BackendFactory);
 }
 
-async function fillConcord(flags: readonly string[]): Promise<string[]> {
+async function fillConcord(): Promise<string[]> {
   const cluster = await TestCluster.make({
     nodes: 1,
     shards: null,
-    flags: ['--segment-bytes', `${16 * MIB}`, ...flags],
+    flags: ['--segment-bytes', `${16 * MIB}`],
   });
   stopServer = () => cluster[Symbol.asyncDispose]();
   await cluster.start();
@@ -61,8 +61,7 @@ async function fillConcord(flags: readonly string[]): Promise<string[]> {
 
 const SYSTEMS: Readonly<Record<string, () => Promise<string[]>>> = {
   Redis: fillRedis,
-  'Concord, default `memory_budget`': () => fillConcord([]),
-  'Concord, `memory_budget` of 74 MiB': () => fillConcord(['--memory-budget', `${74 * MIB}`]),
+  Concord: fillConcord,
 };
 
 async function measure(): Promise<string[]> {
