@@ -67,7 +67,8 @@ async function main(): Promise<number> {
         import('./cli/invite-certs-mode.js').then(({ runCerts }) => runCerts(directory, options)),
       renewCerts: (options) => import('./cli/renew-mode.js').then(({ runRenew }) => runRenew(forReport(options))),
       doctor: (options) => import('./cli/doctor-mode.js').then(({ runDoctor }) => runDoctor(forReport(options))),
-      importBullMQ: (url, options) => import('./cli/import-mode.js').then(({ runImport }) => runImport(url, options)),
+      copyBullMQ: (verb, url, options) =>
+        import('./cli/import-mode.js').then(({ runCopy }) => runCopy(verb, url, options)),
       gateway: (options) => import('./cli/gateway-mode.js').then(({ runGateway }) => runGateway(options)),
       dashboard: async (options) => {
         onLoginWarning(() => {});

@@ -12,7 +12,14 @@ describe('a replica that is rebuilt while BullMQ and native clients share jobs',
   it('matches a replica that only replays the log, keeps positions and open flows consistent, and leaks no rows', () => {
     const unseen = new Set([
       ...['settle complete', 'settle fail', 'settle await', 'change retry', 'change remove', 'change promote'],
-      ...['manage clean', 'manage obliterate', 'schedule advance', 'bullmq.stage result', 'queue.spawn result'],
+      ...[
+        'manage clean',
+        'manage obliterate',
+        'schedule advance',
+        'bullmq.stage result',
+        'bullmq.reserve result',
+        'queue.spawn result',
+      ],
       ...['bullmq.add pending', 'bullmq.schedule pending'],
     ]);
     for (let seed = 0; seed < SEEDS.min || (unseen.size > 0 && seed < SEEDS.max); seed++)

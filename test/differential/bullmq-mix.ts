@@ -1,7 +1,7 @@
 /** Adds BullMQ's operations to the job mix, so that both APIs act on the same jobs while caches hold BullMQ's keys. */
 import { expect } from 'chai';
 import { encodeSweepEntry, encodeTickEntry } from '../../node/engine/log-entries.js';
-import { RULES_V6 } from '../../node/engine/rules.js';
+import { RULES_V6, RULES_V7 } from '../../node/engine/rules.js';
 import { CoherenceService } from '../../node/services/cache/coherence-service.js';
 import { BullMQService } from '../../node/services/queues/bullmq/bullmq-service.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
@@ -177,13 +177,22 @@ class BullMQClients {
 
   #import(queue: string): void {
     const random = this.#random;
-    const jobId = `k${random.below(20)}`;
+    const isCurrent = this.#shared.pair.rulesVersion >= RULES_V7;
+    const last_id = this.#jobs.lifecycle.ids.last(queue) + random.pick([0, 3, 2 ** 33]);
+    if (isCurrent && random.chance(0.5))
+      this.#send('bullmq.reserve', queue, [
+        ['last_id', last_id],
+        ['window', [random.below(4), random.pick([0, 200])]],
+      ]);
+    const jobId = random.pick([`k${random.below(20)}`, String(last_id)]);
     const parentQueue = random.pick(QUEUES);
     const parentId = this.#pickJob(parentQueue);
+    const finished = this.#now - random.pick([0, 5000]);
     const job = bullMQJob(jobId, {
       ...this.#pickFields(0.2),
       ...this.#some(0.4, { failure: 'failed on Redis' }),
-      history: [[['attemptsMade', encode(2)]], ['line'], random.pick([0, 1000]), random.pick([0, 2000]), this.#now],
+      ...this.#some(isCurrent ? 0.4 : 0, { result: encode('r'.repeat(random.chance(0.1) ? 70_000 : 1)) }),
+      history: [[['attemptsMade', encode(2)]], ['line'], random.pick([0, 1000]), random.pick([0, 2000]), finished],
     });
     const child = bullMQJob(random.pick([jobId, 'gone']), {
       parent: [parentQueue, this.#jobs.jobIdOf(parentQueue, parentId), random.pick(OPEN_CHILD_POLICIES), ''],
@@ -391,6 +400,7 @@ class BullMQClients {
     ]);
     this.#send('bullmq.list', queue, [this.#random.pick(BULLMQ_STATES), [['offset', 1]]]);
     this.#send('bullmq.schedulers', queue, [0, 10, false]);
+    this.#send('bullmq.inventory', queue, [job, 'k1']);
     this.#send('bullmq.values', queue, ['scheduler', '']);
     this.#send('queue.children', queue, [job, 0, 10]);
     this.#send('queue.why', queue, [['id', job]]);

@@ -10,7 +10,7 @@ import type { Cluster } from '../../protocol/client/types.js';
 import { formatReport } from '../../tui/cli/import-mode.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { importQueues } from '../../tui/tools/import/import-queues.js';
-import { type ImportOptions, redactRedisUrls } from '../../tui/tools/import/options.js';
+import { type CopyOptions, redactRedisUrls } from '../../tui/tools/import/options.js';
 import { connectRedis, parseRedisUrl } from '../../tui/tools/import/redis-connection.js';
 import { projectRoot } from '../mutations/project-files.js';
 import { jobHash, RedisKeys } from '../support/client/bullmq/redis-keys.js';
@@ -52,7 +52,7 @@ describe('concord import bullmq', function () {
     track(new bullmq.Worker(name, null, { prefix, connection: {} }, createBullMQBackend(cluster))).getNextJob('token', {
       block: false,
     }) as Promise<bullmq.Job>;
-  const run = (keys: RedisKeys['values'], options: ImportOptions = {}, onProgress = (_text: string) => {}) =>
+  const run = (keys: RedisKeys['values'], options: CopyOptions = {}, onProgress = (_text: string) => {}) =>
     importQueues(new RedisKeys(prefix, keys), async () => cluster, { prefix, ...options }, onProgress);
   const interrupt = async (keys: RedisKeys['values'], step: string) =>
     expect(await run(keys, {}, (text) => text.startsWith(step) && expect.fail('interrupted')).catch(String)).to.contain(
@@ -73,7 +73,7 @@ describe('concord import bullmq', function () {
     'a:bad': childHash({ idof: true }, { failedReason: 'boom' }),
   });
 
-  it('keeps the order of the paused list of BullMQ 5, priorities and due times, and lists the changed ids', async () => {
+  it('keeps the order of the paused list of BullMQ 5, priorities, due times and ids', async () => {
     const report = await run({
       'a:paused': ['1', 'own', '2'],
       'a:prioritized': ['3', 1],
@@ -81,15 +81,10 @@ describe('concord import bullmq', function () {
       ...Object.fromEntries(['1', '2', '9', 'own'].map((id) => [`a:${id}`, jobHash()])),
       'a:3': jobHash({ priority: 500 }),
     });
-    expect(formatReport(report)).to.contain('redis-<id>: 1-3, 9\nRedis and Concord agree');
-    expect(await open().getRanges(['waiting', 'prioritized'], 0, -1, true)).to.deep.equal([
-      'redis-2',
-      'own',
-      'redis-1',
-      'redis-3',
-    ]);
+    expect(formatReport('import', report)).to.contain('Redis and Concord agree').and.not.contain('redis-');
+    expect(await open().getRanges(['waiting', 'prioritized'], 0, -1, true)).to.deep.equal(['2', 'own', '1', '3']);
     expect(await open().getCountsPerPriority([500])).to.deep.equal({ 500: 1 });
-    expect(await open().getJobState('redis-9')).to.equal('delayed');
+    expect(await open().getJobState('9')).to.equal('delayed');
   });
 
   it('keeps the history of a failed job', async () => {
@@ -112,12 +107,12 @@ describe('concord import bullmq', function () {
     await interrupt(flow(), 'copying a');
     await interrupt(flow(), 'comparing b');
     expect((await run(flow())).problems).to.deep.equal([]);
-    expect(await open('b').getJobState('redis-7')).to.equal('waiting-children');
+    expect(await open('b').getJobState('7')).to.equal('waiting-children');
     const child = await fetchJob();
-    expect(child.parentKey).to.equal(`${prefix}:b:redis-7`);
+    expect(child.parentKey).to.equal(`${prefix}:b:7`);
     await child.moveToCompleted(1, 'token', false);
     const parent = await fetchJob('b');
-    expect(await parent.getChildrenValues()).to.deep.equal({ [`${prefix}:a:gone`]: 42, [`${prefix}:a:redis-1`]: 1 });
+    expect(await parent.getChildrenValues()).to.deep.equal({ [`${prefix}:a:gone`]: 42, [`${prefix}:a:1`]: 1 });
     expect(await parent.getIgnoredChildrenFailures()).to.deep.equal({ [`${prefix}:a:bad`]: 'boom' });
     expect(await open().count()).to.equal(0);
   });
@@ -139,13 +134,18 @@ describe('concord import bullmq', function () {
     expect((await run(flow(), { queue: ['a'] })).problems).to.have.length(2);
   });
 
+  it('accepts a flow with an active child in a dry run on a running queue', async () => {
+    const keys = { ...flow(), 'a:meta': {}, 'a:wait': [], 'a:active': ['1'] };
+    expect((await run(keys, { dryRun: true })).problems).to.deep.equal([]);
+  });
+
   it('copies limits and deduplication ids', async () => {
     const meta = { paused: '1', concurrency: '3', max: '5', duration: '700' };
     await run({ ...ONE_JOB, 'a:meta': meta, 'a:de:held': '1', 'a:de:expiring': '8' });
     const queue = open();
     expect(await queue.getMeta()).to.include({ concurrency: 3, max: 5, duration: 700 });
-    expect((await queue.add('job', {}, { deduplication: { id: 'held' } })).id).to.equal('redis-1');
-    expect(await queue.getDeduplicationJobId('expiring')).to.equal('redis-8');
+    expect((await queue.add('job', {}, { deduplication: { id: 'held' } })).id).to.equal('1');
+    expect(await queue.getDeduplicationJobId('expiring')).to.equal('8');
   });
 
   it('continues a scheduler at its iteration count', async () => {
@@ -165,7 +165,7 @@ describe('concord import bullmq', function () {
 
   it('names a repeatable job of BullMQ 5, and a custom id that Concord already has', async () => {
     await open().add('other', {}, { jobId: 'x' });
-    const text = formatReport(await run({ 'a:repeat': ['old', DUE], 'a:wait': ['x'], 'a:x': jobHash() }));
+    const text = formatReport('import', await run({ 'a:repeat': ['old', DUE], 'a:wait': ['x'], 'a:x': jobHash() }));
     expect(text).to.contain('a:repeat:old: BullMQ 6 cannot').and.contain('a:x: Concord has a different job');
   });
 
@@ -173,13 +173,13 @@ describe('concord import bullmq', function () {
     await run(ONE_JOB);
     await open().drain();
     await run({ ...ONE_JOB, 'a:wait': ['2', '1'], 'a:2': jobHash() });
-    expect(await open().getRanges(['waiting'], 0, -1)).to.deep.equal(['redis-2']);
+    expect(await open().getRanges(['waiting'], 0, -1)).to.deep.equal(['2']);
   });
 
   it('names a job that is added during the import', async () => {
     const waiting = ['1'];
     const report = await run({ ...ONE_JOB, 'a:wait': waiting }, {}, () => void waiting.unshift('2'));
-    expect(formatReport(report)).to.contain('a:2: it was added during the import');
+    expect(formatReport('import', report)).to.contain('a:2: it was added during the import');
   });
 
   it('refuses a queue that is running or missing, or was resumed during an unfinished import', async () => {
@@ -191,15 +191,112 @@ describe('concord import bullmq', function () {
     expect(await run(ONE_JOB).catch(String)).to.contain('was resumed');
   });
 
-  it('does not connect to Concord in a dry run, which shows the queues of another database', async () => {
+  it('needs no cluster in a dry run, which shows the queues of another database', async () => {
     const redis = Object.assign(new RedisKeys('bull', ONE_JOB), { db: 2 });
-    const report = await importQueues(
-      redis,
-      () => expect.fail(),
-      { dryRun: true },
-      () => {},
+    const report = await importQueues(redis, undefined, { dryRun: true }, () => {});
+    expect(formatReport('import', report)).to.contain('a -> {bull@2}a: waiting 1');
+  });
+
+  it('never issues an id of Redis, also not that of a removed job', async () => {
+    await run({ ...ONE_JOB, 'a:id': '51' });
+    expect(Number((await open().add('job', {})).id)).to.be.above(51);
+    expect([(await open().getJob('1'))?.timestamp, await open().getJob('51')]).to.deep.equal([1000, undefined]);
+    await open().remove('1');
+    expect(await open().count()).to.equal(1);
+  });
+
+  it('reserves the ids before it reads the jobs', async () => {
+    await interrupt({ ...ONE_JOB, 'a:id': '51' }, 'reading');
+    expect(Number((await open().add('job', {})).id)).to.be.above(51);
+    expect((await run(ONE_JOB)).queues[0]?.changed_ids).to.deep.equal({});
+  });
+
+  it('does not copy a job again that a killed import of 0.5.0 has renamed', async () => {
+    await open().add('job', {}, { jobId: 'redis-1', timestamp: 1000 });
+    await open().pause();
+    await cluster.cache().set(`{${prefix}}a:meta:import`, { wasPaused: false, isCopying: true });
+    expect((await run({ ...ONE_JOB, 'a:id': '1' })).problems).to.deep.equal([]);
+    expect([await open().count(), await open().isPaused()]).to.deep.equal([1, false]);
+  });
+
+  it('keeps the ids of the jobs that both sides add after --prepare, and only a pause from before it', async () => {
+    const keys = { ...ONE_JOB, 'a:id': '1', 'a:meta': {}, 'b:meta': { paused: '1' } };
+    for (const _ of ['first', 'repeated'])
+      expect((await run(keys, { prepare: true })).paused).to.deep.equal([`{${prefix}}b`]);
+    const { id } = await open().add('new', {});
+    const report = await run({ ...keys, 'a:id': '2', 'a:wait': ['2', '1'], 'a:2': jobHash() });
+    expect(report).to.deep.include({ problems: [], notes: [], paused: [`{${prefix}}b`] });
+    expect(await open().getRanges(['waiting'], 0, -1)).to.have.members([id, '1', '2']);
+    expect([await open().isPaused(), await open('b').isPaused()]).to.deep.equal([false, true]);
+  });
+
+  it('changes only the ids that Concord has issued before any reservation, also in flows', async () => {
+    const id = (await open().add('new', {})).id as string;
+    const next = String(Number(id) + 1);
+    const keys = {
+      ...flow(),
+      'a:id': next,
+      'a:wait': [next, id],
+      'a:de:expiring': id,
+      'b:7:dependencies': [`${prefix}:a:${id}`],
+      [`a:${id}`]: childHash(),
+      [`a:${next}`]: jobHash(),
+    };
+    await interrupt(keys, 'comparing a');
+    const report = await run(keys);
+    expect([report.problems, report.queues[0]?.changed_ids]).to.deep.equal([[], { [id]: `redis-${id}` }]);
+    expect(await open().getRanges(['waiting'], 0, -1)).to.have.members([id, `redis-${id}`, next]);
+    expect(await open().getDeduplicationJobId('expiring')).to.equal(`redis-${id}`);
+    const dependencies = await (await open('b').getJob('7'))?.getDependencies();
+    expect(dependencies?.unprocessed).to.deep.equal([`${prefix}:a:redis-${id}`]);
+  });
+
+  it('keeps a completed job with its result and age, and can retry it', async () => {
+    const history = { returnvalue: { n: 1 }, processedOn: 2000, finishedOn: 3000 };
+    const done = jobHash({ ...history, atm: 2, ats: 2, priority: 50, opts: { priority: 50 } });
+    await run({ 'a:completed': ['4', 1, '5', 2], 'a:4': done, 'a:5': done, 'a:failed': ['6', 1], 'a:6': done });
+    const job = await open().getJob('4');
+    expect(job).to.deep.include({ ...history, attemptsMade: 2, attemptsStarted: 2 });
+    await job?.retry('completed');
+    expect(await open().getCountsPerPriority([50])).to.deep.equal({ 50: 1 });
+    expect(await open().clean(3_600_000, 0, 'completed')).to.deep.equal(['5']);
+    expect(await open().clean(3_600_000, 0, 'failed')).to.deep.equal(['6']);
+  });
+
+  it('names what it leaves behind, and still succeeds', async () => {
+    const report = await run({
+      ...ONE_JOB,
+      'a:1:logs': Array.from({ length: 1001 }, String),
+      'a:completed': ['2', 1],
+      'a:2': jobHash({ returnvalue: 'x'.repeat(990_000) }),
+      'a:metrics:completed': {},
+    });
+    const keys = report.left_behind.map(({ key }) => key.slice(prefix.length + 3));
+    expect([keys, report.problems, report.paused]).to.deep.equal([['1', '2', 'events', 'metrics'], [], []]);
+  });
+
+  it('keeps a spent rate limit', async () => {
+    await run({ ...ONE_JOB, 'a:meta': { paused: '1', max: '5', duration: '3600000' }, 'a:limiter': '5' });
+    expect([await fetchJob(), (await open().getRateLimitTtl()) > 0]).to.deep.equal([undefined, true]);
+  });
+
+  it('continues a scheduler at its next run if the application has upserted it on Concord', async () => {
+    await run(SCHEDULER, { prepare: true });
+    for (const _ of ['one process', 'another']) await open().upsertJobScheduler('s', { every: 60_000, limit: 9 });
+    await interrupt(SCHEDULER, 'copying');
+    expect(await run(SCHEDULER)).to.deep.include({ problems: [], notes: [] });
+    expect((await open().getJobs()).map(({ id }) => id)).to.deep.equal([`repeat:s:${DUE}`]);
+    expect(await open().getJobScheduler('s')).to.include({ iterationCount: 4, next: DUE });
+  });
+
+  it("names the target's limit in a dry run, and copies nothing beyond it", async () => {
+    await cluster.queue(`{${prefix}}a`).settings({ max_messages: 1 });
+    const keys = { ...ONE_JOB, 'a:wait': ['2', '1'], 'a:2': jobHash() };
+    expect((await run(keys, { dryRun: true })).problems[0]?.reason).to.contain(
+      '2 unfinished jobs in the queue (maximum: 1)',
     );
-    expect(formatReport(report)).to.contain('a -> {bull@2}a: waiting 1');
+    expect(await run(keys).catch(String)).to.contain('nothing was copied');
+    expect([await open().count(), await open().isPaused()]).to.deep.equal([0, false]);
   });
 
   it('parses a URL, and keeps its password out of errors', () => {

@@ -12,7 +12,8 @@ import { createRunCommand } from '../tools/batch/options.js';
 import { BENCH_DESCRIPTION, type BenchKind, createBenchCommands } from '../tools/bench/load/options.js';
 import { createDrillCommand, DRILL_DEFAULTS, type DrillOptions } from '../tools/drill/options.js';
 import { createGatewayCommand, type GatewayOptions } from '../tools/gateway/options.js';
-import { createImportCommand, type ImportOptions, redactRedisUrls } from '../tools/import/options.js';
+import { type CopyOptions, createCopyCommand, redactRedisUrls } from '../tools/import/options.js';
+import type { Verb } from '../tools/import/queue-ends.js';
 import { createWithLockCommand, WITH_LOCK_DEFAULTS, type WithLockOptions } from '../tools/with-lock/options.js';
 import { generateCompletionScript, SHELLS, type Shell } from './completion.js';
 import { reportFailure } from './run-and-report.js';
@@ -56,7 +57,7 @@ export interface ProgramActions {
   createCerts(directory: string, options: GlobalOptions): Promise<number>;
   renewCerts(options: GlobalOptions & { readonly yes: boolean; readonly force: boolean }): Promise<number>;
   doctor(options: GlobalOptions): Promise<number>;
-  importBullMQ(url: string, options: GlobalOptions & ImportOptions): Promise<number>;
+  copyBullMQ(verb: Verb, url: string, options: GlobalOptions & CopyOptions): Promise<number>;
   gateway(options: GlobalOptions & GatewayOptions): Promise<number>;
   dashboard(options: GlobalOptions): Promise<number>;
   bench(kind: BenchKind, options: GlobalOptions): Promise<number>;
@@ -172,7 +173,8 @@ export function createProgram(
   const doctor = createSubcommand('doctor', 'diagnose the cluster and this machine, and suggest fixes');
   doctor.addHelpText('after', '\nExit codes: 0 no problems, 1 warnings, 3 at least one check failed.');
   addSubcommand(doctor, (_, options) => actions.doctor(options));
-  addSubcommand(createImportCommand(), ([, url = ''], options) => actions.importBullMQ(url, options));
+  for (const verb of ['import'] as const)
+    addSubcommand(createCopyCommand(verb), ([, url = ''], options) => actions.copyBullMQ(verb, url, options));
   addSubcommand(createGatewayCommand(), (_, options) => actions.gateway(options));
   const dashboard = createSubcommand('dashboard', 'show live charts and logs of all nodes');
   addSubcommand(dashboard, (_, options) => actions.dashboard(options));

@@ -44,6 +44,11 @@ export class MessageIds {
     this.#lastIdByCounter.put(counter, id);
     return id;
   }
+
+  /** Skips the IDs up to `id`. */
+  reserve(queue: string, id: number): void {
+    if (id > this.last(queue)) this.#lastIdByCounter.put(counterIndexOf(queue), id);
+  }
 }
 
 /** Hashes a name to a counter number. FNV-1a plus one mixing step, so that similar names get unrelated counters. */

@@ -47,9 +47,12 @@ import { command, limit, read } from './service.js';
 const limits = {
   bullmq_jobs_per_command_max: limit(250, 'Jobs that one command of the BullMQ backend adds, settles or fetches.'),
   bullmq_text_length_max: limit(16_384, 'Length of a BullMQ deduplication id, scheduler id or lock token.'),
+  bullmq_reserved_id_max: limit(2 ** 46, 'The highest job ID that an import can reserve.'),
 };
 
 export const BULLMQ_PRIORITY_MAX = 2 ** 21;
+/** The form of the job ids that BullMQ generates. It rejects custom ids of this form. */
+export const GENERATED_ID = /^[1-9]\d{0,14}$/;
 export const BULLMQ_STATES = [
   'waiting',
   'prioritized',
@@ -89,6 +92,7 @@ const count = quantity('count', u53);
 const state = oneOf(...BULLMQ_STATES);
 const priority = ranged('priority', u32, 0, BULLMQ_PRIORITY_MAX);
 const cursor = list(identifier('cursor', u53), PAGE_MAX);
+const USAGE = tuple(u53, u53);
 const upload = identifier('upload', u53);
 /** A native job ID, or BullMQ's job id. The check of `either` would throw an exception for each text. */
 const job: Field<number | string> = {
@@ -120,6 +124,7 @@ const JOB_FIELDS = namedFields({
   keep_last: flag,
   history: tuple(savedEntries, LOG_LINES, time, time, time),
   failure: text(20_000),
+  result: opaqueBytes('result', LIMITS.body_bytes_max),
   record: tuple(count, oneOf('unprocessed', 'processed', 'ignored', 'failed'), flag),
 });
 export const BULLMQ_JOB = tuple(body, name, jobId, JOB_FIELDS);
@@ -207,6 +212,9 @@ function accessToAdd(jobs: readonly BullMQJob[], name: string): AccessRequiremen
   return [...Array.from(queues, (queue) => writeAccess('queue', queue)), ...keys.map((key) => writeAccess('key', key))];
 }
 
+const jobsSince = (jobs: readonly BullMQJob[]) =>
+  jobs.some(([, , , fields]) => fields.some(([field]) => field === 'result')) ? 7 : 6;
+
 function accessToList(queue: string, kind: BullMQKeyKind): AccessRequirement[] {
   return [{ level: 'read', kind: 'key', name: bullMQKeyOf(queueOrDefault(queue), kind), isPrefix: true }];
 }
@@ -229,8 +237,9 @@ export const BULLMQ_SERVICE = {
       grows: true,
       needs: ([, jobs], queue) => accessToAdd(jobs, queue),
       argument: tuple(time, JOBS, namedFields({ atomic: flag, staged: tuple(upload, count) })),
+      argumentSince: ([, jobs]) => jobsSince(jobs),
       result: list(either(jobId, u32), JOBS_MAX),
-      description: `Adds BullMQ jobs. Argument: \`[the client's Unix time in ms, [[body, job name, custom job id or "", fields]...], options]\`. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. \`parent\` is \`[queue, job id, policy, JSON text for the saved state of an existing job]\`. The fields from \`dedup\` to \`keep_last\` are BullMQ's deduplication options. An imported job has \`history\`, which is \`[saved state, log, Unix times of its creation, last start and end]\`, and starts as failed if it also has a \`failure\`. An item with \`record\`, which is \`[position, standing, whether the parent must fail]\`, adds no job: it appends an imported child to \`parent\`, and its body is that child's result. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
+      description: `Adds BullMQ jobs. Argument: \`[the client's Unix time in ms, [[body, job name, custom job id or "", fields]...], options]\`. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. \`parent\` is \`[queue, job id, policy, JSON text for the saved state of an existing job]\`. The fields from \`dedup\` to \`keep_last\` are BullMQ's deduplication options. An imported job has \`history\`, which is \`[saved state, log, Unix times of its creation, last start and end]\`, and starts as failed if it also has a \`failure\`, or as completed if it has a \`result\`. Its custom job id can be a number that \`bullmq.reserve\` has reserved. An item with \`record\`, which is \`[position, standing, whether the parent must fail]\`, adds no job: it appends an imported child to \`parent\`, and its body is that child's result. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
       text: ([, jobs], queue) => `${queuePrefix(queue)}bullmq add ${jobs.length}`,
     }),
     'bullmq.stage': command(42, {
@@ -238,6 +247,7 @@ export const BULLMQ_SERVICE = {
       grows: true,
       needs: ([, jobs], queue) => accessToAdd(jobs ?? [], queue),
       argument: tuple(upload, orNull(JOBS)),
+      argumentSince: ([, jobs]) => jobsSince(jobs ?? []),
       result: u53,
       description:
         'Stores a part of a flow that is too large for one `bullmq.add`. Argument: `[upload, jobs]`, where the client chooses the number `upload`. The end of the session, or nil in place of the jobs, discards an upload that was not committed. Result: the number of its jobs that have not been added yet.',
@@ -300,6 +310,40 @@ export const BULLMQ_SERVICE = {
       result: orNull(tuple(jobId, u53)),
       description: `Changes a BullMQ job scheduler together with its next job. Argument: \`[scheduler id, action, fields]\`. \`next\` is the time that the client has computed from a cron pattern. \`advance\` has an effect only if \`producer\` is the scheduler's latest job. Result: \`[job id, delay in ms]\`, or nil if nothing has changed. ${REFUSED} ${WAITS}`,
       text: ([, action], queue) => `${queuePrefix(queue)}bullmq ${action} scheduler`,
+    }),
+    'bullmq.reserve': command(62, {
+      ...WRITE,
+      since: 7,
+      argument: namedFields({
+        last_id: ranged('last_id', u53, 0, limits.bullmq_reserved_id_max.value),
+        window: tuple(count, quantity('left_ms', u53)),
+      }),
+      result: u53,
+      description:
+        "Takes over what another system has used up in a BullMQ queue. New jobs get IDs above `last_id`. `window` is `[jobs in the limiter's window, ms until it ends]`, and applies unless the queue's own window has at least as many jobs. Result: the highest ID that is issued or reserved.",
+      text: (_, queue) => `${queuePrefix(queue)}bullmq reserve`,
+    }),
+    'bullmq.inventory': read(63, {
+      ...READ,
+      since: 7,
+      argument: list(job, JOBS_MAX),
+      result: tuple(
+        namedFields({
+          last_id: u53,
+          issued_id: u53,
+          queue_jobs: USAGE,
+          queue_bytes: USAGE,
+          shard_jobs: USAGE,
+          shard_bytes: USAGE,
+          job_data_bytes: USAGE,
+          completed_jobs: USAGE,
+          completed_bytes: USAGE,
+        }),
+        list(tuple(u53, u53, flag), JOBS_MAX),
+      ),
+      description:
+        'Returns what an import or export must know about a BullMQ queue. Argument: `[job...]`. Result: `[figures, [[Unix time in ms at which the job is due or 0, its number of children, whether it has a successor]...]]`. `last_id` is the highest ID that is issued or reserved, and `issued_id` the highest that BullMQ can have returned as a generated job id. The other figures are `[held, limit]`, for the unfinished jobs of the queue and of its shard, and for the job data and the completed jobs of the shard.',
+      text: (_, queue) => `${queuePrefix(queue)}bullmq inventory`,
     }),
     'bullmq.job': read(52, {
       ...READ,

@@ -1,4 +1,4 @@
-/** An error of the import with its own next step, because the default hint of its code is about other commands. */
+/** An error of an import or export with its own next step, because the default hint of its code is about other commands. */
 import { ConcordError } from '../../../protocol/errors.js';
 
 export class ImportError extends ConcordError {

@@ -1,104 +1,75 @@
-/** The steps of an import, and its report. */
+/** Finds the two ends of an import. */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { ImportError } from './import-error.js';
-import type { ImportOptions } from './options.js';
-import type { Problems, QueuePlan } from './plan.js';
-import { excludeBrokenFlows, planQueue, toImportedId } from './plan.js';
-import type { RedisSource } from './redis-queues.js';
-import { findQueues } from './redis-queues.js';
+import { checkCapacity } from './concord-capacity.js';
+import { checkJob } from './concord-jobs.js';
+import { describeServer, tagOf } from './concord-queue.js';
+import { ConcordTarget } from './concord-target.js';
+import type { CopyReport } from './copy-queues.js';
+import {
+  checkSources,
+  copyQueues,
+  createFindings,
+  noteExcesses,
+  summarize,
+  toProgress,
+  toReport,
+} from './copy-queues.js';
+import type { CopyOptions } from './options.js';
+import type { Findings, QueuePlan } from './plan.js';
+import { excludeBrokenFlows, planQueue } from './plan.js';
+import type { Job, Source } from './queue-ends.js';
+import type { RedisServer } from './redis-queues.js';
+import { findRedisQueues } from './redis-queues.js';
 import { TargetQueue } from './target-queue.js';
 
-export type ImportReport = Awaited<ReturnType<typeof importQueues>>;
-type Progress = (step: string, queue: string) => (count: number, total: number) => void;
-
+/** In a dry run, `connect` can be undefined or fail. */
 export async function importQueues(
-  redis: RedisSource,
-  connect: () => Promise<Cluster>,
-  { prefix = 'bull', queue, dryRun = false }: ImportOptions,
+  redis: RedisServer,
+  connect: (() => Promise<Cluster>) | undefined,
+  options: CopyOptions,
   onProgress: (text: string) => void,
-) {
-  const progress: Progress = (step, name) => (count, total) => onProgress(`${step} ${name}: ${count} of ${total} jobs`);
-  const { queues, otherPrefixes } = await findQueues(redis, prefix, queue);
-  const notes = (await Promise.all(queues.map((source) => source.describeActivity()))).flatMap((text) => text ?? []);
-  if (notes.length > 0 && !dryRun)
-    throw new ImportError('WRONG_STATE', `nothing was copied: ${notes.join('; ')}`, 'Then repeat the import.');
+): Promise<CopyReport> {
+  const { prefix = 'bull', dryRun = false, prepare = false } = options;
+  const tag = tagOf(prefix, redis.db);
+  const { queues: sources, otherPrefixes } = await findRedisQueues(redis, prefix, options.queue);
+  const findings = createFindings();
+  const { notes } = findings;
+  await checkSources('import', sources, options, notes);
   if (otherPrefixes) notes.push(`Redis has other prefixes, which each need an import with --prefix: ${otherPrefixes}`);
-  const problems: Problems = new Map();
+  const cluster = await connect?.().catch((error: unknown) => {
+    if (!dryRun || !(error instanceof ConcordError)) throw error;
+    notes.push(`cannot connect to Concord: ${error.message}`);
+    return undefined;
+  });
+  if (cluster === undefined) return await checkWithoutCluster(sources, tag, options, findings, onProgress);
+  const server = await describeServer(cluster, tag, sources[0]?.name ?? '');
+  const queues: TargetQueue[] = [];
+  for (const source of sources)
+    queues.push(await TargetQueue.load(source, new ConcordTarget(server, prefix, source.name), 'import', prepare));
+  return await copyQueues('import', queues, options, findings, onProgress);
+}
+
+async function checkWithoutCluster(
+  sources: readonly Source[],
+  tag: string,
+  options: CopyOptions,
+  findings: Findings,
+  onProgress: (text: string) => void,
+): Promise<CopyReport> {
+  findings.notes.push("only the default limits of a queue were checked: pass --connect to check your cluster's limits");
   const plans: QueuePlan[] = [];
-  for (const source of queues) plans.push(await planQueue(source, problems, progress('reading', source.name)));
-  await excludeBrokenFlows(plans, problems);
-  const paused: string[] = [];
-  if (!dryRun) {
-    const cluster = await connect();
-    const targets = plans.map((plan) => new TargetQueue(cluster, plan, problems));
-    for (const target of targets) await target.load();
-    await copyQueues(targets, problems, notes, progress).catch((error: unknown) => {
-      if (error instanceof ConcordError)
-        error.message += '; the Concord queues stay paused until you repeat the import';
-      throw error;
-    });
-    for (const target of targets) if (problems.size > 0 || !(await target.resume())) paused.push(target.name);
+  for (const source of sources) {
+    const target = { system: 'Concord', checkJob: (job: Job) => checkJob(job, source.prefix) } as const;
+    const plan = await planQueue(source, target, findings, toProgress(onProgress)('reading', source));
+    noteExcesses(source, checkCapacity(tag + source.name, {}, plan.jobs, [], false), findings);
+    plans.push(plan);
   }
-  return {
-    dry_run: dryRun,
-    queues: plans.map((plan) => summarize(plan, problems)),
-    problems: Array.from(problems, ([key, reason]) => ({ key, reason })),
-    paused,
-    notes,
-  };
-}
-
-async function copyQueues(
-  targets: TargetQueue[],
-  problems: Problems,
-  notes: string[],
-  progress: Progress,
-): Promise<void> {
-  for (const target of targets) await target.pause();
-  for (const target of targets) {
-    const { name, plan, copier } = target;
-    const earlier = plan.jobs.length - target.jobs.length;
-    if (earlier > 0) notes.push(`${name}: skipped the jobs that an earlier import has copied (${earlier})`);
-    for (const id of await target.copySchedulers()) notes.push(`${name} keeps its own scheduler ${id}`);
-    await copier.copy(target.jobs, progress('copying', plan.source.name));
-    await target.copySettings();
-    await copier.compare(target.jobs, progress('comparing', plan.source.name));
-  }
-  const jobs = new Map(targets.flatMap(({ plan }) => plan.jobs.map((job) => [job.key, job] as const)));
-  const copied = new Set(targets.flatMap((target) => target.jobs.map(({ key }) => key)));
-  for (const { plan, copier } of targets) {
-    // A parent from an earlier import can have got further children on Redis.
-    const parents = plan.jobs.flatMap((job) => {
-      const children = job.children.filter(({ key }) => copied.has(job.key) || copied.has(key));
-      return children.length > 0 ? [{ ...job, children }] : [];
-    });
-    await copier.attachChildren(parents, jobs);
-  }
-  for (const target of targets) await target.writeLedger(problems);
-  for (const { plan } of targets) await findChanges(plan, problems);
-}
-
-/** A pause does not stop producers. */
-async function findChanges({ source, ids }: QueuePlan, problems: Problems): Promise<void> {
-  const activity = await source.describeActivity();
-  if (activity !== undefined) problems.set(source.keyOf('meta'), activity);
-  const gone = new Set(ids);
-  for (const { id } of await source.listJobs())
-    if (!gone.delete(id)) problems.set(source.keyOf(id), 'it was added during the import: stop the producers on Redis');
-  for (const id of gone) problems.set(source.keyOf(id), 'it left its Redis queue during the import: remove its copy');
-}
-
-function summarize({ source, jobs, schedulers }: QueuePlan, problems: Problems) {
-  const copied = jobs.filter(({ key }) => !problems.has(key));
-  const counts: Record<string, number> = {};
-  for (const { state } of copied) counts[state] = (counts[state] ?? 0) + 1;
-  const changes = copied.map(({ id }) => [id, toImportedId(id)] as const).filter(([id, newId]) => id !== newId);
-  return {
-    name: source.name,
-    target: source.toNativeName(),
-    jobs: counts,
-    schedulers: schedulers.length,
-    changed_ids: Object.fromEntries(changes),
-  };
+  await excludeBrokenFlows(plans, findings.problems);
+  return toReport(
+    options,
+    plans.map((plan) => summarize(plan, tag + plan.source.name, 0, findings)),
+    findings,
+    [],
+  );
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { Redis } from 'ioredis';
 import { tryOr } from '../../platform/control-flow.js';
 import { ImportError } from './import-error.js';
-import type { RedisSource } from './redis-queues.js';
+import type { RedisServer } from './redis-queues.js';
 
 const TIMEOUT_MS = 60_000;
 
@@ -37,15 +37,15 @@ function resolveLibrary(name: string, from: string): string {
   throw new ImportError(
     'USAGE',
     `cannot find the package ${name}`,
-    `Run the import in the application's directory, or run \`npm install ${name}\` here.`,
+    `Run the command in the application's directory, or run \`npm install ${name}\` here.`,
   );
 }
 
-export async function connectRedis(url: string, directory: string): Promise<RedisSource & { close(): void }> {
+export async function connectRedis(url: string, directory: string): Promise<RedisServer & { close(): void }> {
   const { db, ...options } = parseRedisUrl(url, process.env['REDIS_PASSWORD']);
   const bullmq = resolveLibrary('bullmq', join(directory, 'package.json'));
   const load = createRequire(bullmq);
-  const { Job } = load(bullmq);
+  const { Job, Queue, createRedisBackend, optsEncodeMap } = load(bullmq);
   const Client = load(resolveLibrary('ioredis', bullmq));
   const redis: Redis = new Client({ ...options, lazyConnect: true, retryStrategy: null, commandTimeout: TIMEOUT_MS });
   // A failed call reports only that the connection is closed.
@@ -60,8 +60,8 @@ export async function connectRedis(url: string, directory: string): Promise<Redi
     const reason = options.password ? message.replaceAll(options.password, '***') : message;
     throw new ImportError(
       'INVALID',
-      `cannot read Redis at ${options.host}:${options.port} (${reason})`,
-      'Check the URL and REDIS_PASSWORD, and repeat the import.',
+      `cannot use Redis at ${options.host}:${options.port} (${reason})`,
+      'Check the URL and REDIS_PASSWORD, and repeat the command.',
     );
   };
   await redis.connect().catch(fail);
@@ -70,7 +70,15 @@ export async function connectRedis(url: string, directory: string): Promise<Redi
   return {
     db,
     close,
-    read: <T>(command: string, ...args: (string | number)[]) => redis.call(command, ...args).catch(fail) as Promise<T>,
+    call: (command, ...args) => redis.call(command, args.flat()).catch(fail) as Promise<never>,
+    async withQueue(prefix, name, use) {
+      // The preload can be in NODE_OPTIONS, so the default backend can be Concord.
+      const queue = new Queue(name, { prefix, connection: redis, skipMetasUpdate: true }, createRedisBackend);
+      queue.on('error', () => {});
+      await use(queue).catch(fail);
+      await queue.close();
+    },
     decodeOptions: (json) => Job.optsFromJSON(json),
+    encodedNames: createRedisBackend && optsEncodeMap,
   };
 }

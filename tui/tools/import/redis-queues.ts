@@ -1,57 +1,44 @@
 /** Reads the keys of BullMQ 5 and 6. BullMQ's getters lack due times and deduplication ids, and some of them write. */
-import type { JobsOptions } from 'bullmq';
+import type { JobsOptions, Queue } from 'bullmq';
+import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
 import { ImportError } from './import-error.js';
+import type {
+  Child,
+  CopiedState,
+  CopyRecord,
+  DedupId,
+  Hash,
+  Job,
+  ListedJob,
+  OnProgress,
+  Problems,
+  QueueStatus,
+  Source,
+} from './queue-ends.js';
+import { keyOf, mapInBatches } from './queue-ends.js';
 
-export interface RedisSource {
+export interface RedisServer {
   readonly db: number;
-  read<T = string[]>(
-    command: 'scan' | 'hgetall' | 'lrange' | 'zrange' | 'smembers' | 'get' | 'pttl',
-    ...args: (string | number)[]
-  ): Promise<T>;
+  call<T = string[]>(command: string, ...args: (string | number | readonly (string | number)[])[]): Promise<T>;
+  /** Runs a call of the application's BullMQ. */
+  withQueue(prefix: string, name: string, use: (queue: Queue) => Promise<unknown>): Promise<void>;
   decodeOptions(json: string | undefined): JobsOptions;
+  /** The short names under which BullMQ stores options. Undefined for BullMQ 5. */
+  readonly encodedNames?: Hash | undefined;
 }
 
-export type Hash = Readonly<Record<string, string | undefined>>;
-/** Delayed jobs are last, so that one that becomes due during the import does not overtake the waiting jobs. */
-const SORTED_STATES = ['prioritized', 'waiting-children', 'failed', 'delayed'] as const;
+export const SCORES_PER_MS = 4096;
+/** The record is a field of the queue's metadata, so that `obliterate()` deletes it. The ledger counts only with it. */
+export const RECORD_FIELD = 'concord:copy';
+export const LEDGER_KEY = 'concord:ledger';
 
-export interface ListedJob {
-  readonly id: string;
-  readonly state: 'waiting' | (typeof SORTED_STATES)[number];
-  /** The Unix time in ms at which a delayed job is due. */
-  readonly due?: number | undefined;
-}
-
-export interface RedisChild {
-  readonly key: string;
-  readonly standing: 'unprocessed' | 'processed' | 'ignored' | 'failed';
-  /** The return value as JSON text, or the reason of an ignored failure. */
-  readonly result?: string | undefined;
-}
-
-const CONCURRENT_CALLS = 250;
-const SCORES_PER_MS = 4096;
-
-export async function mapInBatches<T, R>(
-  items: readonly T[],
-  call: (item: T) => Promise<R>,
-  onProgress?: (count: number, total: number) => void,
-): Promise<R[]> {
-  const results: R[] = [];
-  while (results.length < items.length) {
-    results.push(...(await Promise.all(items.slice(results.length, results.length + CONCURRENT_CALLS).map(call))));
-    onProgress?.(results.length, items.length);
-  }
-  return results;
-}
-
-/** Returns the selected queues of a prefix, and the other prefixes that have queues. @throws ConcordError INVALID */
-export async function findQueues(redis: RedisSource, prefix: string, selected: readonly string[] | undefined) {
+/** Returns the ends of each queue's keys, and the other prefixes that have queues. */
+export async function scanKeys(redis: RedisServer, prefix: string) {
   const keysByQueue = new Map<string, Set<string>>();
   const prefixes = new Set<string>();
   let cursor = '0';
   do {
-    const [next, keys] = await redis.read<[string, string[]]>('scan', cursor, 'COUNT', 5000);
+    const [next, keys] = await redis.call<[string, string[]]>('scan', cursor, 'COUNT', 5000);
     cursor = next;
     for (const key of keys) {
       const other = /^(.+):[^:]+:events$/.exec(key)?.[1];
@@ -61,8 +48,13 @@ export async function findQueues(redis: RedisSource, prefix: string, selected: r
       keysByQueue.set(name, (keysByQueue.get(name) ?? new Set<string>()).add(rest.join(':')));
     }
   } while (cursor !== '0');
+  return { keysByQueue, otherPrefixes: [...prefixes].slice(0, 10).join(', ') };
+}
+
+/** Returns the selected queues of a prefix, and the other prefixes that have queues. @throws ConcordError INVALID */
+export async function findRedisQueues(redis: RedisServer, prefix: string, selected: readonly string[] | undefined) {
+  const { keysByQueue, otherPrefixes } = await scanKeys(redis, prefix);
   const found = [...keysByQueue].flatMap(([name, keys]) => (keys.has('meta') ? [name] : [])).sort();
-  const otherPrefixes = [...prefixes].slice(0, 10).join(', ');
   const missing = selected?.find((name) => !found.includes(name));
   if (found.length === 0 || missing !== undefined)
     throw new ImportError(
@@ -77,102 +69,162 @@ export async function findQueues(redis: RedisSource, prefix: string, selected: r
   };
 }
 
-export class RedisQueue {
-  readonly redis: RedisSource;
+export class RedisQueue implements Source {
+  readonly system = 'Redis';
+  readonly redis: RedisServer;
   readonly prefix: string;
   readonly name: string;
+  readonly label: string;
   /** The ends of the queue's keys. Most jobs have neither a log nor children, so this saves five calls for each. */
   readonly #keys: ReadonlySet<string>;
 
-  constructor(redis: RedisSource, prefix: string, name: string, keys: ReadonlySet<string>) {
+  constructor(redis: RedisServer, prefix: string, name: string, keys: ReadonlySet<string>) {
     this.redis = redis;
     this.prefix = prefix;
     this.name = name;
+    this.label = name;
     this.#keys = keys;
   }
 
-  keyOf(end: string): string {
-    return `${this.prefix}:${this.name}:${end}`;
-  }
-
-  /** Returns the name on Concord of this queue, or of another one with its prefix. */
-  toNativeName(name = this.name): string {
-    return `{${this.prefix}${this.redis.db > 0 ? `@${this.redis.db}` : ''}}${name}`;
-  }
-
-  idsAfter(start: string): string[] {
+  #idsAfter(start: string): string[] {
     return [...this.#keys].filter((key) => key.startsWith(start)).map((key) => key.slice(start.length));
   }
 
-  readHash(end: string): Promise<Hash> {
-    return this.redis.read('hgetall', this.keyOf(end));
+  #readHash(end: string): Promise<Hash> {
+    return this.redis.call('hgetall', keyOf(this, end));
   }
 
-  async readScores(end: string): Promise<[member: string, score: number][]> {
-    const flat = (await this.redis.read('zrange', this.keyOf(end), 0, -1, 'WITHSCORES')).flat();
-    return Array.from({ length: flat.length / 2 }, (_, i) => [flat[2 * i] as string, Number(flat[2 * i + 1])]);
+  async readStatus(): Promise<QueueStatus> {
+    const { paused, concurrency, max, duration } = await this.#readHash('meta');
+    const count = Number(await this.redis.call('get', keyOf(this, 'limiter')));
+    return {
+      isPaused: Boolean(paused),
+      activeCount: (await this.#readList('active')).length,
+      limits: { concurrency, max, duration },
+      window: { count, expires: Date.now() + (await this.redis.call<number>('pttl', keyOf(this, 'limiter'))) },
+    };
   }
 
-  /** Returns why the queue's jobs can still change, if they can. */
-  async describeActivity(): Promise<string | undefined> {
-    if (!(await this.readHash('meta'))['paused'])
-      return `queue ${this.name} is not paused on Redis: call its pause(), or select other queues with --queue`;
-    const { length } = await this.#readList('active');
-    return length === 0
-      ? undefined
-      : `queue ${this.name} has active jobs on Redis (${length}): keep a worker running until they have ended`;
+  async readLastId(): Promise<number> {
+    return Number(await this.redis.call('get', keyOf(this, 'id')));
   }
 
-  /** Lists the unfinished and failed jobs, each state in its order. */
-  async listJobs(): Promise<ListedJob[]> {
-    // A job that becomes due meanwhile is listed twice rather than missed.
-    const sorted: ListedJob[][] = [];
-    for (const state of SORTED_STATES.toReversed())
-      sorted.unshift(
-        (await this.readScores(state)).map(([id, score]) => ({
-          id,
-          state,
-          due: state === 'delayed' ? Math.floor(score / SCORES_PER_MS) : undefined,
-        })),
-      );
+  async listIds(state: CopiedState): Promise<ListedJob[]> {
     // BullMQ 5 moves the waiting jobs of a paused queue to another list.
-    const waiting = [...(await this.#readList('wait')), ...(await this.#readList('paused'))].reverse();
-    const seen = new Set<string>();
-    return [...waiting.map((id): ListedJob => ({ id, state: 'waiting' })), ...sorted.flat()].filter(
-      ({ id }) => !seen.has(id) && seen.add(id),
-    );
+    if (state === 'waiting')
+      return [...(await this.#readList('wait')), ...(await this.#readList('paused'))]
+        .reverse()
+        .map((id) => ({ id, state }));
+    return (await this.#readScores(state)).map(([id, score]) => ({
+      id,
+      state,
+      due: state === 'delayed' ? Math.floor(score / SCORES_PER_MS) : undefined,
+    }));
   }
 
-  /** The unprocessed children are last. */
-  async readJob(id: string) {
-    const has = (part: string) => !this.#keys.has(id) || this.#keys.has(`${id}:${part}`);
-    const children: RedisChild[] = [];
-    for (const [part, standing] of [
-      ['processed', 'processed'],
-      ['failed', 'ignored'],
-    ] as const)
-      if (has(part))
-        for (const [key, result] of Object.entries(await this.readHash(`${id}:${part}`)))
-          children.push({ key, standing, result });
-    if (has('unsuccessful'))
-      for (const [key] of await this.readScores(`${id}:unsuccessful`)) children.push({ key, standing: 'failed' });
-    if (has('dependencies'))
-      for (const key of await this.redis.read('smembers', this.keyOf(`${id}:dependencies`)))
-        children.push({ key, standing: 'unprocessed' });
-    return { children, hash: await this.readHash(id), log: has('logs') ? await this.#readList(`${id}:logs`) : [] };
+  async readRecord(): Promise<CopyRecord | undefined> {
+    const text = (await this.#readHash('meta'))[RECORD_FIELD];
+    return text === undefined ? undefined : JSON.parse(text);
   }
 
-  /** `expires` is a Unix time in ms, or undefined for an id that lasts until its job ends. */
-  async readDedupIds() {
-    const ids = await mapInBatches(this.idsAfter('de:'), async (id) => {
-      const jobId = await this.redis.read<string | null>('get', this.keyOf(`de:${id}`));
-      const ttl_ms = await this.redis.read<number>('pttl', this.keyOf(`de:${id}`));
+  async readLedger(): Promise<string[]> {
+    return (await this.readRecord()) === undefined ? [] : await this.redis.call('smembers', keyOf(this, LEDGER_KEY));
+  }
+
+  setPaused(isPaused: boolean): Promise<void> {
+    return this.redis.withQueue(this.prefix, this.name, (queue) => (isPaused ? queue.pause() : queue.resume()));
+  }
+
+  async readJobs(listed: readonly ListedJob[], problems: Problems, onProgress: OnProgress): Promise<Job[]> {
+    for (const id of this.#idsAfter('dn:'))
+      problems.set(
+        keyOf(this, `dn:${id}`),
+        'this successor of keepLastIfActive is not a job yet: add it again on Concord',
+      );
+    const read = async (job: ListedJob): Promise<Job[]> => {
+      const {
+        hash: { opts, ...hash },
+        log,
+        children,
+      } = await this.#readJob(job.id);
+      // A list can have markers, and the ids of deleted jobs.
+      if (hash['timestamp'] === undefined) return [];
+      const key = keyOf(this, job.id);
+      try {
+        return [{ ...job, key, hash, log, children, opts: this.redis.decodeOptions(opts) }];
+      } catch (error) {
+        problems.set(key, (error as Error).message);
+        return [];
+      }
+    };
+    return (await mapInBatches(listed, read, onProgress)).flat();
+  }
+
+  async readSchedulers(problems: Problems): Promise<StoredScheduler[]> {
+    const schedulers = await mapInBatches(await this.#readScores('repeat'), async ([id, next]) => {
+      const hash = await this.#readHash(`repeat:${id}`);
+      if (hash['ic'] !== undefined) return [this.#toScheduler(id, next, hash)];
+      problems.set(
+        keyOf(this, `repeat:${id}`),
+        'BullMQ 6 cannot run this repeatable job: remove it, and use upsertJobScheduler()',
+      );
+      return [];
+    });
+    return schedulers.flat();
+  }
+
+  #toScheduler(id: string, next: number, hash: Hash): StoredScheduler {
+    const { name = '', data = '{}', pattern, tz } = hash;
+    const opts = JSON.stringify(this.redis.decodeOptions(hash['opts']));
+    const numbers = ['ic', 'every', 'offset', 'limit', 'startDate', 'endDate'].filter((field) => hash[field]);
+    return Object.fromEntries([
+      ...Object.entries({ id, next, name, data, opts, pattern, tz }).filter(([, value]) => value !== undefined),
+      ...numbers.map((field) => [field, Number(hash[field])]),
+    ]);
+  }
+
+  async readDedupIds(): Promise<DedupId[]> {
+    const ids = await mapInBatches(this.#idsAfter('de:'), async (id) => {
+      const jobId = await this.redis.call<string | null>('get', keyOf(this, `de:${id}`));
+      const ttl_ms = await this.redis.call<number>('pttl', keyOf(this, `de:${id}`));
       return jobId === null ? [] : [{ id, jobId, expires: ttl_ms === -1 ? undefined : Date.now() + ttl_ms }];
     });
     return ids.flat();
   }
 
+  async isUnfinished(key: string): Promise<boolean> {
+    const { timestamp, returnvalue } = await this.redis.call<Hash>('hgetall', key);
+    return timestamp !== undefined && returnvalue === undefined;
+  }
+
+  hasMetrics(): Promise<boolean> {
+    return Promise.resolve(this.#idsAfter('metrics:').length > 0);
+  }
+
+  async #readJob(id: string) {
+    const has = (part: string) => !this.#keys.has(id) || this.#keys.has(`${id}:${part}`);
+    const children: Child[] = [];
+    for (const [part, standing] of [
+      ['processed', 'processed'],
+      ['failed', 'ignored'],
+    ] as const)
+      if (has(part))
+        for (const [key, result] of Object.entries(await this.#readHash(`${id}:${part}`)))
+          children.push({ key, standing, result });
+    if (has('unsuccessful'))
+      for (const [key] of await this.#readScores(`${id}:unsuccessful`)) children.push({ key, standing: 'failed' });
+    if (has('dependencies'))
+      for (const key of await this.redis.call('smembers', keyOf(this, `${id}:dependencies`)))
+        children.push({ key, standing: 'unprocessed' });
+    return { children, hash: await this.#readHash(id), log: has('logs') ? await this.#readList(`${id}:logs`) : [] };
+  }
+
+  async #readScores(end: string): Promise<[member: string, score: number][]> {
+    const flat = (await this.redis.call('zrange', keyOf(this, end), 0, -1, 'WITHSCORES')).flat();
+    return Array.from({ length: flat.length / 2 }, (_, i) => [flat[2 * i] as string, Number(flat[2 * i + 1])]);
+  }
+
   #readList(end: string): Promise<string[]> {
-    return this.redis.read('lrange', this.keyOf(end), 0, -1);
+    return this.redis.call('lrange', keyOf(this, end), 0, -1);
   }
 }

@@ -30,6 +30,7 @@ import { readChildren, readJob, readList, readStatus } from './job-reads.js';
 import { JobSchedulers } from './job-schedulers.js';
 import { JobUploads } from './job-uploads.js';
 import { KeyListings } from './key-listings.js';
+import { readInventory, reserve } from './queue-moves.js';
 import type { BullMQContext } from './stored-jobs.js';
 import { StoredJobs } from './stored-jobs.js';
 
@@ -66,6 +67,9 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
       'bullmq.schedule': this.#withKeys('bullmq.schedule', (argument, context) =>
         schedulers.schedule(argument, context),
       ),
+      'bullmq.reserve': (argument, command, at, effects) =>
+        this.#run(command, at, effects, (context) => reserve(jobs, argument, context)),
+      'bullmq.inventory': withQueueName((argument, queue, now) => readInventory(jobs, queue, argument, now)),
       'bullmq.job': withQueueName((argument, queue, now) => readJob(jobs, queue, argument, now)),
       'bullmq.list': withQueueName((argument, queue) => readList(jobs, queue, argument)),
       'bullmq.status': withQueueName((argument, queue, now) => readStatus(jobs, queue, argument, now)),

@@ -1,19 +1,60 @@
 /** Restores what happened to a BullMQ job before `concord import` copied it. */
 import { clipText } from '../../../../protocol/encoding/fields.js';
+import { isLargeResult } from '../../../../protocol/schema/job-results.js';
+import type { BullMQJobFields } from '../../../../protocol/schema/services/bullmq.js';
 import { REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { RULES_V7 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { JobKey } from '../core/job-feature.js';
+import { LARGE_RESULT } from '../lifecycle/message-lifecycle.js';
+import { priorityOfLevel } from '../order/job-positions.js';
 import type { IncomingJob } from '../successors/new-jobs.js';
 import type { StoredJobs } from './stored-jobs.js';
+
+type History = NonNullable<BullMQJobFields['history']>;
+
+function restoreRecords({ queues }: StoredJobs, queue: string, id: number, [state, log]: History, at: Instant): void {
+  const change = queues.records.prepare(queue, id, { state, log }, true, at);
+  if (!('form' in change)) queues.records.apply(queue, id, change);
+}
+
+/** Converts the Unix time at which a job finished to an `Instant.date`, so that `clean()` and retention see its age. */
+const toFinishDate = (finished: number, { date, wall = 0 }: Instant) =>
+  finished > 0 ? Math.max(0, date - Math.max(0, wall - finished)) : date;
+
+/** Retains a job without queueing it, so that no listener sees it complete a second time. Returns its job id. */
+export function restoreCompleted(jobs: StoredJobs, { queue, body, options, fields }: IncomingJob, at: Instant): string {
+  const { ids, identities, retention } = jobs.lifecycle;
+  const [history, result] = [fields.history as History, fields.result as Buffer];
+  const [, , created, started, finished] = history;
+  const id = ids.next(queue);
+  if (!retention.willRetain(queue, id)) return options.key ?? String(id);
+  identities.onAdded(queue, id, options);
+  restoreRecords(jobs, queue, id, history, at);
+  jobs.queues.records.onCompleted(queue, id, result, at, true);
+  const job = {
+    body: Buffer.from(body),
+    result: isLargeResult(result) ? LARGE_RESULT : Buffer.from(result),
+    priority: priorityOfLevel(fields.priority ?? 0),
+    group: '',
+    deliveries: 0,
+    failures: 0,
+    created,
+    started,
+    finished,
+    progressEvent: 0,
+  };
+  retention.addCompleted(queue, id, job, toFinishDate(finished, at), at);
+  return options.key ?? String(id);
+}
 
 export function restoreHistory(jobs: StoredJobs, { queue, fields }: IncomingJob, id: number, at: Instant): void {
   const { history, failure } = fields;
   if (history === undefined) return;
-  const { lifecycle, queues } = jobs;
-  const [state, log, created, started, finished] = history;
-  const change = queues.records.prepare(queue, id, { state, log }, true, at);
-  if (!('form' in change)) queues.records.apply(queue, id, change);
+  const { lifecycle } = jobs;
+  const [, , created, started, finished] = history;
+  restoreRecords(jobs, queue, id, history, at);
   if (created > 0) lifecycle.events.restoreCreation(queue, id, created);
   if (started > 0) lifecycle.events.recordTime(queue, id, 'started', { ...at, wall: started });
   const location = lifecycle.locate(queue, id);
@@ -21,8 +62,10 @@ export function restoreHistory(jobs: StoredJobs, { queue, fields }: IncomingJob,
   const reason = clipText(failure, QUEUE_SERVICE.limits.reason_length_max.value);
   lifecycle.uniqueJobs.freeKey(queue, id);
   lifecycle.deadLetter(queue, location, { reason, fullReason: failure, stack: '' }, false, at);
-  if (finished > 0 && lifecycle.locate(queue, id))
-    lifecycle.events.recordTime(queue, id, 'finished', { ...at, wall: finished });
+  if (finished === 0 || lifecycle.locate(queue, id) === undefined) return;
+  lifecycle.events.recordTime(queue, id, 'finished', { ...at, wall: finished });
+  const listed = at.rulesVersion >= RULES_V7 ? lifecycle.retention.remove(queue, id) : undefined;
+  if (listed !== undefined) lifecycle.retention.addDead(queue, id, listed.priority, toFinishDate(finished, at));
 }
 
 /** Returns the child's job id, or the number of a refusal. The position keeps a repeated import from adding it twice. */
@@ -42,7 +85,8 @@ export function restoreChild(
   const isPending = standing === 'unprocessed';
   if (isPending && state === 'completed') return REFUSALS.missingJob;
   const status = standing === 'processed' ? 'completed' : isPending && state !== 'failed' ? 'live' : 'dead';
-  const isLinked = isFree && (isPending || (status === 'dead' && state === 'failed'));
+  const isRetained = status === 'completed' && state === 'completed' && at.rulesVersion >= RULES_V7;
+  const isLinked = isFree && (isPending || isRetained || (status === 'dead' && state === 'failed'));
   const result = standing === 'processed' || standing === 'ignored' ? Buffer.from(body) : null;
   jobs.openFlow(parent, at);
   flows.open.restore(

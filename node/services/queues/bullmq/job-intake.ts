@@ -4,11 +4,12 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
 import { REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
+import { RULES_V7 } from '../../../engine/rules.js';
 import type { Instant, Outcome, Position } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
-import { jobDataFullError, queueFullError } from '../core/capacity.js';
+import { jobDataFullError, queueFullError, ZERO_VOLUME } from '../core/capacity.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { Flows } from '../flows/flows.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
@@ -17,7 +18,7 @@ import type { IncomingJob } from '../successors/new-jobs.js';
 import { adoptQueue, dedupTtlOf, insertJob, toUniqueKey } from '../successors/new-jobs.js';
 import type { DedupHolder } from './dedup-ids.js';
 import { dedupKeyOf, findDedupHolder, holdDedupId } from './dedup-ids.js';
-import { restoreChild, restoreHistory } from './imported-jobs.js';
+import { restoreChild, restoreCompleted, restoreHistory } from './imported-jobs.js';
 import type { StoredJobs } from './stored-jobs.js';
 
 /** The job id that the call returns, or the number of a refusal. */
@@ -68,14 +69,21 @@ export class JobIntake {
     const parentId = parent && this.#jobs.find(queueOrDefault(parent[0]), parent[1]);
     if (parent !== undefined && parentId === undefined) return REFUSALS.missingParent;
     const parentKey = parent && ([queueOrDefault(parent[0]), parentId as number] as const);
-    const existingId = this.#lifecycle.identities.findId(job.queue, job.options.key);
+    const { key = '' } = job.options;
+    // The id of an imported job can be one that this queue has generated.
+    const existingId =
+      this.#lifecycle.identities.findId(job.queue, key) ??
+      (job.fields.history && at.rulesVersion >= RULES_V7 ? this.#jobs.find(job.queue, key) : undefined);
     if (job.fields.record !== undefined) {
-      const volumes = new Map([[job.queue, { messages: 0, bytes: 0 }]]);
-      const full = isAdmitted ? undefined : this.checkCapacity(volumes, 1, at);
+      const full = isAdmitted ? undefined : this.checkCapacity(new Map([[job.queue, ZERO_VOLUME]]), 1, at);
       return full ?? restoreChild(this.#jobs, job, existingId, parentKey, at);
     }
     // A repeated import must not announce a job's children twice.
-    if (job.fields.history && existingId !== undefined && parent === undefined) return job.options.key ?? '';
+    if (job.fields.history && existingId !== undefined && parent === undefined) return key;
+    if (job.fields.history && job.fields.result && parent === undefined && at.rulesVersion >= RULES_V7) {
+      const full = isAdmitted ? undefined : this.checkCapacity(new Map([[job.queue, ZERO_VOLUME]]), 0, at);
+      return full ?? restoreCompleted(this.#jobs, job, at);
+    }
     const verdict =
       existingId === undefined
         ? this.#addNew(job, parentKey, isAdmitted, at)

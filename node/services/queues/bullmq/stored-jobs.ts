@@ -4,12 +4,13 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { clipText } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
-import { LOCK_MARGIN_MS, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
+import { GENERATED_ID, LOCK_MARGIN_MS, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import type { BullMQKeyKind, BullMQState, JobBody } from '../../../../protocol/schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import type { JobUpdate } from '../../../../protocol/schema/services/job-updates.js';
 import { JOB_KEY_BYTES_MAX, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { RULES_V7 } from '../../../engine/rules.js';
 import type { Instant, Outcome, Position } from '../../../engine/service.js';
 import { rejection } from '../../../engine/service.js';
 import { failuresOf, STATES, stateOf } from '../../messages/state-bits.js';
@@ -27,8 +28,6 @@ import type { RetainedJob } from '../retention/retained-jobs.js';
 export type JobReference = number | string;
 type StateChanges = NonNullable<JobUpdate['state']>;
 
-/** BullMQ rejects custom ids of this form. */
-const GENERATED_ID = /^[1-9]\d{0,14}$/;
 const SCHEDULER_JOB_ID = /^repeat:(.*):(\d+)$/s;
 /** Larger metadata is not the backend's. It is ignored, because one command can read it once for each of its jobs. */
 const META_BYTES_MAX = 16 << 10;
@@ -55,11 +54,19 @@ export class StoredJobs {
 
   /** Returns the native ID of a job that the queue has or retains. */
   find(queue: string, job: JobReference): number | undefined {
-    const { identities } = this.lifecycle;
-    const isKey = typeof job === 'string' && !GENERATED_ID.test(job);
-    const id = isKey ? identities.findId(queue, job) : Number(job);
-    // A job with a custom id also has a native ID, which BullMQ must not see.
-    if (id === undefined || (!isKey && job !== id && identities.get(queue, id)?.key)) return undefined;
+    const { identities, rules } = this.lifecycle;
+    if (typeof job === 'number') return this.#keepIfStored(queue, job);
+    if (GENERATED_ID.test(job)) {
+      // A job with a custom id also has a native ID, which BullMQ must not see.
+      const id = identities.get(queue, Number(job))?.key ? undefined : this.#keepIfStored(queue, Number(job));
+      // An imported job has the id that Redis generated as its key.
+      if (id !== undefined || rules.version < RULES_V7) return id;
+    }
+    const id = identities.findId(queue, job);
+    return id === undefined ? undefined : this.#keepIfStored(queue, id);
+  }
+
+  #keepIfStored(queue: string, id: number): number | undefined {
     const location = this.lifecycle.locate(queue, id);
     const exists =
       location === undefined

@@ -57,7 +57,7 @@ const CONFIRMATION_TIMEOUT_MS = 30_000;
 const BODY_BYTES_PER_TIMER = 4096;
 
 /** Takes the place of a result that `JobRecords` stores, because it does not fit into one response with its job. */
-const LARGE_RESULT = encodeResultError('only BullMQ can read a result of more than 64 KiB');
+export const LARGE_RESULT = encodeResultError('only BullMQ can read a result of more than 64 KiB');
 
 export class MessageLifecycle extends QueueStores {
   readonly #expiryBudget = new EntryBudget(TIMERS_PER_ENTRY_MAX);

@@ -71,6 +71,10 @@ export class JobBlobs {
     this.#large.observeUsage(listener);
   }
 
+  has(queue: string, id: number): boolean {
+    return this.#heads.get(queue, id) !== undefined;
+  }
+
   get(queue: string, id: number): Buffer | undefined {
     const small = this.getIfSmall(queue, id);
     return small === null ? this.#large.get(queue, id) : small;

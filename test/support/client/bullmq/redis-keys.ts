@@ -1,8 +1,9 @@
 /** BullMQ's Redis keys in memory, so that the import is also tested without redis-server. */
-import { Job } from 'bullmq';
-import type { RedisSource } from '../../../../tui/tools/import/redis-queues.js';
+import { Job, type Queue } from 'bullmq';
+import type { RedisServer } from '../../../../tui/tools/import/redis-queues.js';
+import { stub } from '../../stub.js';
 
-export class RedisKeys implements RedisSource {
+export class RedisKeys implements RedisServer {
   db = 0;
   readonly prefix: string;
   /** By the key without its prefix. A sorted set alternates members and scores. */
@@ -13,10 +14,15 @@ export class RedisKeys implements RedisSource {
     this.values = { 'a:meta': { paused: '1' }, ...values };
   }
 
-  async read<T>(command: string, key: string | number = ''): Promise<T> {
+  async call<T>(command: string, key: unknown = ''): Promise<T> {
     if (command === 'scan') return ['0', Object.keys(this.values).map((end) => `${this.prefix}:${end}`)] as T;
-    if (command === 'pttl') return (String(key).endsWith(':expiring') ? 3_600_000 : -1) as T;
+    if (command === 'pttl') return (/:(expiring|limiter)$/.test(String(key)) ? 3_600_000 : -1) as T;
     return (this.values[String(key).slice(this.prefix.length + 1)] ?? (command === 'hgetall' ? {} : [])) as T;
+  }
+
+  async withQueue(_prefix: string, name: string, use: (queue: Queue) => Promise<unknown>): Promise<void> {
+    const pause = async () => void Object.assign(this.values[`${name}:meta`] as object, { paused: '1' });
+    await use(stub<Queue>({ pause }));
   }
 
   decodeOptions(json: string | undefined) {

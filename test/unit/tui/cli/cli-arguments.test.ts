@@ -36,7 +36,7 @@ async function runCli(...args: string[]): Promise<ActionInvocation> {
     createCerts: (directory: string, options: GlobalOptions) => stubAction('certs')([directory], options),
     renewCerts: stubAction('renew'),
     gateway: (options: GlobalOptions) => stubAction('gateway')([], options),
-    importBullMQ: (url: string, options: GlobalOptions) => stubAction('import')([url], options),
+    copyBullMQ: (verb: string, url: string, options: GlobalOptions) => stubAction(verb)([url], options),
     doctor: stubAction('doctor'),
     dashboard: stubAction('dashboard'),
     bench: (kind: string, options: GlobalOptions) => stubAction('bench')([kind], options),

@@ -1,0 +1,132 @@
+/** Converts a job to Concord's format, and finds what exceeds a limit of that format. */
+import { clipText } from '../../../protocol/encoding/fields.js';
+import { encodeValue } from '../../../protocol/encoding/user-value.js';
+import { LIMITS } from '../../../protocol/limits.js';
+import type { BullMQJobFields } from '../../../protocol/schema/services/bullmq.js';
+import type { BullMQState, JobBody } from '../../../protocol/schema/services/bullmq-format.js';
+import type { OpenChildPolicy } from '../../../protocol/schema/services/flows.js';
+import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/job-updates.js';
+import {
+  JOB_KEY_BYTES_MAX,
+  QUEUE_LIMIT_DECLARATIONS,
+  QUEUE_NAMING,
+} from '../../../protocol/schema/services/queue-model.js';
+import type { Hash, Job } from './queue-ends.js';
+import { toCount } from './queue-ends.js';
+
+const VALUE_BYTES_MAX = QUEUE_LIMIT_DECLARATIONS.job_value_bytes_max.value - 3;
+const DATA_BYTES_MAX = 980_000;
+const REASON_LENGTH_MAX = 20_000;
+const { job_log_lines_max, job_log_bytes_max, job_log_line_length_max } = JOB_UPDATE_SERVICE.limits;
+const POLICIES = [
+  ['fpof', 'fail'],
+  ['cpof', 'continue'],
+  ['idof', 'ignore'],
+  ['rdof', 'remove'],
+] as const;
+
+const omitUndefined = (fields: object) => Object.entries(fields).filter(([, value]) => value !== undefined);
+const toLines = (log: readonly string[]) =>
+  keepNewest(
+    log.slice(-job_log_lines_max.value).map((line) => clipText(line, job_log_line_length_max.value)),
+    job_log_bytes_max.value,
+  );
+
+export function policyOf(job: Job | undefined): OpenChildPolicy {
+  const parent = JSON.parse(job?.hash['parent'] ?? 'null');
+  return POLICIES.find(([flag]) => parent?.[flag])?.[1] ?? 'wait';
+}
+
+export function checkJob({ id, hash, log, children }: Job, prefix: string): string | { shortened: string } | undefined {
+  const { data = '', returnvalue = '', progress, failedReason, stacktrace } = hash;
+  const sizes: (readonly [subject: string, text: string | undefined, bytes_max: number])[] = [
+    ['its id', id, JOB_KEY_BYTES_MAX],
+    [returnvalue ? 'its data with its return value' : 'its data', data + returnvalue, DATA_BYTES_MAX],
+    ['its progress', progress, VALUE_BYTES_MAX],
+    ...children.map(({ key, result }) => [`the result of its child ${key}`, result, DATA_BYTES_MAX] as const),
+  ];
+  for (const [subject, text = '', bytes_max] of sizes)
+    if (Buffer.byteLength(text) > bytes_max)
+      return `${subject} has ${Buffer.byteLength(text)} bytes (maximum: ${bytes_max}): shrink or remove the job on Redis`;
+  const foreign = children.find(({ key }) => !key.startsWith(`${prefix}:`));
+  if (foreign !== undefined) return `its child ${foreign.key} has another prefix`;
+  const saved = toSavedAttempts(hash);
+  const shortened = [
+    ...(toLines(log).join('\n') === log.join('\n') ? [] : ['log']),
+    ...(saved.failedReason === failedReason ? [] : ['failedReason']),
+    ...(!stacktrace || saved.stacktrace === JSON.stringify(JSON.parse(stacktrace)) ? [] : ['stack traces']),
+  ];
+  return shortened.length > 0 ? { shortened: shortened.join(' and ') } : undefined;
+}
+
+export function toBody({ hash: { name = '', data = '{}', timestamp, rjk }, opts }: Job): Buffer {
+  const body: JobBody = { name, data, opts: JSON.stringify(opts), timestamp: toCount(timestamp) ?? 0 };
+  return encodeValue({ ...body, ...(rjk && { repeatJobKey: rjk }) });
+}
+
+export function toNativeName({ hash: { name = '' } }: Job): string {
+  return name.length <= LIMITS.name_length_max && QUEUE_NAMING.isValid(name) ? name : '';
+}
+
+export function toFields({ state, due, hash, opts, log, dedup }: Job): BullMQJobFields {
+  const [timestamp = 0, started = 0, finished = 0, priority, delay] = [
+    'timestamp',
+    'processedOn',
+    'finishedOn',
+    'priority',
+    'delay',
+  ].map((field) => toCount(hash[field]));
+  const isCompleted = state === 'completed';
+  const attempts = toSavedAttempts(hash);
+  // Concord adds the last attempt of a completed job to its saved counters.
+  const withoutLast = (count = 0) => (count > 1 ? count - 1 : undefined);
+  const saved = {
+    ...attempts,
+    ...(isCompleted && { attemptsMade: withoutLast(attempts.attemptsMade), starts: withoutLast(attempts.starts) }),
+    // A completed job has no position, so `retry()` needs its saved priority.
+    ...(((priority ?? 0) !== (opts.priority ?? 0) || (isCompleted && priority)) && { priority: priority ?? 0 }),
+    ...((delay ?? 0) !== (opts.delay ?? 0) && { delay: delay ?? 0 }),
+    ...((hash['parent'] ?? opts.parent) && { parent: hash['parent'] ?? 'null' }),
+  };
+  return {
+    priority,
+    due,
+    history: [
+      omitUndefined(saved).map(([field, value]) => [field, encodeValue(value)]),
+      toLines(log),
+      timestamp,
+      started,
+      finished,
+    ],
+    ...(isCompleted && { result: encodeValue(hash['returnvalue'] || 'null') }),
+    ...(state === 'failed' ? { failure: saved.failedReason ?? '' } : !isCompleted && { dedup }),
+    // The parent expects only its last child, which is attached after all others.
+    ...(state === 'waiting-children' && { children: 1, delay_ms: delay }),
+  };
+}
+
+function toSavedAttempts({ atm, attemptsMade, ats, stc, failedReason, stacktrace, progress, pb, processedOn }: Hash) {
+  const stacks = (JSON.parse(stacktrace || '[]') as unknown[]).map((stack) =>
+    JSON.stringify(clipText(String(stack), REASON_LENGTH_MAX / 2)),
+  );
+  return {
+    attemptsMade: toCount(attemptsMade ?? atm),
+    starts: toCount(ats),
+    stalls: toCount(stc),
+    // The last start precedes all of the job's deliveries on Concord.
+    retriedAfter: processedOn ? -1 : undefined,
+    failedReason: failedReason && clipText(failedReason, REASON_LENGTH_MAX),
+    stacktrace: stacktrace && `[${keepNewest(stacks, VALUE_BYTES_MAX - 2).join()}]`,
+    progress,
+    processedBy: pb,
+  } satisfies { [Name in keyof BullMQState]: BullMQState[Name] | undefined };
+}
+
+function keepNewest(texts: string[], bytes_max: number): string[] {
+  let bytes = 0;
+  const lastDropped = texts.findLastIndex((text) => {
+    bytes += Buffer.byteLength(text) + 1;
+    return bytes > bytes_max;
+  });
+  return texts.slice(lastDropped + 1);
+}

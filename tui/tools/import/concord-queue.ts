@@ -1,0 +1,149 @@
+/** What both directions of a copy read from a BullMQ queue on Concord. Its record and ledger are cache keys. */
+import type { Cache, Cluster, Queue } from '../../../protocol/client/types.js';
+import { decodeBody } from '../../../protocol/encoding/body-value.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
+import { BULLMQ_STATES } from '../../../protocol/schema/services/bullmq.js';
+import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
+import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
+import { CHILD_STANDINGS } from '../../../protocol/schema/services/flows.js';
+import type { CopiedState, CopyRecord, Hash, ListedJob, QueueEnd, QueueStatus } from './queue-ends.js';
+import { mapInBatches } from './queue-ends.js';
+
+export interface ConcordServer {
+  readonly cluster: Cluster;
+  /** The start of the native names of the prefix's queues. */
+  readonly tag: string;
+  /** False if the nodes run a release before 0.6.0. */
+  readonly isCurrent: boolean;
+}
+
+export const CALL_OPTIONS = { timeout_ms: 30_000 };
+const PAGE_MAX = 1000;
+
+export const tagOf = (prefix: string, db: number) => `{${prefix}${db > 0 ? `@${db}` : ''}}`;
+
+/** `name` is any queue that the user can read. */
+export async function describeServer(cluster: Cluster, tag: string, name: string): Promise<ConcordServer> {
+  try {
+    await cluster.read('bullmq.inventory', [], { ...CALL_OPTIONS, queue: tag + name });
+    return { cluster, tag, isCurrent: true };
+  } catch (error) {
+    if (error instanceof ConcordError && error.code === 'UNKNOWN_COMMAND') return { cluster, tag, isCurrent: false };
+    throw error;
+  }
+}
+
+export class ConcordQueue implements QueueEnd {
+  readonly system = 'Concord';
+  readonly server: ConcordServer;
+  readonly prefix: string;
+  readonly name: string;
+  readonly label: string;
+  readonly handle: Queue;
+  readonly cache: Cache;
+  readonly recordKey: string;
+
+  constructor(server: ConcordServer, prefix: string, name: string) {
+    this.server = server;
+    this.prefix = prefix;
+    this.name = name;
+    this.label = server.tag + name;
+    this.handle = server.cluster.queue(this.label);
+    this.cache = server.cluster.cache();
+    this.recordKey = bullMQKeyOf(this.label, 'meta', 'import');
+  }
+
+  async readStatus(): Promise<QueueStatus> {
+    const status = fromPairs(await this.read('bullmq.status', []));
+    const { paused = false, counts = [], concurrency, window: [count, left_ms] = [0, 0, 0] } = status;
+    const expires = Date.now() + left_ms;
+    const { fields } = (await this.cache.get<{ fields?: Hash }>(bullMQKeyOf(this.label, 'meta'), CALL_OPTIONS)) ?? {};
+    return {
+      isPaused: paused,
+      activeCount: counts[BULLMQ_STATES.indexOf('active')] ?? 0,
+      limits: { concurrency: concurrency?.toString(), max: fields?.['max'], duration: fields?.['duration'] },
+      window: { count, expires },
+    };
+  }
+
+  async readInventory() {
+    return fromPairs((await this.read('bullmq.inventory', []))[0]);
+  }
+
+  async readLastId(): Promise<number> {
+    return (await this.readInventory()).last_id ?? 0;
+  }
+
+  async listIds(state: CopiedState): Promise<ListedJob[]> {
+    const jobs: ListedJob[] = [];
+    let cursor: number[] = [];
+    do {
+      const [ids, , next] = await this.read('bullmq.list', [state, [['cursor', cursor]]]);
+      jobs.push(...ids.map((id) => ({ id, state })));
+      cursor = next;
+    } while (cursor.length > 0);
+    return jobs;
+  }
+
+  async readSchedulers(): Promise<StoredScheduler[]> {
+    const schedulers: StoredScheduler[] = [];
+    let cursor = '';
+    do {
+      const [values, next] = await this.read('bullmq.values', ['scheduler', cursor]);
+      schedulers.push(...values.map((value) => decodeBody(value) as StoredScheduler));
+      cursor = next;
+    } while (cursor !== '');
+    return schedulers;
+  }
+
+  readRecord(): Promise<CopyRecord | undefined> {
+    return this.cache.get<CopyRecord>(this.recordKey, CALL_OPTIONS);
+  }
+
+  async readLedger(): Promise<string[]> {
+    const keys = await this.keysFrom(`${this.recordKey}:`);
+    return (await mapInBatches(keys, async (key) => (await this.cache.get<string[]>(key, CALL_OPTIONS)) ?? [])).flat();
+  }
+
+  async setPaused(paused: boolean): Promise<void> {
+    await this.handle.settings({ paused }, CALL_OPTIONS);
+  }
+
+  async findDedupHolder(id: string): Promise<string | undefined> {
+    return fromPairs(await this.read('bullmq.status', [['dedup', id]])).holder;
+  }
+
+  async readChildren(id: string) {
+    const children: ResultOf<'bullmq.children'>[1][number][] = [];
+    let from = 0;
+    do {
+      const [, rows, next] = await this.read('bullmq.children', [id, [...CHILD_STANDINGS], from, PAGE_MAX]);
+      children.push(...rows);
+      from = next;
+    } while (from !== 0);
+    return children;
+  }
+
+  /** The key must have this queue's prefix. */
+  locate(key: string): [queue: string, jobId: string] {
+    const [name, ...id] = key.slice(this.prefix.length + 1).split(':');
+    return [this.server.tag + name, id.join(':')];
+  }
+
+  async keysFrom(start: string): Promise<string[]> {
+    const keys: string[] = [];
+    for await (const key of this.cache.keys(start, CALL_OPTIONS)) keys.push(key);
+    return keys;
+  }
+
+  async read<N extends OperationName>(name: N, argument: ArgumentOf<N>, queue = this.label): Promise<ResultOf<N>> {
+    return (await this.server.cluster.read(name, argument, { ...CALL_OPTIONS, queue })).value as ResultOf<N>;
+  }
+
+  async command<N extends OperationName>(name: N, argument: ArgumentOf<N>): Promise<ResultOf<N>> {
+    const { value } = await this.server.cluster.command(name, argument, { ...CALL_OPTIONS, queue: this.label });
+    return value as ResultOf<N>;
+  }
+}

@@ -1,0 +1,170 @@
+/** Writes a BullMQ queue on Concord. */
+import { decodeBody } from '../../../protocol/encoding/body-value.js';
+import { encode } from '../../../protocol/encoding/codec.js';
+import { encodeValue } from '../../../protocol/encoding/user-value.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import { parseBody } from '../../../protocol/client/admin/bullmq-codec.js';
+import { fromPairs, toPairs } from '../../../protocol/schema/primitives/named-values.js';
+import type { BullMQJob, BullMQJobFields } from '../../../protocol/schema/services/bullmq.js';
+import { BULLMQ_SERVICE } from '../../../protocol/schema/services/bullmq.js';
+import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
+import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
+import { checkCapacity } from './concord-capacity.js';
+import { checkJob, policyOf, toBody, toFields, toNativeName } from './concord-jobs.js';
+import { CALL_OPTIONS, ConcordQueue } from './concord-queue.js';
+import type { CopyRecord, Job, OnProgress, Problems, QueueStatus, Target } from './queue-ends.js';
+import { mapInBatches } from './queue-ends.js';
+import { randomUUID } from 'node:crypto';
+
+/** An item of `bullmq.add`, and the key of the job that it belongs to. */
+type Addition = readonly [key: string, item: BullMQJob];
+
+const WRITE_OPTIONS = { ...CALL_OPTIONS, durability: 'quorum' } as const;
+const JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
+const COMMAND_BYTES_MAX = 256 << 10;
+const toWire = (fields: BullMQJobFields) => toPairs<BullMQJob[3][number]>(fields);
+
+export class ConcordTarget extends ConcordQueue implements Target {
+  /** Nodes of 0.5.0 can neither reserve ids nor import completed jobs. */
+  async readIssuedId(): Promise<number> {
+    return this.server.isCurrent ? ((await this.readInventory()).issued_id ?? 0) : Number.MAX_SAFE_INTEGER;
+  }
+
+  checkJob(job: Job) {
+    if (job.state === 'completed' && !this.server.isCurrent) return 'nodes before 0.6.0 cannot import a completed job';
+    return checkJob(job, this.prefix);
+  }
+
+  async checkCapacity(jobs: readonly Job[], earlier: readonly Job[], isRepeat: boolean) {
+    return checkCapacity(this.label, this.server.isCurrent ? await this.readInventory() : {}, jobs, earlier, isRepeat);
+  }
+
+  async findJob(id: string) {
+    const { state, parts: [body] = [] } = fromPairs(await this.read('bullmq.job', [id, ['body']]));
+    if (state === undefined) return undefined;
+    const { timestamp, data } = parseBody(body && decodeBody(body));
+    return { state, data, timestamp: String(timestamp) };
+  }
+
+  async reserveIds(lastId: number): Promise<void> {
+    if (this.server.isCurrent) await this.command('bullmq.reserve', [['last_id', lastId]]);
+  }
+
+  async addJobs(jobs: readonly Job[], problems: Problems, onProgress: OnProgress): Promise<void> {
+    const additions = await mapInBatches(jobs, async (job): Promise<Addition> => {
+      // The source has accepted the job, so a newer holder of its deduplication id must not drop it.
+      const isTaken = job.dedup !== undefined && (await this.findDedupHolder(job.dedup)) !== undefined;
+      const fields = toFields(isTaken ? { ...job, dedup: undefined } : job);
+      return [job.key, [toBody(job), toNativeName(job), job.id, toWire(fields)]];
+    });
+    await this.#add(additions, problems, onProgress);
+  }
+
+  async attachChildren(parents: readonly Job[], jobs: ReadonlyMap<string, Job>, problems: Problems): Promise<void> {
+    const additions = await mapInBatches(parents, async (parent) => {
+      const { missing, count } = await this.#findMissingChildren(parent);
+      return missing.map(({ key, standing, result }, i): Addition => {
+        const [queue, id] = this.locate(key);
+        const fields = toWire({
+          queue,
+          parent: [this.label, parent.id, policyOf(jobs.get(key)), ''],
+          record: [count + i, standing, parent.hash['defa'] === `child ${key} failed`],
+          expected: standing === 'unprocessed' && i === missing.length - 1,
+        });
+        return [parent.key, [encodeValue(result || (standing === 'processed' ? 'null' : '')), '', id, fields]];
+      });
+    });
+    await this.#add(additions.flat(), problems);
+    await mapInBatches(parents, async (parent) => {
+      if (problems.has(parent.key)) return;
+      const { missing } = await this.#findMissingChildren(parent);
+      if (missing.length > 0) problems.set(parent.key, `it lacks ${missing.length} of its children on Concord`);
+    });
+  }
+
+  async writeScheduler(scheduler: StoredScheduler): Promise<void> {
+    await this.cache.set(bullMQKeyOf(this.label, 'scheduler', scheduler.id), scheduler, WRITE_OPTIONS);
+  }
+
+  async addDedupId(id: string, jobId: string, expire_ms: number): Promise<void> {
+    if ((await this.findDedupHolder(id)) === undefined)
+      await this.cache.set(bullMQKeyOf(this.label, 'deduplication', id), jobId, { ...WRITE_OPTIONS, expire_ms });
+  }
+
+  async addLimits({ concurrency, max, duration }: QueueStatus['limits']): Promise<void> {
+    if (concurrency && !(await this.handle.settings({}, CALL_OPTIONS)).concurrency)
+      await this.handle.settings({ concurrency: Math.max(1, Number(concurrency)) }, CALL_OPTIONS);
+    if (max && duration) await this.#changeMetadata((fields) => ({ max, duration, ...fields }));
+  }
+
+  async addWindow(count: number, left_ms: number): Promise<void> {
+    if (this.server.isCurrent) await this.command('bullmq.reserve', [['window', [count, left_ms]]]);
+  }
+
+  async removeJobs(ids: readonly string[]): Promise<void> {
+    await mapInBatches(ids, async (id) => {
+      let cursor: number[] = [];
+      do [, cursor] = await this.command('bullmq.change', [id, 'remove', [['cursor', cursor]]]);
+      while (cursor.length > 0);
+    });
+  }
+
+  async removeScheduler(id: string): Promise<void> {
+    await this.command('bullmq.schedule', [id, 'remove', []]);
+  }
+
+  async removeSettings(): Promise<void> {
+    await this.handle.settings({ concurrency: 0 }, CALL_OPTIONS);
+    await this.#changeMetadata(({ max: _max, duration: _duration, ...fields }) => fields);
+    await this.command('bullmq.manage', ['limit', []]);
+    await this.cache.deleteMany(await this.keysFrom(bullMQKeyOf(this.label, 'deduplication')), WRITE_OPTIONS);
+  }
+
+  async removeLedger(): Promise<void> {
+    await this.cache.deleteMany(await this.keysFrom(`${this.recordKey}:`), WRITE_OPTIONS);
+  }
+
+  async writeRecord(record: CopyRecord): Promise<void> {
+    await this.cache.set(this.recordKey, record, WRITE_OPTIONS);
+  }
+
+  async appendToLedger(entries: readonly string[]): Promise<void> {
+    await this.cache.set(`${this.recordKey}:${randomUUID()}`, entries, WRITE_OPTIONS);
+  }
+
+  async #changeMetadata(change: (fields: Readonly<Record<string, string>>) => Record<string, string>): Promise<void> {
+    await this.cache.update<{ fields?: Record<string, string> }>(
+      bullMQKeyOf(this.label, 'meta'),
+      (meta) => ({ ...meta, fields: change(meta?.fields ?? {}) }),
+      WRITE_OPTIONS,
+    );
+  }
+
+  async #findMissingChildren({ id, children }: Job) {
+    const rows = await this.readChildren(id);
+    const present = new Set(rows.map(([standing, queue, jobId]) => [standing, queue, jobId].join(':')));
+    return {
+      count: rows.length,
+      missing: children.filter(({ key, standing }) => !present.has([standing, ...this.locate(key)].join(':'))),
+    };
+  }
+
+  async #add(additions: readonly Addition[], problems: Problems, onProgress?: OnProgress): Promise<void> {
+    const sizes = additions.map(([, [body, ...rest]]) => body.length + encode(rest).length);
+    // After a rejection, the items of that command are sent one by one, to find the invalid one.
+    for (let start = 0, singleUntil = 0; start < additions.length; onProgress?.(start, additions.length)) {
+      let bytes = 0;
+      const items = additions.slice(start, start + (start < singleUntil ? 1 : JOBS_MAX)).flatMap(([, item], i) => {
+        bytes += sizes[start + i] ?? 0;
+        return i === 0 || bytes <= COMMAND_BYTES_MAX ? [item] : [];
+      });
+      try {
+        start += (await this.command('bullmq.add', [Date.now(), items, []])).length;
+      } catch (error) {
+        if (!(error instanceof ConcordError && ['INVALID', 'TOO_BIG'].includes(error.code))) throw error;
+        if (items.length > 1) singleUntil = start + items.length;
+        else problems.set(additions[start++]?.[0] ?? '', error.message);
+      }
+    }
+  }
+}

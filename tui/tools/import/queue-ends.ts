@@ -1,0 +1,165 @@
+/** The two ends of a copy. Redis and Concord can each be the source and the target. */
+import type { JobsOptions } from 'bullmq';
+import type { BullMQJobState } from '../../../protocol/schema/services/bullmq.js';
+import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
+
+export type Verb = 'import' | 'export';
+export type Hash = Readonly<Record<string, string | undefined>>;
+export type CopiedState = Exclude<BullMQJobState, 'active'>;
+/** Reasons, by BullMQ's key of a job, scheduler or queue. */
+export type Problems = Map<string, string>;
+export type OnProgress = (count: number, total: number) => void;
+
+/** Delayed jobs are last, so that one that becomes due during the copy does not overtake the waiting jobs. */
+export const COPIED_STATES = ['waiting', 'prioritized', 'waiting-children', 'completed', 'failed', 'delayed'] as const;
+
+export interface ListedJob {
+  readonly id: string;
+  readonly state: CopiedState;
+  /** The Unix time in ms at which a delayed job is due. */
+  readonly due?: number | undefined;
+}
+
+export interface Child {
+  readonly key: string;
+  readonly standing: 'unprocessed' | 'processed' | 'ignored' | 'failed';
+  /** The return value as JSON text, or the reason of an ignored failure. */
+  readonly result?: string | undefined;
+}
+
+export interface Job extends ListedJob {
+  /** `<prefix>:<queue>:<id>` */
+  readonly key: string;
+  /** The fields of BullMQ's hash in Redis, without the options. */
+  readonly hash: Hash;
+  readonly opts: JobsOptions;
+  readonly log: readonly string[];
+  /** The unprocessed children are last. */
+  readonly children: readonly Child[];
+  /** The deduplication id that the job holds until it ends. */
+  readonly dedup?: string | undefined;
+}
+
+export interface DedupId {
+  readonly id: string;
+  readonly jobId: string;
+  /** A Unix time in ms, or undefined for an id that lasts until its job ends. */
+  readonly expires: number | undefined;
+}
+
+export interface QueueStatus {
+  readonly isPaused: boolean;
+  readonly activeCount: number;
+  readonly limits: Partial<Record<'concurrency' | 'max' | 'duration', string | undefined>>;
+  /** The jobs that count against the rate limit until the Unix time `expires`. */
+  readonly window: { readonly count: number; readonly expires: number };
+}
+
+/** What a target remembers of its copy. Release 0.5.0 stored only the first two fields, and only until it ended. */
+export interface CopyRecord {
+  /** True if the pause is the user's own, and so outlasts the copy. */
+  readonly wasPaused: boolean;
+  /** True while the queue can have copied jobs that the ledger lacks. */
+  readonly isCopying: boolean;
+  readonly isDone?: boolean;
+  readonly id?: string;
+  /** The id of the source's own record, if this copy takes the queue back. */
+  readonly follows?: string | undefined;
+  /** The target had generated the job ids up to this one before the copy, so the source's jobs cannot keep those. */
+  readonly issuedId?: number;
+}
+
+export interface QueueEnd {
+  readonly system: 'Redis' | 'Concord';
+  readonly prefix: string;
+  readonly name: string;
+  /** The name by which the user finds the queue on its system. */
+  readonly label: string;
+  readStatus(): Promise<QueueStatus>;
+  /** Returns the highest job id that the queue can have generated. */
+  readLastId(): Promise<number>;
+  listIds(state: CopiedState): Promise<ListedJob[]>;
+  readSchedulers(problems: Problems): Promise<StoredScheduler[]>;
+  readRecord(): Promise<CopyRecord | undefined>;
+  /** Returns the jobs, schedulers and limits that a copy has brought to this queue. */
+  readLedger(): Promise<string[]>;
+  setPaused(isPaused: boolean): Promise<void>;
+}
+
+export interface Source extends QueueEnd {
+  /** Omits the jobs that are gone, and adds what it cannot read to `problems`. */
+  readJobs(listed: readonly ListedJob[], problems: Problems, onProgress: OnProgress): Promise<Job[]>;
+  readDedupIds(jobs: readonly Job[], leftBehind: Problems): Promise<DedupId[]>;
+  /** True if a job of any queue exists and has not completed. */
+  isUnfinished(key: string): Promise<boolean>;
+  hasMetrics(): Promise<boolean>;
+}
+
+/** Every change is idempotent, so that a copy can be repeated after it was killed. */
+export interface Target extends QueueEnd {
+  /** Returns the value for `CopyRecord.issuedId`. */
+  readIssuedId(): Promise<number>;
+  /** Returns why the target cannot store the job, or `{ shortened }` if it would cut off a part of it. */
+  checkJob(job: Job): string | { shortened: string } | undefined;
+  /** Returns the limits that the jobs would exceed. With `isRepeat`, the queue can already have some of them. */
+  checkCapacity(jobs: readonly Job[], earlier: readonly Job[], isRepeat: boolean): Promise<Excess[]>;
+  findJob(id: string): Promise<{ state: BullMQJobState; timestamp: string; data: string } | undefined>;
+  reserveIds(lastId: number): Promise<void>;
+  /** Skips the ids that the queue already has. */
+  addJobs(jobs: readonly Job[], problems: Problems, onProgress: OnProgress): Promise<void>;
+  /** `jobs` has the jobs of all queues, by key. */
+  attachChildren(parents: readonly Job[], jobs: ReadonlyMap<string, Job>, problems: Problems): Promise<void>;
+  writeScheduler(scheduler: StoredScheduler): Promise<void>;
+  /** Like `addLimits` and `addWindow`, keeps a value that the queue already has. */
+  addDedupId(id: string, jobId: string, expire_ms: number): Promise<void>;
+  addLimits(limits: QueueStatus['limits']): Promise<void>;
+  addWindow(count: number, left_ms: number): Promise<void>;
+  removeJobs(ids: readonly string[]): Promise<void>;
+  removeScheduler(id: string): Promise<void>;
+  /** Removes the limits, the rate limiter's window and the expiring deduplication ids. */
+  removeSettings(): Promise<void>;
+  removeLedger(): Promise<void>;
+  writeRecord(record: CopyRecord): Promise<void>;
+  appendToLedger(entries: readonly string[]): Promise<void>;
+}
+
+export interface Excess {
+  readonly text: string;
+  /** False if the target makes room by dropping completed jobs. */
+  readonly isFatal: boolean;
+}
+
+const CONCURRENT_CALLS = 250;
+
+export const keyOf = ({ prefix, name }: QueueEnd, end: string) => `${prefix}:${name}:${end}`;
+
+/** Distinguishes a job from a later one with the same id. */
+export const identityOf = (id: string, timestamp: string | undefined) => `${toCount(timestamp) ?? 0} ${id}`;
+
+export const toCount = (text: string | undefined) => Math.max(0, Math.trunc(Number(text))) || undefined;
+
+/** Lists the jobs that are not active, each state in its order. */
+export async function listJobs(queue: QueueEnd, states: readonly CopiedState[] = COPIED_STATES): Promise<ListedJob[]> {
+  // A job that becomes due meanwhile is listed twice rather than missed.
+  const lists: ListedJob[][] = [];
+  for (const state of states.toReversed()) lists.unshift(await queue.listIds(state));
+  const seen = new Set<string>();
+  return lists.flat().filter(({ id }) => !seen.has(id) && seen.add(id));
+}
+
+export async function mapInBatches<T, R>(
+  items: readonly T[],
+  call: (item: T) => Promise<R>,
+  onProgress?: OnProgress,
+): Promise<R[]> {
+  const results: R[] = [];
+  while (results.length < items.length) {
+    results.push(...(await Promise.all(items.slice(results.length, results.length + CONCURRENT_CALLS).map(call))));
+    onProgress?.(results.length, items.length);
+  }
+  return results;
+}
+
+export function chunksOf<T>(items: readonly T[], size: number): T[][] {
+  return Array.from({ length: Math.ceil(items.length / size) }, (_, i) => items.slice(i * size, (i + 1) * size));
+}
