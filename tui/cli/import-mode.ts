@@ -7,6 +7,7 @@ import { standardError, standardOutput } from '../line-mode/standard-streams.js'
 import { escapeHidden } from '../syntax/format-value.js';
 import type { CopyReport } from '../tools/import/copy-queues.js';
 import type { Verb } from '../tools/import/queue-ends.js';
+import { exportQueues } from '../tools/import/export-queues.js';
 import { importQueues } from '../tools/import/import-queues.js';
 import type { CopyOptions } from '../tools/import/options.js';
 import { connectRedis } from '../tools/import/redis-connection.js';
@@ -28,6 +29,7 @@ export function runCopy(verb: Verb, url: string, options: GlobalOptions & CopyOp
     const handle = createClusterHandle(options);
     const redis = await connectRedis(url, process.cwd());
     try {
+      if (verb === 'export') return await exportQueues(redis, await handle.context.cluster(), options, printProgress);
       // A dry run must not start a local cluster.
       const connect = options.dryRun && options.connect.length === 0 ? undefined : () => handle.context.cluster();
       return await importQueues(redis, connect, options, printProgress);

@@ -29,6 +29,7 @@ export const SHELL_EXAMPLES: Readonly<Record<ShellFormName, readonly string[]>> 
   doctor: ['concord doctor'],
   dashboard: ['concord dashboard'],
   import: ['concord import bullmq redis://localhost:6379 --dry-run'],
+  export: ['concord export bullmq redis://localhost:6379 --dry-run'],
   gateway: ['concord gateway --listen 127.0.0.1:7180'],
   invite: ['concord invite'],
   certs: ['concord certs ./certs', 'concord certs renew'],

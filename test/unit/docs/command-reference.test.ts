@@ -71,6 +71,10 @@ const SHELL_COMMAND_OUTPUTS: Readonly<Record<ShellFormName, { readonly output: s
     output: 'the jobs of each queue, the ids that change, and everything that was not copied',
     codes: '0; 1 if something was not copied; 2, 3, 4',
   },
+  export: {
+    output: 'the jobs of each queue, and everything that was not copied',
+    codes: '0; 1 if something was not copied; 2, 3, 4',
+  },
   gateway: { output: 'its URL; see [HTTP gateway](../gateway.md)', codes: '0 after SIGINT or SIGTERM; 1, 2, 3' },
   invite: { output: 'the invitation, and how to use it on the new machine', codes: '0, 1, 2, 3, 4' },
   certs: {

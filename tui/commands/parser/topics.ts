@@ -7,6 +7,7 @@ export const SHELL_ONLY_COMMANDS = [
   'doctor',
   'dashboard',
   'import',
+  'export',
   'gateway',
   'invite',
   'certs',
@@ -88,6 +89,7 @@ export const HELP_TOPICS: Readonly<Record<string, readonly SubcommandName[]>> = 
   Administration: [
     'backup',
     'import',
+    'export',
     'gateway',
     'compact',
     'add',

@@ -1,0 +1,175 @@
+/** Reads the BullMQ queues of Concord, in the form that they have on Redis. */
+import { decodeSavedState, toJobJson } from '../../../protocol/client/adapters/bullmq/job-format.js';
+import { parseBody, toReturnValue } from '../../../protocol/client/admin/bullmq-codec.js';
+import type { Cluster } from '../../../protocol/client/types.js';
+import { decodeBody } from '../../../protocol/encoding/body-value.js';
+import { isHash, unescapeText } from '../../../protocol/encoding/key-encoding.js';
+import { decodeResult } from '../../../protocol/schema/job-results.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
+import { BULLMQ_SERVICE } from '../../../protocol/schema/services/bullmq.js';
+import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
+import { CALL_OPTIONS, ConcordQueue, describeServer } from './concord-queue.js';
+import { ImportError } from './import-error.js';
+import type { Child, DedupId, Job, ListedJob, OnProgress, Problems, Source } from './queue-ends.js';
+import { chunksOf, keyOf, mapInBatches } from './queue-ends.js';
+
+type Details = ResultOf<'bullmq.inventory'>[1][number];
+
+const JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
+const PARTS = ['body', 'saved', 'result', 'log'] as const;
+
+/** Returns the selected queues of a prefix, and the other tags that have queues. @throws ConcordError */
+export async function findConcordQueues(
+  cluster: Cluster,
+  tag: string,
+  prefix: string,
+  selected: readonly string[] | undefined,
+) {
+  const all = (await cluster.queues(CALL_OPTIONS)).map(({ name }) => name);
+  const names = new Set(all.flatMap((name) => (name.startsWith(tag) ? [name.slice(tag.length)] : [])));
+  // An empty queue can have nothing but its cache keys.
+  for await (const key of cluster.cache().keys(tag, CALL_OPTIONS))
+    if (/^[^:]+:(meta|scheduler|deduplication):/.test(key.slice(tag.length)))
+      names.add(key.slice(tag.length, key.indexOf(':', tag.length)));
+  const found = [...names].filter((name) => !name.includes(':')).sort();
+  const tags = new Set(all.flatMap((name) => (name.startsWith(tag) ? [] : (/^\{.+?\}/.exec(name) ?? []))));
+  const otherTags = [...tags].slice(0, 10).join(', ');
+  const missing = selected?.find((name) => !found.includes(name));
+  if (found.length === 0 || missing !== undefined)
+    throw new ImportError(
+      'INVALID',
+      `Concord has no BullMQ queue ${tag}${missing ?? '*'} (queues: ${found.join(', ') || 'none'}; other tags: ${otherTags || 'none'})`,
+      'Check the database number in the URL, --prefix and --queue.',
+    );
+  const chosen = found.filter((name) => selected?.includes(name) ?? true);
+  const server = await describeServer(cluster, tag, chosen[0] ?? '');
+  if (!server.isCurrent)
+    throw new ImportError('UNKNOWN_COMMAND', 'the export needs nodes of 0.6.0 or later', 'Upgrade all nodes first.');
+  return { otherTags, queues: chosen.map((name) => new ConcordSource(server, prefix, name)) };
+}
+
+class ConcordSource extends ConcordQueue implements Source {
+  async readJobs(listed: readonly ListedJob[], problems: Problems, onProgress: OnProgress): Promise<Job[]> {
+    const jobs: Job[] = [];
+    for (const chunk of chunksOf(listed, JOBS_MAX)) {
+      const [, details] = await this.read(
+        'bullmq.inventory',
+        chunk.map(({ id }) => id),
+      );
+      const read = await Promise.all(chunk.map((job, i) => this.#readJob(job, details[i] as Details, problems)));
+      jobs.push(...read.flat());
+      onProgress(jobs.length, listed.length);
+    }
+    return jobs;
+  }
+
+  async readDedupIds(jobs: readonly Job[], leftBehind: Problems): Promise<DedupId[]> {
+    const toKey = (id: string) => bullMQKeyOf(this.label, 'deduplication', id);
+    const start = toKey('');
+    const idByKey = new Map(
+      jobs.flatMap(({ hash: { deid } }) => (deid === undefined ? [] : [[toKey(deid), deid] as const])),
+    );
+    const expiring = new Set(await this.keysFrom(start));
+    for (const key of expiring) {
+      const end = key.slice(start.length);
+      if (!isHash(end)) idByKey.set(key, unescapeText(end));
+      else if (!idByKey.has(key))
+        leftBehind.set(key, 'the long deduplication id of a removed job, which is stored only as a hash');
+    }
+    const ids = await mapInBatches([...idByKey], async ([key, id]): Promise<DedupId[]> => {
+      const jobId = await this.findDedupHolder(id);
+      if (jobId === undefined) return [];
+      if (!expiring.has(key)) return [{ id, jobId, expires: undefined }];
+      return [{ id, jobId, expires: Date.now() + ((await this.cache.ttl(key, CALL_OPTIONS)) ?? 0) }];
+    });
+    return ids.flat();
+  }
+
+  async isUnfinished(key: string): Promise<boolean> {
+    const [queue, id] = this.locate(key);
+    return (fromPairs(await this.read('bullmq.job', [id, []], queue)).state ?? 'completed') !== 'completed';
+  }
+
+  async hasMetrics(): Promise<boolean> {
+    return (await this.keysFrom(bullMQKeyOf(this.label, 'metrics'))).length > 0;
+  }
+
+  async #readJob({ id }: ListedJob, [due, childCount, hasSuccessor]: Details, problems: Problems): Promise<Job[]> {
+    const key = keyOf(this, id);
+    const stored = await this.#readParts(id);
+    if (stored === undefined) return [];
+    const { state, parts, failures = 0, deliveries = 0, started = 0, finished, reason = '', failed_child } = stored;
+    if (state === 'active') {
+      // A dry run can read a queue that is running.
+      if ((await this.readStatus()).isPaused) problems.set(key, 'it was active during the export: repeat the export');
+      return [];
+    }
+    if (hasSuccessor)
+      problems.set(`${key}:next`, 'this successor of keepLastIfActive is not a job yet: add it again on Redis');
+    const [body, savedBytes, result = null, log] = parts;
+    const saved = decodeSavedState(savedBytes);
+    const json = toJobJson(id, parseBody(body && decodeBody(body), stored.name), state, failures, saved);
+    const childFailure = failed_child && `child ${this.#keyOfChild(...failed_child)} failed`;
+    // The native API can have failed the job.
+    const ownFailure = json.failedReason?.startsWith(reason.slice(0, -1)) ? json.failedReason : reason;
+    const fields = {
+      name: json.name,
+      data: json.data,
+      timestamp: json.timestamp,
+      delay: json.delay,
+      priority: json.priority,
+      progress: saved.progress,
+      atm: json.attemptsMade || undefined,
+      ats: json.attemptsStarted || undefined,
+      stc: json.stalledCounter || undefined,
+      processedOn: started && deliveries > (saved.retriedAfter ?? 0) ? started : undefined,
+      finishedOn: finished ? Math.max(finished, started) : undefined,
+      returnvalue: state === 'completed' ? toReturnValue(decodeResult(result).value) : undefined,
+      failedReason: state === 'failed' ? (childFailure ?? ownFailure) : json.failedReason,
+      defa: state === 'failed' ? undefined : childFailure,
+      stacktrace: json.stacktrace,
+      pb: json.processedBy,
+      rjk: json.repeatJobKey,
+      deid: json.opts.deduplication?.id,
+      parentKey: json.parentKey,
+      parent: json.parent && JSON.stringify(json.parent),
+    };
+    return [
+      {
+        id,
+        key,
+        state,
+        due: state === 'delayed' ? due || Date.now() : undefined,
+        hash: Object.fromEntries(
+          Object.entries(fields).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]])),
+        ),
+        opts: json.opts,
+        log: log ? (decodeBody(log) as string[]) : [],
+        children: childCount === 0 ? [] : await this.#readChildren(id),
+      },
+    ];
+  }
+
+  /** A job with large parts takes several requests. */
+  async #readParts(id: string) {
+    for (const parts: (Buffer | null)[] = []; ; ) {
+      const { state, ...job } = fromPairs(await this.read('bullmq.job', [id, PARTS.slice(parts.length)]));
+      if (state === undefined) return undefined;
+      if (parts.push(...(job.parts ?? [])) === PARTS.length) return { ...job, state, parts };
+    }
+  }
+
+  async #readChildren(id: string): Promise<Child[]> {
+    const children = (await this.readChildren(id)).flatMap(([standing, queue, jobId, bytes]): Child[] => {
+      if (standing === 'none') return [];
+      const toText = standing === 'processed' ? toReturnValue : standing === 'ignored' ? String : undefined;
+      return [{ key: this.#keyOfChild(queue, jobId), standing, result: toText?.(decodeResult(bytes).value) }];
+    });
+    return children.sort((a, b) => Number(a.standing === 'unprocessed') - Number(b.standing === 'unprocessed'));
+  }
+
+  #keyOfChild(queue: string, jobId: string): string {
+    return `${this.prefix}:${queue.slice(this.server.tag.length)}:${jobId}`;
+  }
+}
