@@ -175,6 +175,13 @@ if (hasRedis())
       expect(await waitingNames('redis')).to.deep.equal(['new']);
     });
 
+    it('refuses to import into the outdated jobs of a queue that 0.5.0 had imported', async () => {
+      await open('concord').add('job', {});
+      await cluster.cache().set(`{${prefix}}a:meta:import:0`, ['limits']);
+      await move(runExport);
+      expect(await runImport({ prepare: true }).catch(String)).to.contain('still has its earlier jobs (1)');
+    });
+
     it('undoes an import that was only prepared', async () => {
       await open('redis').add('old', {});
       await open('redis').upsertJobScheduler('s', { every: 60_000, startDate: DUE });

@@ -7,6 +7,7 @@ import { expect } from 'chai';
 import type { Redis } from 'ioredis';
 import { createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
 import { formatReport } from '../../tui/cli/import-mode.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { importQueues } from '../../tui/tools/import/import-queues.js';
@@ -217,6 +218,27 @@ describe('concord import bullmq', function () {
     await cluster.cache().set(`{${prefix}}a:meta:import`, { wasPaused: false, isCopying: true });
     expect((await run({ ...ONE_JOB, 'a:id': '1' })).problems).to.deep.equal([]);
     expect([await open().count(), await open().isPaused()]).to.deep.equal([1, false]);
+  });
+
+  it('changes the ids and leaves completed jobs behind if the nodes cannot reserve ids', async () => {
+    const read = (name: string, ...args: unknown[]) =>
+      name === 'bullmq.inventory'
+        ? Promise.reject(new ConcordError('UNKNOWN_COMMAND'))
+        : Reflect.apply(cluster.read, cluster, [name, ...args]);
+    const old = new Proxy(cluster, {
+      get: (_, key) => (key === 'read' ? read : Reflect.get(cluster, key)?.bind(cluster)),
+    });
+    const redis = new RedisKeys(prefix, { ...ONE_JOB, 'a:completed': ['2', 1], 'a:2': jobHash() });
+    const text = formatReport(
+      'import',
+      await importQueues(
+        redis,
+        () => Promise.resolve(old),
+        { prefix },
+        () => {},
+      ),
+    );
+    expect(text).to.contain('redis-<id>: 1\n').and.contain('a:2: nodes before 0.6.0').and.contain('agree');
   });
 
   it('keeps the ids of the jobs that both sides add after --prepare, and only a pause from before it', async () => {

@@ -6,10 +6,10 @@ import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
 import { escapeHidden } from '../syntax/format-value.js';
 import type { CopyReport } from '../tools/import/copy-queues.js';
-import type { Verb } from '../tools/import/queue-ends.js';
 import { exportQueues } from '../tools/import/export-queues.js';
 import { importQueues } from '../tools/import/import-queues.js';
 import type { CopyOptions } from '../tools/import/options.js';
+import type { Verb } from '../tools/import/queue-ends.js';
 import { connectRedis } from '../tools/import/redis-connection.js';
 import { runAndReport } from './run-and-report.js';
 

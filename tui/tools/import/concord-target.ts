@@ -1,9 +1,11 @@
 /** Writes a BullMQ queue on Concord. */
+
+import { randomUUID } from 'node:crypto';
+import { parseBody } from '../../../protocol/client/admin/bullmq-codec.js';
 import { decodeBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { parseBody } from '../../../protocol/client/admin/bullmq-codec.js';
 import { fromPairs, toPairs } from '../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJob, BullMQJobFields } from '../../../protocol/schema/services/bullmq.js';
 import { BULLMQ_SERVICE } from '../../../protocol/schema/services/bullmq.js';
@@ -14,7 +16,6 @@ import { checkJob, policyOf, toBody, toFields, toNativeName } from './concord-jo
 import { CALL_OPTIONS, ConcordQueue } from './concord-queue.js';
 import type { CopyRecord, Job, OnProgress, Problems, QueueStatus, Target } from './queue-ends.js';
 import { mapInBatches } from './queue-ends.js';
-import { randomUUID } from 'node:crypto';
 
 /** An item of `bullmq.add`, and the key of the job that it belongs to. */
 type Addition = readonly [key: string, item: BullMQJob];

@@ -63,7 +63,7 @@ export class TargetQueue {
       source.readRecord(),
       target.readStatus(),
     ]);
-    const isSuperseded = stored?.id !== undefined && stored.id === origin?.follows;
+    const isSuperseded = origin?.id !== undefined && origin.follows === stored?.id;
     const ledger = isSuperseded ? [] : await target.readLedger();
     if (!isSuperseded && (stored !== undefined || ledger.length > 0)) {
       if (stored?.isCopying && !isPaused)
@@ -149,11 +149,14 @@ export class TargetQueue {
     // If the copy to the source never got as far as its ledger, the target's schedulers are the originals.
     const origin = await this.source.readRecord();
     const isUndo = origin !== undefined && !origin.isDone && (await this.source.readLedger()).length === 0;
-    const replaced = new Set<string>();
+    const [originals, replaced] = [new Set<string>(), new Set<string>()];
     await mapInBatches(missing, async (scheduler) => {
       const { id, next, ic, offset } = scheduler;
       const own = ownById.get(id);
-      if (own !== undefined && isUndo) return;
+      if (own !== undefined && isUndo && (await target.findJob(`repeat:${id}:${own.next}`))) {
+        originals.add(id);
+        return;
+      }
       if (own !== undefined && !(await this.#canContinue(own, scheduler))) {
         notes.push(`${target.label} keeps its own scheduler ${id}`);
         const jobId = `repeat:${id}:${next}`;
@@ -165,7 +168,7 @@ export class TargetQueue {
       await target.removeJobs(pendingIds.get(id) ?? []);
       await target.writeScheduler({ ...(own ?? scheduler), next, ic, ...(offset !== undefined && { offset }) });
     });
-    return jobs.filter(({ id }) => !replaced.has(id) && !(isUndo && ownById.has(schedulerIdOf(id))));
+    return jobs.filter(({ id }) => !replaced.has(id) && !originals.has(schedulerIdOf(id)));
   }
 
   /** True if the target's scheduler has the times of the source's, and has not run on the target. */
@@ -251,7 +254,7 @@ async function findOutdated(target: Target, arrived: readonly string[]): Promise
   const schedulerIds = (await target.readSchedulers(new Map())).flatMap(({ id }) =>
     entries.has(SCHEDULER_ENTRY + id) ? [id] : [],
   );
-  return { jobIds: jobIds.flat(), schedulerIds: schedulerIds, hasSettings: entries.has(SETTINGS_ENTRY) };
+  return { jobIds: jobIds.flat(), schedulerIds, hasSettings: entries.has(SETTINGS_ENTRY) };
 }
 
 async function listAll(target: Target): Promise<Outdated> {
