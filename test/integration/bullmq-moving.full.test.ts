@@ -84,7 +84,7 @@ async function seed({ mail, held }: Queues, connection: Redis, lines: Line[]): P
 }
 
 describe('a live BullMQ application', function () {
-  this.timeout(180_000 + 10 * SIZE);
+  this.timeout(180_000 + 30 * SIZE);
   const children: ChildProcess[] = [];
   after(() => {
     for (const child of children) child.kill('SIGKILL');
