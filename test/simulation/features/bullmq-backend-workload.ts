@@ -2,7 +2,10 @@
 import type { IQueueBackend, JobJson, MinimalJob, WorkerOptions } from 'bullmq';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
+import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import { getOrInsert } from '../../../protocol/util/maps.js';
+import { bullMQJob } from '../../support/services/bullmq-jobs.js';
 import { stub } from '../../support/stub.js';
 import { type CallRecord, checkJobEnd, checkOrder, type JobRecord, type Outcome } from './bullmq-backend-check.js';
 import { loadBackend } from './bullmq-backend-loader.js';
@@ -15,6 +18,8 @@ const REFUSED = 'WRONG_STATE';
 /** More calls than the backend runs at once. */
 const LONG_BURST_CALLS = 530;
 const DRAIN_POLL_MS = 200;
+/** Exceeds the number of ids that a run generates. */
+const RESERVED_ID_STEP = 1e6;
 
 interface Backends {
   /** No worker takes the jobs of this queue. */
@@ -37,6 +42,7 @@ export class BullMQBackendWorkload {
 
   runRandomAction(client: Cluster): Promise<unknown> {
     const roll = this.#context.dice.fraction();
+    if (roll < 0.04) return this.#importJob(client);
     return roll < 0.25 ? this.#runBurst(client) : roll < 0.6 ? this.#add(client) : this.#work(client);
   }
 
@@ -112,6 +118,29 @@ export class BullMQBackendWorkload {
       this.#call(client, `remove ${jobId}`, () => bursts.remove(jobId, true)),
     ]);
     if (added.code === 'ok') this.#checkOrder(jobId, calls);
+  }
+
+  /** Reserves an id as an import does. That id must then name the imported job, and never a new one. */
+  async #importJob(client: Cluster): Promise<void> {
+    const context = this.#context;
+    const { bursts } = this.#backendsOf(client);
+    const queue = `{${PREFIX}}bursts`;
+    const id = ++this.#lastNumber * RESERVED_ID_STEP;
+    const send = <N extends OperationName>(name: N, argument: ArgumentOf<N>) =>
+      context.call(client, `${name} of ${id}`, (options) => client.command(name, argument, { ...options, queue }));
+    if ((await send('bullmq.reserve', [['last_id', id]])).code !== 'ok') return;
+    const { value: inventory } = await context.call(client, 'read the inventory', (options) =>
+      client.read('bullmq.inventory', [], { ...options, queue }),
+    );
+    const { last_id = id } = fromPairs((inventory?.value as ResultOf<'bullmq.inventory'> | undefined)?.[0] ?? []);
+    ensure(last_id >= id, `the last id is ${last_id}, although ${id} was reserved`);
+    const imported = await send('bullmq.add', [0, [bullMQJob(`${id}`, { history: [[], [], 0, 0, 0] }, `${id}`)], []]);
+    const added = await this.#call(client, `add after ${id}`, () => bursts.addJob(toJobJson(''), ''));
+    ensure(added.code !== 'ok' || Number(added.value) > id, `a new job has the reserved id ${added.value}`);
+    const read = await this.#call(client, `read job ${id}`, () => bursts.getJobData(`${id}`));
+    if (imported.code !== 'ok' || read.code !== 'ok') return;
+    ensure(read.value?.data === `${id}`, `the id ${id} does not find its imported job`);
+    context.recordCoverage('imported job with a reserved id');
   }
 
   async #add(client: Cluster): Promise<void> {

@@ -88,6 +88,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'full window of a limiter',
       'read between unawaited changes',
       'job that the backend ran again',
+      'imported job with a reserved id',
     ],
   },
   flows: {
