@@ -9,6 +9,7 @@ import {
 import type { Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
+import { stub } from '../../support/stub.js';
 
 const GROUPS = ['c', 's0', 's1', 's2', 's3'];
 const range = (length: number) => [...Array(length).keys()];
@@ -25,7 +26,7 @@ describe('the pipeline of a BullMQ connection', () => {
   let running: Map<string, (error?: unknown) => void>;
 
   beforeEach(() => {
-    pipelines = new Pipelines({ cluster: { groups: GROUPS } as unknown as Cluster });
+    pipelines = new Pipelines({ cluster: stub<Cluster>({ groups: GROUPS }) });
     pipeline = pipelines.of({}, TAG);
     running = new Map();
   });

@@ -37,7 +37,7 @@ const UNMEASURED_LIMITS = {
     bullmq_jobs_per_command transaction_snapshot_bytes`,
   'the range of one value': `job_key_bytes visibility_ms max_deliver reason_length stack_length job_value_bytes rate
     bullmq_text_length pause_ms job_log_line_length note_length value_bytes key_version file_bytes chunk_bytes path_bytes
-    content_type_length staged_ms user_ttl_ms`,
+    content_type_length staged_ms user_ttl_ms bullmq_reserved_id`,
   'the contents of one job, flow, hold, key, watch, file or user': `job_headers job_header_bytes flow_jobs flow_depth
     parent_result_bytes job_state_bytes job_state_entries job_log_lines job_log_bytes reentrancy writers sharers
     watch_prefix_depth prefix_changes versions metadata metadata_length rights secrets`,
