@@ -109,6 +109,26 @@ if (hasRedis())
       await Promise.all([queue.setGlobalConcurrency(3), queue.setGlobalRateLimit(50, 700)]);
     }
 
+    it('refuses to prepare a Redis queue that has only other jobs than the imported ones', async () => {
+      await open('redis').add('imported', {});
+      await move(runImport);
+      await open('redis').obliterate();
+      await open('redis').add('unrelated', {});
+      expect((await runExport({ dryRun: true })).notes.join()).to.contain('another server or database');
+      expect(await runExport({ prepare: true, replace: true, yes: true }).catch(String)).to.contain(
+        'nothing was changed',
+      );
+      expect([await open('redis').isPaused(), await open('concord').isPaused()]).to.deep.equal([false, false]);
+    });
+
+    it('reports the jobs that --replace deletes', async () => {
+      await open('redis').add('imported', {});
+      await move(runImport);
+      expect((await runExport({ prepare: true, replace: true, yes: true })).notes).to.include(
+        'deleted the earlier jobs (1) and schedulers (0) of queue a on Redis',
+      );
+    });
+
     it('copies jobs of all states after two interruptions, and Redis continues their flow and ids', async () => {
       await addAllStates('concord');
       await runExport({ prepare: true });

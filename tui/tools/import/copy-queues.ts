@@ -43,6 +43,7 @@ export async function copyQueues(
   findings: Findings,
   onProgress: (text: string) => void,
 ): Promise<CopyReport> {
+  checkUnrelated(verb, queues, options, findings.notes);
   checkOutdated(verb, queues, options, findings.notes);
   if (!options.dryRun) for (const queue of queues) await queue.reserveIds();
   if (options.prepare && !options.dryRun) {
@@ -80,22 +81,40 @@ export async function copyQueues(
 async function describeActivity(source: Source): Promise<string | undefined> {
   const { isPaused, activeCount } = await source.readStatus();
   if (!isPaused)
-    return `queue ${source.name} is not paused on ${source.system}: run the command with --prepare first, or select other queues with --queue`;
+    return `queue ${source.name} is not paused on ${source.system}: run the step --prepare before the copy, or select other queues with --queue`;
   return activeCount === 0
     ? undefined
     : `queue ${source.name} has active jobs on ${source.system} (${activeCount}): keep a worker running until they have ended`;
 }
 
+/** Only the first steps of an export check this, because afterwards the application adds its own jobs to the target. */
+function checkUnrelated(verb: Verb, queues: readonly TargetQueue[], options: CopyOptions, notes: string[]): void {
+  const names = queues.flatMap(({ target, outdated }) => (outdated.isUnrelated ? [target.label] : []));
+  if (verb !== 'export' || names.length === 0) return;
+  const reason = `Redis has jobs in ${names.join(', ')}, but none that the import has copied, so it can be another server or database`;
+  if (options.dryRun) notes.push(reason);
+  else if (options.prepare)
+    throw new ImportError(
+      'WRONG_STATE',
+      `nothing was changed: ${reason}`,
+      'Check the URL. If it is correct, pause those Redis queues and import their jobs first.',
+    );
+}
+
 function checkOutdated(verb: Verb, queues: readonly TargetQueue[], options: CopyOptions, notes: string[]): void {
-  const reasons = queues.flatMap(({ target, outdated: { jobIds, schedulerIds }, hasOutdatedJobs }) =>
-    !hasOutdatedJobs
-      ? []
-      : [
-          `queue ${target.label} on ${target.system} still has its earlier jobs (${jobIds.length}) and schedulers (${schedulerIds.length})`,
-        ],
-  );
+  const contents = queues
+    .filter(({ hasOutdatedJobs }) => hasOutdatedJobs)
+    .map(({ target, outdated: { jobIds, schedulerIds } }) => [
+      `queue ${target.label} on ${target.system}`,
+      `jobs (${jobIds.length}) and schedulers (${schedulerIds.length})`,
+    ]);
+  const reasons = contents.map(([queue, counts]) => `${queue} still has its earlier ${counts}`);
   if (options.dryRun) notes.push(...reasons.map((reason) => `${reason}, which --replace --yes deletes`));
-  if (options.dryRun || reasons.length === 0 || (options.replace && options.yes)) return;
+  if (options.dryRun || reasons.length === 0) return;
+  if (options.replace && options.yes) {
+    notes.push(...contents.map(([queue, counts]) => `deleted the earlier ${counts} of ${queue}`));
+    return;
+  }
   throw new ImportError(
     options.replace ? 'CONFIRM' : 'WRONG_STATE',
     `nothing was changed: ${reasons.join('; ')}, which would run again`,

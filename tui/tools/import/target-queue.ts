@@ -22,6 +22,8 @@ interface Outdated {
   readonly jobIds: readonly string[];
   readonly schedulerIds: readonly string[];
   readonly hasSettings: boolean;
+  /** True if the target has jobs, but none of those that have moved. It is then probably another queue of that name. */
+  readonly isUnrelated?: boolean;
 }
 
 /** A repeated copy has a ledger. A first copy can find outdated contents. */
@@ -245,7 +247,8 @@ export class TargetQueue {
 async function findOutdated(target: Target, arrived: readonly string[]): Promise<Outdated> {
   const entries = new Set(arrived);
   const ids = new Set(arrived.map((entry) => entry.slice(entry.indexOf(' ') + 1)));
-  const candidates = (await listJobs(target)).filter(({ id }) => ids.has(id));
+  const listed = await listJobs(target);
+  const candidates = listed.filter(({ id }) => ids.has(id));
   const jobIds = await mapInBatches(candidates, async ({ id }) => {
     const found = await target.findJob(id);
     // A killed removal can have left the id without its job.
@@ -254,7 +257,9 @@ async function findOutdated(target: Target, arrived: readonly string[]): Promise
   const schedulerIds = (await target.readSchedulers(new Map())).flatMap(({ id }) =>
     entries.has(SCHEDULER_ENTRY + id) ? [id] : [],
   );
-  return { jobIds: jobIds.flat(), schedulerIds, hasSettings: entries.has(SETTINGS_ENTRY) };
+  const haveJobsMoved = arrived.some((entry) => entry !== SETTINGS_ENTRY && !entry.startsWith(SCHEDULER_ENTRY));
+  const isUnrelated = haveJobsMoved && listed.length > 0 && jobIds.every(({ length }) => length === 0);
+  return { jobIds: jobIds.flat(), schedulerIds, hasSettings: entries.has(SETTINGS_ENTRY), isUnrelated };
 }
 
 async function listAll(target: Target): Promise<Outdated> {
