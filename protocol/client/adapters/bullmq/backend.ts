@@ -114,16 +114,22 @@ export function createBackend(
     await connection.close();
   }
 
+  const jobMethods = createJobMethods(queue);
   const methods: Methods = {
     ...createProducer(queue),
     ...worker,
-    ...createJobMethods(queue),
+    ...jobMethods,
     ...createChildMethods(queue),
     ...createListingMethods(queue),
     ...createBulkMethods(queue),
     ...createSchedulerMethods(queue),
     ...createSettingsMethods(queue),
     getMetrics: metrics.getMetrics,
+    async isFinished(jobId) {
+      await queue.pipeline.awaitChanges();
+      // A pipeline of their own limits the number of these reads.
+      return await shared.pipelines.of(jobMethods, queue.tag).run('read', () => jobMethods.isFinished(jobId));
+    },
     async waitUntilReady() {
       // BullMQ calls this before each completion.
       if (wasReady && connection.problem === undefined) return;

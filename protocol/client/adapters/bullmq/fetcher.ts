@@ -141,8 +141,7 @@ export class Fetcher {
 
   /** Returns the jobs that BullMQ has not asked for yet, including those of a command in flight. */
   async interrupt(): Promise<void> {
-    // A read starts after all earlier commands have ended.
-    const untilSent = () => this.#queue.pipeline.run('read', async () => {}).catch(() => {});
+    const untilSent = () => this.#queue.pipeline.awaitChanges().catch(() => {});
     const returned = untilSent().then(() => {
       this.#return(this.#received.splice(0));
       return untilSent();

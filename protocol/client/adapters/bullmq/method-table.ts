@@ -82,7 +82,8 @@ export const METHOD_RULES: Readonly<Record<MethodName, MethodRule>> = {
   getJobData: READ,
   getState: READ,
   isJobInState: { ...READ, subjectAt: 1 },
-  isFinished: { order: 'read', outage: 'retry' },
+  // It follows the earlier changes. BullMQ calls it some time after `waitUntilFinished()`, so no call must wait for it.
+  isFinished: { outage: 'retry' },
   getJobLogs: READ,
   getDeduplicationJobId: READ,
   getCounts: READ,

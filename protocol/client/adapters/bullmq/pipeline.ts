@@ -97,6 +97,11 @@ export class Pipeline {
     return new Promise((resolve, reject) => this.#push({ order, start, resolve, reject }));
   }
 
+  /** Resolves when the earlier changes have ended. */
+  awaitChanges(): Promise<void> {
+    return this.run('read', async () => {});
+  }
+
   /**
    * Reads after the earlier changes, but lets later changes start, unless `awaitReadsOf(subject)` precedes them. In
    * strict order, the handlers of a worker would alternate between reads and changes, at one commit per turn.
