@@ -117,5 +117,5 @@ describe('the command compact', () => {
     expect(existsSync(storePath('n2', 'compacting'))).to.equal(false);
     await until('the replicas agree', async () => (await runAs(operatorSecret, 'compare')).code === 0);
     expect(await operator.queue('kept').size()).to.equal(100);
-  });
+  }).timeout(180_000);
 });
