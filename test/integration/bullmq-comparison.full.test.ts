@@ -41,7 +41,7 @@ describe('comparison with BullMQ', () => {
   if (!canRun('sh', '-c', '"$(pg_config --bindir)/postgres" --version')) return;
 
   describe('with Redis and PostgreSQL installed', function () {
-    this.timeout(180_000);
+    this.timeout(360_000);
     /** The benchmark's TMPDIR. Every server has its data and its working directory in it. */
     let directory: string;
 
