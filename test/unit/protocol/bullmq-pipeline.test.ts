@@ -46,9 +46,9 @@ describe('the pipeline of a BullMQ connection', () => {
     return [...running.keys()];
   }
 
-  function createBatcher(untilDue: () => Promise<unknown>) {
+  function createBatcher(untilDue: () => Promise<unknown>, order: Order = 'change') {
     const batcher: Batcher<{ name: string; bytes: number; reject(): void }> = {
-      order: 'change',
+      order,
       bytesOf: ({ bytes }) => bytes,
       untilDue,
       send: (items) => start(items.map(({ name }) => name).join('+')),
@@ -115,6 +115,17 @@ describe('the pipeline of a BullMQ connection', () => {
     expect(await end([])).to.eql(['a+b', 'log', 'c']);
   });
 
+  for (const error of [undefined, new ConcordError('QUEUE_FULL')])
+    it(`awaits a batch that ${error ? 'fails' : 'succeeds'}, without sending it early`, async () => {
+      const add = createBatcher(setImmediate, 'exclusive');
+      add('a');
+      void pipeline.awaitChanges().then(() => start('after'));
+      add('b');
+      await setImmediate();
+      expect(await end([])).to.eql(['a+b']);
+      expect(await end(['a+b'], error)).to.eql(['after']);
+    });
+
   it("lets the connections of a shard take turns at the shard's limit", async () => {
     for (const i of range(2000)) void call('read', `burst ${i}`);
     void call('read', 'other', pipelines.of({}, NEIGHBOUR_TAG));
@@ -131,6 +142,19 @@ describe('the pipeline of a BullMQ connection', () => {
     for (const error of await Promise.all([...burst.slice(512), neighbour]))
       expect(error).to.include({ code: 'NO_LEADER', definite: true });
     expect(running.size).to.equal(512);
+  });
+
+  it("counts a connection against its own shard's limit, although its first call preceded the connection", async () => {
+    const client: { cluster: Cluster | undefined } = { cluster: undefined };
+    pipelines = new Pipelines(client);
+    const [near, distant] = [pipelines.of({}, TAG), pipelines.of({}, DISTANT_TAG)];
+    void call('read', 'first', near);
+    void call('read', 'second', distant);
+    client.cluster = stub<Cluster>({ groups: GROUPS });
+    await end(['first', 'second']);
+    for (const i of range(1000)) void call('change', `burst ${i}`, near);
+    void call('read', 'distant', distant);
+    expect(await end([])).to.include('distant');
   });
 
   it('continues after a call that the cluster has refused', async () => {

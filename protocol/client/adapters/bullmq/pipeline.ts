@@ -43,8 +43,16 @@ interface Call extends Rejectable {
   readonly isBeside?: true;
   start(): Promise<unknown>;
   resolve?(value: unknown): void;
-  readonly batch?: { readonly batcher: Batcher<never>; readonly items: Rejectable[]; bytes: number; isDue?: boolean };
+  readonly batch?: Batch;
   next?: Call;
+}
+
+interface Batch {
+  readonly batcher: Batcher<never>;
+  readonly items: Rejectable[];
+  readonly followers: (() => void)[];
+  bytes: number;
+  isDue?: boolean;
 }
 
 /** Each shard has its own limit, so that an unreachable shard delays only its own calls. */
@@ -57,6 +65,8 @@ interface Shard {
 export class Pipelines {
   readonly #client: Pick<SharedClient, 'cluster'>;
   readonly #shards = new Map<string, Shard>();
+  /** Limits the calls that start before the first connection has returned the number of shards. */
+  readonly #unknownShard: Shard = { freeSlots: RUNNING_CALLS_MAX.shard, blocked: new Set() };
   readonly #byConnection = new WeakMap<object, Map<string, Pipeline>>();
 
   constructor(client: Pick<SharedClient, 'cluster'>) {
@@ -66,11 +76,17 @@ export class Pipelines {
   of(connection: object, tag: string): Pipeline {
     const byTag = this.#byConnection.get(connection) ?? new Map<string, Pipeline>();
     this.#byConnection.set(connection, byTag);
-    return getOrInsert(byTag, tag, () => new Pipeline(() => this.#shardOf(tag)));
+    let shard: Shard | undefined;
+    const findShard = () => {
+      shard ??= this.#shardOf(tag);
+      return shard ?? this.#unknownShard;
+    };
+    return getOrInsert(byTag, tag, () => new Pipeline(findShard));
   }
 
-  #shardOf(tag: string): Shard {
-    const count = (this.#client.cluster?.groups.length ?? 2) - 1;
+  #shardOf(tag: string): Shard | undefined {
+    if (this.#client.cluster === undefined) return undefined;
+    const count = this.#client.cluster.groups.length - 1;
     const freeSlots = Math.min(RUNNING_CALLS_MAX.shard, Math.floor(RUNNING_CALLS_MAX.total / count));
     return getOrInsert(this.#shards, routeQueue(tag, count).group, () => ({ freeSlots, blocked: new Set() }));
   }
@@ -80,7 +96,6 @@ export class Pipeline {
   /** Lets later calls start. Only the `bulk` call that has the turn finds a function here. */
   endBulkTurn: (() => void) | undefined;
   readonly #findShard: () => Shard;
-  #shard: Shard | undefined;
   #first: Call | undefined;
   #last: Call | undefined;
   #runningCount = 0;
@@ -99,6 +114,9 @@ export class Pipeline {
 
   /** Resolves when the earlier changes have ended. */
   awaitChanges(): Promise<void> {
+    const open = this.#last?.order === 'exclusive' ? this.#last.batch : undefined;
+    // A call of its own would send the waiting batch early.
+    if (open !== undefined) return new Promise((resolve) => open.followers.push(resolve));
     return this.run('read', async () => {});
   }
 
@@ -131,10 +149,15 @@ export class Pipeline {
       return;
     }
     const items = [item];
+    const batch: Batch = { batcher, items, followers: [], bytes };
+    const resolve = () => {
+      for (const follow of batch.followers) follow();
+    };
     const reject = (error: unknown) => {
       for (const { reject } of items) reject(error);
+      resolve();
     };
-    this.#push({ order: batcher.order, start: () => batcher.send(items), reject, batch: { batcher, items, bytes } });
+    this.#push({ order: batcher.order, start: () => batcher.send(items), resolve, reject, batch });
   }
 
   #push(call: Call): void {
@@ -146,14 +169,14 @@ export class Pipeline {
 
   #advance(): void {
     for (let call = this.#first; call !== undefined && this.#hasTurn(call); call = this.#first) {
-      this.#shard ??= this.#findShard();
-      if (this.#shard.freeSlots === 0) {
-        this.#shard.blocked.add(this);
+      const shard = this.#findShard();
+      if (shard.freeSlots === 0) {
+        shard.blocked.add(this);
         return;
       }
       this.#first = call.next;
       if (this.#first === undefined) this.#last = undefined;
-      this.#start(call, this.#shard);
+      this.#start(call, shard);
     }
   }
 
