@@ -16,6 +16,8 @@ type Run = readonly [bound: JobPosition, size: number];
 const FROM_THE_END: ListStart = [[], 0];
 /** Listing this many jobs costs less than the search. */
 const SEEK_OFFSET_MIN = 256;
+/** The search adds up all pages and blocks of a queue in one request, which must not block the event loop. */
+const SEEK_JOBS_MAX = 2_000_000;
 
 /** Passes over at most `offset` jobs, and usually over all but a few hundred of them. */
 export function seekOffset(
@@ -42,6 +44,7 @@ function seekUnfinished(
   offset: number,
   isReverse: boolean,
 ): ListStart {
+  if ((lifecycle.messages.find(queue)?.size ?? 0) > SEEK_JOBS_MAX) return FROM_THE_END;
   const { index } = lifecycle.positions;
   const mask = state === 'active' || state === 'waiting-children' ? MASKS[state] : undefined;
   const [low, high] = state === 'active' || state === 'waiting-children' ? [0, PRIORITY.highest + 1] : LEVELS[state];

@@ -1,6 +1,7 @@
 /** Tests that a listing of BullMQ jobs reaches a large offset without visiting the jobs before it. */
 import { expect } from 'chai';
 import { RULES_V6, RULES_V7 } from '../../../../../node/engine/rules.js';
+import type { MessageStore } from '../../../../../node/services/messages/message-store.js';
 import { seekOffset } from '../../../../../node/services/queues/bullmq/list-offsets.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { SEGMENT_JOBS } from '../../../../../node/services/queues/retention/list-segments.js';
@@ -8,6 +9,7 @@ import type { BullMQJobFields, BullMQJobState } from '../../../../../protocol/sc
 import { listIds } from '../../../../support/services/bullmq-invariants.js';
 import { bullMQJob, settlement } from '../../../../support/services/bullmq-jobs.js';
 import { BullMQShard, NOW, QUEUE } from '../../../../support/services/bullmq-shard.js';
+import { stub } from '../../../../support/stub.js';
 
 const JOB_COUNT = 1500;
 const BATCH = 250;
@@ -121,6 +123,11 @@ describe('a page of BullMQ jobs at a large offset', () => {
     finishAll(shard, 'complete');
     shard.pair.compare();
     expect(checkPages(shard, 'completed', JOB_COUNT)).to.be.at.most(2 * SEGMENT_JOBS);
+  });
+
+  it('does not search a queue of over 2,000,000 unfinished jobs, which would block the event loop', () => {
+    const messages = stub<MessageStore>({ find: () => stub({ size: 2_000_001 }) });
+    expect(seekOffset(stub({ messages }), QUEUE, 'waiting', 1000, false)).to.eql([[], 0]);
   });
 
   it('stores no segments before the switch to RULES_V7, and lists the earlier jobs correctly after it', () => {
