@@ -146,7 +146,7 @@ describe('a live BullMQ application', function () {
       summary.push(
         `$ ${command} (${signal ?? code} after ${seconds} s)\n${output.replace(/^\w+ \w+: \d+ of.*\n/gm, '')}`,
       );
-      if (signal === null) expect(code, output).to.equal(0);
+      expect(signal ?? code, output).to.equal(killWhen ? 'SIGKILL' : 0);
     }
 
     async function expectOwnJobs(queues: Queues): Promise<void> {

@@ -1,5 +1,6 @@
 /** Reads the BullMQ queues of Concord, in the form that they have on Redis. */
 import { decodeSavedState, toJobJson } from '../../../protocol/client/adapters/bullmq/job-format.js';
+import { readJob } from '../../../protocol/client/adapters/bullmq/jobs.js';
 import { parseBody, toReturnValue } from '../../../protocol/client/admin/bullmq-codec.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decodeBody } from '../../../protocol/encoding/body-value.js';
@@ -17,7 +18,6 @@ import { chunksOf, keyOf, mapInBatches } from './queue-ends.js';
 type Details = ResultOf<'bullmq.inventory'>[1][number];
 
 const JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
-const PARTS = ['body', 'saved', 'result', 'log'] as const;
 
 /** Returns the selected queues of a prefix, and the other tags that have queues. @throws ConcordError */
 export async function findConcordQueues(
@@ -97,7 +97,7 @@ class ConcordSource extends ConcordQueue implements Source {
 
   async #readJob({ id }: ListedJob, [due, childCount, hasSuccessor]: Details, problems: Problems): Promise<Job[]> {
     const key = keyOf(this, id);
-    const stored = await this.#readParts(id);
+    const stored = await readJob(this, id, ['body', 'saved', 'result', 'log']);
     if (stored === undefined) return [];
     const { state, parts, failures = 0, deliveries = 0, started = 0, finished, reason = '', failed_child } = stored;
     if (state === 'active') {
@@ -149,15 +149,6 @@ class ConcordSource extends ConcordQueue implements Source {
         children: childCount === 0 ? [] : await this.#readChildren(id),
       },
     ];
-  }
-
-  /** A job with large parts takes several requests. */
-  async #readParts(id: string) {
-    for (const parts: (Buffer | null)[] = []; ; ) {
-      const { state, ...job } = fromPairs(await this.read('bullmq.job', [id, PARTS.slice(parts.length)]));
-      if (state === undefined) return undefined;
-      if (parts.push(...(job.parts ?? [])) === PARTS.length) return { ...job, state, parts };
-    }
   }
 
   async #readChildren(id: string): Promise<Child[]> {

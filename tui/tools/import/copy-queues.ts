@@ -122,7 +122,7 @@ function checkOutdated(verb: Verb, queues: readonly TargetQueue[], options: Copy
   );
 }
 
-/** The records tell the user's own pauses from these, so all of them precede the first pause of a source. */
+/** The records distinguish the user's pauses from these, so all of them precede the first pause of a source. */
 async function prepare(queues: readonly TargetQueue[], onProgress: (text: string) => void): Promise<void> {
   for (const queue of queues) await queue.prepare();
   for (const { source } of queues) await source.setPaused(true);

@@ -140,7 +140,7 @@ export const toCount = (text: string | undefined) => Math.max(0, Math.trunc(Numb
 
 /** Lists the jobs that are not active, each state in its order. */
 export async function listJobs(queue: QueueEnd, states: readonly CopiedState[] = COPIED_STATES): Promise<ListedJob[]> {
-  // A job that becomes due meanwhile is listed twice rather than missed.
+  // A job that becomes due during the listing is listed twice rather than missed.
   const lists: ListedJob[][] = [];
   for (const state of states.toReversed()) lists.unshift(await queue.listIds(state));
   const seen = new Set<string>();

@@ -1,6 +1,6 @@
 /**
  * Writes the keys of BullMQ 6. BullMQ's API can add neither a job with a generated id nor one with a history, and it
- * would compute a scheduler's next run anew.
+ * would recompute a scheduler's next run.
  */
 import type { JobsOptions } from 'bullmq';
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
