@@ -2,7 +2,8 @@
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { MsgpackReader } from '../../protocol/encoding/reader.js';
 import { encodedBinarySize, encodedUintSize, MsgpackWriter } from '../../protocol/encoding/writer.js';
-import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { type FieldsOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { decoderOf } from '../../protocol/schema/primitives/params.js';
 
 const reader = new MsgpackReader('the argument');
 const readBytesItem = (): [Buffer] => [reader.view(Number.POSITIVE_INFINITY)];
@@ -13,10 +14,11 @@ export const NULL_VALUE = encode(null);
 export const TRUE_VALUE = encode(true);
 export const FALSE_VALUE = encode(false);
 
-/** Decodes an operation's argument. Returns undefined if the body is not a valid argument. */
-export function readArgument<N extends OperationName>(name: N, body: Buffer): ArgumentOf<N> | undefined {
+/** Decodes an operation's argument as its handler receives it. Returns undefined if the body is not valid. */
+export function readArgument<N extends OperationName>(name: N, body: Buffer): FieldsOf<N> | undefined {
+  const { argument } = OPERATIONS[name];
   try {
-    return OPERATIONS[name].argument.check(decode(body)) as ArgumentOf<N>;
+    return decoderOf(argument)(argument.check(decode(body))) as FieldsOf<N>;
   } catch {
     return undefined;
   }

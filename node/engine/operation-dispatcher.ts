@@ -1,6 +1,7 @@
 /** Validates each command and read once against its operation's declaration, then calls the service's handler. */
 import { decode } from '../../protocol/encoding/codec.js';
 import { FieldError } from '../../protocol/encoding/fields.js';
+import { decoderOf } from '../../protocol/schema/primitives/params.js';
 import type { Operation, OperationKind } from '../../protocol/schema/services/service.js';
 import {
   type Command,
@@ -21,6 +22,7 @@ interface RegisteredOperation {
   readonly nameRule: Operation<unknown, unknown>['nameRule'];
   readonly operation: Operation<unknown, unknown>;
   readonly handle: (argument: unknown, request: OperationRequest, at: Instant, effects: Effects) => Outcome;
+  readonly toFields: (argument: unknown) => unknown;
   readonly readArgument: ((body: Buffer) => unknown) | undefined;
 }
 
@@ -44,6 +46,7 @@ export class OperationDispatcher {
           nameRule: operation.nameRule,
           operation,
           handle: handlers[name] as RegisteredOperation['handle'],
+          toFields: decoderOf(operation.argument),
           readArgument: readers[name],
         });
   }
@@ -74,7 +77,7 @@ export class OperationDispatcher {
   ): Outcome {
     const registered = this.#operationsByNumber.get(request.operation);
     if (registered === undefined) return rejection('UNKNOWN_COMMAND');
-    const { name, nameRule, operation, readArgument, handle } = registered;
+    const { name, nameRule, operation, readArgument, toFields, handle } = registered;
     if (nameRule !== undefined && !nameRule.isValid(request.name)) return rejection('INVALID', nameRule.rule);
     if (registered.kind !== kind) return WRONG_KIND_REJECTIONS[kind];
     let argument: unknown;
@@ -84,7 +87,7 @@ export class OperationDispatcher {
       const hasSpecificCode = useSpecificCodes && error instanceof FieldError && error.code !== undefined;
       return hasSpecificCode ? rejection(error.code, error.message) : rejectMalformed(name, operation);
     }
-    return handle(argument, request, at, effects);
+    return handle(toFields(argument), request, at, effects);
   }
 }
 

@@ -5,6 +5,7 @@ import { CODES, type ErrorCode, type ErrorDetails } from '../../protocol/errors.
 import { LIMITS } from '../../protocol/limits.js';
 import type { METRICS, MetricName } from '../../protocol/schema/metrics.js';
 import type { MetricDeclaration } from '../../protocol/schema/primitives/metric.js';
+import type { Decoded } from '../../protocol/schema/primitives/params.js';
 import type { Operation, ServiceDeclaration } from '../../protocol/schema/services/service.js';
 import type { ChangeFeed } from './change-feed.js';
 import type { InternalEntry } from './log-entries.js';
@@ -174,9 +175,9 @@ interface HandlerSignatures<A> {
 }
 
 export type Handlers<D extends ServiceDeclaration> = {
-  readonly [N in keyof D['operations']]: D['operations'][N] extends Operation<infer A, unknown, infer F>
-    ? HandlerSignatures<A>[F]
-    : never;
+  readonly [N in keyof D['operations']]: HandlerSignatures<
+    Decoded<D['operations'][N]['argument']>
+  >[D['operations'][N]['kind']];
 };
 
 /** Fast decoders for the arguments of frequent operations. Returning undefined falls back to the general codec. */

@@ -1,6 +1,7 @@
 /** The registry of operations. The argument and the result of each command or read are one MessagePack value each. */
 import { any, type FieldValue, text, tuple } from '../encoding/fields.js';
 import { LIMITS } from '../limits.js';
+import type { Decoded } from './primitives/params.js';
 import type { Operation, ServiceDeclaration } from './services/service.js';
 import { mergeDeclarations, SERVICES } from './services/services.js';
 
@@ -13,6 +14,9 @@ export type OperationName = keyof typeof OPERATIONS;
 
 /** The argument type of the wire protocol operation `N`. */
 export type ArgumentOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)[N]['argument']>;
+
+/** The argument of the operation `N` as its handler receives it: named fields, if it is declared with `params()`. */
+export type FieldsOf<N extends OperationName> = Decoded<(typeof OPERATIONS)[N]['argument']>;
 
 export type ResultOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)[N]['result']>;
 

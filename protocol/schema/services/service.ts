@@ -3,8 +3,9 @@
  * routing, the output of `log` and the tables in docs/reference.md are derived from these declarations.
  */
 import { decode } from '../../encoding/codec.js';
-import type { Field } from '../../encoding/fields.js';
+import type { Field, FieldValue } from '../../encoding/fields.js';
 import type { MetricDeclaration, MetricKind } from '../primitives/metric.js';
+import { type Decoded, decoderOf, hasParams } from '../primitives/params.js';
 import type { AccessRequirement, AccessRule } from '../primitives/permissions.js';
 
 /** A `command` goes through the Raft log. A `read` is served after obtaining a read index. */
@@ -48,12 +49,12 @@ export interface SubscriptionRules<A, R> {
 }
 
 /** A command or read with the argument type `A` and the result type `R`, each encoded as one MessagePack value. */
-export interface Operation<A, R, F extends OperationKind = OperationKind> {
+export interface Operation<A, R, F extends OperationKind = OperationKind, L extends Field<A> = Field<A>> {
   readonly number: number;
   readonly kind: F;
   /** The rule for the name in the envelope. Absent if the operation does not use that name. */
   readonly nameRule?: NamingRule;
-  readonly argument: Field<A>;
+  readonly argument: L;
   /** True if any body is accepted, because the handler never reads it. */
   readonly ignoresArgument?: true;
   /** The error message for a malformed argument; new operations need none. Replica comparison ignores its text. */
@@ -80,43 +81,67 @@ export interface Operation<A, R, F extends OperationKind = OperationKind> {
   staged?(argument: A): StagedFileRef;
   /** Set if the read can also be opened as a subscription. */
   readonly subscription?: SubscriptionRules<A, R>;
-  /** The description of the operation, its argument and its result in the protocol reference. */
+  /** Describes the operation in the protocol reference, which appends the help of each parameter. */
   readonly description: string;
   /** Formats a request for the log view, given its envelope's name and sequence number. @throws FieldError */
   explain(argument: unknown, name: string, lane: number): string;
 }
 
-export interface OperationSpec<A, R> extends Omit<Operation<A, R>, 'number' | 'kind' | 'needs' | 'grows' | 'explain'> {
+/** The functions of a declaration receive the argument as its handler does: as named fields, if it has `params()`. */
+export interface OperationSpec<L extends Field<unknown>, R>
+  extends Omit<Operation<Decoded<L>, R>, 'number' | 'kind' | 'argument' | 'needs' | 'grows' | 'explain'> {
+  readonly argument: L;
   /** Whether the operation adds data, and so needs free disk space. Default: false. */
   readonly grows?: boolean | ((argument: Buffer) => boolean);
-  readonly needs: AccessRule<A>;
-  readonly text: (argument: A, name: string, lane: number) => string;
+  readonly needs: AccessRule<Decoded<L>>;
+  readonly text: (argument: Decoded<L>, name: string, lane: number) => string;
 }
 
+type Declared<L extends Field<unknown>, R, F extends OperationKind> = Operation<
+  FieldValue<L>,
+  R,
+  F,
+  L & Field<FieldValue<L>>
+>;
+
 /** Declares an operation that goes through the Raft log. */
-export const command = <A, R>(number: number, spec: OperationSpec<A, R>): Operation<A, R, 'command'> =>
-  createOperation(number, 'command', spec);
+export const command = <L extends Field<unknown>, R>(number: number, spec: OperationSpec<L, R>) =>
+  createOperation(number, 'command', spec) as Declared<L, R, 'command'>;
 
-export const read = <A, R>(number: number, spec: OperationSpec<A, R>): Operation<A, R, 'read'> =>
-  createOperation(number, 'read', spec);
+export const read = <L extends Field<unknown>, R>(number: number, spec: OperationSpec<L, R>) =>
+  createOperation(number, 'read', spec) as Declared<L, R, 'read'>;
 
-function createOperation<A, R, F extends OperationKind>(
+function createOperation<L extends Field<unknown>, R>(
   number: number,
-  kind: F,
-  spec: OperationSpec<A, R>,
-): Operation<A, R, F> {
-  const { text, grows = false, needs, ...rest } = spec;
-  const addsData = typeof grows === 'function' ? grows : () => grows;
+  kind: OperationKind,
+  spec: OperationSpec<L, R>,
+): Operation<unknown, R> {
+  const { text, grows = false, needs, staged, subscription, argumentSince, ...rest } = spec;
+  const { argument } = spec;
+  const toFields = decoderOf(argument);
+  const toWire = (fields: unknown) => (fields && hasParams(argument) ? argument.toTuple(fields as never) : fields);
+  const positionsSince = hasParams(argument) ? argument.params.map(({ since = 0 }) => since) : [];
+  const sinceOf = (value: unknown) =>
+    Math.max(argumentSince?.(toFields(value)) ?? 0, positionsSince[(value as unknown[]).length - 1] ?? 0);
   return {
     number,
     kind,
-    grows: addsData,
+    grows: typeof grows === 'function' ? grows : () => grows,
     needs(body, name) {
-      if (typeof needs === 'function') return needs(rest.argument.check(decode(body)), name);
+      if (typeof needs === 'function') return needs(toFields(argument.check(decode(body))), name);
       return 'fromName' in needs ? [needs.fromName(name)] : needs;
     },
     ...rest,
-    explain: (argument, name, lane) => text(rest.argument.check(argument), name, lane),
+    ...((argumentSince || positionsSince.some((since) => since > spec.since)) && { argumentSince: sinceOf }),
+    ...(staged && { staged: (value) => staged(toFields(value)) }),
+    ...(subscription && {
+      subscription: {
+        topic: (value, name) => subscription.topic(toFields(value), name),
+        next: (value, result) => toWire(subscription.next(toFields(value), result)),
+        isEmpty: (value, result) => subscription.isEmpty(toFields(value), result),
+      },
+    }),
+    explain: (value, name, lane) => text(toFields(argument.check(value)), name, lane),
   };
 }
 

@@ -1,10 +1,12 @@
 /**
  * Generates sections of protocol/README.md and the protocol reference, preserving their hand-written descriptions.
  */
+
 import { UNSCALED_SHARD_COUNT } from '../../../node/state-machine/scaled-limits.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { Field } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
+import { hasParams } from '../../../protocol/schema/primitives/params.js';
 import type { LimitDeclaration, ServiceDeclaration } from '../../../protocol/schema/services/service.js';
 import { mergeDeclarations } from '../../../protocol/schema/services/services.js';
 import { hashedPart, hashName, SHARDS_DEFAULT, shardOf } from '../../../protocol/schema/shards.js';
@@ -168,12 +170,27 @@ function renderOperations(operations: readonly ListedOperation[], isAppendix: bo
         subscription === undefined ? kind : 'read or subscription',
         GROUP_LABELS[home],
         renderCode(formatType(argument)),
-        renderCode(result.typeName),
-        description,
+        renderCode(formatResultType(result)),
+        description + describeParams('Parameters', argument) + describeParams('Result', result),
       ),
   );
   const names = isAppendix ? ['Operation', 'Superseded by'] : ['Operation'];
   return [renderTableHeader(...names, 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join('\n');
+}
+
+const formatResultType = (result: Field<unknown>) =>
+  hasParams(result)
+    ? `[${result.params.map(({ key, typeName }) => `${key}: ${typeName}`).join(', ')}]`
+    : result.typeName;
+
+function describeParams(heading: string, field: Field<unknown>): string {
+  if (!hasParams(field)) return '';
+  return ` **${heading}.** ${field.params.map(({ key, help }) => `\`${key}\`: ${help}.`).join(' ')}`;
+}
+
+function formatItem(item: Field<unknown>): string {
+  const type = formatType(item);
+  return 'key' in item ? `${item.key}: ${type.replace(/^\w+: /, '')}` : type;
 }
 
 /** Formats the type of an argument, with the name and range of each number and encoded value. */
@@ -196,7 +213,7 @@ function formatType({ typeName, shape, bound }: Field<unknown>): string {
     case 'list':
       return `list of ${formatType(shape.item)}, up to ${shape.max}`;
     case 'tuple':
-      return `[${shape.items.map(formatType).join(', ')}]`;
+      return `[${shape.items.map(formatItem).join(', ')}]`;
     default:
       return typeName;
   }

@@ -1,0 +1,85 @@
+/**
+ * Names the positions of a tuple. The wire and the log keep the plain tuple. Handlers read named fields, and the
+ * reference, the library's options, CLI flags and gateway schemas derive from the same declaration.
+ */
+import { either, type Field, type FieldValue, tuple } from '../../encoding/fields.js';
+
+export interface ParamTraits<T> {
+  /** The value that is sent if the caller omits the parameter, which makes the parameter an option. */
+  readonly default?: T;
+  /**
+   * The log entry version that appended the position to a released tuple. The shorter tuple stays valid, and is sent
+   * while the appended positions have their defaults, so that older nodes accept it.
+   */
+  readonly since?: number;
+}
+
+export interface Param<K extends string = string, T = unknown> extends Field<T>, ParamTraits<T> {
+  readonly key: K;
+  /** A noun phrase, or for a flag an imperative. It has no capital and no full stop. */
+  readonly help: string;
+}
+
+export function param<const K extends string, T, const R extends ParamTraits<NoInfer<T>> = Record<never, never>>(
+  key: K,
+  field: Field<T>,
+  help: string,
+  traits?: R,
+): Param<K, T> & R {
+  return { ...field, key, help, ...(traits as R) };
+}
+
+type Values<P> = { readonly [I in keyof P]: FieldValue<P[I]> };
+type Tuples<P> = P extends readonly [...infer Earlier, { readonly since: number }]
+  ? Values<P> | Tuples<Earlier>
+  : Values<P>;
+type Fields<P extends Param> = { readonly [Item in P as Item['key']]: FieldValue<Item> };
+export type Options<P extends Param> = { readonly [Item in P as Item['key']]?: FieldValue<Item> | undefined };
+
+/** `T` is the tuple, `P` the union of its parameters, and `O` of those that have a default. */
+export interface Params<T = unknown, P extends Param = Param, O extends Param = Param> extends Field<T> {
+  readonly params: readonly P[];
+  readonly options: readonly O[];
+  /** `value` must have passed `check`. */
+  toFields(value: T): Fields<P>;
+  toTuple(input: Input<P, O>): T;
+}
+
+export type Input<P extends Param, O extends Param> = Fields<Exclude<P, O>> & Options<O>;
+
+/** What a handler receives for a field: named fields for `params()`, and otherwise the value itself. */
+export type Decoded<F> = F extends { toFields(value: never): infer Named } ? Named : FieldValue<F>;
+
+export type OptionsOf<F extends Pick<Params, 'options'>> = Options<F['options'][number]>;
+
+type ParamsOf<P extends readonly Param[]> = Params<Tuples<P>, P[number], Extract<P[number], { default: unknown }>>;
+
+export function params<const P extends readonly Param[]>(...items: P): ParamsOf<P> {
+  const lengths = [...items.keys()].filter((i) => items[i]?.since !== items[i - 1]?.since).concat(items.length);
+  const forms = lengths.map((length): Field<unknown> => tuple(...items.slice(0, length)));
+  const keys = items.map(({ key }) => key);
+  const defaults = items.map((item) => item.default);
+  return {
+    ...forms.reduce(either),
+    params: items,
+    options: items.filter((item) => 'default' in item),
+    toFields(value: readonly unknown[]) {
+      const fields: Record<string, unknown> = {};
+      for (let i = 0; i < keys.length; i++) fields[keys[i] as string] = i < value.length ? value[i] : defaults[i];
+      return fields;
+    },
+    toTuple(input: Readonly<Record<string, unknown>>) {
+      const value = keys.map((key, i) => (input[key] === undefined ? defaults[i] : input[key]));
+      const needed = value.findLastIndex((item, i) => item !== defaults[i]) + 1;
+      value.length = lengths.find((length) => length >= needed) as number;
+      return value;
+    },
+  } as Field<unknown> as ParamsOf<P>;
+}
+
+export const hasParams = (field: Field<unknown>): field is Params => 'params' in field;
+
+/** Returns the function that converts a checked value of `field` to what a handler receives. */
+export function decoderOf<F extends Field<unknown>>(field: F): (value: unknown) => Decoded<F> {
+  return (hasParams(field) ? field.toFields : (value: unknown) => value) as (value: unknown) => Decoded<F>;
+}
