@@ -39,23 +39,23 @@ export function isReleasingOwnHold(
 ): boolean {
   // Never exempt a fenced command, because its token would raise the minimum token for all other holders of the lock.
   if (fence !== '') return false;
-  const holdsMessage = ([id, delivery]: readonly [number, number, ...unknown[]]) =>
+  const holdsMessage = ([id, delivery]: readonly [number, number]) =>
     machine.service(ShardQueueService)?.isHeldBy(session, name || DEFAULT_QUEUE, id, delivery) === true;
   const operationName = findOperation(operation)?.name;
   switch (operationName) {
     case 'queue.ack': {
-      const [receipts = [], followUps = []] = readArgument(operationName, body) ?? [];
-      return receipts.length > 0 && followUps.length === 0 && receipts.every(holdsMessage);
+      const { receipts = [], follow_ups = [] } = readArgument(operationName, body) ?? {};
+      return receipts.length > 0 && follow_ups.length === 0 && receipts.every(holdsMessage);
     }
     case 'queue.return': {
-      const [receipts = []] = readArgument(operationName, body) ?? [];
+      const { receipts = [] } = readArgument(operationName, body) ?? {};
       return receipts.length > 0 && receipts.every(holdsMessage);
     }
     case 'queue.nack':
     case 'queue.fail':
     case 'queue.reject': {
       const argument = readArgument(operationName, body);
-      return argument !== undefined && holdsMessage(argument);
+      return argument !== undefined && holdsMessage([argument.id, argument.delivery]);
     }
     case 'lock.convert': {
       const argument = readArgument(operationName, body);

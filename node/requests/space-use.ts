@@ -1,5 +1,11 @@
 /** Decides by its effect on the leader's state whether a command can use the reserve of a full disk. */
-import { type ArgumentOf, findOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import {
+  type ArgumentOf,
+  type FieldsOf,
+  findOperation,
+  OPERATIONS,
+  type OperationName,
+} from '../../protocol/schema/operations.js';
 import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
 import type { BullMQSettlement } from '../../protocol/schema/services/bullmq.js';
 import type { JobUpdate } from '../../protocol/schema/services/job-updates.js';
@@ -32,13 +38,13 @@ type Ack = readonly [id: number, delivery: number, result?: Buffer | null];
 type NamedValues = readonly (readonly [name: string, value: Buffer | null])[];
 
 /** The operations whose use of space depends on the state. The declaration's `grows` decides for all others. */
-const RULES: { readonly [N in OperationName]?: Rule<ArgumentOf<N>> } = {
+const RULES: { readonly [N in OperationName]?: Rule<FieldsOf<N>> } = {
   'queue.dequeue': (_, queue, queues) => classifyAcks([], 0, queue, queues),
   'queue.take': (_, queue, queues) => classifyAcks([], 0, queue, queues),
   'queue.consume': (_, queue, queues) => classifyAcks([], 0, queue, queues),
-  'queue.work': ([acks], queue, queues) => classifyAcks(acks, 0, queue, queues),
-  'queue.finish': (ack, queue, queues) => classifyAcks([ack], 0, queue, queues),
-  'queue.ack': ([acks, jobs], queue, queues) => classifyAcks(acks, jobs.length, queue, queues),
+  'queue.work': ({ acks }, queue, queues) => classifyAcks(acks, 0, queue, queues),
+  'queue.finish': ({ id, delivery, result }, queue, queues) => classifyAcks([[id, delivery, result]], 0, queue, queues),
+  'queue.ack': ({ receipts, follow_ups }, queue, queues) => classifyAcks(receipts, follow_ups.length, queue, queues),
   'queue.commit': ([acks, jobs], queue, queues) => classifyAcks(acks, jobs.length, queue, queues),
   'queue.fail': () => 'essential',
   'queue.reject': () => 'essential',

@@ -1,7 +1,7 @@
 /** The queue service of a shard. A queue is only its messages, waiters and settings; without them it stores nothing. */
 
 import { encode } from '../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
 import { ACK_STATUS, DEFAULT_QUEUE } from '../../../protocol/schema/services/queue-model.js';
 import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queue-settings.js';
@@ -121,7 +121,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   readonly handlers: Handlers<typeof QUEUE_SERVICE> = {
     'queue.enqueue': ([body], command, at, effects) =>
       this.#enqueue(this.#prepareQueue(command, at), body, at, effects),
-    'queue.take': ([wait_ms], command, at, effects) =>
+    'queue.take': ({ wait_ms }, command, at, effects) =>
       this.consumers.deliverOrWait(
         this.#prepareQueue(command, at),
         command,
@@ -130,7 +130,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
         at,
         effects,
       ),
-    'queue.dequeue': ([wait_ms], command, at, effects) =>
+    'queue.dequeue': ({ wait_ms }, command, at, effects) =>
       this.consumers.deliverOrWait(
         this.#prepareQueue(command, at),
         command,
@@ -139,7 +139,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
         at,
         effects,
       ),
-    'queue.consume': ([messages_max, wait_ms, visibility_ms, auto_ack], command, at, effects) => {
+    'queue.consume': ({ most: messages_max, wait_ms, visibility_ms, auto_ack }, command, at, effects) => {
       if (messages_max === 0) return rejectMalformed('queue.consume');
       if (visibility_ms > declaredLimits.visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
       const mode = auto_ack ? CONSUME_MODES.takeAll : CONSUME_MODES.consume;
@@ -153,7 +153,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
       );
     },
     'queue.work': (argument, command, at, effects) => this.#work(argument, command, at, effects),
-    'queue.start': ([receipts, requested_ms], command, at) => {
+    'queue.start': ({ receipts, visibility_ms: requested_ms }, command, at) => {
       if (requested_ms > declaredLimits.visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
       const queue = this.#prepareQueue(command, at);
       const visibility_ms = requested_ms || this.lifecycle.settings.get(queue).visibility_ms;
@@ -172,7 +172,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
       const page = redrivePage(this.lifecycle, limit, cursor, context);
       return 'form' in page ? page : result(encode([page.count, page.next]));
     }),
-    'queue.discard': this.wrapHandler(([id], context) => cancelJob(this.lifecycle, id, context, true)),
+    'queue.discard': this.wrapHandler(([id], context) => cancelJob(this.lifecycle, id, context)),
     'queue.clear': this.wrapHandler(([state, belowId], context) =>
       purgePage(this.lifecycle, state === '' ? DEFAULT_PURGE_MASK : STATE_MASKS[state], belowId, context),
     ),
@@ -191,7 +191,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
         ? rejection('UNKNOWN_COMMAND')
         : result(encode(peekMessages(this.lifecycle, queue, argument, true, now))),
     ),
-    'queue.missing': withQueueName(([ids], queue) => {
+    'queue.missing': withQueueName(({ ids }, queue) => {
       const messages = this.#messages.find(queue);
       return result(encode(ids.filter((id) => messages?.find(id) === undefined)));
     }),
@@ -414,7 +414,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
 
   /** Acknowledges a worker's finished jobs, and delivers its next ones. */
   #work(
-    [acks, messages_max, wait_ms, visibility_ms, prefetch]: ArgumentOf<'queue.work'>,
+    { acks, most: messages_max, wait_ms, visibility_ms, prefetch }: FieldsOf<'queue.work'>,
     command: Command,
     at: Position,
     effects: Effects,

@@ -1,7 +1,14 @@
 /** Validates the arguments that applications pass to queue methods. */
 import { JOB_KEY_BYTES_MAX, PRIORITY } from '../../schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
+import {
+  checkDuration,
+  checkFlag,
+  checkInteger,
+  checkName,
+  describeValue,
+  throwInvalid,
+} from '../session/arguments.js';
 import type { ListingOptions } from './job-types.js';
 
 const DEFAULT_LISTING_COUNT = 20;
@@ -23,12 +30,6 @@ export function checkMessageCount(name: string, value: number | null | undefined
 }
 
 /** @throws ConcordError INVALID */
-export function checkInteger(name: string, value: number, min: number, max: number): number {
-  if (Number.isInteger(value) && value >= min && value <= max) return value;
-  return throwInvalid(`${name} must be an integer from ${min} to ${max}, got ${describeValue(value)}`);
-}
-
-/** @throws ConcordError INVALID */
 export function checkJobKey(label: string, key: unknown): string {
   if (typeof key !== 'string' || key === '') return checkName(label, key);
   const length = Buffer.byteLength(key);
@@ -41,12 +42,6 @@ export function checkJobKey(label: string, key: unknown): string {
 /** @throws ConcordError INVALID */
 export function checkMessageId(id: number): number {
   return checkInteger('the message id', id, 1, Number.MAX_SAFE_INTEGER);
-}
-
-/** Validates a boolean option (default: false). @throws ConcordError INVALID */
-export function checkFlag(name: string, value: boolean | null | undefined): boolean {
-  if (typeof (value ?? false) === 'boolean') return value === true;
-  return throwInvalid(`\`${name}\` must be a boolean, got ${describeValue(value)}`);
 }
 
 /** Returns undefined if the option is omitted. @throws ConcordError INVALID */

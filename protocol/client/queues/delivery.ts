@@ -3,44 +3,42 @@
 import { types } from 'node:util';
 import { decodeBody } from '../../encoding/body-value.js';
 import { decode } from '../../encoding/codec.js';
-import { clipText, type FieldValue } from '../../encoding/fields.js';
+import type { FieldValue } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError, type ErrorDetails } from '../../errors.js';
 import { checkJobValueSize } from '../../schema/job-results.js';
-import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
+import type { ArgumentOf, OperationName } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import { formatReceipt } from '../../schema/receipt.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { JobUpdate, JobUpdateField, SavedStateField } from '../../schema/services/job-updates.js';
 import type { AddressedJob } from '../../schema/services/jobs.js';
-import { ACK_STATUS, PRIORITY } from '../../schema/services/queue-model.js';
 import { QUEUE_DEFAULTS } from '../../schema/services/queue-settings.js';
-import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { checkDuration, checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
+import type { QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
 import { ACK_POLICY, type CommandPolicy } from '../session/call.js';
 import { emitErrorWarning } from '../session/callbacks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { callOptionNames } from '../session/option-names.js';
 import { OptionalPromise } from '../session/optional-promise.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
-import { type AckBatcher, type AckResults, isLateAck, toAckError } from './ack-batcher.js';
-import { checkVisibility } from './arguments.js';
+import { type AckBatcher, isLateAck, toAckError } from './ack-batcher.js';
 import type { ChildJob } from './child-job.js';
 import { describeError } from './error-description.js';
 import { encodeFlow, listChildren } from './flows.js';
 import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
 import { decodeHeaders, type JobHeaders } from './job-headers.js';
-import { encodeJob, hasOnlyOptions, optionOf } from './job-options.js';
+import { encodeJob } from './job-options.js';
 import { traceSend } from './job-spans.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import type { RetentionCheck } from './retention-check.js';
 import { checkLogLine, decodeEntries, encodeStateChanges, type SavedState, toSavedState } from './saved-state.js';
+import * as settlements from './settlements.js';
 import type { ThrottleOptions } from './throttle-types.js';
 import { checkPauseDuration, isGroupScope } from './throttling.js';
 import type { AckOptions, FlowChild, FollowUpMessage, Message, NackOptions, NackResult } from './types.js';
 
 type QueueOperations = (typeof QUEUE_SERVICE)['operations'];
-const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;
 const OPTION_NAMES = {
   log: callOptionNames('message.log'),
   save: callOptionNames('message.save'),
@@ -140,15 +138,12 @@ export class Delivery<Job> implements Message<Job> {
       const encodedResult = result === undefined ? null : checkJobValueSize('result', encodeValue(result));
       if (followUps.length > 0)
         return traceSend(this.#context.connection, followUps, options, (jobs, callOptions) =>
-          this.#ackAndProduce(encodedResult, jobs, callOptions),
+          this.#sendAck(encodedResult, jobs, callOptions),
         ).catch((error: unknown) => {
           this.#releaseIfRemoved(error);
           throw error;
         });
-      if (encodedResult !== null) return this.#sendResult(encodedResult, options);
-      return this.#runCommand('queue.ack', [[[...this.#deliveryKey]], []], options, ACK_POLICY, (value) =>
-        this.#checkAckResult((value as AckResults)[0]),
-      );
+      return this.#sendAck(encodedResult, [], options);
     });
   }
 
@@ -156,24 +151,12 @@ export class Delivery<Job> implements Message<Job> {
     return this.#settleOrWarn('nack', 'returned', async () => {
       // An error has no enumerable keys, so as the options it would be lost without a warning.
       const nackOptions: NackOptions | undefined = types.isNativeError(rawOptions) ? { error: rawOptions } : rawOptions;
-      const { delay_ms, release, error, ...options } = checkOptions(QUEUE_OPTION_NAMES.nack.check(nackOptions));
-      const delay = delay_ms === undefined || delay_ms === null ? null : checkDuration('delay_ms', delay_ms);
-      if (release !== true) this.reportedFailure = error ?? 'the job was nacked';
-      const decode = (value: unknown) => {
-        const [state, again_ms] = value as FieldValue<QueueOperations['queue.nack']['result']>;
-        this.nackResult = { state, again_ms };
-        return this.nackResult;
-      };
-      if (error === undefined || error === null || release === true)
-        return await this.#runCommand(
-          'queue.nack',
-          [...this.#deliveryKey, delay, release === true],
-          options,
-          ACK_POLICY,
-          decode,
-        );
-      const argument: ArgumentOf<'queue.fail'> = [...this.#deliveryKey, delay, ...describeError(error)];
-      return await this.#runCommand('queue.fail', argument, options, ACK_POLICY, decode);
+      const { error, ...options } = checkOptions(QUEUE_OPTION_NAMES.nack.check(nackOptions));
+      const release = options.release === true;
+      const failure = error === undefined || error === null || release ? undefined : describeError(error);
+      const settlement = settlements.nack(this.#deliveryKey, { ...options, release }, failure);
+      if (!release) this.reportedFailure = error ?? 'the job was nacked';
+      return await this.#send(settlement, options, ACK_POLICY, (result) => this.#recordNack(result));
     });
   }
 
@@ -181,13 +164,10 @@ export class Delivery<Job> implements Message<Job> {
     return this.#settleOrWarn('throttle', 'returned', () => {
       const { pause_ms, scope, ...options } = checkOptions(QUEUE_OPTION_NAMES.throttle.check(rawOptions));
       const isGroupOnly = isGroupScope(scope);
-      const ms = checkPauseDuration('pause_ms', pause_ms);
-      const argument: ArgumentOf<'queue.throttle'> = [...this.#deliveryKey, ms, isGroupOnly];
-      const reply = this.#runCommand('queue.throttle', argument, options, ACK_POLICY, (value) => {
-        const [state, again_ms] = value as ResultOf<'queue.throttle'>;
+      const settlement = settlements.throttle(this.#deliveryKey, checkPauseDuration('pause_ms', pause_ms), isGroupOnly);
+      const reply = this.#send(settlement, options, ACK_POLICY, (result) => {
         this.isThrottled = true;
-        this.nackResult = { state, again_ms };
-        return this.nackResult;
+        return this.#recordNack(result);
       });
       if (!isGroupOnly) for (const worker of this.#context.inFlight.workers) worker.onThrottle(this.target.name, reply);
       return reply;
@@ -205,10 +185,8 @@ export class Delivery<Job> implements Message<Job> {
     return this.#settleOrWarn('reject', 'returned', () => {
       this.reportedFailure = reason || 'the job was rejected';
       const [text] = types.isNativeError(reason) ? describeError(reason) : [String(reason)];
-      const args: ArgumentOf<'queue.reject'> = [this.id, this.deliveries, clipText(text, REASON_LENGTH_MAX)];
-      return this.#runCommand('queue.reject', args, QUEUE_OPTION_NAMES.reject.check(options), ACK_POLICY, () => {
-        this.nackResult = { state: 'dead', again_ms: 0 };
-      });
+      const settlement = settlements.reject(this.#deliveryKey, text, QUEUE_OPTION_NAMES.reject.check(options));
+      return this.#send(settlement, options, ACK_POLICY, (result) => void this.#recordNack(result));
     });
   }
 
@@ -291,12 +269,12 @@ export class Delivery<Job> implements Message<Job> {
 
   protected extendVisibility(visibility_ms: number | undefined, options: CallOptions | undefined): Promise<number> {
     return this.#runTracked(() =>
-      this.#runCommand('queue.extend', [this.id, this.deliveries, checkVisibility(visibility_ms)], options, {}, Number),
+      this.#send(settlements.extend(this.#deliveryKey, { visibility_ms }), options, {}, Number),
     );
   }
 
   protected ackWithResult(result: Buffer, options: CallOptions): Promise<unknown> {
-    return this.#settle('done', () => this.#sendResult(result, options));
+    return this.#settle('done', () => this.#sendAck(result, [], options));
   }
 
   protected beforeSettling(): void {}
@@ -423,10 +401,9 @@ export class Delivery<Job> implements Message<Job> {
     return this.#properties?.find(([other]) => other === name)?.[1] as T | undefined;
   }
 
-  #checkAckResult(result: AckResults[number] | undefined): { readonly late: boolean } {
-    const failure = toAckError(this.target.name, this.#deliveryKey, result);
-    if (failure !== undefined) throw failure;
-    return { late: isLateAck(result) };
+  #recordNack(result: NackResult): NackResult {
+    this.nackResult = result;
+    return result;
   }
 
   /** Acks without the cost of `warnIfIgnored`, as this is a hot path. An ignored failure only causes a redelivery. */
@@ -443,26 +420,14 @@ export class Delivery<Job> implements Message<Job> {
     return settling;
   }
 
-  /** The cluster can reject the follow-up messages. The application must then settle the message again. */
-  #ackAndProduce(
-    result: Buffer | null,
-    jobs: AddressedJob[],
-    options: CallOptions,
-  ): Promise<{ readonly late: boolean }> {
-    if (result !== null || !jobs.every(([, , entries]) => hasOnlyOptions(entries, ['delay_ms', 'priority'])))
-      return this.#runCommand('queue.commit', [[[...this.#deliveryKey, result]], jobs], options, {}, (value) => ({
-        late: (value as [number[]])[0][0] === ACK_STATUS.late,
-      }));
-    // Release 0.2.0 supports this form too.
-    const followUps = jobs.map(([queue, body, entries]): [string, Buffer, number, number] => [
-      queue,
-      body,
-      optionOf(entries, 'delay_ms') ?? 0,
-      optionOf(entries, 'priority') ?? PRIORITY.normal,
-    ]);
-    return this.#runCommand('queue.ack', [[[...this.#deliveryKey]], followUps], options, {}, (value) =>
-      this.#checkAckResult((value as AckResults)[0]),
-    );
+  #sendAck(result: Buffer | null, jobs: AddressedJob[], options: CallOptions): Promise<{ readonly late: boolean }> {
+    // The cluster can reject the follow-up messages. The application must then settle the message again.
+    const policy = jobs.length > 0 ? {} : ACK_POLICY;
+    return this.#send(settlements.ack([this.#deliveryKey], result, jobs), options, policy, ({ statuses: [status] }) => {
+      const failure = toAckError(this.target.name, this.#deliveryKey, status);
+      if (failure !== undefined) throw failure;
+      return { late: isLateAck(status) };
+    });
   }
 
   /**
@@ -476,15 +441,8 @@ export class Delivery<Job> implements Message<Job> {
   /** Releases the delivery in the background. The shard ignores the command if the delivery has already ended. */
   #sendRelease(): void {
     const { connection, target } = this.#context;
-    const argument: ArgumentOf<'queue.nack'> = [...this.#deliveryKey, null, true];
-    connection.runAt(target, 'queue.nack', argument, undefined, () => {}, ACK_POLICY).catch(() => {});
-  }
-
-  #sendResult(result: Buffer, options: CallOptions): Promise<{ readonly late: boolean }> {
-    const argument: ArgumentOf<'queue.finish'> = [...this.#deliveryKey, result];
-    return this.#runCommand('queue.finish', argument, options, ACK_POLICY, (value) =>
-      this.#checkAckResult(value as AckResults[number]),
-    );
+    const { name, argument } = settlements.nack(this.#deliveryKey, { release: true });
+    connection.runAt(target, name, argument, undefined, () => {}, ACK_POLICY).catch(() => {});
   }
 
   #settleOrWarn<T>(method: string, state: 'done' | 'returned', run: () => Promise<T>): Promise<T> {
@@ -529,23 +487,11 @@ export class Delivery<Job> implements Message<Job> {
     this.#context.inFlight.delete(this.#deliveryKey);
   }
 
-  #runCommand<
-    T,
-    N extends
-      | 'queue.ack'
-      | 'queue.commit'
-      | 'queue.finish'
-      | 'queue.nack'
-      | 'queue.fail'
-      | 'queue.throttle'
-      | 'queue.extend'
-      | 'queue.reject',
-  >(
-    name: N,
-    argument: ArgumentOf<N>,
+  #send<Result, T>(
+    { name, argument, toResult }: settlements.Settlement<Result>,
     options: CallOptions | undefined,
     policy: CommandPolicy,
-    decode: (value: unknown) => T,
+    onResult: (result: Result) => T,
   ): Promise<T> {
     const { connection, target } = this.#context;
     if (name !== 'queue.extend') this.beforeSettling();
@@ -555,7 +501,7 @@ export class Delivery<Job> implements Message<Job> {
       name,
       argument,
       options,
-      ({ value }: CallResponse) => decode(value),
+      ({ value }: CallResponse) => onResult(toResult(value)),
       policy,
     );
     if (policy.spansSessions) this.#markSettleRequested();

@@ -7,11 +7,18 @@ import { fromPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { Header } from '../../schema/services/job-headers.js';
 import type { MessageState } from '../../schema/services/queue-model.js';
-import { checkDuration, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import {
+  checkDuration,
+  checkFlag,
+  checkInteger,
+  checkOptions,
+  describeValue,
+  throwInvalid,
+} from '../session/arguments.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
-import { checkAfter, checkFlag, checkInteger, checkMessageId, parseListingOptions } from './arguments.js';
+import { checkAfter, checkMessageId, parseListingOptions } from './arguments.js';
 import type { Diagnosis } from './diagnosis-types.js';
 import { FlowAdmin } from './flow-admin.js';
 import { JobResolver } from './job-references.js';

@@ -9,12 +9,11 @@ import { fromPairs, toPairs, type ValuesByName } from '../../schema/primitives/n
 import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { onAbort } from '../session/abort.js';
-import { timeoutWithWait } from '../session/arguments.js';
+import { checkFlag, checkInteger, timeoutWithWait } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { LongRunningCall } from '../session/long-running-calls.js';
 import { responseValue } from '../session/results.js';
 import { Retrier } from '../session/retrier.js';
-import { checkFlag, checkInteger } from './arguments.js';
 import { JobResolver } from './job-references.js';
 import { decodeJobEvent } from './job-status.js';
 import type { JobReference } from './job-types.js';

@@ -11,9 +11,10 @@ import {
 import type { AddResult } from '../../schema/services/jobs.js';
 import { QUEUE_SETTINGS, type QueueSettingValue } from '../../schema/services/queue-settings.js';
 import { RETRY_POLICY_NAMES } from '../../schema/services/retry-policy.js';
-import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
+import { checkName, throwInvalid } from '../session/arguments.js';
 import type { KeysOf } from '../session/option-names.js';
-import { checkInteger, checkJobKey } from './arguments.js';
+import { createEncoder } from '../session/params.js';
+import { checkJobKey } from './arguments.js';
 import { encodeHeaders } from './job-headers.js';
 import { resolvePerJob } from './per-job-functions.js';
 import { encodeSetting } from './setting-values.js';
@@ -40,7 +41,7 @@ const OPTION_ENCODERS = PUBLIC_JOB_OPTIONS.map(({ name, key, declared }) => ({
   key,
   defaultValue: declared.default,
   needsUnique: declared.needsUnique === true,
-  encode: createEncoder(name, key, declared),
+  encode: createOptionEncoder(name, key, declared),
 }));
 
 /** Leaves out default values. The cluster checks how the options combine. @throws ConcordError INVALID */
@@ -61,10 +62,10 @@ export function encodeJobOptions(options: SingleJobOptions): JobOptionEntry[] {
 }
 
 /** The encoder validates a value, and returns its form on the wire, or undefined if there is nothing to send. */
-function createEncoder(
+function createOptionEncoder(
   name: JobOptionName,
   key: string,
-  { shape, bound }: JobOptionDeclaration,
+  declared: JobOptionDeclaration,
 ): (value: unknown) => unknown {
   const setting = RETRY_POLICY_NAMES.find((retryName) => retryName === name);
   if (setting !== undefined) return (value) => encodeSetting(name, QUEUE_SETTINGS[setting], value as QueueSettingValue);
@@ -73,26 +74,8 @@ function createEncoder(
       const headers = encodeHeaders(value);
       return headers.length > 0 ? headers : undefined;
     };
-  const label = `\`${key}\``;
-  if (name === 'key') return (value) => checkJobKey(label, value);
-  switch (shape?.kind) {
-    case 'text':
-      return (value) => checkName(label, value);
-    case 'integer': {
-      const { min, max } = bound?.kind === 'range' ? bound : shape;
-      if (!name.endsWith('_ms')) return (value) => checkInteger(label, value as number, min, max);
-      return (value) => checkInteger(label, checkDuration(key, value as number, max), min, max);
-    }
-    case 'oneOf': {
-      const choices = shape.choices.map((choice) => `'${choice}'`);
-      const expected = `${label} must be ${choices.slice(0, -1).join(', ')} or ${choices.at(-1)}`;
-      return (value) =>
-        shape.choices.includes(value as string) ? value : throwInvalid(`${expected}, got ${describeValue(value)}`);
-    }
-    // The field itself checks any other type when the request is encoded.
-    default:
-      return (value) => value;
-  }
+  if (name === 'key') return (value) => checkJobKey(`\`${key}\``, value);
+  return declared.shape?.kind === 'text' ? (value) => checkName(`\`${key}\``, value) : createEncoder(key, declared);
 }
 
 /** Returns the options of one job of `produceMany()`, in which each option can be a function of the job's body. */

@@ -1,6 +1,9 @@
 /** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
+
+import { NACK_PARAMS, REJECT_PARAMS } from '../../schema/services/queue-delivery.js';
 import { mapSettings } from '../../schema/services/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import { optionKeysOf } from '../session/params.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
 import type { JobChangeOptions } from './job-types.js';
 import { RETRY_ALIASES, RETRY_KEYS } from './retry-policy.js';
@@ -183,7 +186,7 @@ const REDRIVE_ALIASES = {
 };
 
 const ACK_KEYS: KeysOf<AckOptions> = { produce: true, result: true, ...CALL_KEYS };
-const NACK_KEYS: KeysOf<NackOptions> = { delay_ms: true, release: true, error: true, ...CALL_KEYS };
+const NACK_KEYS: KeysOf<NackOptions> = { ...optionKeysOf(NACK_PARAMS), error: true, ...CALL_KEYS };
 const FOLLOW_UP_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, ...JOB_OPTION_KEYS };
 
 const FLOW_JOB_KEYS: KeysOf<FlowChild> = { queue: true, body: true, children: true, onDead: true, ...JOB_OPTION_KEYS };
@@ -303,6 +306,6 @@ export const QUEUE_OPTION_NAMES = {
   }),
   nack: new OptionNames('message.nack', NACK_KEYS, { reason: 'error' }),
   extend: callOptionNames('message.extend'),
-  reject: callOptionNames('message.reject'),
+  reject: new OptionNames('message.reject', { ...optionKeysOf(REJECT_PARAMS), ...CALL_KEYS }),
   progress: callOptionNames('task.progress'),
 };

@@ -15,10 +15,17 @@ import {
   type QueueSettingValues,
   SETTING_ENTRIES,
 } from '../../schema/services/queue-settings.js';
-import { checkDuration, checkName, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import {
+  checkDuration,
+  checkInteger,
+  checkName,
+  checkOptions,
+  describeValue,
+  throwInvalid,
+} from '../session/arguments.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
-import { checkAfter, checkInteger, checkOptionalPriority, parseListingOptions } from './arguments.js';
+import { checkAfter, checkOptionalPriority, parseListingOptions } from './arguments.js';
 import { RemoteJobAdmin } from './job-admin.js';
 import { JobResolver } from './job-references.js';
 import { QUEUE_OPTION_NAMES } from './options.js';

@@ -1,6 +1,5 @@
 import type { QueueSettingDeclaration, QueueSettingValue } from '../../schema/services/queue-settings.js';
-import { checkDuration, describeValue, throwInvalid } from '../session/arguments.js';
-import { checkInteger } from './arguments.js';
+import { checkDuration, checkInteger, describeValue, throwInvalid } from '../session/arguments.js';
 import { suggestBackoff } from './retry-policy.js';
 
 /** Converts a setting from the caller's value to the value that a shard stores. @throws ConcordError INVALID */

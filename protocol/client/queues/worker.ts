@@ -6,13 +6,20 @@ import { CallbackTimer } from '../../platform/timer-heap.js';
 import { checkJobValueSize } from '../../schema/job-results.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { cancelledError, onAbort } from '../session/abort.js';
-import { checkDuration, checkFunction, describeValue, resolveOptions, throwInvalid } from '../session/arguments.js';
+import {
+  checkDuration,
+  checkFunction,
+  checkInteger,
+  describeValue,
+  resolveOptions,
+  throwInvalid,
+} from '../session/arguments.js';
 import { callListener } from '../session/callbacks.js';
 import { Latch } from '../session/latch.js';
 import { isPermanent, type LongRunningCall } from '../session/long-running-calls.js';
 import { Retrier } from '../session/retrier.js';
 import { AckBatcher } from './ack-batcher.js';
-import { checkInteger, checkMessageCount } from './arguments.js';
+import { checkMessageCount } from './arguments.js';
 import { Delivery, type QueueContext } from './delivery.js';
 import { type FinishedJob, JobFetcher, type JobFetcherHost } from './job-fetcher.js';
 import { traceProcess } from './job-spans.js';

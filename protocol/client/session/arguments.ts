@@ -91,6 +91,18 @@ export function checkDuration(name: string, value: number | null | undefined, ma
   return throwInvalid(`\`${name}\` must be a number of milliseconds from 0 to ${max}, got ${describeValue(value)}`);
 }
 
+/** @throws ConcordError INVALID */
+export function checkInteger(name: string, value: number, min: number, max: number): number {
+  if (Number.isInteger(value) && value >= min && value <= max) return value;
+  return throwInvalid(`${name} must be an integer from ${min} to ${max}, got ${describeValue(value)}`);
+}
+
+/** Validates a boolean option (default: false). @throws ConcordError INVALID */
+export function checkFlag(name: string, value: boolean | null | undefined): boolean {
+  if (typeof (value ?? false) === 'boolean') return value === true;
+  return throwInvalid(`\`${name}\` must be a boolean, got ${describeValue(value)}`);
+}
+
 /** Returns the total timeout of a call that can also wait `wait_ms` for other clients. @throws ConcordError INVALID */
 export function timeoutWithWait(timeout_ms: number | null | undefined, default_ms: number, wait_ms: number): number {
   return Math.min(checkTimeout(timeout_ms, default_ms) + wait_ms, TIMEOUT_MS_MAX);

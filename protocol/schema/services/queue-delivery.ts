@@ -2,6 +2,7 @@
 
 import { any, flag, list, named, orNull, tuple, u32, u53 } from '../../encoding/fields.js';
 import { clamped } from '../primitives/bounds.js';
+import { param, params } from '../primitives/params.js';
 import { writeAccess } from '../primitives/permissions.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
 import {
@@ -17,6 +18,8 @@ import {
   maxCount,
   name,
   priority,
+  RECEIPT,
+  RETURN_RESULT,
   reason,
   stackTrace,
   visibility_ms,
@@ -25,6 +28,38 @@ import {
 import { QUEUE_NAMING, QUEUE_WRITE_ACCESS, queueOrDefault, queuePrefix } from './queue-model.js';
 import { command, read } from './service.js';
 
+const WAIT = param('wait_ms', wait_ms, 'the longest time to wait if no message is ready; 0 does not wait');
+const VISIBILITY = param(
+  'visibility_ms',
+  visibility_ms,
+  "the time until an unacknowledged message is redelivered (default: 0, the queue's setting)",
+  { default: 0 },
+);
+const RETRY_DELAY = param(
+  'delay_ms',
+  orNull(delay_ms),
+  'the delay before the retry (default: the backoff of the retry policy, or none for a release)',
+  { default: null },
+);
+const REASON = param('reason', reason, 'why the message has failed');
+const RECEIPTS = param('receipts', list(tuple(id, delivery), batchLimit.value), 'the deliveries');
+
+export const WORK_ACK = params(...RECEIPT, param('result', jobValue, 'the result of the job, or nil'));
+export const FOLLOW_UP = params(
+  param('queue', name, 'the queue of the message'),
+  param('body', body, 'the value of the message'),
+  param('delay_ms', delay_ms, 'the time before the message can be delivered'),
+  param('priority', priority, 'the priority of the message'),
+);
+export const NACK_PARAMS = params(
+  ...RECEIPT,
+  RETRY_DELAY,
+  param('release', flag, 'requeue the message without counting a failure', { default: false }),
+);
+export const FAIL_PARAMS = params(...RECEIPT, RETRY_DELAY, REASON, param('stack', stackTrace, 'the stack trace'));
+export const EXTEND_PARAMS = params(...RECEIPT, VISIBILITY);
+export const REJECT_PARAMS = params(...RECEIPT, REASON);
+
 export const DELIVERY_OPERATIONS = {
   'queue.dequeue': command(17, {
     lasting: ['wait'],
@@ -32,11 +67,11 @@ export const DELIVERY_OPERATIONS = {
     supersededBy: 'queue.take',
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(wait_ms),
+    argument: params(WAIT),
     malformedMessage: 'invalid argument for queue.dequeue: expected [wait_ms]',
     result: orNull(tuple(id, body)),
     description:
-      'Removes the first message of a queue and returns it. The message is gone even if the reply is lost, so prefer `queue.take`. Argument: `[wait_ms]`, the longest time to wait if the queue is empty (0: do not wait). Result: `[id, body]`, or nil if no message arrived in time. If the command has to wait, the leader responds with `pending` and sends the result later.',
+      'Removes the first message of a queue and returns it. The message is gone even if the reply is lost, so prefer `queue.take`. Result: `[id, body]`, or nil if no message arrived in time. If the command has to wait, the leader responds with `pending` and sends the result later.',
     text: formatDequeue,
   }),
   'queue.take': command(19, {
@@ -44,11 +79,11 @@ export const DELIVERY_OPERATIONS = {
     since: 2,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(wait_ms),
+    argument: params(WAIT),
     malformedMessage: 'invalid argument for queue.take: expected [wait_ms]',
     result: orNull(tuple(id, body)),
     description:
-      'Returns the first message of a queue, and removes it only when the client confirms that it has received the result. Argument: `[wait_ms]`, the longest time to wait if the queue is empty, as in `queue.dequeue`. Result: `[id, body]`, or nil if there is no message. If the client cancels the command or its session ends before it confirms, the message is requeued. Cancelling with `lane.void` returns `VOID`, even if a message was delivered.',
+      'Returns the first message of a queue, and removes it only when the client confirms that it has received the result. Result: `[id, body]`, or nil if there is no message. If the client cancels the command or its session ends before it confirms, the message is requeued. Cancelling with `lane.void` returns `VOID`, even if a message was delivered.',
     text: formatDequeue,
   }),
   'queue.consume': command(21, {
@@ -56,26 +91,37 @@ export const DELIVERY_OPERATIONS = {
     since: 2,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(clamped('most', u32, batchLimit.value, 1), wait_ms, visibility_ms, flag),
+    argument: params(
+      param('most', clamped('most', u32, batchLimit.value, 1), 'the maximum number of messages'),
+      WAIT,
+      VISIBILITY,
+      param('auto_ack', flag, 'remove the messages when the worker confirms the result, as `queue.take` does'),
+    ),
     result: DELIVERIES,
     description:
-      "Delivers ready messages to a worker, which must then acknowledge them. Argument: `[most, wait_ms, visibility_ms, auto_ack]`. Result: `[id, body, delivery number, failure count]` for up to `most` messages, as many as fit one response. If no message is ready and `wait_ms` is above 0, the leader responds with `pending` and sends the result later: `[]` if `wait_ms` passes first. The worker must confirm that it has received the result, which starts the visibility timeout `visibility_ms` (0: the queue's setting). A message that is not acknowledged within that timeout counts as failed and becomes ready again. The messages are requeued without a failure if the worker cancels the command, or does not confirm it before the session ends or within `visibility_ms` (at most 30 s). If `auto_ack` is true, the confirmation itself removes the messages, as with `queue.take`.",
-    text: ([maxCount, wait_ms, visibility_ms, auto_ack], queue) =>
-      `${queuePrefix(queue)}consume${maxCount === 1 ? '' : ` --n ${maxCount}`}${formatMsFlag('wait', wait_ms)}${formatMsFlag('visibility', visibility_ms)}${auto_ack ? ' --auto-ack' : ''}`,
+      'Delivers ready messages to a worker, which must then acknowledge them. Result: `[id, body, delivery number, failure count]` for up to `most` messages, as many as fit one response. If no message is ready and `wait_ms` is above 0, the leader responds with `pending` and sends the result later: `[]` if `wait_ms` passes first. The worker must confirm that it has received the result, which starts the visibility timeout. A message that is not acknowledged within that timeout counts as failed and becomes ready again. The messages are requeued without a failure if the worker cancels the command, or does not confirm it before the session ends or within `visibility_ms` (at most 30 s).',
+    text: ({ most, wait_ms, visibility_ms, auto_ack }, queue) =>
+      `${queuePrefix(queue)}consume${most === 1 ? '' : ` --n ${most}`}${formatMsFlag('wait', wait_ms)}${formatMsFlag('visibility', visibility_ms)}${auto_ack ? ' --auto-ack' : ''}`,
   }),
   'queue.work': command(185, {
     lasting: ['wait', 'hold'],
     since: 4,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(list(tuple(id, delivery, jobValue), batchLimit.value), maxCount, wait_ms, visibility_ms, flag),
+    argument: params(
+      param('acks', list(WORK_ACK, batchLimit.value), 'the finished jobs'),
+      param('most', maxCount, 'the maximum number of jobs to deliver, which can be 0'),
+      WAIT,
+      VISIBILITY,
+      param('prefetch', flag, 'leave the messages unconfirmed when the worker confirms the result'),
+    ),
     result: JOB_DELIVERIES,
     description:
-      "Acknowledges a worker's finished jobs with their results, and then delivers its next jobs as `queue.consume` does. Argument: `[[[id, delivery number, job result or nil]...], most, wait_ms, visibility_ms, prefetch]`, where `most` can be 0. Result: that of `queue.consume`, except that a job with properties has a fifth value, `[[name, value]...]`. The property `headers` is the job's option `headers`, encoded as bytes. The property `needs_result` marks the child of a flow, whose result the worker must send even if the queue retains no events. A client must ignore properties that it does not know. If any of the finished jobs is no longer in flight with that delivery number, the command fails with `STALE_RECEIPT` and has no effect: send `queue.ack` or `queue.finish` to get the status of each job. A result or a `pending` response means that all the finished jobs are acknowledged, even if the wait later fails or is cancelled. If `prefetch` is true, confirming the result does not confirm its messages: the worker must send `queue.start` for each message within `visibility_ms` (at most 30 s), or the message is requeued without a failure.",
-    text: ([acks, maxCount, wait_ms, , prefetch], queue) => {
+      "Acknowledges a worker's finished jobs with their results, and then delivers its next jobs as `queue.consume` does. Result: that of `queue.consume`, except that a job with properties has a fifth value, `[[name, value]...]`. The property `headers` is the job's option `headers`, encoded as bytes. The property `needs_result` marks the child of a flow, whose result the worker must send even if the queue retains no events. A client must ignore properties that it does not know. If any of the finished jobs is no longer in flight with that delivery number, the command fails with `STALE_RECEIPT` and has no effect: send `queue.ack` or `queue.finish` to get the status of each job. A result or a `pending` response means that all the finished jobs are acknowledged, even if the wait later fails or is cancelled. With `prefetch`, the worker must send `queue.start` for each message within `visibility_ms` (at most 30 s), or the message is requeued without a failure.",
+    text: ({ acks, most, wait_ms, prefetch }, queue) => {
       const ack = `ack ${formatReceipts(acks)}`;
-      const consume = `${prefetch ? 'prefetch' : 'consume'}${maxCount === 1 ? '' : ` --n ${maxCount}`}${formatMsFlag('wait', wait_ms)}`;
-      return `${queuePrefix(queue)}${acks.length === 0 ? consume : maxCount === 0 ? ack : `${ack}, ${consume}`}`;
+      const consume = `${prefetch ? 'prefetch' : 'consume'}${most === 1 ? '' : ` --n ${most}`}${formatMsFlag('wait', wait_ms)}`;
+      return `${queuePrefix(queue)}${acks.length === 0 ? consume : most === 0 ? ack : `${ack}, ${consume}`}`;
     },
   }),
   'queue.start': command(186, {
@@ -83,27 +129,24 @@ export const DELIVERY_OPERATIONS = {
     unsequenced: true,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(list(tuple(id, delivery), batchLimit.value), visibility_ms),
+    argument: params(RECEIPTS, VISIBILITY),
     result: named('nil', any),
     description:
-      "Confirms that a worker is starting the handlers of messages that `queue.work` has prefetched, which starts their visibility timeout. Argument: `[[[id, delivery number]...], visibility_ms]`, where a `visibility_ms` of 0 selects the queue's setting. Result: nil. Messages that are already confirmed, redelivered or gone are ignored. It can be sent as an unsequenced command.",
-    text: ([receipts], queue) => `${queuePrefix(queue)}start ${formatReceipts(receipts)}`,
+      'Confirms that a worker is starting the handlers of messages that `queue.work` has prefetched, which starts their visibility timeout. Result: nil. Messages that are already confirmed, redelivered or gone are ignored. It can be sent as an unsequenced command.',
+    text: ({ receipts }, queue) => `${queuePrefix(queue)}start ${formatReceipts(receipts)}`,
   }),
   'queue.ack': command(22, {
     since: 2,
-    needs: ([, followUps], name) =>
-      [name, ...followUps.map(([queue]) => queue)].map((queueName) => writeAccess('queue', queueOrDefault(queueName))),
+    needs: ({ follow_ups }, name) =>
+      [name, ...follow_ups.map(([queue]) => queue)].map((queueName) => writeAccess('queue', queueOrDefault(queueName))),
     grows: hasFollowUps,
     nameRule: QUEUE_NAMING,
-    argument: tuple(
-      list(tuple(id, delivery), batchLimit.value),
-      list(tuple(name, body, delay_ms, priority), batchLimit.value),
-    ),
+    argument: params(RECEIPTS, param('follow_ups', list(FOLLOW_UP, batchLimit.value), 'the messages to add')),
     result: list(tuple(u32, delivery), batchLimit.value),
     description:
-      'Acknowledges delivered messages, and can add follow-up messages in the same atomic step. Argument: `[[receipt...], [follow-up...]]`. A receipt is `[id, delivery number]`, and a follow-up is `[queue, body, delay_ms, priority]`. Result: `[status, current delivery number]` for each receipt. Status 0: acknowledged. Status 1: acknowledged late (the message was requeued but not yet redelivered, or is already gone). Status 2: stale (the message was redelivered, and stays in the queue). Status 3: unknown delivery. If there are follow-ups, the whole command fails with `STALE_RECEIPT` for status 2, and with `NOT_FOUND` for status 3 or a message that is gone. It also fails if the queue of a follow-up is full, or is in another shard (`INVALID`).',
-    text: ([receipts, followUps], queue) => {
-      const followUpFlags = followUps.map(([to, value]) => ` --produce ${to} ${formatMsgpack(value)}`).join('');
+      'Acknowledges delivered messages, and can add follow-up messages in the same atomic step. Result: `[status, current delivery number]` for each receipt. Status 0: acknowledged. Status 1: acknowledged late (the message was requeued but not yet redelivered, or is already gone). Status 2: stale (the message was redelivered, and stays in the queue). Status 3: unknown delivery. If there are follow-ups, the whole command fails with `STALE_RECEIPT` for status 2, and with `NOT_FOUND` for status 3 or a message that is gone. It also fails if the queue of a follow-up is full, or is in another shard (`INVALID`).',
+    text: ({ receipts, follow_ups }, queue) => {
+      const followUpFlags = follow_ups.map(([to, value]) => ` --produce ${to} ${formatMsgpack(value)}`).join('');
       return `${queuePrefix(queue)}ack ${formatReceipts(receipts)}${followUpFlags}`;
     },
   }),
@@ -111,75 +154,74 @@ export const DELIVERY_OPERATIONS = {
     since: 3,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(id, delivery, jobValue),
+    argument: WORK_ACK,
     result: tuple(u32, delivery),
     description:
-      'Acknowledges one message and stores the result of its job. Argument: `[id, delivery number, job result]`. Result: `[status, current delivery number]`, where the status is 0 for success and otherwise as in `queue.ack`.',
-    text: ([messageId, delivery], queue) => `${queuePrefix(queue)}ack ${messageId}.${delivery}`,
+      'Acknowledges one message and stores the result of its job. Result: `[status, current delivery number]`, where the status is 0 for success and otherwise as in `queue.ack`.',
+    text: ({ id, delivery }, queue) => `${queuePrefix(queue)}ack ${id}.${delivery}`,
   }),
   'queue.nack': command(23, {
     since: 2,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(id, delivery, orNull(delay_ms), flag),
-    result: tuple(legacyState, u53),
+    argument: NACK_PARAMS,
+    result: RETURN_RESULT,
     description:
-      'Reports that a worker failed to process a message, so that the message is retried after a delay. Argument: `[id, delivery number, delay_ms or nil, release]`. Result: `[new state of the message, ms until it is ready]`. A nil delay selects the backoff of the retry policy, which consists of the job options or queue settings `max_deliver`, `backoff`, `backoff_ms`, `backoff_max_ms` and `jitter_percent`. After `max_deliver` failures, the message becomes a dead letter. If `release` is true, no failure is counted, and a nil delay requeues the message immediately.',
-    text: ([messageId, delivery, delay_ms, release], queue) =>
-      `${queuePrefix(queue)}nack ${messageId}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`}${release ? ' --release' : ''}`,
+      'Reports that a worker failed to process a message, so that the message is retried after a delay. The retry policy consists of the job options or queue settings `max_deliver`, `backoff`, `backoff_ms`, `backoff_max_ms` and `jitter_percent`. After `max_deliver` failures, the message becomes a dead letter.',
+    text: ({ id, delivery, delay_ms, release }, queue) =>
+      `${queuePrefix(queue)}nack ${id}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`}${release ? ' --release' : ''}`,
   }),
   'queue.return': command(206, {
     since: 5,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(list(tuple(id, delivery), batchLimit.value)),
+    argument: params(RECEIPTS),
     result: named('nil', any),
     description:
-      'Requeues delivered jobs that no handler has started. It counts no failure, and unlike after a release by `queue.nack`, the jobs can still expire. Argument: `[[[id, delivery number]...]]`. Result: nil. A delivery that is no longer in flight is ignored.',
-    text: ([receipts], queue) => `${queuePrefix(queue)}return ${formatReceipts(receipts)}`,
+      'Requeues delivered jobs that no handler has started. It counts no failure, and unlike after a release by `queue.nack`, the jobs can still expire. Result: nil. A delivery that is no longer in flight is ignored.',
+    text: ({ receipts }, queue) => `${queuePrefix(queue)}return ${formatReceipts(receipts)}`,
   }),
   'queue.fail': command(96, {
     since: 3,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(id, delivery, orNull(delay_ms), reason, stackTrace),
-    result: tuple(legacyState, u53),
+    argument: FAIL_PARAMS,
+    result: RETURN_RESULT,
     description:
-      'Reports that a worker failed to process a message, as `queue.nack` does, and adds a reason and a stack trace. Both are stored until the message fails again, is redriven or is deleted. Argument: `[id, delivery number, retry delay in ms or nil, reason, stack trace]`. Result: `[new state of the message, ms until it is ready]`.',
-    text: ([messageId, delivery, delay_ms, reason], queue) =>
-      `${queuePrefix(queue)}nack ${messageId}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`} ${JSON.stringify(reason)}`,
+      'Reports that a worker failed to process a message, as `queue.nack` does, and adds a reason and a stack trace. Both are stored until the message fails again, is redriven or is deleted.',
+    text: ({ id, delivery, delay_ms, reason }, queue) =>
+      `${queuePrefix(queue)}nack ${id}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`} ${JSON.stringify(reason)}`,
   }),
   'queue.extend': command(24, {
     since: 2,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(id, delivery, visibility_ms),
+    argument: EXTEND_PARAMS,
     result: u53,
     description:
-      "Gives a worker more time for a message by restarting its visibility timeout. Argument: `[id, delivery number, visibility_ms]`, where a `visibility_ms` of 0 selects the queue's setting. Result: the new visibility timeout in ms. If the timeout has expired but the message was not redelivered, the worker gets the message back, unless the queue is at its concurrency limit.",
-    text: ([messageId, delivery, visibility_ms], queue) =>
-      `${queuePrefix(queue)}extend ${messageId}.${delivery}${visibility_ms === 0 ? '' : ` ${formatExactMs(visibility_ms)}`}`,
+      'Gives a worker more time for a message by restarting its visibility timeout. Result: the new visibility timeout in ms. If the timeout has expired but the message was not redelivered, the worker gets the message back, unless the queue is at its concurrency limit.',
+    text: ({ id, delivery, visibility_ms }, queue) =>
+      `${queuePrefix(queue)}extend ${id}.${delivery}${visibility_ms === 0 ? '' : ` ${formatExactMs(visibility_ms)}`}`,
   }),
   'queue.reject': command(25, {
     since: 2,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(id, delivery, reason),
+    argument: REJECT_PARAMS,
     result: legacyState,
-    description:
-      'Moves a delivered message to the dead-letter queue without a retry. Argument: `[id, delivery number, reason]`. Result: the new state, `dead`.',
-    text: ([messageId, delivery, reason], queue) =>
-      `${queuePrefix(queue)}reject ${messageId}.${delivery}${reason === '' ? '' : ` ${JSON.stringify(reason)}`}`,
+    description: 'Moves a delivered message to the dead-letter queue without a retry. Result: the new state, `dead`.',
+    text: ({ id, delivery, reason }, queue) =>
+      `${queuePrefix(queue)}reject ${id}.${delivery}${reason === '' ? '' : ` ${JSON.stringify(reason)}`}`,
   }),
   'queue.missing': read(141, {
     since: 4,
     nameRule: QUEUE_NAMING,
     // This read needs write permission, so that a worker that has lost it learns that its messages are lost too.
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(list(id, batchLimit.value)),
+    argument: params(param('ids', list(id, batchLimit.value), 'the messages to check')),
     result: list(id, batchLimit.value),
     description:
-      'Checks which of the given messages are no longer in a queue. Workers poll it to abort the handlers of removed jobs. Argument: `[[id...]]`. Result: the IDs that are not in the queue.',
+      'Checks which of the given messages are no longer in a queue. Workers poll it to abort the handlers of removed jobs. Result: the IDs that are not in the queue.',
     text: (_, queue) => `${queuePrefix(queue)}queue.missing`,
   }),
 } as const;
@@ -196,6 +238,6 @@ function formatReceipts(receipts: readonly (readonly [id: number, delivery: numb
   return receipts.length === 1 ? `${messageId}.${deliveryNumber}` : `${receipts.length} messages`;
 }
 
-function formatDequeue([wait_ms]: readonly [number], queue: string): string {
+function formatDequeue({ wait_ms }: { readonly wait_ms: number }, queue: string): string {
   return `${queuePrefix(queue)}dequeue${formatMsFlag('wait', wait_ms)}`;
 }

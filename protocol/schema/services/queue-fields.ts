@@ -16,6 +16,7 @@ import {
 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { clamped, decodableBytes, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
+import { param, params } from '../primitives/params.js';
 import {
   JOB_KEY_BYTES_MAX,
   LEGACY_EVENTS,
@@ -69,6 +70,14 @@ export const legacyState: Field<LegacyMessageState> = named('state', oneOf(...LE
 export const legacyStateOrAll = named("state or ''", oneOf('', ...LEGACY_STATES));
 export const messageState: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
 export const messageStateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
+export const RECEIPT = [
+  param('id', id, 'the ID of the message'),
+  param('delivery', delivery, 'the delivery number'),
+] as const;
+export const RETURN_RESULT = params(
+  param('state', legacyState, 'the new state of the message'),
+  param('again_ms', u53, 'the time until the message can be redelivered'),
+);
 export const bulkResult = tuple(u53, u53);
 /** The messages to produce: [[body, delay_ms, priority, deduplication ID, expire_ms]...]. */
 export const NEW_MESSAGES = list(tuple(body, delay_ms, priority, name, quantity('expire_ms', u53)), batchLimit.value);

@@ -2,11 +2,13 @@
 
 import { any, flag, named, oneOf, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { identifier, ranged } from '../primitives/bounds.js';
+import { ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { fromPairs, namedFields } from '../primitives/named-values.js';
+import { param, params } from '../primitives/params.js';
 import { formatExactMs } from './command-format.js';
-import { LEGACY_STATES, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
+import { RECEIPT, RETURN_RESULT } from './queue-fields.js';
+import { QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { RATE_PERIOD_MS } from './queue-settings.js';
 import { command, limit, read, scaledLimit } from './service.js';
 
@@ -50,17 +52,16 @@ export const QUEUE_THROTTLE_SERVICE = {
       since: 4,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
-      argument: tuple(
-        named('id', identifier('id', u53)),
-        named('delivery', identifier('delivery', u32)),
-        pause_ms,
-        flag,
+      argument: params(
+        ...RECEIPT,
+        param('pause_ms', pause_ms, 'the duration of the pause'),
+        param('only_group', flag, "pause only the message's group, and delay a message without a group alone"),
       ),
-      result: tuple(named('state', oneOf(...LEGACY_STATES)), u53),
+      result: RETURN_RESULT,
       description:
-        "Atomically requeues a message at its position without counting a failure, and pauses its queue as `queue.pause` does. Argument: `[id, delivery number, pause_ms, only the message group]`. If the flag is true, only the message's group is paused, and a message without a group is delayed alone. Result: `[new state of the message, ms until it can be delivered]`. If the visibility timeout has already requeued the message, only the pause takes effect.",
-      text: ([id, delivery, ms, isGroupOnly], queue) =>
-        `${queuePrefix(queue)}throttle ${id}.${delivery} ${formatExactMs(ms)}${isGroupOnly ? ' --only-group' : ''}`,
+        'Atomically requeues a message at its position without counting a failure, and pauses its queue as `queue.pause` does. If the visibility timeout has already requeued the message, only the pause takes effect.',
+      text: ({ id, delivery, pause_ms, only_group }, queue) =>
+        `${queuePrefix(queue)}throttle ${id}.${delivery} ${formatExactMs(pause_ms)}${only_group ? ' --only-group' : ''}`,
     }),
     'queue.pause': command(217, {
       since: 4,

@@ -7,7 +7,7 @@ import type { CompletedCommand, LogPoint } from './command-replay.js';
 
 /** Returns one `queue.finish` for each job that an accepted `queue.work` acks, and none for any other command. */
 export function acksOfWork({ operation, name, session, body }: Envelope, at: LogPoint): CompletedCommand[] {
-  const [acks = []] = (operation === OPERATIONS['queue.work'].number && readArgument('queue.work', body)) || [];
+  const { acks = [] } = (operation === OPERATIONS['queue.work'].number && readArgument('queue.work', body)) || {};
   return acks.map((argument) => {
     const [, delivery] = argument;
     return { operation: 'queue.finish', name, session, argument, result: [ACK_STATUS.done, delivery], at };

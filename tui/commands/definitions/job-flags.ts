@@ -1,13 +1,10 @@
 /** The flags that set the options of a new job, for `produce` and `ack --produce`. Each job option has one. */
+
 import type { SingleJobOptions } from '../../../protocol/client/queues/job-options.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import {
-  type JobOptionDeclaration,
-  type JobOptionName,
-  PUBLIC_JOB_OPTIONS,
-} from '../../../protocol/schema/services/job-options.js';
-import { cliNameOf } from '../../../protocol/schema/services/queue-settings.js';
+import { type JobOptionName, PUBLIC_JOB_OPTIONS } from '../../../protocol/schema/services/job-options.js';
 import type { ArgumentKinds, FlagSpec } from '../../syntax/command-spec.js';
+import { deriveFlag } from './param-flags.js';
 
 const QUEUE_DEFAULT = "(default: the queue's setting)";
 
@@ -71,24 +68,6 @@ const FLAG_BY_OPTION = new Map(
 export const JOB_FLAGS: readonly FlagSpec[] = [...FLAG_BY_OPTION.values()];
 
 export type JobFlags = Readonly<Record<string, unknown>>;
-
-function deriveFlag(option: JobOptionName, { shape, help, default: value }: JobOptionDeclaration): FlagSpec {
-  const flag = { name: cliNameOf(option), help: `set ${help} (default: ${value || 'none'})` };
-  switch (shape?.kind) {
-    case 'integer':
-      return { ...flag, kind: option.endsWith('_ms') ? 'span' : 'integer' };
-    case 'text':
-      return { ...flag, kind: 'text' };
-    case 'flag':
-      return { ...flag, kind: 'switch' };
-    case 'oneOf': {
-      const choices = shape.choices.map((choice) => [choice, { help: choice, effect: 'changes' }]);
-      return { ...flag, kind: 'choice', choices: Object.fromEntries(choices) };
-    }
-    default:
-      return { ...flag, kind: 'value' };
-  }
-}
 
 /** Returns the library's options for the flags. The library validates their values. @throws ConcordError USAGE */
 export function toJobOptions(flags: JobFlags): SingleJobOptions {

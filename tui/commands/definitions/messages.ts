@@ -1,29 +1,34 @@
 /** Implements the CLI commands that consume, settle and inspect queue messages. */
 import type { AdministeredQueue } from '../../../protocol/client/admin/bullmq-admin.js';
 import { decodeData, encodeBullMQJob } from '../../../protocol/client/admin/bullmq-codec.js';
-import { ReceiptCommands, type Responded } from '../../../protocol/client/admin/receipt-commands.js';
 import { isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
 import { parseListingOptions } from '../../../protocol/client/queues/arguments.js';
+import type { DeliveryKey } from '../../../protocol/client/queues/in-flight-messages.js';
 import { decodeHeaders } from '../../../protocol/client/queues/job-headers.js';
 import {
   encodeJobOptions,
   hasOnlyOptions,
   type SingleJobOptions,
+  toProduceResult,
 } from '../../../protocol/client/queues/job-options.js';
 import { POSITIONAL_OPTIONS } from '../../../protocol/client/queues/produce.js';
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
+import { ack, type Settlement } from '../../../protocol/client/queues/settlements.js';
 import type {
   CallOptions,
   Cluster,
+  NackResult,
   PeekOptions,
   ProduceResult,
   QueuedMessage,
   Receipt,
 } from '../../../protocol/client/types.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
+import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../protocol/schema/receipt.js';
+import type { AddressedJob } from '../../../protocol/schema/services/jobs.js';
 import {
   type CommandCall,
   type CommandOutcome,
@@ -83,11 +88,11 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
   await warnOfBullMQ([queue], WORKER_ADVICE, call);
   const cluster = await call.cluster();
   const consuming = flags['auto-ack']
-    ? new ReceiptCommands(cluster, { ...call.callOptions(call.node, wait), queue, onError: call.onError }).takeAll(
-        n,
-        wait,
-        visibility,
-      )
+    ? cluster.command('queue.consume', [n, wait, visibility, true], {
+        ...call.callOptions(call.node, wait),
+        queue,
+        onError: call.onError,
+      })
     : captureReceipt(call.callOptions(call.node), (options) =>
         // Consume through the client library, which requeues unacknowledged messages when the CLI exits.
         cluster
@@ -126,7 +131,9 @@ export async function acknowledge(
   const jobFlag = JOB_FLAGS.find(({ name }) => flags[name] !== undefined);
   if (produce === undefined && jobFlag !== undefined)
     throw new ConcordError('USAGE', `--${jobFlag.name} needs --produce, because it applies to the new message`);
-  const followUp = produce && { ...produce, options: toJobOptions(flags) };
+  const jobs: AddressedJob[] = produce
+    ? [[produce.queue, encode(produce.body), encodeJobOptions(toJobOptions(flags))]]
+    : [];
   const cluster = await call.cluster();
   const queues = new Map<string, DeliveryReceipt[]>();
   for (const delivery of receipts) {
@@ -143,13 +150,13 @@ export async function acknowledge(
   let lastReceipt: Receipt | undefined;
   for (const [queue, deliveries] of queues) {
     const keys = deliveries.map(({ id, delivery }) => [id, delivery] as const);
-    const commands = new ReceiptCommands(cluster, { ...call.callOptions(call.node), queue });
-    const { receipt, statuses, produced } = await commands.ack(deliveries, followUp);
+    const { receipt, result } = await send(ack(keys, null, jobs), queue, call);
+    const [added] = result.added ?? [];
     lastReceipt = receipt;
-    if (produce !== undefined && produced !== undefined)
-      notes.push(describeProduced(toProducedMessage(produce.queue, produced)));
+    if (produce !== undefined && added !== undefined)
+      notes.push(describeProduced(toProducedMessage(produce.queue, toProduceResult(added))));
     for (const [i, key] of keys.entries()) {
-      const response = statuses[i];
+      const response = result.statuses[i];
       const rejection = toAckError(queue, key, response);
       if (rejection !== undefined) errors.push(rejection);
       else rows.push({ receipt: formatReceipt(deliveries[i] as DeliveryReceipt), late: isLateAck(response) });
@@ -167,18 +174,23 @@ function partialAckError(error: ConcordError, rows: readonly { readonly receipt:
   return new ConcordError(error.code, message, { definite: false, details: { ...error.details, done } });
 }
 
-/** Nacks, extends, rejects or throttles one message. */
-export async function changeDelivery<State extends string, Until extends number | null>(
+async function send<T>({ name, argument, toResult }: Settlement<T>, queue: string, call: CommandCall) {
+  const receipt = await (await call.cluster()).command(name, argument, { ...call.callOptions(call.node), queue });
+  return { receipt, result: toResult(receipt.value) };
+}
+
+/** Nacks, extends, rejects or throttles one message. The result of an extension is a number. */
+export async function changeDelivery(
   delivery: DeliveryReceipt,
   call: CommandCall,
-  change: (commands: ReceiptCommands) => Promise<Responded<{ readonly state: State; readonly until_ms: Until }>>,
+  change: (key: DeliveryKey) => Settlement<NackResult | number>,
 ) {
-  const cluster = await call.cluster();
-  requireSameCluster(delivery, cluster);
-  await warnOfBullMQ([delivery.queue], WORKER_ADVICE, call);
-  const commands = new ReceiptCommands(cluster, { ...call.callOptions(call.node), queue: delivery.queue });
-  const { receipt, state, until_ms } = await change(commands);
-  return outcomeOf(receipt, { id: delivery.id, state, until: until_ms });
+  const { queue, id } = delivery;
+  requireSameCluster(delivery, await call.cluster());
+  await warnOfBullMQ([queue], WORKER_ADVICE, call);
+  const { receipt, result } = await send(change([id, delivery.delivery]), queue, call);
+  const { state, again_ms } = typeof result === 'number' ? { state: 'taken', again_ms: result } : result;
+  return outcomeOf(receipt, { id, state, until: state === 'dead' ? null : again_ms });
 }
 
 export function requireSameCluster(delivery: DeliveryReceipt, cluster: Cluster): void {

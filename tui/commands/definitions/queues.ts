@@ -1,10 +1,13 @@
 /** CLI commands for queues and their messages. */
-import { ReceiptCommands } from '../../../protocol/client/admin/receipt-commands.js';
+
+import { extend, nack, reject } from '../../../protocol/client/queues/settlements.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
 import type { JobState } from '../../../protocol/schema/services/job-admin.js';
+import { NACK_PARAMS, REJECT_PARAMS } from '../../../protocol/schema/services/queue-delivery.js';
 import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
 import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
@@ -22,6 +25,7 @@ import {
   produceMessage,
   runBulkOperation,
 } from './messages.js';
+import { flagsOf, toOptions } from './param-flags.js';
 import { PARTIAL_HELP } from './partial-results.js';
 import { describeProduced } from './produced-text.js';
 import { changeQueue, listQueues, SETTINGS_HELP, toScreenRows, toScreenText } from './queue-rows.js';
@@ -99,8 +103,13 @@ export const QUEUE_COMMANDS = {
     format: 'value',
     async run({ flags: { wait = 0 } }, call) {
       const cluster = await call.cluster();
-      const commands = new ReceiptCommands(cluster, { ...call.callOptions(call.node, wait), onError: call.onError });
-      const { receipt, body } = await call.withWaitNotice('waiting for a message', wait, commands.dequeue(wait));
+      const options = { ...call.callOptions(call.node, wait), onError: call.onError };
+      const receipt = await call.withWaitNotice(
+        'waiting for a message',
+        wait,
+        cluster.command('queue.dequeue', [wait], options),
+      );
+      const body = (receipt.value as ResultOf<'queue.dequeue'>)?.[1];
       return body === undefined
         ? { ...outcomeOf(receipt, null), found: false }
         : outcomeOf(receipt, decodePlainBody(body));
@@ -244,14 +253,7 @@ export const QUEUE_COMMANDS = {
     section: 'queue',
     synonyms: ['retry', 'requeue', 'fail'],
     arguments: [RECEIPT_ARGUMENT],
-    flags: [
-      {
-        name: 'delay',
-        kind: 'span',
-        help: 'retry the message after this time (default: the backoff of its retry policy)',
-      },
-      { name: 'release', kind: 'switch', help: 'requeue the message without counting a failure' },
-    ],
+    flags: flagsOf(NACK_PARAMS),
     supportsFence: true,
     effect: 'changes',
     returns: '{id, state, until}',
@@ -260,8 +262,8 @@ export const QUEUE_COMMANDS = {
       'After max-deliver failures (a queue setting or job option, default: 5), the message moves to the dead-letter queue.\n`until`: milliseconds until the retry, or null if the message is now a dead letter.',
     examples: ['nack s7.jobs.1042.1', 'nack s7.jobs.1042.1 --delay 1m', 'nack s7.jobs.1042.1 --release'],
     format: 'record',
-    run: ({ arguments: { receipt }, flags: { delay = null, release = false } }, call) =>
-      changeDelivery(receipt, call, (commands) => commands.nack(receipt, delay, release)),
+    run: ({ arguments: { receipt }, flags }, call) =>
+      changeDelivery(receipt, call, (key) => nack(key, toOptions(NACK_PARAMS, flags))),
     successText({ id, state, until }) {
       if (state === 'dead') return `message ${id} failed too often and moved to the dead-letter queue`;
       return until
@@ -289,9 +291,10 @@ export const QUEUE_COMMANDS = {
     details: '`until`: milliseconds until the message is redelivered.',
     examples: ['extend s7.jobs.1042.1 2m'],
     format: 'record',
-    run: ({ arguments: { receipt, time = 0 } }, call) =>
-      changeDelivery(receipt, call, (commands) => commands.extend(receipt, time)),
-    successText: ({ id, until }) => `extended the visibility timeout of message ${id}: ${formatDuration(until)} left`,
+    run: ({ arguments: { receipt, time } }, call) =>
+      changeDelivery(receipt, call, (key) => extend(key, { visibility_ms: time })),
+    successText: ({ id, until }) =>
+      `extended the visibility timeout of message ${id}: ${formatDuration(until ?? 0)} left`,
   }),
   reject: defineCommand({
     section: 'queue',
@@ -305,6 +308,7 @@ export const QUEUE_COMMANDS = {
         optional: true,
       },
     ],
+    flags: flagsOf(REJECT_PARAMS),
     supportsFence: true,
     effect: 'changes',
     returns: '{id, state, until}',
@@ -312,8 +316,8 @@ export const QUEUE_COMMANDS = {
     details: '`state`, `until`: `dead` and null, because the message is not delivered again.',
     examples: ['reject s7.jobs.1042.1 "no such file"'],
     format: 'record',
-    run: ({ arguments: { receipt, reason = '' } }, call) =>
-      changeDelivery(receipt, call, (commands) => commands.reject(receipt, reason)),
+    run: ({ arguments: { receipt, reason = '' }, flags }, call) =>
+      changeDelivery(receipt, call, (key) => reject(key, reason, toOptions(REJECT_PARAMS, flags))),
     successText: ({ id }) => `moved message ${id} to the dead-letter queue`,
     settledDeliveries: ({ arguments: { receipt } }) => [receipt],
   }),

@@ -1,4 +1,5 @@
 /** The commands `throttle` and `queue-partition`, and the rate limits and timed pauses of `queue` and `queues`. */
+import { throttle } from '../../../protocol/client/queues/settlements.js';
 import type { CallOptions, Queue, QueueSettings } from '../../../protocol/client/types.js';
 import { ConcordError, isUnknownCommand } from '../../../protocol/errors.js';
 import { formatExactMs } from '../../../protocol/schema/services/command-format.js';
@@ -38,11 +39,9 @@ export const THROTTLE_COMMANDS = {
     format: 'record',
     run({ arguments: { receipt, time }, flags }, call) {
       const pause_ms = checkPause(time);
-      return changeDelivery(receipt, call, (commands) =>
-        commands.throttle(receipt, pause_ms, flags['only-group'] === true),
-      );
+      return changeDelivery(receipt, call, (key) => throttle(key, pause_ms, flags['only-group'] === true));
     },
-    successText: ({ id, until }) => `requeued message ${id}: it can be redelivered in ${formatDuration(until)}`,
+    successText: ({ id, until }) => `requeued message ${id}: it can be redelivered in ${formatDuration(until ?? 0)}`,
     settledDeliveries: ({ arguments: { receipt } }) => [receipt],
   }),
   'queue-partition': defineCommand({

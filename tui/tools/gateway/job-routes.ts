@@ -6,24 +6,16 @@ import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.j
 import type { SingleJobOptions } from '../../../protocol/client/queues/job-options.js';
 import { missingJobError } from '../../../protocol/client/queues/job-references.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { type JobOptionDeclaration, PUBLIC_JOB_OPTIONS } from '../../../protocol/schema/services/job-options.js';
+import { PUBLIC_JOB_OPTIONS } from '../../../protocol/schema/services/job-options.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { delay } from '../../platform/control-flow.js';
 import { fromJson } from './bodies.js';
 import { badRequest, HttpError } from './problems.js';
-import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, VALUE, WAIT_MS } from './route.js';
+import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, toSchema, VALUE, WAIT_MS } from './route.js';
 
 /** Leaves room in a deduplication id for the position of a job in its request. */
 const IDEMPOTENCY_KEY_LENGTH_MAX = 250;
 const RETENTION_POLL_MS = 500;
-
-function toSchema({ shape, bound, help, default: omitted }: JobOptionDeclaration): z.ZodType {
-  if (shape?.kind === 'oneOf') return z.enum(shape.choices).describe(help);
-  if (shape?.kind === 'text') return z.string().max(shape.max).describe(help);
-  if (shape?.kind !== 'integer') return z.record(z.string(), z.string()).describe(help);
-  const { min, max } = bound?.kind === 'range' ? bound : shape;
-  return integer(help, omitted === 0 ? 0 : min, max);
-}
 
 const NEW_JOB = {
   body: VALUE,

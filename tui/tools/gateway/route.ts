@@ -1,11 +1,14 @@
 /** Declares a route. Its validation, its types and its OpenAPI operation all follow from the declaration. */
+
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import * as z from 'zod';
 import type { Client } from '../../../protocol/client/cluster.js';
 import { onAbort } from '../../../protocol/client/session/abort.js';
 import type { CallOptions, OperationOptions } from '../../../protocol/client/types.js';
+import type { Field, FieldValue } from '../../../protocol/encoding/fields.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { LIMITS } from '../../../protocol/limits.js';
+import type { Param } from '../../../protocol/schema/primitives/params.js';
 import type { PooledClient } from './client-pool.js';
 import { GATEWAY_LIMITS } from './limits.js';
 
@@ -79,6 +82,27 @@ export function defineRoute<Query extends z.ZodRawShape, Body extends z.ZodRawSh
 
 export const integer = (description: string, min = 0, max = Number.MAX_SAFE_INTEGER) =>
   z.int().min(min).max(max).describe(description);
+
+export function toSchema(declared: Field<unknown> & Pick<Param, 'help' | 'default'>): z.ZodType {
+  const { help } = declared;
+  const { shape, bound } = declared.shape?.kind === 'orNull' ? declared.shape.field : declared;
+  if (shape?.kind === 'flag') return z.boolean().describe(help);
+  if (shape?.kind === 'oneOf') return z.enum(shape.choices).describe(help);
+  if (shape?.kind === 'text') return z.string().max(shape.max).describe(help);
+  if (shape?.kind !== 'integer') return z.record(z.string(), z.string()).describe(help);
+  const { min, max } = bound?.kind === 'range' ? bound : shape;
+  return integer(help, declared.default === 0 ? 0 : min, max);
+}
+
+/** Derives the fields of a body or a result from declared parameters. A field whose default is null is optional. */
+export function schemaOf<P extends Param>(declared: readonly P[]) {
+  const fields = declared.map((item) => {
+    const schema = toSchema(item);
+    if (item.default === undefined) return [item.key, schema];
+    return [item.key, item.default === null ? schema.exactOptional() : schema.default(item.default)];
+  });
+  return Object.fromEntries(fields) as { [Item in P as Item['key']]: z.ZodType<FieldValue<Item>> };
+}
 
 export const FENCE_HEADER = ['concord-fence'] as const;
 export const NAME = z.string().min(1).max(LIMITS.name_length_max);

@@ -1,21 +1,24 @@
 /** The routes of workers. The gateway keeps no record of a delivery, so any gateway can settle any receipt. */
+
 import * as z from 'zod';
 import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
 import { isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
+import type { DeliveryKey } from '../../../protocol/client/queues/in-flight-messages.js';
 import { decodeHeaders } from '../../../protocol/client/queues/job-headers.js';
+import { ack, extend, nack, reject, type Settlement } from '../../../protocol/client/queues/settlements.js';
 import { decodeBody } from '../../../protocol/encoding/body-value.js';
-import { clipText } from '../../../protocol/encoding/fields.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { checkJobValueSize } from '../../../protocol/schema/job-results.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { formatReceipt, parseReceipt } from '../../../protocol/schema/receipt.js';
+import { EXTEND_PARAMS, NACK_PARAMS, REJECT_PARAMS } from '../../../protocol/schema/services/queue-delivery.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { fromJson } from './bodies.js';
 import { JOB_FIELDS, JOB_STATE } from './job-routes.js';
 import { badRequest, HttpError } from './problems.js';
-import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, VALUE, WAIT_MS } from './route.js';
+import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, schemaOf, VALUE, WAIT_MS } from './route.js';
 
-const { messages_per_command_max, visibility_ms_max, reason_length_max } = QUEUE_SERVICE.limits;
+const { messages_per_command_max, reason_length_max } = QUEUE_SERVICE.limits;
 /** The wait of a killed gateway still receives jobs, which delays them, so a long poll consists of short waits. */
 const WAIT_STEP_MS = 5000;
 const RECEIPT = z.string().describe('Identifies one delivery of a job.');
@@ -23,18 +26,19 @@ const REASON = z
   .string()
   .default('')
   .describe(`Why the job failed. The queue keeps ${reason_length_max.value} characters.`);
-const VISIBILITY_MS = integer(
-  "The time until the job is redelivered. 0 selects the queue's setting (default: 30,000).",
-  0,
-  visibility_ms_max.value,
-).default(0);
 const example = { receipt: 's1.mail.1.1' };
 
-function parseDelivery({ name, body, options }: RouteCall<unknown, { receipt: string }>) {
+type ReceiptCall = RouteCall<unknown, { receipt: string }>;
+
+function parseDelivery({ name, body }: ReceiptCall): DeliveryKey {
   const receipt = parseReceipt(body.receipt);
   if (receipt?.queue !== name)
     throw badRequest(`\`receipt\` is not a receipt of queue ${name}: pass the one that consume returned`);
-  return [[receipt.id, receipt.delivery], { ...options, queue: name }] as const;
+  return [receipt.id, receipt.delivery];
+}
+
+async function send<T>(call: ReceiptCall, { name, argument, toResult }: Settlement<T>, cluster = call.cluster) {
+  return toResult(await cluster.request(name, argument, { ...call.options, queue: call.name }));
 }
 
 async function takeJobs(call: RouteCall<unknown, { n: number; wait_ms: number; visibility_ms: number }>) {
@@ -61,7 +65,7 @@ export const WORKER_ROUTES = [
     body: {
       n: integer('The maximum number of jobs.', 1, messages_per_command_max.value).default(1),
       wait_ms: WAIT_MS.default(0),
-      visibility_ms: VISIBILITY_MS,
+      visibility_ms: schemaOf(EXTEND_PARAMS.options).visibility_ms,
     },
     example: { n: 1 },
     result: z.object({
@@ -104,13 +108,11 @@ export const WORKER_ROUTES = [
     example: { ...example, result: { sent: true } },
     result: z.object({ late: z.boolean().describe('True if the job had already ended or returned to its queue.') }),
     async run(call) {
-      const { cluster, name, body } = call;
-      const [delivery, options] = parseDelivery(call);
-      const result = body.result !== undefined && checkJobValueSize('result', encodeValue(fromJson(body.result)));
-      const status = result
-        ? await cluster.request('queue.finish', [...delivery, result], options)
-        : (await cluster.request('queue.ack', [[[...delivery]], []], options))[0];
-      const error = toAckError(name, delivery, status);
+      const { name, body } = call;
+      const key = parseDelivery(call);
+      const result = body.result === undefined ? null : checkJobValueSize('result', encodeValue(fromJson(body.result)));
+      const [status] = (await send(call, ack([key], result))).statuses;
+      const error = toAckError(name, key, status);
       if (error !== undefined) throw error;
       return { late: isLateAck(status) };
     },
@@ -121,28 +123,10 @@ export const WORKER_ROUTES = [
     path: '/queues/{name}/nack',
     summary: 'Fail an attempt, so that the job is retried',
     headers: FENCE_HEADER,
-    body: {
-      receipt: RECEIPT,
-      reason: REASON,
-      delay_ms: integer(
-        "The delay before the retry. Default: the job's backoff, or none with `release`.",
-      ).exactOptional(),
-      release: z.boolean().default(false).describe('Requeues the job without counting a failure.'),
-    },
+    body: { receipt: RECEIPT, reason: REASON, ...schemaOf(NACK_PARAMS.options) },
     example: { ...example, reason: 'the mail server is down' },
     result: z.object({ state: JOB_STATE, again_ms: integer('The time until the job can be redelivered.') }),
-    async run(call) {
-      const { reason, delay_ms = null, release } = call.body;
-      const [delivery, options] = parseDelivery(call);
-      const [state, again_ms] = await (release
-        ? call.cluster.request('queue.nack', [...delivery, delay_ms, true], options)
-        : call.cluster.request(
-            'queue.fail',
-            [...delivery, delay_ms, clipText(reason, reason_length_max.value), ''],
-            options,
-          ));
-      return { state, again_ms };
-    },
+    run: (call) => send(call, nack(parseDelivery(call), call.body, [call.body.reason, ''])),
   }),
   defineRoute({
     id: 'rejectJob',
@@ -150,13 +134,11 @@ export const WORKER_ROUTES = [
     path: '/queues/{name}/reject',
     summary: 'Move a job to the dead-letter queue without a retry',
     headers: FENCE_HEADER,
-    body: { receipt: RECEIPT, reason: REASON },
+    body: { receipt: RECEIPT, reason: REASON, ...schemaOf(REJECT_PARAMS.options) },
     example: { ...example, reason: 'the address is invalid' },
     result: z.object({ state: JOB_STATE }),
     async run(call) {
-      const [delivery, options] = parseDelivery(call);
-      const reason = clipText(call.body.reason, reason_length_max.value);
-      return { state: await call.cluster.request('queue.reject', [...delivery, reason], options) };
+      return { state: (await send(call, reject(parseDelivery(call), call.body.reason, call.body))).state };
     },
   }),
   defineRoute({
@@ -165,13 +147,11 @@ export const WORKER_ROUTES = [
     path: '/queues/{name}/extend',
     summary: "Restart a job's visibility timeout",
     headers: FENCE_HEADER,
-    body: { receipt: RECEIPT, visibility_ms: VISIBILITY_MS },
+    body: { receipt: RECEIPT, ...schemaOf(EXTEND_PARAMS.options) },
     example,
     result: z.object({ visibility_ms: integer('The time until the job is redelivered.') }),
     async run(call) {
-      const [delivery, options] = parseDelivery(call);
-      const consumer = await call.client.consumer.get();
-      const visibility_ms = await consumer.request('queue.extend', [...delivery, call.body.visibility_ms], options);
+      const visibility_ms = await send(call, extend(parseDelivery(call), call.body), await call.client.consumer.get());
       call.client.lastJobAt_ms = performance.now();
       return { visibility_ms };
     },

@@ -163,7 +163,9 @@ export class Attempts {
   }
 
   #complete(queue: string, id: number, fields: SettlementFields, at: Instant): void {
-    this.#lifecycle.complete(queue, this.#locate(queue, id), fields.result ?? null, at, true, fields.keep !== 0);
+    this.#lifecycle.complete(queue, this.#locate(queue, id), fields.result ?? null, at, {
+      canRetain: fields.keep !== 0,
+    });
     this.#lifecycle.retention.noteRequest(queue, id, fields.keep, fields.keep_ms, at);
     this.#trim(queue, 'completed', fields, at);
   }
@@ -185,7 +187,6 @@ export class Attempts {
       queue,
       this.#locate(queue, id),
       { reason: clipText(fullReason, REASON_LENGTH_MAX), fullReason, stack },
-      false,
       at,
     );
     if (attemptsMade >= attempts)
@@ -214,14 +215,9 @@ export class Attempts {
     );
     const jobId = jobs.jobIdOf(queue, id);
     if (action === 'await') this.#lifecycle.spendReceipt(queue, this.#locate(queue, id));
-    releaseJob(
-      this.#lifecycle,
-      queue,
-      this.#locate(queue, id),
-      action === 'delay' ? delayUntil(due, now, at) : 0,
-      at,
-      true,
-    );
+    releaseJob(this.#lifecycle, queue, this.#locate(queue, id), action === 'delay' ? delayUntil(due, now, at) : 0, at, {
+      wasStarted: true,
+    });
     if (action === 'await') {
       jobs.queues.flows.open.wait([queue, id], 0);
       jobs.announce(queue, { event: 'waiting-children', jobId, prev: 'active' }, at);
@@ -248,7 +244,7 @@ export class Attempts {
       windows.set(queue, count - 1, left_ms, at, windows.workerMaxOf(queue));
     if (!failures && !jobs.savedCountersOf(queue, id).starts)
       jobs.save(queue, id, { retriedAfter: deliveries, processedBy: undefined }, at);
-    releaseJob(this.#lifecycle, queue, this.#locate(queue, id), 0, at, false);
+    releaseJob(this.#lifecycle, queue, this.#locate(queue, id), 0, at, { wasStarted: false });
   }
 
   #trim(

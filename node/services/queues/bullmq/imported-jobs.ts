@@ -61,7 +61,7 @@ export function restoreHistory(jobs: StoredJobs, { queue, fields }: IncomingJob,
   if (failure === undefined || location === undefined) return;
   const reason = clipText(failure, QUEUE_SERVICE.limits.reason_length_max.value);
   lifecycle.uniqueJobs.freeKey(queue, id);
-  lifecycle.deadLetter(queue, location, { reason, fullReason: failure, stack: '' }, false, at);
+  lifecycle.deadLetter(queue, location, { reason, fullReason: failure, stack: '' }, at);
   if (finished === 0 || lifecycle.locate(queue, id) === undefined) return;
   lifecycle.events.recordTime(queue, id, 'finished', { ...at, wall: finished });
   const listed = at.rulesVersion >= RULES_V7 ? lifecycle.retention.remove(queue, id) : undefined;

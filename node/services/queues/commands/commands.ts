@@ -1,7 +1,8 @@
 /** Handles the queue commands that produce, settle, configure and purge, but not those that consume messages. */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { ArgumentOf, FieldsOf } from '../../../../protocol/schema/operations.js';
+import { FOLLOW_UP } from '../../../../protocol/schema/services/queue-delivery.js';
 import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queue-model.js';
 import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
@@ -91,7 +92,7 @@ export class QueueCommands {
 
   /** Acknowledges messages and produces follow-up messages. With follow-up messages, the command is all or nothing. */
   acknowledge(
-    [receipts, followUps]: ArgumentOf<'queue.ack'>,
+    { receipts, follow_ups: followUps }: FieldsOf<'queue.ack'>,
     { queue, at, serveWaiters }: QueueCommandContext,
   ): Outcome {
     if (followUps.length > 0) {
@@ -118,7 +119,7 @@ export class QueueCommands {
   }
 
   acknowledgeWithResult(
-    [id, delivery, value]: ArgumentOf<'queue.finish'>,
+    { id, delivery, result: value }: FieldsOf<'queue.finish'>,
     { queue, at }: QueueCommandContext,
   ): Outcome {
     const { code, delivery: currentDelivery, location } = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
@@ -147,7 +148,7 @@ export class QueueCommands {
     return this.#lifecycle.settings.update(queue, change, at);
   }
 
-  nack([id, delivery, delay_ms, release]: ArgumentOf<'queue.nack'>, context: QueueCommandContext): Outcome {
+  nack({ id, delivery, delay_ms, release }: FieldsOf<'queue.nack'>, context: QueueCommandContext): Outcome {
     const { queue, at } = context;
     return this.#returnMessage(context, id, delivery, (location) => {
       if (release) releaseJob(this.#lifecycle, queue, location, delay_ms ?? 0, at);
@@ -155,14 +156,14 @@ export class QueueCommands {
     });
   }
 
-  fail([id, delivery, delay_ms, reason, stack]: ArgumentOf<'queue.fail'>, context: QueueCommandContext): Outcome {
+  fail({ id, delivery, delay_ms, reason, stack }: FieldsOf<'queue.fail'>, context: QueueCommandContext): Outcome {
     return this.#returnMessage(context, id, delivery, (location) =>
       failJob(this.#lifecycle, context.queue, location, 'nack', delay_ms, context.at, { reason, stack }),
     );
   }
 
   extend(
-    [id, delivery, requested_ms]: ArgumentOf<'queue.extend'>,
+    { id, delivery, visibility_ms: requested_ms }: FieldsOf<'queue.extend'>,
     { queue, session, at }: QueueCommandContext,
   ): Outcome {
     const visibility_ms = requested_ms || this.#lifecycle.settings.get(queue).visibility_ms;
@@ -193,7 +194,7 @@ export class QueueCommands {
     return result(writeInteger(visibility_ms));
   }
 
-  reject([id, delivery, reason]: ArgumentOf<'queue.reject'>, { queue, at }: QueueCommandContext): Outcome {
+  reject({ id, delivery, reason }: FieldsOf<'queue.reject'>, { queue, at }: QueueCommandContext): Outcome {
     this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
@@ -209,12 +210,12 @@ export class QueueCommands {
   }
 
   /** Requeues jobs that no handler has started. */
-  returnUnstarted([receipts]: ArgumentOf<'queue.return'>, { queue, at }: QueueCommandContext): Outcome {
+  returnUnstarted({ receipts }: FieldsOf<'queue.return'>, { queue, at }: QueueCommandContext): Outcome {
     for (const [id, delivery] of receipts) {
       this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
       const { code, location } = checkReceipt(this.#lifecycle, queue, id, delivery);
       if (code === ACK_STATUS.done && location !== undefined)
-        releaseJob(this.#lifecycle, queue, location, 0, at, false);
+        releaseJob(this.#lifecycle, queue, location, 0, at, { wasStarted: false });
     }
     return result(NULL_VALUE);
   }
@@ -251,12 +252,12 @@ export class QueueCommands {
   }
 
   #checkFollowUps(
-    followUps: readonly (readonly [string, Buffer, number, number])[],
+    followUps: FieldsOf<'queue.ack'>['follow_ups'],
     freed: ReadonlyMap<string, MessageVolume>,
     at: Instant,
   ): Outcome | undefined {
     const volumes = new Map(freed);
-    for (const [target, body, , priority] of followUps) {
+    for (const { queue: target, body, priority } of followUps.map(FOLLOW_UP.toFields)) {
       const invalid = QUEUE_NAMING.isValid(target)
         ? this.#produceHandler.validateMessage(body, priority)
         : rejection('INVALID', QUEUE_NAMING.rule);

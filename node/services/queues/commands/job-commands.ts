@@ -74,16 +74,16 @@ export function retryJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[], 
   return result(writeInteger(dead.size));
 }
 
-/** Removes a job. `allStates` is false for `queue.remove`, whose clients do not know the state `blocked`. */
+/** Removes a job. `hidesBlocked` is for `queue.remove`, whose clients do not know the state `blocked`. */
 export function cancelJob(
   lifecycle: MessageLifecycle,
   id: number,
   { queue, at }: QueueCommandContext,
-  allStates: boolean,
+  { hidesBlocked = false } = {},
 ): Outcome {
   const state = lifecycle.remove(queue, id, at);
   if (state === undefined) return rejectMissingJob(lifecycle, 'remove', queue, id, at);
-  return result(encode(state === 'blocked' && !allStates ? 'delayed' : state));
+  return result(encode(state === 'blocked' && hidesBlocked ? 'delayed' : state));
 }
 
 export function cancelJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[], at: Instant): Outcome {

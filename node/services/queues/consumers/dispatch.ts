@@ -37,7 +37,7 @@ export function availableConcurrency({ settings, messages }: MessageLifecycle, q
 /** Completes a message that needs no acknowledgement, because its session has confirmed its arrival. */
 export function completeOnArrival(lifecycle: MessageLifecycle, queue: string, id: number, at: Instant): void {
   const location = lifecycle.locate(queue, id);
-  if (location !== undefined) lifecycle.complete(queue, location, null, at, false);
+  if (location !== undefined) lifecycle.complete(queue, location, null, at, { isAcked: false });
 }
 
 /** True if the worker of `delivery` holds the message, or will hold it once it confirms the delivery. */

@@ -1,5 +1,7 @@
 /** Ends deliveries: by acknowledgement, failure, release or rejection, by the end of a session, or by a timer. */
+
 import { encode } from '../../../../protocol/encoding/codec.js';
+import { WORK_ACK } from '../../../../protocol/schema/services/queue-delivery.js';
 import { ACK_STATUS } from '../../../../protocol/schema/services/queue-model.js';
 import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
@@ -64,7 +66,7 @@ export function completeJobs(
         id,
         delivery,
       });
-  for (const [id, , jobResult] of acks) {
+  for (const { id, result: jobResult } of acks.map(WORK_ACK.toFields)) {
     // Look the job up again, because each deletion can move other messages, and a job can be listed twice.
     const location = lifecycle.messages.find(queue)?.find(id);
     if (location !== undefined) lifecycle.complete(queue, location, jobResult, at);
@@ -91,7 +93,7 @@ export function failJob(
   const canDeadLetter =
     !at.hasTimestamp || lifecycle.capacity.canDeadLetter(queue, location.page.lengthAt(location.slot), at);
   if (policy.max_deliver > 0 && failures >= policy.max_deliver && canDeadLetter) {
-    lifecycle.deadLetter(queue, location, details, true, at);
+    lifecycle.deadLetter(queue, location, details, at, { hasFailed: true });
     return;
   }
   const hasEvents = lifecycle.events.retentionOf(queue) > 0;
@@ -145,7 +147,7 @@ export function releaseJob(
   location: MessageLocation,
   delay_ms: number,
   at: Instant,
-  wasStarted = at.rulesVersion < RULES_V5 || !isUnconfirmed(location.page.recordAt(location.slot).bits),
+  { wasStarted = at.rulesVersion < RULES_V5 || !isUnconfirmed(location.page.recordAt(location.slot).bits) } = {},
 ): void {
   lifecycle.quarantine.remove(queue, location.id);
   lifecycle.events.recordSinceV4(queue, location.id, 'released', at);
@@ -163,7 +165,7 @@ export function rejectJob(
   const details = { reason, stack: '' };
   if (location.page.stateAt(location.slot) === STATES.dead)
     lifecycle.deadLetterReasons.record(queue, location.id, details, at);
-  else lifecycle.deadLetter(queue, location, details, false, at);
+  else lifecycle.deadLetter(queue, location, details, at);
 }
 
 /** Handles the end of a message's visibility timeout, delay or expiry period. */

@@ -55,7 +55,7 @@ export function spawnChildren(
   if ('form' in change) return change;
   records.apply(queue, id, change);
   lifecycle.spendReceipt(queue, location);
-  releaseJob(lifecycle, queue, location, 0, at, true);
+  releaseJob(lifecycle, queue, location, 0, at, { wasStarted: true });
   adder.add(jobs, at, [[queue, id]]);
   return result(NULL_VALUE);
 }

@@ -170,9 +170,8 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     const change = { ...(body && { body }), ...(priority !== undefined && { priority }) };
     const location = (body ?? priority) === undefined ? current : lifecycle.rewrite(queue, current, change);
     const { bits } = location.page.recordAt(location.slot);
-    if (release_ms !== undefined) releaseJob(lifecycle, queue, location, release_ms, at, true);
-    else if (reject !== undefined)
-      lifecycle.deadLetter(queue, location, { reason: reject[0], stack: reject[1] }, false, at);
+    if (release_ms !== undefined) releaseJob(lifecycle, queue, location, release_ms, at, { wasStarted: true });
+    else if (reject !== undefined) lifecycle.deadLetter(queue, location, { reason: reject[0], stack: reject[1] }, at);
     // A rebuilt response also contains the jobs that were requeued unconfirmed. This takes the job out of it.
     else if (delivery === undefined && stateOf(bits) === STATES.ready && isUnconfirmed(bits))
       lifecycle.requeue(queue, location, 'unstarted', 0, at);

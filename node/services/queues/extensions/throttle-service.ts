@@ -1,6 +1,6 @@
 /** Handles the operations that pause a queue or a message group for a limited time, and that report limits. */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { ACK_STATUS, DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queue-throttles.js';
@@ -61,15 +61,15 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
   }
 
   #throttle(
-    [id, delivery, pause_ms, isGroupOnly]: ArgumentOf<'queue.throttle'>,
+    { id, delivery, pause_ms, only_group }: FieldsOf<'queue.throttle'>,
     { queue, at }: QueueCommandContext,
   ): Outcome {
     const lifecycle = this.#lifecycle;
     lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     const invalidReceipt = checkAckedJobsExist(lifecycle, [[queue, id, delivery]], at);
     if (invalidReceipt !== undefined) return invalidReceipt;
-    const group = isGroupOnly ? lifecycle.groups.groupOf(queue, id) : '';
-    const isDelayedAlone = isGroupOnly && group === '';
+    const group = only_group ? lifecycle.groups.groupOf(queue, id) : '';
+    const isDelayedAlone = only_group && group === '';
     const rejection = isDelayedAlone ? undefined : this.#pause(queue, group, pause_ms, at);
     if (rejection !== undefined) return rejection;
     // If the visibility timeout has expired, the message has already been failed and requeued.

@@ -121,7 +121,7 @@ export class MessageLifecycle extends QueueStores {
   /** Delivers a message and completes it in the same step, as `queue.dequeue` does. */
   deliverAndComplete(queue: string, location: MessageLocation, at: Instant): void {
     this.#recordDelivery(queue, location.id, this.rateLimiterTime(at), at);
-    this.complete(queue, location, null, at, false);
+    this.complete(queue, location, null, at, { isAcked: false });
   }
 
   /** Keeps a delivered message in flight until the cluster time `until`. `session` becomes its holder if it has none. */
@@ -285,7 +285,13 @@ export class MessageLifecycle extends QueueStores {
   }
 
   /** Moves a message to the dead-letter queue. `hasFailed`: its delivery has failed, and was not rejected. */
-  deadLetter(queue: string, location: MessageLocation, details: FinalFailure, hasFailed: boolean, at: Instant): void {
+  deadLetter(
+    queue: string,
+    location: MessageLocation,
+    details: FinalFailure,
+    at: Instant,
+    { hasFailed = false } = {},
+  ): void {
     const { id } = location;
     const record = location.page.recordAt(location.slot);
     const bits = withExpiryFlag(hasFailed ? incrementFailures(record.bits) : record.bits, false);
@@ -313,8 +319,7 @@ export class MessageLifecycle extends QueueStores {
     location: MessageLocation,
     jobResult: Buffer | null,
     at: Instant,
-    isAcked = true,
-    canRetain = true,
+    { isAcked = true, canRetain = true } = {},
   ): void {
     const { id } = location;
     const { latencies } = this.counts;

@@ -66,7 +66,9 @@ export function createSupersededHandlers(service: QueueService): SupersededHandl
       ([rate], context) => service.commands.changeSettings({ rate }, context) ?? encodeResult(rate),
     ),
     'queue.purge': service.wrapHandler((argument, context) => purge(service.lifecycle, argument, context)),
-    'queue.remove': service.wrapHandler(([id], context) => cancelJob(service.lifecycle, id, context, false)),
+    'queue.remove': service.wrapHandler(([id], context) =>
+      cancelJob(service.lifecycle, id, context, { hidesBlocked: true }),
+    ),
     'queue.redrive': service.wrapHandler(([limit], context) => {
       const page = redrivePage(service.lifecycle, limit, null, context);
       if ('form' in page) return page;
